@@ -5,15 +5,14 @@
 
 #include "common/output.hpp"
 
-#include <lockstep/core/first_failure.hpp>
 #include <lockstep/core/task_group.hpp>
-#include <lockstep/raft/node.hpp>
-#include <lockstep/rpc/mesh_calls.hpp>
+#include <lockstep/raft/mesh_member.hpp>
 
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <filesystem>
+#include <functional>
 #include <utility>
 
 namespace lockstep::chat {
@@ -21,14 +20,10 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Over the mesh, to the leader and back.
-//   submit     a submission (protocol.hpp)          submitted    an answer; empty: not known
-constexpr std::uint8_t submit_kind = 17;
-constexpr std::uint8_t submitted_kind = 18;
-
+// A request to the leader is a submission (protocol.hpp). Its reply is an answer, or empty: the outcome is unknown.
 class raft_order final : public order {
  public:
-  using node_type = raft::basic_node<real::env, numbering>;
+  using member_type = raft::mesh_member<numbering>;
 
   raft_order(real::env& env, order_options options, audience& to, loggers log)
       : env_(env),
@@ -40,23 +35,19 @@ class raft_order final : public order {
 
   static awaitable<std::unique_ptr<order>> open(real::env& env, order_options options, audience& to, loggers log) {
     auto made = std::make_unique<raft_order>(env, std::move(options), to, std::move(log));
-    co_await made->open_parts();
+    co_await made->open_member();
     std::unique_ptr<order> opened = std::move(made);
     co_return opened;
   }
 
-  [[nodiscard]] channel_options hello() const override { return nodes_->hello(); }
-  void serve_on(server& by) override {
-    by.on("mesh", [this](channel& from) { return nodes_->serve(from); });
-    by.on(raft::raft_purpose, [this](channel& from) { return node_->serve(from); });
-  }
-  mesh& nodes() override { return *nodes_; }
-  std::string why_unreached(node_id which) override { return trouble_with(*nodes_, which); }
+  [[nodiscard]] channel_options hello() const override { return member_->hello(); }
+  void serve_on(server& by) override { member_->serve_on(by); }
+  mesh& nodes() override { return member_->mesh(); }
+  std::string why_unreached(node_id which) override { return trouble_with(nodes(), which); }
 
   awaitable<void> run() override {
-    nodes_->set_members(options_.members);
     task_group running(env_.get_executor());
-    running.spawn(node_->run());
+    running.spawn(member_->run());
     running.spawn(observe());
     if (log_.failure->should_log(spdlog::level::debug)) running.spawn(tell_heartbeats());
     co_await running.join_passing_cancellation();
@@ -65,43 +56,31 @@ class raft_order final : public order {
   awaitable<void> close() override {
     closing_ = true;
     heartbeat_.cancel();
-    first_failure failure;
-    co_await failure.of(node_->close());
-    co_await failure.of(submitting_->close());
-    co_await failure.of(nodes_->close());
-    failure.rethrow();
+    co_await member_->close();
   }
 
   awaitable<std::optional<sequencer::answer>> submit(sequencer::submission of, duration limit) override {
-    std::optional<sequencer::answer> told;
-    const node_id leads = leader();
-    if (leads == 0) {
-      told = sequencer::answer{of.sender, of.n, sequencer::submit_status::not_leader, 0};
-      co_return told;
-    }
     byte_buffer command;
     encode(command, of);
-    byte_buffer reply;  // stays empty when the outcome is not known
-    if (leads == options_.id)
-      co_await propose(command.view(), reply, limit);
-    else
-      (void)co_await submitting_->ask(leads, command.view(), reply, limit);
-    told = decode_answer(reply.view());
+    byte_buffer reply;
+    const std::error_code failed = co_await member_->ask_leader(command.view(), reply, limit);
+    std::optional<sequencer::answer> told = decode_answer(reply.view());
+    if (failed == errc::not_leader) told = sequencer::answer{of.sender, of.n, sequencer::submit_status::not_leader, 0};
     co_return told;
   }
 
   [[nodiscard]] std::vector<record> read(index_t first, std::size_t max_bytes) override {
     // What it reads is applied, and changes no more; reading it remembers places in its files.
-    return numbering_.read(const_cast<append_log&>(node_->log()), first, max_bytes);
+    return numbering_.read(const_cast<append_log&>(member_->node().log()), first, max_bytes);
   }
   [[nodiscard]] index_t loaded() const override { return loaded_; }
-  [[nodiscard]] node_id leader() const override { return node_->core().leader(); }
-  [[nodiscard]] epoch_t term() const override { return node_->core().term(); }
+  [[nodiscard]] node_id leader() const override { return member_->node().core().leader(); }
+  [[nodiscard]] epoch_t term() const override { return member_->node().core().term(); }
   [[nodiscard]] std::uint64_t log_time_ns() const override { return numbering_.log_time_ns(); }
   [[nodiscard]] std::string trouble() const override { return leader() == 0 ? no_leader(*options_.others, "") : ""; }
 
  private:
-  awaitable<void> open_parts() {
+  awaitable<void> open_member() {
     raft::node_options with;
     with.core.id = options_.id;
     with.core.election_timeout = options_.leader_timeout;
@@ -112,31 +91,23 @@ class raft_order final : public order {
     with.snapshot_after_bytes = 0;
     with.log_time_follows_calendar = true;  // people read the times of messages
     with.log.sync = options_.sync;
-    node_ = co_await node_type::open(env_, std::move(with), numbering_);
+    member_ = co_await member_type::open(env_, std::move(with), numbering_);
+    member_->on_request(std::bind_front(&raft_order::propose, this));
+    nodes().on_event([this](const mesh_event& what) {
+      if (what.is == mesh_event::what::unreachable) log_.node->warn("{}", examples::escape(what.text));
+    });
     // What the log does not have any more, or never had, is not in its order.
-    if (node_->log().last().index < options_.has.index)
+    if (member_->node().log().last().index < options_.has.index)
       audience_.begin_again(std::filesystem::exists(options_.directory + "/order"));
     else
       loaded_ = options_.has.index;
     // How many there are is known when all of them were applied again.
-    if (loaded_ == 0 && node_->log().last().index != 0) {
+    if (loaded_ == 0 && member_->node().log().last().index != 0) {
       log_.storage->info("Reading the messages from the log");
     } else {
       log_.storage->info("Loaded {} messages from log", loaded_);
       log_.ordering->info("Set last_seq={}, next_expected={}", loaded_, loaded_ + 1);
     }
-
-    mesh_options among;
-    among.cluster = cluster_name;
-    among.id = options_.id;
-    among.channel = node_->hello();
-    among.silence_limit = std::max<duration>(options_.leader_timeout, 500ms);
-    nodes_.emplace(env_, std::move(among));
-    nodes_->on_event([this](const mesh_event& what) {
-      if (what.is == mesh_event::what::unreachable) log_.node->warn("{}", examples::escape(what.text));
-    });
-    submitting_.emplace(env_, *nodes_, submit_kind, submitted_kind);
-    submitting_->serve([this](node_id, bytes_view command, byte_buffer& reply) { return propose(command, reply, 2s); });
   }
 
   awaitable<void> propose(bytes_view command, byte_buffer& reply, duration limit) {
@@ -145,7 +116,7 @@ class raft_order final : public order {
     const numbering::advice next = numbering_.advise(term(), env_.now(), of, told);
     if (next == numbering::advice::answer) encode(reply, told);
     if (next != numbering::advice::propose) co_return;  // the client asks again
-    raft::outcome done = co_await node_->propose(command, limit);
+    raft::outcome done = co_await member_->node().propose(command, limit);
     if (done.ok()) {
       reply = std::move(done.result);
     } else if (done.error != errc::timed_out) {
@@ -162,7 +133,7 @@ class raft_order final : public order {
     while (!closing_) {
       heartbeat_.expires_after(options_.heartbeat_interval);
       if (const std::error_code ec = co_await heartbeat_.wait()) co_return;
-      const raft::node_status now = node_->status();
+      const raft::node_status now = member_->node().status();
       const auto peers =
           std::count_if(now.members.begin(), now.members.end(), [](const auto& each) { return each.connected; });
       if (leader() == options_.id) {
@@ -177,7 +148,7 @@ class raft_order final : public order {
     node_id leads = 0;
     epoch_t stands_for = 0;
     for (;;) {
-      const auto& core = node_->core();
+      const auto& core = member_->node().core();
       if (core.role() == raft::role::candidate && std::exchange(stands_for, core.term()) != core.term()) {
         log_.election->info("Starting election for term {}", core.term());
       }
@@ -194,7 +165,7 @@ class raft_order final : public order {
         takes_part_ = takes_part_ || leads != 0;
         audience_.status_changed();
       }
-      if (const std::error_code ec = co_await node_->changed(env_.now() + 10s)) co_return;
+      if (const std::error_code ec = co_await member_->node().changed(env_.now() + 10s)) co_return;
     }
   }
 
@@ -203,9 +174,7 @@ class raft_order final : public order {
   audience& audience_;
   const loggers log_;
   numbering numbering_;
-  std::unique_ptr<node_type> node_;
-  std::optional<mesh> nodes_;
-  std::optional<mesh_calls> submitting_;  // messages, to the leader
+  std::unique_ptr<member_type> member_;
   real::env::timer heartbeat_;
   index_t loaded_ = 0;
   bool takes_part_ = false;

@@ -1,0 +1,131 @@
+// mesh_member: a Raft node without sessions, a mesh to the other members, and forwarding to the leader.
+//
+// For state machines that recognize a repeated command themselves, as by a sender's own numbers: the log holds the
+// commands as they were proposed. Other programs use raft/member.hpp.
+//
+// @code
+//   const auto member = co_await raft::mesh_member<chat>::open(env, options, machine);   // options as for
+//   raft/node.hpp member->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
+//     reply = (co_await member->node().propose(request, limit)).result;
+//   });
+//   member->serve_on(server);                                                           // made with member->hello()
+//   group.spawn(member->run());
+//   const std::error_code failed = co_await member->ask_leader(request, reply, 2s);     // on any member
+// @endcode
+//
+// The mesh connects node_options::members. A program that changes the members also calls mesh().set_members().
+#pragma once
+
+#include "lockstep/core/first_failure.hpp"
+#include "lockstep/raft/node.hpp"
+#include "lockstep/rpc/mesh.hpp"
+#include "lockstep/rpc/mesh_calls.hpp"
+#include "lockstep/rpc/server.hpp"
+
+#include <algorithm>
+#include <chrono>
+#include <functional>
+#include <map>
+#include <memory>
+#include <utility>
+
+namespace lockstep::raft {
+
+/// See the top of this file. Thread safety: none; everything on the environment's executor.
+template <environment Env, state_machine Machine>
+class basic_mesh_member {
+ public:
+  using node_type = basic_node<Env, Machine>;
+  /// Runs on the member that the caller takes for the leader. `request` stays until it ends.
+  using handler = std::function<awaitable<void>(bytes_view request, byte_buffer& reply, duration limit)>;
+
+  /// The kinds of mesh frames that forwarding uses; the program's own frames have others.
+  static constexpr std::uint8_t request_kind = 17;
+  static constexpr std::uint8_t reply_kind = 18;
+  /// The handler's limit for a request of another member.
+  static constexpr duration forwarded_limit = std::chrono::seconds(2);
+
+  /// @param env, machine  outlive the member. @throws what basic_node::open() throws.
+  static awaitable<std::unique_ptr<basic_mesh_member>> open(Env& env, node_options options, Machine& machine) {
+    std::unique_ptr<node_type> opened = co_await node_type::open(env, options, machine);
+    std::unique_ptr<basic_mesh_member> made(new basic_mesh_member(env, options, std::move(opened)));
+    co_return made;
+  }
+  basic_mesh_member(const basic_mesh_member&) = delete;
+
+  /// Required before run() and ask_leader().
+  void on_request(handler with) { handler_ = std::move(with); }
+  /// For the server's options. Valid while the member lives.
+  [[nodiscard]] channel_options hello() const { return mesh_.hello(); }
+  /// Before the server runs. The server is closed before the member is destroyed.
+  void serve_on(basic_server<Env>& by) {
+    by.on(mesh_purpose(purpose_), [this](basic_channel<Env>& from) { return mesh_.serve(from); });
+    by.on(purpose_, [this](basic_channel<Env>& from) { return node_->serve(from); });
+  }
+
+  /// Takes part until close(). Once. Errors and cancellation: as basic_node::run().
+  awaitable<void> run() {
+    mesh_.set_members(members_);
+    co_await node_->run();
+  }
+  /// Idempotent. Cancellation: not honoured.
+  awaitable<void> close() {
+    first_failure failure;
+    co_await failure.of(node_->close());
+    co_await failure.of(calls_.close());
+    co_await failure.of(mesh_.close());
+    failure.rethrow();
+  }
+
+  /// One attempt to have the leader's handler answer. @param request  stays until this completes.
+  /// @return nothing; not_leader or not_connected: it was not sent; timed_out or closed: the outcome is unknown.
+  /// Cancellation: as mesh_calls::ask(); on the leader, as the handler.
+  awaitable<std::error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit) {
+    const node_id leader = node_->core().leader();
+    if (leader == 0) co_return errc::not_leader;
+    if (leader != node_->core().id()) co_return co_await calls_.ask(leader, request, reply, limit);
+    co_await handler_(request, reply, limit);
+    co_return std::error_code();
+  }
+
+  [[nodiscard]] node_type& node() noexcept { return *node_; }
+  [[nodiscard]] basic_mesh<Env>& mesh() noexcept { return mesh_; }
+
+ private:
+  basic_mesh_member(Env& env, const node_options& options, std::unique_ptr<node_type> opened)
+      : purpose_(options.purpose),
+        node_(std::move(opened)),
+        mesh_(env, mesh_options_of(options, *node_)),
+        calls_(env, mesh_, request_kind, reply_kind) {
+    for (const auto& [id, where] : options.members) members_.emplace(id, address(where));
+    calls_.serve(
+        [this](node_id, bytes_view request, byte_buffer& reply) { return handler_(request, reply, forwarded_limit); });
+  }
+
+  /// Groups that share a port have a mesh each.
+  static std::string mesh_purpose(const std::string& of_node) {
+    return of_node == raft_purpose ? "mesh" : of_node + ".mesh";
+  }
+
+  static mesh_options mesh_options_of(const node_options& options, const node_type& opened) {
+    mesh_options made;
+    made.cluster = options.cluster;
+    made.id = options.core.id;
+    made.purpose = mesh_purpose(options.purpose);
+    made.channel = opened.hello();
+    made.silence_limit = std::max<duration>(options.core.election_timeout, std::chrono::milliseconds(500));
+    return made;
+  }
+
+  const std::string purpose_;
+  std::map<node_id, address> members_;
+  const std::unique_ptr<node_type> node_;
+  basic_mesh<Env> mesh_;
+  basic_mesh_calls<Env> calls_;
+  handler handler_;
+};
+
+template <state_machine Machine>
+using mesh_member = basic_mesh_member<real::env, Machine>;
+
+}  // namespace lockstep::raft

@@ -1,0 +1,78 @@
+#include "lockstep/raft/mesh_member.hpp"
+
+#include "lockstep/sim/node.hpp"
+#include "lockstep/sim/world.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::raft {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Three members, each of which sends its id to the leader again and again.
+class mesh_member_test : public testing::Test {
+ protected:
+  struct echo {
+    static void apply(const entry& next, byte_buffer& result) { result.append(next.payload); }
+    static awaitable<void> snapshot(snapshot_sink&) { co_return; }
+    static awaitable<void> restore(snapshot_source&) { co_return; }
+  };
+  using member_type = basic_mesh_member<sim::env, echo>;
+
+  awaitable<void> live(sim::env& on, node_id id) {
+    node_options options;
+    options.core.id = id;
+    options.cluster = "echo";
+    options.directory = "raft";
+    options.members = {{1, "n1:1"}, {2, "n2:1"}, {3, "n3:1"}};
+    echo machine;
+    const auto self = co_await member_type::open(on, options, machine);
+    self->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
+      outcome done = co_await self->node().propose(request, limit);
+      if (done.ok()) leader = id;
+      reply = std::move(done.result);
+    });
+    server_options serving;
+    serving.channel = self->hello();
+    basic_server<sim::env> server(on, address(options.members[id]), serving);
+    self->serve_on(server);
+    task_group running(on.get_executor());
+    running.spawn(server.run());
+    running.spawn(self->run());
+    const std::string request = std::to_string(id);
+    for (sim::env::timer pause(on);;) {
+      byte_buffer reply;
+      errors[id] = co_await self->ask_leader(as_bytes(request), reply, 1s);
+      if (as_text(reply.view()) == request) answered.insert(id);
+      pause.expires_after(50ms);
+      (void)co_await pause.wait();
+    }
+  }
+
+  void start(node_id id) {
+    nodes[id] = &in.add_node("n" + std::to_string(id));
+    nodes[id]->start([this, id](sim::env& on) { return live(on, id); });
+  }
+
+  node_id leader = 0;
+  std::set<node_id> answered;
+  std::map<node_id, std::error_code> errors;
+  std::map<node_id, sim::node*> nodes;
+  sim::world in{1};
+};
+
+TEST_F(mesh_member_test, forwards_requests_to_the_leader_and_to_its_successor) {
+  start(1);
+  ASSERT_TRUE(in.run_until([this] { return errors[1] == errc::not_leader; }, 30s));
+  start(2);
+  start(3);
+  ASSERT_TRUE(in.run_until([this] { return answered.size() == 3; }, 30s));
+  const node_id first = leader;
+  nodes[first]->crash();
+  answered.clear();
+  EXPECT_TRUE(in.run_until([&] { return answered.size() == 2 && leader != first; }, 30s));
+}
+
+}  // namespace
+}  // namespace lockstep::raft
