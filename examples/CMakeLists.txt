@@ -36,6 +36,10 @@ target_link_libraries(
   lockstep_examples_common ${common_scope} lockstep_compiled lockstep::tls CLI11::CLI11 ${log_libraries}
                            nlohmann_json::nlohmann_json ${editor_libraries})
 
+# Gives the programs that begin with run(argc, argv, ...) their TLS flags.
+add_library(lockstep_examples_encrypted OBJECT EXCLUDE_FROM_ALL encrypted.cpp)
+target_link_libraries(lockstep_examples_encrypted PUBLIC lockstep::tls)
+
 # The programs defined in a directory and below it.
 function(lockstep_collect_programs directory result)
   get_property(programs DIRECTORY "${directory}" PROPERTY BUILDSYSTEM_TARGETS)
@@ -63,7 +67,7 @@ foreach(example IN LISTS examples)
     add_subdirectory(${example})
   elseif(single_source AND NOT LOCKSTEP_SANITIZE)  # no test runs it there
     add_executable(${example} ${single_source})
-    target_link_libraries(${example} PRIVATE lockstep_examples_common)
+    target_link_libraries(${example} PRIVATE lockstep_examples_common lockstep_examples_encrypted)
   endif()
 endforeach()
 

@@ -2,8 +2,6 @@
 
 #include <memory>
 #include <string>
-#include <system_error>
-#include <vector>
 
 #include <spdlog/spdlog.h>
 #include <lockstep/tls.hpp>
@@ -24,15 +22,12 @@ std::shared_ptr<tls::certificates>& certificates() {
 }
 
 void load(const tls_flags& from) {
-  if (from.certificate.empty() && from.key.empty() && from.authority.empty()) return;
-  if (from.certificate.empty() || from.key.empty() || from.authority.empty()) {
-    throw usage_error("--tls-cert, --tls-key and --tls-ca belong together: one is missing");
-  }
   try {
-    certificates() = std::make_shared<tls::certificates>(from.certificate, from.key, from.authority);
-  } catch (const std::system_error& error) {
+    certificates() = tls::load_certificates(from.certificate, from.key, from.authority);
+  } catch (const std::exception& error) {
     throw usage_error(error.what());
   }
+  if (!certificates()) return;
   certificates()->on_trouble = [](const std::string& trouble) {
     if (trouble.empty())
       spdlog::info("renewed certificates are in use");
@@ -56,21 +51,6 @@ void add_tls_flags(program& to) {
   const auto given = std::make_shared<tls_flags>();
   add_flags(to.root(), *given);
   to.prepare([given] { load(*given); });
-}
-
-std::vector<std::string> take_tls_flags(int argc, const char* const* argv) {
-  CLI::App flags;
-  flags.set_help_flag();
-  flags.allow_extras();
-  tls_flags given;
-  add_flags(flags, given);
-  try {
-    flags.parse(argc, argv);
-  } catch (const CLI::ParseError& error) {
-    throw usage_error(error.what());
-  }
-  load(given);
-  return flags.remaining();
 }
 
 real::env_options network_options() {

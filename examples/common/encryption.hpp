@@ -1,9 +1,6 @@
 // --tls-cert, --tls-key and --tls-ca: encrypted connections for a whole program.
 #pragma once
 
-#include <string>
-#include <vector>
-
 #include <lockstep/env/real.hpp>
 
 #include "common/cli.hpp"
@@ -13,9 +10,6 @@ namespace lockstep::examples {
 /// Accepts the flags before or after any command. With them, run_to_end() and run_client() encrypt what they connect
 /// and accept. The environment's LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and LOCKSTEP_TLS_CA are their defaults.
 void add_tls_flags(program& to);
-
-/// For a program that reads its arguments itself. @return the others. @throws exit_error{usage}.
-std::vector<std::string> take_tls_flags(int argc, const char* const* argv);
 
 /// Of each real::env that the program makes.
 real::env_options network_options();

@@ -1,7 +1,6 @@
 // `lock_service 1`, 2 and 3, in one folder, are the nodes, of which one may die; `lock_service` takes a lock.
-#include "locks.hpp"
-
 #include <iostream>
+#include "locks.hpp"
 
 const raft::cluster cluster("locks", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
 
@@ -13,6 +12,7 @@ awaitable<void> work(real::env& env) {
 }
 
 int main(int argc, char** argv) {
-  if (argc == 1) return run(work);
-  return run([&](real::env& env) { return service::member(env, cluster, std::stoull(argv[1])); });
+  return run(argc, argv, [](real::env& env, const program_arguments& given) {
+    return given.empty() ? work(env) : service::member(env, cluster, given.number(0));
+  });
 }

@@ -58,4 +58,7 @@ awaitable<void> copy(real::env& env) {
   co_await running.join_passing_cancellation();
 }
 
-int main(int argc, char** argv) { return run(argc == 2 && std::string_view(argv[1]) == "copy" ? copy : original); }
+int main(int argc, char** argv) {
+  return run(argc, argv,
+             [](real::env& env, const auto& given) { return given.is("copy") ? copy(env) : original(env); });
+}

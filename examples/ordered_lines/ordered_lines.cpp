@@ -37,7 +37,7 @@ awaitable<void> take_part(real::env& env, node_id id) {
   co_await running.join_passing_cancellation();
 }
 
-int main(int count, char** arguments) {
-  if (count != 2) return std::cerr << "usage: ordered_lines 1 (or 2, or 3)\n", 2;
-  return run([&](real::env& env) { return take_part(env, std::stoull(arguments[1])); });
+int main(int argc, char** argv) {
+  if (argc == 1) return std::cerr << "usage: ordered_lines 1 (or 2, or 3)\n", 2;
+  return run(argc, argv, [](real::env& env, const auto& given) { return take_part(env, given.number(0)); });
 }

@@ -1,7 +1,6 @@
 // A counter that three processes agree on: `replicated_counter 1`, 2 and 3, in one folder. One of them may die.
 #include <lockstep.hpp>
 
-#include <asio/io_context.hpp>
 #include <iostream>
 using namespace lockstep;
 
@@ -28,9 +27,9 @@ awaitable<void> count(real::env& env, raft::node<counter>& node) {
   real::env::timer timer(env);
   for (;;) {
     timer.expires_after(std::chrono::milliseconds(100));
-    (void)co_await timer.wait();
+    if (const std::error_code cancelled = co_await timer.wait()) co_return;
     const raft::outcome done = co_await node.propose(as_bytes("x"), std::chrono::seconds(2));
-    if (done.ok()) std::cout << load_le<std::uint64_t>(done.result.data()) << std::endl;  // only whoever leads
+    if (done.ok()) std::cout << load_le<std::uint64_t>(done.result.data()) << std::endl;  // on the leader only
   }
 }
 
@@ -50,14 +49,9 @@ awaitable<void> take_part(real::env& env, node_id id) {
   running.spawn(members.run());
   running.spawn(node->run());
   running.spawn(count(env, *node));
-  co_await running.join();
+  co_await running.join_passing_cancellation();
 }
 
-int main(int, char** arguments) {
-  asio::io_context io;
-  real::env env(io.get_executor());
-  asio::co_spawn(io, take_part(env, std::stoull(arguments[1])), [](std::exception_ptr e) {
-    if (e) std::rethrow_exception(e);
-  });
-  io.run();
+int main(int argc, char** argv) {
+  return run(argc, argv, [](real::env& env, const auto& given) { return take_part(env, given.number(0)); });
 }

@@ -63,6 +63,8 @@ awaitable<void> watch(real::env& env) {
 }
 
 int main(int argc, char** argv) {
-  if (argc == 3) return run([&](real::env& env) { return report(env, {argv[1], std::stod(argv[2])}); });
-  return run(argc == 2 && std::string_view(argv[1]) == "watch" ? watch : serve);
+  return run(argc, argv, [](real::env& env, const program_arguments& given) {
+    if (given.size() == 2) return report(env, {given[0], given.number<double>(1)});
+    return given.is("watch") ? watch(env) : serve(env);
+  });
 }

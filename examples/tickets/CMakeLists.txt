@@ -3,5 +3,5 @@ if(LOCKSTEP_SANITIZE)  # no test runs them there
 endif()
 add_executable(tickets tickets.cpp)
 add_executable(simulated_tickets simulated_tickets.cpp)
-target_link_libraries(tickets PRIVATE lockstep_examples_common)
+target_link_libraries(tickets PRIVATE lockstep_compiled lockstep_examples_encrypted)
 target_link_libraries(simulated_tickets PRIVATE lockstep::lockstep)

@@ -2,8 +2,6 @@
 // COUNT`; with --tls-cert, --tls-key and --tls-ca encrypted.
 #include "tickets.hpp"
 
-#include "common/encryption.hpp"
-
 #include <lockstep/run.hpp>
 
 #include <iostream>
@@ -22,10 +20,4 @@ awaitable<void> chosen(real::env& env, const std::vector<std::string>& words) {
 
 }  // namespace
 
-int main(int argc, char** argv) try {
-  const std::vector<std::string> words = examples::take_tls_flags(argc, argv);
-  return run(examples::network_options(), [&](real::env& env) { return chosen(env, words); });
-} catch (const std::exception& error) {
-  std::cerr << "tickets: " << error.what() << "\n";
-  return 1;
-}
+int main(int argc, char** argv) { return run(argc, argv, chosen); }

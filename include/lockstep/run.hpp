@@ -10,6 +10,18 @@
 //
 // run(options, work) gives the environment options, such as what encrypts its connections (lockstep/tls.hpp).
 //
+// run(argc, argv, work) also passes on the command line:
+//
+// @code
+//   int main(int argc, char** argv) {
+//     return run(argc, argv, [](real::env& env, const program_arguments& given) { return work(env, given); });
+//   }
+// @endcode
+//
+// If one of the program's files includes lockstep/tls.hpp, --tls-cert, --tls-key and --tls-ca encrypt its connections;
+// `given` is without them. Their defaults are the environment's LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
+// LOCKSTEP_TLS_CA. Any other program refuses them: it would not encrypt.
+//
 // A server that closes its blocks in order takes the signal itself, see lockstep/stop_signal.hpp:
 //
 // @code
@@ -18,19 +30,24 @@
 #pragma once
 
 #include "lockstep/core/asio_compat.hpp"
+#include "lockstep/core/program_arguments.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/stop_signal.hpp"
 
 #include <asio/io_context.hpp>
 #include <asio/signal_set.hpp>
 
+#include <algorithm>
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <exception>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 #ifdef __GLIBC__
 #include <cerrno>
@@ -76,6 +93,24 @@ inline int report_end(const std::exception_ptr& failure, bool was_stopped) {
   return 1;
 }
 
+/// Takes the TLS flags out of `arguments`. @throws invalid_argument, system_error: they cannot be used.
+inline real::env_options take_options(std::vector<std::string>& arguments) {
+  real::env_options made;
+  if (real::detail::take_encryption != nullptr) {
+    made.encryption = real::detail::take_encryption(arguments);
+    return made;
+  }
+  const auto flag = std::find_if(arguments.begin(), arguments.end(),
+                                 [](const std::string& each) { return each.starts_with("--tls-"); });
+  const char* const variable = std::getenv("LOCKSTEP_TLS_CERT");
+  const bool is_set = variable != nullptr && *variable != 0;
+  if (flag != arguments.end() || is_set) {
+    throw std::invalid_argument((flag != arguments.end() ? *flag : "LOCKSTEP_TLS_CERT") +
+                                ": this program cannot encrypt; include lockstep/tls.hpp in one of its files");
+  }
+  return made;
+}
+
 }  // namespace detail
 
 /// Runs `work(env)`, an awaitable<void>, to its end on an io_context of its own. What still waits there then is
@@ -95,11 +130,15 @@ int run(real::env_options options, Work&& work) {
     stop.emit(asio::cancellation_type::terminal);
   });
   std::exception_ptr failure;
-  asio::co_spawn(io, std::forward<Work>(work)(env),
-                 asio::bind_cancellation_slot(stop.slot(), [&](std::exception_ptr ended) {
-                   failure = ended;
-                   io.stop();
-                 }));
+  const auto end = [&](std::exception_ptr ended) {
+    failure = ended;
+    io.stop();
+  };
+  try {
+    asio::co_spawn(io, std::forward<Work>(work)(env), asio::bind_cancellation_slot(stop.slot(), end));
+  } catch (...) {  // before its first coroutine, as for a bad argument
+    end(std::current_exception());
+  }
   io.run();
   return detail::report_end(failure, was_stopped);
 }
@@ -150,6 +189,23 @@ int run(real::env_options options, Work&& work) {
 template <std::invocable<real::env&, stop_signal&> Work>
 int run(Work&& work) {
   return run(real::env_options(), std::forward<Work>(work));
+}
+
+/// Runs `work(env, given)`, or `work(env, signal, given)`, as the others do. See the top of this file.
+template <class Work>
+int run(int argc, const char* const* argv, Work&& work) {
+  program_arguments given(argv + std::min(argc, 1), argv + argc);
+  real::env_options options;
+  try {
+    options = detail::take_options(given);
+  } catch (...) {
+    return detail::report_end(std::current_exception(), false);
+  }
+  if constexpr (std::invocable<Work, real::env&, program_arguments&>) {
+    return run(std::move(options), [&](real::env& env) { return work(env, given); });
+  } else {
+    return run(std::move(options), [&](real::env& env, stop_signal& signal) { return work(env, signal, given); });
+  }
 }
 
 }  // namespace lockstep

@@ -6,6 +6,9 @@
 //   real::env env(io.get_executor(), options);    // or run(options, work)
 // @endcode
 //
+// In a program that includes this header in any of its files, run(argc, argv, work) takes --tls-cert, --tls-key and
+// --tls-ca by itself (lockstep/run.hpp).
+//
 // Both sides show a certificate that the same authority has signed (TLS 1.3); a peer without one is refused. The
 // certificate of a member names its node: "node-2", as its common name or as a DNS name, for the node 2. A peer that
 // introduces itself as another node is refused. Clients, which are no node, may have any name.
@@ -32,8 +35,11 @@
 #include <asio/ssl/stream.hpp>
 
 #include <array>
+#include <cstdio>
+#include <cstdlib>
 #include <functional>
 #include <memory>
+#include <stdexcept>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -225,5 +231,56 @@ class certificates final : public real::encryption {
   std::shared_ptr<asio::ssl::context> context_;
   std::string trouble_;
 };
+
+/// For the values of --tls-cert, --tls-key and --tls-ca.
+/// @return null when all are empty. @throws invalid_argument: only some are empty; and as certificates().
+inline std::shared_ptr<certificates> load_certificates(const std::string& certificate, const std::string& key,
+                                                       const std::string& authority) {
+  if (certificate.empty() && key.empty() && authority.empty()) return nullptr;
+  if (certificate.empty() || key.empty() || authority.empty()) {
+    throw std::invalid_argument("--tls-cert, --tls-key and --tls-ca belong together: one is missing");
+  }
+  return std::make_shared<certificates>(certificate, key, authority);
+}
+
+/// Takes `--tls-cert FILE`, `--tls-key FILE` and `--tls-ca FILE` out of `arguments`. Those that are missing are taken
+/// from the environment's LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and LOCKSTEP_TLS_CA.
+/// Result and errors: as load_certificates().
+inline std::shared_ptr<certificates> take_certificates(std::vector<std::string>& arguments) {
+  const auto take = [&arguments](const std::string& flag, const char* variable) {
+    std::string found;
+    if (const char* const set = std::getenv(variable)) found = set;
+    for (std::size_t i = 0; i < arguments.size();) {
+      const std::string& each = arguments[i];
+      const bool has_value = each.starts_with(flag + "=");
+      if (each != flag && !has_value) {
+        ++i;
+        continue;
+      }
+      found = has_value ? each.substr(flag.size() + 1) : i + 1 < arguments.size() ? arguments[i + 1] : "";
+      if (found.empty()) throw std::invalid_argument(flag + " needs a file");
+      const auto at = arguments.begin() + static_cast<std::ptrdiff_t>(i);
+      arguments.erase(at, at + (has_value ? 1 : 2));
+    }
+    return found;
+  };
+  const std::string certificate = take("--tls-cert", "LOCKSTEP_TLS_CERT");
+  const std::string key = take("--tls-key", "LOCKSTEP_TLS_KEY");
+  const std::string authority = take("--tls-ca", "LOCKSTEP_TLS_CA");
+  return load_certificates(certificate, key, authority);
+}
+
+namespace detail {
+inline std::shared_ptr<real::encryption> encryption_of_run(std::vector<std::string>& arguments) {
+  std::shared_ptr<certificates> made = take_certificates(arguments);
+  if (made) {
+    made->on_trouble = [](const std::string& trouble) {
+      std::fprintf(stderr, "%s\n", trouble.empty() ? "renewed certificates are in use" : trouble.c_str());
+    };
+  }
+  return made;
+}
+inline const bool run_takes_flags = (real::detail::take_encryption = &encryption_of_run) != nullptr;
+}  // namespace detail
 
 }  // namespace lockstep::tls

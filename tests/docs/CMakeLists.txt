@@ -24,5 +24,7 @@ if(LOCKSTEP_BUILD_EXAMPLES AND NOT LOCKSTEP_SANITIZE)
   endforeach()
   add_test(NAME docs.mirrored_log COMMAND "${PROJECT_SOURCE_DIR}/examples/mirrored_log/check.sh"
                                           "$<TARGET_FILE:mirrored_log>" "$<TARGET_FILE:lockstep-log>")
-  set_tests_properties(docs.mirrored_log PROPERTIES LABELS e2e TIMEOUT 300)
+  add_test(NAME docs.encrypted_examples COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/encrypted_examples.sh"
+                                                "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+  set_tests_properties(docs.encrypted_examples docs.mirrored_log PROPERTIES LABELS e2e TIMEOUT 300)
 endif()

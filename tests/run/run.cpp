@@ -45,6 +45,39 @@ TEST(run, a_server_takes_the_signal_itself) {
   EXPECT_EQ(steps, "closed");
 }
 
+/// What a program that expects a number prints for these arguments.
+std::string complaint_about(std::vector<const char*> words) {
+  words.insert(words.begin(), "program");
+  testing::internal::CaptureStderr();
+  const int code = run(static_cast<int>(words.size()), words.data(), [](real::env& env, const auto& given) {
+    EXPECT_EQ(given.number(0), 7U);
+    return end_well(env);
+  });
+  const std::string line = testing::internal::GetCapturedStderr();
+  EXPECT_EQ(code, line.empty() ? 0 : 1);
+  return line.substr(line.find(' ') + 1);
+}
+
+TEST(run, names_the_argument_that_is_wrong) {
+  EXPECT_EQ(complaint_about({"7"}), "");
+  EXPECT_EQ(complaint_about({}), "argument 1 must be a number, and is missing\n");
+  EXPECT_EQ(complaint_about({"7x"}), "argument 1 must be a number, not '7x'\n");
+  EXPECT_EQ(complaint_about({"-7"}), "argument 1 must be a number, not '-7'\n");
+}
+
+TEST(run, does_not_start_unencrypted_when_tls_flags_are_incomplete) {
+  EXPECT_EQ(complaint_about({"7", "--tls-key"}), "--tls-key needs a file\n");
+  EXPECT_EQ(complaint_about({"--tls-cert=", "7"}), "--tls-cert needs a file\n");
+  EXPECT_EQ(complaint_about({"--tls-ca=ca.pem", "7"}),
+            "--tls-cert, --tls-key and --tls-ca belong together: one is missing\n");
+}
+
+TEST(run, a_program_without_tls_refuses_the_flags) {
+  const auto linked = std::exchange(real::detail::take_encryption, nullptr);
+  EXPECT_TRUE(complaint_about({"7", "--tls-ca", "ca.pem"}).starts_with("--tls-ca: this program cannot encrypt"));
+  real::detail::take_encryption = linked;
+}
+
 TEST(run_or_throw, throws_what_the_program_throws_and_drops_what_still_waits) {
   const auto leave = [](real::env& env) -> awaitable<void> {
     asio::co_spawn(env.get_executor(), end_well(env), [](std::exception_ptr) {});

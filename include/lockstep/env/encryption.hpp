@@ -11,6 +11,7 @@
 #include <memory>
 #include <string>
 #include <system_error>
+#include <vector>
 
 namespace lockstep::real {
 
@@ -46,5 +47,11 @@ class encryption {
   /// For a new connection. Does not wait.
   virtual std::shared_ptr<encrypted_socket> begin(detail::generic_socket over, side as) = 0;
 };
+
+namespace detail {
+/// Takes --tls-cert, --tls-key and --tls-ca out of a program's arguments. Set in programs that include
+/// lockstep/tls.hpp.
+inline std::shared_ptr<encryption> (*take_encryption)(std::vector<std::string>& arguments) = nullptr;
+}  // namespace detail
 
 }  // namespace lockstep::real
