@@ -58,7 +58,8 @@ function(lockstep_collect_programs directory result)
 endfunction()
 
 file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
-list(REMOVE_ITEM examples common)
+list(REMOVE_ITEM examples common monitoring)
+add_subdirectory(monitoring)  # first: the others call its function
 foreach(example IN LISTS examples)
   # A glob, so that a file that appears later is noticed.
   file(GLOB rules CONFIGURE_DEPENDS ${example}/CMakeLists.txt)

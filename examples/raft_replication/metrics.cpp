@@ -1,49 +1,13 @@
 #include "raft_replication/http.hpp"
 
-#include <prometheus/metric_family.h>
-#include <prometheus/text_serializer.h>
+#include "monitoring/metric_families.hpp"
 
 namespace lockstep::raft_replication {
-
-namespace {
-
-using labels = std::vector<prometheus::ClientMetric::Label>;
-
-class families {
- public:
-  void gauge(const std::string& name, const std::string& help, double value, labels with = {}) {
-    add(name, help, prometheus::MetricType::Gauge, std::move(with)).gauge.value = value;
-  }
-  void counter(const std::string& name, const std::string& help, std::uint64_t value, labels with = {}) {
-    add(name, help, prometheus::MetricType::Counter, std::move(with)).counter.value = static_cast<double>(value);
-  }
-  [[nodiscard]] std::string text() const { return prometheus::TextSerializer().Serialize(all_); }
-
- private:
-  // Metrics of one family follow each other.
-  prometheus::ClientMetric& add(const std::string& name, const std::string& help, prometheus::MetricType type,
-                                labels with) {
-    if (all_.empty() || all_.back().name != name) {
-      prometheus::MetricFamily family;
-      family.name = name;
-      family.help = help;
-      family.type = type;
-      all_.push_back(std::move(family));
-    }
-    prometheus::ClientMetric metric;
-    metric.label = std::move(with);
-    return all_.back().metric.emplace_back(std::move(metric));
-  }
-
-  std::vector<prometheus::MetricFamily> all_;
-};
-
-}  // namespace
 
 std::string metrics_text(const replica& of) {
   const raft::core_status now = of.node().core().status();
   const auto number = [](auto value) { return static_cast<double>(value); };
-  families all;
+  examples::metric_families all;
   for (const raft::role role :
        {raft::role::follower, raft::role::pre_candidate, raft::role::candidate, raft::role::leader}) {
     all.gauge("raft_role", "1 for the node's role", role == now.role ? 1 : 0, {{"role", std::string(name_of(role))}});

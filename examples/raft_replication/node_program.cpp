@@ -65,7 +65,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, node_command command)
   const std::unique_ptr<replica> member = co_await replica::open(env, command.node, told);
   std::unique_ptr<http_server> http;
   if (command.http) {
-    http = std::make_unique<http_server>(env, *member, address(command.node.listen.host, *command.http));
+    http = std::make_unique<http_server>(env, monitor(*member), address(command.node.listen.host, *command.http));
     print_ready({{"raft", command.node.listen}, {"http", http->local_address()}}, data);
   } else {
     print_ready({{"raft", command.node.listen}}, data);
