@@ -29,6 +29,16 @@ struct raft_command_window : testing::Test {
   }
 };
 
+// AddressSanitizer sees what the destructors touch.
+TEST_F(raft_command_window, numbers_and_waits_may_be_destroyed_after_their_window) {
+  auto small = std::make_unique<window_type>(env, 1);
+  for (int i = 0; i < 2; ++i) asio::co_spawn(io, small->enter(time_point::max()), asio::detached);
+  lockstep::test::poll(io);
+  const window_type::number first(*small, 1);
+  EXPECT_EQ(small->queued(), 1U);
+  small.reset();
+}
+
 TEST_F(raft_command_window, those_who_wait_get_their_numbers_in_the_order_of_their_coming) {
   std::vector<std::unique_ptr<window_type::number>> held(9);
   std::vector<lockstep::test::started<void>> all;

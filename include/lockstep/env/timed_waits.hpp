@@ -64,6 +64,8 @@ class single_flight {
  public:
   /// @param env  outlives this.
   explicit single_flight(Env& env) : ended_(env) {}
+  single_flight(const single_flight&) = delete;
+  ~single_flight() { *home_ = nullptr; }
 
   [[nodiscard]] bool is_under_way() const noexcept { return under_way_; }
   /// Until the end of what is under way, however it ends. As timed_waits::wait().
@@ -72,18 +74,21 @@ class single_flight {
   /// The work is under way for as long as this lives. Nothing else is.
   class turn {
    public:
-    explicit turn(single_flight& of) : of_(of) { of_.under_way_ = true; }
+    explicit turn(single_flight& of) : of_(of.home_) { of.under_way_ = true; }
     turn(const turn&) = delete;
     ~turn() {
-      of_.under_way_ = false;
-      of_.ended_.notify_all();
+      if (!*of_) return;
+      (*of_)->under_way_ = false;
+      (*of_)->ended_.notify_all();
     }
 
    private:
-    single_flight& of_;
+    const std::shared_ptr<single_flight*> of_;
   };
 
  private:
+  // Null when this is gone: the end of the executor may destroy a turn later.
+  const std::shared_ptr<single_flight*> home_ = std::make_shared<single_flight*>(this);
   bool under_way_ = false;
   timed_waits<Env> ended_;
 };

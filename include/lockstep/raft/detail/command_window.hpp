@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <list>
+#include <memory>
 #include <set>
 #include <system_error>
 #include <utility>
@@ -20,21 +21,22 @@ class command_window {
   /// A number that is under way until this is destroyed.
   class number {
    public:
-    number(command_window& in, std::uint64_t value) noexcept : of_(in), value_(value) {}
+    number(command_window& in, std::uint64_t value) noexcept : of_(in.home_), value_(value) {}
     number(const number&) = delete;
     ~number() {
-      if (value_ != 0) of_.leave(value_);
+      if (value_ != 0 && *of_) (*of_)->leave(value_);
     }
     [[nodiscard]] std::uint64_t value() const noexcept { return value_; }
 
    private:
-    command_window& of_;
+    const std::shared_ptr<command_window*> of_;
     const std::uint64_t value_;
   };
 
   /// @param env  outlives the window.
   command_window(Env& env, std::uint32_t size) : env_(env), size_(size) {}
   command_window(const command_window&) = delete;
+  ~command_window() { *home_ = nullptr; }
 
   /// The next number, for `number` to hold, when all who asked before have theirs; 0 when there is none by `deadline`.
   /// Cancellation: throws operation_aborted.
@@ -58,13 +60,16 @@ class command_window {
  private:
   // Lies in the frame of enter().
   struct waiting {
-    explicit waiting(command_window& in) : of(in), woken(in.env_), place(in.queue_.insert(in.queue_.end(), this)) {}
+    explicit waiting(command_window& in)
+        : home(in.home_), woken(in.env_), place(in.queue_.insert(in.queue_.end(), this)) {}
     waiting(const waiting&) = delete;
     ~waiting() {
+      if (!*home) return;
+      command_window& of = **home;
       if (place != of.queue_.end()) of.queue_.erase(place);
       if (value != 0) of.leave(value);  // it was cancelled when its turn had come
     }
-    command_window& of;
+    const std::shared_ptr<command_window*> home;
     typename Env::timer woken;
     std::uint64_t value = 0;
     typename std::list<waiting*>::iterator place;
@@ -88,6 +93,8 @@ class command_window {
     }
   }
 
+  // Null when this is gone: the end of the executor destroys coroutine frames in any order.
+  const std::shared_ptr<command_window*> home_ = std::make_shared<command_window*>(this);
   Env& env_;
   const std::uint32_t size_;
   std::uint64_t last_ = 0;
