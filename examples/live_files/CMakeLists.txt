@@ -1,15 +1,21 @@
-# What the programs and the tests need of the example.
-add_library(live_files STATIC content_hash.cpp folder.cpp inbox.cpp machine.cpp node.cpp outbox.cpp reading.cpp seen.cpp
-                              store.cpp tree.cpp watcher.cpp)
-target_link_libraries(live_files PUBLIC raft_replication)
+# What runs in live_node and in the simulator.
+add_library(
+  live_files STATIC
+  content_hash.cpp download.cpp history.cpp ignore.cpp inbox.cpp machine.cpp moment.cpp outbox.cpp placing.cpp
+  posix_folder.cpp reading.cpp replica.cpp restore.cpp scanner.cpp seen.cpp store.cpp transfers.cpp tree.cpp)
+target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 
-find_path(restinio_INCLUDE_DIR restinio/all.hpp REQUIRED)
-find_library(http_parser_LIBRARY http_parser REQUIRED)
-add_executable(live_node http.cpp live_node.cpp)
-target_include_directories(live_node SYSTEM PRIVATE "${restinio_INCLUDE_DIR}")
-target_link_libraries(live_node PRIVATE live_files "${http_parser_LIBRARY}")
+add_executable(live_node live_node.cpp node.cpp status.cpp watcher.cpp)
+target_link_libraries(live_node PRIVATE live_files raft_replication)
+lockstep_add_page(live_node)
 lockstep_join_files(live_node)
 
-add_executable(live_ctl live_ctl.cpp)
+add_executable(live_ctl ctl_history.cpp ctl_status.cpp live_ctl.cpp)
 target_link_libraries(live_ctl PRIVATE live_files)
+lockstep_join_files(live_ctl)
+
+add_executable(simulated_files simulation/memory_disk.cpp simulation/simulated_files.cpp)
+target_link_libraries(simulated_files PRIVATE live_files)
+target_compile_options(simulated_files PRIVATE "$<$<CONFIG:Release>:-O1>")  # compiling takes longer than its test
+lockstep_join_files(simulated_files)

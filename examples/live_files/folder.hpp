@@ -1,41 +1,23 @@
-// folder: the user's files, as a node looks at them and puts them in place. A reader of the folder sees each file old
-// or new, never half; and what a user saves is never overwritten unseen. No link is followed.
+// folder: the file operations that a node needs, on a real directory (posix_folder.hpp) or on a simulated one.
+//
+// Paths are relative, and no link is followed. Failures are thrown as system_error, unless a function returns them.
 #pragma once
 
 #include "live_files/tree.hpp"
 
+#include <lockstep/core/asio_compat.hpp>
+#include <lockstep/core/bytes.hpp>
+
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <system_error>
-#include <utility>
 #include <vector>
-
-#include <unistd.h>
 
 namespace lockstep::live_files {
 
-/// Closed at the end.
-class descriptor {
- public:
-  explicit descriptor(int of = -1) noexcept : fd_(of) {}
-  descriptor(descriptor&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  descriptor& operator=(descriptor&& other) noexcept {
-    std::swap(fd_, other.fd_);
-    return *this;
-  }
-  ~descriptor() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  [[nodiscard]] int get() const noexcept { return fd_; }
-  [[nodiscard]] bool is_open() const noexcept { return fd_ >= 0; }
-
- private:
-  int fd_;
-};
-
-/// What the system says of a path. While it stays equal, the file is unchanged, except within one tick
-/// of the clock.
+/// What stat() tells of a path. While it stays equal, the file is unchanged, except within one tick of the clock.
 struct stamp {
   item_kind kind = item_kind::other;
   std::uint32_t mode = 0;
@@ -43,59 +25,66 @@ struct stamp {
   std::uint64_t size = 0;
   std::int64_t modified_ns = 0;
   std::int64_t changed_ns = 0;
+  std::int64_t born_ns = 0;  ///< tells a reused inode number from its last file; 0: unknown
 
-  /// Likewise, but for being moved.
+  /// Equal, apart from a rename or a new mode.
   [[nodiscard]] bool is_same_file(const stamp& other) const {
-    return kind == other.kind && inode == other.inode &&
-           (kind == item_kind::folder || (size == other.size && modified_ns == other.modified_ns));
+    return kind == other.kind && inode == other.inode && size == other.size && modified_ns == other.modified_ns &&
+           (born_ns == other.born_ns || born_ns == 0 || other.born_ns == 0);
   }
   friend bool operator==(const stamp&, const stamp&) = default;
 };
 
+class open_file {
+ public:
+  virtual ~open_file() = default;
+  [[nodiscard]] virtual stamp look() const = 0;
+  /// @return how many bytes; fewer than `into` takes only at the end of the file.
+  virtual std::size_t read(std::uint64_t offset, mutable_bytes into) const = 0;
+  virtual void write(std::uint64_t offset, bytes_view bytes) = 0;
+  /// What is added is a hole.
+  virtual void resize(std::uint64_t size) = 0;
+  virtual awaitable<void> sync() = 0;
+};
+using file_ptr = std::shared_ptr<open_file>;
+
+enum class move_mode : std::uint8_t { replace, no_replace, exchange };
+
 /// Thread safety: none.
 class folder {
  public:
-  enum class outcome : std::uint8_t {
-    done,
-    edited,   ///< a user was there first: nothing was changed
-    blocked,  ///< the folder above is missing, or this one is not empty
-  };
+  virtual ~folder() = default;
 
-  /// @throws system_error: it cannot be opened.
-  explicit folder(std::string root);
-
-  [[nodiscard]] const std::string& root() const noexcept { return root_; }
-  [[nodiscard]] std::uint64_t inode() const noexcept { return inode_; }
+  [[nodiscard]] virtual std::uint64_t inode() const = 0;
   /// Whether its path still leads to it.
-  [[nodiscard]] bool is_there() const;
+  [[nodiscard]] virtual bool is_there() const = 0;
 
-  /// Nothing: nothing is there.
-  [[nodiscard]] std::optional<stamp> look(const std::string& path) const;
-  /// The names in a folder; "" is the whole one. Empty when it cannot be read.
-  [[nodiscard]] std::vector<std::string> list(const std::string& path) const;
-  /// To read a file. Not open when it cannot be: `ec` says why.
-  [[nodiscard]] descriptor open(const std::string& path, std::error_code& ec) const;
-  [[nodiscard]] std::string target_of(const std::string& path) const;
-  /// Of a file that is open.
-  [[nodiscard]] static std::optional<stamp> look(const descriptor& at);
+  /// @return nothing only when the path certainly does not exist.
+  [[nodiscard]] virtual std::optional<stamp> look(const std::string& path) const = 0;
+  /// The names in a folder; "" is the root. Empty when it does not exist.
+  [[nodiscard]] virtual std::vector<std::string> list(const std::string& path) const = 0;
+  /// For reading. @return null: no file is there.
+  [[nodiscard]] virtual file_ptr open(const std::string& path) const = 0;
+  [[nodiscard]] virtual std::string target_of(const std::string& path) const = 0;
+  /// Whether a program has the file open for writing; false when the system does not tell.
+  [[nodiscard]] virtual bool has_writer(const std::string& path) const = 0;
 
-  /// Puts what lies at `from`, outside of the folder, at `path`, with the attributes of `as`. What was there lies at
-  /// `from` afterwards.
-  /// @param expected  what is there; nothing: nothing is. @param placed  gets what was put there, which a user may have
-  ///   changed again when this returns. @throws system_error.
-  outcome place(const std::string& from, const std::string& path, const item& as, const std::optional<stamp>& expected,
-                stamp& placed);
-  /// Gives a file or a folder the attributes of `as`.
-  outcome set_attributes(const std::string& path, const item& as, const stamp& expected);
-  /// Moves it to `to`, outside of the folder; a folder is removed. @throws system_error.
-  outcome remove(const std::string& path, const std::string& to, const stamp& expected);
+  /// For reading and writing. A file that exists keeps its content.
+  virtual file_ptr create(const std::string& path) = 0;
+  virtual void make_folder(const std::string& path) = 0;
+  virtual void make_link(const std::string& path, const std::string& target) = 0;
+  /// Mode and modification time.
+  virtual void set_attributes(const std::string& path, const item& as) = 0;
+  /// Atomic. @param to  a folder on the same file system.
+  virtual std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) = 0;
+  /// Removes a file, a link or an empty folder.
+  virtual std::error_code erase(const std::string& path) = 0;
 
- private:
-  [[nodiscard]] descriptor parent_of(const std::string& path, std::string& name) const;
-
-  std::string root_;
-  descriptor self_;
-  std::uint64_t inode_ = 0;
+  // Of the whole file system.
+  [[nodiscard]] virtual std::uint64_t free_bytes() const = 0;
+  virtual awaitable<void> sync_all() = 0;
+  /// Changes when the machine restarts, and so whenever unsynced writes may have been lost.
+  [[nodiscard]] virtual std::string boot_id() const = 0;
 };
 
 }  // namespace lockstep::live_files

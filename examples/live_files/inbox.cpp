@@ -1,212 +1,279 @@
 #include "live_files/inbox.hpp"
 
 #include "live_files/content_hash.hpp"
-
-#include <lockstep/core/fields.hpp>
-
-#include <filesystem>
+#include "live_files/reading.hpp"
 
 namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
-using outcome = folder::outcome;
 
-inbox::inbox(workspace& of, bool syncs) : of_(of), syncs_(syncs), news_(of.env), fetches_(of.env.get_executor()) {}
+constexpr std::size_t placed_at_once = 512;
 
-void inbox::add(const std::string& path) {
-  if (due_.insert(path).second) news_.notify_all();
+inbox::inbox(workspace& of, transfers& contents) : of_(of), transfers_(contents), news_(of.on.make_bell()) {
+  transfers_.on_end = std::bind_front(&inbox::end_of_transfer, this);
 }
 
-void inbox::try_later(const std::string& path, const std::string& why) {
-  late_.insert(path);
-  if (!why.empty()) of_.skipped[path] = why;
+// --- what is due ------------------------------------------------------------------------------------------------
+
+void inbox::add(const std::string& path) {
+  late_.erase(path);
+  if (due_.insert(path).second) news_->ring();
+}
+
+void inbox::try_later(const std::string& path, const std::string& why, duration wait) {
+  late_[path] = of_.on.now() + wait;
+  skipped_[path] = why;
+  news_->ring();
+}
+
+/// @return when the next one is due.
+time_point inbox::wake_late() {
+  const time_point now = of_.on.now();
+  time_point next = time_point::max();
+  for (const auto& [path, at] : late_) {
+    if (at <= now) due_.insert(path);
+    next = std::min(next, at);
+  }
+  std::erase_if(late_, [now](const auto& each) { return each.second <= now; });
+  return next;
+}
+
+void inbox::end_of_transfer(const content_hash& hash, const std::string& trouble) {
+  for (auto each = fetching_.lower_bound({hash, ""}); each != fetching_.end() && each->first == hash;) {
+    const item* const wanted = of_.files.all().find(each->second);
+    if (trouble.empty() || !wanted || wanted->hash != hash) {
+      add(each->second);
+    } else {
+      try_later(each->second, trouble, 500ms + pause_for(wanted->size));
+    }
+    each = fetching_.erase(each);
+  }
 }
 
 awaitable<void> inbox::run() {
-  constexpr std::size_t at_once = 256;
-  for (;;) {
-    if (due_.empty()) {
-      const bool is_idle = late_.empty() && fetching_.empty() && of_.busy.empty();
-      if (is_idle) of_.contents.clear();
-      const std::error_code ended = co_await news_.wait(late_.empty() ? time_point::max() : of_.env.now() + 100ms);
-      if (is_cancelled(ended)) co_return;
-      due_.merge(late_);
-      late_.clear();
+  for (time_point removed_at = of_.on.now();;) {
+    const time_point next = wake_late();
+    if (due_.empty() && to_remove_.empty()) {
+      co_await news_->wait(next);
       continue;
     }
-    // What is to be there from the top down, then what is to go from below.
-    std::vector<std::string> there;
-    std::vector<std::string> gone;
-    while (!due_.empty() && there.size() + gone.size() < at_once) {
-      std::string path = std::move(due_.extract(due_.begin()).value());
-      (of_.files.all().find(path) ? there : gone).push_back(std::move(path));
-    }
-    std::vector<ready_file> ready;
-    for (const std::string& path : there) place_now(path, ready);
-    under_way_ = ready.size() + gone.size();
-    if (syncs_) {
-      task_group syncing(of_.env.get_executor());
-      for (const ready_file& each : ready) syncing.spawn(sync(each.at));
-      co_await syncing.join_passing_cancellation();
-    }
-    for (const ready_file& each : ready) move_in(each);
-    for (auto path = gone.rbegin(); path != gone.rend(); ++path) place_now(*path, ready);
-    under_way_ = 0;
-    co_await asio::post(of_.env.get_executor(), use_awaitable);  // others have their turn
+    if (to_remove_.empty()) removed_at = of_.on.now();
+    co_await place_some();
+    if (due_.empty() || of_.on.now() > removed_at + 5s) remove_some();
+    co_await of_.on.yield();
   }
 }
 
-awaitable<void> inbox::sync(std::string path) {
-  std::error_code ec;
-  real::file open = of_.env.open(path, open_mode::read, ec);
-  if (!ec) (void)co_await open.datasync(sync_on::disk_thread);
+/// One path's failure does not stop the others.
+void inbox::attempt(const std::string& path, const std::function<void()>& step) {
+  try {
+    step();
+  } catch (const std::system_error& error) {
+    try_later(path, error.what(), 500ms);
+  }
 }
 
-/// Does what takes no time; a file that has to be synced first is added to `ready`.
-void inbox::place_now(const std::string& path, std::vector<ready_file>& ready) {
-  if (of_.busy.contains(path)) return;  // it comes again
+/// From the top down.
+awaitable<void> inbox::place_some() {
+  std::vector<ready_item> ready;
+  for (std::size_t left = placed_at_once; left != 0 && !due_.empty(); --left) {
+    const std::string path = std::move(due_.extract(due_.begin()).value());
+    attempt(path, [&] { update(path, ready); });
+  }
+  under_way_ = ready.size();
+  std::string trouble;
+  try {
+    if (of_.options.syncs) co_await sync(ready);
+  } catch (const std::system_error& error) {
+    trouble = reason_of(error);
+  }
+  for (const ready_item& each : ready) {
+    try {
+      if (trouble.empty()) {
+        move_in(each);
+        continue;
+      }
+      try_later(each.path, trouble);
+    } catch (const std::system_error& error) {
+      try_later(each.path, error.what(), 500ms + pause_for(each.is.size));
+    }
+    of_.contents.rescue(each.at.path);
+  }
+  under_way_ = 0;
+}
+
+awaitable<void> inbox::sync(const std::vector<ready_item>& all) {
+  constexpr std::size_t many = 8;  // one sync of the file system is cheaper then
+  if (all.size() > many) co_return co_await of_.state.sync_all();
+  for (const ready_item& each : all) {
+    const file_ptr file = of_.state.open(each.at.path);
+    if (file) co_await file->sync();
+  }
+}
+
+/// From below.
+void inbox::remove_some() {
+  for (std::size_t left = placed_at_once; left != 0 && !to_remove_.empty(); --left) {
+    const std::string path = std::move(to_remove_.extract(std::prev(to_remove_.end())).value());
+    attempt(path, [&] { remove(path); });
+  }
+}
+
+// --- one path ---------------------------------------------------------------------------------------------------
+
+/// Whether the folder is behind the tree. A user's edit goes to the scanner first, which hands the path back.
+bool inbox::needs_change(const std::string& path) {
   const item* const wanted = of_.files.all().find(path);
-  const known_item* const known = of_.known->find(path);
+  const known_item* const known = of_.known.find(path);
+  if (wanted && of_.ignores(path, wanted->kind)) {
+    const std::size_t slash = path.rfind('/');
+    if (slash == std::string::npos || !of_.ignores(path.substr(0, slash), item_kind::folder))
+      skipped_[path] = "ignored";
+    return false;
+  }
+  const bool is_current = wanted ? known && known->version == wanted->version : !known;
+  if (is_current || of_.busy.contains(path)) {
+    skipped_.erase(path);
+    return false;
+  }
+  // With a blank stamp the file counts as edited, and is sent again.
+  if (known && of_.files.was_overtaken(path, known->version)) {
+    of_.known.set(path, {{}, {}, known->version});
+    of_.look_at(path, hint::written);
+    return false;
+  }
   const std::optional<stamp> disk = of_.users.look(path);
-  const bool is_as_known = known ? disk && disk->is_same_file(known->disk) : !disk;
-  if (!is_as_known) return of_.look_at(path, hint::found);
-  if (wanted ? known && known->version == wanted->version : !known) return;
-  try {
-    if (!wanted) return remove(path, *known);
-    if (known && known->disk.kind == wanted->kind && known->hash == wanted->hash && wanted->kind != item_kind::link) {
-      if (of_.users.set_attributes(path, *wanted, known->disk) != outcome::done) return of_.look_at(path, hint::found);
-      stamp placed = known->disk;
-      placed.modified_ns = wanted->modified_ns;
-      return note(path, *wanted, placed);
-    }
-    std::string from = prepare(path, *wanted);
-    if (!from.empty()) ready.push_back({path, std::move(from), wanted->version});
-  } catch (const std::system_error& error) {
-    try_later(path, error.what());
-  }
+  if (!of_.known.is_in_doubt(path) && (known ? disk && is_untouched(path, *known, *disk) : !disk)) return true;
+  skipped_.erase(path);
+  of_.look_at(path, hint::found);
+  return false;
 }
 
-/// @return where the item lies, to be moved in; empty: it is not there yet.
-std::string inbox::prepare(const std::string& path, const item& is) {
-  std::string made;
-  if (is.kind == item_kind::folder) {
-    made = of_.contents.temporary();
-    std::filesystem::create_directory(made);
-  } else if (is.kind == item_kind::link) {
-    made = of_.contents.temporary();
-    std::filesystem::create_symlink(is.target, made);
-  } else if (of_.contents.has(is.hash)) {
-    made = of_.contents.take(is.hash, of_.files.all().count(is.hash) > 1);
-  } else if (std::string same = take_from_folder(is.hash); !same.empty()) {
-    made = std::move(same);
-  } else if (fetching_.insert(is.hash).second) {
-    fetches_.spawn(fetch(is.hash, is.size));
-  }
-  if (made.empty()) try_later(path, of_.contents.failure() ? of_.contents.failure().message() : "");
-  return made;
+bool inbox::is_untouched(const std::string& path, const known_item& known, const stamp& disk) const {
+  if (disk == known.disk) return true;
+  if (!disk.is_same_file(known.disk) || disk.mode != known.disk.mode || disk.size > largest_inside) return false;
+  const file_ptr file = of_.users.open(path);
+  return file && hash_at_once(*file) == known.hash;
 }
 
-/// A file that was renamed elsewhere keeps its bytes here too.
-std::string inbox::take_from_folder(const content_hash& hash) {
-  std::string to = of_.contents.temporary();
-  for (const std::string& path : of_.known->files_with(hash)) {
-    if (of_.files.all().find(path) || of_.busy.contains(path)) continue;
-    if (of_.users.remove(path, to, of_.known->find(path)->disk) != outcome::done) continue;
-    of_.forget(path);
-    return to;
-  }
-  const descriptor same = of_.open_known(hash);
-  const std::optional<stamp> before = same.is_open() ? folder::look(same) : std::nullopt;
-  if (!before || !of_.contents.copy(same.get(), to)) return std::string();
-  if (folder::look(same) == before) return to;
-  std::filesystem::remove(to);  // a user has written to it meanwhile
-  return std::string();
-}
-
-void inbox::move_in(const ready_file& one) {
-  const auto& [path, from, version] = one;
+/// Does what needs no sync, and adds the rest to `ready`.
+void inbox::update(const std::string& path, std::vector<ready_item>& ready) {
+  if (!needs_change(path)) return;
   const item* const wanted = of_.files.all().find(path);
-  const known_item* const known = of_.known->find(path);
-  const known_item before = known ? *known : known_item();
-  if (!wanted || wanted->version != version || of_.busy.contains(path)) {  // changed while it was synced
-    std::filesystem::remove_all(from);
-    return add(path);
+  const known_item* const known = of_.known.find(path);
+  if (!wanted) {
+    to_remove_.insert(path);
+  } else if (known && known->disk.kind == wanted->kind && known->hash == wanted->hash &&
+             wanted->kind != item_kind::link) {
+    of_.users.set_attributes(path, *wanted);
+    stamp placed = known->disk;
+    placed.mode = wanted->mode;
+    placed.modified_ns = wanted->modified_ns;
+    note(path, *wanted, placed);
+  } else if (known && known->disk.kind == item_kind::file && of_.users.has_writer(path)) {
+    (void)is_done(path, placement::in_use);
+  } else if (wanted->kind == item_kind::file) {
+    if (std::optional<ready_item> file = prepare_file(path, *wanted)) ready.push_back(std::move(*file));
+  } else {
+    const side_path at = of_.contents.temporary();
+    if (wanted->kind == item_kind::folder) of_.state.make_folder(at.path);
+    if (wanted->kind == item_kind::link) of_.state.make_link(at.path, wanted->target);
+    ready.push_back({path, at, *wanted, store::use::fresh});
   }
-  try {
-    stamp placed;
-    const outcome done =
-        of_.users.place(from, path, *wanted, known ? std::optional(known->disk) : std::nullopt, placed);
-    if (done == outcome::done) note(path, *wanted, placed);
-    if (done == outcome::edited) of_.look_at(path, hint::found);
-    if (done == outcome::blocked) try_later(path, "");
-    if (done == outcome::done && known) return drop(from, before);
-  } catch (const std::system_error& error) {
-    try_later(path, error.what());
+}
+
+/// @return nothing: a transfer has to bring the content first.
+std::optional<inbox::ready_item> inbox::prepare_file(const std::string& path, const item& is) {
+  const side_path at = of_.contents.temporary();
+  for (const std::string& old : of_.known.files_with(is.hash)) {  // a file that was renamed is renamed here too
+    if (of_.files.all().find(old) || !needs_change(old)) continue;
+    if (move_out_of(of_.users, old, at, *of_.known.find(old)) != placement::done) continue;
+    of_.forget(old);
+    return ready_item{path, at, is, store::use::kept};
   }
-  std::error_code ignored;
-  std::filesystem::remove_all(from, ignored);
+  const bool is_small = is.size <= largest_inside;
+  const bool stays = is_small && of_.files.all().count(is.hash) > 1;
+  if (of_.contents.has_fresh(is.hash) && !stays)
+    return ready_item{path, of_.contents.take(is.hash), is, store::use::fresh};
+  for (const file_ptr& source : is_small ? transfers_.local_sources(is.hash) : std::vector<file_ptr>()) {
+    const std::string content = read_start(*source, is.size);
+    if (hash_of(as_bytes(content)) != is.hash) continue;
+    return ready_item{path, of_.contents.temporary_with(as_bytes(content)), is, store::use::fresh};
+  }
+  fetching_.emplace(is.hash, path);
+  transfers_.start({is.hash, is.size, path, is.author});
+  return std::nullopt;
+}
+
+void inbox::move_in(const ready_item& one) {
+  const std::string& path = one.path;
+  const item* const wanted = of_.files.all().find(path);
+  const known_item* const known = of_.known.find(path);
+  // A version that was superseded during the sync is placed all the same: a file that changes all the time must arrive.
+  const bool is_newer = wanted && (!known || known->version < one.is.version);
+  if (!is_newer || !needs_change(path)) return of_.contents.keep(one.is.hash, one.at.path, one.content);
+  of_.state.set_attributes(one.at.path, one.is);
+  const stamp placed = of_.state.look(one.at.path).value_or(stamp());
+  const placement result = move_into(of_.users, path, one.at, known);
+  if (!is_done(path, result)) {
+    // After an exchange that was undone, a user may have written to it.
+    if (of_.state.look(one.at.path) != placed) return of_.contents.rescue(one.at.path);
+    return of_.contents.keep(one.is.hash, one.at.path, one.content);
+  }
+  const std::optional<content_hash> replaced = known ? std::optional(known->hash) : std::nullopt;
+  note(path, one.is, placed);
+  if (replaced) of_.contents.keep(*replaced, one.at.path, store::use::kept);
+}
+
+void inbox::remove(const std::string& path) {
+  if (of_.files.all().find(path) || !needs_change(path)) return;
+  const known_item was = *of_.known.find(path);
+  const side_path to = of_.contents.temporary();
+  if (!is_done(path, move_out_of(of_.users, path, to, was))) return;
+  of_.forget(path);
+  skipped_.erase(path);
+  of_.contents.keep(was.hash, to.path, store::use::kept);
+}
+
+/// Arranges the next attempt if it is not.
+bool inbox::is_done(const std::string& path, placement result) {
+  switch (result) {
+    case placement::done: return true;
+    case placement::edited: of_.look_at(path, hint::written); break;
+    case placement::in_use: try_later(path, "a program has it open for writing"); break;
+    case placement::no_parent: try_later(path, "the folder above it is missing"); break;
+    case placement::not_empty:
+      try_later(path, "deleted on another node, but not empty here");
+      set_aside_leftovers(path);
+  }
+  return false;
+}
+
+/// Moves what is never sent out of a deleted folder, to history/INDEX/PATH in the node's directory.
+void inbox::set_aside_leftovers(const std::string& path) {
+  for (const std::string& name : of_.users.list(path)) {
+    const std::string below = join_path(path, name);
+    const std::optional<stamp> is = of_.users.look(below);
+    if (!is || (is->kind != item_kind::other && !of_.ignores(below, is->kind))) continue;
+    std::string to = "history/" + std::to_string(of_.on.applied()) + "/" + below;
+    for (std::size_t slash = to.find('/'); slash != std::string::npos; slash = to.find('/', slash + 1)) {
+      if (!of_.state.look(to.substr(0, slash))) of_.state.make_folder(to.substr(0, slash));
+    }
+    while (of_.state.look(to)) to += "~";
+    if (const auto failed = of_.users.move(below, of_.state, to, move_mode::no_replace))
+      throw std::system_error(failed);
+    of_.look_at(below, hint::found);
+  }
 }
 
 /// @param placed  what this node has put there, or left there.
 void inbox::note(const std::string& path, const item& is, const stamp& placed) {
-  of_.skipped.erase(path);
+  skipped_.erase(path);
   const std::optional<stamp> now = of_.users.look(path);
   // A user may have changed it again: that is an edit, and not what was put there.
-  const bool is_untouched = now && now->is_same_file(placed);
-  of_.known->set(path, {is_untouched ? *now : placed, is.hash, is.version});
-  if (!is_untouched) of_.look_at(path, hint::written);
-}
-
-/// What came out of the folder may have its place under another name.
-void inbox::drop(const std::string& at, const known_item& was) {
-  const bool is_wanted = was.disk.kind == item_kind::file && of_.files.all().has_content(was.hash);
-  if (is_wanted && !of_.contents.has(was.hash)) return of_.contents.keep(was.hash, at);
-  std::error_code ignored;
-  std::filesystem::remove_all(at, ignored);
-}
-
-void inbox::remove(const std::string& path, const known_item& known) {
-  const std::string to = of_.contents.temporary();
-  const known_item before = known;
-  const outcome done = of_.users.remove(path, to, before.disk);
-  if (done == outcome::edited) return of_.look_at(path, hint::found);
-  if (done == outcome::blocked) return try_later(path, "");
-  of_.forget(path);
-  of_.skipped.erase(path);
-  if (before.disk.kind != item_kind::folder) drop(to, before);
-}
-
-/// From any other node that has it.
-awaitable<void> inbox::fetch(content_hash hash, std::uint64_t size) {
-  const std::string to = of_.contents.temporary();
-  const std::map<node_id, std::string> members = of_.member->node().core().members().addresses;
-  for (const auto& [id, where] : members) {
-    if (id == of_.id) continue;
-    content_hasher hasher;
-    std::uint64_t at = 0;
-    for (bool goes_on = of_.contents.write(to, 0, {}, true); goes_on && at < size;) {
-      byte_buffer asked;
-      field_writer(asked).number(hash.low).number(hash.high).number(at);
-      byte_buffer bytes;
-      const rpc_status status = co_await of_.member->call(id, content_method, asked.view(), bytes, 5s);
-      goes_on = status.ok() && !bytes.empty() && of_.contents.write(to, at, bytes.view(), false);
-      hasher.add(bytes.view());
-      at += bytes.size();
-    }
-    if (at == size && hasher.result() == hash) {
-      of_.contents.keep(hash, to);
-      break;
-    }
-  }
-  std::error_code ignored;
-  std::filesystem::remove(to, ignored);
-  if (!of_.contents.has(hash)) {  // not at once again
-    real::env::timer pause(of_.env);
-    pause.expires_after(1s);
-    if (co_await pause.wait()) co_return;
-  }
-  fetching_.erase(hash);
-  news_.notify_all();
+  const bool is_as_placed = now && now->is_same_file(placed) && now->mode == placed.mode;
+  of_.known.set(path, {is_as_placed ? *now : placed, is.hash, is.version});
+  if (!is_as_placed) of_.look_at(path, hint::written);
 }
 
 }  // namespace lockstep::live_files

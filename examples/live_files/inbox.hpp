@@ -1,66 +1,65 @@
 // inbox: puts what the group has agreed on into a node's folder.
 #pragma once
 
-#include "live_files/workspace.hpp"
-
-#include <lockstep/core/task_group.hpp>
-#include <lockstep/env/timed_waits.hpp>
-
-#include <cstddef>
-#include <map>
-#include <optional>
-#include <set>
-#include <string>
-#include <vector>
+#include "live_files/transfers.hpp"
 
 namespace lockstep::live_files {
 
 /// Thread safety: none.
 class inbox {
  public:
-  /// @param of  outlives it. @param syncs  whether a file is durable before it is in its place.
-  inbox(workspace& of, bool syncs);
+  /// @param of, contents  outlive it.
+  inbox(workspace& of, transfers& contents);
 
   /// Compares a path with the tree soon.
   void add(const std::string& path);
   /// Until cancelled.
   awaitable<void> run();
-  /// Ends what run() has begun and left. After it.
-  awaitable<void> close() {
-    fetches_.cancel();
-    return fetches_.join();
+
+  [[nodiscard]] std::size_t waiting() const noexcept {
+    return due_.size() + to_remove_.size() + late_.size() + fetching_.size() + under_way_;
   }
-  [[nodiscard]] std::size_t waiting() const noexcept { return due_.size() + late_.size() + under_way_; }
-  /// What could not be put in place yet.
-  [[nodiscard]] const std::set<std::string>& late() const noexcept { return late_; }
+  /// What could not be placed yet, with the time of the next attempt.
+  [[nodiscard]] const std::map<std::string, time_point>& late() const noexcept { return late_; }
+  /// Paths that are not placed, and why.
+  [[nodiscard]] const std::map<std::string, std::string>& skipped() const noexcept { return skipped_; }
 
  private:
-  // A file that lies beside the folder, ready to be moved.
-  struct ready_file {
+  // An item that lies beside the folder, ready to be moved in.
+  struct ready_item {
     std::string path;
-    std::string at;
-    index_t version;
+    side_path at;
+    item is;
+    store::use content;
   };
 
-  void place_now(const std::string& path, std::vector<ready_file>& ready);
-  void remove(const std::string& path, const known_item& known);
-  void move_in(const ready_file& one);
+  time_point wake_late();
+  awaitable<void> place_some();
+  awaitable<void> sync(const std::vector<ready_item>& all);
+  void remove_some();
+  void attempt(const std::string& path, const std::function<void()>& step);
+  void try_later(const std::string& path, const std::string& why, duration wait = std::chrono::milliseconds(100));
+  void end_of_transfer(const content_hash& hash, const std::string& trouble);
+
+  bool needs_change(const std::string& path);
+  [[nodiscard]] bool is_untouched(const std::string& path, const known_item& known, const stamp& disk) const;
+  void update(const std::string& path, std::vector<ready_item>& ready);
+  std::optional<ready_item> prepare_file(const std::string& path, const item& is);
+  void move_in(const ready_item& one);
+  void remove(const std::string& path);
+  bool is_done(const std::string& path, placement result);
+  void set_aside_leftovers(const std::string& path);
   void note(const std::string& path, const item& is, const stamp& placed);
-  void drop(const std::string& at, const known_item& was);
-  std::string prepare(const std::string& path, const item& is);
-  std::string take_from_folder(const content_hash& hash);
-  awaitable<void> sync(std::string path);
-  awaitable<void> fetch(content_hash hash, std::uint64_t size);
-  void try_later(const std::string& path, const std::string& why);
 
   workspace& of_;
-  const bool syncs_;
+  transfers& transfers_;
+  const std::unique_ptr<bell> news_;
   std::set<std::string> due_;
-  std::set<std::string> late_;  // what could not be done is tried again
+  std::set<std::string> to_remove_;  // after all of due_, which may take their files under new names
+  std::map<std::string, time_point> late_;
+  std::set<std::pair<content_hash, std::string>> fetching_;
+  std::map<std::string, std::string> skipped_;
   std::size_t under_way_ = 0;
-  std::set<content_hash> fetching_;
-  timed_waits<real::env> news_;
-  task_group fetches_;
 };
 
 }  // namespace lockstep::live_files

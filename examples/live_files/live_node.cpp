@@ -4,7 +4,7 @@
 #include "common/logging.hpp"
 #include "common/ready.hpp"
 #include "common/run.hpp"
-#include "live_files/http.hpp"
+#include "common/text_input.hpp"
 #include "live_files/node.hpp"
 #include "raft_replication/topology.hpp"
 
@@ -26,7 +26,15 @@ struct node_command {
   std::optional<address> listen;
   std::vector<std::string> peers;
   std::optional<std::uint16_t> http;
+  std::string ignore_file;
+  std::vector<std::string> patterns;
 };
+
+void read_patterns(const std::string& path, live_files::ignore_rules& into) try {
+  into.add_lines(read_text(path));
+} catch (const std::exception& error) {
+  throw usage_error(std::string("--ignore-from: ") + error.what());
+}
 
 void check(node_command& command) {
   live_files::node_options& with = command.node;
@@ -39,7 +47,9 @@ void check(node_command& command) {
   if (with.state.empty()) with.state = (folder.parent_path() / ".replication" / folder.filename()).string();
   const auto way = std::filesystem::absolute(with.state).lexically_normal().lexically_relative(folder);
   if (*way.begin() != "..") throw usage_error("--state " + with.state + ": must be outside of --folder");
+  if (!command.ignore_file.empty()) read_patterns(command.ignore_file, with.ignored);
   try {
+    for (const std::string& each : command.patterns) with.ignored.add(each);
     with.peers = raft_replication::parse_peers(command.peers);
     raft_replication::check_peers(with.peers, with.id, with.listen);
   } catch (const std::invalid_argument& error) {
@@ -64,17 +74,17 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   }
   const real::file_lock only_process = raft::lock_node_directory(env, options.state);
   const std::unique_ptr<node> self = co_await node::open(env, options, log);
-  std::optional<live_files::http_server> http;
+  std::optional<http_server> http;
   if (command.http) {
     const address monitoring(options.listen.host, *command.http);
-    http.emplace(env, *self, monitoring);
-    print_ready({{"node", options.listen}, {"http", monitoring}}, users);
+    http.emplace(env, self->monitor(), monitoring);
+    print_ready({{"node", options.listen}, {"http", http->local_address()}}, users);
   } else {
     print_ready({{"node", options.listen}}, users);
   }
   first_failure failure;
   co_await failure.of(signal.serve(*self));
-  if (http) http->close();
+  if (http) co_await failure.of(http->close());
   co_await failure.of(self->close());
   failure.rethrow();
 }
@@ -107,7 +117,15 @@ int main(int argc, char** argv) {
   add_path(root, "--folder", with.folder, "The folder; created when missing");
   add_path(root, "--state", with.state, "What the node keeps for itself, on the same file system")
       ->default_str("FOLDER/../.replication/NAME");
-  add_port(root, "--http", command.http, "Serve /status, /healthz and /readyz on this port");
+  root.add_option("--ignore", command.patterns,
+                  "Neither send nor receive these paths, as in .gitignore; may be repeated")
+      ->type_name("PATTERN")
+      ->expected(1)
+      ->allow_extra_args(false)
+      ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
+  add_path(root, "--ignore-from", command.ignore_file, "A file of such patterns, read at the start");
+  add_size(root, "--history", with.history_bytes, "Disk space for old versions");
+  add_port(root, "--http", command.http, "Serve a live page, /metrics, /status, /healthz and /readyz on this port");
   root.add_option("--cluster", with.cluster, "Name of the group; others are refused")->capture_default_str();
   add_choice(root, "--sync", with.sync,
              {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},

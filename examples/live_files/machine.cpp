@@ -1,7 +1,8 @@
 #include "live_files/machine.hpp"
 
+#include "live_files/protocol.hpp"
+
 #include <lockstep/core/endian.hpp>
-#include <lockstep/core/values.hpp>
 
 #include <array>
 
@@ -10,20 +11,41 @@ namespace {
 
 constexpr std::uint8_t piece_command = 1;
 constexpr std::uint8_t change_command = 2;
-constexpr std::uint32_t snapshot_version = 1;
+constexpr std::uint32_t snapshot_version = 2;
+
+struct snapshot_head {
+  history::horizon begin;
+  std::uint64_t events = 0;
+};
 
 template <class T>
-byte_buffer command_of(std::uint8_t kind, const T& value) {
-  byte_buffer bytes;
-  field_writer(bytes).number(kind);
-  write_value(bytes, value);
-  return bytes;
+void append_sized(byte_buffer& to, const T& value) {
+  const byte_buffer one = encoded(value);
+  field_writer(to).number(static_cast<std::uint32_t>(one.size()));
+  to.append(one.view());
+}
+
+/// @return false at the end of the snapshot.
+awaitable<bool> read_sized(raft::snapshot_source& from, byte_buffer& into) {
+  std::array<std::byte, 4> number;
+  into.clear();
+  const std::size_t count = co_await from.read(mutable_bytes(number).first(1));
+  if (count == 0) co_return false;
+  co_await raft::read_whole(from, mutable_bytes(number).subspan(1));
+  const std::size_t size = load_le<std::uint32_t>(number.data());
+  const mutable_bytes room(into.extend(size), size);
+  co_await raft::read_whole(from, room);
+  co_return true;
 }
 
 }  // namespace
 
-byte_buffer to_command(const piece& of) { return command_of(piece_command, of); }
-byte_buffer to_command(const change& of) { return command_of(change_command, of); }
+byte_buffer to_command(const change& of) {
+  byte_buffer bytes;
+  field_writer(bytes).number(change_command);
+  write_value(bytes, of);
+  return bytes;
+}
 
 void machine::apply(const raft::entry& next, byte_buffer& result) {
   if (next.payload.empty()) return;
@@ -35,62 +57,70 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
   }
   const std::optional<change> all = kind == change_command ? read_value<change>(rest) : std::nullopt;
   if (!all) return;
-  std::vector<std::string> changed;
+  std::vector<difference> changed;
   const std::vector<verdict> verdicts = tree_.apply(*all, next.at.index, changed);
   keep_contents(*all, verdicts);
   write_value(result, verdicts);
-  for (const std::string& each : changed) on_changed(each);
+  if (all->author == id_) own_session_ = std::max(own_session_, next.session);
+  const bool is_stale = all->author == id_ && next.session < own_session_;
+  for (difference& each : changed) {
+    if (is_stale && each.before && each.before->version > own_session_)
+      overtaken_.emplace(each.path, each.before->version);
+    on_changed(each.path);
+    history_.add({next.at.index, next.time_ns, all->author, std::move(each.path), each.before, each.after});
+  }
 }
 
-/// What this node has sent itself is in its folder.
+/// The author keeps its own too, for the history: the users of all nodes may overwrite their files in place.
 void machine::keep_contents(const change& of, const std::vector<verdict>& verdicts) {
+  const store::use as = of.author == id_ ? store::use::kept : store::use::fresh;
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     const edit& each = of.edits[i];
     const bool is_in = verdicts[i].is == verdict::what::taken || verdicts[i].is == verdict::what::kept_elsewhere;
     if (!is_in || !each.is || each.is->kind != item_kind::file) continue;
-    if (each.way == content_way::pieces) contents_.finish(each.upload, each.pieces, each.is->hash, each.is->size);
-    if (each.way == content_way::inside && of.author != id_) contents_.put(each.is->hash, as_bytes(each.content));
+    if (each.way == content_way::pieces) contents_.finish(each.upload, each.is->hash, each.is->size);
+    if (each.way == content_way::inside) contents_.put(each.is->hash, as_bytes(each.content), as);
   }
 }
 
-// | version u32 | then for each item: its size u32, and a pair of path and item as a value |
+// | version u32 | snapshot_head | its events | pairs of path and item |, each value behind its size (u32).
+// Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
-  const tree::items now = tree_.all();
+  byte_buffer all;
+  field_writer(all).number(snapshot_version);
+  append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
+  for (const event& each : history_.all()) append_sized(all, each);
+  for (const auto& each : tree_.all()) append_sized(all, std::pair<std::string, item>(each));
   co_await contents_.sync();  // the log that has them may go
-  byte_buffer piece;
-  field_writer(piece).number(snapshot_version);
-  constexpr std::size_t at_once = 64 * 1024;
-  for (const auto& each : now) {
-    byte_buffer one;
-    write_value(one, std::pair<std::string, item>(each));
-    field_writer(piece).number(static_cast<std::uint32_t>(one.size()));
-    piece.append(one.view());
-    if (piece.size() < at_once) continue;
-    co_await to.write(piece.view());
-    piece.clear();
+  for (std::size_t at = 0; at < all.size(); at += block_bytes) {
+    co_await to.write(all.view().subspan(at, std::min(block_bytes, all.size() - at)));
   }
-  co_await to.write(piece.view());
 }
 
 awaitable<void> machine::restore(raft::snapshot_source& from) {
   std::array<std::byte, 4> number;
   co_await raft::read_whole(from, number);
-  if (load_le<std::uint32_t>(number.data()) != snapshot_version) {
-    throw std::system_error(errc::malformed, "the snapshot is of a later version");
+  const auto version = load_le<std::uint32_t>(number.data());
+  if (version > snapshot_version) throw std::system_error(errc::malformed, "the snapshot is of a later version");
+  byte_buffer one;
+  snapshot_head head{history::unknown, 0};
+  if (version > 1) {
+    (void)co_await read_sized(from, one);
+    head = decoded<snapshot_head>(one.view());
   }
+  history past(head.begin);
   tree::items read;
-  for (;;) {
-    const std::size_t count = co_await from.read(mutable_bytes(number).first(1));
-    if (count == 0) break;
-    co_await raft::read_whole(from, mutable_bytes(number).subspan(1));
-    byte_buffer one;
-    const std::size_t size = load_le<std::uint32_t>(number.data());
-    const mutable_bytes room(one.extend(size), size);
-    co_await raft::read_whole(from, room);
-    auto found = read_value<std::pair<std::string, item>>(one.view());
-    if (!found) throw std::system_error(errc::malformed, "the snapshot of a folder");
-    read.insert(std::move(*found));
+  for (std::uint64_t count = 0;; ++count) {
+    const bool has_more = co_await read_sized(from, one);
+    if (!has_more) break;
+    if (count < head.events) {
+      past.add(decoded<event>(one.view()));
+    } else {
+      read.insert(decoded<std::pair<std::string, item>>(one.view()));
+    }
   }
+  if (!history_.all().empty()) co_await contents_.sync();  // the log that has them goes
+  history_ = std::move(past);
   const tree::items before = tree_.all();
   tree_.replace(std::move(read));
   for (const auto& [path, each] : before) on_changed(path);

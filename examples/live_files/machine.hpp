@@ -1,9 +1,10 @@
 // machine: the tree as a Raft group replicates it. A command is one of
-//   | 1 u8 | piece |      part of a larger file
+//   | 1 u8 | piece |      part of a larger file; written by older versions only
 //   | 2 u8 | change |     the answer is a list of verdicts
 // both written as values (core/values.hpp).
 #pragma once
 
+#include "live_files/history.hpp"
 #include "live_files/store.hpp"
 #include "live_files/tree.hpp"
 
@@ -20,13 +21,12 @@ struct piece {
   std::string bytes;
 };
 
-byte_buffer to_command(const piece& of);
 byte_buffer to_command(const change& of);
 
 /// Thread safety: none.
 class machine {
  public:
-  /// @param contents  outlives it; gets what other nodes have sent. @param id  this node's.
+  /// @param contents  outlives it; gets the contents that come in the log. @param id  this node's.
   machine(store& contents, node_id id) : contents_(contents), id_(id) {}
 
   /// Called with each path whose item has changed. Before the node is opened.
@@ -37,6 +37,11 @@ class machine {
   awaitable<void> restore(raft::snapshot_source& from);
 
   [[nodiscard]] const tree& all() const noexcept { return tree_; }
+  [[nodiscard]] const history& past() const noexcept { return history_; }
+
+  /// Whether this node's own edit with that version was replaced by an older one, which a killed process of this node
+  /// still had in the network. True once.
+  bool was_overtaken(const std::string& path, index_t version) { return overtaken_.erase({path, version}) != 0; }
 
  private:
   void keep_contents(const change& of, const std::vector<verdict>& verdicts);
@@ -44,6 +49,9 @@ class machine {
   store& contents_;
   const node_id id_;
   tree tree_;
+  history history_;
+  index_t own_session_ = 0;  // the newest; its id is the index at which it was opened
+  std::set<std::pair<std::string, index_t>> overtaken_;
 };
 
 }  // namespace lockstep::live_files

@@ -1,30 +1,18 @@
-// node: one of the nodes that keep their folders equal. It puts the blocks together.
+// node: a replica on a real folder, with inotify and a server.
 #pragma once
 
-#include "live_files/inbox.hpp"
-#include "live_files/outbox.hpp"
+#include "live_files/hosted_replica.hpp"
+#include "live_files/posix_folder.hpp"
 #include "live_files/watcher.hpp"
-#include "live_files/workspace.hpp"
-
-#include <lockstep/log/options.hpp>
-#include <lockstep/rpc/server.hpp>
+#include "monitoring/http_server.hpp"
 
 #include <spdlog/spdlog.h>
-#include <nlohmann/json.hpp>
-
-#include <map>
-#include <memory>
-#include <optional>
-#include <string>
 
 namespace lockstep::live_files {
 
-inline constexpr const char* default_cluster = "live_files";
-
-struct node_options {
+struct node_options : replica_options {
   node_options() {}
 
-  node_id id = 0;
   address listen;
   std::map<node_id, std::string> peers;  ///< all nodes, this one too
   std::string folder;                    ///< the user's
@@ -45,27 +33,35 @@ class node {
   /// Idempotent.
   awaitable<void> close();
 
-  [[nodiscard]] nlohmann::ordered_json status() const;
+  /// For the HTTP server, which this outlives.
+  examples::monitored monitor();
 
  private:
+  using json = nlohmann::ordered_json;
+
   node(real::env& env, node_options options, std::shared_ptr<spdlog::logger> log);
 
-  void compare_with_last_time();
-  void look_at_everything();
-  awaitable<void> keep_equal();
-  awaitable<void> answer_content(const rpc_request& in, rpc_reply& out);
   awaitable<void> tell_leaders();
   awaitable<void> keep_looking();
+
+  // status.cpp
+  void serve_status();
+  json status();
+  awaitable<json> group_status();
+  std::string metrics();
+  /// What keeps the whole node from working; empty: nothing does.
+  std::string trouble();
 
   real::env& env_;
   const node_options options_;
   const std::shared_ptr<spdlog::logger> log_;
-  workspace space_;
-  outbox out_;
-  inbox in_;
+  asio::thread_pool syncing_{6};
+  const std::unique_ptr<folder> users_;
+  const std::unique_ptr<folder> state_;
+  hosted_replica<real::env> self_;
   watcher watcher_;
   std::unique_ptr<server> server_;
-  task_group copying_;
+  task_group looking_;
   bool closed_ = false;
 };
 

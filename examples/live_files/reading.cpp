@@ -2,76 +2,89 @@
 
 #include "live_files/content_hash.hpp"
 
-#include <lockstep/core/values.hpp>
-
 #include <algorithm>
-#include <cerrno>
-#include <string>
-#include <vector>
-
-#include <unistd.h>
+#include <cstring>
 
 namespace lockstep::live_files {
 
-std::size_t read_at(const descriptor& from, std::uint64_t offset, mutable_bytes into) {
-  std::size_t done = 0;
-  while (done < into.size()) {
-    const ssize_t count =
-        ::pread(from.get(), into.data() + done, into.size() - done, static_cast<off_t>(offset + done));
-    if (count < 0 && errno == EINTR) continue;
-    if (count <= 0) break;
-    done += static_cast<std::size_t>(count);
-  }
-  return done;
+item item_of(const stamp& disk) {
+  item made;
+  made.kind = disk.kind;
+  made.mode = disk.mode;
+  if (disk.kind != item_kind::file) return made;
+  made.modified_ns = disk.modified_ns;
+  made.size = disk.size;
+  return made;
 }
 
-awaitable<std::optional<content_hash>> hash_file(asio::any_io_executor on, const descriptor& from, std::uint64_t size) {
+std::string read_start(const open_file& from, std::uint64_t size) {
+  std::string content(size, '\0');
+  content.resize(from.read(0, std::as_writable_bytes(std::span(content))));
+  return content;
+}
+
+content_hash hash_at_once(const open_file& of) {
   content_hasher hasher;
-  std::optional<content_hash> result;
-  std::vector<std::byte> bytes(std::min<std::uint64_t>(read_at_once, size));
-  for (std::uint64_t at = 0; at < size;) {
-    const mutable_bytes part = mutable_bytes(bytes).first(std::min<std::uint64_t>(bytes.size(), size - at));
-    if (read_at(from, at, part) != part.size()) co_return result;
-    hasher.add(part);
-    at += part.size();
-    co_await asio::post(on, use_awaitable);
+  std::array<std::byte, 32 * 1024> bytes;
+  for (std::uint64_t at = 0; const std::size_t count = of.read(at, bytes); at += count) {
+    hasher.add(bytes_view(bytes).first(count));
   }
-  result = hasher.result();
+  return hasher.result();
+}
+
+bool is_zeros(bytes_view block) {
+  return block.empty() ||
+         (block[0] == std::byte{0} && std::memcmp(block.data(), block.data() + 1, block.size() - 1) == 0);
+}
+
+std::uint64_t sum_of_block(bytes_view block) {
+  return is_zeros(block) ? 0 : std::max<std::uint64_t>(hash_of(block).low, 1);
+}
+
+awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::uint64_t size) {
+  content_hasher hasher;
+  std::optional<file_digest> result(std::in_place);
+  std::vector<std::byte> bytes(std::min<std::uint64_t>(block_bytes, size));
+  for (std::uint64_t at = 0; at < size; at += block_bytes) {
+    const mutable_bytes block = mutable_bytes(bytes).first(std::min<std::uint64_t>(block_bytes, size - at));
+    if (file->read(at, block) != block.size()) co_return std::nullopt;
+    hasher.add(block);
+    result->sums.push_back(sum_of_block(block));
+    co_await on.yield();
+  }
+  result->hash = hasher.result();
   co_return result;
 }
 
-awaitable<folder_sum> sum_up(asio::any_io_executor on, const folder& of) {
+awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ignored) {
   folder_sum sum;
   content_hasher all;
-  std::vector<std::string> left = of.list("");
-  std::sort(left.rbegin(), left.rend());
+  std::vector<std::string> left;
+  const auto descend = [&](const std::string& path) {
+    std::vector<std::string> below = of.list(path);
+    std::sort(below.rbegin(), below.rend());
+    for (const std::string& name : below) left.push_back(join_path(path, name));
+  };
+  descend("");
   while (!left.empty()) {
     const std::string path = std::move(left.back());
     left.pop_back();
-    const std::optional<stamp> is = of.look(path);
-    if (!is || is->kind == item_kind::other) continue;
-    item one;
-    one.kind = is->kind;
-    one.mode = is->mode;
-    if (is->kind == item_kind::link) one.target = of.target_of(path);
-    if (is->kind == item_kind::file) {
-      std::error_code ec;
-      const descriptor opened = of.open(path, ec);
-      const std::optional<content_hash> hash = co_await hash_file(on, opened, is->size);
-      if (!hash) continue;
-      one.modified_ns = is->modified_ns;
-      one.size = is->size;
-      one.hash = *hash;
+    try {
+      const std::optional<stamp> is = of.look(path);
+      if (!is || is->kind == item_kind::other || ignored.matches(path, is->kind == item_kind::folder)) continue;
+      item one = item_of(*is);
+      if (is->kind == item_kind::folder) descend(path);
+      if (is->kind == item_kind::link) one.target = of.target_of(path);
+      if (const file_ptr file = is->kind == item_kind::file ? of.open(path) : nullptr) {
+        const std::optional<file_digest> read = co_await digest_of(on, file, is->size);
+        if (read) one.hash = read->hash;
+      }
+      all.add(encoded(path).view());
+      all.add(encoded(one).view());
+      ++sum.items;
+    } catch (const std::system_error& error) {
+      if (error.code() != std::errc::permission_denied) throw;
     }
-    byte_buffer bytes;
-    write_value(bytes, path);
-    write_value(bytes, one);
-    all.add(bytes.view());
-    ++sum.items;
-    if (is->kind != item_kind::folder) continue;
-    std::vector<std::string> below = of.list(path);
-    std::sort(below.rbegin(), below.rend());
-    for (const std::string& name : below) left.push_back(path + "/" + name);
   }
   sum.hash = all.result();
   co_return sum;

@@ -1,31 +1,39 @@
-// Reading the user's files, the large ones in turns with everything else that the node does.
+// Hashing files and folders, the large ones in turns with the node's other work. Read errors are thrown.
 #pragma once
 
 #include "live_files/folder.hpp"
-
-#include <lockstep/core/asio_compat.hpp>
-#include <lockstep/core/bytes.hpp>
-
-#include <cstddef>
-#include <cstdint>
-#include <optional>
+#include "live_files/host.hpp"
+#include "live_files/ignore.hpp"
+#include "live_files/protocol.hpp"
 
 namespace lockstep::live_files {
 
-inline constexpr std::size_t read_at_once = 256 * 1024;
+/// Without hash and target.
+item item_of(const stamp& disk);
+/// Up to `size` bytes from the start.
+std::string read_start(const open_file& from, std::uint64_t size);
+content_hash hash_at_once(const open_file& of);
+bool is_zeros(bytes_view block);
+/// 0 exactly for a block of zeros.
+std::uint64_t sum_of_block(bytes_view block);
 
-/// Fills `into`, or as much as there is. @return how many bytes.
-std::size_t read_at(const descriptor& from, std::uint64_t offset, mutable_bytes into);
+/// Between two attempts that each read a whole file, so that they take a small part of the node's time.
+inline duration pause_for(std::uint64_t file_bytes) {
+  return std::chrono::milliseconds(std::min<std::uint64_t>(file_bytes / 32'000, 60'000));
+}
 
-/// @param from  stays open until this completes. @return nothing: the file is shorter than `size`.
-awaitable<std::optional<content_hash>> hash_file(asio::any_io_executor on, const descriptor& from, std::uint64_t size);
+struct file_digest {
+  content_hash hash;
+  block_sums sums;
+};
+/// Of the first `size` bytes. @return nothing: the file is shorter.
+awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::uint64_t size);
 
-/// One number for a folder: equal when names, contents, permissions and times are. What is skipped does not count.
+/// One number for a folder: equal when names, contents, permissions and times are. Skipped paths do not count.
 struct folder_sum {
   content_hash hash;
   std::uint64_t items = 0;
 };
-/// @param of  outlives it.
-awaitable<folder_sum> sum_up(asio::any_io_executor on, const folder& of);
+awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ignored);
 
 }  // namespace lockstep::live_files

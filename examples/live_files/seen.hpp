@@ -1,18 +1,14 @@
-// seen: what a node last found or put at each path of its folder, kept over restarts. What differs from it was done by
-// a user.
+// seen: what a node last found or put at each path of its folder. A difference from it is a user's edit.
+//
+// It is kept over restarts as an unsynced journal. After a power loss the journal may be ahead of the folder, so the
+// paths that were noted since the file system's last sync are in doubt then.
 #pragma once
 
 #include "live_files/folder.hpp"
 
-#include <lockstep/env/real.hpp>
-#include <lockstep/log/append_log.hpp>
-
 #include <functional>
 #include <map>
-#include <memory>
-#include <optional>
-#include <string>
-#include <vector>
+#include <set>
 
 namespace lockstep::live_files {
 
@@ -27,47 +23,60 @@ class seen {
  public:
   using items = std::map<std::string, known_item>;
 
-  /// @param env  outlives it. @throws system_error.
-  static awaitable<std::unique_ptr<seen>> open(real::env& env, std::string directory);
+  /// Takes each record of the journal, before begin().
+  void load(bytes_view bytes);
+  /// Appends to the journal, and tells how far the group's log is applied. Both are set before begin().
+  std::function<void(bytes_view record)> append;
+  std::function<index_t()> applied;
+  void begin(const folder& of);
+  /// Appends everything anew, so that earlier records can be dropped.
+  void rewrite();
 
   [[nodiscard]] const known_item* find(const std::string& path) const;
   [[nodiscard]] const items& all() const noexcept { return items_; }
-  /// Files with that content.
+  /// Some of the files with that content.
   [[nodiscard]] std::vector<std::string> files_with(const content_hash& hash) const;
-  /// Where a file was before it was moved; nothing: it is a new one.
-  [[nodiscard]] std::optional<std::string> find_moved(const stamp& disk) const;
+  /// Hard links, or where a renamed file was before.
+  [[nodiscard]] std::vector<std::string> paths_of(std::uint64_t inode) const;
 
   void set(const std::string& path, const known_item& now);
   void erase(const std::string& path);
 
-  /// Up to where the group's log was applied when this was last written: no older tree may be compared with it.
+  /// How far the group's log was applied at the last record. An older tree must not be compared with this.
   [[nodiscard]] index_t upto() const noexcept { return upto_; }
-  /// Tells how far that is now. To be set before anything is written.
-  std::function<index_t()> applied;
-
-  /// The folder that this is about.
+  /// Of the folder that the records describe; 0: there are none.
   [[nodiscard]] std::uint64_t root_inode() const noexcept { return root_inode_; }
-  void set_root_inode(std::uint64_t inode);
 
-  awaitable<void> close() { return log_->close(); }
+  /// Until the next set() or erase() of the path.
+  [[nodiscard]] bool is_in_doubt(const std::string& path) const { return in_doubt_.contains(path); }
+  /// Syncs the file system if paths were noted since the last time, and notes that.
+  awaitable<void> checkpoint(folder& of);
 
  private:
   struct record {
     std::string path;  // empty: the folder itself
     std::optional<known_item> now;
     index_t upto = 0;
+    std::uint64_t round = 0;  // of a path: when it was noted; of the folder: the last round that is durable
+    std::string boot_id;      // of the folder
+    bool is_in_doubt = false;
   };
 
-  seen() = default;
-  void take(const std::string& path, const std::optional<known_item>& now);
-  void write(const std::string& path, const std::optional<known_item>& now);
+  void take(const record& next);
+  void write(record next);
+  [[nodiscard]] record root_record() const;
 
-  std::unique_ptr<append_log> log_;
   items items_;
-  std::multimap<content_hash, std::string> files_;
-  std::multimap<std::uint64_t, std::string> inodes_;
+  std::set<std::pair<content_hash, std::string>> files_;
+  std::set<std::pair<std::uint64_t, std::string>> inodes_;
   std::uint64_t root_inode_ = 0;
   index_t upto_ = 0;
+
+  std::string boot_id_;
+  std::uint64_t round_ = 1;
+  std::uint64_t durable_round_ = 0;
+  std::map<std::string, std::uint64_t> unsynced_;  // with the round
+  std::set<std::string> in_doubt_;
 };
 
 }  // namespace lockstep::live_files

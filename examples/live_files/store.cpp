@@ -1,19 +1,13 @@
 #include "live_files/store.hpp"
 
 #include "live_files/content_hash.hpp"
-#include "live_files/folder.hpp"
+#include "live_files/reading.hpp"
 
 #include <fmt/format.h>
 
-#include <cerrno>
+#include <algorithm>
 #include <charconv>
-#include <filesystem>
-#include <vector>
-
-#include <fcntl.h>
-#include <linux/fs.h>
-#include <sys/ioctl.h>
-#include <sys/stat.h>
+#include <tuple>
 
 namespace lockstep::live_files {
 namespace {
@@ -28,102 +22,165 @@ std::optional<content_hash> parse_hash(const std::string& name) {
   return is_hash ? std::optional(found) : std::nullopt;
 }
 
+std::string upload_path(std::uint64_t upload) { return fmt::format("stage/upload-{:x}", upload); }
+
 }  // namespace
 
-store::store(real::env& env, std::string directory) : env_(env), directory_(std::move(directory)) {
-  std::filesystem::create_directories(directory_);
-  for (const auto& each : std::filesystem::directory_iterator(directory_)) {
-    const std::string name = each.path().filename().string();
-    if (const std::optional<content_hash> hash = parse_hash(name)) files_.insert(*hash);
-    if (name.starts_with("tmp-")) std::filesystem::remove_all(each.path());
+store::store(folder& state) : state_(state) {
+  if (!state_.look("stage")) state_.make_folder("stage");
+  std::vector<std::string> names = state_.list("stage");
+  std::sort(names.begin(), names.end());  // the kept ones first
+  for (const std::string& name : names) {
+    const std::string path = "stage/" + name;
+    if (const auto hash = parse_hash(name)) list({*hash, use::kept}, state_.look(path).value_or(stamp()));
+    if (const auto hash = parse_hash(name.starts_with("new-") ? name.substr(4) : "")) retain(*hash);
+    if (name.starts_with("part-")) keep_if_whole(path);
+    if (!name.starts_with("tmp-")) continue;
+    last_temporary_ = std::max<std::uint64_t>(last_temporary_, std::strtoull(name.c_str() + 4, nullptr, 10));
+    rescue(path);
   }
 }
 
-std::string store::path_of(const content_hash& hash) const { return directory_ + "/" + to_text(hash); }
-std::string store::upload_path(std::uint64_t upload) const { return fmt::format("{}/upload-{:x}", directory_, upload); }
-std::string store::temporary() { return fmt::format("{}/tmp-{}", directory_, ++last_temporary_); }
+std::string store::stored_path(const slot& at) {
+  return (at.second == use::fresh ? "stage/new-" : "stage/") + to_text(at.first);
+}
+std::string store::partial_path(const content_hash& hash) { return "stage/part-" + to_text(hash); }
+side_path store::temporary() { return {state_, fmt::format("stage/tmp-{}", ++last_temporary_)}; }
 
-bool store::write(const std::string& path, std::uint64_t offset, bytes_view bytes, bool anew) {
-  const descriptor to(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (anew ? O_TRUNC : 0), 0600));
-  bool good = to.is_open();
-  while (good && !bytes.empty()) {
-    const ssize_t count = ::pwrite(to.get(), bytes.data(), bytes.size(), static_cast<off_t>(offset));
-    good = count > 0 || errno == EINTR;
-    if (count <= 0) continue;
-    bytes = bytes.subspan(static_cast<std::size_t>(count));
-    offset += static_cast<std::uint64_t>(count);
+side_path store::temporary_with(bytes_view content) {
+  side_path at = temporary();
+  try {
+    state_.create(at.path)->write(0, content);
+  } catch (const std::system_error&) {
+    (void)state_.erase(at.path);
+    throw;
   }
-  failure_ = good ? std::error_code() : std::error_code(errno, std::system_category());
-  if (!good) ::unlink(path.c_str());
-  return good;
+  return at;
 }
 
-void store::put(const content_hash& hash, bytes_view content) {
-  if (write(path_of(hash), 0, content, true)) files_.insert(hash);
+/// A finished transfer is synced before it is renamed, so a power loss can bring its old name back.
+void store::keep_if_whole(const std::string& partial) {
+  const file_ptr file = state_.open(partial);
+  const content_hash hash = file ? hash_at_once(*file) : content_hash();
+  if (partial == partial_path(hash)) keep(hash, partial, use::kept);
 }
 
-void store::add_piece(std::uint64_t upload, std::uint64_t offset, bytes_view bytes) {
-  if (write(upload_path(upload), offset, bytes, false)) uploads_[upload].insert(offset);
+void store::list(const slot& at, const stamp& file) {
+  unlist(at);
+  bytes_ += files_.emplace(at, entry{file.size, file.changed_ns}).first->second.bytes();
 }
 
-void store::finish(std::uint64_t upload, std::uint64_t pieces, const content_hash& hash, std::uint64_t size) {
-  const std::string path = upload_path(upload);
-  const bool is_whole = uploads_[upload].size() == pieces && write(path, 0, {}, false);
-  uploads_.erase(upload);
-  if (is_whole && ::truncate(path.c_str(), static_cast<off_t>(size)) == 0) return keep(hash, path);
-  ::unlink(path.c_str());
+void store::unlist(const slot& at) {
+  if (const auto old = files_.extract(at)) bytes_ -= old.mapped().bytes();
 }
 
-void store::keep(const content_hash& hash, const std::string& from) {
-  if (::rename(from.c_str(), path_of(hash).c_str()) == 0) files_.insert(hash);
+void store::drop(const slot& at) {
+  (void)state_.erase(stored_path(at));
+  unlist(at);
 }
 
-std::string store::take(const content_hash& hash, bool stays) {
-  std::string to = temporary();
-  if (!stays) {
-    files_.erase(hash);
-    if (::rename(path_of(hash).c_str(), to.c_str()) != 0) to.clear();
-    return to;
+void store::put(const content_hash& hash, bytes_view content, use is) try {
+  if (is == use::kept && has_fresh(hash)) retain(hash);
+  if (const file_ptr old = open(hash); old && hash_at_once(*old) == hash) return;
+  // Not overwritten: it may be a hard link to a user's file.
+  if (files_.contains({hash, use::kept})) drop({hash, use::kept});
+  const file_ptr to = state_.create(stored_path({hash, is}));
+  to->write(0, content);
+  list({hash, is}, to->look());
+} catch (const std::system_error&) {
+  drop({hash, is});
+}
+
+void store::add_piece(std::uint64_t upload, std::uint64_t offset, bytes_view bytes) try {
+  state_.create(upload_path(upload))->write(offset, bytes);
+} catch (const std::system_error&) {
+  (void)state_.erase(upload_path(upload));
+}
+
+void store::finish(std::uint64_t upload, const content_hash& hash, std::uint64_t size) {
+  try {
+    state_.create(upload_path(upload))->resize(size);
+    keep(hash, upload_path(upload), use::kept);  // pieces may be missing
+  } catch (const std::system_error&) {
+    // It is fetched from another node.
   }
-  const descriptor from(::open(path_of(hash).c_str(), O_RDONLY | O_CLOEXEC));
-  if (!from.is_open() || !copy(from.get(), to)) to.clear();
+  (void)state_.erase(upload_path(upload));
+}
+
+void store::keep(const content_hash& hash, const std::string& from, use is) {
+  const std::optional<stamp> file = state_.look(from);
+  const slot at(hash, is);
+  const auto old = files_.find(at);
+  // Of two files, the older one is more likely to be durable, unless a power loss has cut it.
+  const bool is_better =
+      file && file->kind == item_kind::file && (old == files_.end() || old->second.size < file->size);
+  if (is_better && !state_.move(from, state_, stored_path(at), move_mode::replace)) return list(at, *file);
+  if (file && old != files_.end()) old->second.since_ns = file->changed_ns;
+  (void)state_.erase(from);
+}
+
+void store::retain(const content_hash& hash) {
+  unlist({hash, use::fresh});
+  keep(hash, stored_path({hash, use::fresh}), use::kept);
+}
+
+void store::rescue(const std::string& from) try {
+  if (const file_ptr file = state_.open(from)) return keep(hash_at_once(*file), from, use::kept);
+  (void)state_.erase(from);
+} catch (const std::system_error&) {
+  // Unreadable: it stays where it is.
+}
+
+bool store::has_fresh(const content_hash& hash) const { return files_.contains({hash, use::fresh}); }
+
+file_ptr store::open(const content_hash& hash) const try {
+  const slot at(hash, has_fresh(hash) ? use::fresh : use::kept);
+  return files_.contains(at) ? state_.open(stored_path(at)) : nullptr;
+} catch (const std::system_error&) {
+  return nullptr;
+}
+
+side_path store::take(const content_hash& hash) {
+  side_path to = temporary();
+  const std::error_code failed = state_.move(stored_path({hash, use::fresh}), state_, to.path, move_mode::no_replace);
+  if (!failed || failed == std::errc::no_such_file_or_directory) unlist({hash, use::fresh});
+  if (failed) throw std::system_error(failed);
   return to;
 }
 
-bool store::copy(int from, const std::string& path) {
-  const descriptor to(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-  bool good = to.is_open();
-  if (good && ::ioctl(to.get(), FICLONE, from) != 0) {
-    constexpr std::size_t at_once = std::size_t{1} << 30;
-    loff_t offset = 0;
-    ssize_t count = 0;
-    do count = ::copy_file_range(from, &offset, to.get(), nullptr, at_once, 0);
-    while (count > 0);
-    good = count == 0;
+void store::trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of) {
+  if (bytes_ <= most_bytes) return;
+  std::vector<std::tuple<worth, std::int64_t, slot>> spare;
+  std::uint64_t spare_bytes = 0;
+  for (const auto& [at, each] : files_) {
+    const worth is = worth_of(at.first);
+    if (is == worth::needed) continue;
+    // One that can never fit must not push out all the others first.
+    spare.emplace_back(each.bytes() > most_bytes ? worth::duplicate : is, each.since_ns, at);
+    spare_bytes += each.bytes();
   }
-  failure_ = good ? std::error_code() : std::error_code(errno, std::system_category());
-  if (!good) ::unlink(path.c_str());
-  return good;
+  std::sort(spare.begin(), spare.end());
+  constexpr std::size_t at_once = 2000;  // the caller's thread also sends heartbeats
+  spare.resize(std::min(spare.size(), at_once));
+  for (const auto& [is, since, at] : spare) {
+    if (spare_bytes <= most_bytes) break;
+    spare_bytes -= files_.at(at).bytes();
+    drop(at);
+  }
 }
 
-void store::clear() {
-  for (const content_hash& each : files_) ::unlink(path_of(each).c_str());
-  files_.clear();
+void store::drop_partials(std::int64_t before_ns) {
+  for (const std::string& name : state_.list("stage")) {
+    if (!name.starts_with("part-") && !name.starts_with("upload-")) continue;
+    const std::string path = "stage/" + name;
+    if (state_.look(path).value_or(stamp()).modified_ns < before_ns) (void)state_.erase(path);
+  }
 }
 
-awaitable<void> store::sync() {
-  const std::vector<std::string> names = env_.list(directory_, failure_);
-  for (const std::string& each : names) {
-    std::error_code ec;
-    real::file open = env_.open(directory_ + "/" + each, open_mode::read_write, ec);
-    if (ec) continue;  // put in place meanwhile
-    if (const std::error_code failed = co_await open.datasync(sync_on::disk_thread)) {
-      throw std::system_error(failed, directory_);
-    }
-  }
-  if (const std::error_code failed = co_await env_.sync_directory(directory_, sync_on::disk_thread)) {
-    throw std::system_error(failed, directory_);
-  }
+std::set<content_hash> store::hashes() const {
+  std::set<content_hash> all;
+  for (const auto& [at, each] : files_) all.insert(all.end(), at.first);
+  return all;
 }
 
 }  // namespace lockstep::live_files

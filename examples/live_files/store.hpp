@@ -1,62 +1,80 @@
-// store: contents that wait to be put in place, beside the user's folder and on the same file system.
+// store: file contents by their hash, in the node's own directory: those that wait to be placed, and old versions.
+//
+//   stage/HASH       a kept content
+//   stage/new-HASH   a fresh content
+//   stage/part-HASH  a transfer that can be resumed
+//   stage/tmp-N      on its way into or out of the user's folder
+//   stage/upload-N   from the pieces of older versions' log records
 #pragma once
 
-#include "live_files/tree.hpp"
+#include "live_files/placing.hpp"
 
-#include <lockstep/core/bytes.hpp>
-#include <lockstep/env/real.hpp>
-
-#include <cstdint>
+#include <algorithm>
+#include <functional>
 #include <map>
 #include <set>
-#include <string>
-#include <system_error>
 
 namespace lockstep::live_files {
 
-/// What it cannot store, as on a full disk, it does not have: another node has it. Thread safety: none.
+/// A content that cannot be written, as on a full disk, is missing here and is fetched later. Thread safety: none.
 class store {
  public:
-  /// @param env  outlives it. @param directory  made when missing. @throws system_error.
-  store(real::env& env, std::string directory);
+  enum class use : std::uint8_t {
+    fresh,  ///< written by this process, to be moved into the folder
+    kept,   ///< stays in the store. It is only copied, and checked then: a user or a power loss may have changed it
+  };
+  /// In the order in which trim() drops contents.
+  enum class worth : std::uint8_t { duplicate, old_version, needed };
 
-  void put(const content_hash& hash, bytes_view content);
-  /// Of a larger content, which becomes whole by finish(). What no piece has brought is a hole.
+  /// @param state  outlives it. @throws system_error.
+  explicit store(folder& state);
+
+  void put(const content_hash& hash, bytes_view content, use is);
   void add_piece(std::uint64_t upload, std::uint64_t offset, bytes_view bytes);
-  /// @param pieces  how many there are: some may have come before this node last started, or not at all.
-  void finish(std::uint64_t upload, std::uint64_t pieces, const content_hash& hash, std::uint64_t size);
+  void finish(std::uint64_t upload, const content_hash& hash, std::uint64_t size);
+  /// Takes over the file at `from`.
+  void keep(const content_hash& hash, const std::string& from, use is);
+  /// Turns a fresh content into a kept one.
+  void retain(const content_hash& hash);
+  /// Takes over whatever lies at a temporary path, reading it to learn its hash.
+  void rescue(const std::string& from);
 
-  [[nodiscard]] bool has(const content_hash& hash) const { return files_.contains(hash); }
-  [[nodiscard]] std::string path_of(const content_hash& hash) const;
-  /// Takes the content away as a file of its own. @param stays  then as a copy. @return its path; empty: it could not
-  /// be copied.
-  std::string take(const content_hash& hash, bool stays);
-  /// Takes over a file that has this content.
-  void keep(const content_hash& hash, const std::string& from);
-  /// Forgets everything that is whole.
-  void clear();
+  [[nodiscard]] bool has_fresh(const content_hash& hash) const;
+  /// @return null: it is not here.
+  [[nodiscard]] file_ptr open(const content_hash& hash) const;
+  /// Moves a fresh content to a temporary path. @throws system_error.
+  side_path take(const content_hash& hash);
+  side_path temporary();
+  /// @throws system_error.
+  side_path temporary_with(bytes_view content);
+  [[nodiscard]] static std::string partial_path(const content_hash& hash);
 
-  /// A path that is not in use. What lies there is removed when the store is opened again.
-  std::string temporary();
-  /// @param anew  the file is emptied before. @return false: it could not be written, and was removed.
-  bool write(const std::string& path, std::uint64_t offset, bytes_view bytes, bool anew);
-  /// Copies a file, without its bytes where the file system can. @return whether it did.
-  bool copy(int from, const std::string& to);
+  /// Drops contents, the oldest first, when those that are not needed take more than `most_bytes`.
+  void trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of);
+  /// Removes unfinished transfers that were last written before that time.
+  void drop_partials(std::int64_t before_ns);
+  [[nodiscard]] std::set<content_hash> hashes() const;
+  [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
-  /// Makes all that it has durable.
-  awaitable<void> sync();
-  /// Why the last write failed; nothing: it did not.
-  [[nodiscard]] const std::error_code& failure() const noexcept { return failure_; }
+  awaitable<void> sync() { return state_.sync_all(); }
 
  private:
-  [[nodiscard]] std::string upload_path(std::uint64_t upload) const;
+  using slot = std::pair<content_hash, use>;
+  struct entry {
+    std::uint64_t size;
+    std::int64_t since_ns;
+    [[nodiscard]] std::uint64_t bytes() const { return std::max<std::uint64_t>(size, 4096); }
+  };
+  static std::string stored_path(const slot& at);
+  void keep_if_whole(const std::string& partial);
+  void list(const slot& at, const stamp& file);
+  void unlist(const slot& at);
+  void drop(const slot& at);
 
-  real::env& env_;
-  const std::string directory_;
-  std::set<content_hash> files_;
-  std::map<std::uint64_t, std::set<std::uint64_t>> uploads_;  // the pieces' offsets
+  folder& state_;
+  std::map<slot, entry> files_;
+  std::uint64_t bytes_ = 0;
   std::uint64_t last_temporary_ = 0;
-  std::error_code failure_;
 };
 
 }  // namespace lockstep::live_files

@@ -77,10 +77,10 @@ void tree::set(const std::string& path, item to, const context& by) {
   to.version = by.at;
   to.author = by.author;
   to.after = !now ? 0 : now->author == by.author ? now->after : now->version;
+  by.changed.push_back({path, now ? std::optional(*now) : std::nullopt, to});
   if (to.kind == item_kind::file) ++contents_[to.hash];  // before the old one's may go
   if (const auto old = items_.find(path); old != items_.end()) erase(old);
   items_.emplace(path, std::move(to));
-  by.changed.push_back(path);
 }
 
 void tree::replace(items by) {
@@ -91,7 +91,7 @@ void tree::replace(items by) {
   }
 }
 
-std::vector<verdict> tree::apply(const change& of, index_t at, std::vector<std::string>& changed) {
+std::vector<verdict> tree::apply(const change& of, index_t at, std::vector<difference>& changed) {
   const context by{of.author, at, changed};
   std::vector<verdict> all;
   all.reserve(of.edits.size());
@@ -110,8 +110,8 @@ verdict tree::remove(const edit& wanted, const context& by) {
   if (now == items_.end()) return {verdict::what::taken, 0, {}};
   // An edit beats a removal.
   if (!is_current(wanted, &now->second, by) || has_children(wanted.path)) return {verdict::what::dropped, 0, {}};
+  by.changed.push_back({wanted.path, now->second, std::nullopt});
   erase(now);
-  by.changed.push_back(wanted.path);
   return {verdict::what::taken, 0, {}};
 }
 

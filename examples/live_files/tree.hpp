@@ -39,13 +39,18 @@ struct item {
   [[nodiscard]] bool has_content_of(const item& other) const {
     return kind == other.kind && size == other.size && hash == other.hash && target == other.target;
   }
+  /// Whether both are equal in a folder.
+  [[nodiscard]] bool looks_like(const item& other) const {
+    return has_content_of(other) && mode == other.mode && modified_ns == other.modified_ns;
+  }
 };
 
 /// How a file's content comes with an edit.
 enum class content_way : std::uint8_t {
   known,   ///< the tree has a file with the same content, or there is none
   inside,  ///< in edit::content
-  pieces,  ///< in earlier records, under edit::upload
+  pieces,  ///< in earlier records, under edit::upload; written by older versions only
+  beside,  ///< a majority holds it (transfers.hpp)
 };
 
 /// What a node has found in its folder.
@@ -63,6 +68,20 @@ struct edit {
 struct change {
   node_id author = 0;
   std::vector<edit> edits;
+};
+
+/// Limits of one change, so that no heartbeat waits long behind it.
+inline constexpr std::size_t most_edits = 1000;
+inline constexpr std::size_t most_record_bytes = 192 * 1024;
+inline std::size_t bytes_of(const edit& one) {
+  return one.path.size() + one.content.size() + (one.is ? one.is->target.size() : 0);
+}
+
+/// One step of the tree.
+struct difference {
+  std::string path;
+  std::optional<item> before;
+  std::optional<item> after;
 };
 
 /// What became of an edit.
@@ -84,8 +103,8 @@ class tree {
   using items = std::map<std::string, item>;
 
   /// The same on every node. @param at  the record's index, which becomes the version of what changes.
-  /// @param changed  gets the paths whose items are new, others or gone.
-  std::vector<verdict> apply(const change& of, index_t at, std::vector<std::string>& changed);
+  /// @param changed  gets each step.
+  std::vector<verdict> apply(const change& of, index_t at, std::vector<difference>& changed);
 
   [[nodiscard]] const item* find(const std::string& path) const;
   [[nodiscard]] bool has_content(const content_hash& hash) const { return contents_.contains(hash); }
@@ -102,7 +121,7 @@ class tree {
   struct context {
     node_id author;
     index_t at;
-    std::vector<std::string>& changed;
+    std::vector<difference>& changed;
   };
 
   verdict put(const edit& wanted, const context& by);
@@ -121,6 +140,14 @@ class tree {
 
 /// Whether it leads to a place within the folder, and nowhere else.
 bool is_path(const std::string& text);
+
+inline std::string join_path(const std::string& above, const std::string& name) {
+  return above.empty() ? name : above + "/" + name;
+}
+/// Whether `path` is `top` or lies below it. "" is the whole folder.
+inline bool is_within(const std::string& path, const std::string& top) {
+  return top.empty() || (path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/'));
+}
 
 /// "notes (conflict node2 1234).txt": at most 255 bytes long, as a name must be.
 std::string conflict_name(const std::string& name, node_id author, index_t at);

@@ -1,38 +1,36 @@
 #include "live_files/watcher.hpp"
 
+#include "live_files/tree.hpp"
+
 #include <array>
 #include <cerrno>
 #include <cstring>
 
 #include <sys/inotify.h>
+#include <sys/stat.h>
 
 namespace lockstep::live_files {
 
-watcher::watcher(const asio::any_io_executor& executor, const folder& of, listener tell, std::function<void()> lost)
-    : folder_(of), tell_(std::move(tell)), lost_(std::move(lost)), events_(executor) {
+watcher::watcher(const asio::any_io_executor& executor, std::string root, listener tell, std::function<void()> lost)
+    : root_(std::move(root)), tell_(std::move(tell)), lost_(std::move(lost)), events_(executor) {
   const int fd = ::inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
-  if (fd < 0) throw std::system_error(errno, std::system_category(), "inotify");
-  events_.assign(fd);
+  is_incomplete_ = fd < 0;  // fs.inotify.max_user_instances
+  if (fd >= 0) events_.assign(fd);
 }
 
 void watcher::add(const std::string& path) {
   constexpr std::uint32_t all = IN_CLOSE_WRITE | IN_MODIFY | IN_ATTRIB | IN_CREATE | IN_DELETE | IN_MOVED_FROM |
                                 IN_MOVED_TO | IN_ONLYDIR | IN_DONT_FOLLOW | IN_EXCL_UNLINK;
-  const std::string at = path.empty() ? folder_.root() : folder_.root() + "/" + path;
-  // Before it is listed: what comes later is heard of.
-  const int watch = ::inotify_add_watch(events_.native_handle(), at.c_str(), all);
-  if (watch >= 0) {
-    paths_[watch] = path;
-    watches_[path] = watch;
-  } else if (errno == ENOSPC) {
-    is_incomplete_ = true;
+  const int watch = ::inotify_add_watch(events_.native_handle(), (root_ + "/" + path).c_str(), all);
+  if (watch < 0) {
+    is_incomplete_ = is_incomplete_ || errno == ENOSPC;
+    return;
   }
-  for (const std::string& name : folder_.list(path)) {
-    const std::string below = path.empty() ? name : path + "/" + name;
-    tell_(below, hint::found);
-    const std::optional<stamp> is = folder_.look(below);
-    if (is && is->kind == item_kind::folder) add(below);
-  }
+  // After a rename whose events are lost or unread, the watch or the path is known by another.
+  if (const auto old = paths_.find(watch); old != paths_.end()) watches_.erase(old->second);
+  if (const auto old = watches_.find(path); old != watches_.end()) paths_.erase(old->second);
+  paths_[watch] = path;
+  watches_[path] = watch;
 }
 
 /// Of a folder and all below it: the system's watches stay with a folder wherever it is moved.
@@ -55,27 +53,28 @@ hint watcher::hint_of(const inotify_event& event, const std::string& path) const
   if ((event.mask & (IN_MOVED_FROM | IN_DELETE)) != 0) return hint::gone;
   // A new file is about to be written, as a rule.
   const bool is_new = (event.mask & IN_CREATE) != 0 && (event.mask & IN_ISDIR) == 0;
-  const std::optional<stamp> is = is_new ? folder_.look(path) : std::nullopt;
-  return is && is->kind == item_kind::file ? hint::growing : hint::found;
+  struct stat found {};
+  const bool is_file = is_new && ::lstat((root_ + "/" + path).c_str(), &found) == 0 && S_ISREG(found.st_mode);
+  return is_file ? hint::growing : hint::found;
 }
 
 void watcher::hear(const inotify_event& event) {
   if ((event.mask & IN_Q_OVERFLOW) != 0) return lost_();
   const auto of = paths_.find(event.wd);
   if (of == paths_.end() || event.len == 0) return;
-  const std::string path = of->second.empty() ? event.name : of->second + "/" + event.name;
+  const std::string path = join_path(of->second, event.name);
   tell_(path, hint_of(event, path));
   constexpr std::uint32_t another = IN_MOVED_FROM | IN_DELETE | IN_CREATE | IN_MOVED_TO;
   if ((event.mask & IN_ISDIR) == 0 || (event.mask & another) == 0) return;
   // What is there now counts: of two that were exchanged, the system tells first what came and then what went.
   forget(path);
-  const std::optional<stamp> is = folder_.look(path);
-  if (is && is->kind == item_kind::folder) add(path);
+  struct stat found {};
+  if (::lstat((root_ + "/" + path).c_str(), &found) == 0) tell_(path, hint::unknown);
 }
 
 awaitable<void> watcher::run() {
   alignas(inotify_event) std::array<char, 64 * 1024> events;
-  for (;;) {
+  while (events_.is_open()) {
     const std::size_t size = co_await events_.async_read_some(asio::buffer(events), use_awaitable);
     for (std::size_t at = 0; at < size;) {
       const auto& event = *reinterpret_cast<const inotify_event*>(events.data() + at);

@@ -2,9 +2,9 @@
 // there.
 #pragma once
 
-#include "live_files/folder.hpp"
+#include "live_files/hint.hpp"
 
-#include <lockstep/env/real.hpp>
+#include <lockstep/core/asio_compat.hpp>
 
 #include <asio/posix/stream_descriptor.hpp>
 
@@ -16,23 +16,20 @@ struct inotify_event;
 
 namespace lockstep::live_files {
 
-enum class hint : std::uint8_t {
-  found,    ///< it is there, or its attributes are new, or it is gone
-  growing,  ///< a program is writing to the file
-  written,  ///< a program has written to it, and closed it
-  gone,     ///< it was removed, or is soon found at another place
-};
-
 /// Thread safety: none.
 class watcher {
  public:
   using listener = std::function<void(const std::string& path, hint what)>;
 
-  /// @param of  outlives it. @param tell  called with each path. @param lost  called when the system has dropped some.
-  watcher(const asio::any_io_executor& executor, const folder& of, listener tell, std::function<void()> lost);
+  static constexpr const char* too_few_watches =
+      "too few watches for all folders: looking at them every 2 s; more: sysctl fs.inotify.max_user_watches=1048576 "
+      "fs.inotify.max_user_instances=1024";
+
+  /// @param tell  called with each path. @param lost  called when the system has dropped some.
+  watcher(const asio::any_io_executor& executor, std::string root, listener tell, std::function<void()> lost);
   watcher(const watcher&) = delete;
 
-  /// Tells of everything in a folder, and from then on of what changes there. "" is the whole one.
+  /// Tells from now on what changes in one folder. "" is the whole one.
   void add(const std::string& path);
   /// Until cancelled.
   awaitable<void> run();
@@ -45,7 +42,7 @@ class watcher {
   [[nodiscard]] hint hint_of(const inotify_event& event, const std::string& path) const;
   void forget(const std::string& path);
 
-  const folder& folder_;
+  const std::string root_;
   const listener tell_;
   const std::function<void()> lost_;
   asio::posix::stream_descriptor events_;

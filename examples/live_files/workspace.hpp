@@ -1,68 +1,93 @@
-// workspace: what a node's outbox and inbox share.
+// workspace: the state that the parts of a replica share.
 #pragma once
 
-#include "live_files/folder.hpp"
+#include "live_files/hint.hpp"
+#include "live_files/host.hpp"
+#include "live_files/ignore.hpp"
 #include "live_files/machine.hpp"
 #include "live_files/seen.hpp"
 #include "live_files/store.hpp"
-#include "live_files/watcher.hpp"
 
-#include <lockstep/raft/member.hpp>
+#include <lockstep/core/task_group.hpp>
 
 #include <functional>
 #include <map>
-#include <memory>
 #include <set>
 #include <string>
 
 namespace lockstep::live_files {
 
-using member_type = raft::member<machine>;
+struct replica_options {
+  replica_options() {}
 
-/// Methods for other nodes and for live_ctl, beside those of raft/group_calls.hpp.
-enum method : std::uint32_t {
-  content_method = 200,  ///< | hash 2 × u64 | offset u64 | → bytes from there on, at most read_at_once
-  status_method = 201,   ///< nothing → JSON
-  verify_method = 202,   ///< nothing → JSON, when the whole folder was read
+  node_id id = 0;
+  bool syncs = true;  ///< whether a content is durable before it is placed, or counts as held
+  ignore_rules ignored;
+  std::uint64_t history_bytes = std::uint64_t{1} << 30;
+  /// Large files leave this much of the disk to the Raft log and to small files.
+  std::uint64_t reserve_bytes = 64 << 20;
 };
 
 struct workspace {
-  workspace(real::env& in, node_id self, const std::string& folder_path, const std::string& state)
-      : env(in), id(self), users(folder_path), contents(in, state + "/stage"), files(contents, self) {}
+  workspace(host& in, replica_options with, folder& of_users, folder& own)
+      : on(in),
+        options(std::move(with)),
+        users(of_users),
+        state(own),
+        contents(own),
+        files(contents, options.id),
+        tasks(in.executor()) {}
   workspace(const workspace&) = delete;
 
-  /// A file of the folder that has this content, to read from. Not open: there is none.
-  [[nodiscard]] descriptor open_known(const content_hash& hash) const {
-    for (const std::string& path : known->files_with(hash)) {
-      std::error_code ec;
-      descriptor opened = users.open(path, ec);
-      const std::optional<stamp> now = opened.is_open() ? folder::look(opened) : std::nullopt;
-      if (now && now->is_same_file(known->find(path)->disk)) return opened;
+  /// A file of the folder that has this content; null: there is none.
+  [[nodiscard]] file_ptr open_known(const content_hash& hash) const {
+    for (const std::string& path : known.files_with(hash)) {
+      file_ptr opened = open_if_readable(path);
+      if (opened && !known.is_in_doubt(path) && opened->look().is_same_file(known.find(path)->disk)) return opened;
     }
-    return descriptor();
+    return nullptr;
+  }
+  [[nodiscard]] file_ptr open_if_readable(const std::string& path) const {
+    try {
+      return is_path(path) ? users.open(path) : nullptr;
+    } catch (const std::system_error&) {
+      return nullptr;
+    }
+  }
+  [[nodiscard]] bool ignores(const std::string& path, item_kind kind) const {
+    return options.ignored.matches(path, kind == item_kind::folder);
   }
 
   /// For what is gone from the folder. The folder above may have waited for that.
   void forget(const std::string& path) {
-    known->erase(path);
+    known.erase(path);
     if (const std::size_t slash = path.rfind('/'); slash != std::string::npos) {
       look_at(path.substr(0, slash), hint::found);
     }
   }
 
-  real::env& env;
-  const node_id id;
-  folder users;
+  host& on;
+  const replica_options options;
+  folder& users;
+  folder& state;
   store contents;
   machine files;
-  std::unique_ptr<seen> known;
-  std::unique_ptr<member_type> member;
+  seen known;
 
-  std::set<std::string> busy;                  ///< whose edits are on their way to the others
-  std::map<std::string, std::string> skipped;  ///< and why
+  std::set<std::string> busy;  ///< whose edits are on their way to the others
 
   std::function<void(const std::string& path, hint what)> look_at;  ///< for the outbox
   std::function<void(const std::string& path)> put_in_place;        ///< for the inbox
+  /// Asks for hints about a folder's items. Called before the folder is listed.
+  std::function<void(const std::string& path)> watch = [](const std::string&) {};
+
+  task_group tasks;
 };
+
+/// The text of a failure that concerns one file. Rethrows the node's shutdown.
+inline std::string reason_of(const std::system_error& error) {
+  if (is_cancelled(error.code())) throw error;
+  return error.what();
+}
 
 }  // namespace lockstep::live_files

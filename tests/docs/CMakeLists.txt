@@ -28,3 +28,8 @@ if(LOCKSTEP_BUILD_EXAMPLES AND NOT LOCKSTEP_SANITIZE)
                                                 "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
   set_tests_properties(docs.encrypted_examples docs.mirrored_log PROPERTIES LABELS e2e TIMEOUT 300)
 endif()
+
+if(LOCKSTEP_BUILD_EXAMPLES)
+  add_test(NAME docs.simulated_files COMMAND simulated_files "$<IF:$<CONFIG:Release>,200,6>")
+  set_tests_properties(docs.simulated_files PROPERTIES LABELS sim TIMEOUT 600)
+endif()

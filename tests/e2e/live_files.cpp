@@ -149,6 +149,20 @@ TEST(live_files, a_node_keeps_nothing_of_its_own_in_the_folder) {
   EXPECT_THAT(refused.err, HasSubstr("must be outside of --folder"));
 }
 
+TEST(live_files, what_the_first_released_node_stored_opens_whole) {
+  const live_group here;
+  here.shell("tar xf '" LOCKSTEP_RELEASED_DATA "/live_files-50aae56.tar.xz'; mv files expected");
+  const std::string bin = LOCKSTEP_BIN_DIR;
+  const std::string where = "127.77.0.9:8001";
+  const process node({bin + "/live_node", "--id", "1", "--listen", where, "--peer", "1=" + where, "--folder",
+                      here.directory() + "/files"});
+  (void)node.err().wait_for("no file counts as deleted");  // which its journal tells it
+  ASSERT_TRUE(live_group::comes_true([&] { return fs::exists(here.directory() + "/files/d"); }));
+  here.shell("ln expected/d/early files/d");  // a snapshot has no contents
+  EXPECT_EQ(run({bin + "/live_ctl", "--endpoints", where, "wait", "--timeout", "25s"}).code, 0);
+  here.shell("diff -r --no-dereference expected files");
+}
+
 TEST(live_files, of_two_edits_apart_both_are_kept) {
   live_group group;
   group.start_all();
@@ -160,8 +174,7 @@ TEST(live_files, of_two_edits_apart_both_are_kept) {
   group.start(2);
   group.start(3);
   (void)group.node(2).err().wait_for("leads");
-  const auto until = std::chrono::steady_clock::now() + default_deadline;
-  while (group.read(3, "plan.txt") != "theirs\n" && std::chrono::steady_clock::now() < until) ::usleep(10'000);
+  EXPECT_TRUE(live_group::comes_true([&] { return group.read(3, "plan.txt") == "theirs\n"; }));
   group.start(1);
   group.expect_equal();
   EXPECT_EQ(group.read(1, "plan.txt"), "theirs\n");

@@ -1,5 +1,6 @@
 // What raft_node serves over HTTP, to monitoring and to browsers.
 #include "support/raft_group.hpp"
+#include "support/web.hpp"
 
 #include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
@@ -16,33 +17,6 @@
 namespace lockstep::e2e {
 namespace {
 
-struct http_answer {
-  int status = 0;
-  std::string body;
-};
-
-void ask(asio::ip::tcp::socket& over, const std::string& host, std::uint16_t port, const std::string& path) {
-  over.connect({asio::ip::make_address(host), port});
-  asio::write(over, asio::buffer("GET " + path + " HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"));
-}
-
-/// @param enough  of the body, for one that has no end.
-http_answer http_get(const std::string& host, std::uint16_t port, const std::string& path,
-                     std::string_view enough = {}) {
-  asio::io_context io;
-  asio::ip::tcp::socket socket(io);
-  ask(socket, host, port, path);
-  std::string text;
-  std::error_code ec;
-  if (enough.empty()) {
-    asio::read(socket, asio::dynamic_buffer(text), ec);
-  } else {
-    asio::read_until(socket, asio::dynamic_buffer(text), std::string(enough), ec);
-  }
-  const std::size_t end = text.find("\r\n\r\n");
-  return {std::stoi(text.substr(9, 3)), end == std::string::npos ? "" : text.substr(end + 4)};
-}
-
 /// What the last event of a stream shows that ends as an event does.
 json last_event(const std::string& stream) {
   const std::size_t begin = stream.rfind("data: ") + 6;
@@ -54,7 +28,7 @@ template <class Condition>
 json watch_events(const std::string& host, std::uint16_t port, Condition enough) {
   asio::io_context io;
   asio::ip::tcp::socket socket(io);
-  ask(socket, host, port, "/events");
+  send_get(socket, host, port, "/events");
   std::string text;
   // They come all the time, so that this is never stuck in reading.
   for (const auto until = std::chrono::steady_clock::now() + default_deadline;;) {
@@ -192,25 +166,12 @@ TEST(raft_http, a_hostile_name_ends_no_page) {
   EXPECT_EQ(group.node(1).wait_exit(), 0) << group.node(1).describe();
 }
 
-/// A headless browser, if there is one.
-std::string chromium() {
-  for (const char* const path : {"/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"}) {
-    if (std::filesystem::exists(path)) return path;
-  }
-  return {};
-}
-
 TEST(raft_http, a_browser_shows_the_group) {
-  const std::string browser = chromium();
-  if (browser.empty()) GTEST_SKIP() << "there is no chromium here to look at the page with";
+  if (chromium().empty()) GTEST_SKIP() << "there is no chromium here to look at the page with";
   raft_group group(3);
   group.start_all({"--http", "0"});
   const raft_group::id leader = group.leader(all_three);
-  const std::string url = "http://" + group.host() + ":" + std::to_string(group.ready(1).port("http")) + "/";
-  const temp_dir profile;
-  const run_result page = run({browser, "--headless", "--no-sandbox", "--disable-gpu", "--timeout=3000",
-                               "--user-data-dir=" + (profile / "chromium"), "--dump-dom", url},
-                              {}, 120s);
+  const run_result page = rendered_page(group.host(), group.ready(1).port("http"));
   EXPECT_THAT(page.out, AllOf(HasSubstr("node " + std::to_string(leader) + " leads term"),
                               HasSubstr("3 of 3 nodes reached"), HasSubstr("node 2"), HasSubstr("node 3")))
       << page.err;

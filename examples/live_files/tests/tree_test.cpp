@@ -31,7 +31,7 @@ item folder() {
 struct shared_tree {
   tree all;
   index_t last = 0;
-  std::vector<std::string> changed;
+  std::vector<difference> changed;
 
   verdict apply(node_id author, edit one) {
     changed.clear();
@@ -58,6 +58,12 @@ struct shared_tree {
   }
 };
 
+std::vector<std::string> paths_in(const std::vector<difference>& steps) {
+  std::vector<std::string> paths;
+  for (const difference& each : steps) paths.push_back(each.path);
+  return paths;
+}
+
 TEST(live_tree, the_first_edit_keeps_the_name_and_the_second_is_kept_beside_it) {
   shared_tree of;
   const index_t base = of.put(1, "a.txt", 0, file("old")).version;
@@ -65,7 +71,7 @@ TEST(live_tree, the_first_edit_keeps_the_name_and_the_second_is_kept_beside_it) 
   const verdict second = of.put(2, "a.txt", base, file("second"));
   EXPECT_EQ(second.is, what::kept_elsewhere);
   EXPECT_EQ(second.path, "a (conflict node2 3).txt");
-  EXPECT_THAT(of.changed, ElementsAre(second.path));
+  EXPECT_THAT(paths_in(of.changed), ElementsAre(second.path));
   EXPECT_EQ(of.all.find("a.txt")->hash, file("first").hash);
   EXPECT_EQ(of.all.find(second.path)->hash, file("second").hash);
   // Its author did not hear of it.
@@ -90,7 +96,7 @@ TEST(live_tree, an_edit_beats_a_removal_whichever_is_first) {
   EXPECT_EQ(of.remove(2, "a", base).is, what::dropped);
   const index_t now = of.all.find("a")->version;
   EXPECT_EQ(of.remove(2, "a", now).is, what::taken);
-  EXPECT_THAT(of.changed, ElementsAre("a"));
+  EXPECT_THAT(paths_in(of.changed), ElementsAre("a"));
   EXPECT_EQ(of.put(1, "a", now, file("newer")).is, what::taken);
   EXPECT_EQ(of.all.find("a")->hash, file("newer").hash);
 }
@@ -99,7 +105,7 @@ TEST(live_tree, what_both_have_saved_alike_is_no_conflict) {
   shared_tree of;
   (void)of.put(1, "a", 0, file("same", 1));
   EXPECT_EQ(of.put(2, "a", 0, file("same", 2)).version, 1U);
-  EXPECT_THAT(of.changed, IsEmpty());
+  EXPECT_THAT(paths_in(of.changed), IsEmpty());
   EXPECT_EQ(of.put(2, "a", 1, file("same", 2)).version, 3U) << "a new time of what is known is an edit";
   EXPECT_EQ(of.all.find("a")->modified_ns, 2);
 }
@@ -118,7 +124,7 @@ TEST(live_tree, a_file_brings_the_folders_above_it_back) {
   shared_tree of;
   (void)of.put(1, "a/b/f", 0, file("x"));
   EXPECT_THAT(of.paths(), ElementsAre("a", "a/b", "a/b/f"));
-  EXPECT_THAT(of.changed, ElementsAre("a", "a/b", "a/b/f"));
+  EXPECT_THAT(paths_in(of.changed), ElementsAre("a", "a/b", "a/b/f"));
 }
 
 TEST(live_tree, a_file_in_the_place_of_a_folder_sends_the_folders_files_to_another_one) {

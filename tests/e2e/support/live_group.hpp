@@ -10,6 +10,7 @@
 #include "process.hpp"
 
 #include <gtest/gtest.h>
+#include <nlohmann/json.hpp>
 
 #include <filesystem>
 #include <fstream>
@@ -36,19 +37,23 @@ class live_group {
 
   static constexpr id all[] = {1, 2, 3};
 
-  process& start(id of) {
+  /// Kills the node first if it runs. @param argv  a command that runs the node's.
+  process& start(id of, const std::vector<std::string>& flags = {}, std::vector<std::string> argv = {}) {
     nodes_[of].reset();
-    nodes_[of] = std::make_unique<process>(
-        std::vector<std::string>{std::string(LOCKSTEP_BIN_DIR) + "/live_node", "--id", std::to_string(of), "--listen",
-                                 addresses_.at(of), "--folder", folder(of), "--peer", peers_});
+    argv.insert(argv.end(), {std::string(LOCKSTEP_BIN_DIR) + "/live_node", "--id", std::to_string(of), "--listen",
+                             addresses_.at(of), "--folder", folder(of), "--peer", peers_});
+    argv.insert(argv.end(), flags.begin(), flags.end());
+    nodes_[of] = std::make_unique<process>(std::move(argv));
     (void)nodes_[of]->wait_ready();
     return *nodes_[of];
   }
-  void start_all() {
-    for (const id each : all) start(each);
+  void start_all(const std::vector<std::string>& flags = {}) {
+    for (const id each : all) start(each, flags);
   }
   [[nodiscard]] process& node(id of) { return *nodes_.at(of); }
 
+  [[nodiscard]] const std::string& host() const { return host_; }
+  [[nodiscard]] std::string directory() const { return dir_.path(); }
   [[nodiscard]] std::string folder(id of) const { return dir_ / ("node" + std::to_string(of)); }
   [[nodiscard]] std::string at(id of, const std::string& path) const { return folder(of) + "/" + path; }
   void write(id of, const std::string& path, const std::string& text) const { std::ofstream(at(of, path)) << text; }
@@ -58,15 +63,46 @@ class live_group {
     return text.str();
   }
 
-  [[nodiscard]] run_result ctl(const std::vector<std::string>& words) const {
-    std::vector<std::string> argv{std::string(LOCKSTEP_BIN_DIR) + "/live_ctl", "--endpoints", endpoints_};
-    argv.insert(argv.end(), words.begin(), words.end());
-    return run(std::move(argv));
+  [[nodiscard]] run_result ctl(const std::vector<std::string>& words) const { return ctl_at(endpoints_, words); }
+  [[nodiscard]] run_result ctl_of(id of, const std::vector<std::string>& words) const {
+    return ctl_at(addresses_.at(of), words);
   }
+  [[nodiscard]] nlohmann::json status(id of) const {
+    return nlohmann::json::parse(ctl_of(of, {"status", "-o", "json"}).out).at(0);
+  }
+  [[nodiscard]] nlohmann::json history() const {
+    return nlohmann::json::parse(ctl({"history", "-n", "5000", "-o", "json"}).out);
+  }
+
+  /// Runs commands in the directory that has node1, node2 and node3. @return their output.
+  std::string shell(const std::string& commands) const {
+    const run_result done = run({"bash", "-ec", "cd \"$0\"; " + commands, directory()});
+    EXPECT_EQ(done.code, 0) << commands << "\n" << done.out << done.err;
+    return done.out;
+  }
+  void settle(const std::string& commands) const {
+    shell(commands);
+    expect_equal();
+  }
+
+  static bool comes_true(const std::function<bool()>& condition) {
+    for (const auto until = std::chrono::steady_clock::now() + 2 * default_deadline; !condition();) {
+      if (std::chrono::steady_clock::now() > until) return false;
+      std::this_thread::sleep_for(10ms);
+    }
+    return true;
+  }
+  void expect_status(const std::string& pattern) const {
+    std::string text;
+    EXPECT_TRUE(comes_true([&] { return std::regex_search(text = ctl({"status"}).out, std::regex(pattern)); }))
+        << pattern << " is not in:\n"
+        << text;
+  }
+
   /// Waits until every node has everything, and compares the folders.
   void expect_equal() const {
-    const run_result waited = ctl({"wait", "--timeout", "25s"});
-    ASSERT_EQ(waited.code, 0) << waited.err;
+    const run_result waited = ctl({"wait", "--timeout", "90s"});
+    ASSERT_EQ(waited.code, 0) << waited.err << ctl({"status"}).out;
     for (const id each : {2u, 3u}) {
       const run_result found = run({"diff", "-r", "--no-dereference", folder(1), folder(each)});
       EXPECT_EQ(found.code, 0) << found.out << found.err;
@@ -76,6 +112,11 @@ class live_group {
   }
 
  private:
+  static run_result ctl_at(const std::string& endpoints, std::vector<std::string> words) {
+    words.insert(words.begin(), {std::string(LOCKSTEP_BIN_DIR) + "/live_ctl", "--endpoints", endpoints});
+    return run(std::move(words), {}, 120s);
+  }
+
   const temp_dir dir_;
   const std::string host_ = own_host();
   std::map<id, std::string> addresses_;

@@ -1,0 +1,33 @@
+// The commands of live_ctl.
+#pragma once
+
+#include "common/exit_codes.hpp"
+#include "common/output.hpp"
+#include "live_files/moment.hpp"
+#include "live_files/protocol.hpp"
+
+#include <lockstep/raft/client.hpp>
+
+namespace lockstep::live_files {
+
+struct ctl_command {
+  std::vector<address> endpoints{address("127.0.0.1:8001"), address("127.0.0.1:8002"), address("127.0.0.1:8003")};
+  std::string cluster = default_cluster;
+  duration timeout = std::chrono::seconds(30);
+  duration restore_timeout = std::chrono::hours(1);
+  examples::output_format format = examples::output_format::text;
+  std::string path;
+  std::uint64_t limit = 50;
+  moment at;
+
+  [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const {
+    rpc_client_options made(std::move(nodes), raft::client_purpose, cluster);
+    made.waits_for_server = false;
+    return made;
+  }
+};
+
+using ctl_action = awaitable<void>(real::env& env, const ctl_command& command, examples::exit_code& code);
+ctl_action show_status, verify, wait_until_equal, show_history, restore_files;
+
+}  // namespace lockstep::live_files

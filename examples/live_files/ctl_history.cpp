@@ -1,0 +1,82 @@
+// live_ctl history and restore.
+#include "common/values.hpp"
+#include "live_files/ctl.hpp"
+#include "live_files/event_text.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace lockstep::live_files {
+namespace {
+
+using namespace examples;
+using json = nlohmann::ordered_json;
+
+awaitable<bool> has_leader(rpc_peer& node) {
+  byte_buffer answer;
+  const rpc_status status = co_await node.call(status_method, {}, answer, std::chrono::seconds(5));
+  co_return status.ok() && !json::parse(as_text(answer.view()))["leader"].is_null();
+}
+
+/// Asks a node that has a leader; for the history, any node will do when there is none.
+awaitable<byte_buffer> ask_one(real::env& env, const ctl_command& command, method what, bytes_view request) {
+  rpc_client client(env, command.connection_to(command.endpoints));
+  const time_point deadline = env.now() + command.timeout;
+  (void)co_await client.choose(&has_leader, deadline);
+  const std::shared_ptr<rpc_peer> node = co_await client.connection(deadline);
+  if (!node) throw exit_error(exit_code::unreachable, client.why_down());
+  const bool restores = what == restore_method;
+  const bool is_led = co_await has_leader(*node);
+  if (restores && !is_led)
+    throw exit_error(exit_code::unreachable, "there is no leader: start a majority of the nodes");
+  const duration limit = restores ? command.restore_timeout : command.timeout;
+  byte_buffer answer;
+  const rpc_status status = co_await node->call(what, request, answer, limit);
+  if (status.ok()) co_return answer;
+  if (!restores) throw exit_error(exit_code::unreachable, status.message());
+  throw exit_error(exit_code::outcome_unknown, status.message() + "; a part may be restored: run the command again");
+}
+
+std::string line_of(const event& one) {
+  const json told = json_of(one);
+  const auto text = [&told](const char* key) { return told[key].get<std::string>(); };
+  return fmt::format("{:>7}  {}  {:<7}  {}  {:>10}  {}\n", one.index, format_moment(one.time_ns), text("by"),
+                     text("action"), text("kind") == "file" ? format_size(told["size"].get<double>()) : text("kind"),
+                     text("path"));
+}
+
+}  // namespace
+
+awaitable<void> show_history(real::env& env, const ctl_command& command, exit_code&) {
+  const byte_buffer request = encoded(history_request{command.path, command.limit});
+  const byte_buffer answer = co_await ask_one(env, command, history_method, request.view());
+  auto events = decoded<std::vector<event>>(answer.view());
+  if (events.empty() && !command.path.empty()) {
+    throw exit_error(exit_code::negative,
+                     "the history has no change of '" + escape(command.path) + "'; paths are relative to the folder");
+  }
+  std::reverse(events.begin(), events.end());
+  if (command.format == output_format::json) {
+    json all = json::array();
+    for (const event& each : events) all.push_back(json_of(each));
+    co_return write_out(all.dump(2) + "\n");
+  }
+  write_out("  INDEX  TIME                 BY       ACTION         SIZE  PATH\n");
+  for (const event& each : events) write_out(line_of(each));
+}
+
+awaitable<void> restore_files(real::env& env, const ctl_command& command, exit_code& code) {
+  const byte_buffer request = encoded(restore_request{command.path, command.at.index, command.at.time_ns});
+  const byte_buffer answer = co_await ask_one(env, command, restore_method, request.view());
+  const auto done = decoded<restore_result>(answer.view());
+  for (const auto& [path, why] : done.failed) write_out(escape(path) + ": not restored, " + escape(why) + "\n");
+  if (!done.refusal.empty()) throw exit_error(exit_code::negative, escape(done.refusal));
+  if (!done.failed.empty()) code = exit_code::negative;
+  if (done.changed == 0 && done.failed.empty())
+    co_return write_out(fmt::format("nothing differs from index {}\n", done.at));
+  write_out(fmt::format("restored {} {} to index {}; --at {} undoes it\n", done.changed,
+                        done.changed == 1 ? "path" : "paths", done.at, done.before));
+}
+
+}  // namespace lockstep::live_files

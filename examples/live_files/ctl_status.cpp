@@ -1,0 +1,132 @@
+// live_ctl status, verify and wait.
+#include "common/progress.hpp"
+#include "common/values.hpp"
+#include "live_files/ctl.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace lockstep::live_files {
+namespace {
+
+using namespace examples;
+using namespace std::chrono_literals;
+using json = nlohmann::ordered_json;
+
+/// What each node says, in the order of the endpoints; of one that cannot be reached, "error".
+awaitable<json> ask_all(real::env& env, const ctl_command& command, method what, duration limit) {
+  json all = json::array();
+  for (const address& where : command.endpoints) {
+    rpc_client client(env, command.connection_to({where}));
+    byte_buffer result;
+    const rpc_status status = co_await client.call(what, {}, result, limit, rpc_repeat::always);
+    json one;
+    one["endpoint"] = where.to_string();
+    if (status.ok()) {
+      one.update(json::parse(as_text(result.view())));
+    } else {
+      one["error"] = status.message();
+    }
+    all.push_back(std::move(one));
+  }
+  co_return all;
+}
+
+std::string summary(const json& one) {
+  const auto where = one["endpoint"].get<std::string>();
+  if (one.contains("error")) return where + ": " + one["error"].get<std::string>();
+  const char* const role = one["leader"].is_null() ? "has no leader" : one["leader"] == one["id"] ? "leads" : "follows";
+  return fmt::format("node {} at {}: {}, {} items, {} to send, {} to place", one["id"].dump(), where, role,
+                     one["files"].dump(), one["to_send"].dump(), one["to_place"].dump());
+}
+
+std::string describe(const json& one) {
+  std::string text = summary(one) + "\n";
+  if (!one.contains("skipped")) return text;
+  for (const char* const key : {"trouble", "notice"}) {
+    if (const std::string said = one.value(key, ""); !said.empty()) text += "  " + said + "\n";
+  }
+  for (const json& each : one.value("transfers", json::array())) {
+    const auto done = each["done"].get<double>();
+    const auto size = each["size"].get<double>();
+    text += fmt::format("  {}: copying, {:.0f}% of {}\n", each["path"].get<std::string>(), 100 * done / size,
+                        format_size(size));
+  }
+  for (const auto& [path, why] : one["skipped"].items()) {
+    text += fmt::format("  {}: skipped, {}\n", path, why.get<std::string>());
+  }
+  const std::size_t listed = one["skipped"].size();
+  if (const std::size_t more = one.value("skipped_count", listed) - listed)
+    text += fmt::format("  and {} more\n", more);
+  return text;
+}
+
+/// Whether every node has put all in place that any of them knows of.
+bool are_equal(const json& all) {
+  for (const json& each : all) {
+    if (each.contains("error") || each["leader"].is_null() || !each.value("trouble", "").empty()) return false;
+    if (each["to_send"] != 0 || each["to_place"] != 0) return false;
+    if (each["applied"] != all.front()["applied"]) return false;
+  }
+  return true;
+}
+
+/// One bar for all transfers, on a terminal.
+void show_progress(const json& all, std::optional<progress>& bar) {
+  progress_options now;
+  now.label = "copying";
+  now.unit = progress_unit::bytes;
+  for (const json& node : all) {
+    for (const json& each : node.value("transfers", json::array())) {
+      now.done += each["done"].get<std::uint64_t>();
+      now.total += each["size"].get<std::uint64_t>();
+    }
+  }
+  if (now.total == 0) return bar.reset();
+  if (!bar) bar.emplace(now);
+  bar->update(now.done, now.total);
+}
+
+}  // namespace
+
+awaitable<void> show_status(real::env& env, const ctl_command& command, exit_code& code) {
+  const json all = co_await ask_all(env, command, status_method, 5s);
+  const bool is_any = std::any_of(all.begin(), all.end(), [](const json& each) { return !each.contains("error"); });
+  code = is_any ? exit_code::ok : exit_code::unreachable;
+  if (command.format == output_format::json) co_return write_out(all.dump(2) + "\n");
+  for (const json& each : all) write_out(describe(each));
+}
+
+/// Every node reads its whole folder.
+awaitable<void> verify(real::env& env, const ctl_command& command, exit_code& code) {
+  const json all = co_await ask_all(env, command, verify_method, command.timeout);
+  for (const json& each : all) {
+    const bool is_there = !each.contains("error");
+    if (!is_there || each["sum"] != all.front()["sum"]) code = exit_code::negative;
+    write_out(is_there ? fmt::format("node {}: {} items, {}\n", each["id"].dump(), each["items"].dump(),
+                                     each["sum"].get<std::string>())
+                       : summary(each) + "\n");
+  }
+  write_out(code == exit_code::ok ? "the folders are equal\n" : "the folders differ, or a node is missing\n");
+}
+
+awaitable<void> wait_until_equal(real::env& env, const ctl_command& command, exit_code&) {
+  std::optional<progress> bar;
+  const time_point deadline = env.now() + command.timeout;
+  real::env::timer pause(env);
+  for (int times = 0; times < 2;) {  // one node after the other is asked: what was on its way then has arrived now
+    const json all = co_await ask_all(env, command, status_method, 5s);
+    show_progress(all, bar);
+    times = are_equal(all) ? times + 1 : 0;
+    if (times == 0 && env.now() >= deadline) {
+      std::string text = "the folders are not equal yet";
+      for (const json& each : all) text += "; " + summary(each);
+      throw exit_error(exit_code::negative, text);
+    }
+    pause.expires_after(20ms);
+    (void)co_await pause.wait();
+  }
+}
+
+}  // namespace lockstep::live_files

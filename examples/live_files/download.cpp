@@ -1,0 +1,164 @@
+#include "live_files/download.hpp"
+
+#include "common/values.hpp"
+#include "live_files/content_hash.hpp"
+#include "live_files/reading.hpp"
+
+#include <algorithm>
+#include <cstring>
+
+namespace lockstep::live_files {
+
+std::size_t download::size_at(std::uint64_t offset) const {
+  return std::min<std::uint64_t>(block_bytes, wanted_.size - offset);
+}
+
+byte_buffer download::request_for(std::uint64_t offset) const {
+  return encoded(content_request{wanted_.hash.low, wanted_.hash.high, offset});
+}
+
+awaitable<std::string> download::run(std::vector<file_ptr> local, std::vector<node_id> peers) {
+  std::vector<source> sources;
+  for (const file_ptr& each : local) sources.push_back({each, 0});
+  for (const node_id each : peers) sources.push_back({nullptr, each});
+  const std::string path = store::partial_path(wanted_.hash);
+  std::string trouble = unavailable;
+  try {
+    partial_ = of_.state.create(path);
+    older_ = of_.open_if_readable(wanted_.path);
+    for (const source& each : sources) {
+      const bool is_whole = co_await attempt(each);
+      if (!is_whole) continue;
+      of_.contents.keep(wanted_.hash, path, store::use::fresh);
+      co_return std::string();
+    }
+    if (partial_->look().size != 0) co_return trouble;
+  } catch (const std::system_error& error) {
+    trouble = reason_of(error);
+  }
+  (void)of_.state.erase(path);
+  co_return trouble;
+}
+
+/// Keeps the file open for as long as it takes.
+static awaitable<void> sync_file(file_ptr file) { co_await file->sync(); }
+
+awaitable<bool> download::attempt(source from) {
+  constexpr std::uint64_t sync_every = 8 << 20;  // the log's syncs wait for the disk behind these
+  resumed_ = partial_->look().size;
+  sums_.clear();
+  if (!from.file && wanted_.size > largest_inside) {
+    const bool has_it = co_await learn_sums(from.peer);
+    if (!has_it) co_return false;
+  }
+  check_room();
+  content_hasher hasher;
+  std::array<block, 4> blocks;
+  task_group syncing(of_.on.executor());
+  std::uint64_t unsynced = 0;
+  for (done_ = 0; done_ < wanted_.size;) {
+    const std::uint64_t left = (wanted_.size - done_ + block_bytes - 1) / block_bytes;
+    const auto together = std::span<block>(blocks).first(std::min<std::uint64_t>(blocks.size(), left));
+    co_await fill(from, together);
+    for (const block& each : together) {
+      if (each.bytes.size() != size_at(done_)) co_return false;
+      hasher.add(each.bytes.view());
+      done_ += each.bytes.size();
+      if (each.is_written || (each.offset >= resumed_ && is_zeros(each.bytes.view()))) continue;
+      partial_->write(each.offset, each.bytes.view());
+      unsynced += each.bytes.size();
+    }
+    if (unsynced < sync_every) continue;
+    unsynced = 0;
+    need_room(0);
+    co_await syncing.join();
+    if (of_.options.syncs) syncing.spawn(sync_file(partial_));
+  }
+  co_await syncing.join();
+  const bool is_right = hasher.result() == wanted_.hash;
+  partial_->resize(is_right ? wanted_.size : 0);
+  if (is_right && of_.options.syncs) co_await partial_->sync();
+  co_return is_right;
+}
+
+/// @return false: the peer cannot serve the content.
+awaitable<bool> download::learn_sums(node_id peer) {
+  while (sums_.size() * block_bytes < wanted_.size) {
+    const byte_buffer asked = request_for(sums_.size() * block_bytes);
+    byte_buffer answer;
+    const std::error_code failed = co_await of_.on.call(peer, sums_method, asked.view(), answer);
+    if (failed) co_return failed == errc::unknown_method;
+    const auto more = decoded<block_sums>(answer.view());
+    if (more.empty()) co_return false;
+    sums_.insert(sums_.end(), more.begin(), more.end());
+  }
+  co_return true;
+}
+
+/// Holes need no room. Without sums their number is unknown, and the room is checked on the way.
+void download::check_room() const {
+  std::uint64_t needed = 0;
+  for (std::size_t i = resumed_ / block_bytes; i < sums_.size(); ++i) needed += sums_[i] == 0 ? 0 : block_bytes;
+  if (wanted_.size > largest_inside) need_room(needed);
+}
+
+void download::need_room(std::uint64_t bytes) const {
+  const std::uint64_t needed = bytes + of_.options.reserve_bytes;
+  const std::uint64_t free = of_.state.free_bytes();
+  if (free >= needed) return;
+  throw std::system_error(std::make_error_code(std::errc::no_space_on_device),
+                          "needs " + examples::format_size(static_cast<double>(needed - free)) + " more");
+}
+
+/// Gets the blocks from done() on. One that cannot be had is left short.
+awaitable<void> download::fill(const source& from, std::span<block> blocks) {
+  task_group receiving(of_.on.executor());
+  std::vector<block*> missing;
+  std::uint64_t offset = done_;
+  for (block& each : blocks) {
+    each.offset = std::exchange(offset, offset + block_bytes);
+    each.is_written = false;
+    if (from.file) {
+      read_block(*from.file, each);
+    } else if (!find_locally(each)) {
+      missing.push_back(&each);
+    }
+  }
+  co_await of_.on.yield();
+  for (block* const each : missing) receiving.spawn(receive(from.peer, *each));
+  co_await receiving.join_passing_cancellation();
+}
+
+void download::read_block(const open_file& from, block& one) const {
+  const std::size_t size = size_at(one.offset);
+  one.bytes.clear();
+  one.bytes.resize(from.read(one.offset, mutable_bytes(one.bytes.extend(size), size)));
+}
+
+bool download::find_locally(block& one) {
+  if (one.offset / block_bytes >= sums_.size()) return false;
+  const std::uint64_t sum = sums_[one.offset / block_bytes];
+  const std::size_t size = size_at(one.offset);
+  const auto is_in = [&](const open_file& file) {
+    read_block(file, one);
+    const bool is_equal = one.bytes.size() == size && sum_of_block(one.bytes.view()) == sum;
+    if (is_equal) counted_.reused_bytes += size;
+    return is_equal;
+  };
+  one.is_written = one.offset < resumed_ && is_in(*partial_);
+  if (one.is_written) return true;
+  if (sum != 0) return older_ && is_in(*older_);
+  one.bytes.clear();
+  std::memset(one.bytes.extend(size), 0, size);
+  return true;
+}
+
+awaitable<void> download::receive(node_id peer, block& one) {
+  const byte_buffer asked = request_for(one.offset);
+  one.bytes.clear();
+  const std::error_code failed = co_await of_.on.call(peer, content_method, asked.view(), one.bytes);
+  one.bytes.resize(failed ? 0 : std::min(one.bytes.size(), size_at(one.offset)));  // the file may have grown
+  counted_.received_bytes += one.bytes.size();
+}
+
+}  // namespace lockstep::live_files

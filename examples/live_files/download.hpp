@@ -1,0 +1,63 @@
+// Builds one content in the store, block by block, and checks it against its hash.
+#pragma once
+
+#include "live_files/protocol.hpp"
+#include "live_files/workspace.hpp"
+
+namespace lockstep::live_files {
+
+struct transfer_counters {
+  std::uint64_t received_bytes = 0;  ///< from other nodes
+  std::uint64_t reused_bytes = 0;    ///< found in an older version, or in an interrupted transfer
+};
+
+/// Thread safety: none.
+class download {
+ public:
+  static constexpr const char* unavailable = "no reachable node has its content";
+
+  /// @param of, counted  outlive it.
+  download(workspace& of, wanted_content wanted, transfer_counters& counted)
+      : of_(of), wanted_(std::move(wanted)), counted_(counted) {}
+
+  /// Tries local files that should have the content, then `peers`. @return why it failed; empty: the store has it.
+  awaitable<std::string> run(std::vector<file_ptr> local, std::vector<node_id> peers);
+  /// After run(): an open file would count as being written by a program.
+  void close() { partial_ = older_ = nullptr; }
+
+  [[nodiscard]] const wanted_content& wanted() const noexcept { return wanted_; }
+  [[nodiscard]] std::uint64_t done() const noexcept { return done_; }
+
+ private:
+  struct source {
+    file_ptr file;  // or
+    node_id peer = 0;
+  };
+  struct block {
+    std::uint64_t offset = 0;
+    byte_buffer bytes;
+    bool is_written = false;
+  };
+
+  awaitable<bool> attempt(source from);
+  awaitable<bool> learn_sums(node_id peer);
+  void check_room() const;
+  void need_room(std::uint64_t bytes) const;
+  awaitable<void> fill(const source& from, std::span<block> blocks);
+  bool find_locally(block& one);
+  void read_block(const open_file& from, block& one) const;
+  awaitable<void> receive(node_id peer, block& one);
+  [[nodiscard]] std::size_t size_at(std::uint64_t offset) const;
+  [[nodiscard]] byte_buffer request_for(std::uint64_t offset) const;
+
+  workspace& of_;
+  const wanted_content wanted_;
+  transfer_counters& counted_;
+  file_ptr partial_;
+  file_ptr older_;             // the folder's present version
+  block_sums sums_;            // empty for a local source, and for a peer of an older version
+  std::uint64_t resumed_ = 0;  // the size of partial_ before this attempt
+  std::uint64_t done_ = 0;
+};
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,49 @@
+// host: what a replica needs of its environment and its Raft group. hosted_replica.hpp provides it in real::env and in
+// the simulator, so that both run the same compiled code.
+#pragma once
+
+#include <lockstep/core/asio_compat.hpp>
+#include <lockstep/core/bytes.hpp>
+#include <lockstep/core/ids.hpp>
+#include <lockstep/env/env.hpp>
+
+#include <memory>
+#include <system_error>
+#include <vector>
+
+namespace lockstep::live_files {
+
+/// A condition variable for coroutines.
+class bell {
+ public:
+  virtual ~bell() = default;
+  /// Until ring() or `deadline`. Cancellation: throws operation_aborted.
+  virtual awaitable<void> wait(time_point deadline) = 0;
+  virtual void ring() = 0;
+};
+
+class host {
+ public:
+  virtual ~host() = default;
+
+  virtual asio::any_io_executor executor() = 0;
+  virtual time_point now() = 0;
+  virtual wall_time wall_now() = 0;
+  virtual std::unique_ptr<bell> make_bell() = 0;
+
+  /// The other members.
+  virtual std::vector<node_id> peers() = 0;
+  virtual index_t applied() = 0;
+  /// Waits until this node has applied all that is committed, and `at_least`.
+  virtual awaitable<void> catch_up(index_t at_least) = 0;
+  /// Retries until this node has applied `command`, which may be applied twice. @return the machine's answer.
+  virtual awaitable<byte_buffer> commit(bytes_view command) = 0;
+  /// One attempt at a method of protocol.hpp.
+  virtual awaitable<std::error_code> call(node_id to, std::uint32_t method, bytes_view arguments,
+                                          byte_buffer& result) = 0;
+
+  /// Lets other coroutines run.
+  awaitable<void> yield() { co_await asio::post(executor(), use_awaitable); }
+};
+
+}  // namespace lockstep::live_files

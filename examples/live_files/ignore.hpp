@@ -1,0 +1,29 @@
+// ignore_rules: which paths a node neither sends nor receives, in the pattern language of .gitignore.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace lockstep::live_files {
+
+class ignore_rules {
+ public:
+  /// One pattern. Later patterns override earlier ones. @throws invalid_argument: it has no name in it.
+  void add(std::string_view pattern);
+  /// The lines of a pattern file, with comments and empty lines. @throws invalid_argument.
+  void add_lines(std::string_view text);
+
+  /// Whether the path, or a folder above it, is ignored.
+  [[nodiscard]] bool matches(const std::string& path, bool is_folder) const;
+
+ private:
+  struct rule {
+    std::vector<std::string> parts;
+    bool is_exception = false;
+    bool only_folders = false;
+  };
+  std::vector<rule> rules_;
+};
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,80 @@
+// The rpc methods of a node, beside those of raft/group_calls.hpp. Structs are written as values (core/values.hpp).
+#pragma once
+
+#include "live_files/history.hpp"
+
+#include <lockstep/core/errors.hpp>
+#include <lockstep/core/values.hpp>
+
+namespace lockstep::live_files {
+
+inline constexpr const char* default_cluster = "live_files";
+
+/// Larger files travel beside the log, in blocks.
+inline constexpr std::size_t largest_inside = 128 * 1024;
+inline constexpr std::size_t block_bytes = 256 * 1024;
+inline constexpr std::size_t sums_at_once = 64;
+
+enum method : std::uint32_t {
+  content_method = 200,  ///< content_request → the bytes of one block
+  status_method = 201,   ///< nothing → JSON
+  verify_method = 202,   ///< nothing → JSON, after the whole folder was read
+  sums_method = 203,     ///< content_request → block_sums of up to sums_at_once blocks
+  hold_method = 204,     ///< wanted_content → hold_answer, within a second
+  history_method = 205,  ///< history_request → a list of events, the newest first
+  restore_method = 206,  ///< restore_request → restore_result
+};
+
+struct content_request {
+  std::uint64_t hash_low = 0;
+  std::uint64_t hash_high = 0;
+  std::uint64_t offset = 0;
+};
+using block_sums = std::vector<std::uint64_t>;
+
+struct wanted_content {
+  content_hash hash;
+  std::uint64_t size = 0;
+  std::string path;    ///< the file there may have some of its blocks
+  node_id source = 0;  ///< asked first
+};
+/// Neither held nor in trouble: the transfer is still running.
+struct hold_answer {
+  bool is_held = false;
+  std::string trouble;
+};
+
+struct history_request {
+  std::string path;  ///< with everything below it; empty: the whole folder
+  std::uint64_t limit = 0;
+};
+
+struct restore_request {
+  std::string path;
+  std::optional<index_t> index;  ///< nothing: time_ns decides
+  std::uint64_t time_ns = 0;
+};
+struct restore_result {
+  std::string refusal;  ///< not empty: nothing was changed
+  index_t at = 0;
+  index_t before = 0;  ///< a restore to this index undoes it
+  std::uint64_t changed = 0;
+  std::map<std::string, std::string> failed;  ///< paths, and why
+};
+
+template <class T>
+byte_buffer encoded(const T& value) {
+  byte_buffer bytes;
+  write_value(bytes, value);
+  return bytes;
+}
+
+/// @throws system_error: malformed.
+template <class T>
+T decoded(bytes_view bytes) {
+  std::optional<T> value = read_value<T>(bytes);
+  if (!value) throw std::system_error(errc::malformed);
+  return std::move(*value);
+}
+
+}  // namespace lockstep::live_files

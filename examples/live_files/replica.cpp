@@ -1,0 +1,121 @@
+#include "live_files/replica.hpp"
+
+#include "live_files/restore.hpp"
+
+namespace lockstep::live_files {
+
+using namespace std::chrono_literals;
+
+replica::replica(host& on, replica_options options, folder& users, folder& state)
+    : space_(on, std::move(options), users, state),
+      transfers_(space_),
+      scanner_(space_),
+      out_(space_, scanner_, transfers_),
+      in_(space_, transfers_),
+      pause_(on.make_bell()) {
+  space_.look_at = std::bind_front(&scanner::add, &scanner_);
+  space_.put_in_place = std::bind_front(&inbox::add, &in_);
+  space_.known.applied = [&on] { return on.applied(); };
+  space_.files.on_changed = [this](const std::string& path) {
+    if (const item* const now = space_.files.all().find(path)) transfers_.unpin(now->hash);
+    in_.add(path);
+  };
+}
+
+std::string replica::begin() {
+  seen& known = space_.known;
+  std::string refilled;
+  if (!known.all().empty() && space_.users.list("").empty()) refilled = "empty";
+  if (!known.all().empty() && known.root_inode() != space_.users.inode()) refilled = "not the folder that it was";
+  // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
+  // In another folder, an older file must not count as an edit of the newest version.
+  const seen::items before = known.all();
+  for (const auto& [path, each] : before) {
+    if (!refilled.empty() || space_.ignores(path, each.disk.kind)) known.erase(path);
+  }
+  known.begin(space_.users);
+  look_at_everything();
+  return refilled;
+}
+
+void replica::look_at_everything() {
+  scanner_.add_tree("");
+  for (const auto& [path, each] : space_.files.all().all()) {
+    if (!space_.known.find(path)) in_.add(path);  // the scanner hands on the others
+  }
+}
+
+awaitable<void> replica::run() {
+  space_.tasks.spawn(start());
+  co_await space_.tasks.join_passing_cancellation();
+}
+
+awaitable<void> replica::start() {
+  co_await space_.on.catch_up(space_.known.upto());
+  // What was held for another node before the restart may still be committed.
+  std::set<content_hash> unknown = space_.contents.hashes();
+  for (const auto& [path, each] : space_.files.all().all()) unknown.erase(each.hash);
+  for (const event& each : space_.files.past().all()) {
+    if (each.before) unknown.erase(each.before->hash);
+  }
+  for (const content_hash& each : unknown) transfers_.pin(each);
+  space_.tasks.spawn(out_.run());
+  space_.tasks.spawn(in_.run());
+  co_await keep_house();
+}
+
+awaitable<void> replica::close() {
+  space_.tasks.cancel();
+  co_await space_.tasks.join();
+  if (space_.options.syncs) co_await space_.known.checkpoint(space_.users);
+}
+
+awaitable<void> replica::keep_house() {
+  const std::function<store::worth(const content_hash&)> worth = std::bind_front(&replica::worth_of, this);
+  for (std::uint64_t seconds = 1;; ++seconds) {
+    co_await pause_->wait(space_.on.now() + 1s);
+    try {
+      space_.contents.trim(space_.options.history_bytes, worth);
+      if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
+      if (seconds % 30 == 0) co_await space_.known.checkpoint(space_.users);
+    } catch (const std::system_error& error) {
+      if (is_cancelled(error.code())) throw;  // otherwise it is tried again
+    }
+  }
+}
+
+store::worth replica::worth_of(const content_hash& hash) const {
+  if (transfers_.is_pinned(hash)) return store::worth::needed;
+  if (!space_.files.all().has_content(hash)) return store::worth::old_version;
+  return space_.known.files_with(hash).empty() ? store::worth::needed : store::worth::duplicate;
+}
+
+std::map<std::string, std::string> replica::skipped() const {
+  std::map<std::string, std::string> all = scanner_.skipped();
+  all.insert(in_.skipped().begin(), in_.skipped().end());
+  return all;
+}
+
+awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer& result) {
+  if (asked == content_method) {
+    transfers_.read_block(decoded<content_request>(arguments), result);
+  } else if (asked == sums_method) {
+    const auto request = decoded<content_request>(arguments);
+    const block_sums sums = co_await transfers_.read_sums(request);
+    write_value(result, sums);
+  } else if (asked == hold_method) {
+    const auto wanted = decoded<wanted_content>(arguments);
+    const hold_answer held = co_await transfers_.hold(wanted, space_.on.now() + 1s);
+    write_value(result, held);
+  } else if (asked == history_method) {
+    const auto request = decoded<history_request>(arguments);
+    write_value(result, space_.files.past().newest(request.path, request.limit));
+  } else if (asked == restore_method) {
+    const auto request = decoded<restore_request>(arguments);
+    co_await space_.on.catch_up(0);
+    const restore_result done = co_await restore(space_, transfers_, request);
+    write_value(result, done);
+  }
+}
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,48 @@
+// replica: keeps one folder equal to the group's tree, on any host and any kind of folder.
+#pragma once
+
+#include "live_files/inbox.hpp"
+#include "live_files/outbox.hpp"
+
+namespace lockstep::live_files {
+
+/// Thread safety: none.
+class replica {
+ public:
+  /// @param on, users, state  outlive it. Both folders are on one file system.
+  replica(host& on, replica_options options, folder& users, folder& state);
+
+  /// After the journal of `seen` is loaded.
+  /// @return why missing files are put back instead of counting as deleted; empty: it is the folder that it was.
+  std::string begin();
+  /// Until close(). Once. @throws what made it stop.
+  awaitable<void> run();
+  awaitable<void> close();
+
+  /// For when hints may have been lost.
+  void look_at_everything();
+  /// Serves a method of protocol.hpp, except status and verify. @throws system_error.
+  awaitable<void> answer(method asked, bytes_view arguments, byte_buffer& result);
+
+  [[nodiscard]] workspace& space() noexcept { return space_; }
+  [[nodiscard]] const inbox& incoming() const noexcept { return in_; }
+  [[nodiscard]] const transfers& contents() const noexcept { return transfers_; }
+  /// Paths that are to be compared, or whose edits are on their way.
+  [[nodiscard]] std::size_t to_send() const noexcept { return scanner_.waiting() + space_.busy.size(); }
+  /// Paths that may differ from the other nodes', and why.
+  [[nodiscard]] std::map<std::string, std::string> skipped() const;
+
+ private:
+  awaitable<void> start();
+  awaitable<void> keep_house();
+  [[nodiscard]] store::worth worth_of(const content_hash& hash) const;
+
+  workspace space_;
+  transfers transfers_;
+  scanner scanner_;
+  outbox out_;
+  inbox in_;
+  const std::unique_ptr<bell> pause_;
+};
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,110 @@
+#include "live_files/restore.hpp"
+
+#include "live_files/content_hash.hpp"
+#include "live_files/outbox.hpp"
+#include "live_files/reading.hpp"
+
+#include <fmt/format.h>
+
+namespace lockstep::live_files {
+namespace {
+
+std::string refusal_of(const workspace& of, const std::string& path, std::optional<index_t> at) {
+  const history& past = of.files.past();
+  if (past.all().empty()) return "the history is empty";
+  if (!at || *at < past.begin().index) {
+    return fmt::format("the history does not reach back that far: its first change is {}", past.all().front().index);
+  }
+  if (*at > of.on.applied()) return fmt::format("index {} is in the future: the last one is {}", *at, of.on.applied());
+  const bool is_known = of.files.all().find(path) || !past.newest(path, 1).empty();
+  return is_known ? "" : "neither the folder nor the history has '" + path + "'; paths are relative to the folder";
+}
+
+/// Removals from below, then the rest from the top down.
+std::deque<edit> edits_back_to(const machine& files, index_t at, const std::string& within) {
+  std::deque<edit> all;
+  for (const auto& [path, was] : files.past().changed_since(at, within)) {
+    const item* const now = files.all().find(path);
+    if (now ? was && was->looks_like(*now) : !was) continue;
+    edit& made = was ? all.emplace_back() : all.emplace_front();
+    made.path = path;
+    made.base = now ? now->version : 0;
+    made.is = was;
+  }
+  return all;
+}
+
+/// @return why the content cannot be had; empty: the edit can be proposed.
+awaitable<std::string> attach_content(transfers& contents, edit& to) {
+  const wanted_content wanted{to.is->hash, to.is->size, to.path, to.is->author};
+  const hold_answer here = co_await contents.hold(wanted, time_point::max());
+  if (!here.is_held) co_return here.trouble;
+  const file_ptr file = contents.open(wanted.hash);
+  if (wanted.size > largest_inside) {
+    to.way = content_way::beside;
+    const block_sums unknown;
+    co_return co_await contents.spread(wanted, file, unknown);
+  }
+  to.way = content_way::inside;
+  to.content = read_start(*file, wanted.size);
+  co_return hash_of(as_bytes(to.content)) == wanted.hash ? "" : download::unavailable;
+}
+
+awaitable<void> commit_restored(host& on, const change& made, restore_result& result) {
+  const std::vector<verdict> verdicts = co_await commit_change(on, made);
+  for (std::size_t i = 0; i < verdicts.size(); ++i) {
+    if (verdicts[i].is == verdict::what::taken) {
+      ++result.changed;
+    } else {
+      const std::string& copy = verdicts[i].path;
+      result.failed[made.edits[i].path] = copy.empty() ? "it was edited meanwhile" : "its place is taken; see " + copy;
+    }
+  }
+}
+
+}  // namespace
+
+awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked) {
+  restore_result result;
+  const std::optional<index_t> at = asked.index ? asked.index : of.files.past().index_at(asked.time_ns);
+  result.refusal = refusal_of(of, asked.path, at);
+  if (!result.refusal.empty()) co_return result;
+  result.at = *at;
+  result.before = of.files.past().all().back().index;
+
+  // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
+  std::deque<edit> left = edits_back_to(of.files, *at, asked.path);
+  for (const edit& each : left) {
+    if (!each.is || each.is->kind != item_kind::file) continue;
+    const wanted_content wanted{each.is->hash, each.is->size, each.path, each.is->author};
+    const hold_answer here = co_await contents.hold(wanted, time_point::max());
+    if (!here.is_held) result.failed[each.path] = here.trouble;
+  }
+  if (!result.failed.empty()) {
+    result.refusal = "old versions are missing, so nothing was restored; start all nodes, or restore single paths";
+    co_return result;
+  }
+  for (const edit& each : left) {
+    if (each.is && each.is->kind == item_kind::file) contents.pin(each.is->hash);
+  }
+
+  while (!left.empty()) {
+    change made;
+    for (std::size_t bytes = 0; !left.empty() && bytes < most_record_bytes && made.edits.size() < most_edits;
+         left.pop_front()) {
+      edit& next = left.front();
+      std::string trouble;
+      if (next.is && next.is->kind == item_kind::file) trouble = co_await attach_content(contents, next);
+      bytes += bytes_of(next);
+      if (trouble.empty()) {
+        made.edits.push_back(std::move(next));
+      } else {
+        result.failed[next.path] = trouble;
+      }
+    }
+    co_await commit_restored(of.on, made, result);
+  }
+  co_return result;
+}
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,11 @@
+// Brings a path, or the whole folder, back to an earlier state. That is a new change in the log, so it can be undone.
+#pragma once
+
+#include "live_files/transfers.hpp"
+
+namespace lockstep::live_files {
+
+/// Not atomic: it takes several records, and a path that is edited meanwhile keeps its edit.
+awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked);
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,293 @@
+#include "live_files/scanner.hpp"
+
+#include "live_files/content_hash.hpp"
+#include "live_files/reading.hpp"
+
+#include <algorithm>
+
+namespace lockstep::live_files {
+
+using namespace std::chrono_literals;
+
+// --- what is due ------------------------------------------------------------------------------------------------
+
+void scanner::add(const std::string& path, hint what) {
+  // A file that was moved is to be found before it counts as removed: then its content need not be sent again.
+  const duration wait = what == hint::growing ? 200ms : what == hint::gone ? 20ms : 0ms;
+  const time_point now = of_.on.now();
+  const auto [found, is_new] = due_.try_emplace(path, due_path{time_point::max(), false, false, now});
+  due_path& due = found->second;
+  due.was_written |= what == hint::growing || what == hint::written;
+  due.descends |= what == hint::unknown;
+  if (!is_new && what == hint::growing) return;
+  if (what != hint::growing) due.growing_since.reset();
+  if (due.at <= now + wait) return;
+  due.at = now + wait;
+  news_->ring();
+}
+
+void scanner::retry(const std::string& path, std::uint64_t file_bytes, const std::string& why) {
+  skipped_[path] = why;
+  due_.try_emplace(path, due_path{of_.on.now() + 500ms + pause_for(file_bytes), true, false, std::nullopt});
+  news_->ring();
+}
+
+void scanner::resend(const std::string& path) {
+  with_content_.insert(path);
+  add(path, hint::written);
+}
+
+template <class Map>
+void scanner::add_below(const Map& paths, const std::string& path) {
+  const std::string below = join_path(path, "");
+  for (auto each = paths.lower_bound(below); each != paths.end() && each->first.starts_with(below); ++each) {
+    if (!each->first.empty()) add(each->first, hint::found);
+  }
+}
+
+void scanner::add_tree(const std::string& path) {
+  add(path, hint::unknown);
+  add_below(of_.known.all(), path);
+  add_below(skipped_, path);
+}
+
+time_point scanner::next_due() const {
+  const time_point now = of_.on.now();
+  time_point next = time_point::max();
+  for (auto each = due_.begin(); each != due_.end() && next > now; ++each) next = std::min(next, each->second.at);
+  return next;
+}
+
+/// First what is there, from the top down, then what is gone, from below.
+awaitable<std::vector<finding>> scanner::next() {
+  batch found;
+  for (;;) {
+    going_.clear();
+    if (gone_.empty()) gone_since_ = of_.on.now();
+    find_present(found);
+    find_removed(renamed_, found);
+    gone_.merge(renamed_);
+    renamed_.clear();
+    // Removals wait for the rest of a renamed tree.
+    const time_point due = next_due();
+    if (due > of_.on.now() || of_.on.now() > gone_since_ + 5s) find_removed(gone_, found);
+    if (!found.all.empty()) co_return std::move(found.all);
+    const time_point wake = gone_.empty() ? next_due() : of_.on.now();
+    if (wake > of_.on.now()) {
+      co_await news_->wait(wake);
+    } else {
+      co_await of_.on.yield();
+    }
+  }
+}
+
+void scanner::collect(finding found, batch& into) {
+  of_.busy.insert(found.what.path);
+  into.bytes += bytes_of(found.what);
+  into.all.push_back(std::move(found));
+}
+
+// --- what is there ----------------------------------------------------------------------------------------------
+
+void scanner::find_present(batch& into) {
+  std::size_t left = most_edits / 2;  // the other half is for the old paths of renamed files
+  for (auto each = due_.begin(); each != due_.end() && left != 0 && !into.is_full();) {
+    const time_point now = of_.on.now();
+    if (each->second.at <= now && of_.busy.contains(each->first)) each->second.at = now + 10ms;
+    if (each->second.at > now) {
+      ++each;
+      continue;
+    }
+    --left;
+    const auto taken = due_.extract(each);
+    try {
+      if (std::optional<finding> found = compare(taken.key(), taken.mapped())) collect(std::move(*found), into);
+    } catch (const std::system_error& error) {
+      skipped_[taken.key()] = "cannot be read: " + error.code().message();
+    }
+    each = due_.upper_bound(taken.key());
+  }
+}
+
+void scanner::descend(const std::string& path) {
+  of_.watch(path);
+  for (const std::string& name : of_.users.list(path)) add(join_path(path, name), hint::unknown);
+}
+
+std::optional<finding> scanner::compare(const std::string& path, const due_path& why) {
+  const bool was_skipped = skipped_.erase(path) != 0;
+  const std::optional<stamp> disk = of_.users.look(path);
+  const known_item* const known = of_.known.find(path);
+  const bool is_left_out = disk && (disk->kind == item_kind::other || of_.ignores(path, disk->kind));
+  if (is_left_out) skipped_[path] = of_.ignores(path, disk->kind) ? "ignored" : "a pipe, a socket or a device";
+  if (!disk) gone_.insert(path);
+  if (!disk || is_left_out) return std::nullopt;
+
+  const bool has_changed = !known || *disk != known->disk;
+  if (disk->kind == item_kind::folder && (why.descends || was_skipped || has_changed)) {
+    descend(path);
+    if (was_skipped) add_below(of_.known.all(), path);
+  }
+  if (path.empty()) return std::nullopt;
+  // A write within one tick of the clock does not show in the stamp.
+  if (!has_changed && !why.was_written && !of_.known.is_in_doubt(path)) {
+    of_.put_in_place(path);
+    return std::nullopt;
+  }
+  // A folder that was replaced has lost what was in it.
+  const bool was_another = known && known->disk.kind == item_kind::folder && !known->disk.is_same_file(*disk);
+  if (was_another && waits_for_children(path) && disk->kind != item_kind::folder) return std::nullopt;
+
+  finding found;
+  found.disk = disk;
+  found.what.path = path;
+  found.what.base = known ? known->version : 0;
+  found.what.is = item_of(*disk);
+  if (disk->kind == item_kind::file) return read_file(std::move(found), why);
+  if (disk->kind == item_kind::link) found.what.is->target = of_.users.target_of(path);
+  return is_edit(found) ? std::optional(std::move(found)) : std::nullopt;
+}
+
+std::optional<finding> scanner::read_file(finding found, const due_path& why) {
+  const std::string path = found.what.path;
+  const file_ptr file = of_.users.open(path);
+  if (!file) {
+    add(path, hint::found);
+    return std::nullopt;
+  }
+  const stamp now = file->look();
+  found.disk = now;
+  item& is = found.what.is.emplace(item_of(now));
+  const bool has_hash = is_renamed(found) && !why.was_written;
+  constexpr duration tick = 20ms;  // of file times, with a margin
+  const duration age = std::chrono::abs(of_.on.wall_now().time_since_epoch() - duration(now.changed_ns));
+  if (now.size > largest_inside) {
+    if (has_hash) return is_edit(found) ? std::optional(std::move(found)) : std::nullopt;
+    // Each version costs time by its size: a fast copy is sent once, when it is closed.
+    if (why.growing_since && of_.on.now() < *why.growing_since + pause_for(now.size)) {
+      due_.insert_or_assign(path, why).first->second.at = *why.growing_since + pause_for(now.size);
+      return std::nullopt;
+    }
+    if (!why.growing_since && !why.has_rested && age < tick) {  // so that a later write changes the stamp
+      due_.insert_or_assign(path, due_path{of_.on.now() + tick, true, false, std::nullopt, true});
+      return std::nullopt;
+    }
+    found.what.way = content_way::beside;
+    return found;
+  }
+  std::string content = read_start(*file, now.size);
+  if (file->look() != now && read_start(*file, now.size) != content) {  // overwritten meanwhile, not only appended to
+    add(path, hint::growing);
+    return std::nullopt;
+  }
+  is.size = content.size();
+  is.hash = hash_of(as_bytes(content));
+  // Such a young stamp may stay the same over another write. Without its ctime, the next comparison reads the file.
+  if (age < tick) found.disk->changed_ns = 0;
+  if (!is_edit(found)) return std::nullopt;
+  if (needs_content(found.what)) {
+    found.what.way = content_way::inside;
+    found.what.content = std::move(content);
+  }
+  return found;
+}
+
+/// Takes the hash from the file's old path. Its other hard links, which raise no event, are compared too.
+bool scanner::is_renamed(finding& found) {
+  bool is_known = false;
+  for (const std::string& other : of_.known.paths_of(found.disk->inode)) {
+    if (other == found.what.path || of_.known.is_in_doubt(other)) continue;
+    const known_item& was = *of_.known.find(other);
+    if (!was.disk.is_same_file(*found.disk) || was.disk.mode != found.disk->mode) {
+      if (!due_.contains(other) && !gone_.contains(other)) add(other, hint::gone);
+      continue;
+    }
+    found.what.is->hash = was.hash;
+    renamed_.insert(other);  // both in one record: then the other nodes rename their file, too
+    is_known = true;
+  }
+  return is_known;
+}
+
+bool scanner::needs_content(const edit& of) {
+  return with_content_.erase(of.path) != 0 || !of_.files.all().has_content(of.is->hash);
+}
+
+bool scanner::is_edit(const finding& found) {
+  const std::optional<index_t> version = earlier_version(found);
+  if (!version) return true;
+  of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
+  of_.put_in_place(found.what.path);
+  return false;
+}
+
+/// @return 0: what a power loss has left of a version; nothing: a user made it.
+std::optional<index_t> scanner::earlier_version(const finding& found) const {
+  const std::string& path = found.what.path;
+  const item& is = *found.what.is;
+  const item* const agreed = of_.files.all().find(path);
+  if (agreed && agreed->looks_like(is)) return agreed->version;
+  const known_item* const known = of_.known.find(path);
+  const bool is_same_file = known && known->disk.is_same_file(*found.disk) && known->disk.mode == is.mode;
+  if (is_same_file && known->hash == is.hash) return known->version;
+  index_t version = 0;
+  if (of_.known.is_in_doubt(path)) {
+    const bool is_emptied = is.kind == item_kind::file && is.size == 0;
+    if (known && agreed && (is_same_file || is_emptied)) return 0;
+    version = of_.files.past().version_of(path, is, 0);
+  } else if (known && known->version != 0 && (!agreed || agreed->version != known->version)) {
+    version = of_.files.past().version_of(path, is, known->version);  // placed just before a crash
+  }
+  return version == 0 ? std::nullopt : std::optional(version);
+}
+
+// --- what is gone -----------------------------------------------------------------------------------------------
+
+void scanner::find_removed(std::set<std::string>& among, batch& into) {
+  for (std::size_t left = most_edits; left != 0 && !among.empty() && !into.is_full(); --left) {
+    const std::string path = std::move(among.extract(std::prev(among.end())).value());
+    try {
+      if (std::optional<finding> found = find_removal(path)) collect(std::move(*found), into);
+    } catch (const std::system_error&) {
+      add(path, hint::found);  // which lists it as skipped
+    }
+  }
+}
+
+std::optional<finding> scanner::find_removal(const std::string& path) {
+  if (going_.contains(path) || of_.users.look(path)) return std::nullopt;
+  if (of_.busy.contains(path)) {
+    add(path, hint::gone);
+    return std::nullopt;
+  }
+  add_below(skipped_, path);
+  if (of_.known.is_in_doubt(path)) of_.forget(path);  // the power loss may have removed it
+  const known_item* const known = of_.known.find(path);
+  if (!known) {
+    of_.put_in_place(path);
+    return std::nullopt;
+  }
+  // A folder that was moved away, or is not mounted, is no removal of all that it had.
+  if (!of_.users.is_there()) return std::nullopt;
+  if (known->disk.kind == item_kind::folder && waits_for_children(path)) return std::nullopt;
+  going_.insert(path);
+  finding found;
+  found.what.path = path;
+  found.what.base = known->version;
+  return found;
+}
+
+/// A folder goes after what was in it, or together with that.
+bool scanner::waits_for_children(const std::string& path) {
+  const std::string below = path + "/";
+  const seen::items& all = of_.known.all();
+  bool waits = false;
+  for (auto each = all.lower_bound(below); each != all.end() && each->first.starts_with(below); ++each) {
+    if (going_.contains(each->first)) continue;
+    if (!gone_.contains(each->first)) add(each->first, hint::found);
+    waits = true;
+  }
+  return waits;
+}
+
+}  // namespace lockstep::live_files

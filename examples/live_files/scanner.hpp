@@ -1,0 +1,78 @@
+// scanner: compares paths of the folder with what was last seen there, and finds the users' edits.
+#pragma once
+
+#include "live_files/workspace.hpp"
+
+namespace lockstep::live_files {
+
+struct finding {
+  edit what;                  ///< with content_way::beside, the file has not been read yet
+  std::optional<stamp> disk;  ///< nothing: a removal
+};
+
+/// Thread safety: none.
+class scanner {
+ public:
+  /// @param of  outlives it.
+  explicit scanner(workspace& of) : of_(of), news_(of.on.make_bell()) {}
+
+  /// Has a path compared soon.
+  void add(const std::string& path, hint what);
+  /// Has a file read again after a pause. @param why  it is skipped until then.
+  void retry(const std::string& path, std::uint64_t file_bytes, const std::string& why);
+  /// Has a file found again, with its content.
+  void resend(const std::string& path);
+  /// Compares the folder at `path` ("": all), and everything that is or was below it.
+  void add_tree(const std::string& path);
+
+  /// The edits for one record, whose paths are busy from now on. Waits until there are some.
+  awaitable<std::vector<finding>> next();
+  /// Whether a finding with its hash is an edit. If not, it is noted as seen.
+  bool is_edit(const finding& found);
+  /// Whether the other nodes lack a finding's content.
+  bool needs_content(const edit& of);
+
+  [[nodiscard]] std::size_t waiting() const noexcept { return due_.size() + gone_.size(); }
+  /// Paths that are not sent, and why.
+  [[nodiscard]] const std::map<std::string, std::string>& skipped() const noexcept { return skipped_; }
+
+ private:
+  struct due_path {
+    time_point at;
+    bool was_written = false;
+    bool descends = false;
+    std::optional<time_point> growing_since;  // only while it has had no other hint
+    bool has_rested = false;
+  };
+  struct batch {
+    std::vector<finding> all;
+    std::size_t bytes = 0;
+    [[nodiscard]] bool is_full() const { return all.size() >= most_edits || bytes >= most_record_bytes; }
+  };
+
+  [[nodiscard]] time_point next_due() const;
+  void find_present(batch& into);
+  void find_removed(std::set<std::string>& among, batch& into);
+  void collect(finding found, batch& into);
+  std::optional<finding> compare(const std::string& path, const due_path& why);
+  std::optional<finding> read_file(finding found, const due_path& why);
+  bool is_renamed(finding& found);
+  std::optional<finding> find_removal(const std::string& path);
+  void descend(const std::string& path);
+  bool waits_for_children(const std::string& path);
+  [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;
+  template <class Map>
+  void add_below(const Map& paths, const std::string& path);
+
+  workspace& of_;
+  const std::unique_ptr<bell> news_;
+  std::map<std::string, due_path> due_;
+  std::map<std::string, std::string> skipped_;
+  std::set<std::string> with_content_;  // whose content the other nodes no longer have
+  std::set<std::string> gone_;          // found missing
+  time_point gone_since_{};
+  std::set<std::string> renamed_;  // the old paths of files in the record that is being made
+  std::set<std::string> going_;    // removed by that record
+};
+
+}  // namespace lockstep::live_files

@@ -1,0 +1,183 @@
+#include "live_files/simulation/memory_disk.hpp"
+
+namespace lockstep::live_files {
+
+struct memory_disk::inode {
+  stamp is;
+  std::string content;
+  std::optional<std::pair<std::string, std::int64_t>> durable;  // content and time, while there are unsynced writes
+};
+
+class memory_disk::file final : public open_file {
+ public:
+  file(memory_disk& on, inode_ptr of) : disk_(on), self_(std::move(of)) {}
+
+  [[nodiscard]] stamp look() const override { return self_->is; }
+  std::size_t read(std::uint64_t offset, mutable_bytes into) const override {
+    if (offset >= self_->content.size()) return 0;
+    return self_->content.copy(reinterpret_cast<char*>(into.data()), into.size(), offset);
+  }
+  void write(std::uint64_t offset, bytes_view bytes) override {
+    if (disk_.is_full()) throw std::system_error(std::make_error_code(std::errc::no_space_on_device));
+    resize(std::max(self_->content.size(), offset + bytes.size()));
+    self_->content.replace(offset, bytes.size(), as_text(bytes));
+  }
+  void resize(std::uint64_t size) override {
+    if (!self_->durable) self_->durable.emplace(self_->content, self_->is.modified_ns);
+    self_->content.resize(size);
+    self_->is.size = size;
+    self_->is.modified_ns = self_->is.changed_ns = disk_.tick();
+  }
+  awaitable<void> sync() override {
+    co_await disk_.wait_for_disk();
+    self_->durable.reset();
+    disk_.durable_names_ = disk_.names_;
+  }
+
+ private:
+  memory_disk& disk_;
+  const inode_ptr self_;
+};
+
+class memory_disk::directory final : public folder {
+ public:
+  directory(memory_disk& on, std::string root) : disk_(on), root_(std::move(root)) {}
+
+  [[nodiscard]] std::uint64_t inode() const override { return need("")->is.inode; }
+  [[nodiscard]] bool is_there() const override { return true; }
+  [[nodiscard]] std::optional<stamp> look(const std::string& path) const override {
+    const inode_ptr found = disk_.find(full(path));
+    return found ? std::optional(found->is) : std::nullopt;
+  }
+  [[nodiscard]] std::vector<std::string> list(const std::string& path) const override {
+    std::vector<std::string> found;
+    const std::string below = full(path) + "/";
+    for (auto each = disk_.names_.lower_bound(below); each != disk_.names_.end() && each->first.starts_with(below);
+         ++each) {
+      if (each->first.find('/', below.size()) == std::string::npos) found.push_back(each->first.substr(below.size()));
+    }
+    return found;
+  }
+  [[nodiscard]] file_ptr open(const std::string& path) const override {
+    const inode_ptr found = disk_.find(full(path));
+    return found && found->is.kind == item_kind::file ? std::make_shared<file>(disk_, found) : nullptr;
+  }
+  [[nodiscard]] std::string target_of(const std::string& path) const override { return need(path)->content; }
+  [[nodiscard]] bool has_writer(const std::string&) const override { return false; }
+
+  file_ptr create(const std::string& path) override {
+    if (!open(path)) disk_.make(full(path), item_kind::file);
+    return open(path);
+  }
+  void make_folder(const std::string& path) override { disk_.make(full(path), item_kind::folder); }
+  void make_link(const std::string& path, const std::string& target) override {
+    disk_.make(full(path), item_kind::link)->content = target;
+  }
+  void set_attributes(const std::string& path, const item& as) override {
+    stamp& is = need(path)->is;
+    if (is.kind != item_kind::link) is.mode = as.mode;
+    if (is.kind != item_kind::file) return;
+    is.modified_ns = as.modified_ns;
+    is.changed_ns = disk_.tick();
+  }
+  std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) override {
+    if (&to != this) disk_.before_move(this == disk_.users_.get() ? path : to_path);
+    const std::string a = full(path);
+    const std::string b = dynamic_cast<directory&>(to).full(to_path);
+    if (!disk_.find(a) || !disk_.has_parent(b) || (how == move_mode::exchange && !disk_.find(b))) {
+      return std::make_error_code(std::errc::no_such_file_or_directory);
+    }
+    if (is_within(b, a)) return std::make_error_code(std::errc::invalid_argument);
+    if (how == move_mode::no_replace && disk_.find(b)) return std::make_error_code(std::errc::file_exists);
+    const names displaced = disk_.cut_out(b);
+    disk_.put_in(b, disk_.cut_out(a));
+    if (how == move_mode::exchange) disk_.put_in(a, displaced);
+    return {};
+  }
+  std::error_code erase(const std::string& path) override {
+    if (!list(path).empty()) return std::make_error_code(std::errc::directory_not_empty);
+    return disk_.names_.erase(full(path)) != 0 ? std::error_code()
+                                               : std::make_error_code(std::errc::no_such_file_or_directory);
+  }
+
+  [[nodiscard]] std::uint64_t free_bytes() const override { return disk_.is_full() ? 0 : UINT64_MAX; }
+  awaitable<void> sync_all() override {
+    co_await disk_.wait_for_disk();
+    for (const auto& [path, each] : disk_.names_) each->durable.reset();
+    disk_.durable_names_ = disk_.names_;
+  }
+  [[nodiscard]] std::string boot_id() const override { return std::to_string(disk_.boots_); }
+
+ private:
+  [[nodiscard]] std::string full(const std::string& path) const { return path.empty() ? root_ : root_ + "/" + path; }
+  [[nodiscard]] inode_ptr need(const std::string& path) const {
+    inode_ptr found = disk_.find(full(path));
+    if (!found) throw std::system_error(std::make_error_code(std::errc::no_such_file_or_directory));
+    return found;
+  }
+
+  memory_disk& disk_;
+  const std::string root_;
+};
+
+memory_disk::memory_disk()
+    : users_(std::make_unique<directory>(*this, "users")), state_(std::make_unique<directory>(*this, "state")) {
+  make("users", item_kind::folder);
+  make("state", item_kind::folder);
+  durable_names_ = names_;
+}
+
+/// Timestamps are as coarse as the kernel's.
+std::int64_t memory_disk::tick() const { return now_ns() / 4'000'000 * 4'000'000; }
+
+memory_disk::inode_ptr memory_disk::find(const std::string& path) const {
+  const auto found = names_.find(path);
+  return found == names_.end() ? nullptr : found->second;
+}
+
+bool memory_disk::has_parent(const std::string& path) const {
+  const std::size_t slash = path.rfind('/');
+  const inode_ptr above = find(path.substr(0, slash));
+  return slash == std::string::npos || (above && above->is.kind == item_kind::folder);
+}
+
+memory_disk::inode_ptr memory_disk::make(const std::string& path, item_kind kind) {
+  if (!has_parent(path)) throw std::system_error(std::make_error_code(std::errc::no_such_file_or_directory));
+  if (find(path)) throw std::system_error(std::make_error_code(std::errc::file_exists));
+  const auto made = std::make_shared<inode>();
+  made->is.kind = kind;
+  made->is.mode = kind == item_kind::link ? 0 : 0700;
+  made->is.inode = ++last_inode_;
+  return names_[path] = made;
+}
+
+/// @return the item and all below it, by what their paths add to `path`.
+memory_disk::names memory_disk::cut_out(const std::string& path) {
+  names tree;
+  for (auto each = names_.lower_bound(path); each != names_.end() && each->first.starts_with(path);) {
+    const bool belongs = is_within(each->first, path);
+    if (belongs) tree[each->first.substr(path.size())] = each->second;
+    each = belongs ? names_.erase(each) : std::next(each);
+  }
+  return tree;
+}
+
+void memory_disk::put_in(const std::string& path, const names& tree) {
+  for (const auto& [rest, each] : tree) names_[path + rest] = each;
+  if (stamp& moved = find(path)->is; moved.kind != item_kind::folder) moved.changed_ns = tick();
+}
+
+void memory_disk::lose_power(sim::random_stream& random) {
+  ++boots_;
+  if (random.chance(0.5)) names_ = durable_names_;
+  durable_names_ = names_;
+  for (const auto& [path, each] : names_) {
+    if (each->durable && random.chance(0.5)) {
+      std::tie(each->content, each->is.modified_ns) = *each->durable;
+      each->is.size = each->content.size();
+    }
+    each->durable.reset();
+  }
+}
+
+}  // namespace lockstep::live_files

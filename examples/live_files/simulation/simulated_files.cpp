@@ -1,0 +1,220 @@
+// Three replicas in the simulator, with users who edit on all of them, under crashes, power losses, full disks and
+// partitions: `simulated_files [SEEDS [FIRST_SEED]]`. A single failing seed is shrunk to the faults that matter.
+//
+// The rule: at the end all folders are equal, and every saved text is in them or can be restored from the history.
+// check_texts() names the two exceptions.
+#include "live_files/hosted_replica.hpp"
+#include "live_files/simulation/memory_disk.hpp"
+#include "live_files/simulation/user.hpp"
+
+#include <lockstep/core/program_arguments.hpp>
+#include <lockstep/sim.hpp>
+
+#include <iostream>
+
+namespace lockstep::live_files {
+namespace {
+
+using namespace std::chrono_literals;
+
+struct site {
+  memory_disk disk;
+  std::optional<user> editor;
+  sim::node* computer = nullptr;
+  replica* running = nullptr;
+  duration full_until{0};
+  duration raced_at{-1};
+};
+
+awaitable<void> take_disk_time(sim::env& env) {
+  sim::env::timer timer(env);
+  timer.expires_after(std::chrono::microseconds(100 + env.random() % 20'000));
+  (void)co_await timer.wait();
+}
+
+awaitable<void> take_part(sim::env& env, site& at, node_id id) {
+  at.disk.wait_for_disk = [&env] { return take_disk_time(env); };
+  replica_options options;
+  options.id = id;
+  hosted_replica<sim::env> self(env, options, at.disk.users(), at.disk.state());
+  raft::node_options joining;
+  joining.cluster = default_cluster;
+  joining.directory = "/raft";
+  joining.members = {{1, "n1:8001"}, {2, "n2:8001"}, {3, "n3:8001"}};
+  joining.snapshot_after_bytes = joining.keep_log_bytes = joining.log.segment_bytes = 8192;
+  (void)co_await self.open(joining, "/seen");
+  server_options serving;
+  serving.channel = self.member().hello();
+  basic_server<sim::env> server(env, address(joining.members[id]), serving);
+  self.member().serve_on(server);
+  at.running = &self.files();
+  const std::shared_ptr<void> at_end(nullptr, [&at](void*) { at.running = nullptr; });
+  task_group running(env.get_executor());
+  running.spawn(server.run());
+  running.spawn(self.run());
+  co_await running.join_passing_cancellation();
+}
+
+class scenario {
+ public:
+  explicit scenario(sim::simulation& run) : run_(run), random_(run.random("users")) {}
+
+  void play() {
+    for (node_id id = 1; id <= 3; ++id) add_site(id);
+    run_.on_fault = std::bind_front(&scenario::hit, this);
+    sim::fault_plan_options faults;
+    faults.lasts = 40s;
+    for (duration at{0}; at < faults.lasts; at += duration(random_.below(1'000'000'000 >> random_.below(12)))) {
+      run_.in().at(at, [this] {
+        site& where = sites_[random_.below(3)];
+        if (!where.disk.is_full()) note(where, where.editor->do_something());
+      });
+    }
+    run_.chaos(faults);
+    run_.calm();
+    is_calm_ = true;
+    (void)run_.in().run_until([this] { return !unfinished(); }, 300s);
+    if (sites_[0].running) note_history();
+    sim::simulation::require(unfinished());
+    check_folders();
+    check_texts();
+  }
+
+ private:
+  void add_site(node_id id) {
+    site& at = sites_[id - 1];
+    const std::string name = "n" + std::to_string(id);
+    at.editor.emplace(at.disk.users(), ledger_, run_.random("user of " + name),
+                      [&at](const std::string& path, hint what) {
+                        if (at.running) at.running->space().look_at(path, what);
+                      });
+    at.disk.now_ns = [this, &at] {
+      return (sim::wall_begin + run_.in().elapsed() + at.computer->clock.wall_offset).count();
+    };
+    at.disk.is_full = [this, &at] { return !is_calm_ && run_.in().elapsed() < at.full_until; };
+    // A user saves at the worst moment, but does not guess the name of a conflict copy.
+    at.disk.before_move = [this, &at](const std::string& path) {
+      if (path.find("(conflict") != std::string::npos && !at.disk.users().look(path)) return;
+      if (is_calm_ || at.disk.is_full() || !random_.chance(0.05)) return;
+      if (std::exchange(at.raced_at, run_.in().elapsed()) != run_.in().elapsed()) note(at, at.editor->save(path));
+    };
+    at.computer = &run_.add(name, [&at, id](sim::env& env) { return take_part(env, at, id); });
+  }
+
+  void note(const site& at, const std::string& text) {
+    sim::timeline_entry entry;
+    entry.node = at.computer->name;
+    entry.kind = "note";
+    entry.text = text;
+    if (run_.in().keep_timeline && !text.empty()) run_.in().note(std::move(entry));
+  }
+
+  void note_history() {
+    for (const event& each : sites_[0].running->space().files.past().all()) {
+      const auto text = each.after ? ledger_.saved.find(each.after->hash) : ledger_.saved.end();
+      note(sites_[each.author - 1], "record " + std::to_string(each.index) + (each.after ? " puts " : " removes ") +
+                                        each.path + (text == ledger_.saved.end() ? "" : ": " + text->second));
+    }
+  }
+
+  void hit(const sim::fault_event& fault, const sim::node& target) {
+    site& at = sites_[target.index];
+    if (fault.family == sim::fault_family::disk_full) {
+      at.full_until = run_.in().elapsed() + fault.lasts;
+      ledger_.not_stored.merge(missing_from(at.disk.state(), items_in(at.disk.users())));
+    }
+    if (fault.family != sim::fault_family::power_loss) return;
+    const tree::items in_folder = items_in(at.disk.users());
+    const tree::items in_store = items_in(at.disk.state());
+    at.disk.lose_power(random_);
+    ledger_.cut_off.merge(missing_from(at.disk.users(), in_folder));
+    ledger_.not_stored.merge(missing_from(at.disk.state(), in_store));
+  }
+
+  std::optional<std::string> unfinished() {
+    for (const site& each : sites_) {
+      const std::string& name = each.computer->name;
+      if (!each.running) return name + " does not run: " + each.computer->failure_text();
+      for (const auto& [path, why] : each.running->skipped()) return name + " skips " + path + ": " + why;
+      if (each.running->to_send() != 0) return name + " has paths to send";
+      if (each.running->incoming().waiting() != 0) return name + " has paths to place";
+      if (each.running->space().on.applied() != sites_[0].running->space().on.applied()) return name + " is behind";
+    }
+    return std::nullopt;
+  }
+
+  void check_folders() {
+    const tree& agreed = sites_[0].running->space().files.all();
+    for (const site& each : sites_) {
+      const tree::items found = items_in(each.disk.users());
+      for (const auto& [path, is] : found) {
+        run_.require(agreed.find(path) && agreed.find(path)->looks_like(is),
+                     each.computer->name + " differs at " + path);
+      }
+      for (const auto& [path, is] : agreed.all())
+        run_.require(found.contains(path), each.computer->name + " lacks " + path);
+    }
+  }
+
+  void check_texts() {
+    const machine& files = sites_[0].running->space().files;
+    std::set<content_hash> committed;
+    for (const event& each : files.past().all()) {
+      if (each.after) committed.insert(each.after->hash);
+    }
+    run_.require(!committed.empty(), "nothing was replicated");
+    for (const auto& [hash, text] : ledger_.saved) {
+      if (files.all().has_content(hash)) continue;
+      // Before its commit, a text exists only in its own folder, where a user or a power loss can destroy it.
+      const bool was_destroyed = ledger_.given_up.contains(hash) || ledger_.cut_off.contains(hash);
+      if (!committed.contains(hash)) run_.require(was_destroyed, text + " was never sent");
+      // The history's copy is not synced at once, and needs room. If it is lost, users can destroy all the others.
+      const bool is_excused = ledger_.given_up.contains(hash) && ledger_.not_stored.contains(hash);
+      if (committed.contains(hash) && !is_excused) run_.require(is_stored(hash), text + " is not in the history");
+      // A committed text leaves the folders only by a user's hand, as long as no disk has gone back in time.
+      run_.require(was_destroyed || !ledger_.cut_off.empty(), text + " has left the folders, and no user removed it");
+    }
+  }
+
+  [[nodiscard]] bool is_stored(const content_hash& hash) const {
+    return std::any_of(sites_.begin(), sites_.end(), [&](const site& each) {
+      const file_ptr file = each.running->space().contents.open(hash);
+      return file && hash_at_once(*file) == hash;
+    });
+  }
+
+  sim::simulation& run_;
+  sim::random_stream random_;
+  ledger ledger_;
+  std::array<site, 3> sites_;
+  bool is_calm_ = false;
+};
+
+void edit_everywhere(sim::simulation& run) {
+  const auto all = std::make_shared<scenario>(run);
+  run.keep(all);
+  all->play();
+}
+
+}  // namespace
+}  // namespace lockstep::live_files
+
+int main(int argc, char** argv) try {
+  using namespace lockstep;
+  const program_arguments given(argv + 1, argv + argc);
+  sim::explore_options options;
+  options.seeds = given.empty() ? 200 : given.number(0);
+  options.shrink = options.seeds == 1;
+  if (given.size() > 1) options.first_seed = given.number(1);
+  const auto found = sim::explore({"live_files", "", &live_files::edit_everywhere}, options);
+  std::cout << found.seeds << " seeds, " << found.failures << " failed\n";
+  if (!found.failure) return 0;
+  sim::text_trace_options shown;
+  shown.messages = false;
+  shown.most_lines = 5000;
+  std::cout << sim::explain(*found.failure, shown);
+  return 1;
+} catch (const std::invalid_argument& error) {
+  std::cerr << "simulated_files [SEEDS [FIRST_SEED]]: " << error.what() << "\n";
+  return 2;
+}

@@ -1,0 +1,118 @@
+// What a node tells live_ctl, its page and Prometheus.
+#include "common/output.hpp"
+#include "live_files/content_hash.hpp"
+#include "live_files/event_text.hpp"
+#include "live_files/node.hpp"
+#include "live_files/page.hpp"
+#include "live_files/reading.hpp"
+#include "monitoring/metric_families.hpp"
+
+namespace lockstep::live_files {
+
+using examples::escape;
+
+std::string node::trouble() {
+  if (users_->is_there()) return escape(self_.member().node().status().trouble);
+  return escape(options_.folder) +
+         " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
+}
+
+node::json node::status() {
+  constexpr std::size_t most_paths = 2000;  // an answer is one frame
+  replica& files = self_.files();
+  const auto& core = self_.member().node().core();
+  json told;
+  told["id"] = options_.id;
+  told["leader"] = core.leader() == 0 ? json() : json(core.leader());
+  told["term"] = core.term();
+  told["applied"] = self_.applied();
+  told["files"] = files.space().files.all().all().size();
+  told["to_send"] = files.to_send();
+  told["to_place"] = files.incoming().waiting();
+  told["trouble"] = trouble();
+  told["notice"] = watcher_.is_incomplete() ? watcher::too_few_watches : "";
+  told["stored_bytes"] = files.space().contents.bytes();
+  told["received_bytes"] = files.contents().counters().received_bytes;
+  told["reused_bytes"] = files.contents().counters().reused_bytes;
+  told["transfers"] = json::array();
+  for (const download* const each : files.contents().running()) {
+    told["transfers"].push_back(
+        {{"path", escape(each->wanted().path)}, {"done", each->done()}, {"size", each->wanted().size}});
+  }
+  told["late"] = json::array();
+  for (const auto& [path, at] : files.incoming().late()) {
+    if (told["late"].size() < most_paths) told["late"].push_back(escape(path));
+  }
+  const std::map<std::string, std::string> skipped = files.skipped();
+  told["skipped_count"] = skipped.size();
+  json& listed = told["skipped"] = json::object();
+  for (const bool ignored : {false, true}) {  // failures first
+    for (const auto& [path, why] : skipped) {
+      if ((why == "ignored") == ignored && listed.size() < most_paths) listed[escape(path)] = escape(why);
+    }
+  }
+  return told;
+}
+
+void node::serve_status() {
+  rpc_service& service = self_.member().service();
+  service.on(status_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
+    out.body().append(as_bytes(status().dump()));
+    co_return;
+  });
+  service.on(verify_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
+    if (!users_->is_there()) throw rpc_error(1, trouble());
+    const folder_sum sum = co_await sum_up(self_, *users_, options_.ignored);
+    json told;
+    told["id"] = options_.id;
+    told["items"] = sum.items;
+    told["sum"] = to_text(sum.hash);
+    out.body().append(as_bytes(told.dump()));
+  });
+}
+
+awaitable<node::json> node::group_status() {
+  json told;
+  told["nodes"].push_back(status());
+  const std::vector<node_id> peers = self_.peers();
+  for (const node_id peer : peers) {
+    byte_buffer answer;
+    const rpc_status called =
+        co_await self_.member().call(peer, status_method, {}, answer, std::chrono::milliseconds(400));
+    json one = called.ok() ? json::parse(as_text(answer.view())) : json::object();
+    one["id"] = peer;
+    one["reached"] = called.ok();
+    told["nodes"].push_back(std::move(one));
+  }
+  told["nodes"][0]["reached"] = true;
+  told["events"] = json::array();
+  for (const event& each : self_.files().space().files.past().newest("", 20)) told["events"].push_back(json_of(each));
+  co_return told;
+}
+
+std::string node::metrics() {
+  const json now = status();
+  examples::metric_families all;
+  const auto gauge = [&](const char* name, const char* key, const char* help) {
+    all.gauge(name, help, now[key].is_null() ? 0 : now[key].get<double>());
+  };
+  gauge("live_leader", "leader", "Id of the leader, 0 when none is known");
+  gauge("live_applied_index", "applied", "Last log record applied");
+  gauge("live_items", "files", "Files, folders and links in the agreed tree");
+  gauge("live_paths_to_send", "to_send", "Local paths that are not compared or committed yet");
+  gauge("live_paths_to_place", "to_place", "Committed paths that are not in the folder yet");
+  gauge("live_paths_skipped", "skipped_count", "Paths that status lists as skipped");
+  gauge("live_stored_bytes", "stored_bytes", "Old versions, and contents that wait to be placed");
+  all.gauge("live_polling", "1 when there are too few inotify watches", watcher_.is_incomplete() ? 1 : 0);
+  const transfer_counters& counted = self_.files().contents().counters();
+  all.counter("live_received_bytes_total", "Content fetched from other nodes, beside the log", counted.received_bytes);
+  all.counter("live_reused_bytes_total", "Content that transfers found on this node", counted.reused_bytes);
+  return all.text();
+}
+
+examples::monitored node::monitor() {
+  return {page_html, [this] { return group_status(); }, [this] { return status(); }, [this] { return metrics(); },
+          [this] { return self_.member().node().core().leader() == 0 ? "no leader" : trouble(); }};
+}
+
+}  // namespace lockstep::live_files

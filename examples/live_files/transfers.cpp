@@ -1,0 +1,152 @@
+#include "live_files/transfers.hpp"
+
+#include "live_files/reading.hpp"
+
+#include <algorithm>
+
+namespace lockstep::live_files {
+
+// --- receiving --------------------------------------------------------------------------------------------------
+
+std::shared_ptr<transfers::job> transfers::job_for(const wanted_content& wanted) {
+  std::shared_ptr<job>& one = jobs_[wanted.hash];
+  if (one) return one;
+  one = std::make_shared<job>(job{download(of_, wanted, counters_), std::nullopt});
+  queue_.push(wanted.size, [this, one] { return run(one); });
+  return one;
+}
+
+awaitable<void> transfers::run(std::shared_ptr<job> one) {
+  const wanted_content& wanted = one->work.wanted();
+  std::vector<node_id> peers = of_.on.peers();
+  std::stable_partition(peers.begin(), peers.end(), [&](node_id each) { return each == wanted.source; });
+  const std::vector<file_ptr> local = local_sources(wanted.hash);
+  one->trouble = co_await one->work.run(local, peers);
+  jobs_.erase(wanted.hash);
+  ended_->ring();
+  one->work.close();
+  on_end(wanted.hash, *one->trouble);
+}
+
+awaitable<hold_answer> transfers::hold(wanted_content wanted, time_point deadline) {
+  hold_answer answer;
+  if (!of_.files.all().has_content(wanted.hash)) pin(wanted.hash);
+  answer.is_held = of_.contents.has_fresh(wanted.hash) || of_.open_known(wanted.hash);
+  if (answer.is_held) co_return answer;
+  const std::shared_ptr<job> one = job_for(wanted);
+  while (!one->trouble && of_.on.now() < deadline) co_await ended_->wait(deadline);
+  answer.is_held = one->trouble && one->trouble->empty();
+  answer.trouble = one->trouble.value_or("");
+  if (!answer.trouble.empty()) unpin(wanted.hash);
+  co_return answer;
+}
+
+void transfers::pin(const content_hash& hash) { pins_[hash] = of_.on.now() + std::chrono::hours(1); }
+
+bool transfers::is_pinned(const content_hash& hash) const {
+  const auto found = pins_.find(hash);
+  return found != pins_.end() && found->second > of_.on.now();
+}
+
+std::vector<const download*> transfers::running() const {
+  std::vector<const download*> all;
+  for (const auto& [hash, each] : jobs_) {
+    if (each->work.done() != 0 && each->work.wanted().size > largest_inside) all.push_back(&each->work);
+  }
+  return all;
+}
+
+// --- sending ----------------------------------------------------------------------------------------------------
+
+awaitable<std::string> transfers::spread(wanted_content wanted, file_ptr file, block_sums sums) {
+  std::erase_if(offers_, [](const auto& each) { return each.second.expired(); });
+  std::shared_ptr<offer> offered = offer_of(wanted.hash);
+  if (!offered) offered = std::make_shared<offer>();
+  offered->file = file;
+  offered->sums = std::move(sums);
+  offers_[wanted.hash] = offered;
+  wanted.source = of_.options.id;
+
+  const std::vector<node_id> peers = of_.on.peers();
+  const auto asked = std::make_shared<poll>();
+  asked->open = peers.size();
+  for (const node_id each : peers) of_.tasks.spawn(ask_to_hold(each, wanted, offered, asked));
+
+  // A copy keeps this version when the user overwrites the file. Without room for one, the file itself counts.
+  hold_answer own;
+  if (wanted.size <= of_.options.history_bytes / 8) own = co_await hold(wanted, time_point::max());
+  if (own.is_held) of_.contents.retain(wanted.hash);
+  if (own.trouble == download::unavailable) co_return "it changed while it was read";
+  if (!own.is_held && of_.options.syncs) co_await file->sync();
+
+  const std::size_t needed = (peers.size() + 1) / 2;
+  while (asked->holders < needed && asked->open != 0) co_await ended_->wait(time_point::max());
+  if (asked->holders >= needed) co_return std::string();
+  unpin(wanted.hash);
+  co_return "no majority can store it" + asked->troubles;
+}
+
+/// @param kept  stays on offer for as long as the peer pulls it.
+awaitable<void> transfers::ask_to_hold(node_id peer, wanted_content wanted,
+                                       [[maybe_unused]] std::shared_ptr<offer> kept, std::shared_ptr<poll> into) {
+  const byte_buffer request = encoded(wanted);
+  hold_answer answer;
+  while (!answer.is_held && answer.trouble.empty()) {
+    byte_buffer result;
+    const std::error_code failed = co_await of_.on.call(peer, hold_method, request.view(), result);
+    if (failed) {
+      answer.is_held = failed == errc::unknown_method;  // an older version, which fetches after the commit
+      answer.trouble = "not reachable";
+    } else {
+      answer = decoded<hold_answer>(result.view());
+    }
+  }
+  --into->open;
+  into->holders += answer.is_held ? 1 : 0;
+  if (!answer.is_held) into->troubles += "; node " + std::to_string(peer) + ": " + answer.trouble;
+  ended_->ring();
+}
+
+std::shared_ptr<transfers::offer> transfers::offer_of(const content_hash& hash) const {
+  const auto found = offers_.find(hash);
+  return found == offers_.end() ? nullptr : found->second.lock();
+}
+
+std::vector<file_ptr> transfers::local_sources(const content_hash& hash) const {
+  const file_ptr stored = of_.contents.open(hash);
+  if (stored && of_.contents.has_fresh(hash)) return {stored};
+  const std::shared_ptr<offer> offered = offer_of(hash);
+  std::vector<file_ptr> all{of_.open_known(hash), offered ? offered->file : nullptr, stored};
+  std::erase(all, nullptr);
+  return all;
+}
+
+file_ptr transfers::open(const content_hash& hash) const {
+  const std::vector<file_ptr> all = local_sources(hash);
+  if (all.empty()) throw std::system_error(std::make_error_code(std::errc::no_such_file_or_directory));
+  return all.front();
+}
+
+void transfers::read_block(const content_request& asked, byte_buffer& into) const {
+  const file_ptr file = open({asked.hash_low, asked.hash_high});
+  into.clear();
+  into.resize(file->read(asked.offset, mutable_bytes(into.extend(block_bytes), block_bytes)));
+}
+
+awaitable<block_sums> transfers::read_sums(content_request asked) {
+  const std::shared_ptr<offer> offered = offer_of({asked.hash_low, asked.hash_high});
+  block_sums sums;
+  for (byte_buffer block; sums.size() < sums_at_once; asked.offset += block_bytes) {
+    if (offered && asked.offset / block_bytes < offered->sums.size()) {
+      sums.push_back(offered->sums[asked.offset / block_bytes]);
+      continue;
+    }
+    read_block(asked, block);
+    if (block.empty()) break;
+    sums.push_back(sum_of_block(block.view()));
+    co_await of_.on.yield();
+  }
+  co_return sums;
+}
+
+}  // namespace lockstep::live_files
