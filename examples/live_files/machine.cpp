@@ -86,6 +86,8 @@ void machine::keep_contents(const change& of, const std::vector<verdict>& verdic
 // | version u32 | snapshot_head | its events | pairs of path and item |, each value behind its size (u32).
 // Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
+  // The log is the only durable copy of contents that are not written yet.
+  if (!contents_.flush()) throw std::system_error(std::make_error_code(std::errc::no_space_on_device), "file contents");
   byte_buffer all;
   field_writer(all).number(snapshot_version);
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});

@@ -28,7 +28,6 @@ std::string replica::begin() {
   if (!known.all().empty() && space_.users.list("").empty()) refilled = "empty";
   if (!known.all().empty() && known.root_inode() != space_.users.inode()) refilled = "not the folder that it was";
   // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
-  // In another folder, an older file must not count as an edit of the newest version.
   const seen::items before = known.all();
   for (const auto& [path, each] : before) {
     if (!refilled.empty() || space_.ignores(path, each.disk.kind)) known.erase(path);
@@ -76,6 +75,7 @@ awaitable<void> replica::keep_house() {
     co_await pause_->wait(space_.on.now() + 1s);
     try {
       space_.contents.trim(space_.options.history_bytes, worth);
+      (void)space_.contents.flush();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
       if (seconds % 30 == 0) co_await space_.known.checkpoint(space_.users);
     } catch (const std::system_error& error) {

@@ -89,6 +89,16 @@ void store::put(const content_hash& hash, bytes_view content, use is) try {
   list({hash, is}, to->look());
 } catch (const std::system_error&) {
   drop({hash, is});
+  unwritten_.emplace(hash, as_text(content));
+}
+
+bool store::flush() {
+  while (!unwritten_.empty()) {
+    const auto next = unwritten_.extract(unwritten_.begin());
+    put(next.key(), as_bytes(next.mapped()), use::kept);
+    if (unwritten_.contains(next.key())) return false;
+  }
+  return true;
 }
 
 void store::add_piece(std::uint64_t upload, std::uint64_t offset, bytes_view bytes) try {

@@ -16,7 +16,7 @@
 
 namespace lockstep::live_files {
 
-/// A content that cannot be written, as on a full disk, is missing here and is fetched later. Thread safety: none.
+/// Thread safety: none.
 class store {
  public:
   enum class use : std::uint8_t {
@@ -29,6 +29,7 @@ class store {
   /// @param state  outlives it. @throws system_error.
   explicit store(folder& state);
 
+  /// What cannot be written, as on a full disk, waits in memory for flush().
   void put(const content_hash& hash, bytes_view content, use is);
   void add_piece(std::uint64_t upload, std::uint64_t offset, bytes_view bytes);
   void finish(std::uint64_t upload, const content_hash& hash, std::uint64_t size);
@@ -56,6 +57,8 @@ class store {
   [[nodiscard]] std::set<content_hash> hashes() const;
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
+  /// @return whether all that put() was given is written now.
+  bool flush();
   awaitable<void> sync() { return state_.sync_all(); }
 
  private:
@@ -73,6 +76,7 @@ class store {
 
   folder& state_;
   std::map<slot, entry> files_;
+  std::map<content_hash, std::string> unwritten_;
   std::uint64_t bytes_ = 0;
   std::uint64_t last_temporary_ = 0;
 };
