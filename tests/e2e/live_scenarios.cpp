@@ -113,6 +113,20 @@ TEST_F(live_scenario, a_tree_is_renamed_without_being_sent_again_also_for_a_node
   EXPECT_EQ(status(2)["received_bytes"], received);
 }
 
+TEST_F(live_scenario, a_reader_never_sees_half_a_file) {
+  settle("head -c 1000000 /dev/zero >f; mv f node1");
+  for (char letter = 'a'; letter < 'f'; ++letter) {
+    write(1, "../next", std::string(1'000'000, letter));
+    std::filesystem::rename(at(1, "../next"), at(1, "f"));
+    const auto until = std::chrono::steady_clock::now() + default_deadline;
+    for (std::string text; !text.starts_with(letter);) {
+      text = read(2, "f");
+      ASSERT_TRUE(text == std::string(1'000'000, text[0]));
+      ASSERT_TRUE(std::chrono::steady_clock::now() < until);
+    }
+  }
+}
+
 TEST_F(live_scenario, only_the_changed_block_of_a_large_file_is_sent) {
   settle("head -c 8M /dev/urandom >big; mv big node1");
   const int before = status(2)["received_bytes"];

@@ -1,6 +1,7 @@
 // The programs with encrypted connections: --tls-cert, --tls-key and --tls-ca.
 #include "support/chat_clients.hpp"
 #include "support/cityhall_nodes.hpp"
+#include "support/live_group.hpp"
 #include "support/raft_group.hpp"
 
 #include "authority.hpp"
@@ -49,6 +50,16 @@ TEST(tls_programs, a_raft_node_with_the_certificate_of_another_is_not_let_in) {
   group.start(3, ours.flags("node-33"));
   (void)group.node(1).err().wait_for("says that it is node 3, and its certificate names 'node-33'");
   EXPECT_EQ(group.ctl(and_then(ours.flags("ann"), {"put", "k", "v"})).code, 0);
+}
+
+TEST(tls_programs, live_nodes_copy_a_large_file_and_refuse_a_client_without_a_certificate) {
+  test::authority ours;
+  live_group group;
+  for (const unsigned each : live_group::all) group.start(each, ours.flags(node_name(each)));
+  group.shell("head -c 1M /dev/urandom >node1/big");
+  EXPECT_EQ(group.ctl(and_then(ours.flags("ann"), {"wait"})).code, 0);
+  group.shell("cmp node1/big node3/big");
+  EXPECT_NE(group.ctl({"history"}).code, 0);
 }
 
 TEST(tls_programs, cityhall_ships_its_log_and_answers_encrypted) {
