@@ -22,6 +22,8 @@ cat <<'END'
 🎉 Live replication runs. Edit files in another terminal, in any of the three folders:
   echo "Hello World!" > data/node1/hello.txt
   cat data/node*/hello.txt
+Watch it at http://127.0.0.1:9001/ or with build/release/bin/live_ctl history.
 Ctrl+C ends it.
 END
+[ -e /usr/share/dict/words ] || echo "For a larger text to copy, /usr/share/dict/words: sudo apt-get install wamerican"
 wait
