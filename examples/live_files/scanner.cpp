@@ -126,7 +126,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   const bool has_changed = !known || *disk != known->disk;
   if (disk->kind == item_kind::folder && (why.descends || was_skipped || has_changed)) {
     descend(path);
-    if (was_skipped) add_below(of_.known.all(), path);
+    if (was_skipped || (!known && !path.empty())) add_below(of_.known.all(), path);
   }
   if (path.empty()) return std::nullopt;
   // A write within one tick of the clock does not show in the stamp.
@@ -264,6 +264,7 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
   if (of_.known.is_in_doubt(path)) of_.forget(path);  // the power loss may have removed it
   const known_item* const known = of_.known.find(path);
   if (!known) {
+    add_below(of_.known.all(), path);  // a folder that was forgotten took them along
     of_.put_in_place(path);
     return std::nullopt;
   }
@@ -282,6 +283,10 @@ bool scanner::waits_for_children(const std::string& path) {
   const std::string below = path + "/";
   const seen::items& all = of_.known.all();
   bool waits = false;
+  // An edit that is on its way is not noted yet, and its path gets no event of its own.
+  for (auto each = of_.busy.lower_bound(below); each != of_.busy.end() && each->starts_with(below); ++each) {
+    if (!going_.contains(*each)) add(*each, hint::found);
+  }
   for (auto each = all.lower_bound(below); each != all.end() && each->first.starts_with(below); ++each) {
     if (going_.contains(each->first)) continue;
     if (!gone_.contains(each->first)) add(each->first, hint::found);
