@@ -103,7 +103,9 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
   std::array<std::byte, 4> number;
   co_await raft::read_whole(from, number);
   const auto version = load_le<std::uint32_t>(number.data());
-  if (version > snapshot_version) throw std::system_error(errc::malformed, "the snapshot is of a later version");
+  if (version == 0 || version > snapshot_version) {
+    throw std::system_error(errc::malformed, "the snapshot is of a later version");
+  }
   byte_buffer one;
   snapshot_head head{history::unknown, 0};
   if (version > 1) {
