@@ -34,9 +34,12 @@ std::deque<edit> edits_back_to(const machine& files, index_t at, const std::stri
   return all;
 }
 
+bool puts_file(const edit& one) { return one.is && one.is->kind == item_kind::file; }
+wanted_content content_of(const edit& one) { return {one.is->hash, one.is->size, one.path, one.is->author}; }
+
 /// @return why the content cannot be had; empty: the edit can be proposed.
 awaitable<std::string> attach_content(transfers& contents, edit& to) {
-  const wanted_content wanted{to.is->hash, to.is->size, to.path, to.is->author};
+  const wanted_content wanted = content_of(to);
   const hold_answer here = co_await contents.hold(wanted, time_point::max());
   if (!here.is_held) co_return here.trouble;
   const file_ptr file = contents.open(wanted.hash);
@@ -75,8 +78,8 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
   // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
   std::deque<edit> left = edits_back_to(of.files, *at, asked.path);
   for (const edit& each : left) {
-    if (!each.is || each.is->kind != item_kind::file) continue;
-    const wanted_content wanted{each.is->hash, each.is->size, each.path, each.is->author};
+    if (!puts_file(each)) continue;
+    const wanted_content wanted = content_of(each);
     const hold_answer here = co_await contents.hold(wanted, time_point::max());
     if (!here.is_held) result.failed[each.path] = here.trouble;
   }
@@ -85,7 +88,7 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
     co_return result;
   }
   for (const edit& each : left) {
-    if (each.is && each.is->kind == item_kind::file) contents.pin(each.is->hash);
+    if (puts_file(each)) contents.pin(each.is->hash);
   }
 
   while (!left.empty()) {
@@ -94,7 +97,7 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
          left.pop_front()) {
       edit& next = left.front();
       std::string trouble;
-      if (next.is && next.is->kind == item_kind::file) trouble = co_await attach_content(contents, next);
+      if (puts_file(next)) trouble = co_await attach_content(contents, next);
       bytes += bytes_of(next);
       if (trouble.empty()) {
         made.edits.push_back(std::move(next));
