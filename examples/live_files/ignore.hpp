@@ -1,4 +1,4 @@
-// ignore_rules: which paths a node neither sends nor receives, in the pattern language of .gitignore.
+// ignore_rules: which paths a node neither sends nor puts into its folder, in the pattern language of .gitignore.
 #pragma once
 
 #include <string>

@@ -118,7 +118,7 @@ int main(int argc, char** argv) {
   add_path(root, "--state", with.state, "What the node keeps for itself, on the same file system")
       ->default_str("FOLDER/../.replication/NAME");
   root.add_option("--ignore", command.patterns,
-                  "Neither send nor receive these paths, as in .gitignore; may be repeated")
+                  "Neither send these paths nor put them into the folder, as in .gitignore; may be repeated")
       ->type_name("PATTERN")
       ->expected(1)
       ->allow_extra_args(false)
