@@ -53,6 +53,7 @@ endif()
 if(LOCKSTEP_INSTALL)
   include(cmake/LockstepInstall.cmake)
 endif()
+include(cmake/LockstepMutants.cmake)
 
 # --- Its own programs -------------------------------------------------------------------------------------------
 
@@ -74,4 +75,6 @@ if(LOCKSTEP_BUILD_TESTS OR LOCKSTEP_BUILD_EXAMPLES OR LOCKSTEP_BUILD_BENCHMARKS 
   if(LOCKSTEP_BUILD_BENCHMARKS)
     add_subdirectory(bench)
   endif()
+else()
+  include(cmake/lockstepCompiled.cmake)
 endif()

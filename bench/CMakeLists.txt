@@ -5,6 +5,12 @@
 
 find_package(benchmark REQUIRED)
 
+option(LOCKSTEP_OPTIMIZE_BENCHMARKS "Off where the benchmarks are only checked, and measure nothing" ON)
+if(NOT LOCKSTEP_OPTIMIZE_BENCHMARKS)
+  add_compile_options("${lockstep_quick_to_compile}")
+  link_libraries(lockstep_compiled)
+endif()
+
 file(GLOB bench_sources CONFIGURE_DEPENDS *.cpp)
 if(bench_sources)
   add_executable(lockstep_bench ${bench_sources})
@@ -43,4 +49,15 @@ if(peer_sources)
   else()
     message(STATUS "RocksDB and LevelDB not found: lockstep_bench_peers is not built")
   endif()
+endif()
+
+# The load of bench/prkdb/compare.py, where the other systems' client libraries are installed.
+find_package(PkgConfig QUIET)
+if(TARGET prkdb AND PkgConfig_FOUND)
+  pkg_check_modules(peer_clients QUIET IMPORTED_TARGET hiredis libpq libnats grpc++ protobuf)
+endif()
+if(peer_clients_FOUND)
+  add_executable(prkdb_load EXCLUDE_FROM_ALL prkdb/load.cpp prkdb/peers.cpp)
+  target_link_libraries(prkdb_load PRIVATE prkdb_library PkgConfig::peer_clients)
+  add_dependencies(prkdb_load prkdb)
 endif()

@@ -1,7 +1,7 @@
-// What the benchmarks share: pairs of a limit and lockstep, scratch directories, payloads, coroutines run to their end.
+// Shared benchmark helpers: pairs of a limit and lockstep, scratch directories, payloads, and running a coroutine.
 //
 // A benchmark is named `<what>/<variant>/limit` or `<what>/<variant>/lockstep` and reports items or bytes per second;
-// bench/run.py runs the two sides alternately and prints their ratio. docs/benchmarks.md says what each limit is.
+// bench/run.py runs the two sides alternately and prints their ratio. docs/benchmarks.md defines the limits.
 #pragma once
 
 #include <benchmark/benchmark.h>
@@ -30,8 +30,8 @@
 #include <utility>
 #include <vector>
 
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/bytes.hpp"
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/bytes.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/log/append_log.hpp"
 
@@ -41,7 +41,7 @@ namespace lockstep::bench {
   throw std::system_error(errno, std::system_category(), what);
 }
 
-/// What a program measured of itself.
+/// A benchmark's own measurement of one run.
 struct measurement {
   double seconds = 0;
   std::uint64_t items = 0;
@@ -50,8 +50,8 @@ struct measurement {
   [[nodiscard]] double work() const { return static_cast<double>(items != 0 ? items : bytes); }
 };
 
-/// Registers a benchmark that lets `run` measure itself `times` times and reports the run with the highest rate: what
-/// another program that takes the processor away for a moment leaves undisturbed.
+/// Registers a benchmark that calls `run` `times` times and reports the highest rate. That run is the one that other
+/// programs disturbed least.
 inline void add(const std::string& name, int times, std::function<measurement()> run) {
   benchmark::RegisterBenchmark(name.c_str(),
                                [times, run = std::move(run)](benchmark::State& state) {
@@ -86,7 +86,7 @@ class stopwatch {
   std::chrono::steady_clock::time_point begin_ = std::chrono::steady_clock::now();
 };
 
-/// Keeps the calling thread on one processor, where there are so many. Threads that it starts later stay there, too.
+/// Pins the calling thread to a processor, if it exists. Threads that it starts later inherit the pinning.
 inline void pin_to(unsigned processor) {
   cpu_set_t set;
   CPU_ZERO(&set);
@@ -108,7 +108,7 @@ class pinned {
   cpu_set_t before_;
 };
 
-/// A path for files of the benchmarks: in LOCKSTEP_BENCH_DIR, or where the program was started.
+/// Returns a path for benchmark files, in LOCKSTEP_BENCH_DIR or else the working directory.
 inline std::string scratch(const std::string& name) {
   const char* const given = std::getenv("LOCKSTEP_BENCH_DIR");
   const std::filesystem::path directory = given ? given : "lockstep-bench-scratch";
@@ -116,7 +116,7 @@ inline std::string scratch(const std::string& name) {
   return (directory / name).string();
 }
 
-/// A directory or file that is not there at the beginning and not at the end.
+/// A directory or file that is removed before and after use.
 class temporary {
  public:
   explicit temporary(const std::string& name) : path_(scratch(name)) { std::filesystem::remove_all(path_); }
@@ -175,7 +175,7 @@ inline void write_all(int fd, const char* from, std::size_t count) {
   }
 }
 
-/// Payloads that differ, from 1 MiB of bytes that stay in the cache.
+/// Yields varying payloads from 1 MiB of bytes, which stay in the CPU cache.
 class payloads {
  public:
   explicit payloads(std::size_t record_bytes) : record_bytes_(record_bytes), bytes_(std::size_t{1} << 20) {
@@ -206,7 +206,7 @@ struct node {
   asio::io_context io{1};
   real::env env;
 
-  /// Runs `work` and whatever it needs to its end. @throws what it threw.
+  /// Runs the loop until `work` completes, and rethrows its exception.
   void run(awaitable<void> work) {
     std::exception_ptr failure;
     bool ended = false;
@@ -215,11 +215,11 @@ struct node {
       ended = true;
       io.stop();
     });
-    // As programs do. A loop over run_one() would free what Asio keeps for the next frames and operations each turn.
+    // Runs the loop as programs do. Calling run_one() repeatedly would free Asio's cached frames on each turn.
     io.restart();
     io.run();
     if (failure) std::rethrow_exception(failure);
-    if (!ended) throw std::runtime_error("a coroutine waits for ever");
+    if (!ended) throw std::runtime_error("a coroutine never completed");
   }
 };
 
@@ -229,7 +229,7 @@ struct record_size {
 };
 inline constexpr record_size record_sizes[] = {{"100B", 100}, {"1KiB", 1 << 10}, {"16KiB", 16 << 10}};
 
-/// Opens a log that must be good.
+/// Opens a log, and throws if it is corrupt.
 inline awaitable<void> open_into(std::unique_ptr<append_log>& log, real::env& env, std::string directory,
                                  log_options options) {
   auto opened = co_await append_log::open(env, std::move(directory), options);
@@ -239,7 +239,7 @@ inline awaitable<void> open_into(std::unique_ptr<append_log>& log, real::env& en
 
 inline constexpr std::size_t append_batch_bytes = std::size_t{1} << 20;
 
-/// Appends `count` records, and waits for each MiB as the log's sync policy promises it.
+/// Appends `count` records, and waits for durable() after each MiB.
 inline awaitable<void> append_records(append_log& log, payloads& source, std::size_t payload_bytes, std::size_t count) {
   const std::size_t in_batch = std::max<std::size_t>(1, append_batch_bytes / log_format::record_bytes(payload_bytes));
   for (std::size_t done = 0; done < count;) {
@@ -271,9 +271,9 @@ inline void use_reno(int socket) {
   (void)::setsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
 }
 
-/// Where nobody listens now.
+/// Returns loopback addresses whose ports are currently free.
 inline std::vector<std::string> free_addresses(std::size_t count) {
-  std::vector<descriptor> held;  // so that they differ
+  std::vector<descriptor> held;  // held open, so that the ports differ
   std::vector<std::string> names;
   while (names.size() < count) {
     const descriptor& one = held.emplace_back(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));

@@ -1,7 +1,7 @@
 // Frames over a channel, against bare sockets.
 //
-// Echo: both sides are processes on one processor, so that software shows and not the wake-up of an idle processor.
-// Pipelined: each side is a process on a processor of its own.
+// Echo: both processes share one processor, so the result excludes the time to wake an idle processor.
+// Pipelined: each process has its own processor.
 
 #include <poll.h>
 #include <sys/epoll.h>
@@ -48,9 +48,9 @@ class other_side {
 
 void make_non_blocking(int fd) { ::fcntl(fd, F_SETFL, ::fcntl(fd, F_GETFL) | O_NONBLOCK); }
 
-// --- Echo ----------------------------------------------------------------------------------------------------------
+// --- Echo
 
-// One side of a ping-pong with what the kernel offers: wait for the descriptor, read, write.
+// One side of a ping-pong with bare system calls: wait for the descriptor, read, write.
 class raw_side {
  public:
   raw_side(int fd, std::size_t bytes) : fd_(fd), epoll_(::epoll_create1(EPOLL_CLOEXEC)), buffer_(bytes, 'x') {
@@ -66,7 +66,7 @@ class raw_side {
     }
   }
 
-  /// @return false at the end.
+  /// @return false at the end of the stream.
   bool receive() {
     for (std::size_t got = 0; got < buffer_.size();) {
       epoll_event ready{};
@@ -148,9 +148,9 @@ measurement channel_echo(std::size_t bytes) {
   return {seconds, echo_rounds, 0};
 }
 
-// --- Pipelined -----------------------------------------------------------------------------------------------------
+// --- Pipelined
 
-// The receiver reads until it has all, and answers with one byte.
+// The receiver reads until it has all bytes, and answers with one byte.
 void receive_raw(int fd, std::size_t bytes) {
   std::vector<char> buffer(256 << 10);
   for (std::size_t got = 0; got < bytes;) {
@@ -170,7 +170,7 @@ void wait_for_answer(int fd) {
 
 constexpr std::size_t wire_frame = frame_header_bytes + pipelined_payload;
 
-// Frames copied together into 64 KiB and sent, without looking at them.
+// Copies frames into a 64 KiB buffer and sends it, without inspecting them.
 void send_coalesced(int fd, payloads& source, std::size_t frames) {
   static std::vector<char> buffer(64 << 10);
   std::size_t used = 0;

@@ -1,4 +1,4 @@
-// What the benchmarks of groups of nodes share: nodes in processes of their own, latencies, and what the disk can do.
+// Shared helpers for cluster benchmarks: nodes in child processes, latencies, and the disk's sync rate.
 #pragma once
 
 #include <signal.h>
@@ -20,10 +20,11 @@ namespace lockstep::bench {
 
 inline constexpr std::size_t group_size = 3;
 
-/// A node in a process of its own, until it is killed: at the latest with this object, or with this process.
+/// Runs a node in a child process. The child is killed when this object is destroyed or the parent exits.
 class other_process {
  public:
-  /// @param name  for what it has to complain of. @param work  runs there, and does not end by itself.
+  /// @param name  labels the child's error messages.
+  /// @param work  runs in the child until it is killed.
   other_process(const std::string& name, const std::function<awaitable<void>(node& on)>& work) : child_(::fork()) {
     if (child_ < 0) throw_errno("fork");
     if (child_ != 0) return;
@@ -43,13 +44,13 @@ class other_process {
   }
 
   void send(int signal) const { ::kill(child_, signal); }
-  /// Of processors, since it began.
+  /// Returns the CPU time that the child has used.
   [[nodiscard]] double processor_seconds() const {
     clockid_t clock{};
-    if (::clock_getcpuclockid(child_, &clock) != 0) throw std::runtime_error("a process has no clock");
+    if (::clock_getcpuclockid(child_, &clock) != 0) throw std::runtime_error("cannot get the child's CPU clock");
     return seconds_of(clock);
   }
-  /// Of this process.
+  /// Returns the CPU time that this process has used.
   static double own_processor_seconds() { return seconds_of(CLOCK_PROCESS_CPUTIME_ID); }
 
  private:
@@ -62,13 +63,13 @@ class other_process {
   pid_t child_;
 };
 
-/// @param sorted  not empty.
+/// @param sorted  must not be empty.
 inline double percentile(const std::vector<float>& sorted, double part) {
   const auto at = static_cast<std::size_t>(static_cast<double>(sorted.size()) * part);
   return sorted[std::min(sorted.size() - 1, at)];
 }
 
-/// Syncs of one batch each, one after the other: what a leader whose clients all wait for the same sync can do.
+/// Measures back-to-back syncs of one batch each: the limit for a leader whose clients all wait for the same sync.
 inline double datasyncs_per_second(std::size_t batch_bytes, double seconds, const std::string& file_name = "datasync") {
   const temporary file(file_name);
   const descriptor to(file.path(), O_CREAT | O_RDWR);
@@ -88,7 +89,7 @@ inline double datasyncs_per_second(std::size_t batch_bytes, double seconds, cons
   return static_cast<double>(syncs) / watch.seconds();
 }
 
-/// Of each of three logs that are synced at the same time.
+/// Measures the sync rate per log when three logs sync concurrently.
 inline double datasyncs_of_three(std::size_t batch_bytes, double seconds) {
   std::array<double, group_size> rates{};
   {

@@ -12,17 +12,17 @@
 #include <vector>
 
 #include "common.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/directory.hpp"
 
 namespace lockstep::bench {
 namespace {
 
-// --- Append without sync -------------------------------------------------------------------------------------------
+// --- Append without sync
 
-// Encoded. Both together fit into one segment of the default size.
-constexpr std::size_t warm_up_bytes = 8 << 20;  // more than the hot tail: from then on its memory is reused
+// These sizes count encoded bytes. Together they fit into one segment of the default size.
+constexpr std::size_t warm_up_bytes = 8 << 20;  // exceeds the hot tail, so that its memory is reused afterwards
 constexpr std::size_t timed_bytes = 48 << 20;
 
 std::size_t timed_records(std::size_t payload_bytes) { return timed_bytes / log_format::record_bytes(payload_bytes); }
@@ -30,7 +30,7 @@ std::size_t warm_up_records(std::size_t payload_bytes) {
   return warm_up_bytes / log_format::record_bytes(payload_bytes);
 }
 
-// As many bytes as the encoded records have, through a buffer of 256 KiB into a growing file.
+// Writes as many bytes as the encoded records have, through a 256 KiB buffer into a growing file.
 measurement append_limit(std::size_t payload_bytes) {
   const temporary file("append-limit");
   const descriptor to(file.path(), O_WRONLY | O_CREAT | O_TRUNC);
@@ -60,7 +60,7 @@ log_options without_sync() {
   return options;
 }
 
-// A log that lives on while one segment after the other is filled.
+// A log that stays open while successive segments are filled.
 struct appending_log {
   explicit appending_log(std::size_t payload_bytes, const log_options& options = without_sync())
       : source(payload_bytes), payload(payload_bytes) {
@@ -77,7 +77,7 @@ struct appending_log {
     if (log->segment_count() != segments) throw std::runtime_error("the timed records did not fit into one segment");
   }
 
-  // Goes on to the next segment; what is compacted then is the segment for the one after the next.
+  // Moves to the next segment. The file that is compacted now is recycled for the segment after that.
   awaitable<void> roll_and_compact() {
     const std::size_t segments = log->segment_count();
     while (log->segment_count() == segments) co_await append_records(*log, source, payload, 1 + (256 << 10) / payload);
@@ -116,18 +116,18 @@ measurement append_to_recycled_segment(std::size_t payload_bytes) {
   return best;
 }
 
-// --- Durable append ------------------------------------------------------------------------------------------------
+// --- Durable append
 
 constexpr std::size_t durable_payload = 100;
 constexpr std::size_t warm_up_rounds = 50;
 
-// All of them fit into one segment of the default size.
+// All rounds fit into one segment of the default size.
 std::size_t timed_rounds(std::size_t waiters) {
   constexpr std::size_t most = 1500;
   return std::min(most, timed_bytes / log_format::record_bytes(durable_payload) / waiters);
 }
 
-// One write of everybody's payload and one fdatasync a round, on a file of zeros.
+// Each round makes one write of all payloads and one fdatasync, on a file of zeros.
 measurement durable_limit(std::size_t waiters) {
   constexpr std::size_t file_bytes = std::size_t{128} << 20;
   const std::string path = fixture("zeros", [](const std::string& unfinished) {

@@ -5,12 +5,12 @@
 #include <optional>
 
 #include "common.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/raft/node.hpp"
 
 namespace lockstep::bench {
 
-/// No state, as the published figures have it: what is measured is the replication.
+/// An empty state machine, as in NuRaft's published figures, so that only replication is measured.
 struct no_machine {
   void apply(const raft::entry&, byte_buffer&) {}
   awaitable<void> snapshot(raft::snapshot_sink&) { co_return; }
@@ -18,10 +18,11 @@ struct no_machine {
 };
 static_assert(raft::state_machine<no_machine>);
 
-/// A member, on a loop of its own or of others.
+/// A member, on its own loop or a shared one.
 class raft_member {
  public:
-  /// @param where  it listens; empty: where options.members say, or, when the group is older, nowhere.
+  /// @param where  the address to listen on. If empty, the member uses its address in options.members; if it has none
+  /// there, it does not listen.
   static awaitable<std::unique_ptr<raft_member>> open(real::env& env, raft::node_options options,
                                                       std::string where = std::string()) {
     std::unique_ptr<raft_member> made(new raft_member(env));

@@ -1,4 +1,4 @@
-// Finding out what a log directory holds, against the checksum of the same bytes and against bare reads of its headers.
+// Compares log recovery with hashing the same bytes, and with bare reads of the segment headers.
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "common.hpp"
-#include "lockstep/core/checksum.hpp"
+#include "lockstep/base/checksum.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/log/verify.hpp"
@@ -36,7 +36,7 @@ std::uint64_t bytes_in(const std::string& directory) {
   return sum;
 }
 
-// --- Scan and verify -----------------------------------------------------------------------------------------------
+// --- Scan and verify
 
 constexpr std::uint64_t scanned_bytes = std::uint64_t{64} << 20;
 constexpr std::uint64_t verified_bytes = std::uint64_t{256} << 20;
@@ -55,7 +55,7 @@ std::string log_with_segments(const record_size& size) {
   return log_fixture(std::string("segments-") + size.name, size.bytes, verified_bytes, options);
 }
 
-// XXH3 over each file, mapped as the log maps it.
+// Computes XXH3 over each file, mapped as the log maps it.
 measurement hash_files(const std::string& directory) {
   const std::vector<std::string> paths = segment_files(directory);
   const stopwatch watch;
@@ -95,7 +95,7 @@ measurement verify(const std::string& directory) {
   return {seconds, 0, bytes};
 }
 
-// --- Open ----------------------------------------------------------------------------------------------------------
+// --- Open
 
 // The segments' size should make no difference, so they are small.
 std::string log_with_many_segments(std::size_t sealed) {
@@ -107,8 +107,8 @@ std::string log_with_many_segments(std::size_t sealed) {
   return log_fixture("many-segments-" + std::to_string(sealed), std::size_t{4} << 10, sealed * in_segment, options);
 }
 
-// What no way of opening can do without: list the directory, read each segment's header, and put a tail in place whose
-// bytes are known to be on the disk.
+// Does the minimum that any open must do: lists the directory, reads each segment's header, and writes and syncs a
+// tail.
 measurement open_limit(const std::string& directory) {
   const temporary tail("open-limit");
   std::filesystem::create_directory(tail.path());

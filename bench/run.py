@@ -3,14 +3,13 @@
 
 usage: run.py BIN-DIR [--quick] [--filter REGEX] [--rounds N] [--list] [--out DIR]
 
-A benchmark is named <what>/<variant>/limit or .../lockstep (beside a peer: .../peer). Each measurement is a process of
-its own; the two sides of a pair run one after the other, in turned order from round to round, and every pair has its
-turn in every round: what slows the machine down for a while hits both sides, and no pair alone. The ratio is the
-limit's time divided by lockstep's for the same work, so 1 is the limit itself and more is better; the table shows the
-median over the rounds, and the least and the greatest.
+A benchmark is named <what>/<variant>/limit, .../lockstep or .../peer. Each measurement runs in its own process. Every
+round measures every pair, and the two sides swap order from round to round, so a temporary slowdown affects both sides
+and all pairs alike. The ratio is the limit's time divided by lockstep's for the same work: 1 matches the limit, and
+higher is better. The table shows the median and the range over the rounds.
 
 Writes report.json, ratios.png and ratios.svg (with matplotlib) to BIN-DIR/../bench-report. Exits 1 when something could
-not run, never because of a ratio. docs/benchmarks.md says what each limit is.
+not run, never because of a ratio. docs/benchmarks.md defines the limits.
 """
 
 from __future__ import annotations
@@ -27,10 +26,10 @@ import subprocess
 import sys
 from typing import Any, Callable
 
-Row = dict[str, Any]  # as a benchmark's JSON has it
+Row = dict[str, Any]  # one row of a benchmark's JSON
 Rates = tuple[float, float]
 
-# The first pattern that matches a pair's name gives its goal: the least ratio. Pairs without a goal are for the record.
+# The first pattern that matches a pair's name gives its goal, a minimum ratio. Pairs without a goal are only reported.
 GOALS: list[tuple[str, float]] = [
     (r"append/\w+/new", 0.88),
     (r"append/\w+/recycled", 1.10),
@@ -54,8 +53,9 @@ GOALS: list[tuple[str, float]] = [
 ]
 PROGRAMS = ["lockstep_bench", "lockstep_bench_peers"]
 SIDES = ("limit", "peer", "lockstep")
-# Both sides of such a pair come of one run of a program of its own: its name and arguments, what lockstep is beside, and
-# how the rates follow from the row that it prints. NuRaft's figures are those that it publishes, of another machine.
+# For these pairs, one run of a separate program measures both sides. An entry has the program and its arguments, the
+# baseline, and how to get the rates from the printed row. NuRaft's figures are its published ones, from another
+# machine.
 RAFT = ["lockstep_bench_raft", "--bytes=256", "--rounds=1", "--output=json"]
 SEQUENCER = ["lockstep_bench_sequencer", "--seconds=1", "--rounds=1", "--output=json"]
 
@@ -93,7 +93,7 @@ class Side:
         self.error: str | None = None
 
     def measure(self, scratch: str) -> tuple[float, str] | None:
-        """Returns (rate, unit): work a second."""
+        """Returns (rate, unit): work per second."""
         command = [self.program, "--benchmark_filter=^" + re.escape(self.full_name) + "$", "--benchmark_format=json"]
         environment = dict(os.environ, LOCKSTEP_BENCH_DIR=scratch)
         try:
@@ -122,7 +122,7 @@ class Pair:
     def __init__(self, name: str) -> None:
         self.name = name
         self.sides: dict[str, Side] = {}
-        self.rates: dict[str, list[float]] = {}  # of each side, one a round
+        self.rates: dict[str, list[float]] = {}  # for each side, one rate per round
         self.unit = ""
         self.goal = next((goal for pattern, goal in GOALS if re.fullmatch(pattern, name)), None)
 
@@ -209,7 +209,7 @@ def find_pairs(bin_dir: str, pattern: str) -> tuple[list[Pair], list[str]]:
             problems.append(f"{program} cannot list its benchmarks: {listed.stderr.strip()[-300:]}")
             continue
         for full_name in listed.stdout.split():
-            # Google Benchmark adds how it counts: /iterations:3/manual_time.
+            # Google Benchmark appends its settings to the name: /iterations:3/manual_time.
             found = re.fullmatch(r"(.+?)/(" + "|".join(SIDES) + r")(/[a-z_]+(:[^/]*)?)*", full_name)
             if not found:
                 problems.append(f"{full_name} names no side of a pair")
@@ -329,7 +329,7 @@ def plot(pairs: list[Pair], out: str, subtitle: str) -> None:
     axes.set_yticklabels([pair.name for pair in pairs], fontsize=8)
     axes.invert_yaxis()
     highest = max(max(max(pair.ratios), pair.goal or 0) for pair in pairs)
-    if highest > 4:  # beside peers
+    if highest > 4:  # comparisons with peers
         axes.set_xscale("log")
         lowest = min(min(pair.ratios) for pair in pairs)
         axes.set_xlim(min(0.25, lowest * 0.8), highest * 1.6)
@@ -360,12 +360,12 @@ def plot(pairs: list[Pair], out: str, subtitle: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("bin_dir", help="where lockstep_bench is")
+    parser.add_argument("bin_dir", help="the directory that contains lockstep_bench")
     parser.add_argument("--quick", action="store_true", help="few rounds, in a third of the time")
     parser.add_argument("--filter", default="", metavar="REGEX", help="only pairs whose name it matches")
     parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; quick: 3)")
-    parser.add_argument("--list", action="store_true", help="print the pairs' names and their goals, and end")
-    parser.add_argument("--out", metavar="DIR", help="where the report goes")
+    parser.add_argument("--list", action="store_true", help="print the pairs' names and their goals, and exit")
+    parser.add_argument("--out", metavar="DIR", help="the directory for the report")
     given = parser.parse_args()
 
     pairs, problems = find_pairs(given.bin_dir, given.filter)

@@ -1,4 +1,4 @@
-// A node of the ordered messages for benchmarks, and the server that the others connect to.
+// A sequencer node for benchmarks, with the server that the other nodes connect to.
 #pragma once
 
 #include <memory>
@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "common.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/rpc/server.hpp"
 #include "lockstep/sequencer/member.hpp"
 
@@ -20,7 +20,7 @@ struct sequencer_options : sequencer::member_options {
   sync_policy sync = sync_policy::never;
 };
 
-/// Takes no notice of what is delivered. Does not move.
+/// A member that ignores delivered messages. It cannot be moved.
 class sequencer_member : public sequencer::receiver {
  public:
   sequencer_member(real::env& env, sequencer_options options)

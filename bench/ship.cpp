@@ -1,7 +1,7 @@
 // Shipping records to another process, against bare sockets.
 //
 // Each side is a process on a processor of its own, over a loopback connection without BBR. The sender's clock runs
-// from the moment when both are ready until the receiver says that it has everything.
+// from the moment when both are ready until the receiver reports that it has everything.
 
 #include <signal.h>
 #include <sys/mman.h>
@@ -19,10 +19,10 @@
 #include <vector>
 
 #include "common.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/base/checksum.hpp"
 #include "lockstep/catchup/follower.hpp"
 #include "lockstep/catchup/source.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/task_group.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/log/cursor.hpp"
 #include "raft_member.hpp"
@@ -33,9 +33,9 @@ namespace {
 constexpr std::size_t chunk_bytes = 256 << 10;
 constexpr std::uint64_t shipped_bytes = std::uint64_t{256} << 20;
 
-// --- Two processes ---------------------------------------------------------------------------------------------------
+// --- Two processes
 
-// The receiver runs in a child process. It says twice that it has got somewhere: ready, and done.
+// The receiver runs in a child process. It signals twice: when it is ready, and when it is done.
 class receiver {
  public:
   class reporter {
@@ -74,14 +74,14 @@ class receiver {
     ::waitpid(child_, nullptr, 0);
   }
 
-  /// Waits for the receiver's next word. @throws what the receiver failed with.
+  /// Waits for the receiver's next signal. Throws the receiver's error if it failed.
   void wait() const {
     char said = 0;
     if (::read(from_.get(), &said, 1) != 1) throw std::runtime_error("the receiver is gone");
     if (said == '!') throw_its_failure();
   }
 
-  /// The same while other coroutines of `on` run.
+  /// Waits likewise, while other coroutines of `on` run.
   awaitable<void> wait_in(node& on) const {
     asio::posix::stream_descriptor from(on.env.get_executor(), ::dup(from_.get()));
     char said = 0;
@@ -100,7 +100,7 @@ class receiver {
   pid_t child_ = -1;
 };
 
-// --- The limits ------------------------------------------------------------------------------------------------------
+// --- The limits
 
 std::string plain_file() {
   return fixture("shipped", [](const std::string& unfinished) {
@@ -112,7 +112,7 @@ std::string plain_file() {
   });
 }
 
-// Receives until the sender's end, and lets `use` see each full buffer and the last one.
+// Receives until the sender closes. Passes each full buffer, and the last one, to `use`.
 template <class Use>
 void receive_all(int from, Use use) {
   std::vector<char> buffer(chunk_bytes, 1);
@@ -129,7 +129,7 @@ void receive_all(int from, Use use) {
   }
 }
 
-// sendfile to a receiver that looks at nothing.
+// Uses sendfile, with a receiver that does not inspect the bytes.
 measurement plain_sendfile() {
   const descriptor file(plain_file(), O_RDONLY);
   auto [here, there] = tcp_pair();
@@ -152,7 +152,7 @@ measurement plain_sendfile() {
   return {watch.seconds(), 0, shipped_bytes};
 }
 
-// The file mapped and sent, to a receiver that hashes and writes what it gets to a new file.
+// Maps and sends the file. The receiver hashes the bytes and writes them to a new file.
 measurement mapped_send_hashed_and_written() {
   const descriptor file(plain_file(), O_RDONLY);
   const temporary copy("shipped-copy");
@@ -186,7 +186,7 @@ measurement mapped_send_hashed_and_written() {
   return {seconds, 0, shipped_bytes};
 }
 
-// --- Records over a channel, verified -------------------------------------------------------------------------------
+// --- Records over a channel, verified
 
 channel_options options_of(node_id id) {
   channel_options options;
@@ -197,7 +197,7 @@ channel_options options_of(node_id id) {
 
 constexpr auto records_kind = static_cast<std::uint8_t>(catchup::message::records);
 
-// Verifies records as a follower does. They are sent again and again from the first to the one at `last`.
+// Verifies records as a follower does. The sender repeats the records from the first up to `last`.
 awaitable<void> receive_records(node& on, descriptor& from, index_t last, std::size_t times,
                                 const receiver::reporter& reports) {
   channel receiving(on.env, stream_of(on, from), options_of(2));
@@ -239,7 +239,7 @@ std::uint64_t record_bytes_in(const append_log& log) {
 
 awaitable<void> shake_hands(channel& with) { co_await with.handshake(); }
 
-// Ships all of `log` so many times to a process that verifies it.
+// Ships all of `log` repeatedly to a process that verifies it.
 measurement ship_to_verifier(node& on, append_log& log, std::size_t times) {
   auto [here, there] = tcp_pair();
   const receiver receiving([&, last = log.last().index](const receiver::reporter& reports) {
@@ -259,7 +259,7 @@ measurement ship_to_verifier(node& on, append_log& log, std::size_t times) {
   return {watch.seconds(), 0, bytes};
 }
 
-// The newest records, as they lie in memory.
+// Ships the newest records from memory.
 measurement ship_from_memory(std::size_t payload_bytes) {
   const temporary directory("ship-memory");
   node on;
@@ -275,7 +275,7 @@ measurement ship_from_memory(std::size_t payload_bytes) {
   return result;
 }
 
-// A log of sealed segments and a short tail, nothing of it in the log's memory.
+// Ships sealed segments and a short tail, none of which the log holds in memory.
 std::string log_to_ship(const record_size& size) {
   log_options options;
   options.sync = sync_policy::never;
@@ -292,7 +292,7 @@ measurement ship_sealed(const record_size& size) {
   return result;
 }
 
-// --- From log to log -------------------------------------------------------------------------------------------------
+// --- From log to log
 
 class until_caught_up : public follower_events {
  public:
@@ -313,7 +313,7 @@ awaitable<void> follow(node& on, append_log& log, descriptor& from, const receiv
   try {
     co_await follower.run(receiving);
   } catch (const std::system_error&) {
-    // The other side has got its answer and is gone.
+    // The peer has received its answer and exited.
   }
 }
 
@@ -361,7 +361,7 @@ measurement ship_to_follower(const record_size& size) {
   return {seconds, 0, bytes};
 }
 
-// --- To a new member of a Raft group ---------------------------------------------------------------------------------
+// --- To a new member of a Raft group
 
 raft::node_options raft_options(node_id id, const std::string& directory) {
   raft::node_options options;
@@ -402,7 +402,7 @@ awaitable<void> fill_group(node& on, const raft::node_options& options, std::siz
   co_await only->close();
 }
 
-// Takes part until its log has as much as the leader's had.
+// Runs a member until its log has caught up with the leader's.
 awaitable<void> join_group(node& on, const raft::node_options& options, std::string where, index_t last,
                            const receiver::reporter& reports) {
   const auto here = co_await raft_member::open(on.env, options, where);
@@ -420,7 +420,7 @@ awaitable<void> ship_to_member(node& on, const raft::node_options& options, cons
                                const receiver& receiving, double& seconds) {
   const auto leader = co_await raft_member::open(on.env, options);
   co_await until_leading(on.env, *leader);
-  // What its log holds, a leader has applied long ago.
+  // A real leader would have applied its whole log long ago.
   if (const auto ec = co_await leader->node().read_barrier(std::chrono::seconds(10))) throw std::system_error(ec);
   const stopwatch watch;
   raft::change_error why{};

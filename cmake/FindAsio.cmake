@@ -2,7 +2,7 @@
 #
 # A package configuration is preferred (Conan and vcpkg provide one), then the header is searched (Debian ships no
 # configuration). No version is asked for, because not every source of Asio tells one: the header
-# lockstep/core/asio_compat.hpp checks it at compile time.
+# lockstep/async/asio_compat.hpp checks it at compile time.
 
 if(NOT TARGET asio::asio)
   find_package(asio CONFIG QUIET)

@@ -11,6 +11,7 @@ mark_as_advanced(LOCKSTEP_CCACHE)
 if(LOCKSTEP_CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
   set(CMAKE_CXX_COMPILER_LAUNCHER
       "${CMAKE_COMMAND}" -E env
+      "GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864"  # huge pages halve a compiler's system time
       "CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime" "${LOCKSTEP_CCACHE}")
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     add_compile_options(-fpch-preprocess)
@@ -51,6 +52,11 @@ if(LOCKSTEP_SANITIZE)
   if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND LOCKSTEP_SANITIZE MATCHES "undefined")
     # Calls through coroutine frames are not calls through the function type that this check knows.
     add_compile_options(-fno-sanitize=function)
+    if(NOT LOCKSTEP_BUILD_FUZZERS)
+      # These check each use of a pointer, and make a third of the code. The fuzzers keep them, for the parsers;
+      # AddressSanitizer still reports an access through a null pointer.
+      add_compile_options(-fno-sanitize=null,alignment,vptr)
+    endif()
   endif()
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND LOCKSTEP_SANITIZE MATCHES "address")
     # A false alarm from inside <regex> (gcc.gnu.org/PR105562).
@@ -71,6 +77,10 @@ endif()
 
 find_package(OpenSSL REQUIRED)  # of lockstep::tls
 
+# For a release build of programs that take longer to compile than to run. xxHash 0.8.1 needs the macro with -Og.
+set(lockstep_quick_to_compile
+    "$<$<CONFIG:Release>:-Og;-g0;-DXXH_NO_INLINE_HINTS=1;$<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>>")
+
 # Compiles files of a target as one unit, so that the templates that they share are compiled once, not once a file: most
 # of the time goes there. All files, or those given, as a group with a name. Names in them must not clash, also those in
 # anonymous namespaces.
@@ -89,8 +99,6 @@ function(lockstep_join_files target)
   endif()
 endfunction()
 
-# The blocks, compiled once for the examples and the tests. Benchmarks measure what a user gets who does not do that.
-file(CONFIGURE OUTPUT "${PROJECT_BINARY_DIR}/compiled.cpp" CONTENT "#include <lockstep/compiled.hpp>\n")
-add_library(lockstep_compiled STATIC "${PROJECT_BINARY_DIR}/compiled.cpp")
-target_link_libraries(lockstep_compiled PUBLIC lockstep::lockstep)
-target_compile_definitions(lockstep_compiled PUBLIC LOCKSTEP_SEPARATE_COMPILATION)
+# The examples and the tests link these. Benchmarks measure header-only use.
+include("${CMAKE_CURRENT_LIST_DIR}/lockstepCompiled.cmake")
+target_compile_options(lockstep_compiled_sim PRIVATE "$<$<CONFIG:Release>:-O1;-g0>")

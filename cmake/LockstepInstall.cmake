@@ -26,6 +26,7 @@ write_basic_package_version_file(
 install(
   FILES "${PROJECT_BINARY_DIR}/lockstepConfig.cmake"
         "${PROJECT_BINARY_DIR}/lockstepConfigVersion.cmake"
+        cmake/lockstepCompiled.cmake
         cmake/lockstepDependencies.cmake
         cmake/FindAsio.cmake
         cmake/FindxxHash.cmake

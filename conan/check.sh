@@ -43,8 +43,9 @@ sed -i 's/^compiler.cppstd=.*/compiler.cppstd=20/' "$CONAN_HOME/profiles/system"
 "$conan" remote remove conancenter # nothing is downloaded: every requirement is the platform's
 
 # From a copy, since Conan builds the test package beside its source.
-mkdir "$scratch/lockstep"
-cp -r "$here" "$here/../include" "$here/../CMakeLists.txt" "$here/../LICENSE" "$scratch/lockstep"
+mkdir -p "$scratch/lockstep/tests"
+cp -r "$here/../tests/mutants" "$scratch/lockstep/tests"
+cp -r "$here" "$here/../include" "$here/../cmake" "$here/../CMakeLists.txt" "$here/../LICENSE" "$scratch/lockstep"
 recipe=$scratch/lockstep/conan
 
 "$conan" create "$recipe" --profile:all system

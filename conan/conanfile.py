@@ -31,7 +31,8 @@ class LockstepConan(ConanFile):
     def export_sources(self) -> None:
         root = os.path.join(self.recipe_folder, os.pardir)
         copy(self, "LICENSE", root, self.export_sources_folder)
-        copy(self, "include/*.hpp", root, self.export_sources_folder)
+        for pattern in ("include/*.hpp", "cmake/lockstepCompiled.cmake", "tests/mutants/*"):
+            copy(self, pattern, root, self.export_sources_folder)
 
     def layout(self) -> None:
         basic_layout(self)
@@ -55,11 +56,17 @@ class LockstepConan(ConanFile):
     def package(self) -> None:
         copy(self, "LICENSE", self.source_folder, os.path.join(self.package_folder, "licenses"))
         copy(self, "*.hpp", os.path.join(self.source_folder, "include"), os.path.join(self.package_folder, "include"))
+        copy(self, "cmake/*", self.source_folder, self.package_folder)
+        self.run(
+            f'cmake "-DOUTPUT={self.build_folder}/mutants" "-DINSTALLED={self.package_folder}/include" '
+            f'-P "{self.source_folder}/tests/mutants/install.cmake"'
+        )
 
     def package_info(self) -> None:
         self.cpp_info.set_property("cmake_file_name", "lockstep")
         self.cpp_info.set_property("cmake_target_name", "lockstep::lockstep")
         self.cpp_info.set_property("pkg_config_name", "lockstep")
+        self.cpp_info.set_property("cmake_build_modules", ["cmake/lockstepCompiled.cmake"])
         self.cpp_info.bindirs = []
         self.cpp_info.libdirs = []
         self.cpp_info.defines = ["ASIO_STANDALONE"]

@@ -42,7 +42,7 @@ rm -rf data/node1 data/node2 data/node3 "$state"
 rmdir data 2>/dev/null || true
 echo "✅ The node folders are removed"
 check_ports || {
-  echo "These processes are none of this checkout's nodes, and were left alone." >&2
+  echo "These processes are not this checkout's nodes, and were left alone." >&2
   exit 3
 }
 echo "✅ The ports 8001-8003 and 9001-9003 are free"

@@ -1,4 +1,4 @@
-# What the scripts of live replication share. Sourced by them, in the checkout's root.
+# Shared functions of the live replication scripts, which source this file in the checkout's root.
 # shellcheck shell=bash
 
 nodes=(1 2 3)
@@ -30,7 +30,7 @@ holder_of() { # NODE
   [ -f "$lock" ] && ! flock --nonblock "$lock" true && cat "$lock"
 }
 
-# Who listens on a port of this machine: "812 (python3)"; nothing when the port is free.
+# Prints the process that listens on a local port, as "812 (python3)", or nothing if the port is free.
 listener_on() { # PORT
   local inode process
   inode=$(awk -v port="$(printf ':%04X' "$1")" '$4 == "0A" && substr($2, length($2) - 4) == port { print $10 }' \

@@ -1,8 +1,9 @@
 # Drop a file and it is built:
 #   tests/<block>/*.cpp      into lockstep_tests
 #   tests/allocation/*.cpp   into lockstep_allocation_tests, which replaces operator new
-#   tests/e2e/*.cpp          into lockstep_e2e, which starts the real programs (also tests/e2e/support/*.cpp)
-#   examples/*/tests/*.cpp   into lockstep_examples_tests
+#   examples/*/tests/e2e/*.cpp, and tests/e2e/*.cpp for tests of several programs,
+#                            into lockstep_e2e, which starts the real programs
+#   examples/*/tests/*.cpp   into lockstep_examples_tests; PrkDB's into prkdb_tests, in the simulated environment
 #   tests/scenarios/*.cpp    into sim_run, which runs them under the simulator
 # tests/support/*.hpp is on the include path, and pch.hpp there is precompiled for all of them.
 # Labels: unit, e2e, sim, fuzz (replayed corpora, see fuzz/), headers, package.
@@ -13,11 +14,10 @@ find_program(BASH_PROGRAM bash REQUIRED)
 
 # One precompiled header for all test executables.
 add_library(lockstep_tests_pch OBJECT support/pch.cpp)
-target_link_libraries(lockstep_tests_pch PUBLIC lockstep_compiled GTest::gmock GTest::gtest)
+target_link_libraries(lockstep_tests_pch PUBLIC lockstep_compiled_sim GTest::gmock GTest::gtest)
 target_include_directories(lockstep_tests_pch PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}" "${CMAKE_CURRENT_SOURCE_DIR}/support")
 target_precompile_headers(lockstep_tests_pch PRIVATE support/pch.hpp)
-# Tests take longer to compile than to run.
-target_compile_options(lockstep_tests_pch PUBLIC "$<$<CONFIG:Release>:-O1>")
+target_compile_options(lockstep_tests_pch PUBLIC "${lockstep_quick_to_compile}")
 
 function(lockstep_add_tests target label timeout)
   add_executable(${target} ${ARGN})
@@ -42,7 +42,7 @@ function(lockstep_add_tests target label timeout)
     PROPERTIES LABELS ${label} TIMEOUT ${timeout})
 endfunction()
 
-set(folders_with_their_own_rules support allocation docs e2e fuzz headers package released scenarios)
+set(folders_with_their_own_rules support allocation docs e2e fuzz headers mutants package released scenarios)
 file(GLOB blocks CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
 list(REMOVE_ITEM blocks ${folders_with_their_own_rules})
 set(unit_sources "")
@@ -52,7 +52,8 @@ foreach(block IN LISTS blocks)
 endforeach()
 # ThreadSanitizer has nothing to look for where no thread can run: it gets what uses the real environment or threads.
 if(LOCKSTEP_SANITIZE MATCHES "thread")
-  set(every_source ${unit_sources})
+  file(GLOB every_source CONFIGURE_DEPENDS ../examples/cityhall/tests/*.cpp)  # its store uses the disk threads
+  list(APPEND every_source ${unit_sources})
   set(unit_sources "")
   foreach(source IN LISTS every_source)
     file(STRINGS ${source} lines_with_threads REGEX "real::env|std::j?thread|thread_pool")
@@ -67,18 +68,15 @@ if(unit_sources)
   target_include_directories(lockstep_tests PRIVATE "${PROJECT_SOURCE_DIR}/examples")  # the examples' own logic
   foreach(block IN LISTS blocks)
     set(joined ${unit_sources})
-    list(FILTER joined INCLUDE REGEX "/${block}/")
-    if(block STREQUAL "raft")  # more than one processor can do at once, and more names than go together
+    list(FILTER joined INCLUDE REGEX "/tests/${block}/[^/]*$")
+    if(block STREQUAL "raft")  # too large for one unit
       foreach(part IN ITEMS core node)
         set(joined_part ${joined})
         list(FILTER joined_part INCLUDE REGEX "/${part}[a-z_]*\\.cpp$")
         lockstep_join_files(lockstep_tests raft_${part} ${joined_part})
+        list(REMOVE_ITEM joined ${joined_part})
       endforeach()
-      list(FILTER joined INCLUDE REGEX "/(chaos|codec|command_[a-z]+|progress|quorum)\\.cpp$")
-      lockstep_join_files(lockstep_tests raft_parts ${joined})
-      continue()
     endif()
-    list(FILTER joined EXCLUDE REGEX "/rpc/server\\.cpp$")
     lockstep_join_files(lockstep_tests ${block} ${joined})
   endforeach()
 endif()
@@ -92,6 +90,7 @@ if(allocation_sources AND NOT LOCKSTEP_SANITIZE)
 endif()
 
 file(GLOB examples_sources CONFIGURE_DEPENDS ../examples/*/tests/*.cpp)
+list(FILTER examples_sources EXCLUDE REGEX "/prkdb/tests/")
 if(examples_sources AND LOCKSTEP_BUILD_EXAMPLES)
   lockstep_add_tests(lockstep_examples_tests unit 120 ${examples_sources})
   target_link_libraries(lockstep_examples_tests PRIVATE chat chat_client live_files raft_replication)
@@ -105,6 +104,20 @@ if(examples_sources AND LOCKSTEP_BUILD_EXAMPLES)
   endforeach()
 endif()
 
+if(TARGET prkdb)
+  file(GLOB prkdb_sources CONFIGURE_DEPENDS ../examples/prkdb/tests/*.cpp)
+  lockstep_add_tests(prkdb_tests unit 300 ${prkdb_sources})
+  target_link_libraries(prkdb_tests PRIVATE prkdb_simulated)
+  lockstep_join_files(prkdb_tests)
+  file(GLOB prkdb_scripts CONFIGURE_DEPENDS ../examples/prkdb/tests/e2e/test_*.py)
+  foreach(script IN LISTS prkdb_scripts)
+    get_filename_component(name ${script} NAME_WE)
+    add_test(NAME prkdb.${name} COMMAND python3 ${script} -v)
+    set_tests_properties(
+      prkdb.${name} PROPERTIES LABELS e2e TIMEOUT 600 ENVIRONMENT "PRKDB_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+  endforeach()
+endif()
+
 file(GLOB e2e_sources CONFIGURE_DEPENDS e2e/*.cpp e2e/support/*.cpp)
 if(e2e_sources AND LOCKSTEP_BUILD_EXAMPLES)
   lockstep_add_tests(lockstep_e2e e2e 600 ${e2e_sources})
@@ -113,14 +126,15 @@ if(e2e_sources AND LOCKSTEP_BUILD_EXAMPLES)
     lockstep_e2e PRIVATE LOCKSTEP_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}"
                          LOCKSTEP_RELEASED_DATA="${CMAKE_CURRENT_SOURCE_DIR}/released")
   add_dependencies(lockstep_e2e lockstep_examples)
-  foreach(program IN ITEMS chat cityhall raft)
-    set(joined ${e2e_sources})
-    list(FILTER joined INCLUDE REGEX "/${program}[a-z_]*\\.cpp$")
-    lockstep_join_files(lockstep_e2e ${program} ${joined})
-    list(REMOVE_ITEM e2e_sources ${joined})
+  target_include_directories(lockstep_e2e PRIVATE e2e)
+  lockstep_join_files(lockstep_e2e shared ${e2e_sources})
+  foreach(example IN LISTS examples)
+    file(GLOB sources CONFIGURE_DEPENDS ../examples/${example}/tests/e2e/*.cpp)
+    if(sources)
+      target_sources(lockstep_e2e PRIVATE ${sources})
+      lockstep_join_files(lockstep_e2e ${example} ${sources})
+    endif()
   endforeach()
-  list(FILTER e2e_sources EXCLUDE REGEX "/lockstep_log\\.cpp$")
-  lockstep_join_files(lockstep_e2e others ${e2e_sources})
 endif()
 
 add_subdirectory(docs)

@@ -33,7 +33,7 @@ EDIT, EDIT_DURING_COPY = "edit", "edit during a copy"
 
 
 class Timer:
-    """Sleeps on inotify until the other folders have something, so that it takes no processor from the system."""
+    """Sleeps on inotify until the other folders change, so that it takes no CPU from the measured system."""
 
     def __init__(self, group: Group) -> None:
         self.group = group
@@ -74,12 +74,12 @@ class Timer:
         return time.perf_counter() - began
 
     def edit(self) -> float:
-        # Each with another size: rsync misses a change that keeps the size within one second.
+        # Each edit changes the size: rsync misses a change that keeps the size within one second.
         size = (self.source / "edited").stat().st_size if (self.source / "edited").exists() else 1023
         return self.write("edited", 0, size + 1)
 
     def move_in(self, name: str, mebibytes: int) -> float:
-        """Returns when it began."""
+        """Returns the start time."""
         with open(self.group.root / name, "wb") as file:
             for _ in range(mebibytes):
                 file.write(os.urandom(1 << 20))

@@ -50,7 +50,7 @@ def lockstep(program: str, sync: str, group: Group) -> None:
 
 
 def syncthing(program: str, group: Group) -> None:
-    """With the shortest watcher delay."""
+    """Starts Syncthing with the shortest watcher delay."""
     ports = free_ports(3)
     homes = [group.root / f"home{n}" for n in range(3)]
     ids = []
@@ -92,7 +92,7 @@ def lsyncd(mode: str, group: Group) -> None:
 
 
 def unison(group: Group) -> None:
-    """Two local pairs. Debian 12 has no watcher for it, so it polls each second."""
+    """Starts two local pairs. Debian 12 has no watcher for it, so it polls each second."""
     (group.root / "unison").mkdir()
     for target in group.folders[1:]:
         group.spawn("unison", group.folders[0], target, "-batch", "-auto", "-silent", "-log=false", "-repeat", "1")

@@ -13,7 +13,7 @@
 
 #include "common.hpp"
 
-// As declared in db/log_writer.h of LevelDB 1.23.
+// This declaration copies db/log_writer.h of LevelDB 1.23.
 namespace leveldb::log {
 
 enum record_type { max_record_type = 4 };
@@ -60,7 +60,7 @@ measurement leveldb_append(std::size_t payload_bytes) {
     }
   };
   append(records_in(warm_up_bytes, payload_bytes) / 8);
-  // It is so much slower that an eighth shows it.
+  // LevelDB is slow enough that an eighth of the records suffices.
   const std::size_t count = records_in(timed_bytes, payload_bytes) / 8;
   const stopwatch watch;
   append(count);

@@ -1,4 +1,4 @@
-// RocksDB's write-ahead log under many writers that wait for their records to be synced, beside lockstep's.
+// Compares RocksDB's write-ahead log with lockstep's log, for many writers that wait for their syncs.
 
 #include <rocksdb/db.h>
 #include <rocksdb/options.h>
@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "common.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 
 namespace lockstep::bench {
 namespace {
@@ -27,8 +27,8 @@ void must(const rocksdb::Status& status) {
 constexpr std::size_t payload_bytes = 100;
 constexpr auto time_limit = std::chrono::milliseconds(700);
 
-// Puts by so many threads, each waiting for its own put to be synced: RocksDB commits those that wait in groups. Keys
-// of 8 bytes that rise, so that the memtable's share is small.
+// Each thread waits for its own put to be synced, and RocksDB commits the waiting puts in groups. Ascending 8-byte keys
+// keep the memtable's cost small.
 measurement rocksdb_sync(std::size_t writers) {
   const temporary directory("rocksdb");
   rocksdb::Options options;

@@ -1,6 +1,6 @@
 // lockstep_bench_raft: three Raft nodes over loopback TCP, each with its log on disk, and clients that propose at the
-// leader, one proposal each at a time. Prints proposals a second and latencies, against the limits of the same run.
-// docs/benchmarks.md says what the limits are.
+// leader, one proposal each at a time. Prints proposals per second and latencies, against the limits of the same run.
+// docs/benchmarks.md defines the limits.
 #include <sys/epoll.h>
 #include <sys/wait.h>
 
@@ -13,7 +13,7 @@
 
 #include "common.hpp"
 #include "group.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "raft_member.hpp"
 
 namespace lockstep::bench {
@@ -51,7 +51,7 @@ raft::node_options options_of(std::size_t number, const addresses& names, const 
   return options;
 }
 
-// --- Clients ---------------------------------------------------------------------------------------------------------
+// --- Clients
 
 struct shape {
   std::size_t clients = 0;
@@ -67,7 +67,7 @@ struct result {
 struct load {
   std::chrono::steady_clock::time_point ends;
   bool counts = false;
-  std::vector<float> microseconds;  // of each proposal
+  std::vector<float> microseconds;  // the latency of each proposal
 };
 
 awaitable<void> client(raft::node<no_machine>& node, bytes_view command, load& under) {
@@ -119,7 +119,7 @@ awaitable<void> until_leading(real::env& env, raft::node<no_machine>& node) {
   throw std::runtime_error("node 1 did not become the leader in 10 s");
 }
 
-// --- The group, in one process or in three ---------------------------------------------------------------------------
+// --- The group, in one process or in three
 
 // Another member, in a process of its own.
 awaitable<void> run_member(node& on, raft::node_options options) {
@@ -160,9 +160,9 @@ std::vector<result> run_group(const run_options& options, const shapes& of) {
   return found;
 }
 
-// --- Limits of the same run ------------------------------------------------------------------------------------------
+// --- Limits of the same run
 
-// A round trip between two processes, each of which waits for its socket as an event loop does; microseconds.
+// Measures a round trip in microseconds, between two processes that wait on their sockets as an event loop does.
 double ping_pong(std::size_t bytes, double seconds) {
   auto [here, there] = tcp_pair();
   const auto wait_and_read = [bytes](int fd, int poller, std::vector<char>& into) {
@@ -211,7 +211,7 @@ double ping_pong(std::size_t bytes, double seconds) {
 struct row {
   result ours;
   double limit_per_second = 0;  // sync on: datasync rate x batch
-  double limit_of_three = 0;    // the same of three logs on one disk
+  double limit_of_three = 0;    // the same for three logs on one disk
   double limit_p50 = 0;         // two round trips
 };
 
@@ -259,7 +259,7 @@ std::vector<row> measure(const run_options& options) {
       }
     }
   }
-  // The round with the median throughput, of each shape.
+  // Selects the round with the median throughput for each shape.
   std::vector<row> chosen;
   for (std::size_t i = 0; i < of.size(); ++i) {
     std::sort(rounds.begin(), rounds.end(),
@@ -272,13 +272,13 @@ std::vector<row> measure(const run_options& options) {
 int run(int argc, char** argv) {
   run_options options;
   CLI::App app("Measures three Raft nodes over loopback TCP, each with its log on disk");
-  app.add_option("--clients", options.clients, "how many proposals are under way")->delimiter(',');
-  app.add_option("--bytes", options.bytes, "of a proposal")->delimiter(',');
-  app.add_flag("--sync", options.sync, "a proposal is durable on a quorum; without it the disk has it when it will");
-  app.add_flag("--on-loop", options.on_loop, "sync on the loop's own thread, which waits meanwhile")->needs("--sync");
-  app.add_option("--processes", options.processes, "for the nodes: 1 or 3")->check(CLI::IsMember({1, 3}));
-  app.add_option("--seconds", options.seconds, "for each measurement")->check(CLI::PositiveNumber);
-  app.add_option("--rounds", options.rounds, "of all measurements; the median is printed")->check(CLI::PositiveNumber);
+  app.add_option("--clients", options.clients, "numbers of proposals in flight")->delimiter(',');
+  app.add_option("--bytes", options.bytes, "size of a proposal")->delimiter(',');
+  app.add_flag("--sync", options.sync, "sync each proposal on a quorum before answering it");
+  app.add_flag("--on-loop", options.on_loop, "sync on the loop's own thread, blocking the loop")->needs("--sync");
+  app.add_option("--processes", options.processes, "number of processes: 1 or 3")->check(CLI::IsMember({1, 3}));
+  app.add_option("--seconds", options.seconds, "duration of each measurement")->check(CLI::PositiveNumber);
+  app.add_option("--rounds", options.rounds, "number of rounds; the median is printed")->check(CLI::PositiveNumber);
   app.add_option("-o,--output", options.as, "table or json")->check(CLI::IsMember({"table", "json"}));
   CLI11_PARSE(app, argc, argv);
   const std::vector<row> rows = measure(options);

@@ -1,4 +1,4 @@
-// Clients of one node of the ordered messages, each with one message under way.
+// Clients of one sequencer node, each with one message in flight.
 #pragma once
 
 #include <cstdint>
@@ -13,20 +13,21 @@
 
 namespace lockstep::bench {
 
-/// The node that they are at. Each says its next message, through a session of its own, when the last is ordered.
+/// A node and its clients. Each client has its own session, and sends its next message when the last one is ordered.
 class clients final : public sequencer_member {
  public:
   using sequencer_member::sequencer_member;
 
-  /// What came of talk().
+  /// The result of talk().
   struct measured {
     std::vector<float> microseconds;  ///< of each message, from its first submission until it was answered
     std::uint64_t writes = 0;         ///< of the log here; with sync_policy::always also syncs
     double seconds = 0;
   };
 
-  /// Lets `count` clients talk, and waits for the answers to their last messages.
-  /// @param most  until then, or until stop(). @throws runtime_error when nothing is ordered for 30 s.
+  /// Runs `count` clients, and waits for the answers to their last messages.
+  /// @param most  how long they send, unless stop() is called earlier.
+  /// @throws runtime_error if nothing is ordered for 30 s.
   awaitable<measured> talk(std::size_t count, std::size_t bytes, duration most) {
     payload_.assign(bytes, std::byte{'x'});
     while (all_.size() < count) all_.emplace_back(sequencer::session(all_.size() + 1, node().log_time_ns()));
@@ -41,7 +42,7 @@ class clients final : public sequencer_member {
     for (std::size_t i = 0; i != count; ++i) say(all_[i], env_.now());
     for (under_way_ = count; under_way_ != 0;) {
       if (std::exchange(asks_again_, false)) ask_again();
-      if (answers_.empty()) (void)co_await news_.wait();
+      if (answers_.empty()) (void)co_await progress_.wait();
       heard_.swap(answers_);
       for (const sequencer::answer& each : heard_) hear(each);
       heard_.clear();
@@ -53,14 +54,14 @@ class clients final : public sequencer_member {
   }
   void stop() { ends_ = env_.now(); }
 
-  /// Waits until this node leads, or follows another one. @return who leads.
+  /// Waits until this node leads, or follows another one. @return the leader.
   awaitable<node_id> led() {
-    while (leader_ == 0) (void)co_await news_.wait();
+    while (leader_ == 0) (void)co_await progress_.wait();
     co_return leader_;
   }
   /// Waits for the first message of a later epoch than `before`. @return when it was delivered here.
   awaitable<time_point> ordered(epoch_t before) {
-    while (delivered_epoch_ <= before) (void)co_await news_.wait();
+    while (delivered_epoch_ <= before) (void)co_await progress_.wait();
     co_return delivered_since_;
   }
 
@@ -68,17 +69,17 @@ class clients final : public sequencer_member {
     if (next.at.epoch == delivered_epoch_) return;
     delivered_epoch_ = next.at.epoch;
     delivered_since_ = env_.now();
-    news_.notify_all();
+    progress_.notify_all();
   }
   void answered(const sequencer::answer& of) override {
     answers_.push_back(of);
-    news_.notify_all();
+    progress_.notify_all();
   }
   void led_by(node_id leader, epoch_t) override {
     leader_ = leader;
-    asks_again_ = true;  // what went to the last one may be lost
+    asks_again_ = true;  // messages sent to the previous leader may be lost
     for (client& each : all_) each.session.reconnected();
-    news_.notify_all();
+    progress_.notify_all();
   }
 
  private:
@@ -109,7 +110,7 @@ class clients final : public sequencer_member {
     client& by = all_[(of.sender - 1) % most_clients];
     const bool is_ordered = by.session.heard(of, moment(now)).has_value();
     if (by.session.has_ended()) {
-      // It began before anything was ordered, and so before log time did.
+      // The session began before anything was ordered, and therefore before log time started.
       (void)by.session.begin_again(by.session.sender() + most_clients, node().log_time_ns());
       if (by.session.pending() == 0) by.session.say(payload_);
       submit(by, now);
@@ -135,7 +136,7 @@ class clients final : public sequencer_member {
       timer.expires_after(std::chrono::milliseconds(20));
       if (const std::error_code ec = co_await timer.wait()) co_return;
       asks_again_ = true;
-      news_.notify_all();
+      progress_.notify_all();
     }
   }
 
@@ -147,7 +148,7 @@ class clients final : public sequencer_member {
     }
   }
 
-  static constexpr std::size_t most_clients = 1024;  // whom the nodes remember
+  static constexpr std::size_t most_clients = 1024;  // the number of senders that the nodes remember
   std::vector<client> all_;
   std::vector<std::byte> payload_;
   std::vector<sequencer::answer> answers_;
@@ -160,7 +161,7 @@ class clients final : public sequencer_member {
   node_id leader_ = 0;
   epoch_t delivered_epoch_ = 0;
   time_point delivered_since_{};
-  wait_list news_{env_.get_executor()};
+  wait_list progress_{env_.get_executor()};
 };
 
 }  // namespace lockstep::bench

@@ -1,7 +1,7 @@
-// lockstep_bench_sequencer: three nodes that order messages over loopback TCP, each with its log on disk, and clients
-// at the leader, each with one message under way. Prints messages a second and latencies, against the limits of the
-// same run; or, with --failover, how long after the leader's end the next message is ordered. docs/benchmarks.md says
-// what the limits are.
+// lockstep_bench_sequencer: three nodes order messages over loopback TCP, each with its log on disk. The clients run at
+// the leader, each with one message in flight. Prints throughput and latencies against the limits of the same run. With
+// --failover, prints the time from the leader's failure to the next ordered message. docs/benchmarks.md defines the
+// limits.
 #include <CLI/CLI.hpp>
 #include <nlohmann/json.hpp>
 
@@ -32,7 +32,7 @@ struct run_options {
   std::string as = "table";
 };
 
-// --- The group -------------------------------------------------------------------------------------------------------
+// --- The group
 
 awaitable<void> run_member(node& on, sequencer_options options) {
   sequencer_member here(on.env, std::move(options));
@@ -40,10 +40,10 @@ awaitable<void> run_member(node& on, sequencer_options options) {
   co_await here.run();
 }
 
-/// Three nodes, of which one runs here, with the clients.
+/// Three nodes, of which one runs in this process, with the clients.
 class group {
  public:
-  /// @param here  its id; the highest node leads.
+  /// @param here  the local node's id; the highest node leads.
   group(const run_options& with, node_id here) : directory_("sequencer") {
     std::filesystem::create_directories(directory_.path());
     sequencer_options options;
@@ -64,13 +64,13 @@ class group {
     }
   }
 
-  /// The others run already; this one has to be opened, on a loop that is made after them.
+  /// Returns the local node's options. The other nodes already run; open this one on a loop created after them.
   [[nodiscard]] const sequencer_options& here() const noexcept { return here_; }
   [[nodiscard]] const other_process& process_of(node_id id) const {
-    if (id == here_.id) throw std::runtime_error("node " + std::to_string(id) + " leads, which was not to be");
+    if (id == here_.id) throw std::runtime_error("node " + std::to_string(id) + " is unexpectedly the leader");
     return *others_.at(id);
   }
-  /// Of all nodes, since they began.
+  /// Returns the CPU time that all nodes have used.
   [[nodiscard]] double processor_seconds() const {
     double sum = other_process::own_processor_seconds();
     for (const auto& [id, process] : others_) sum += process->processor_seconds();
@@ -83,21 +83,21 @@ class group {
   std::map<node_id, std::unique_ptr<other_process>> others_;
 };
 
-// --- Throughput and latency ------------------------------------------------------------------------------------------
+// --- Throughput and latency
 
 struct result {
   std::size_t clients = 0;
   double per_second = 0;
   double p50 = 0, p99 = 0, p999 = 0;  // microseconds
   double batch = 0;                   // messages in one write of the leader's log
-  double processor = 0;               // microseconds of processors that a message costs, of clients and all nodes
+  double processor = 0;               // CPU microseconds per message, for the clients and all nodes
 };
 
 awaitable<void> measure(node& on, const group& nodes, std::size_t count, const run_options& with, result& into) {
   clients here(on.env, nodes.here());
   co_await here.open();
   const node_id leader = co_await here.led();
-  if (leader != nodes.here().id) throw std::runtime_error("another node leads than the clients'");
+  if (leader != nodes.here().id) throw std::runtime_error("the clients' node is not the leader");
   const auto whole = std::chrono::duration_cast<duration>(std::chrono::duration<double>(with.seconds));
   (void)co_await here.talk(count, with.bytes, whole / 5);
   const double before = nodes.processor_seconds();
@@ -114,7 +114,7 @@ awaitable<void> measure(node& on, const group& nodes, std::size_t count, const r
   co_await here.close();
 }
 
-// --- Limits of the same run ------------------------------------------------------------------------------------------
+// --- Limits of the same run
 
 awaitable<void> send_back(node& on, descriptor& over) {
   channel from(on.env, stream_of(on, over), channel_options());
@@ -148,7 +148,7 @@ awaitable<void> count_echoes(node& on, std::vector<descriptor>& ends, std::size_
   per_second = static_cast<double>(echoes) / watch.seconds();
 }
 
-// Each client's message as a frame to two other processes, which send it back; the next when all are there.
+// Sends each client's message to two processes that echo it. The next round starts when all echoes have arrived.
 double echoes_per_second(std::size_t count, std::size_t bytes, double seconds) {
   std::vector<descriptor> ends;
   std::vector<std::unique_ptr<other_process>> others;
@@ -165,9 +165,9 @@ double echoes_per_second(std::size_t count, std::size_t bytes, double seconds) {
 
 struct row {
   result ours;
-  double echoes = 0;           // sync off: messages a second without an order
+  double echoes = 0;           // sync off: messages per second without ordering
   double datasyncs = 0;        // sync on: datasync rate x batch
-  double three_datasyncs = 0;  // the same of three logs on one disk
+  double three_datasyncs = 0;  // the same for three logs on one disk
 
   [[nodiscard]] double limit() const { return echoes != 0 ? echoes : datasyncs; }
 };
@@ -190,9 +190,9 @@ row measure(std::size_t count, const run_options& with) {
   return made;
 }
 
-// --- Failover --------------------------------------------------------------------------------------------------------
+// --- Failover
 
-// The clients are at a node that follows.
+// The clients run at a follower.
 awaitable<void> fail_over(node& on, group& nodes, int signal, double& milliseconds) {
   clients here(on.env, nodes.here());
   co_await here.open();
@@ -222,7 +222,7 @@ double milliseconds_to_fail_over(const run_options& with) {
   return found;
 }
 
-// --- What is printed -------------------------------------------------------------------------------------------------
+// --- Output
 
 json to_json(const row& of) {
   return {{"clients", of.ours.clients},
@@ -267,7 +267,7 @@ void print_throughput(const run_options& with) {
   for (std::vector<row>& rows : rounds) {
     for (const std::size_t count : with.clients) rows.push_back(measure(count, with));
   }
-  // The round with the median ratio, of each number of clients.
+  // Selects the round with the median ratio for each number of clients.
   std::vector<row> chosen;
   for (std::size_t i = 0; i != with.clients.size(); ++i) {
     const auto ratio = [i](const std::vector<row>& of) { return of[i].ours.per_second / of[i].limit(); };
@@ -283,17 +283,17 @@ void print_throughput(const run_options& with) {
 int run(int argc, char** argv) {
   run_options options;
   CLI::App app("Measures three nodes that order messages over loopback TCP, each with its log on disk");
-  app.add_option("--clients", options.clients, "at the leader, each with one message under way")
+  app.add_option("--clients", options.clients, "numbers of clients at the leader, each with one message in flight")
       ->delimiter(',')
       ->check(CLI::Range(1, 1024));
-  app.add_option("--bytes", options.bytes, "of a message");
-  app.add_flag("--sync", options.sync, "a message is durable on a majority; without it the disk has it when it will");
-  app.add_option("--failover", options.failover, "measure how long nothing is ordered when the leader is so")
+  app.add_option("--bytes", options.bytes, "size of a message");
+  app.add_flag("--sync", options.sync, "sync each message on a majority before answering it");
+  app.add_option("--failover", options.failover, "measure the failover time after the leader is killed or stopped")
       ->check(CLI::IsMember({"killed", "stopped"}));
-  app.add_option("--heartbeat", options.heartbeat_ms, "interval in ms")->check(CLI::PositiveNumber);
-  app.add_option("--leader-timeout", options.leader_timeout_ms, "in ms")->check(CLI::PositiveNumber);
-  app.add_option("--seconds", options.seconds, "for each measurement")->check(CLI::PositiveNumber);
-  app.add_option("--rounds", options.rounds, "of all measurements; the median is printed")->check(CLI::PositiveNumber);
+  app.add_option("--heartbeat", options.heartbeat_ms, "heartbeat interval in ms")->check(CLI::PositiveNumber);
+  app.add_option("--leader-timeout", options.leader_timeout_ms, "leader timeout in ms")->check(CLI::PositiveNumber);
+  app.add_option("--seconds", options.seconds, "duration of each measurement")->check(CLI::PositiveNumber);
+  app.add_option("--rounds", options.rounds, "number of rounds; the median is printed")->check(CLI::PositiveNumber);
   app.add_option("-o,--output", options.as, "table or json")->check(CLI::IsMember({"table", "json"}));
   CLI11_PARSE(app, argc, argv);
   if (!options.failover.empty())

@@ -22,15 +22,15 @@ class file {
     if (!from_) throw std::system_error(errno, std::generic_category(), "cannot read " + path_);
   }
 
-  /// The next message, if it continues the order.
-  std::optional<record> next() {
+  /// Returns the next message if it continues the order.
+  std::optional<stored_message> next() {
     std::string line;
     if (!trouble_.empty() || !std::getline(from_, line)) {
       if (from_.bad()) throw std::system_error(errno, std::generic_category(), "cannot read " + path_);
       return std::nullopt;
     }
-    if (from_.eof()) {  // a node is just writing it
-      note_ = fmt::format("the last line, {}, is not whole", last_.index + 1);
+    if (from_.eof()) {  // a node is still writing this line
+      note_ = fmt::format("the last line, {}, is incomplete", last_.index + 1);
       return std::nullopt;
     }
     if (line.find_first_not_of(" \t\r") == std::string::npos && from_.peek() == std::ifstream::traits_type::eof()) {
@@ -38,13 +38,13 @@ class file {
       return std::nullopt;
     }
     const index_t expected = last_.index + 1;
-    std::optional<record> found = parse_json(line);
+    std::optional<stored_message> found = parse_json(line);
     if (!found)
-      trouble_ = fmt::format("line {} is no message", expected);
+      trouble_ = fmt::format("line {} is not a message", expected);
     else if (found->at.index != expected)
-      trouble_ = fmt::format("seq={} stands where seq={} belongs", found->at.index, expected);
+      trouble_ = fmt::format("seq={} is where seq={} belongs", found->at.index, expected);
     else if (chain_of(last_, *found) != found->at.chain)
-      trouble_ = fmt::format("seq={} was changed, or what is before it", expected);
+      trouble_ = fmt::format("seq={} was changed, or an earlier message was", expected);
     if (!trouble_.empty()) return std::nullopt;
     last_ = found->at;
     return found;
@@ -53,7 +53,7 @@ class file {
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
   [[nodiscard]] const position& last() const noexcept { return last_; }
   [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
-  /// What is odd, and does no harm.
+  /// Describes a harmless irregularity of the file.
   [[nodiscard]] const std::string& note() const noexcept { return note_; }
 
  private:
@@ -64,19 +64,15 @@ class file {
   std::string note_;
 };
 
-}  // namespace
-
-verification verify_files(const std::vector<std::string>& paths) {
-  std::deque<file> files;
-  for (const std::string& path : paths) files.emplace_back(path);
-
+/// Reads the files until they differ. @return the difference, or an empty string.
+std::string first_difference(std::deque<file>& files) {
   std::string difference;
   for (bool more = true; more && difference.empty();) {
     more = false;
-    std::optional<record> first;
+    std::optional<stored_message> first;
     const file* first_of = nullptr;
     for (file& each : files) {
-      const std::optional<record> next = each.next();
+      const std::optional<stored_message> next = each.next();
       if (!next) continue;
       more = true;
       if (!first) {
@@ -88,6 +84,16 @@ verification verify_files(const std::vector<std::string>& paths) {
       }
     }
   }
+  return difference;
+}
+
+}  // namespace
+
+verification verify_files(const std::vector<std::string>& paths) {
+  std::deque<file> files;
+  for (const std::string& path : paths) files.emplace_back(path);
+
+  const std::string difference = first_difference(files);
 
   verification done;
   done.agree = difference.empty();

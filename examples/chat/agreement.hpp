@@ -1,4 +1,4 @@
-// Whether files of messages (transcript.hpp) are one order.
+// Checks that transcripts (transcript.hpp) hold the same messages in the same order.
 #pragma once
 
 #include <string>
@@ -8,7 +8,7 @@ namespace lockstep::chat {
 
 struct verification {
   bool agree = false;
-  std::string text;  ///< a line for each file, then what all of them say together
+  std::string text;  ///< a line for each file, then the verdict
 };
 
 /// Reads all files side by side, a line of each at a time.

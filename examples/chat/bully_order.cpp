@@ -1,11 +1,11 @@
-// The document's way: whoever is the highest node leads, and numbers everybody's messages.
+// The default order: the node with the highest id leads (Bully election) and numbers all messages.
 #include "chat/narrator.hpp"
 #include "chat/order.hpp"
 #include "chat/protocol.hpp"
 
 #include <lockstep/sequencer/member.hpp>
 
-#include <lockstep/core/first_failure.hpp>
+#include <lockstep/async/first_failure.hpp>
 #include "common/output.hpp"
 
 #include <fmt/format.h>
@@ -22,14 +22,15 @@ using namespace std::chrono_literals;
 
 class bully_order final : public order, private sequencer::receiver {
  public:
-  bully_order(real::env& env, order_options options, audience& to, loggers log)
+  bully_order(real::env& env, order_options options, order_listener& to, loggers log)
       : env_(env),
         options_(std::move(options)),
-        audience_(to),
+        listener_(to),
         log_(std::move(log)),
         narrator_(env.get_executor(), log_) {}
 
-  static awaitable<std::unique_ptr<order>> open(real::env& env, order_options options, audience& to, loggers log) {
+  static awaitable<std::unique_ptr<order>> open(real::env& env, order_options options, order_listener& to,
+                                                loggers log) {
     auto made = std::make_unique<bully_order>(env, std::move(options), to, std::move(log));
     co_await made->open_member();
     std::unique_ptr<order> opened = std::move(made);
@@ -51,11 +52,11 @@ class bully_order final : public order, private sequencer::receiver {
 
   awaitable<std::optional<sequencer::answer>> submit(sequencer::submission of, duration limit) override {
     const sequencer::outcome done = co_await member_->node().submit(of, limit);
-    std::optional<sequencer::answer> told;
-    if (done.status) told = sequencer::answer{of.sender, of.n, *done.status, done.index};
-    co_return told;
+    std::optional<sequencer::answer> result;
+    if (done.status) result = sequencer::answer{of.sender, of.n, *done.status, done.index};
+    co_return result;
   }
-  [[nodiscard]] std::vector<record> read(index_t first, std::size_t max_bytes) override {
+  [[nodiscard]] std::vector<stored_message> read(index_t first, std::size_t max_bytes) override {
     return read_log(first, member_->node().delivered().index, max_bytes);
   }
   [[nodiscard]] index_t loaded() const override { return loaded_; }
@@ -73,9 +74,9 @@ class bully_order final : public order, private sequencer::receiver {
   }
 
  private:
-  // Messages of the log up to `last`, delivered or not.
-  [[nodiscard]] std::vector<record> read_log(index_t first, index_t last, std::size_t max_bytes) {
-    std::vector<record> found;
+  // Reads the log's messages up to `last`, delivered or not.
+  [[nodiscard]] std::vector<stored_message> read_log(index_t first, index_t last, std::size_t max_bytes) {
+    std::vector<stored_message> found;
     sequencer::node::log_type& log = member_->node().log();
     if (first <= log.base().index || first > last) return found;
     if (place_.next != first) {
@@ -89,9 +90,9 @@ class bully_order final : public order, private sequencer::receiver {
     for (const lockstep::record each : batch) {
       if (each.index > last) break;
       const bool is_sound = log_codec::decode_record(rest, before, verified) == log_codec::record_verdict::ok;
-      const std::optional<sequencer::entry> message = sequencer::decode_entry(each.payload);
-      if (!is_sound || !message) throw std::system_error(errc::corrupt, fmt::format("message {}", each.index));
-      found.push_back(to_record(each.position(), *message));
+      const std::optional<sequencer::entry> entry = sequencer::decode_entry(each.payload);
+      if (!is_sound || !entry) throw std::system_error(errc::corrupt, fmt::format("message {}", each.index));
+      found.push_back(to_stored_message(each.position(), *entry));
       before = each.position();
       rest = rest.subspan(log_format::record_bytes(each.payload.size()));
     }
@@ -107,7 +108,7 @@ class bully_order final : public order, private sequencer::receiver {
     made.majority_gate = options_.majority_gate;
     made.quorum_acks = options_.quorum_acks;
     made.must_wait = [this] { return options_.others->is_cut_off(); };
-    made.on_missing = [this](const std::vector<node_id>& missing, duration left) { tell_missing(missing, left); };
+    made.on_missing = [this](const std::vector<node_id>& missing, duration left) { report_missing(missing, left); };
     made.ordering.has = options_.has;
     made.ordering.log.sync = options_.sync;
     made.ordering.channel.keepalive = 1s;  // a silent connection is closed
@@ -122,7 +123,7 @@ class bully_order final : public order, private sequencer::receiver {
       const auto known = options_.members.find(who.id);
       return known != options_.members.end() && is_same_place(known->second, who.where);
     };
-    belonging.replaces_lost = !counts_on_memory();
+    belonging.replaces_lost = !others_rely_on_disk();
     belonging.on_sent = [this](const membership::message& of) { narrator_.sent(of); };
     member_ = co_await sequencer::member::open(env_, std::move(made), *this);
     member_->nodes().on_event([this](const mesh_event& what) { narrator_.hear_of_connection(what); });
@@ -131,14 +132,14 @@ class bully_order final : public order, private sequencer::receiver {
     log_.ordering->info("Set last_seq={}, next_expected={}", loaded_, loaded_ + 1);
   }
 
-  // Whether the others rely on what this node has told them that it has on disk.
-  [[nodiscard]] bool counts_on_memory() const { return options_.majority_gate || options_.quorum_acks; }
+  // Whether the other nodes rely on this node to keep what it has acknowledged.
+  [[nodiscard]] bool others_rely_on_disk() const { return options_.majority_gate || options_.quorum_acks; }
 
   awaitable<void> explain(membership::refusal why) {
     co_await options_.others->ask_all();
     if (why == membership::refusal::not_admitted) {
       log_.membership->error("seed_nodes must name the same nodes and addresses in every node's file");
-    } else if (why == membership::refusal::duplicate_node && counts_on_memory()) {
+    } else if (why == membership::refusal::duplicate_node && others_rely_on_disk()) {
       log_.membership->error(
           "If this is the same node and its data was removed: the others rely on what it had. Start them again while "
           "it is stopped; when they have a leader, start it, and it gets all messages from them");
@@ -150,13 +151,13 @@ class bully_order final : public order, private sequencer::receiver {
     for (const node_id each : nodes) names += fmt::format("{}node_{}", names.empty() ? "" : ", ", each);
     return names;
   }
-  void tell_missing(const std::vector<node_id>& missing, duration left) {
+  void report_missing(const std::vector<node_id>& missing, duration left) {
     waits_until_ = env_.now() + left;
-    audience_.status_changed();
+    listener_.status_changed();
     log_.membership->info("Waiting for {} before a leader is elected, {} s at most", names_of(missing),
                           std::chrono::ceil<std::chrono::seconds>(left).count());
   }
-  // With the majority gate that is not what it takes.
+  // Names the missing nodes. Empty with the majority gate, where a timeout alone does not lead to an election.
   [[nodiscard]] std::string waits_for() const {
     const std::vector<node_id>& missing = member_->waits_for();
     if (missing.empty() || options_.majority_gate) return "";
@@ -165,10 +166,10 @@ class bully_order final : public order, private sequencer::receiver {
                        std::chrono::ceil<std::chrono::seconds>(left).count());
   }
 
-  // --- sequencer::receiver ---
+  // --- sequencer::receiver
 
   void elected(const election::leadership& now) override {
-    audience_.status_changed();
+    listener_.status_changed();
     if (now.leader != 0 && !std::exchange(takes_part_, true) && now.leader != options_.id) {
       log_.ordering->info("Requesting catch-up from seq_no={}", loaded_);
     }
@@ -177,40 +178,41 @@ class bully_order final : public order, private sequencer::receiver {
     if (log_.ordering->should_log(spdlog::level::debug)) {
       log_.ordering->debug("Delivering seq_no={}{}", next.at.index, next.held_back ? " from buffer" : "");
     }
-    audience_.deliver(to_record(next.at, next.message));
+    listener_.deliver(to_stored_message(next.at, next.message));
   }
-  // With quorum acks nobody was ever told of these.
+  // Saves the messages that are about to be truncated. With quorum acks they were never delivered.
   void truncating(index_t first, index_t last) override {
-    is_truncating_ = true;
+    was_truncated_ = true;
     if (options_.quorum_acks) return;
     const std::string path = options_.directory + "/left_order.jsonl";
     index_t saved = 0;
     for (index_t next = first; next <= last;) {
-      const std::vector<record> some = read_log(next, last, 1 << 20);
+      const std::vector<stored_message> some = read_log(next, last, 1 << 20);
       if (some.empty()) break;
-      save_records(path, some);
+      save_messages(path, some);
       saved += some.size();
       next = some.back().at.index + 1;
     }
-    log_.ordering->warn("{} messages leave the order, from seq_no={} on: another side has others there. Saved in {}",
-                        saved, first, path);
+    log_.ordering->warn(
+        "{} messages leave the order, from seq_no={} on: the leader has different messages there. Saved in {}", saved,
+        first, path);
   }
   void taken_back(index_t keep) override {
-    log_.ordering->warn("Messages behind seq_no={} are not in the order any more", keep);
-    if (is_truncating_)
-      audience_.take_back(member_->node().log().position_at(keep).value());
+    log_.ordering->warn("Messages after seq_no={} are no longer in the order", keep);
+    if (was_truncated_)
+      listener_.truncate(member_->node().log().position_at(keep).value());
     else
-      audience_.begin_again(std::filesystem::exists(options_.directory + "/raft"));
+      listener_.begin_again(std::filesystem::exists(options_.directory + "/raft"));
   }
   void led_by(node_id leader, epoch_t epoch) override {
     if (leader == options_.id) log_.node->info("Became LEADER for term {}", epoch);
-    audience_.status_changed();
+    listener_.status_changed();
   }
   void refused_leader(node_id leader, epoch_t epoch, const std::error_code& why) override {
     log_.ordering->warn("node_{} does not count as leader of term {}: {}", leader, epoch, why.message());
   }
   void lost_records(const std::string& why) override {
-    log_.ordering->warn("Damaged messages came from another node, and are asked for again: {}", why);
+    log_.ordering->warn("Damaged messages came from another node and are requested again: {}", why);
   }
   void held_back(index_t first, index_t last, index_t expected) override {
     if (!log_.ordering->should_log(spdlog::level::debug)) return;
@@ -219,27 +221,27 @@ class bully_order final : public order, private sequencer::receiver {
     }
   }
   void asked_for(index_t first, node_id from) override {
-    log_.ordering->debug("Requesting what is missing from seq_no={} on of node_{}", first, from);
+    log_.ordering->debug("Requesting the missing messages, starting at seq_no={}, from node_{}", first, from);
   }
   void catching_up(node_id from) override {
-    log_.ordering->info("This node lies far behind, and takes the log of node_{}", from);
-    audience_.status_changed();
+    log_.ordering->info("This node is far behind and fetches the log of node_{}", from);
+    listener_.status_changed();
   }
   void caught_up(const std::string& trouble) override {
     if (!trouble.empty()) {
-      log_.ordering->warn("Catch-up has stopped and begins again: {}", examples::escape(trouble));
+      log_.ordering->warn("Catch-up has stopped and is retried: {}", examples::escape(trouble));
     }
-    audience_.status_changed();
+    listener_.status_changed();
   }
 
   real::env& env_;
   const order_options options_;
-  audience& audience_;
+  order_listener& listener_;
   const loggers log_;
   narrator narrator_;
   std::unique_ptr<sequencer::member> member_;
-  sequencer::node::log_type::read_place place_;  // of who reads old messages
-  bool is_truncating_ = false;                   // the log has been, in this life
+  sequencer::node::log_type::read_place place_;  // where read_log() continues
+  bool was_truncated_ = false;                   // the log was truncated since the start
   index_t loaded_ = 0;
   time_point waits_until_{};  // for the first election
   bool takes_part_ = false;
@@ -247,7 +249,8 @@ class bully_order final : public order, private sequencer::receiver {
 
 }  // namespace
 
-awaitable<std::unique_ptr<order>> open_bully_order(real::env& env, order_options options, audience& to, loggers log) {
+awaitable<std::unique_ptr<order>> open_bully_order(real::env& env, order_options options, order_listener& to,
+                                                   loggers log) {
   return bully_order::open(env, std::move(options), to, std::move(log));
 }
 

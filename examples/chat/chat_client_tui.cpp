@@ -34,7 +34,7 @@ awaitable<void> talk(real::env& env, stop_signal& signal, client_options options
   const std::unique_ptr<terminal> on = terminal::open();
   std::unique_ptr<conversation> here;
   if (on) {
-    spdlog::set_level(std::max(spdlog::get_level(), spdlog::level::warn));  // the screen says the rest
+    spdlog::set_level(std::max(spdlog::get_level(), spdlog::level::warn));  // the screen shows the rest
     here = std::make_unique<screen_conversation>(env, std::move(options), *on);
   } else {
     here = std::make_unique<line_conversation>(env, std::move(options));
@@ -47,7 +47,7 @@ awaitable<void> talk(real::env& env, stop_signal& signal, client_options options
 
 int main(int argc, char** argv) {
   tui_options options;
-  program p("chat_client_tui", "Talks to the chat.",
+  program p("chat_client_tui", "Sends and receives chat messages.",
             {{"at a terminal", "chat_client_tui --host 127.0.0.1 --port 5001 --client-id 101"},
              {"from a script", "echo 'Backup is done' | chat_client_tui --port 5002"}},
             [&] {
@@ -62,12 +62,12 @@ int main(int argc, char** argv) {
   p.root().add_option("--host", options.host, "A node of the chat")->capture_default_str();
   add_port(p.root(), "--port", options.port, "Its port");
   add_parsed(p.root(), "--nodes", options.others, parse_addresses, "HOST:PORT[,...]",
-             "More nodes, for when that one cannot be reached; it names the others itself, once it was");
+             "More nodes to try if the first is unreachable; once connected, the client learns the others");
   add_parsed(p.root(), "--client-id", options.client.id, parse_count, "NUMBER", "The name that others see")
       ->default_str(std::to_string(options.client.id));
   add_parsed(p.root(), "--history", options.client.history, parse_count, "NUMBER",
-             "How many messages of before to show first")
+             "How many earlier messages to show first")
       ->default_str("0");
-  add_duration(p.root(), "--patience", options.client.patience, "How long to wait for a node that takes a message");
+  add_duration(p.root(), "--patience", options.client.patience, "How long to wait for a node to accept a message");
   return p.run(argc, argv);
 }

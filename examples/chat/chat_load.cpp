@@ -1,4 +1,4 @@
-// chat_load: how many messages the chat orders, how fast, and whether every node has them in one order.
+// chat_load: measures the chat's throughput and latency, and checks that all nodes have the same order.
 #include "chat/load.hpp"
 #include "chat/typed.hpp"
 
@@ -25,7 +25,7 @@ double milliseconds(duration of) { return std::chrono::duration<double, std::mil
 
 void add_latencies(report& to, const load& of) {
   std::vector<duration> took;
-  for (const load::message& each : of.messages()) took.push_back(each.took);
+  for (const load::timing& each : of.messages()) took.push_back(each.took);
   const percentiles found = summarize(took);
   const std::pair<const char*, duration> all[] = {
       {"p50", found.p50}, {"p90", found.p90}, {"p99", found.p99}, {"p99.9", found.p999}, {"max", found.most}};
@@ -98,9 +98,9 @@ int main(int argc, char** argv) {
   load_options options;
   options.id = 10'000 + std::random_device()() % 990'000;
   output_format format = output_format::text;
-  program p("chat_load", "Says many things in the chat, and checks that every node has them in one order.",
+  program p("chat_load", "Sends many messages, and checks that all nodes have them in the same order.",
             {{"100 messages a second", "chat_load --nodes 127.0.0.1:5001,127.0.0.1:5002 --rate 100 --count 100"},
-             {"as fast as it goes", "chat_load --nodes 127.0.0.1:5001 --clients 16 --count 100000 --size 100"}},
+             {"as fast as possible", "chat_load --nodes 127.0.0.1:5001 --clients 16 --count 100000 --size 100"}},
             [&] {
               if (options.nodes.empty()) throw usage_error("--nodes is required");
               if (options.bytes > max_text_bytes) {
@@ -126,10 +126,10 @@ int main(int argc, char** argv) {
       .add_option("--clients", options.clients, "Connections; each has up to 64 messages under way")
       ->capture_default_str()
       ->check(CLI::Range(1, 1000));
-  add_size(p.root(), "--size", options.bytes, "Bytes of each message, at least (as short as they are)");
+  add_size(p.root(), "--size", options.bytes, "Pad each message to this size (default: no padding)");
   add_parsed(p.root(), "--client-id", options.id, parse_count, "NUMBER",
-             "The name that others see; drawn when it is not given, so that several loads know their own messages");
-  add_duration(p.root(), "--patience", options.patience, "How long to wait for a node that takes a message");
+             "The name that others see; random by default, so that concurrent loads recognize their own messages");
+  add_duration(p.root(), "--patience", options.patience, "How long to wait for a node to accept a message");
   add_output(p.root(), format);
   return p.run(argc, argv);
 }

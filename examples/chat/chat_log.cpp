@@ -1,4 +1,4 @@
-// chat_log: what the nodes' files of messages prove. This file is its command line.
+// chat_log: verifies the transcripts of the nodes. This file is its command line.
 #include "chat/agreement.hpp"
 
 #include "common/cli.hpp"
@@ -12,13 +12,12 @@ using namespace lockstep::examples;
 
 int main(int argc, char** argv) {
   std::vector<std::string> files;
-  program p("chat_log", "Looks at the files of messages that chat nodes write.",
+  program p("chat_log", "Checks the message files that chat nodes write.",
             {{"whether all nodes delivered the same messages in one order", "chat_log verify data/logs/node_*.jsonl"}});
   CLI::App& verify =
       p.add_command(p.root(), "verify",
-                    "Prove that each file is a whole order, by the chain that leads through its messages, and that all "
-                    "files have the "
-                    "same one. A node that is behind agrees when what it has is the beginning of what the others have.",
+                    "Verify the checksum chain of each file, and that all files have the same order. A node that is "
+                    "behind agrees if its messages are a prefix of the others'.",
                     {{"three nodes that share a directory", "chat_log verify data/logs/node_*.jsonl"}}, [&] {
                       const verification done = verify_files(files);
                       write_out(done.text);

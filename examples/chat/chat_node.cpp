@@ -9,7 +9,7 @@ using namespace lockstep::examples;
 
 int main(int argc, char** argv) {
   node_command command;
-  program p("chat_node", "A node of a chat in which everybody sees the same messages in the same order.",
+  program p("chat_node", "A node of a chat in which all clients see the same messages in the same order.",
             {{"the first of three", "chat_node --config configs/node1_local.yml"},
              {"with heartbeats and every delivery in its log",
               "chat_node --config configs/node1_local.yml --log-level debug"},

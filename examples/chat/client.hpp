@@ -1,8 +1,8 @@
-// client: somebody who takes part in the chat, over whichever of its nodes can be reached.
+// client: sends and receives chat messages through any node that it can reach.
 //
 //   struct screen final : chat::client_events {
 //     void heard(const chat::event& what) override { … }
-//     void became(std::uint64_t which, const chat::outcome& of) override { … }   // ✓ seq=6, or ✗
+//     void on_outcome(std::uint64_t which, const chat::outcome& of) override { … }   // ✓ seq=6, or ✗
 //   };
 //   chat::client_options options;
 //   options.nodes = {{"127.0.0.1", 5001}};
@@ -11,18 +11,18 @@
 //   group.spawn(me.run());
 //   const std::uint64_t which = me.say("Hello");
 //
-// When its connection ends it goes on with the next node, of those that it was given and that it has heard of. What is
-// said is in the order once, however often it had to be sent; what others say arrives once, in order. Where the next
-// node has another order, heard() is told of what was taken back, and then of what stands there instead.
+// When its connection ends, the client tries the next node that it was given or has learned of. Each message is ordered
+// once, however often it is retried. Messages arrive once and in order. If the next node has a different order, heard()
+// reports a truncation and then the new messages.
 //
-// What it does not promise: to know, when it ends, whether what was not answered is in the order; to tell exactly where
-// two orders part when that is more than most_compared messages ago.
+// Limits: a message that is unanswered when the client ends may or may not be ordered. The client cannot find the exact
+// point where two orders diverge if it is more than most_compared messages back.
 #pragma once
 
 #include "chat/outcome.hpp"
 #include "chat/protocol.hpp"
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
 #include <lockstep/env/real.hpp>
 #include <lockstep/env/timed_waits.hpp>
 #include <lockstep/rpc/client.hpp>
@@ -39,12 +39,12 @@
 
 namespace lockstep::chat {
 
-/// Told what happens. Calls are on the environment's executor; they may say() something, and must not throw.
+/// The client's callbacks. They run on the environment's executor, may call say(), and must not throw.
 class client_events {
  public:
   virtual ~client_events() = default;
-  virtual void became(std::uint64_t which, const outcome& of) = 0;
-  /// Something was said, or taken back. Texts are valid during the call.
+  virtual void on_outcome(std::uint64_t which, const outcome& of) = 0;
+  /// Reports an ordered message or a truncation. Texts are valid during the call.
   virtual void heard(const event& what) { (void)what; }
   virtual void cluster(const node_status& seen) { (void)seen; }
   /// The connection has changed; see link_report::text for why it is down.
@@ -56,11 +56,11 @@ struct client_options {
 
   std::vector<address> nodes;  ///< at least one; the first is tried first
   std::uint64_t id = 9999;     ///< the name that others see
-  bool listens = true;         ///< or it only talks
-  index_t history = 0;         ///< how many messages it wants to hear that were there before it came
-  /// With what is said while no node can take it; it counts from when a message of this client was last ordered.
+  bool listens = true;         ///< false: the client only sends
+  index_t history = 0;         ///< how many earlier messages to fetch at the start
+  /// How long a message waits for a node to accept it. The time restarts whenever a message of this client is ordered.
   duration patience = std::chrono::seconds(10);
-  sequencer::session_options session;  ///< `resend_after` is also how long an answer is waited for
+  sequencer::session_options session;  ///< `resend_after` is also the timeout for an answer
 };
 
 /// See the top of this file. Thread safety: none; everything on the environment's executor.
@@ -70,76 +70,76 @@ class client : sequencer::order_route {
   client(real::env& env, client_options options, client_events& events);
   client(const client&) = delete;
 
-  /// Takes part until it is cancelled. Once. What is wrong with a node, connection() is told, and the next one is
-  /// tried.
+  /// Runs until it is cancelled. Call it once. Reports a failing node to connection() and tries the next one.
   awaitable<void> run();
 
+  /// Queues a message.
   /// @param text  UTF-8, at most max_text_bytes.
-  /// @return which one it is, for became(): 1, 2, 3…
+  /// @return its number for on_outcome(): 1, 2, 3…
   std::uint64_t say(std::string_view text);
-  /// How many became() was not told of.
+  /// The number of messages without an outcome.
   [[nodiscard]] std::size_t pending() const noexcept { return submitter_.pending(); }
-  /// Of those, how many no node was given: they are certainly not in the order.
+  /// The number of pending messages that were not sent to any node. These are certainly not ordered.
   [[nodiscard]] std::size_t unsent() const noexcept { return submitter_.unsent(); }
-  /// Whether heard() was told of client_options::history.
+  /// Whether heard() has received the messages of client_options::history.
   [[nodiscard]] bool has_history() const noexcept {
-    return options_.history == 0 || (told_from_ != 0 && next_ > history_end_);
+    return options_.history == 0 || (report_from_ != 0 && next_ > history_end_);
   }
 
-  /// Waits until a node has told of the cluster, for as long as its patience lasts.
+  /// Waits until a node has sent its status, at most for client_options::patience.
   awaitable<void> wait_until_connected();
 
-  /// Gives `use` the last `count` messages that were heard, once more, as they come; less when this node does not have
-  /// them yet. @return how many of the newest it does not have.
-  /// @throws system_error: there is no connection, or not any more.
-  awaitable<index_t> history(index_t count, std::function<void(const said&)> use);
+  /// Fetches the last `count` received messages again and passes each to `use`.
+  /// @return how many of the newest were left out because the node does not have them yet.
+  /// @throws system_error if there is no connection, or it is lost.
+  awaitable<index_t> history(index_t count, std::function<void(const ordered_message&)> use);
 
-  /// Who is connected, at whatever node. @throws as history().
+  /// Lists the clients of all nodes. @throws as history().
   awaitable<std::vector<client_status>> people();
 
-  /// How many of the newest messages it can find again in another node's order.
+  /// How many recent messages the client compares with another node's order.
   static constexpr std::size_t most_compared = 256;
 
  private:
-  // The node that it is connected to.
+  // sequencer::order_route, through the connected node.
   awaitable<sequencer::outcome> submit(sequencer::submission of, duration limit) override;
   awaitable<std::uint64_t> log_time_ns() override;
   [[nodiscard]] bool takes_messages() const override { return !options_.listens || cluster_.trouble.empty(); }
 
-  void hear_of_connection(const link_report& now);
-  awaitable<void> keep_talking();
-  awaitable<void> talk(std::shared_ptr<rpc_peer> peer);
+  void on_connection(const link_report& now);
+  awaitable<void> run_connections();
+  awaitable<void> run_connection(std::shared_ptr<rpc_peer> peer);
   awaitable<void> listen(rpc_peer& peer);
   awaitable<node_status> ask_status(std::shared_ptr<rpc_peer> peer, duration limit);
   /// @throws system_error: there is no connection.
-  [[nodiscard]] std::shared_ptr<rpc_peer> here() const;
-  void take(const node_status& seen);
-  [[nodiscard]] bool hear(const said& more);
-  void take_back(index_t keep);
-  awaitable<void> lose_patience();
+  [[nodiscard]] std::shared_ptr<rpc_peer> connected_peer() const;
+  void update_cluster(const node_status& seen);
+  [[nodiscard]] bool receive(const ordered_message& more);
+  void truncate(index_t keep);
+  awaitable<void> expire_unsent();
 
   real::env& env_;
   const client_options options_;
   client_events& events_;
   rpc_client nodes_;
-  std::vector<address> known_;         // the nodes' addresses
-  std::optional<task_group> talking_;  // over a connection
-  std::string misunderstood_;          // why this side has ended the last one
-  std::shared_ptr<rpc_peer> peer_;     // while there is a connection and its node has told of the cluster
-  timed_waits<real::env> met_;         // for peer_
+  std::vector<address> known_;                  // the nodes' addresses
+  std::optional<task_group> connection_tasks_;  // set while there is a connection
+  std::string protocol_error_;                  // why this side closed the last connection
+  std::shared_ptr<rpc_peer> peer_;              // set once the connected node has sent its status
+  timed_waits<real::env> connected_;            // notified when peer_ is set
   bool is_leaving_ = false;
 
   sequencer::basic_submitter<real::env> submitter_;
-  std::uint64_t last_said_ = 0;
-  std::deque<time_point> said_at_;  // of what no node was given, and of some before it
-  time_point last_ordered_{};       // when something of this client's was
-  real::timer patience_;            // cancelled when said_at_ has a first one
+  std::uint64_t last_queued_ = 0;
+  std::deque<time_point> queued_at_;  // one for each unsent message, and for some before them
+  time_point last_ordered_{};         // when a message of this client was last ordered
+  real::timer patience_;              // cancelled when queued_at_ gets its first entry
 
   node_status cluster_;
-  index_t told_from_ = 0;       // the first message that heard() is told of; 0: not known yet
-  index_t next_ = 0;            // the number of the message to be heard next
-  index_t history_end_ = 0;     // the last message that was there before it came
-  std::deque<position> heard_;  // the newest before that, one after the other
+  index_t report_from_ = 0;      // the first message to pass to heard(); 0: not known yet
+  index_t next_ = 0;             // the number of the next message to receive
+  index_t history_end_ = 0;      // the last message that existed at the start
+  std::deque<position> recent_;  // the consecutive messages just before next_
 };
 
 }  // namespace lockstep::chat

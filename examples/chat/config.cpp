@@ -61,7 +61,7 @@ class reader {
     return all;
   }
 
-  /// Decimal, also with zeros before it, which are octal to YAML 1.1.
+  /// Reads a decimal number. YAML 1.1 would read leading zeros as octal.
   template <class T>
   T number(const YAML::Node& from, T least, T most) const {
     const std::string text = text_of(from);
@@ -151,11 +151,11 @@ class reader {
   };
 };
 
-/// What a line has that YAML does not take, in words that say what to change; empty: nothing is known.
+/// Explains how to correct a line that YAML rejects. Returns an empty string if it finds no known mistake.
 std::string explain_line(const std::string& line) {
   const std::size_t first = line.find_first_not_of(" \t");
   if (first == std::string::npos) return "";
-  if (line.find('\t') < first) return "a tab stands before the text: YAML wants spaces there";
+  if (line.find('\t') < first) return "a tab indents the line: YAML requires spaces";
   if (line.find("\u00a0") != std::string::npos) return "there is a no-break space, which YAML takes for a letter";
   if (line.starts_with("```")) return "this is a mark of Markdown, and not of YAML";
   const std::size_t colon = line.find(':');
@@ -169,7 +169,7 @@ std::string explain_line(const std::string& line) {
   return "";
 }
 
-/// @return where and why, when a line explains the failure of the whole; "": none does.
+/// @return the line and the mistake that made parsing fail, or an empty string.
 std::string explain(const std::string& yaml) {
   std::istringstream lines(yaml);
   std::string line;
@@ -183,7 +183,7 @@ std::string explain(const std::string& yaml) {
 
 config parse_config(const std::string& yaml, const std::string& name) {
   std::string text = yaml;
-  if (text.find('\n') == std::string::npos) std::replace(text.begin(), text.end(), '\r', '\n');  // an old Mac's
+  if (text.find('\n') == std::string::npos) std::replace(text.begin(), text.end(), '\r', '\n');  // classic Mac OS
   try {
     const std::vector<YAML::Node> documents = YAML::LoadAll(text);
     if (documents.size() > 1) {

@@ -1,8 +1,8 @@
-// What a node is told by its file: configs/node1_local.yml.
+// The configuration file of a node, such as configs/node1_local.yml.
 #pragma once
 
-#include <lockstep/core/address.hpp>
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/address.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <spdlog/common.h>
 

@@ -20,7 +20,7 @@ conversation::conversation(real::env& env, client_options options)
     : env_(env),
       patience_(options.patience),
       me_(env, std::move(options), *this),
-      news_(env.get_executor()),
+      display_due_(env.get_executor()),
       running_(env.get_executor()) {}
 
 awaitable<exit_code> conversation::run() {
@@ -32,7 +32,7 @@ awaitable<exit_code> conversation::run() {
   const std::size_t unanswered = me_.pending() - unsent;
   if (unanswered != 0) spdlog::warn("{} messages are not answered: they may be in the order or not", unanswered);
   if (unsent != 0) spdlog::warn("{} messages are not delivered: no node took them", unsent);
-  if (!me_.has_history()) spdlog::warn("No node has told what was said before");
+  if (!me_.has_history()) spdlog::warn("No node has sent the history");
   if (lost_answers_ || unanswered != 0) co_return exit_code::outcome_unknown;
   const bool has_failed = scrollback_.failed() != 0 || has_unsaid_lines_ || unsent != 0 || !me_.has_history();
   co_return has_failed ? exit_code::unreachable : exit_code::ok;
@@ -44,12 +44,12 @@ awaitable<void> conversation::read_to_end() {
 }
 
 void conversation::say(std::string text) {
-  if (!examples::json_bytes(text).is_string()) text = printable(text);  // the order has UTF-8 only
+  if (!examples::json_bytes(text).is_string()) text = printable(text);  // nodes accept only UTF-8
   if (text.size() > max_text_bytes) {
     return refuse(fmt::format("not sent: {} bytes, and {} at most", text.size(), max_text_bytes));
   }
   scrollback_.say(me_.say(text), text);
-  news_.notify_all();
+  display_due_.notify_all();
 }
 
 awaitable<bool> conversation::obey(std::string line) {
@@ -76,43 +76,43 @@ awaitable<bool> conversation::obey(std::string line) {
     case wish::history:
       try {
         bool is_empty = true;
-        const std::function<void(const said&)> add = [&](const said& each) {
+        const std::function<void(const ordered_message&)> add = [&](const ordered_message& each) {
           is_empty = false;
           show(to_line(each));
         };
         const index_t missing = co_await me_.history(wanted.count, add);
-        if (is_empty && missing == 0) show("nobody has said anything yet");
+        if (is_empty && missing == 0) show("there are no messages yet");
         if (missing != 0) show(fmt::format("node_{} does not have the newest {} yet", cluster_.node, missing));
       } catch (const std::system_error& error) {
         if (is_cancelled(error.code())) throw;
-        refuse("no history now, or not all of it: " + printable(error.what()));
+        refuse("the history is unavailable or incomplete: " + printable(error.what()));
       }
       break;
   }
   co_return false;
 }
 
-void conversation::became(std::uint64_t which, const outcome& of) {
+void conversation::on_outcome(std::uint64_t which, const outcome& of) {
   if (of.is == outcome::fate::unknown) lost_answers_ = true;
-  scrollback_.became(which, of);
-  news_.notify_all();
+  scrollback_.on_outcome(which, of);
+  display_due_.notify_all();
 }
 
 void conversation::heard(const event& what) {
-  if (const auto* const more = std::get_if<said>(&what)) scrollback_.heard(*more);
-  if (const auto* const less = std::get_if<taken_back>(&what)) scrollback_.heard(*less);
-  news_.notify_all();
+  if (const auto* const more = std::get_if<ordered_message>(&what)) scrollback_.heard(*more);
+  if (const auto* const less = std::get_if<truncated>(&what)) scrollback_.heard(*less);
+  display_due_.notify_all();
 }
 
 void conversation::cluster(const node_status& seen) {
   cluster_ = seen;
-  news_.notify_all();
+  display_due_.notify_all();
 }
 
 void conversation::connection(const link_report& now) {
   connection_ = now;
   if (now.state != link_state::up) cluster_ = node_status();
-  news_.notify_all();
+  display_due_.notify_all();
 }
 
 std::string conversation::place(bool in_short) const {
@@ -139,7 +139,7 @@ awaitable<std::string> conversation::who() {
   try {
     clients = co_await me_.people();
   } catch (const std::system_error& error) {
-    if (is_cancelled(error.code())) throw;  // otherwise place() says what is wrong
+    if (is_cancelled(error.code())) throw;  // place() shows any other error
   }
   std::string text = place();
   for (const member_status& each : cluster_.members) {
@@ -154,7 +154,7 @@ awaitable<std::string> conversation::who() {
   co_return text;
 }
 
-// --- lines ------------------------------------------------------------------------------------------------------
+// --- lines
 
 line_conversation::line_conversation(real::env& env, client_options options)
     : conversation(env, std::move(options)), input_(env.get_executor(), "> ") {}
@@ -163,7 +163,7 @@ awaitable<void> line_conversation::read() {
   for (;;) {
     const bool goes_on = co_await is_ordered_in_time();
     if (!goes_on) {
-      spdlog::error("no node takes what is said: the rest of the input is not read");
+      spdlog::error("no node accepts messages: the rest of the input is not read");
       break;
     }
     std::optional<std::string> line = co_await input_.next();
@@ -172,19 +172,19 @@ awaitable<void> line_conversation::read() {
     const bool quits = co_await obey(std::move(*line));
     if (quits) break;
   }
-  // Who has piped a message in wants to know what became of it.
+  // A script needs the outcome of each message that it has piped in.
   running_.spawn(leave_when_quiet());
-  while (scrollback_.pending() != 0 || !me_.has_history()) (void)co_await news_.wait();
+  while (scrollback_.pending() != 0 || !me_.has_history()) (void)co_await display_due_.wait();
 }
 
-/// Waits until there is not too much under way. @return false: nobody orders it.
+/// Waits until few enough messages are in flight. @return false if no node orders them.
 awaitable<bool> line_conversation::is_ordered_in_time() {
   const std::size_t failed = scrollback_.failed();
-  while (me_.pending() >= most_pending && scrollback_.failed() == failed) (void)co_await news_.wait();
+  while (me_.pending() >= most_pending && scrollback_.failed() == failed) (void)co_await display_due_.wait();
   co_return scrollback_.failed() == failed;
 }
 
-/// What no node takes the client gives up by itself, before this does: what is left is without an answer.
+/// The client expires unsent messages before this times out, so the remaining ones were sent and not answered.
 awaitable<void> line_conversation::leave_when_quiet() {
   moved_ = env_.now();
   real::timer quiet(env_);
@@ -199,14 +199,14 @@ awaitable<void> line_conversation::write() {
   for (std::error_code ended;;) {
     if (!unwritten_.empty()) print(std::exchange(unwritten_, {}));
     if (ended) co_return;
-    ended = co_await news_.wait();
+    ended = co_await display_due_.wait();
   }
 }
 
-// When nobody reads its output, it says all that it is given nevertheless; and leaves when nothing more is.
+// If the output is closed, the client still sends all its input, and then exits.
 void line_conversation::print(std::string lines) {
   if (!has_reader_) return;
-  std::string why = "nobody reads it any more";
+  std::string why = "its reader has gone";
   try {
     return input_.print(lines);
   } catch (const examples::exit_error&) {
@@ -216,38 +216,38 @@ void line_conversation::print(std::string lines) {
   }
   has_reader_ = false;
   (void)std::freopen("/dev/null", "w", stdout);
-  spdlog::warn("Standard output has ended ({}); what is read is said all the same", why);
+  spdlog::warn("Standard output has ended ({}); the input is still sent", why);
   running_.spawn(leave_when_quiet());
 }
 
 void line_conversation::show(const std::string& lines) {
   unwritten_ += lines + "\n";
-  news_.notify_all();
+  display_due_.notify_all();
 }
 
-// Who has piped it in looks at the exit code.
+// A script learns of the refusal from the exit code.
 void line_conversation::refuse(const std::string& why) {
   has_unsaid_lines_ = true;
   show(why);
 }
 
-// A log that is piped in has lines such as "/home is full". A single word is rather a misspelt command.
+// A piped log may have lines such as "/home is full". Only a single word is taken for a misspelt command.
 void line_conversation::misspelt(const std::string& line, const std::string& why) {
   const std::string word = line.substr(0, line.find(' '));
   if (word == line || is_command(word)) return refuse(why);
   say(line);
 }
 
-void line_conversation::became(std::uint64_t which, const outcome& of) {
+void line_conversation::on_outcome(std::uint64_t which, const outcome& of) {
   moved_ = env_.now();
   show(to_line(of));
-  conversation::became(which, of);
+  conversation::on_outcome(which, of);
 }
 
 void line_conversation::heard(const event& what) {
-  if (const auto* const more = std::get_if<said>(&what)) show(to_line(*more));
-  if (const auto* const less = std::get_if<taken_back>(&what)) show(to_line(*less));
-  if (me_.pending() == 0) moved_ = env_.now();  // what is left is to be heard in its place
+  if (const auto* const more = std::get_if<ordered_message>(&what)) show(to_line(*more));
+  if (const auto* const less = std::get_if<truncated>(&what)) show(to_line(*less));
+  if (me_.pending() == 0) moved_ = env_.now();  // the rest is ordered and has yet to be received
   conversation::heard(what);
 }
 
@@ -261,7 +261,7 @@ void line_conversation::connection(const link_report& now) {
   if (now.state == link_state::waiting) log_place();
 }
 
-// Not each attempt: only the first that fails.
+// Logs only the first of a series of failed attempts.
 void line_conversation::log_place() {
   const std::string now = place();
   const bool is_up = now.starts_with("at ");

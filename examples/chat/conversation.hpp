@@ -1,4 +1,4 @@
-// conversation: a client and what it shows, whatever shows it: lines for a pipe (here), or a screen (screen.hpp).
+// conversation: a client with its display, which is lines for a pipe (here) or a screen (screen.hpp).
 #pragma once
 
 #include "chat/client.hpp"
@@ -7,7 +7,7 @@
 #include "common/exit_codes.hpp"
 #include "common/line_input.hpp"
 
-#include <lockstep/core/wait_list.hpp>
+#include <lockstep/async/wait_list.hpp>
 
 #include <string>
 
@@ -16,36 +16,35 @@ namespace lockstep::chat {
 /// Thread safety: none; everything on the environment's executor.
 class conversation : public client_events {
  public:
-  /// Takes part until /quit, the end of the input, or leave(). Once.
-  /// @return what the program ends with: unreachable when something was not delivered, outcome_unknown when nobody
-  ///   knows.
+  /// Runs until /quit, the end of the input, or leave(). Call it once.
+  /// @return the exit code: unreachable if a message was not delivered, outcome_unknown if one was not answered.
   awaitable<examples::exit_code> run();
   void leave() { running_.cancel(); }
 
  protected:
   conversation(real::env& env, client_options options);
 
-  /// Obeys what is typed, until /quit or the end.
+  /// Executes the input until /quit or its end.
   virtual awaitable<void> read() = 0;
-  /// Shows what news_ are of, until it is cancelled.
+  /// Updates the display whenever display_due_ is notified, until it is cancelled.
   virtual awaitable<void> write() = 0;
-  /// Does what somebody has typed. @return whether that was /quit.
+  /// Executes one line of input. @return whether it was /quit.
   awaitable<bool> obey(std::string line);
 
-  /// Shows what a command has to say, in whole lines.
+  /// Shows the output of a command, in whole lines.
   virtual void show(const std::string& lines) = 0;
-  /// The same, of a line that was not said.
+  /// Shows why a line was not sent.
   virtual void refuse(const std::string& why) { show(why); }
-  /// A line that begins with a / and is no command.
+  /// Handles a line that begins with a / and is not a command.
   virtual void misspelt(const std::string& /*line*/, const std::string& why) { refuse(why); }
 
-  // Of client_events.
-  void became(std::uint64_t which, const outcome& of) override;
+  // --- client_events
+  void on_outcome(std::uint64_t which, const outcome& of) override;
   void heard(const event& what) override;
   void cluster(const node_status& seen) override;
   void connection(const link_report& now) override;
 
-  /// Where this client is and who leads, or what is wrong; in short without addresses and reasons.
+  /// Names the connected node and the leader, or the problem. `in_short` omits addresses and reasons.
   [[nodiscard]] std::string place(bool in_short = false) const;
   /// " · here: 101 102", or nothing when that is not known.
   [[nodiscard]] std::string here() const;
@@ -54,8 +53,8 @@ class conversation : public client_events {
   const duration patience_;
   client me_;
   scrollback scrollback_;
-  wait_list news_;      // there is something to show
-  task_group running_;  // all of run()
+  wait_list display_due_;  // there is something to show
+  task_group running_;     // the coroutines of run()
   bool has_unsaid_lines_ = false;
 
   void say(std::string text);
@@ -69,9 +68,8 @@ class conversation : public client_events {
   bool lost_answers_ = false;
 };
 
-/// Lines in and out, for scripts: all that is said as "[seq=6] node_9999: Hello", and of what this client says also
-/// "✓ seq=6". What happens to the connection goes to the log. It reads on when what it has read is being ordered, and
-/// ends when nobody orders it.
+/// The line mode for scripts. Prints each message as "[seq=6] node_9999: Hello", and confirms its own with "✓ seq=6".
+/// Connection changes go to the log. It reads input as fast as it is ordered, and ends if no node orders it.
 class line_conversation final : public conversation {
  public:
   line_conversation(real::env& env, client_options options);
@@ -82,7 +80,7 @@ class line_conversation final : public conversation {
   void show(const std::string& lines) override;
   void refuse(const std::string& why) override;
   void misspelt(const std::string& line, const std::string& why) override;
-  void became(std::uint64_t which, const outcome& of) override;
+  void on_outcome(std::uint64_t which, const outcome& of) override;
   void heard(const event& what) override;
   void cluster(const node_status& seen) override;
   void connection(const link_report& now) override;
@@ -96,10 +94,10 @@ class line_conversation final : public conversation {
 
   examples::line_input input_;
   std::string unwritten_;
-  std::string logged_place_;  // the last that is in the log; empty: there was no connection
+  std::string logged_place_;  // the last place() logged; empty: there was no connection
   bool has_logged_ = false;
-  bool has_reader_ = true;  // of standard output
-  time_point moved_{};      // when something became of a message of this client
+  bool has_reader_ = true;  // standard output is still open
+  time_point moved_{};      // when a message of this client last got an outcome
 };
 
 }  // namespace lockstep::chat

@@ -13,12 +13,12 @@ namespace lockstep::chat {
 /// Thread safety: none.
 class doorkeeper {
  public:
-  /// Of connections; more clients are refused with errc::overloaded and a reason.
+  /// Clients beyond `most_clients` connections are refused with errc::overloaded and a reason.
   explicit doorkeeper(std::size_t most_clients) : most_clients_(most_clients) {}
   doorkeeper(const doorkeeper&) = delete;
 
-  /// Before the server is made: it asks this whom to admit, beside whom it asked so far, and tells this what happens.
-  /// This outlives it.
+  /// Adds its admission check and its event handler to `serving`. Call it before the server is constructed. The
+  /// doorkeeper must outlive the server.
   void watch(server_options& serving);
 
   [[nodiscard]] std::size_t clients() const noexcept { return clients_.size(); }
@@ -27,10 +27,10 @@ class doorkeeper {
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer);
 
   const std::size_t most_clients_;
-  std::set<std::string> clients_;  // by their addresses, from their handshakes on
+  std::set<std::string> clients_;  // addresses, added at the handshake
 };
 
-/// How many connections and files this process can have open, after raising that as far as the system lets it.
+/// Raises the process's limit of open descriptors as far as allowed, and returns it.
 std::size_t most_descriptors();
 
 }  // namespace lockstep::chat

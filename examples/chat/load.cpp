@@ -50,9 +50,9 @@ std::optional<std::uint64_t> parse_load_text(std::string_view text) {
   return error == std::errc{} && is_filled ? std::optional(which) : std::nullopt;
 }
 
-// --- saying it --------------------------------------------------------------------------------------------------
+// --- sending
 
-/// One client, which has no more under way than the nodes remember.
+/// One client. It keeps no more messages in flight than the nodes remember.
 class load::talker final : public client_events {
  public:
   talker(load& of, client_options options) : load_(of), me_(of.env_, std::move(options), *this) {}
@@ -66,7 +66,7 @@ class load::talker final : public client_events {
  private:
   static constexpr std::size_t most_under_way = sequencer::session_options{}.most_in_flight;
 
-  void became(std::uint64_t which, const outcome& of) override {
+  void on_outcome(std::uint64_t which, const outcome& of) override {
     load_.answered(said_[which - 1], of);
     if (load_.options_.rate == 0) say_more();
   }
@@ -166,8 +166,8 @@ exit_error load::no_answer() const {
 void load::say(talker& by, time_point at) {
   if (messages_.empty()) began_ = at;
   if (answered_ == messages_.size()) quiet_since_ = env_.now();
-  message next;
-  next.said = at;
+  timing next;
+  next.sent = at;
   messages_.push_back(next);
   by.say(messages_.size() - 1, load_text(messages_.size() - 1, options_.bytes));
 }
@@ -180,7 +180,7 @@ void load::answered(std::uint64_t which, const outcome& of) {
     return running_.cancel();
   }
   ended_ = quiet_since_ = env_.now();
-  messages_[which].took = ended_ - messages_[which].said;
+  messages_[which].took = ended_ - messages_[which].sent;
   messages_[which].number = of.number;
   bar_->update(++answered_, ended_);
   end_when_done();
@@ -190,7 +190,7 @@ void load::end_when_done() {
   if (answered_ == total_ && messages_.size() == total_) running_.cancel();
 }
 
-// --- checking it ------------------------------------------------------------------------------------------------
+// --- checking
 
 namespace {
 
@@ -206,10 +206,10 @@ struct reader {
     if (found.trouble.empty()) found.trouble = std::move(what);
   }
 
-  void take(const said& each, std::uint64_t id) {
+  void take(const ordered_message& each, std::uint64_t id) {
     found.last = each.at;
-    const std::optional<std::uint64_t> which = parse_load_text(each.what.text);
-    if (each.what.client != id || !which || *which >= seen.size()) return;  // somebody else's
+    const std::optional<std::uint64_t> which = parse_load_text(each.content.text);
+    if (each.content.client != id || !which || *which >= seen.size()) return;  // from another client
     const index_t number = of.messages()[*which].number;
     if (seen[*which]) {
       constexpr const char* text =
@@ -237,7 +237,7 @@ awaitable<void> read_delivery(rpc_peer& peer, reader& into, std::uint64_t id, du
     const std::optional<std::vector<event>> events = decode_events(*item);
     if (!events) throw exit_error(exit_code::failure, into.found.node.to_string() + ": malformed answer");
     for (const event& each : *events) {
-      const auto* const more = std::get_if<said>(&each);
+      const auto* const more = std::get_if<ordered_message>(&each);
       if (more && into.found.last.index < into.last) into.take(*more, id);
     }
   }
@@ -255,7 +255,7 @@ awaitable<delivery> check_delivery(real::env& env, address node, const load& of,
   delivery found;
   found.node = node;
   reader into{of, UINT64_MAX, 0, found};
-  for (const load::message& each : of.messages()) {
+  for (const load::timing& each : of.messages()) {
     if (each.number == 0) continue;
     into.first = std::min(into.first, each.number);
     into.last = std::max(into.last, each.number);

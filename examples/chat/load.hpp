@@ -1,5 +1,5 @@
-// load: many messages, from several clients at once, and how long each took; and whether every node has them all in one
-// order.
+// load: sends many messages from several clients, measures their latency, and checks that all nodes have them in the
+// same order.
 #pragma once
 
 #include "chat/client.hpp"
@@ -7,7 +7,7 @@
 #include "common/exit_codes.hpp"
 #include "common/progress.hpp"
 
-#include <lockstep/core/wait_list.hpp>
+#include <lockstep/async/wait_list.hpp>
 
 #include <cstdint>
 #include <list>
@@ -18,16 +18,16 @@
 
 namespace lockstep::chat {
 
-/// By nearest rank: so many of the latencies are not above it.
+/// Percentiles of the latencies, by nearest rank.
 struct percentiles {
   duration p50{}, p90{}, p99{}, p999{}, most{};
 };
-/// @param of  sorted by this. Not empty.
+/// Sorts `of`, which must not be empty.
 percentiles summarize(std::vector<duration>& of);
 
 /// "Load test message 7", filled up with dots to `bytes`.
 std::string load_text(std::uint64_t which, std::size_t bytes);
-/// @return which one it is; nothing when it is none.
+/// @return the number in a text of load_text(); nothing for any other text.
 std::optional<std::uint64_t> parse_load_text(std::string_view text);
 
 struct load_options {
@@ -35,18 +35,18 @@ struct load_options {
 
   std::vector<address> nodes;
   std::uint64_t count = 100;
-  double rate = 0;  ///< a second; 0: as many as are answered
+  double rate = 0;  ///< messages a second; 0: as fast as they are answered
   std::size_t clients = 1;
   std::size_t bytes = 0;
-  std::uint64_t id = 9999;  ///< of all clients
+  std::uint64_t id = 9999;  ///< shared by all clients
   duration patience = std::chrono::seconds(10);
 };
 
 /// Thread safety: none; everything on the environment's executor.
 class load {
  public:
-  struct message {
-    time_point said{};  // or when it was to be said
+  struct timing {
+    time_point sent{};  // or when it was due to be sent
     duration took{};
     index_t number = 0;  // in the order; 0: not known
   };
@@ -55,18 +55,17 @@ class load {
   load(const load&) = delete;
   ~load();
 
-  /// Says everything and waits until all of it is in the order. Once.
-  /// @throws exit_error: unreachable, when there was never a connection; outcome_unknown, when there is no answer for
-  /// as
-  ///   long as `patience` lasts; failure, when the nodes take no such message.
+  /// Sends all messages and waits until they are ordered. Call it once.
+  /// @throws exit_error: unreachable if it never connected; outcome_unknown if no answer came for `patience`; failure
+  ///   if the nodes reject the message.
   awaitable<void> run();
-  /// Says nothing more; run() ends when the rest is answered.
+  /// Stops sending. run() ends when the messages in flight are answered.
   void stop();
 
   [[nodiscard]] std::uint64_t id() const noexcept { return options_.id; }
-  /// What was said, all of it ordered.
-  [[nodiscard]] const std::vector<message>& messages() const noexcept { return messages_; }
-  /// From the first message to the last answer.
+  /// The messages that were sent. All of them are ordered.
+  [[nodiscard]] const std::vector<timing>& messages() const noexcept { return messages_; }
+  /// The time from the first message to the last answer.
   [[nodiscard]] duration took() const noexcept { return ended_ - began_; }
 
  private:
@@ -82,10 +81,10 @@ class load {
   real::env& env_;
   const load_options options_;
   std::list<talker> talkers_;
-  std::vector<message> messages_;
+  std::vector<timing> messages_;
   std::uint64_t total_;
   std::uint64_t answered_ = 0;
-  time_point quiet_since_{};  // nothing was answered, and something is waited for
+  time_point quiet_since_{};  // since when it has waited without any answer
   time_point began_{};
   time_point ended_{};
   wait_list connected_;
@@ -94,16 +93,16 @@ class load {
   task_group running_;
 };
 
-/// What one node has of a load.
+/// The part of a load that one node has delivered.
 struct delivery {
   address node;
-  std::uint64_t there = 0;  ///< messages in their places
-  std::string trouble;      ///< the first that is wrong; empty: nothing is
-  position last;            ///< equal on two nodes: they have delivered the same, all of it
+  std::uint64_t there = 0;  ///< messages found at their numbers
+  std::string trouble;      ///< the first problem, or empty
+  position last;            ///< if it is equal on two nodes, they delivered the same messages
 };
 
-/// Reads from `node` what it has delivered, from the load's first message to its last.
-/// @param limit  for it to deliver all, beside the time that reading so many takes.
+/// Reads the messages that `node` has delivered, from the load's first to its last.
+/// @param limit  how long the node may take to deliver them, in addition to the time for reading.
 awaitable<delivery> check_delivery(real::env& env, address node, const load& of, duration limit);
 
 }  // namespace lockstep::chat

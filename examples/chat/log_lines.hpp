@@ -3,7 +3,7 @@
 //   2024-10-21 12:34:58 - node.2 - INFO - Became LEADER for term 2
 #pragma once
 
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <spdlog/spdlog.h>
 
@@ -11,7 +11,7 @@
 
 namespace lockstep::chat {
 
-/// All loggers, made before or later, write so from now on. After examples::init_logging().
+/// Sets this format for all present and future loggers. Call it after examples::init_logging().
 void use_chat_log_format();
 
 /// One logger for each part of a node. Thread safety: as component_logger().

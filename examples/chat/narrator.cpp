@@ -13,17 +13,17 @@ void narrator::tell(const election::event& what, const std::string& why) {
   switch (what.is) {
     case is::leader_lost:
       log_.failure->warn("Leader timeout!");
-      log_.failure->info("node_{} is not followed any more: {}", what.node, why);
+      log_.failure->info("node_{} is no longer followed: {}", what.node, why);
       break;
     case is::election_begun:
-      // When others stand too, it may take several attempts.
-      if (std::exchange(stood_for_, what.epoch) != what.epoch) {
+      // An election may take several attempts if other nodes campaign too.
+      if (std::exchange(campaign_epoch_, what.epoch) != what.epoch) {
         log_.election->info("Starting election for term {}", what.epoch);
       }
       break;
     case is::became_leader: log_.election->info("Becoming coordinator for term {}", what.epoch); break;
     case is::leader_known: log_.node->info("New coordinator: node_{}, term={}", what.node, what.epoch); break;
-    case is::stepped_down: log_.node->warn("Does not lead term {} any more: {}", what.epoch, why); break;
+    case is::stepped_down: log_.node->warn("No longer leads term {}: {}", what.epoch, why); break;
   }
 }
 
@@ -56,7 +56,7 @@ void narrator::sent(const membership::message& of) {
 }
 
 void narrator::hear_of_connection(const mesh_event& what) {
-  const std::string text = examples::escape(what.text);  // a peer may have given its reasons
+  const std::string text = examples::escape(what.text);  // it may quote a peer
   switch (what.is) {
     case mesh_event::what::connected: log_.node->debug("{}", text); break;
     case mesh_event::what::lost:
@@ -67,7 +67,7 @@ void narrator::hear_of_connection(const mesh_event& what) {
   }
 }
 
-std::function<void(const server_event&)> refusal_teller(std::shared_ptr<spdlog::logger> log) {
+std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log) {
   return [to = std::move(log), told = std::set<std::string>()](const server_event& what) mutable {
     if (what.kind != server_event_kind::refused || what.error == asio::error::eof) return;
     // Each attempt comes from another port.

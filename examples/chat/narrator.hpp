@@ -1,4 +1,4 @@
-// narrator: says what happens among the nodes in the words of the demo guide.
+// narrator: logs election and membership events in the words of the demo guide.
 #pragma once
 
 #include "chat/log_lines.hpp"
@@ -31,13 +31,13 @@ class narrator {
   asio::any_io_executor executor_;
   const loggers log_;
   std::shared_ptr<std::size_t> heartbeats_ = std::make_shared<std::size_t>(0);  // in this turn of the loop
-  epoch_t coordinator_of_ = 0;                                                  // the last that was told
-  epoch_t stood_for_ = 0;                                                       // likewise
+  epoch_t coordinator_of_ = 0;  // the last epoch whose coordinator was logged
+  epoch_t campaign_epoch_ = 0;  // the last epoch whose campaign was logged
   bool joins_ = false;
   std::set<std::string> acknowledged_;  // since they were last connected
 };
 
-/// For a server: tells of connections that were refused, once of each reason, however often they are tried again.
-std::function<void(const server_event&)> refusal_teller(std::shared_ptr<spdlog::logger> log);
+/// Returns a server's event handler that logs refused connections, once for each reason.
+std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log);
 
 }  // namespace lockstep::chat

@@ -2,7 +2,7 @@
 
 #include "common/output.hpp"
 
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/fields.hpp>
 #include <lockstep/rpc/client.hpp>
 
 #include <fmt/format.h>
@@ -105,9 +105,8 @@ std::vector<std::string> differences(node_id here, const setup& own, const intro
   const bool is_ahead = other.wall_ns > wall_ns;
   const std::uint64_t apart_s = (is_ahead ? other.wall_ns - wall_ns : wall_ns - other.wall_ns) / 1'000'000'000;
   if (apart_s > 5) {
-    found.push_back(
-        fmt::format("The clock of node_{} is about {} {} that of node_{}: a leader's clock is in the messages",
-                    other.node, about(apart_s), is_ahead ? "ahead of" : "behind", here));
+    found.push_back(fmt::format("The clock of node_{} is about {} {} that of node_{}: messages carry the leader's time",
+                                other.node, about(apart_s), is_ahead ? "ahead of" : "behind", here));
   }
   return found;
 }
@@ -164,10 +163,10 @@ awaitable<void> neighbours::ask_all() {
   co_await asking.join_passing_cancellation();
 }
 
-// A node that does not answer, or is older than this question, has no say.
+// Ignores a node that does not answer, or whose version lacks this method.
 awaitable<void> neighbours::ask(node_id whom) {
   rpc_client_options options({own_.seed_nodes.at(whom)}, question_purpose, cluster_name);
-  options.waits_for_server = false;  // the mesh tells of connections that fail
+  options.waits_for_server = false;  // the mesh reports failed connections
   rpc_client there(env_, options);
   byte_buffer asked;
   encode(asked, introduce(whom));
@@ -190,7 +189,7 @@ void neighbours::take(const introduction& of) {
                               about.why_unreached));
   }
   for (const std::string& each : now) {
-    // A clock's distance changes in its last digits.
+    // The last digits of a clock offset vary between measurements.
     const bool is_known = std::any_of(about.told.begin(), about.told.end(), [&each](const std::string& before) {
       return before.substr(0, 20) == each.substr(0, 20) && (before == each || each.starts_with("The clock"));
     });
@@ -209,7 +208,7 @@ std::string neighbours::trouble() const {
     if (!is.why_unreached.empty()) who += fmt::format("{}node_{}", who.empty() ? "" : ", ", id);
   }
   if (who.empty()) {
-    // How they are set up; a wrong clock keeps nobody from leading.
+    // Only the configuration counts here: a wrong clock does not prevent an election.
     for (const auto& [id, is] : known_) {
       if (!is.told.empty() && !is.told.front().starts_with("The clock")) return is.told.front();
     }

@@ -1,11 +1,11 @@
-// neighbours: whether the other nodes are set up as this one, and reach it. Each asks each, now and then.
+// neighbours: periodically checks that the other nodes are configured like this one and can reach it.
 #pragma once
 
 #include "chat/log_lines.hpp"
 #include "chat/protocol.hpp"
 
-#include <lockstep/core/address.hpp>
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
+#include <lockstep/base/address.hpp>
 #include <lockstep/env/real.hpp>
 #include <lockstep/rpc/service.hpp>
 
@@ -18,14 +18,14 @@
 
 namespace lockstep::chat {
 
-/// What must be the same on every node.
+/// The settings that must be the same on every node.
 struct setup {
   std::string flags;  ///< "--majority-gate --quorum-acks", "--election raft"; "none"
   std::map<node_id, address> seed_nodes;
 };
 
-/// What a node says to another one that asks, and asks with. Its `why_unreached` is of the other one.
-///   | node u64 | wall clock, ns u64 | flags | nodes u32 | of each: id u64, address | why_unreached |
+/// The request and the reply of introduce_method. `why_unreached` is why the sender cannot reach the receiver.
+///   | node u64 | wall clock, ns u64 | flags | nodes u32 | for each: id u64, address | why_unreached |
 struct introduction {
   node_id node = 0;
   std::uint64_t wall_ns = 0;
@@ -39,7 +39,7 @@ std::optional<introduction> decode_introduction(bytes_view bytes);
 /// resolver, once for each name.
 bool is_same_place(const address& a, const address& b);
 
-/// What differs, a line for each thing; empty: nothing does. Pure, but for is_same_place().
+/// Returns one line for each difference. Pure, except for is_same_place().
 std::vector<std::string> differences(node_id here, const setup& own, const introduction& other, std::uint64_t wall_ns);
 
 /// Thread safety: none.
@@ -50,27 +50,27 @@ class neighbours {
   neighbours(real::env& env, node_id id, setup own, address listens, loggers log);
   neighbours(const neighbours&) = delete;
 
-  /// Before run(), and before anybody asks. @param why_unreached  says why a node cannot be reached from here; empty:
-  /// it can, or was not tried yet.
+  /// Call it before run() and before the service gets requests.
+  /// @param why_unreached  returns why a node is unreachable from here; empty if it is reachable or was not tried yet.
   void open(rpc_service& service, std::function<std::string(node_id)> why_unreached);
 
-  /// Asks, until close(). Once.
+  /// Polls the other nodes until close(). Call it once.
   awaitable<void> run();
   void close() { asking_.cancel(); }
   /// Asks all others now, and waits for their answers a second at most.
   awaitable<void> ask_all();
 
-  /// Somebody lives who cannot reach this node where seed_nodes has it.
+  /// Whether a running node cannot reach this node at its address in seed_nodes.
   [[nodiscard]] bool is_cut_off() const;
-  /// What may keep this node from having a leader, for people: that, or a difference; empty: nothing is known.
+  /// A human-readable reason why this node may lack a leader: it is cut off, or configured differently. May be empty.
   [[nodiscard]] std::string trouble() const;
 
  private:
   struct known {
     std::vector<std::string> told;
     std::string why_unreached;
-    int times_unreached = 0;    // one after the other
-    bool has_answered = false;  // the last question
+    int times_unreached = 0;    // in a row
+    bool has_answered = false;  // it answered the last request
   };
   awaitable<void> keep_asking(node_id whom);
   awaitable<void> ask(node_id whom);

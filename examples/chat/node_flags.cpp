@@ -31,7 +31,7 @@ exit_code run_health(const node_command& command) {
 
 void add_node_flags(program& to, node_command& command) {
   CLI::App& root = to.root();
-  root.add_option("--config", command.config_file, "This node's file, as in configs/")->type_name("FILE");
+  root.add_option("--config", command.config_file, "This node's configuration file, as in configs/")->type_name("FILE");
   root.add_option("--election", command.election, "How the leader is chosen: bully or raft")
       ->check(CLI::IsMember({"bully", "raft"}))
       ->capture_default_str();
@@ -44,7 +44,7 @@ void add_node_flags(program& to, node_command& command) {
               {"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
           CLI::ignore_case));
   CLI::App& health =
-      to.add_command(root, "health", "Ask a node whether it takes messages now; a container's health check.",
+      to.add_command(root, "health", "Ask a node whether it accepts messages; a container's health check.",
                      {{"of the node with this file", "chat_node health --config configs/node1_local.yml"},
                       {"of any node", "chat_node health --addr 127.0.0.1:5001"}},
                      [&] { return run_health(command); });

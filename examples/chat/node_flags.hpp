@@ -5,7 +5,7 @@
 
 #include "common/cli.hpp"
 
-#include <lockstep/core/address.hpp>
+#include <lockstep/base/address.hpp>
 #include <lockstep/log/options.hpp>
 
 #include <chrono>
@@ -24,10 +24,10 @@ struct node_command {
   duration health_timeout = std::chrono::seconds(3);
 };
 
-/// Takes what the command line says into `command`, which lives as long as the program.
+/// Adds the flags, which are parsed into `command`. It must live as long as the program.
 void add_node_flags(examples::program& to, node_command& command);
 
-/// The file of --config. @throws usage_error.
+/// Loads the file of --config. @throws usage_error.
 config load(const node_command& command);
 
 /// Runs the node to its end. @throws exit_error.

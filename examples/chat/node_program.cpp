@@ -1,4 +1,4 @@
-// What chat_node does: it puts the order, the room and the server together.
+// Assembles a chat node from the order, the room and the server.
 #include "chat/doorkeeper.hpp"
 #include "chat/narrator.hpp"
 #include "chat/neighbours.hpp"
@@ -13,7 +13,7 @@
 #include "common/ready.hpp"
 #include "common/run.hpp"
 
-#include <lockstep/core/first_failure.hpp>
+#include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
 
 #include <fmt/format.h>
@@ -71,8 +71,7 @@ awaitable<void> take_part(order& messages, room& here, std::string directory, lo
     why = error.what();
   }
   log.storage->error("{} was removed or replaced while this node used it ({})", directory, escape(why));
-  log.node->error(
-      "This node takes no messages any more. When its directory is back, or may begin anew, start it again");
+  log.node->error("This node no longer accepts messages. Restore its directory and restart it, or restart it empty");
   here.fail(directory + " was removed or replaced while this node used it; start it again");
   first_failure as_expected;
   co_await as_expected.of(messages.close());
@@ -103,23 +102,45 @@ awaitable<void> stop_all(participants all) {
   failure.rethrow();
 }
 
+real::acceptor listen_on(real::env& env, const address& where) {
+  std::error_code refused;
+  real::acceptor acceptor = env.listen(where, refused);
+  if (refused) throw cannot_listen(where.to_string(), refused);
+  return acceptor;
+}
+
+server_options to_server_options(const order& messages, std::size_t max_connections, const loggers& log) {
+  server_options serving;
+  serving.max_connections = max_connections;
+  serving.channel = messages.hello();
+  serving.channel.idle_timeout = std::chrono::seconds(30);  // clients and nodes send keepalives more often
+  serving.drain_timeout = std::chrono::seconds(1);
+  serving.on_event = refusal_logger(log.membership);
+  return serving;
+}
+
+void serve_room(server& clients, room& here) {
+  rpc_options asking;
+  asking.drain_timeout = std::chrono::seconds(1);
+  clients.on(client_purpose, here.service(), asking);
+  clients.on(question_purpose, here.service(), asking);
+}
+
 awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& command, const config& with) {
   const loggers log(with.id);
   log.node->info("Starting node...");
   const address where(with.host, with.port);
   compare_with_seed_nodes(with, log);
-  std::error_code refused;
-  real::acceptor acceptor = env.listen(where, refused);
-  if (refused) throw cannot_listen(where.to_string(), refused);
+  real::acceptor acceptor = listen_on(env, where);
 
   const std::string directory = directory_of(with);
   const data_directory data = open_data_directory(directory);
   log.storage->info("This node's data is in {} ({})", data.path, data.is_new ? "new" : "used before");
-  // Before the file of messages is opened, which is beside the directory that this locks.
+  // The lock also protects the transcript beside the directory, so it is taken first.
   const real::file_lock only_process = raft::lock_node_directory(env, directory);
   transcript written(fmt::format("{}/node_{}_messages.jsonl", with.log_dir, with.id));
   if (written.dropped() != 0) {
-    log.storage->warn("{}: {}; it is written anew from there", written.path(), written.flaw());
+    log.storage->warn("{}: {}; it is rewritten from there", written.path(), written.flaw());
   }
   room here(env, written);
   neighbours others(env, with.id, {flags_of(command), with.seed_nodes}, where, log);
@@ -130,23 +151,15 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   here.open(*messages, ordering);
   others.open(here.service(), [&messages](node_id which) { return messages->why_unreached(which); });
 
-  // Connections that have not said yet what they want count too.
+  // Connections that are still in their handshake count too.
   constexpr std::size_t most_connections = 2048;
   const std::size_t descriptors = std::min(most_descriptors(), 2 * most_connections);
   doorkeeper door(descriptors / 4);
-  server_options serving;
-  serving.max_connections = descriptors / 2;
-  serving.channel = messages->hello();
-  serving.channel.idle_timeout = std::chrono::seconds(30);  // clients and nodes send keepalives more often
-  serving.drain_timeout = std::chrono::seconds(1);
-  serving.on_event = refusal_teller(log.membership);
+  server_options serving = to_server_options(*messages, descriptors / 2, log);
   door.watch(serving);
   server clients(env, std::move(acceptor), std::move(serving));
   messages->serve_on(clients);
-  rpc_options asking;
-  asking.drain_timeout = std::chrono::seconds(1);
-  clients.on(client_purpose, here.service(), asking);
-  clients.on(question_purpose, here.service(), asking);
+  serve_room(clients, here);
   print_ready({{"chat", clients.local_address()}}, data);
 
   const participants all{clients, *messages, here, others};

@@ -27,15 +27,15 @@ sequencer::submit_status status_of(sequencer::sender_table::what is) {
   return submit_status::out_of_turn;
 }
 
-/// The message that follows `before`. @param time_ns  log time, which it moves on.
-record number(const position& before, epoch_t term, std::uint64_t said_ns, const sequencer::submission& of,
-              std::uint64_t& time_ns) {
+/// Builds the message that follows `before`, and advances the log time `time_ns`.
+stored_message number(const position& before, epoch_t term, std::uint64_t said_ns, const sequencer::submission& of,
+                      std::uint64_t& time_ns) {
   sequencer::entry message;
   message.sender = of.sender;
   message.n = of.n;
   message.time_ns = std::max(said_ns, time_ns);
   message.payload = of.payload;
-  record made = to_record({term, before.index + 1, 0}, message);
+  stored_message made = to_stored_message({term, before.index + 1, 0}, message);
   made.at.chain = chain_of(before, made);
   time_ns = std::max(time_ns + 1, message.time_ns);  // as the table of senders does
   return made;
@@ -47,22 +47,22 @@ awaitable<void> numbering::snapshot(raft::snapshot_sink& /*to*/) { throw no_snap
 awaitable<void> numbering::restore(raft::snapshot_source& /*from*/) { throw no_snapshots(); }
 
 void numbering::apply(const raft::entry& next, byte_buffer& result) {
-  const std::optional<sequencer::submission> said = decode_submission(next.payload);
-  if (!said) return;
-  forget_proposal(*said);
-  const auto known = senders_.check(said->sender, said->n, said->since_ns);
-  sequencer::answer told{said->sender, said->n, status_of(known.is), known.index};
+  const std::optional<sequencer::submission> submitted = decode_submission(next.payload);
+  if (!submitted) return;
+  forget_proposal(*submitted);
+  const auto known = senders_.check(submitted->sender, submitted->n, submitted->since_ns);
+  sequencer::answer told{submitted->sender, submitted->n, status_of(known.is), known.index};
   if (told.status == sequencer::submit_status::out_of_turn || told.status == sequencer::submit_status::unknown_sender) {
     told.index = last_.index;
   }
   if (known.is == sequencer::sender_table::what::next) {
     told.index = last_.index + 1;
-    deliver(next, *said);
+    deliver(next, *submitted);
   }
   encode(result, told);
 }
 
-// Whoever submits again what is under way must not make the log longer: when it is late, that would make it later.
+// A retry of a message in flight must not be appended again: that would slow down a log that is already late.
 numbering::advice numbering::advise(epoch_t term, time_point now, const sequencer::submission& of,
                                     sequencer::answer& told) {
   const auto known = senders_.check(of.sender, of.n, of.since_ns);
@@ -72,7 +72,7 @@ numbering::advice numbering::advise(epoch_t term, time_point now, const sequence
   }
   if (std::exchange(proposed_in_, term) != term) proposed_.clear();
   const auto [found, is_new] = proposed_.try_emplace({of.sender, of.n}, now);
-  // Whoever gave up waiting may have done so before it was in the log.
+  // The earlier proposal may have been abandoned before it reached the log.
   constexpr duration long_enough = std::chrono::seconds(5);
   if (!is_new && now - found->second < long_enough) return advice::wait;
   found->second = now;
@@ -84,16 +84,16 @@ void numbering::deliver(const raft::entry& from, const sequencer::submission& of
   const bool continues = !stretches_.empty() && from.at.index == last_at_ + 1 &&
                          last_.index - stretches_.back().before.index < longest_stretch;
   if (!continues) stretches_.push_back({from.at.index, last_, time_ns});
-  const record next = number(last_, from.at.epoch, from.time_ns, of, time_ns);
+  const stored_message next = number(last_, from.at.epoch, from.time_ns, of, time_ns);
   senders_.deliver({of.sender, of.n, next.time_ns, {}}, next.at.index);
   last_ = next.at;
   last_at_ = from.at.index;
   log_->debug("Delivering seq_no={}", last_.index);
-  audience_.deliver(next);
+  listener_.deliver(next);
 }
 
-std::vector<record> numbering::read(append_log& log, index_t first, std::size_t max_bytes) {
-  std::vector<record> found;
+std::vector<stored_message> numbering::read(append_log& log, index_t first, std::size_t max_bytes) {
+  std::vector<stored_message> found;
   if (first == 0 || first > last_.index) return found;
   auto from = std::upper_bound(stretches_.begin(), stretches_.end(), first,
                                [](index_t number, const stretch& each) { return number <= each.before.index; });
@@ -110,9 +110,10 @@ std::vector<record> numbering::read(append_log& log, index_t first, std::size_t 
       for (const lockstep::record each : batch) {
         if (before.index == end || bytes >= max_bytes) break;
         const bytes_view payload = each.payload.subspan(std::min(each.payload.size(), sizeof(std::uint64_t)));
-        const std::optional<sequencer::submission> said = decode_submission(payload);
-        if (!said) throw std::system_error(errc::corrupt, fmt::format("message {}", before.index + 1));
-        record next = number(before, each.epoch, load_le<std::uint64_t>(each.payload.data()), *said, time_ns);
+        const std::optional<sequencer::submission> submitted = decode_submission(payload);
+        if (!submitted) throw std::system_error(errc::corrupt, fmt::format("message {}", before.index + 1));
+        stored_message next =
+            number(before, each.epoch, load_le<std::uint64_t>(each.payload.data()), *submitted, time_ns);
         before = next.at;
         if (next.at.index < first) continue;
         bytes += next.text.size() + sizeof next;

@@ -1,4 +1,4 @@
-// order: what brings the messages of all clients into one order, and who it tells of it.
+// order: puts the messages of all clients into one order and delivers them to an order_listener.
 #pragma once
 
 #include "chat/log_lines.hpp"
@@ -25,31 +25,31 @@ struct order_options {
   std::map<node_id, address> members;  ///< all nodes, this one too
   duration heartbeat_interval{};
   duration leader_timeout{};
-  std::string directory;  ///< of this node alone; its parent exists
+  std::string directory;  ///< used by this node only; its parent exists
   sync_policy sync = sync_policy::always;
-  bool majority_gate = false;  ///< bully
-  bool quorum_acks = false;    ///< bully
-  position has;                ///< of the last message that the audience has from an earlier life
-  /// Outlives the order. While somebody lives who cannot reach this node, it does not lead alone.
+  bool majority_gate = false;  ///< for the Bully election only
+  bool quorum_acks = false;    ///< for the Bully election only
+  position has;                ///< the last message that the listener has from an earlier run
+  /// Outlives the order. This node does not lead alone while a running node cannot reach it.
   neighbours* others = nullptr;
 };
 
-/// Is told on the environment's executor, and must not call the order. What it throws ends the order.
-class audience {
+/// Is called on the environment's executor and must not call the order. An exception from it stops the order.
+class order_listener {
  public:
-  /// The next message, after the last one that it has. Or one that it has already, as often as the order likes; if it
-  /// has another one there, that and those behind it are not in the order any more.
-  virtual void deliver(const record& next) = 0;
-  /// Those behind `keep` are not in the order any more; {}: none is.
-  virtual void take_back(const position& keep) = 0;
-  /// The order's files do not have what this has from an earlier life. Everything comes once more.
-  /// @param elsewhere  what this has is the order of another election, whose files are there.
+  /// Delivers the next message, or repeats an earlier one. If the listener has a different message at that number, that
+  /// one and all after it are no longer in the order.
+  virtual void deliver(const stored_message& next) = 0;
+  /// The messages after `keep` are no longer in the order; {} removes all.
+  virtual void truncate(const position& keep) = 0;
+  /// The order's files lack the messages that the listener has from an earlier run. Delivery restarts at the first.
+  /// @param elsewhere  those messages belong to the other election mode, whose files still exist.
   virtual void begin_again(bool elsewhere) = 0;
-  /// Who leads has changed, or what the order's trouble() is.
+  /// The leader or the order's trouble() has changed.
   virtual void status_changed() = 0;
 
  protected:
-  ~audience() = default;
+  ~order_listener() = default;
 };
 
 /// Thread safety: none.
@@ -57,31 +57,31 @@ class order {
  public:
   virtual ~order() = default;
 
-  /// For the server: who this node is, and whom it refuses.
+  /// The server's handshake options: this node's identity and its admission check.
   [[nodiscard]] virtual channel_options hello() const = 0;
-  /// Before the server runs.
+  /// Registers the handlers. Call it before the server runs.
   virtual void serve_on(server& by) = 0;
-  /// Connects this node with all others, for whoever has a word for them.
+  /// The connections to the other nodes, which other components may use too.
   [[nodiscard]] virtual mesh& nodes() = 0;
   /// The last failure to connect to a node; empty: there is a connection, or none was tried yet.
   [[nodiscard]] virtual std::string why_unreached(node_id which) = 0;
 
-  /// Takes part until close(). Once. @throws what made it stop.
+  /// Runs until close(). Call it once. @throws the error that stopped it.
   virtual awaitable<void> run() = 0;
-  /// Idempotent. Before the server is closed. Cancellation: not honoured.
+  /// Call it before the server is closed. Idempotent. Cancellation: not honoured.
   virtual awaitable<void> close() = 0;
 
-  /// Wants a message to be ordered, wherever the leader is.
-  /// @param of     its payload stays until this completes.
+  /// Submits a message to the leader.
+  /// @param of     its payload must stay valid until this completes.
   /// @param limit  how long to wait for the answer.
-  /// @return nothing: it may be ordered or not, and is to be submitted again.
+  /// @return nothing if the outcome is unknown; then submit it again.
   virtual awaitable<std::optional<sequencer::answer>> submit(sequencer::submission of, duration limit) = 0;
 
-  /// What was delivered, from number `first` on: one message at least when there is any, and about `max_bytes`.
+  /// Reads about `max_bytes` of delivered messages from number `first` on, and at least one if there is any.
   /// @throws system_error: corrupt.
-  [[nodiscard]] virtual std::vector<record> read(index_t first, std::size_t max_bytes) = 0;
+  [[nodiscard]] virtual std::vector<stored_message> read(index_t first, std::size_t max_bytes) = 0;
 
-  /// The last message that its files had when it was opened.
+  /// The number of the last message that was on disk at the start.
   [[nodiscard]] virtual index_t loaded() const = 0;
   [[nodiscard]] virtual node_id leader() const = 0;  ///< 0: none is known
   [[nodiscard]] virtual epoch_t term() const = 0;
@@ -90,7 +90,7 @@ class order {
   [[nodiscard]] virtual std::string trouble() const = 0;
 };
 
-/// For why_unreached().
+/// Implements why_unreached().
 inline std::string trouble_with(const mesh& over, node_id which) {
   for (const mesh_peer& each : over.status()) {
     if (each.id == which && !each.connected) return each.trouble.empty() ? "it is not connected yet" : each.trouble;
@@ -98,19 +98,21 @@ inline std::string trouble_with(const mesh& over, node_id which) {
   return "";
 }
 
-/// For trouble(). @param waits_for  "waits for node_3, 20 s at most", or empty.
+/// Builds a text for trouble(). @param waits_for  "waits for node_3, 20 s at most", or empty.
 inline std::string no_leader(const neighbours& others, const std::string& waits_for) {
   const std::string found = others.trouble();
   const std::string& why = found.empty() ? waits_for : found;
   return "no leader is known" + (why.empty() ? "" : "; " + why);
 }
 
-/// Election by priority, and a leader that numbers the messages.
-/// @param env, to  outlive it. @throws system_error: what the directory's files say, see sequencer::node::open().
-awaitable<std::unique_ptr<order>> open_bully_order(real::env& env, order_options options, audience& to, loggers log);
+/// Opens an order whose leader is elected by priority and numbers the messages.
+/// @param env, to  outlive it. @throws system_error as sequencer::node::open().
+awaitable<std::unique_ptr<order>> open_bully_order(real::env& env, order_options options, order_listener& to,
+                                                   loggers log);
 
-/// Raft, whose leader numbers the messages as they are committed. It has no use for majority_gate and quorum_acks: it
-/// is never without. @throws as open_bully_order(), see raft::node::open().
-awaitable<std::unique_ptr<order>> open_raft_order(real::env& env, order_options options, audience& to, loggers log);
+/// Opens an order on Raft, which numbers the messages as they are committed. Raft always needs a majority, so it
+/// ignores majority_gate and quorum_acks. @throws as raft::node::open().
+awaitable<std::unique_ptr<order>> open_raft_order(real::env& env, order_options options, order_listener& to,
+                                                  loggers log);
 
 }  // namespace lockstep::chat

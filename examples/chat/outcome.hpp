@@ -1,7 +1,7 @@
-// What became of something that was said. Plain data.
+// The outcome of sending a message. Plain data.
 #pragma once
 
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <cstdint>
 #include <string>
@@ -11,14 +11,14 @@ namespace lockstep::chat {
 struct outcome {
   enum class fate : std::uint8_t {
     ordered,
-    not_ordered,  ///< and never will be: it had not been sent when the client lost patience
-    unknown,      ///< it may be or not: the nodes have forgotten this client while its answer was on the way
-    refused,      ///< not ordered: the nodes take no such text
-    taken_back,   ///< it was ordered, and is not any more (only without quorum acks)
+    not_ordered,  ///< final: it was still unsent when the client gave up
+    unknown,      ///< the nodes forgot this client before it got its answer
+    refused,      ///< not ordered: the nodes reject this text
+    truncated,    ///< it was ordered and then removed (only without quorum acks)
   };
   fate is = fate::ordered;
-  index_t number = 0;  ///< ordered, taken_back: its place; 0 when no node remembers it
-  std::string why{};   ///< refused: the node's words
+  index_t number = 0;  ///< ordered, truncated: its place; 0 when no node remembers it
+  std::string why{};   ///< refused: the node's reason
 };
 
 }  // namespace lockstep::chat

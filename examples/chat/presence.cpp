@@ -7,7 +7,7 @@
 namespace lockstep::chat {
 
 presence::presence(real::env& env, mesh& nodes, std::function<void()> on_change)
-    : nodes_(nodes), on_change_(std::move(on_change)), news_(env.get_executor()), pause_(env) {
+    : nodes_(nodes), on_change_(std::move(on_change)), update_due_(env.get_executor()), pause_(env) {
   nodes.on(presence_kind, [this](node_id from, const frame_view& frame) -> awaitable<void> {
     field_reader clients(frame.payload);
     std::set<std::uint64_t> there;
@@ -28,19 +28,19 @@ presence::presence(real::env& env, mesh& nodes, std::function<void()> on_change)
 }
 
 void presence::changed(bool here) {
-  has_news_ = true;
-  has_news_of_here_ = has_news_of_here_ || here;
-  news_.notify_all();
+  has_changed_ = true;
+  has_changed_here_ = has_changed_here_ || here;
+  update_due_.notify_all();
 }
 
 awaitable<void> presence::run() {
   for (;;) {
-    if (!has_news_) {
-      if (const std::error_code ec = co_await news_.wait()) co_return;
+    if (!has_changed_) {
+      if (const std::error_code ec = co_await update_due_.wait()) co_return;
       continue;
     }
-    has_news_ = false;
-    if (std::exchange(has_news_of_here_, false)) {
+    has_changed_ = false;
+    if (std::exchange(has_changed_here_, false)) {
       for (const mesh_peer& each : nodes_.status()) tell(each.id);
     }
     on_change_();
@@ -55,7 +55,7 @@ void presence::tell(node_id to) {
   for (const std::uint64_t each : here_) {
     if (std::exchange(last, each) != each) field_writer(clients).number(each);
   }
-  // A node without a connection is told when it has one.
+  // A disconnected node gets the list when it reconnects.
   (void)nodes_.post(to, presence_kind, 0, clients.view());
 }
 

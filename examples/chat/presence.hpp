@@ -1,9 +1,9 @@
-// presence: which clients are connected, at whatever node. Each node tells the others of its own.
+// presence: tracks the clients of all nodes. Each node sends its own list to the others.
 #pragma once
 
 #include "chat/protocol.hpp"
 
-#include <lockstep/core/wait_list.hpp>
+#include <lockstep/async/wait_list.hpp>
 #include <lockstep/env/real.hpp>
 #include <lockstep/rpc/mesh.hpp>
 
@@ -14,13 +14,13 @@
 
 namespace lockstep::chat {
 
-/// What it sends over the mesh: | client u64 | each of those that are connected here.
+/// The kind of its mesh frames, which hold a u64 for each client that is connected to the sender.
 inline constexpr std::uint8_t presence_kind = 16;
 
-/// However many come and go at once, it tells of them a few times a second. Thread safety: none.
+/// Sends at most a few updates a second, however many clients come and go. Thread safety: none.
 class presence {
  public:
-  /// A client is here as long as one of these is.
+  /// A client counts as connected while a visit for it exists.
   class visit {
    public:
     visit(presence& at, std::uint64_t client) : at_(at), client_(client) {
@@ -43,10 +43,10 @@ class presence {
   presence(real::env& env, mesh& nodes, std::function<void()> on_change);
   presence(const presence&) = delete;
 
-  /// Tells, until it is cancelled.
+  /// Sends updates until it is cancelled.
   awaitable<void> run();
 
-  /// The first `most`, by id and without doubles.
+  /// Returns the first `most` clients, sorted by id and without duplicates.
   [[nodiscard]] std::vector<client_status> clients(std::size_t most) const;
 
  private:
@@ -57,9 +57,9 @@ class presence {
   const std::function<void()> on_change_;
   std::multiset<std::uint64_t> here_;  // a client may have several connections
   std::map<node_id, std::set<std::uint64_t>> elsewhere_;
-  bool has_news_ = false;
-  bool has_news_of_here_ = false;
-  wait_list news_;
+  bool has_changed_ = false;
+  bool has_changed_here_ = false;
+  wait_list update_due_;
   real::env::timer pause_;
 };
 

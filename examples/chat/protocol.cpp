@@ -3,7 +3,7 @@
 namespace lockstep::chat {
 namespace {
 
-enum class event_kind : std::uint8_t { said = 1, taken_back = 2, status = 3 };
+enum class event_kind : std::uint8_t { ordered_message = 1, truncated = 2, status = 3 };
 
 template <class T>
 std::optional<T> if_complete(const field_reader& from, T found) {
@@ -35,16 +35,16 @@ node_status read_status(field_reader& from) {
 
 }  // namespace
 
-byte_buffer encode(const line& of) {
+byte_buffer encode(const message& of) {
   byte_buffer bytes;
   field_writer(bytes).number(of.client);
   bytes.append(as_bytes(of.text));
   return bytes;
 }
 
-std::optional<line> decode_line(bytes_view payload) {
+std::optional<message> decode_message(bytes_view payload) {
   field_reader from(payload);
-  line found;
+  message found;
   found.client = from.number<std::uint64_t>();
   found.text = as_text(from.rest());
   return if_complete(from, found);
@@ -127,11 +127,11 @@ std::optional<std::vector<client_status>> decode_clients(bytes_view bytes) {
 
 void encode_event(byte_buffer& to, const event& of) {
   field_writer write(to);
-  if (const said* const message = std::get_if<said>(&of)) {
-    write.number(static_cast<std::uint8_t>(event_kind::said)).at(message->at).number(message->time_ns);
-    write.number(message->what.client).text(message->what.text);
-  } else if (const taken_back* const back = std::get_if<taken_back>(&of)) {
-    write.number(static_cast<std::uint8_t>(event_kind::taken_back)).number(back->keep);
+  if (const ordered_message* const ordered = std::get_if<ordered_message>(&of)) {
+    write.number(static_cast<std::uint8_t>(event_kind::ordered_message)).at(ordered->at).number(ordered->time_ns);
+    write.number(ordered->content.client).text(ordered->content.text);
+  } else if (const truncated* const back = std::get_if<truncated>(&of)) {
+    write.number(static_cast<std::uint8_t>(event_kind::truncated)).number(back->keep);
   } else {
     write.number(static_cast<std::uint8_t>(event_kind::status));
     encode(to, std::get<node_status>(of));
@@ -143,15 +143,15 @@ std::optional<std::vector<event>> decode_events(bytes_view item) {
   field_reader from(item);
   while (from.good() && from.left() != 0) {
     const auto kind = static_cast<event_kind>(from.number<std::uint8_t>());
-    if (kind == event_kind::said) {
-      said message;
-      message.at = from.at();
-      message.time_ns = from.number<std::uint64_t>();
-      message.what.client = from.number<std::uint64_t>();
-      message.what.text = from.text();
-      found.emplace_back(message);
-    } else if (kind == event_kind::taken_back) {
-      found.emplace_back(taken_back{from.number<std::uint64_t>()});
+    if (kind == event_kind::ordered_message) {
+      ordered_message ordered;
+      ordered.at = from.at();
+      ordered.time_ns = from.number<std::uint64_t>();
+      ordered.content.client = from.number<std::uint64_t>();
+      ordered.content.text = from.text();
+      found.emplace_back(ordered);
+    } else if (kind == event_kind::truncated) {
+      found.emplace_back(truncated{from.number<std::uint64_t>()});
     } else if (kind == event_kind::status) {
       found.emplace_back(read_status(from));
     } else {

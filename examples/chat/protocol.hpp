@@ -1,10 +1,13 @@
-// What a client says to a node, over rpc with the purpose "chat" and the cluster "chat". Pure.
+// The protocol between a client and a node: rpc with the purpose "chat" and the cluster "chat". Pure.
+//
+// A client sends a `message`. Listeners receive it with its number as an `ordered_message`. Nodes keep it as a
+// `stored_message` (record.hpp).
 //
 //   status   no arguments; the reply is a node_status
 //   submit   a message of a sequencer::session; the reply is a sequencer::answer, also when it is not ordered now
 //   people   no arguments; the reply is all clients that are connected, each as | id u64 | node u64 |
-//   listen   a stream: | client u64 | from u64 |; its items hold one event or more: what was said from number `from` on
-//            (0: from now on), and what becomes of the cluster. The client counts as connected while the stream lasts.
+//   listen   a stream: | client u64 | from u64 |; its items hold one event or more: the messages from number `from` on
+//            (0: from now on), and changes of the cluster. The client counts as connected while the stream lasts.
 //
 //   submission   | sender u64 | n u64 | since_ns u64 | client u64 | text, up to the end |
 //   answer       | sender u64 | n u64 | status u8 | number u64 |
@@ -13,21 +16,21 @@
 //                | u8 3 | node_status |
 //   text         | length u32 | that many bytes of UTF-8 |           integers are little-endian
 //
-// A client, on any node, and again on another one when the connection ends:
+// A client works like this with any node, and continues with another one when the connection ends:
 //
 //   const node_status here = …status…;
-//   sequencer::session mine(random_number, here.log_time_ns);    // once in a client's life, not once a connection
-//   mine.say(encode(line{101, "Hello"}).view());
+//   sequencer::session mine(random_number, here.log_time_ns);    // once per client, not once per connection
+//   mine.say(encode(message{101, "Hello"}).view());
 //   while (const auto next = mine.next(now)) …submit, encode(*next)…;     // side by side, in this order
 //   if (const auto done = mine.heard(*decode_answer(reply), now)) …"✓ seq=" done->index…;
 //   mine.reconnected();                                          // each is ordered once, however often it is submitted
 //
-// The client id (101) is a name that people see. Who is one client to the order is the session's sender.
+// The client id (101) is only a display name. The order identifies a client by the sender of its session.
 #pragma once
 
-#include <lockstep/core/bytes.hpp>
-#include <lockstep/core/fields.hpp>
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/bytes.hpp>
+#include <lockstep/base/fields.hpp>
+#include <lockstep/base/ids.hpp>
 #include <lockstep/sequencer/message.hpp>
 
 #include <cstdint>
@@ -41,7 +44,7 @@ namespace lockstep::chat {
 
 inline constexpr const char* cluster_name = "chat";
 inline constexpr const char* client_purpose = "chat";
-/// The same service, for a question or two: also when the node has as many clients as it takes.
+/// The same service for short requests. It is available even when the node has reached its client limit.
 inline constexpr const char* question_purpose = "question";
 
 enum method : std::uint32_t {
@@ -49,23 +52,23 @@ enum method : std::uint32_t {
   submit_method,
   listen_method,
   people_method,     ///< not on older nodes
-  introduce_method,  ///< between nodes, likewise: see neighbours.hpp
+  introduce_method,  ///< between nodes, and not on older ones: see neighbours.hpp
 };
 
-/// What a handler refuses with: rpc_status::remote_code().
+/// The error codes of the handlers; see rpc_status::remote_code().
 enum refused : std::uint32_t {
   refused_malformed = 1,
   refused_too_long = 2,  ///< more than max_text_bytes
-  /// submit: the outcome is not known yet. As no answer at all: the session submits it again.
+  /// submit: the outcome is not known yet. The session retries, as it does after a timeout.
   refused_unknown = 3,
 };
 
 inline constexpr std::size_t max_text_bytes = 16 << 10;
-/// So that news of somebody who comes or goes stays small, however many there are.
+/// Keeps status updates small, however many clients there are.
 inline constexpr std::size_t most_listed_clients = 50;
 
-/// What somebody says. It is the payload of a message in the order.
-struct line {
+/// A chat message as its client sends it: the payload of a submission.
+struct message {
   std::uint64_t client = 0;
   std::string_view text;  ///< not owned
 };
@@ -73,7 +76,7 @@ struct line {
 struct member_status {
   node_id id = 0;
   std::string where;       ///< "127.0.0.1:5001", for its clients too
-  bool connected = false;  ///< to the node that says this; also that node itself
+  bool connected = false;  ///< to the reporting node; true for that node itself
 };
 
 struct client_status {
@@ -88,34 +91,34 @@ struct node_status {
   node_id node = 0;
   node_id leader = 0;             ///< 0: none is known
   epoch_t term = 0;               ///< the leader's
-  position last;                  ///< of the last message delivered here; where it is equal, all before it is
+  position last;                  ///< the last delivered message; equal positions imply equal histories
   std::uint64_t log_time_ns = 0;  ///< for a sequencer::session that begins now
-  std::string trouble;            ///< why messages are not ordered now, for people; empty: they are
+  std::string trouble;            ///< why messages are not ordered now, human-readable; or empty
   std::vector<member_status> members;
-  /// Who is connected, at whatever node: the first of them by id, most_listed_clients at most.
+  /// The clients of all nodes, sorted by id; at most most_listed_clients.
   std::vector<client_status> clients;
 };
 
-/// Events of listen. Texts are views into the item.
-struct said {
+/// A message with its place in the order: an event of listen. Its text is a view into the item.
+struct ordered_message {
   position at;                ///< at.index is its number: seq
   std::uint64_t time_ns = 0;  ///< wall clock of the leader that numbered it
-  line what;
+  message content;
 };
-/// The messages behind number `keep` are not in the order any more, others come in their places. Not with quorum acks.
-struct taken_back {
+/// The messages after number `keep` have left the order, and others replace them. Never sent with quorum acks.
+struct truncated {
   index_t keep = 0;
 };
-using event = std::variant<said, taken_back, node_status>;
+using event = std::variant<ordered_message, truncated, node_status>;
 
 struct listen_request {
   std::uint64_t client = 0;  ///< 0: does not count as a connected client
   index_t from = 0;
 };
 
-/// As the payload of a submission.
-byte_buffer encode(const line& of);
-std::optional<line> decode_line(bytes_view payload);
+/// Encodes the payload of a submission.
+byte_buffer encode(const message& of);
+std::optional<message> decode_message(bytes_view payload);
 
 void encode(byte_buffer& to, const sequencer::submission& of);
 /// @return a view into `bytes`.

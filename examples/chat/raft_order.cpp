@@ -5,7 +5,8 @@
 
 #include "common/output.hpp"
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/gate.hpp>
+#include <lockstep/async/task_group.hpp>
 #include <lockstep/raft/mesh_member.hpp>
 
 #include <fmt/format.h>
@@ -25,15 +26,16 @@ class raft_order final : public order {
  public:
   using member_type = raft::mesh_member<numbering>;
 
-  raft_order(real::env& env, order_options options, audience& to, loggers log)
+  raft_order(real::env& env, order_options options, order_listener& to, loggers log)
       : env_(env),
         options_(std::move(options)),
-        audience_(to),
+        listener_(to),
         log_(std::move(log)),
         numbering_(to, log_.ordering),
         heartbeat_(env) {}
 
-  static awaitable<std::unique_ptr<order>> open(real::env& env, order_options options, audience& to, loggers log) {
+  static awaitable<std::unique_ptr<order>> open(real::env& env, order_options options, order_listener& to,
+                                                loggers log) {
     auto made = std::make_unique<raft_order>(env, std::move(options), to, std::move(log));
     co_await made->open_member();
     std::unique_ptr<order> opened = std::move(made);
@@ -49,14 +51,15 @@ class raft_order final : public order {
     task_group running(env_.get_executor());
     running.spawn(member_->run());
     running.spawn(observe());
-    if (log_.failure->should_log(spdlog::level::debug)) running.spawn(tell_heartbeats());
+    if (log_.failure->should_log(spdlog::level::debug)) running.spawn(log_heartbeats());
     co_await running.join_passing_cancellation();
   }
 
   awaitable<void> close() override {
-    closing_ = true;
+    gate_.close();
     heartbeat_.cancel();
     co_await member_->close();
+    co_await gate_.join();
   }
 
   awaitable<std::optional<sequencer::answer>> submit(sequencer::submission of, duration limit) override {
@@ -69,8 +72,8 @@ class raft_order final : public order {
     co_return told;
   }
 
-  [[nodiscard]] std::vector<record> read(index_t first, std::size_t max_bytes) override {
-    // What it reads is applied, and changes no more; reading it remembers places in its files.
+  [[nodiscard]] std::vector<stored_message> read(index_t first, std::size_t max_bytes) override {
+    // The applied records no longer change. Reading needs a mutable log only to cache file offsets.
     return numbering_.read(const_cast<append_log&>(member_->node().log()), first, max_bytes);
   }
   [[nodiscard]] index_t loaded() const override { return loaded_; }
@@ -89,19 +92,19 @@ class raft_order final : public order {
     with.directory = options_.directory + "/raft";
     for (const auto& [id, where] : options_.members) with.members[id] = where.to_string();
     with.snapshot_after_bytes = 0;
-    with.log_time_follows_calendar = true;  // people read the times of messages
+    with.log_time_follows_calendar = true;  // users see the times of messages
     with.log.sync = options_.sync;
     member_ = co_await member_type::open(env_, std::move(with), numbering_);
     member_->on_request(std::bind_front(&raft_order::propose, this));
     nodes().on_event([this](const mesh_event& what) {
       if (what.is == mesh_event::what::unreachable) log_.node->warn("{}", examples::escape(what.text));
     });
-    // What the log does not have any more, or never had, is not in its order.
+    // Messages that the log lacks are not in its order.
     if (member_->node().log().last().index < options_.has.index)
-      audience_.begin_again(std::filesystem::exists(options_.directory + "/order"));
+      listener_.begin_again(std::filesystem::exists(options_.directory + "/order"));
     else
       loaded_ = options_.has.index;
-    // How many there are is known when all of them were applied again.
+    // The number of messages is known only after the log has been replayed.
     if (loaded_ == 0 && member_->node().log().last().index != 0) {
       log_.storage->info("Reading the messages from the log");
     } else {
@@ -128,9 +131,10 @@ class raft_order final : public order {
     }
   }
 
-  // Raft does not tell of each: these are what has come and gone since the last time.
-  awaitable<void> tell_heartbeats() {
-    while (!closing_) {
+  // Raft does not report single heartbeats, so this logs those sent and received since the last check.
+  awaitable<void> log_heartbeats() {
+    const gate::holder inside(gate_);
+    while (!gate_.is_closed()) {
       heartbeat_.expires_after(options_.heartbeat_interval);
       if (const std::error_code ec = co_await heartbeat_.wait()) co_return;
       const raft::node_status now = member_->node().status();
@@ -146,10 +150,10 @@ class raft_order final : public order {
 
   awaitable<void> observe() {
     node_id leads = 0;
-    epoch_t stands_for = 0;
+    epoch_t campaign_term = 0;
     for (;;) {
       const auto& core = member_->node().core();
-      if (core.role() == raft::role::candidate && std::exchange(stands_for, core.term()) != core.term()) {
+      if (core.role() == raft::role::candidate && std::exchange(campaign_term, core.term()) != core.term()) {
         log_.election->info("Starting election for term {}", core.term());
       }
       if (core.leader() != leads) {
@@ -163,7 +167,7 @@ class raft_order final : public order {
           if (!takes_part_) log_.ordering->info("Requesting catch-up from seq_no={}", loaded_);
         }
         takes_part_ = takes_part_ || leads != 0;
-        audience_.status_changed();
+        listener_.status_changed();
       }
       if (const std::error_code ec = co_await member_->node().changed(env_.now() + 10s)) co_return;
     }
@@ -171,19 +175,20 @@ class raft_order final : public order {
 
   real::env& env_;
   const order_options options_;
-  audience& audience_;
+  order_listener& listener_;
   const loggers log_;
   numbering numbering_;
   std::unique_ptr<member_type> member_;
   real::env::timer heartbeat_;
   index_t loaded_ = 0;
   bool takes_part_ = false;
-  bool closing_ = false;
+  gate gate_{env_.get_executor()};
 };
 
 }  // namespace
 
-awaitable<std::unique_ptr<order>> open_raft_order(real::env& env, order_options options, audience& to, loggers log) {
+awaitable<std::unique_ptr<order>> open_raft_order(real::env& env, order_options options, order_listener& to,
+                                                  loggers log) {
   return raft_order::open(env, std::move(options), to, std::move(log));
 }
 

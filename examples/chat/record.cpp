@@ -4,7 +4,7 @@
 
 #include "common/output.hpp"
 
-#include <lockstep/core/checksum.hpp>
+#include <lockstep/base/checksum.hpp>
 #include <lockstep/log/codec.hpp>
 
 #include <fmt/chrono.h>
@@ -42,7 +42,7 @@ std::optional<std::uint64_t> parse_time(const std::string& text) {
   return static_cast<std::uint64_t>(::timegm(&utc)) * second_ns + rest_ns;
 }
 
-/// Reads lines just as append_json() writes them, in a tenth of the time that it takes a parser of JSON.
+/// Reads lines in exactly the form that append_json() writes, ten times faster than a JSON parser.
 class line_scanner {
  public:
   explicit line_scanner(std::string_view line) : rest_(line) {}
@@ -88,7 +88,7 @@ class line_scanner {
     const auto days = std::chrono::sys_days(date).time_since_epoch().count();
     return (static_cast<std::uint64_t>(days) * 86'400 + seconds) * second_ns + rest_ns;
   }
-  /// One without escapes, up to its closing quote.
+  /// Reads a string without escapes, up to its closing quote.
   std::string text() {
     const std::size_t end = rest_.find_first_of("\"\\");
     good_ = good_ && end != std::string_view::npos && rest_[end] == '"';
@@ -104,9 +104,9 @@ class line_scanner {
   bool good_ = true;
 };
 
-std::optional<record> parse_plain_line(std::string_view line) {
+std::optional<stored_message> parse_plain_line(std::string_view line) {
   line_scanner from(line);
-  record found;
+  stored_message found;
   from.skip("{\"seq\":");
   found.at.index = from.number();
   from.skip(",\"term\":");
@@ -135,8 +135,8 @@ std::optional<std::uint64_t> parse_hex(const std::string& text) {
   return value;
 }
 
-/// As a string of JSON, in which everything that a terminal would obey or hide is \uXXXX. What is no UTF-8 was refused
-/// when it was submitted.
+/// Returns a JSON string in which characters that a terminal would obey or hide are `\uXXXX`. Invalid UTF-8 was already
+/// rejected at submission.
 std::string quoted(const std::string& text) {
   const auto dump = [](std::string_view of, bool as_ascii) {
     return nlohmann::json(of).dump(-1, ' ', as_ascii, nlohmann::json::error_handler_t::replace);
@@ -162,19 +162,19 @@ std::string quoted(const std::string& text) {
 
 }  // namespace
 
-record to_record(const position& at, const sequencer::entry& of) {
-  const line said = decode_line(of.payload).value_or(line{0, as_text(of.payload)});
-  record made;
+stored_message to_stored_message(const position& at, const sequencer::entry& of) {
+  const message content = decode_message(of.payload).value_or(message{0, as_text(of.payload)});
+  stored_message made;
   made.at = at;
   made.time_ns = of.time_ns;
-  made.client = said.client;
-  made.text = said.text;
+  made.client = content.client;
+  made.text = content.text;
   made.sender = of.sender;
   made.n = of.n;
   return made;
 }
 
-std::uint64_t chain_of(const position& before, const record& of) {
+std::uint64_t chain_of(const position& before, const stored_message& of) {
   sequencer::entry head;
   head.sender = of.sender;
   head.n = of.n;
@@ -188,7 +188,7 @@ std::uint64_t chain_of(const position& before, const record& of) {
                           xxh3_64(payload.view()));
 }
 
-void append_json(std::string& to, const record& of) {
+void append_json(std::string& to, const stored_message& of) {
   fmt::format_to(
       std::back_inserter(to),
       R"({{"seq":{},"term":{},"time":"{}","client":{},"text":{},"sender":"{:016x}","n":{},"chain":"{:016x}"}})"
@@ -196,9 +196,9 @@ void append_json(std::string& to, const record& of) {
       of.at.index, of.at.epoch, format_time(of.time_ns), of.client, quoted(of.text), of.sender, of.n, of.at.chain);
 }
 
-void save_records(const std::string& path, const std::vector<record>& of) {
+void save_messages(const std::string& path, const std::vector<stored_message>& of) {
   std::string lines;
-  for (const record& each : of) append_json(lines, each);
+  for (const stored_message& each : of) append_json(lines, each);
   const int file = ::open(path.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0644);
   const off_t before = file < 0 ? -1 : ::lseek(file, 0, SEEK_END);
   bool is_saved = before >= 0;
@@ -214,9 +214,9 @@ void save_records(const std::string& path, const std::vector<record>& of) {
   if (!is_saved) throw std::system_error(error, std::generic_category(), "cannot save messages in " + path);
 }
 
-std::optional<record> parse_json(std::string_view line) {
-  if (std::optional<record> plain = parse_plain_line(line)) return plain;
-  record found;
+std::optional<stored_message> parse_json(std::string_view line) {
+  if (std::optional<stored_message> plain = parse_plain_line(line)) return plain;
+  stored_message found;
   try {
     const nlohmann::json from = nlohmann::json::parse(line);
     found.at.index = from.at("seq").get<std::uint64_t>();

@@ -5,7 +5,7 @@
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
 
 #include <fmt/format.h>
 #include <spdlog/spdlog.h>
@@ -34,17 +34,17 @@ class borrowed_bytes {
   const std::size_t bytes_;
 };
 
-event to_event(const record& of) { return said{of.at, of.time_ns, line{of.client, of.text}}; }
+event to_event(const stored_message& of) { return ordered_message{of.at, of.time_ns, message{of.client, of.text}}; }
 
 }  // namespace
 
 room::room(real::env& env, transcript& written)
     : env_(env),
-      written_(written),
+      transcript_(written),
       last_(written.last()),
-      looking_(env),
+      file_check_timer_(env),
       running_(env.get_executor()),
-      news_(env.get_executor()) {
+      has_work_(env.get_executor()) {
   service_.on(status_method, [this](const rpc_request& in, rpc_reply& out) { return answer_status(in, out); });
   service_.on(people_method, [this](const rpc_request& in, rpc_reply& out) { return answer_people(in, out); });
   service_.on(submit_method, [this](const rpc_request& in, rpc_reply& out) { return answer_submit(in, out); });
@@ -55,43 +55,43 @@ room::room(real::env& env, transcript& written)
 void room::open(order& by, const order_options& options) {
   order_ = &by;
   members_ = options.members;
-  const bool is_written_anew = last_.index == 0 || written_.dropped() != 0;
-  if (is_written_anew) shown_ = by.loaded();
+  const bool is_rewritten = last_.index == 0 || transcript_.dropped() != 0;
+  if (is_rewritten) shown_ = by.loaded();
   presence_.emplace(env_, by.nodes(), [this] { status_changed(); });
 }
 
-// --- what is delivered --------------------------------------------------------------------------------------------
+// --- delivery
 
 void room::print(const std::function<void()>& write) {
   if (!has_reader_) return;
-  std::string why = "Nobody reads standard output any more";
+  std::string why = "Standard output was closed";
   try {
     return write();
-  } catch (const examples::exit_error&) {  // as `| head` does
+  } catch (const examples::exit_error&) {  // the reader has gone, as with `| head`
   } catch (const std::system_error& error) {
-    why = "Standard output takes nothing any more: " + error.code().message();
+    why = "Cannot write to standard output: " + error.code().message();
   }
   has_reader_ = false;
-  (void)std::freopen("/dev/null", "w", stdout);  // what it still holds would fail again at the end
-  spdlog::warn("{}; messages go on in {}", why, written_.path());
+  (void)std::freopen("/dev/null", "w", stdout);  // or flushing its buffer would fail again at exit
+  spdlog::warn("{}; messages are still written to {}", why, transcript_.path());
 }
 
-void room::deliver(const record& next) {
+void room::deliver(const stored_message& next) {
   if (next.at.index <= last_.index) {
-    const bool is_other = next.at.index == last_.index ? next.at != last_ : written_.has_other(next.at);
+    const bool is_other = next.at.index == last_.index ? next.at != last_ : transcript_.has_other(next.at);
     if (!is_other) {
-      if (next.at.index == last_.index) news_.notify_all();  // whoever waits for old messages can have them
+      if (next.at.index == last_.index) has_work_.notify_all();  // listeners can read old messages now
       return;
     }
-    take_back({0, next.at.index - 1, 0});
+    truncate({0, next.at.index - 1, 0});
   }
   if (next.at.index > shown_) {
     print([&next] {
       examples::write_out(fmt::format("[seq={}] node_{}: {}\n", next.at.index, next.client, printable(next.text)));
     });
   }
-  // Otherwise it is behind, and write_down() adds this too.
-  if (written_.last().index + 1 == next.at.index) written_.append(next);
+  // If the transcript lags, update_transcript() adds this message later.
+  if (transcript_.last().index + 1 == next.at.index) transcript_.append(next);
   last_ = next.at;
   byte_buffer bytes;
   encode_event(bytes, to_event(next));
@@ -102,88 +102,90 @@ void room::deliver(const record& next) {
     recent_bytes_ -= recent_.front().size();
     recent_.pop_front();
   }
-  news_.notify_all();
+  has_work_.notify_all();
 }
 
-void room::take_back(const position& keep) {
+void room::truncate(const position& keep) {
   if (keep.index >= last_.index) return;
-  written_.take_back(keep.index);
+  transcript_.truncate(keep.index);
   last_ = keep;
   shown_ = 0;
   recent_.clear();
   recent_bytes_ = 0;
   for (listener* const each : listeners_) {
     if (each->next <= keep.index + 1) continue;
-    each->taken_back = std::min(each->taken_back.value_or(keep.index), keep.index);
+    each->truncated = std::min(each->truncated.value_or(keep.index), keep.index);
     each->next = keep.index + 1;
   }
-  news_.notify_all();
+  has_work_.notify_all();
 }
 
 void room::begin_again(bool elsewhere) {
-  const index_t had = written_.last().index;
+  const index_t had = transcript_.last().index;
   if (had != 0 && !elsewhere) {
-    const std::string kept = written_.set_aside();
-    spdlog::warn("{} messages are in {} and not in this node's log: they are kept in {}", had, written_.path(), kept);
+    const std::string kept = transcript_.set_aside();
+    spdlog::warn("{} messages are in {} and not in this node's log: they are kept in {}", had, transcript_.path(),
+                 kept);
   }
-  take_back({});
+  truncate({});
 }
 
 void room::status_changed() {
   ++status_version_;
-  news_.notify_all();
+  has_work_.notify_all();
 }
 
 awaitable<void> room::run() {
   running_.spawn(write());
-  running_.spawn(look_at_file());
+  running_.spawn(request_file_checks());
   running_.spawn(presence_->run());
   co_await running_.join_passing_cancellation();
 }
 
-// What was delivered in one turn of the loop is written at once.
+// Writes all messages that were delivered in one turn of the event loop together.
 awaitable<void> room::write() {
   for (std::error_code ended; !ended; print(examples::flush_out)) {
-    ended = co_await news_.wait();
-    if (!ended) co_await write_down();
+    ended = co_await has_work_.wait();
+    if (!ended) co_await update_transcript();
   }
-  (void)written_.flush();  // the next start adds what found no room
+  (void)transcript_.flush();  // if this fails, the next start adds the rest
 }
 
-awaitable<void> room::look_at_file() {
+awaitable<void> room::request_file_checks() {
   for (;;) {
-    looking_.expires_after(1s);
-    if (const std::error_code ec = co_await looking_.wait()) co_return;
-    looks_ = true;
-    news_.notify_all();
+    file_check_timer_.expires_after(1s);
+    if (const std::error_code ec = co_await file_check_timer_.wait()) co_return;
+    file_check_due_ = true;
+    has_work_.notify_all();
   }
 }
 
-awaitable<void> room::write_down() {
-  const bool looks = std::exchange(looks_, false);
-  if (lacks_room_ && !looks) co_return;
+awaitable<void> room::update_transcript() {
+  const bool check_file = std::exchange(file_check_due_, false);
+  if (write_failed_ && !check_file) co_return;
   std::error_code failed;
   std::string changed;
-  if (looks && !written_.is_intact(failed))
-    changed = "was removed, emptied or changed by somebody else, and is written anew";
-  if (!failed) failed = written_.flush();
-  while (!failed && written_.last().index < last_.index) {
+  if (check_file && !transcript_.is_intact(failed))
+    changed = "was removed, emptied or changed by another process, and is rewritten";
+  if (!failed) failed = transcript_.flush();
+  while (!failed && transcript_.last().index < last_.index) {
     constexpr std::size_t some = 256 << 10;
-    const std::vector<record> missing = order_->read(written_.last().index + 1, some);
+    const std::vector<stored_message> missing = order_->read(transcript_.last().index + 1, some);
     if (missing.empty()) break;  // the log is being read
-    for (const record& each : missing) written_.append(each);
-    failed = written_.flush();
-    co_await asio::post(env_.get_executor(), use_awaitable);  // others have their turn
+    for (const stored_message& each : missing) transcript_.append(each);
+    failed = transcript_.flush();
+    co_await asio::post(env_.get_executor(), use_awaitable);  // lets other coroutines run
   }
-  lacks_room_ = static_cast<bool>(failed);
+  write_failed_ = static_cast<bool>(failed);
   if (failed)
-    changed = "cannot be written: " + failed.message() + ". The messages are in the log, and come here when they can";
-  tell_of_file(changed);
+    changed = "cannot be written: " + failed.message() +
+              ". The messages are in the log, and are added when writing works again";
+  report_file_trouble(changed);
 }
 
-void room::tell_of_file(const std::string& trouble) {
+void room::report_file_trouble(const std::string& trouble) {
   if (trouble == file_trouble_) return;
-  if (!trouble.empty()) spdlog::warn("{} {}", written_.path(), trouble);
+  if (!trouble.empty()) spdlog::warn("{} {}", transcript_.path(), trouble);
   file_trouble_ = trouble;
 }
 
@@ -192,7 +194,7 @@ void room::fail(std::string why) {
   status_changed();
 }
 
-// --- what clients ask ---------------------------------------------------------------------------------------------
+// --- requests
 
 node_status room::status() const {
   node_status now;
@@ -221,29 +223,29 @@ awaitable<void> room::answer_people(const rpc_request& /*in*/, rpc_reply& out) {
 
 awaitable<void> room::answer_submit(const rpc_request& in, rpc_reply& out) {
   const std::optional<sequencer::submission> asked = decode_submission(in.arguments);
-  const std::optional<line> said = asked ? decode_line(asked->payload) : std::nullopt;
-  if (!said || !examples::json_bytes(said->text).is_string()) {
+  const std::optional<message> content = asked ? decode_message(asked->payload) : std::nullopt;
+  if (!content || !examples::json_bytes(content->text).is_string()) {
     co_return out.fail(refused_malformed, "a message is a client and UTF-8 text");
   }
-  if (said->text.size() > max_text_bytes) {
+  if (content->text.size() > max_text_bytes) {
     co_return out.fail(refused_too_long, fmt::format("a message has at most {} bytes", max_text_bytes));
   }
   if (!failure_.empty()) co_return out.fail(refused_unknown, failure_);
-  const std::size_t bytes = said->text.size() + 1024;  // and what it takes to wait
+  const std::size_t bytes = content->text.size() + 1024;  // with the overhead of a waiting request
   if (waiting_bytes_ + bytes > most_waiting_bytes) {
-    tell_of_overload();
+    report_overload();
     encode(out.body(), sequencer::answer{asked->sender, asked->n, sequencer::submit_status::overloaded, 0});
     co_return;
   }
   const borrowed_bytes waits(waiting_bytes_, bytes);
   const std::optional<sequencer::answer> done = co_await order_->submit(*asked, 2s);
-  if (!done) co_return out.fail(refused_unknown, "nobody has said yet whether it is ordered");
+  if (!done) co_return out.fail(refused_unknown, "it is not known yet whether the message is ordered");
   encode(out.body(), *done);
 }
 
-void room::tell_of_overload() {
-  if (env_.now() < overload_told_ + 10s) return;
-  overload_told_ = env_.now();
+void room::report_overload() {
+  if (env_.now() < overload_reported_ + 10s) return;
+  overload_reported_ = env_.now();
   spdlog::warn("Messages of {} MiB wait for their place in the order: this node takes no more for the moment",
                most_waiting_bytes >> 20);
 }
@@ -258,23 +260,23 @@ awaitable<void> room::answer_listen(const rpc_request& in, rpc_item_writer& out)
   for (;;) {
     if (!failure_.empty()) throw rpc_error(refused_unknown, failure_);
     item.clear();
-    add_news(self, item);
+    add_events(self, item);
     if (!item.empty()) {
       co_await out.write(item.view());
-    } else if (const std::error_code ec = co_await news_.wait()) {
+    } else if (const std::error_code ec = co_await has_work_.wait()) {
       throw std::system_error(ec);
     }
   }
 }
 
-void room::add_news(listener& to, byte_buffer& item) {
-  if (to.taken_back) encode_event(item, taken_back{*std::exchange(to.taken_back, std::nullopt)});
+void room::add_events(listener& to, byte_buffer& item) {
+  if (to.truncated) encode_event(item, truncated{*std::exchange(to.truncated, std::nullopt)});
   if (std::exchange(to.status_seen, status_version_) != status_version_) encode_event(item, status());
   constexpr std::size_t enough = 64 << 10;
   const index_t last = last_.index;
   const index_t oldest = last + 1 - recent_.size();
   if (to.next < oldest) {
-    for (const record& each : order_->read(to.next, enough)) {
+    for (const stored_message& each : order_->read(to.next, enough)) {
       encode_event(item, to_event(each));
       to.next = each.at.index + 1;
     }

@@ -1,4 +1,7 @@
-// room: where the clients of a node are. It shows, writes down and hands on what is delivered, and takes what they say.
+// room: serves the clients of a node. It submits their messages, and prints, stores and forwards the delivered ones.
+//
+// A message goes from answer_submit() to order::submit(). The order then calls deliver() on every node, which wakes
+// answer_listen() for each client and write() for the transcript.
 #pragma once
 
 #include "chat/order.hpp"
@@ -6,8 +9,8 @@
 #include "chat/protocol.hpp"
 #include "chat/transcript.hpp"
 
-#include <lockstep/core/task_group.hpp>
-#include <lockstep/core/wait_list.hpp>
+#include <lockstep/async/task_group.hpp>
+#include <lockstep/async/wait_list.hpp>
 #include <lockstep/rpc/service.hpp>
 
 #include <cstdint>
@@ -22,39 +25,39 @@
 namespace lockstep::chat {
 
 /// Thread safety: none.
-class room final : public audience {
+class room final : public order_listener {
  public:
   /// @param written  outlives this.
   room(real::env& env, transcript& written);
   room(const room&) = delete;
 
-  /// Before run(). @param by  outlives this; has no connection yet.
+  /// Call it before run(). @param by  outlives this, and has no connection yet.
   void open(order& by, const order_options& options);
-  /// What clients may ask: see protocol.hpp.
+  /// The methods of protocol.hpp.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
 
-  /// Writes what is delivered, until close(). A file that was removed, emptied or changed meanwhile is written anew,
-  /// and one that has no room is completed when there is some.
+  /// Writes the transcript until close(). Rewrites it if it was removed, emptied or changed, and completes it when a
+  /// full disk has room again.
   awaitable<void> run();
-  /// Has `write` write to standard output, until that fails: the messages are in their file all the same.
+  /// Calls `write`, unless standard output has failed before. The transcript still gets the messages then.
   void print(const std::function<void()>& write);
   void close() { running_.cancel(); }
 
-  /// The order has ended, and this node lives on to say why. Clients go elsewhere.
+  /// Records that the order has stopped. The node keeps running to report why, and its clients move to other nodes.
   void fail(std::string why);
   [[nodiscard]] const std::string& failure() const noexcept { return failure_; }
 
-  void deliver(const record& next) override;
-  void take_back(const position& keep) override;
+  void deliver(const stored_message& next) override;
+  void truncate(const position& keep) override;
   void begin_again(bool elsewhere) override;
   void status_changed() override;
 
-  /// Of the last message that was delivered.
+  /// The position of the last delivered message.
   [[nodiscard]] const position& last() const noexcept { return last_; }
   [[nodiscard]] node_status status() const;
 
  private:
-  // Lies in the frame of a listen request.
+  // The state of a listen request, kept in its coroutine frame.
   struct listener {
     listener(room& in, index_t from) : of(in), next(from) { place = in.listeners_.insert(in.listeners_.end(), this); }
     listener(const listener&) = delete;
@@ -62,7 +65,7 @@ class room final : public audience {
 
     room& of;
     index_t next;
-    std::optional<index_t> taken_back;  // what it was told already is not so
+    std::optional<index_t> truncated;  // a truncation that the client has yet to receive
     std::uint64_t status_seen = 0;
     std::list<listener*>::iterator place;
   };
@@ -71,36 +74,36 @@ class room final : public audience {
   awaitable<void> answer_people(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_submit(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_listen(const rpc_request& in, rpc_item_writer& out);
-  void add_news(listener& to, byte_buffer& item);
+  void add_events(listener& to, byte_buffer& item);
   awaitable<void> write();
-  awaitable<void> look_at_file();
-  awaitable<void> write_down();
-  void tell_of_file(const std::string& trouble);
-  void tell_of_overload();
+  awaitable<void> request_file_checks();
+  awaitable<void> update_transcript();
+  void report_file_trouble(const std::string& trouble);
+  void report_overload();
 
   real::env& env_;
-  transcript& written_;
-  position last_;             // delivered; the file may be behind
-  std::string file_trouble_;  // that people were told of
-  bool looks_ = false;        // whether the file is still as it was written
-  bool lacks_room_ = false;   // or cannot be written for another reason
-  real::env::timer looking_;
+  transcript& transcript_;
+  position last_;                // the last delivered message; the transcript may lag
+  std::string file_trouble_;     // the last problem logged
+  bool file_check_due_ = false;  // the next update checks that the file is intact
+  bool write_failed_ = false;    // the next check of the file retries
+  real::env::timer file_check_timer_;
   task_group running_;
-  index_t shown_ = 0;  // up to here they were in an earlier life
+  index_t shown_ = 0;  // messages up to here were printed by an earlier run
   bool has_reader_ = true;
-  wait_list news_;
+  wait_list has_work_;  // a delivery, a truncation, a new status, or a file check is due
   rpc_service service_;
   order* order_ = nullptr;
   std::map<node_id, address> members_;
   std::optional<presence> presence_;
   std::list<listener*> listeners_;
   std::uint64_t status_version_ = 1;
-  // The newest messages as events, for listeners: the last of them is written_.last().
+  // The newest messages, encoded as events for listeners. The last one is at last_.
   std::deque<std::string> recent_;
   std::size_t recent_bytes_ = 0;
   std::string failure_;
   std::size_t waiting_bytes_ = 0;
-  time_point overload_told_{};
+  time_point overload_reported_{};
 };
 
 }  // namespace lockstep::chat

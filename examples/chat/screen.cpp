@@ -13,7 +13,7 @@
 
 #include <fmt/format.h>
 
-// Last, and without its macros, which are called `move` and `refresh`.
+// Included last and without its macros, which have names such as `move` and `refresh`.
 #define NCURSES_NOMACROS
 #define NCURSES_WIDECHAR 1
 #include <ncurses.h>
@@ -22,7 +22,7 @@ namespace lockstep::chat {
 namespace {
 
 constexpr std::string_view prompt = "> ";
-constexpr std::size_t least_asked = 3;  // lines that are pasted
+constexpr std::size_t least_asked = 3;  // a paste of this many lines needs confirmation
 
 constexpr wint_t control(char letter) { return static_cast<wint_t>(letter) & 0x1fU; }
 
@@ -36,7 +36,7 @@ std::string to_utf8(wint_t character) {
 
 int attributes_of(look what) {
   switch (what) {
-    case look::said: return A_NORMAL;
+    case look::message: return A_NORMAL;
     case look::notice:
     case look::pending: return A_DIM;
     case look::own: return COLOR_PAIR(1);
@@ -52,7 +52,7 @@ bool has_hung_up() {
 
 }  // namespace
 
-// --- terminal ---------------------------------------------------------------------------------------------------
+// --- terminal
 
 std::unique_ptr<terminal> terminal::open() {
   if (!examples::is_terminal(STDIN_FILENO) || !examples::is_terminal(STDOUT_FILENO)) return nullptr;
@@ -69,7 +69,7 @@ std::unique_ptr<terminal> terminal::open() {
     ::init_pair(1, COLOR_GREEN, -1);
     ::init_pair(2, COLOR_RED, -1);
   }
-  // Log lines go to the terminal as it is outside of this program.
+  // Log lines go to the terminal's normal screen.
   examples::status_line::standard_error().set_editor([] { ::endwin(); }, [] { ::refresh(); });
   return opened;
 }
@@ -109,7 +109,7 @@ void terminal::draw(const std::string& title, const std::vector<scrollback::row>
     ::mvwaddstr(stdscr, row++, 0, each.text.c_str());
   }
   ::wattrset(stdscr, A_NORMAL);
-  // The cursor may stand behind the last character.
+  // The cursor needs a column after the last character.
   const std::size_t room = width() > prompt.size() + 1 ? width() - prompt.size() - 1 : 1;
   const line_editor::part part = line.shown(room);
   const int bottom = static_cast<int>(rows() + 1);
@@ -118,14 +118,14 @@ void terminal::draw(const std::string& title, const std::vector<scrollback::row>
   ::wrefresh(stdscr);
 }
 
-// --- screen_conversation ----------------------------------------------------------------------------------------
+// --- screen_conversation
 
 screen_conversation::screen_conversation(real::env& env, client_options options, terminal& on)
     : conversation(env, std::move(options)),
       terminal_(on),
       keys_(env.get_executor(), STDIN_FILENO),
       resized_(env.get_executor(), SIGWINCH) {
-  scrollback_.notice("What you type and end with Enter, everybody reads. /help lists the commands, /quit leaves");
+  scrollback_.notice("Type a message and press Enter to send it. /help lists the commands, /quit leaves");
   wait_for_resize();
 }
 
@@ -133,12 +133,12 @@ void screen_conversation::wait_for_resize() {
   resized_.async_wait([this](const std::error_code& error, int) {
     if (error) return;
     terminal_.resize();
-    news_.notify_all();
+    display_due_.notify_all();
     wait_for_resize();
   });
 }
 
-// Who types waits after a line; where more comes at once, it is pasted, and may be so by mistake.
+// Several lines that arrive at once were pasted, possibly by mistake.
 awaitable<void> screen_conversation::read() {
   for (;;) {
     co_await keys_.wait();
@@ -154,11 +154,11 @@ awaitable<void> screen_conversation::read() {
     }
     const bool quits = co_await obey_all(std::exchange(entered_, {}));
     if (quits || !goes_on) co_return;
-    news_.notify_all();
+    display_due_.notify_all();
   }
 }
 
-/// @return false: nobody types any more.
+/// @return false at the end of the input.
 bool screen_conversation::take_keys() {
   std::optional<terminal::key> pressed = terminal_.read();
   if (!pressed && has_hung_up()) return false;
@@ -170,7 +170,7 @@ bool screen_conversation::take_keys() {
         entered_ = std::move(lines);
         return true;
       }
-      scrollback_.notice(fmt::format("{} pasted lines are not said", lines.size()));
+      scrollback_.notice(fmt::format("{} pasted lines were not sent", lines.size()));
       continue;
     }
     const bool is_end = !pressed->is_function && pressed->code == control('D') && line_.text().empty();
@@ -192,7 +192,7 @@ awaitable<void> screen_conversation::wait_for_rest() {
 }
 
 void screen_conversation::ask_about_paste() {
-  scrollback_.notice(fmt::format("{} lines were pasted. Enter says them as {} messages, any other key does not",
+  scrollback_.notice(fmt::format("{} lines were pasted. Enter sends them as {} messages, any other key does not",
                                  pasted_.size(), pasted_.size()));
   scrolled_ = unseen_ = 0;
 }
@@ -206,9 +206,9 @@ awaitable<bool> screen_conversation::obey_all(std::vector<std::string> lines) {
   co_return false;
 }
 
-// Who reads back sees the same rows, whatever is said meanwhile.
+// New messages do not move the view while the user has scrolled back.
 void screen_conversation::heard(const event& what) {
-  const auto* const more = std::get_if<said>(&what);
+  const auto* const more = std::get_if<ordered_message>(&what);
   if (more && scrolled_ != 0) {
     scrolled_ += wrapped(to_line(*more), terminal_.width()).size();
     ++unseen_;
@@ -268,7 +268,7 @@ void screen_conversation::scroll(std::ptrdiff_t rows) {
 awaitable<void> screen_conversation::write() {
   for (;;) {
     draw();
-    (void)co_await news_.wait();
+    (void)co_await display_due_.wait();
   }
 }
 
@@ -288,7 +288,7 @@ void screen_conversation::show(const std::string& lines) {
     scrollback_.notice(lines.substr(begin, end - begin));
     begin = end + 1;
   }
-  news_.notify_all();
+  display_due_.notify_all();
 }
 
 }  // namespace lockstep::chat

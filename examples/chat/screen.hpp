@@ -18,7 +18,7 @@ namespace lockstep::chat {
 /// The terminal, while it belongs to ncurses. One at a time in a process.
 class terminal {
  public:
-  /// @return nothing when standard input and output are no terminal, or one that ncurses does not know.
+  /// @return null if standard input and output are not a terminal that ncurses knows.
   static std::unique_ptr<terminal> open();
   terminal(const terminal&) = delete;
   ~terminal();
@@ -29,14 +29,14 @@ class terminal {
   };
   /// The next key that was pressed, if any.
   std::optional<key> read();
-  /// Takes the terminal's present size.
+  /// Adopts the terminal's current size.
   void resize();
 
   [[nodiscard]] std::size_t width() const;
   /// Rows between the title and the prompt.
   [[nodiscard]] std::size_t rows() const;
 
-  /// @param rows  at most rows(), each at most width() wide; they stand at the bottom.
+  /// @param rows  at most rows(), each at most width() wide. They are aligned to the bottom.
   void draw(const std::string& title, const std::vector<scrollback::row>& rows, const line_editor& line);
 
  private:
@@ -71,8 +71,8 @@ class screen_conversation final : public conversation {
   std::size_t scrolled_ = 0;          // rows up from the newest
   std::size_t unseen_ = 0;            // messages that came below meanwhile
   std::vector<std::string> entered_;  // lines that came at once
-  std::vector<std::string> pasted_;   // not said yet: the next key decides
-  bool is_confirmed_ = false;         // entered_ was asked about
+  std::vector<std::string> pasted_;   // not sent yet: the next key decides
+  bool is_confirmed_ = false;         // the user has confirmed entered_
 };
 
 }  // namespace lockstep::chat

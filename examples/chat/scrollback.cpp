@@ -10,8 +10,8 @@
 
 namespace lockstep::chat {
 
-std::string to_line(const said& of) {
-  return fmt::format("[seq={}] node_{}: {}", of.at.index, of.what.client, printable(of.what.text));
+std::string to_line(const ordered_message& of) {
+  return fmt::format("[seq={}] node_{}: {}", of.at.index, of.content.client, printable(of.content.text));
 }
 
 std::string to_line(const outcome& of) {
@@ -19,13 +19,13 @@ std::string to_line(const outcome& of) {
     case outcome::fate::ordered: return of.number == 0 ? "✓" : fmt::format("✓ seq={}", of.number);
     case outcome::fate::not_ordered: return "✗ not delivered, /retry";
     case outcome::fate::refused: return fmt::format("✗ refused ({})", printable(of.why));
-    case outcome::fate::taken_back: return "✗ not in the order any more, /retry";
+    case outcome::fate::truncated: return "✗ not in the order any more, /retry";
     case outcome::fate::unknown: break;
   }
   return "✗ perhaps not delivered, /retry may repeat it";
 }
 
-std::string to_line(const taken_back& of) {
+std::string to_line(const truncated& of) {
   return fmt::format("what came after seq={} is not in the order any more", of.keep);
 }
 
@@ -38,8 +38,8 @@ scrollback::row scrollback::to_row(const entry& of) {
 
 scrollback::row scrollback::to_row(const own_message& of) {
   if (!of.is_decided) return {"… " + printable(of.text), look::pending};
-  const bool is_ordered = of.became.is == outcome::fate::ordered;
-  return {to_line(of.became) + (is_ordered ? " " : ": ") + printable(of.text), is_ordered ? look::own : look::failed};
+  const bool is_ordered = of.result.is == outcome::fate::ordered;
+  return {to_line(of.result) + (is_ordered ? " " : ": ") + printable(of.text), is_ordered ? look::own : look::failed};
 }
 
 void scrollback::say(std::uint64_t which, std::string_view text) {
@@ -54,12 +54,12 @@ void scrollback::add(entry more) {
   if (entries_.size() > most_entries) entries_.pop_front();
 }
 
-void scrollback::became(std::uint64_t which, const outcome& of) {
+void scrollback::on_outcome(std::uint64_t which, const outcome& of) {
   const auto found = std::find_if(own_.begin(), own_.end(),
                                   [&](const own_message& each) { return !each.is_decided && each.which == which; });
   if (found == own_.end()) return;
   found->is_decided = true;
-  found->became = of;
+  found->result = of;
   if (of.is != outcome::fate::ordered) return;
   if (of.number == 0) {
     add({0, 0, std::move(found->text), look::own});
@@ -73,25 +73,25 @@ void scrollback::became(std::uint64_t which, const outcome& of) {
   own_.erase(found);
 }
 
-void scrollback::heard(const said& of) {
-  entry added{of.at.index, of.what.client, std::string(of.what.text), look::said};
+void scrollback::heard(const ordered_message& of) {
+  entry added{of.at.index, of.content.client, std::string(of.content.text), look::message};
   for (auto each = own_.begin(); each != own_.end(); ++each) {
-    const bool is_here = each->became.number == of.at.index;  // of those that were ordered only
+    const bool is_here = each->result.number == of.at.index;  // of those that were ordered only
     if (!is_here) continue;
-    if (each->text == of.what.text) {
+    if (each->text == of.content.text) {
       added.as = look::own;
       own_.erase(each);
       break;
     }
-    each->became.is = outcome::fate::taken_back;
+    each->result.is = outcome::fate::truncated;
   }
   add(std::move(added));
 }
 
-/// An answer may come before the news that the place was another's: heard() then finds the message all the same.
-void scrollback::heard(const taken_back& of) {
+/// An answer may arrive before the truncation that freed its number. heard() still finds the message then.
+void scrollback::heard(const truncated& of) {
   for (own_message& each : own_) {
-    if (each.became.number > of.keep) each.became.is = outcome::fate::taken_back;
+    if (each.result.number > of.keep) each.result.is = outcome::fate::truncated;
   }
   std::deque<own_message> lost;
   for (entry& each : entries_) {
@@ -99,7 +99,7 @@ void scrollback::heard(const taken_back& of) {
     own_message& one = lost.emplace_back();
     one.text = std::move(each.text);
     one.is_decided = true;
-    one.became = {outcome::fate::taken_back, each.number};
+    one.result = {outcome::fate::truncated, each.number};
   }
   own_.insert(own_.begin(), std::make_move_iterator(lost.begin()), std::make_move_iterator(lost.end()));
   std::erase_if(entries_, [&](const entry& each) { return each.number > of.keep; });
@@ -111,7 +111,7 @@ void scrollback::notice(const std::string& text) { add({0, 0, text, look::notice
 std::vector<std::string> scrollback::take_failed() {
   std::vector<std::string> texts;
   std::erase_if(own_, [&](own_message& each) {
-    if (!each.is_decided || each.became.is == outcome::fate::ordered) return false;
+    if (!each.is_decided || each.result.is == outcome::fate::ordered) return false;
     texts.push_back(std::move(each.text));
     return true;
   });
@@ -120,7 +120,7 @@ std::vector<std::string> scrollback::take_failed() {
 
 std::size_t scrollback::pending() const {
   return static_cast<std::size_t>(std::count_if(own_.begin(), own_.end(), [](const own_message& each) {
-    return !each.is_decided || each.became.is == outcome::fate::ordered;
+    return !each.is_decided || each.result.is == outcome::fate::ordered;
   }));
 }
 

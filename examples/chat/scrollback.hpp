@@ -1,8 +1,8 @@
-// scrollback: what a client shows of the chat, and how far its own messages are. Pure.
+// scrollback: the messages that a client shows, and the state of its own ones. Pure.
 //
 //   [seq=5] node_102: Good morning
 //   ✓ seq=6 Hello from node 1!
-//   … How are you?                        not ordered yet: below all that is
+//   … How are you?                        pending messages come last
 //   ✗ not delivered, /retry: Anybody?
 #pragma once
 
@@ -18,32 +18,32 @@
 namespace lockstep::chat {
 
 /// "[seq=5] node_102: Good morning", printable.
-std::string to_line(const said& of);
+std::string to_line(const ordered_message& of);
 /// "✓ seq=6", "✗ not delivered, /retry".
 std::string to_line(const outcome& of);
-/// "what came after seq=7 is not in the order any more".
-std::string to_line(const taken_back& of);
+/// Describes a truncation.
+std::string to_line(const truncated& of);
 
-/// What a line is, for its colour.
-enum class look : std::uint8_t { said, notice, own, pending, failed };
+/// The kind of a row, which decides its colour.
+enum class look : std::uint8_t { message, notice, own, pending, failed };
 
 class scrollback {
  public:
   struct row {
     std::string text;
-    look as = look::said;
+    look as = look::message;
   };
 
   void say(std::uint64_t which, std::string_view text);
-  void became(std::uint64_t which, const outcome& of);
-  void heard(const said& of);
-  void heard(const taken_back& of);
+  void on_outcome(std::uint64_t which, const outcome& of);
+  void heard(const ordered_message& of);
+  void heard(const truncated& of);
   void notice(const std::string& text);  ///< printable
 
-  /// Takes the texts that were not delivered, to say them again.
+  /// Removes and returns the undelivered texts, for a retry.
   std::vector<std::string> take_failed();
 
-  /// Of this client's: not ordered yet, or not heard yet in its place.
+  /// Counts this client's messages that are not ordered yet, or not received back yet.
   [[nodiscard]] std::size_t pending() const;
   [[nodiscard]] std::size_t failed() const { return own_.size() - pending(); }
 
@@ -54,20 +54,20 @@ class scrollback {
   struct entry {
     index_t number = 0;  // 0: it is not known, or a notice
     std::uint64_t client = 0;
-    std::string text;  // as it was said; a notice's is printable
-    look as = look::said;
+    std::string text;  // as it was sent; printable for a notice
+    look as = look::message;
   };
   struct own_message {
     std::uint64_t which = 0;
     std::string text;
     bool is_decided = false;
-    outcome became{};
+    outcome result{};
   };
   void add(entry more);
   static row to_row(const entry& of);
   static row to_row(const own_message& of);
 
-  static constexpr std::size_t most_entries = 10'000;  // the oldest go
+  static constexpr std::size_t most_entries = 10'000;  // older ones are dropped
   std::deque<entry> entries_;
   std::deque<own_message> own_;  // those that are not among entries_
 };

@@ -12,7 +12,7 @@ namespace {
 
 bool continues(char byte) { return (static_cast<unsigned char>(byte) & 0xc0U) == 0x80; }
 
-/// Of the code point at `at`, whose encoding is valid.
+/// Returns the end of the valid code point at `at`.
 std::size_t point_end(std::string_view text, std::size_t at) {
   do ++at;
   while (at < text.size() && continues(text[at]));
@@ -57,8 +57,8 @@ std::size_t character_before(std::string_view text, std::size_t at) {
 }  // namespace
 
 std::string printable(std::string_view text) {
-  // escape() doubles backslashes, so that it can be undone, and people want to read what was written. The joiners are a
-  // part of words and of emoji.
+  // escape() doubles backslashes to be reversible, but users want to read the text as it was written. Joiners are part
+  // of words and of emoji.
   constexpr std::pair<std::string_view, std::string_view> kept[] = {
       {"\\", "\\"}, {"\t", " "}, {"\u200c", "\u200c"}, {"\u200d", "\u200d"}};
   std::string shown;
@@ -112,7 +112,7 @@ std::vector<std::string> wrapped(std::string_view text, std::size_t width) {
   return lines;
 }
 
-// --- line_editor ------------------------------------------------------------------------------------------------
+// --- line_editor
 
 void line_editor::insert(std::string_view text) {
   std::string kept;
@@ -183,7 +183,7 @@ std::string line_editor::take() {
 }
 
 line_editor::part line_editor::shown(std::size_t width) const {
-  // As much as possible from the begin on, but the cursor, of one column, is in it.
+  // Starts as far left as possible while the cursor's column stays visible.
   std::size_t begin = 0;
   std::size_t before = columns(std::string_view(text_).substr(0, cursor_));
   while (begin != cursor_ && before >= width) {

@@ -1,4 +1,4 @@
-// Text as a terminal shows it: columns instead of bytes, lines that fit, and the line that somebody types.
+// Text on a terminal: width in columns, wrapping, and line editing.
 //
 // All texts are UTF-8, and so must LC_CTYPE be: examples::use_utf8(). A character here is a code point with the marks
 // of no width that follow it.
@@ -17,10 +17,11 @@ std::string printable(std::string_view text);
 /// How many columns a printable text takes.
 std::size_t columns(std::string_view text);
 
-/// A printable text as lines of at most `width` columns, at least one; broken at spaces, which go, or in longer words.
+/// Wraps a printable text into one or more lines of at most `width` columns. Breaks at spaces, which it drops, and
+/// inside words that are too long.
 std::vector<std::string> wrapped(std::string_view text, std::size_t width);
 
-/// A line while it is typed, with those that were typed before.
+/// The line that is being typed, and the history of earlier lines.
 class line_editor {
  public:
   void insert(std::string_view text);  ///< a tab becomes a space; what is not printable is left out
@@ -51,9 +52,9 @@ class line_editor {
   void show_typed(std::size_t which);
 
   std::string text_;
-  std::size_t cursor_ = 0;  // in bytes, at the begin of a character
+  std::size_t cursor_ = 0;  // in bytes, at the start of a character
   std::vector<std::string> typed_;
-  std::size_t shown_ = 0;  // of typed_; its size: the new line
+  std::size_t shown_ = 0;  // an index into typed_; typed_.size() is the new line
   std::string unfinished_;
 };
 

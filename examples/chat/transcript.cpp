@@ -34,7 +34,7 @@ transcript::~transcript() {
 
 std::error_code transcript::open(int flags) {
   if (file_ >= 0) ::close(file_);
-  // Appending: where somebody has emptied the file, no zeros come before the next line.
+  // O_APPEND avoids a gap of zeros if another process empties the file.
   file_ = ::open(path_.c_str(), O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC | flags, 0644);
   return file_ < 0 ? last_error() : std::error_code();
 }
@@ -43,7 +43,7 @@ void transcript::fail(const char* what, const std::error_code& why) const {
   throw std::system_error(why, fmt::format("cannot {} {}", what, path_));
 }
 
-// Their chain proves all lines up to the first that was changed.
+// Verifies the chain of the lines, up to the first one that was changed.
 void transcript::scan() {
   struct stat is {};
   if (::fstat(file_, &is) != 0) fail("read", last_error());
@@ -58,7 +58,7 @@ void transcript::scan() {
     rest += next;
     std::size_t begin = 0;
     for (std::size_t end = 0; continues && (end = rest.find('\n', begin)) != std::string::npos; begin = end + 1) {
-      const std::optional<record> found = parse_json(std::string_view(rest).substr(begin, end - begin));
+      const std::optional<stored_message> found = parse_json(std::string_view(rest).substr(begin, end - begin));
       continues = found && found->at.index == last_.index + 1 && chain_of(last_, *found) == found->at.chain;
       if (!continues) break;
       ends_.push_back(offset_of(ends_.size() + 1) + end + 1 - begin);
@@ -79,7 +79,7 @@ std::error_code transcript::read_bytes(std::uint64_t from, std::string& bytes) c
   for (std::size_t done = 0; done != bytes.size();) {
     const ssize_t n = ::pread(file_, bytes.data() + done, bytes.size() - done, static_cast<off_t>(from + done));
     if (n < 0 && errno == EINTR) continue;
-    if (n == 0) return std::make_error_code(std::errc::io_error);  // somebody has cut the file
+    if (n == 0) return std::make_error_code(std::errc::io_error);  // another process truncated the file
     if (n < 0) return last_error();
     done += static_cast<std::size_t>(n);
   }
@@ -94,7 +94,7 @@ bool transcript::has_other(const position& at) {
   return !read_bytes(ends_[at.index - 1] - chain.size(), found) && found != chain;
 }
 
-void transcript::append(const record& next) {
+void transcript::append(const stored_message& next) {
   assert(next.at.index == last_.index + 1);
   append_json(unwritten_, next);
   ends_.push_back(written_ + unwritten_.size());
@@ -120,7 +120,7 @@ std::error_code transcript::flush() {
   return failed;
 }
 
-void transcript::take_back(index_t keep) {
+void transcript::truncate(index_t keep) {
   if (keep >= ends_.size()) return;
   if (!flush()) cut(keep);
 }
@@ -134,12 +134,12 @@ void transcript::cut(index_t keep) {
   if (keep == 0) return;
   std::string line(end - offset_of(keep), '\0');
   const bool is_read = !read_bytes(offset_of(keep), line);
-  const std::optional<record> found = parse_json(std::string_view(line).substr(0, line.size() - 1));
+  const std::optional<stored_message> found = parse_json(std::string_view(line).substr(0, line.size() - 1));
   if (!is_read || !found || found->at.index != keep) return forget();
   last_ = found->at;
 }
 
-// is_intact() begins a new one.
+// Drops the file. The next is_intact() starts a new one.
 void transcript::forget() {
   if (file_ >= 0) ::close(std::exchange(file_, -1));
   ends_.clear();

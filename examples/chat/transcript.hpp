@@ -1,7 +1,7 @@
-// transcript: the messages that a node has delivered, as a file of JSON lines for people and `chat_log`.
+// transcript: the messages that a node has delivered, as human-readable JSON lines that `chat_log` can verify.
 //
-// It is derived: the durable log is the truth, and whoever asks a node for messages gets them from there. So the file
-// is never synced, and what is missing, torn or changed is written anew from the log.
+// The file is derived from the durable log, which also serves all reads. So it is never synced, and missing, torn or
+// changed lines are rewritten from the log.
 #pragma once
 
 #include "chat/record.hpp"
@@ -14,18 +14,18 @@
 
 namespace lockstep::chat {
 
-/// Its user sees to it that it is the only process with this file. Thread safety: none.
+/// The caller ensures that no other process uses the file. Thread safety: none.
 class transcript {
  public:
-  /// Opens the file, or makes it, and drops what does not continue the lines before it, as their chain shows.
-  /// @throws system_error naming the file, when the file system refuses.
+  /// Opens or creates the file, and truncates it at the first line that breaks the chain.
+  /// @throws system_error naming the file.
   explicit transcript(std::string path);
   transcript(const transcript&) = delete;
   ~transcript();
 
-  /// Of the last message that the file has, or will have by flush(); {} when there is none.
+  /// The position of the last appended message, flushed or not; {} if there is none.
   [[nodiscard]] const position& last() const noexcept { return last_; }
-  /// Whether the file has another message there; false also when it does not reach so far.
+  /// Whether the file has a different message at that number. False if the file ends before it.
   [[nodiscard]] bool has_other(const position& at);
   /// How many bytes were dropped when it was opened, and why: "line 2 was changed, or is torn".
   [[nodiscard]] std::uint64_t dropped() const noexcept { return dropped_; }
@@ -33,20 +33,19 @@ class transcript {
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
 
   /// @param next  follows last().
-  void append(const record& next);
-  /// Drops the messages behind `keep`.
-  void take_back(index_t keep);
-  /// Writes what was appended. When that fails, the file ends with the last whole line that found room, which is
-  /// last() then.
+  void append(const stored_message& next);
+  /// Drops the messages after `keep`.
+  void truncate(index_t keep);
+  /// Writes the appended messages. After a failure the file ends with the last complete line, which becomes last().
   std::error_code flush();
 
-  /// Whether the file is still as it was written. When somebody has removed, replaced, emptied or continued it, a new
-  /// one is begun, and last() is {}.
-  /// @param failed  why there cannot be a new one; the next call tries again.
+  /// Checks that no other process has removed, replaced, emptied or extended the file. If one has, starts a new file,
+  /// and last() is {}.
+  /// @param failed  why the new file could not be created; the next call retries.
   bool is_intact(std::error_code& failed);
 
-  /// Keeps the file under another name, and begins a new one. @return that name.
-  /// @throws system_error naming the file, when the file system refuses.
+  /// Renames the file and starts a new one. @return the old file's new name.
+  /// @throws system_error naming the file.
   std::string set_aside();
 
  private:
@@ -59,8 +58,8 @@ class transcript {
   [[noreturn]] void fail(const char* what, const std::error_code& why) const;
 
   const std::string path_;
-  int file_ = -1;                    // -1: there cannot be one now
-  std::vector<std::uint64_t> ends_;  // of each line, by its number less 1
+  int file_ = -1;                    // -1 while the file cannot be created
+  std::vector<std::uint64_t> ends_;  // ends_[n - 1] is the offset after message n
   std::string unwritten_;
   std::uint64_t written_ = 0;
   std::uint64_t dropped_ = 0;

@@ -1,4 +1,4 @@
-// What somebody types at a client's prompt. Pure.
+// Parses the input at a client's prompt. Pure.
 #pragma once
 
 #include <algorithm>
@@ -15,23 +15,23 @@ enum class wish : std::uint8_t { nothing, say, history, who, retry, help, quit }
 
 struct typed {
   wish is = wish::nothing;
-  std::string text;          ///< say
-  std::uint64_t count = 20;  ///< history
+  std::string text;          ///< for say
+  std::uint64_t count = 20;  ///< for history
 };
 
 inline constexpr std::string_view typed_help =
     "/history N  the last N messages (20)\n"
-    "/who        who is connected, and which nodes there are\n"
-    "/retry      say again what was not delivered\n"
+    "/who        list the connected clients and the nodes\n"
+    "/retry      resend undelivered messages\n"
     "/quit       leave\n"
-    "//text      say /text";
+    "//text      send /text";
 
 inline bool is_command(std::string_view word) {
   constexpr std::string_view all[] = {"/history", "/who", "/retry", "/help", "/quit"};
   return std::find(std::begin(all), std::end(all), word) != std::end(all);
 }
 
-/// A number that an option takes, decimal. @throws std::invalid_argument naming `text`.
+/// Parses a decimal option value. @throws std::invalid_argument naming `text`.
 inline std::uint64_t parse_count(std::string_view text) {
   std::uint64_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
@@ -71,7 +71,7 @@ inline typed parse_typed(std::string_view line) {
   if (word == "/help") found.is = wish::help;
   if (word == "/quit") found.is = wish::quit;
   if (found.is == wish::nothing || !rest.empty()) {
-    throw std::invalid_argument("unknown command '" + std::string(line) + "'; /help lists them, //text says /text");
+    throw std::invalid_argument("unknown command '" + std::string(line) + "'; /help lists them, //text sends /text");
   }
   return found;
 }

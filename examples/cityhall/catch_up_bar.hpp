@@ -1,4 +1,4 @@
-// catch_up_bar: the progress of a catch-up that takes long enough to be told of.
+// catch_up_bar: shows the progress of a long catch-up.
 #pragma once
 
 #include "common/progress.hpp"
@@ -12,7 +12,7 @@
 
 namespace lockstep::cityhall {
 
-/// A bar on a terminal, and a line now and then elsewhere, for what takes more than `short_below`.
+/// Draws a bar on a terminal and logs periodically elsewhere, if the total exceeds `short_below`.
 class catch_up_bar {
  public:
   catch_up_bar(std::string label, examples::progress_unit unit, std::uint64_t short_below,

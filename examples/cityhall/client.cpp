@@ -29,7 +29,7 @@ exit_code meaning_of(std::uint32_t refusal) {
   }
 }
 
-/// Throws what a failed call means to a script. A read that got no answer has no outcome that could be unknown.
+/// Throws the exit_error for a failed call. Only a write can have an unknown outcome.
 void check(const rpc_status& status, const client_command& command, method which) {
   if (status.ok()) return;
   const bool is_read = which != put_method && which != del_method;
@@ -65,10 +65,10 @@ awaitable<exit_code> change(rpc_client& server, const client_command& command, m
   const change_reply reply = co_await ask_for<change_reply>(server, command, which, request.encode());
   if (command.format == examples::output_format::json) {
     json out = to_json(reply.at);
-    out["segment"] = reply.segment;
+    out["segment"] = reply.batch;
     examples::write_out(out.dump() + "\n");
   } else {
-    examples::write_out(fmt::format("OK {} segment={}\n", shown(reply.at), reply.segment));
+    examples::write_out(fmt::format("OK {} segment={}\n", shown(reply.at), reply.batch));
   }
   co_return exit_code::ok;
 }
@@ -142,7 +142,7 @@ awaitable<exit_code> show_node(rpc_client& server, const client_command& command
   examples::report report;
   report.add("Role", reply.role)
       .add("Health", reply.health)
-      .add("Last Segment", reply.counts.segments)
+      .add("Last Segment", reply.counts.batches)
       .add("Total Entries", reply.counts.entries)
       .add("Keys", reply.keys)
       .add("Position", to_json(reply.at), shown(reply.at))

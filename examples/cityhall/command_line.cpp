@@ -16,15 +16,15 @@ void add_server_options(CLI::App& to, node_options& options) {
   add_choice<sync_policy>(
       to, "--sync", options.sync,
       {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
-      "When an answer is given: when the change is synced, within 100 ms of it, or before");
+      "When a change is synced: before it is answered, within 100 ms, or never");
   to.add_option("--snapshot-every", options.snapshot_every,
                 "Records after which a snapshot is written, also earlier when the log grows large; 0: never")
       ->capture_default_str();
-  add_size(to, "--retain-bytes", options.retain_bytes, "Log kept behind a snapshot for replicas that lag; 0: all");
+  add_size(to, "--retain-bytes", options.retain_bytes, "Log to keep after a snapshot, for replicas that lag; 0: all");
   add_size(to, "--log-segment-bytes", options.segment_bytes, "Size of a log file");
 }
 
-/// One that takes no value.
+/// Adds a client command that takes no value.
 CLI::App& add_question(program& to, CLI::App& client, const char* name, const char* text, const char* command_line,
                        client_command& command, method which) {
   return to.add_command(client, name, text, {{"for example", command_line}},
@@ -35,7 +35,7 @@ CLI::App& add_question(program& to, CLI::App& client, const char* name, const ch
 
 void add_leader(program& to, leader_command& command) {
   CLI::App& leader = to.add_command(
-      to.root(), "leader", "Take writes and ship the log.",
+      to.root(), "leader", "Accept writes and ship the log.",
       {{"on the usual ports", "cityhall leader --port 7878 --replication-port 7879 --data-dir /tmp/leader"},
        {"on free ports, which the ready: line names", "cityhall leader --port 0 --replication-port 0 --data-dir D"}},
       [&] { return run_leader(command); });
@@ -49,7 +49,7 @@ void add_replica(program& to, replica_command& command) {
       to.root(), "replica", "Follow a leader.",
       {{"follow", "cityhall replica --leader 127.0.0.1:7879 --data-dir /tmp/replica1"},
        {"and serve reads", "cityhall replica --leader 127.0.0.1:7879 --data-dir /tmp/replica1 --port 7880"},
-       {"what it has, running or not", "cityhall replica status --data-dir /tmp/replica1"}},
+       {"its status, running or not", "cityhall replica status --data-dir /tmp/replica1"}},
       [&] { return run_replica(command); });
   add_address(replica, "--leader", command.leader, "The leader's replication address");
   add_port(replica, "--port", command.port, "Port that serves reads; none by default");
@@ -59,9 +59,8 @@ void add_replica(program& to, replica_command& command) {
   replica
       .add_option(
           "--on-divergence", command.on_divergence,
-          "Records that the leader does not have: repair (save them aside, cut them off, go on; not for a leader "
-          "whose history is older or another one), replace (for such a leader too: everything is set aside "
-          "first) or stop")
+          "What to do with records that the leader lacks. repair: save and truncate them, unless the leader's history "
+          "is older or unrelated. replace: follow such a leader too, after setting all data aside. stop: exit")
       ->check(CLI::IsMember({"repair", "replace", "stop"}))
       ->capture_default_str();
   add_server_options(replica, command.server);
@@ -98,18 +97,18 @@ void add_client(program& to, client_command& command) {
   get.add_option("key", command.key)->required();
   add_value_file(get, command.file);
   add_parsed(get, "--min-position", command.min_position, parse_position, "POSITION",
-             "Answer from a state that holds this write, waiting for it: what put printed, in quotes");
+             "Wait until the node has applied this write: the output of put, in quotes");
   CLI::App& del =
       add_question(to, client, "del", "Remove a key.", "cityhall client --addr H:P del city", command, del_method);
   del.add_option("key", command.key)->required();
   CLI::App& scan = add_question(to, client, "scan", "Print the pairs whose key begins with PREFIX.",
                                 "cityhall client --addr H:P scan user: --limit 10", command, scan_method);
   scan.add_option("prefix", command.key);
-  scan.add_option("--limit", command.limit, "At most so many; 0: all");
+  scan.add_option("--limit", command.limit, "Print at most this many; 0: all");
   CLI::App& watch = add_question(to, client, "watch", "Print changes of keys that begin with PREFIX, from now on.",
                                  "cityhall client --addr H:P watch user:", command, watch_method);
   watch.add_option("prefix", command.key);
-  add_question(to, client, "status", "Show what a running node has.", "cityhall client --addr H:P status", command,
+  add_question(to, client, "status", "Show the status of a running node.", "cityhall client --addr H:P status", command,
                status_method);
 }
 

@@ -6,7 +6,7 @@
 
 namespace lockstep::cityhall {
 
-// Each takes what its command line says into `command`, which lives as long as the program.
+// Each adds a command whose flags are parsed into `command`. It must live as long as the program.
 void add_leader(examples::program& to, leader_command& command);
 void add_replica(examples::program& to, replica_command& command);
 void add_client(examples::program& to, client_command& command);

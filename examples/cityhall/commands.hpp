@@ -1,12 +1,12 @@
-// The commands behind `cityhall`'s command line.
+// The commands of `cityhall`.
 #pragma once
 
 #include "cityhall/protocol.hpp"
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
 
+#include <lockstep/base/address.hpp>
 #include <lockstep/catchup/follower_options.hpp>
-#include <lockstep/core/address.hpp>
 #include <lockstep/env/env.hpp>
 #include <lockstep/log/options.hpp>
 
@@ -40,7 +40,7 @@ struct replica_command {
   examples::output_format status_format = examples::output_format::text;
 };
 examples::exit_code run_replica(const replica_command& command);
-/// What the directory holds, whether the replica runs or not.
+/// Prints the state of a replica's directory, whether the replica runs or not.
 examples::exit_code show_status(const replica_command& command);
 
 struct verify_command {

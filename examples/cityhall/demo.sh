@@ -38,12 +38,12 @@ wait_for() {
   until grep -q "$pattern" "$file" 2>/dev/null; do
     kill -0 "$pid" 2>/dev/null || fail "a program ended before it said '$pattern'"
     tries=$((tries + 1))
-    [ "$tries" -lt 1000 ] || fail "nobody said '$pattern' in time"
+    [ "$tries" -lt 1000 ] || fail "timed out waiting for '$pattern'"
     sleep 0.02
   done
 }
 
-# Runs cityhall in the background. Its files are emptied first: wait_for must not read what an earlier process said.
+# Runs cityhall in the background. Empties its output files first, so that wait_for sees no earlier output.
 start() {
   name=$1
   shift
@@ -62,7 +62,7 @@ expect() {
   found=$(field "$1")
   [ "$found" = "$2" ] || fail "$1 is $found, not $2"
 }
-# The replica's directory holds N entries, waiting for it.
+# Waits until the replica's directory holds N entries.
 wait_for_entries() {
   tries=0
   until [ "$(field 'Total Entries')" = "$1" ]; do

@@ -1,15 +1,13 @@
-// frozen_state: writes the snapshot of a state that goes on changing, without a copy of it. Pure.
+// frozen_state: writes the snapshot of a changing state without copying the state. Pure.
 //
 //   frozen_state frozen(state);
 //   state.apply(next, [&](auto key, auto* value) { frozen.before_change(key, value); });   // any number of times
 //   while (frozen.write(state, piece, 1 << 20)) store(piece);                              // in between
 //
-// A pair that changes before the snapshot has come to it is set aside as it was. The bytes are encode_snapshot()'s.
+// If a pair changes before it is written, its old value is saved. The result equals that of encode_snapshot().
 #pragma once
 
 #include "cityhall/snapshot.hpp"
-
-#include <lockstep/core/mutant.hpp>
 
 #include <map>
 #include <memory>
@@ -28,16 +26,16 @@ class frozen_state {
   }
 
   [[nodiscard]] const position& at() const noexcept { return at_; }
-  /// Of the whole snapshot.
+  /// The size of the whole snapshot.
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
   /// @param value  null when the key is missing.
   void before_change(std::string_view key, const std::string* value) {
-    if (ended_ || (written_ && key <= *written_) || mutated(mutant::snapshot_sees_later_writes)) return;
+    if (ended_ || (written_ && key <= *written_)) return;
     changed_.try_emplace(std::string(key), value ? std::optional(*value) : std::nullopt);
   }
 
-  /// Appends what comes next, about `piece_bytes` of it. The state is the one that this was made of.
+  /// Appends about `piece_bytes` of the snapshot. `state` must be the one given to the constructor.
   /// @return whether there is more.
   bool write(const kv_state& state, byte_buffer& to, std::size_t piece_bytes) {
     const std::size_t begin = to.size();
@@ -74,7 +72,7 @@ class frozen_state {
   byte_buffer head_;                                                // until it is written
   bool ended_ = false;
   std::optional<std::string> written_;                                      // the last key
-  std::map<std::string, std::optional<std::string>, std::less<>> changed_;  // behind it; nothing: it was missing
+  std::map<std::string, std::optional<std::string>, std::less<>> changed_;  // old values; nothing: key was absent
 };
 
 }  // namespace lockstep::cityhall

@@ -26,7 +26,7 @@ std::string shown_time(std::int64_t ns) {
   return fmt::format("{:%Y-%m-%d %H:%M:%S}", fmt::localtime(static_cast<std::time_t>(ns / 1'000'000'000)));
 }
 
-/// A killed process that nobody has waited for yet (state Z) is not.
+/// A zombie (state Z) does not count as alive.
 bool alive(long pid) {
   if (pid <= 0 || (::kill(static_cast<pid_t>(pid), 0) != 0 && errno != EPERM)) return false;
   std::ifstream file("/proc/" + std::to_string(pid) + "/stat");
@@ -45,7 +45,7 @@ std::string health_of(const directory_contents& contents, const std::optional<re
   return alive(note->pid) ? note->health : "stopped without a word (was: " + note->health + ")";
 }
 
-/// @throws exit_error, also when it may not be looked at.
+/// @throws exit_error if the directory is missing or not accessible.
 void require_directory(const std::string& directory) {
   std::error_code ec;
   const std::filesystem::file_status found = std::filesystem::status(directory, ec);
@@ -59,7 +59,7 @@ void require_directory(const std::string& directory) {
   if (ec) throw exit_error(exit_code::failure, "cannot read " + directory + ": " + examples::describe(ec));
 }
 
-/// @throws exit_error for a directory in which a replica never ran; an empty one may get one yet.
+/// @throws exit_error if no replica has ever run in the directory, unless it is empty.
 void require_replica(const std::string& directory, const std::optional<replica_note>& note) {
   const bool has_log = std::filesystem::exists(log_path(directory));
   if (has_log && (!note || note->role == leader_role)) {
@@ -91,7 +91,7 @@ exit_code show_status(const replica_command& command) {
   if (contents.report.verdict != log_verdict::corrupt) require_replica(data_dir, note);
   const std::string health = health_of(contents, note);
   examples::report report;
-  report.add("Last Synced Segment", contents.counts.segments)
+  report.add("Last Synced Segment", contents.counts.batches)
       .add("Total Entries", contents.counts.entries)
       .add("Replica Id", note ? json(note->id) : json())
       .add("Leader", note ? json(note->leader) : json())

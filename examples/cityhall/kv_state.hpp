@@ -1,4 +1,4 @@
-// kv_state: what the log's records add up to. Pure, and the same for everyone who applied the same records.
+// kv_state: the result of applying the log's records. Pure and deterministic.
 #pragma once
 
 #include "cityhall/records.hpp"
@@ -13,15 +13,15 @@
 
 namespace lockstep::cityhall {
 
-/// Counts since the beginning of the history, whatever was compacted since.
+/// Counts from the beginning of the history, including compacted records.
 struct totals {
-  std::uint64_t segments = 0;
+  std::uint64_t batches = 0;
   std::uint64_t entries = 0;
 
   friend bool operator==(const totals&, const totals&) = default;
 };
 
-/// Why a record could not be applied: it is no record of CityHall's, or of a later version.
+/// A record cannot be applied if it was written by another program or by a later version.
 enum class apply_verdict { ok, malformed, unknown_kind };
 
 inline const char* explain(apply_verdict verdict) noexcept {
@@ -39,31 +39,31 @@ class kv_state {
   using pair_map = std::map<std::string, std::string, std::less<>>;
 
   kv_state() = default;
-  /// A state that was kept (a snapshot).
+  /// Restores a state from a snapshot.
   kv_state(const position& at, const totals& counts, std::string leader_clients, pair_map pairs)
       : at_(at), counts_(counts), leader_clients_(std::move(leader_clients)), pairs_(std::move(pairs)) {
     for (const auto& [key, value] : pairs_) bytes_ += bytes_of(key, value);
   }
 
-  /// Applies the record that follows at(); all of it or, with another verdict than ok, nothing.
+  /// Applies the record that follows at(). Changes nothing unless the verdict is ok.
   apply_verdict apply(const record& next) {
     return apply(next, [](std::string_view, const std::string*) {});
   }
 
-  /// The same, and calls `before(key, value)` before each change, with a null value when the key is missing.
+  /// Also calls `before(key, value)` before each change, with a null value if the key is missing.
   template <class Before>
   apply_verdict apply(const record& next, Before&& before) {
     assert(next.index == at_.index + 1);
     if (next.kind == epoch_record) {
-      std::optional<life> begun = life::decode(next.payload);
+      std::optional<epoch_start> begun = epoch_start::decode(next.payload);
       if (!begun) return apply_verdict::malformed;
       leader_clients_ = std::move(begun->clients);
     } else if (next.kind == data_record) {
-      const std::optional<segment_view> segment = segment_view::parse(next.payload);
-      if (!segment) return apply_verdict::malformed;
-      segment->for_each([&](const entry& each) { change(each, before); });
-      counts_.segments += 1;
-      counts_.entries += segment->count();
+      const std::optional<write_batch_view> batch = write_batch_view::parse(next.payload);
+      if (!batch) return apply_verdict::malformed;
+      batch->for_each([&](const entry& each) { change(each, before); });
+      counts_.batches += 1;
+      counts_.entries += batch->count();
     } else {
       return apply_verdict::unknown_kind;
     }
@@ -74,10 +74,10 @@ class kv_state {
   /// The last record applied.
   [[nodiscard]] const position& at() const noexcept { return at_; }
   [[nodiscard]] const totals& counts() const noexcept { return counts_; }
-  /// Where the current leader's clients connect; empty before any leader's life.
+  /// The current leader's address for clients; empty before the first epoch record.
   [[nodiscard]] const std::string& leader_clients() const noexcept { return leader_clients_; }
   [[nodiscard]] const pair_map& pairs() const noexcept { return pairs_; }
-  /// What the pairs take in a snapshot.
+  /// The size of the pairs in a snapshot.
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
   /// @return null when the key is missing; valid until the next apply().
@@ -86,8 +86,8 @@ class kv_state {
     return found == pairs_.end() ? nullptr : &found->second;
   }
 
-  /// Calls `visit(key, value)` in order for the pairs whose key begins with `prefix` and, when `after` is not null,
-  /// comes behind *after; until it returns false.
+  /// Calls `visit(key, value)` in key order for the keys that begin with `prefix`, until it returns false. Starts after
+  /// the key `*after` unless `after` is null.
   template <class Visit>
   void scan(std::string_view prefix, const std::string* after, Visit&& visit) const {
     auto pair = after && std::string_view(*after).compare(prefix) >= 0 ? pairs_.upper_bound(*after)

@@ -1,10 +1,15 @@
-// leader: takes writes, group-commits them as segments, and ships its log.
+// leader: accepts writes, commits them in batches, and ships its log to the replicas.
+//
+// A put passes through three coroutines:
+//   1. answer_write(), one per request, adds it to the open batch and waits until that batch is done.
+//   2. commit_batches() appends the batch to the log as one record, and waits until it is durable and applied.
+//   3. basic_store::apply_all() reads durable records from the log and applies them to the state.
+// serve_replica() ships the same record to each replica. The client does not wait for that.
 #pragma once
 
 #include "cityhall/service.hpp"
 
 #include <lockstep/catchup/source.hpp>
-#include <lockstep/core/mutant.hpp>
 #include <lockstep/rpc/server.hpp>
 
 #include <functional>
@@ -14,14 +19,14 @@
 
 namespace lockstep::cityhall {
 
-/// What a leader tells its program.
+/// The leader's callbacks for log messages.
 struct leader_events {
   std::function<void(const std::string& text)> info = [](const std::string&) {};
   std::function<void(const std::string& text)> warning = [](const std::string&) {};
 };
 
-/// A segment is one group commit: a data record with the changes that arrived while the one before was being synced.
-/// A change is answered when its segment is as safe as the log's sync policy promises, and applied.
+/// A batch is one group commit: a data record with the changes that arrived while the previous one was being synced. A
+/// change is answered when its batch is as safe as the log's sync policy promises, and applied.
 template <environment Env>
 class basic_leader {
  public:
@@ -30,34 +35,36 @@ class basic_leader {
         store_(store),
         events_(std::move(events)),
         source_(env, store.log(), source_options(), &store),
-        filling_(std::make_shared<segment>()),
-        work_(env.get_executor()),
-        committed_(env.get_executor()),
+        open_batch_(std::make_shared<group_commit>()),
+        batch_started_(env.get_executor()),
+        batch_done_(env.get_executor()),
         tasks_(env.get_executor()) {
     serve_reads(service_, store_);
-    service_.on(put_method, [this](const rpc_request& in, rpc_reply& out) { return change(operation::put, in, out); });
-    service_.on(del_method, [this](const rpc_request& in, rpc_reply& out) { return change(operation::del, in, out); });
+    service_.on(put_method,
+                [this](const rpc_request& in, rpc_reply& out) { return answer_write(operation::put, in, out); });
+    service_.on(del_method,
+                [this](const rpc_request& in, rpc_reply& out) { return answer_write(operation::del, in, out); });
     service_.on(status_method, [this](const rpc_request&, rpc_reply& out) { return status(out); });
   }
 
-  /// Begins a life: an epoch higher than any before, durable before a client is served.
-  /// @param clients  the address that replicas name to those who want to write.
-  awaitable<void> begin_life(std::string clients) {
-    life begun;
+  /// Begins an epoch that is higher than any before, and makes it durable. Call it before run().
+  /// @param clients  the address to which replicas redirect writes.
+  awaitable<void> begin_epoch(std::string clients) {
+    epoch_start begun;
     begun.nonce = env_.random();
     begun.clients = std::move(clients);
-    epoch_ = store_.log().last().epoch + (mutated(mutant::keep_epoch_at_start) ? 0 : 1);
+    epoch_ = store_.log().last().epoch + 1;
     const byte_buffer payload = begun.encode();
     const position at = store_.log().append(epoch_, payload.view(), epoch_record);
-    if (!mutated(mutant::serve_before_epoch_is_durable)) co_await store_.log().durable(at.index);
+    co_await store_.log().durable(at.index);
   }
 
   /// Serves clients and replicas until close().
-  /// @throws what makes a leader useless: a failed log.
+  /// @throws system_error if the log fails.
   awaitable<void> run(typename Env::acceptor clients, typename Env::acceptor replicas) {
     server_options options;
     options.channel.cluster = cluster_name;
-    options.on_event = [this](const server_event& event) { tell(event); };
+    options.on_event = [this](const server_event& event) { report(event); };
     for_clients_.emplace(env_, std::move(clients), options);
     for_clients_->on(client_purpose, service_);
     options.channel.node = leader_node;
@@ -65,13 +72,13 @@ class basic_leader {
     for_replicas_.emplace(env_, std::move(replicas), options);
     for_replicas_->on(replication_purpose, [this](basic_channel<Env>& on) { return serve_replica(on); });
     tasks_.spawn(store_.run());
-    tasks_.spawn(commit());
+    tasks_.spawn(commit_batches());
     tasks_.spawn(for_clients_->run());
     tasks_.spawn(for_replicas_->run());
     co_await tasks_.join_passing_cancellation();
   }
 
-  /// Takes no more requests, answers those under way, says goodbye, and ends run().
+  /// Stops accepting requests, answers those in flight, closes the connections, and ends run().
   awaitable<void> close() {
     if (for_clients_) co_await for_clients_->close();
     if (for_replicas_) co_await for_replicas_->close();
@@ -80,11 +87,11 @@ class basic_leader {
 
   [[nodiscard]] epoch_t epoch() const noexcept { return epoch_; }
 
-  /// "ok", or what keeps this node from its work now.
+  /// Returns "ok", or the problem that keeps this node from working.
   [[nodiscard]] std::string health() {
     if (store_.log().failure()) return "failed: " + store_.log().failure().message();
     const bool passed = is_disk_full(refusal_) && store_.has_room_for(refused_bytes_ + room_for_new_file);
-    if (refusal_ && !passed && !mutated(mutant::hide_full_disk)) {
+    if (refusal_ && !passed) {
       return (is_disk_full(refusal_) ? "disk full: changes are refused: " : "changes are refused: ") +
              refusal_.message();
     }
@@ -97,48 +104,50 @@ class basic_leader {
  private:
   static constexpr std::size_t room_for_new_file = 2 * log_format::segment_header_bytes;
 
-  // Changes that will be, or are being, committed together.
-  struct segment {
-    segment_builder entries;
+  // A batch and its result, shared by the requests that wait for it.
+  struct group_commit {
+    write_batch entries;
     bool done = false;
     std::error_code failure;
     position at;
     std::uint64_t number = 0;
   };
 
-  awaitable<void> change(operation op, const rpc_request& in, rpc_reply& out) {
+  awaitable<void> answer_write(operation op, const rpc_request& in, rpc_reply& out) {
     const change_request request = decode_or_refuse<change_request>(in.arguments);
     if (request.key.size() > max_key_bytes || request.value.size() > max_value_bytes) {
       throw rpc_error(refused_too_large, "key or value too large: at most " + std::to_string(max_key_bytes) + " and " +
                                              std::to_string(max_value_bytes) + " bytes");
     }
-    while (filling_->entries.full()) {
-      if (co_await committed_.wait()) throw std::system_error(asio::error::operation_aborted);
+    while (open_batch_->entries.full()) {
+      const std::error_code ec = co_await batch_done_.wait();  // woken by commit_batches(), which opens a new batch
+      if (ec) throw std::system_error(ec);
     }
-    const std::shared_ptr<segment> mine = filling_;
-    mine->entries.add({op, request.key, request.value});
-    work_.notify_one();
-    while (!mine->done) {
-      if (co_await committed_.wait()) throw std::system_error(asio::error::operation_aborted);
+    const std::shared_ptr<group_commit> batch = open_batch_;
+    batch->entries.add({op, request.key, request.value});
+    batch_started_.notify_one();
+    while (!batch->done) {
+      const std::error_code ec = co_await batch_done_.wait();  // woken by commit_batches() after each batch
+      if (ec) throw std::system_error(ec);
     }
-    if (mine->failure) {
-      const std::string why = goes_on_after(mine->failure)
+    if (batch->failure) {
+      const std::string why = is_transient(batch->failure)
                                   ? "the leader can't store this now, and nothing was changed: "
                                   : "the leader's log failed: ";
-      throw rpc_error(refused_storage, why + mine->failure.message());
+      throw rpc_error(refused_storage, why + batch->failure.message());
     }
     change_reply reply;
-    reply.at = mine->at;
-    reply.segment = mine->number;
+    reply.at = batch->at;
+    reply.batch = batch->number;
     reply.encode(out.body());
   }
 
-  // A change that finds no room, or no descriptor for the log's next file, is refused; the log takes the next one.
-  [[nodiscard]] bool goes_on_after(const std::error_code& failure) const {
+  // A lack of disk space or of descriptors fails only this batch. The log accepts the next one.
+  [[nodiscard]] bool is_transient(const std::error_code& failure) const {
     return !store_.log().failure() && !is_cancelled(failure) && failure != errc::closed;
   }
 
-  void tell_refusal(const std::error_code& failure, std::size_t bytes) {
+  void report_refusal(const std::error_code& failure, std::size_t bytes) {
     refused_bytes_ = bytes;
     if (failure == std::exchange(refusal_, failure)) return;
     if (failure) {
@@ -148,28 +157,30 @@ class basic_leader {
     }
   }
 
-  awaitable<void> commit() {
+  awaitable<void> commit_batches() {
     for (;;) {
-      while (filling_->entries.count() == 0) {
-        if (co_await work_.wait()) throw std::system_error(asio::error::operation_aborted);
+      while (open_batch_->entries.count() == 0) {
+        const std::error_code ec = co_await batch_started_.wait();  // woken by answer_write()
+        if (ec) throw std::system_error(ec);
       }
-      const std::shared_ptr<segment> taken = std::exchange(filling_, std::make_shared<segment>());
+      const std::shared_ptr<group_commit> batch = std::exchange(open_batch_, std::make_shared<group_commit>());
       std::error_code failure;
       try {
-        taken->at = store_.log().append(epoch_, taken->entries.payload());
-        const bool hasty = mutated(mutant::answer_before_durable);
-        if (!hasty) co_await store_.log().durable(taken->at.index);
-        if (!hasty && !mutated(mutant::answer_before_applied)) failure = co_await store_.holding(taken->at);
+        batch->at = store_.log().append(epoch_, batch->entries.payload());
+        // Woken by the log's flusher, when the record is as safe as the sync policy promises.
+        co_await store_.log().durable(batch->at.index);
+        // Woken by basic_store::apply_new(). From then on a read sees the batch.
+        failure = co_await store_.wait_applied(batch->at);
       } catch (const std::system_error& error) {
         failure = store_.log().failure() ? store_.log().failure() : error.code();
       }
-      if (!failure || !mutated(mutant::answer_failed_change)) taken->failure = failure;
-      taken->number = store_.state().counts().segments;
-      taken->done = true;
-      committed_.notify_all();
+      batch->failure = failure;
+      batch->number = store_.state().counts().batches;
+      batch->done = true;
+      batch_done_.notify_all();
       if (store_.log().failure()) throw std::system_error(errc::log_failed, store_.failure_text());
-      if (failure && !goes_on_after(failure)) throw std::system_error(failure, store_.directory());
-      tell_refusal(failure, taken->entries.payload().size());
+      if (failure && !is_transient(failure)) throw std::system_error(failure, store_.directory());
+      report_refusal(failure, batch->entries.payload().size());
     }
   }
 
@@ -186,13 +197,13 @@ class basic_leader {
     co_return;
   }
 
-  void tell(const server_event& event) {
+  void report(const server_event& event) {
     if (is_trouble(event)) events_.warning(event.text);
   }
 
   awaitable<void> serve_replica(basic_channel<Env>& on) {
-    const std::string who = "replica " + std::to_string(on.peer().node) + " at " + on.peer().address;
-    events_.info(who + " connected");
+    const std::string replica = "replica " + std::to_string(on.peer().node) + " at " + on.peer().address;
+    events_.info(replica + " connected");
     std::string why = "it closed the connection";
     bool cancelled = false;
     try {
@@ -202,7 +213,7 @@ class basic_leader {
       why = error.what();
     }
     if (cancelled) throw std::system_error(asio::error::operation_aborted);
-    events_.info(who + " disconnected: " + why);
+    events_.info(replica + " disconnected: " + why);
   }
 
   Env& env_;
@@ -211,11 +222,11 @@ class basic_leader {
   basic_source<Env> source_;
   rpc_service service_;
   epoch_t epoch_ = 0;
-  std::error_code refusal_;  // of the last change; no error when it was taken
+  std::error_code refusal_;  // why the last batch failed, if it did
   std::size_t refused_bytes_ = 0;
-  std::shared_ptr<segment> filling_;
-  wait_list work_;
-  wait_list committed_;
+  std::shared_ptr<group_commit> open_batch_;
+  wait_list batch_started_;  // open_batch_ has an entry
+  wait_list batch_done_;     // a batch was committed or has failed
   std::optional<basic_server<Env>> for_clients_;
   std::optional<basic_server<Env>> for_replicas_;
   task_group tasks_;

@@ -1,4 +1,4 @@
-// cityhall leader: its blocks, and the order in which they end.
+// cityhall leader: assembles the node and shuts it down in order.
 #include "cityhall/leader.hpp"
 #include "cityhall/node_program.hpp"
 #include "cityhall/note_keeper.hpp"
@@ -21,7 +21,7 @@ awaitable<void> serve_leader(real::env& env, stop_signal& signal, const leader_c
   events.info = log_at(spdlog::level::info, log);
   events.warning = log_at(spdlog::level::warn, log);
   basic_leader<real::env> leader(env, store, events);
-  co_await leader.begin_life(clients_at.to_string());
+  co_await leader.begin_epoch(clients_at.to_string());
   log->info("leading with epoch {}; clients at {}, replicas at {}", leader.epoch(), clients_at.to_string(),
             replicas_at.to_string());
   examples::print_ready({{"clients", clients_at}, {"replication", replicas_at}}, data);
@@ -33,9 +33,9 @@ awaitable<void> serve_leader(real::env& env, stop_signal& signal, const leader_c
 awaitable<void> lead(real::env& env, stop_signal& signal, leader_command command) {
   const auto log = examples::component_logger("leader");
   const examples::data_directory data = examples::open_data_directory(command.server.data_dir);
-  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, false, log);
+  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, node_role::leader, log);
   replica_note about;
-  about.role = leader_role;  // whatever a replica left there before
+  about.role = leader_role;  // replaces the note of an earlier replica
   about.health = "leading";
   note_keeper note(env, store->directory(), about);
   note.write();

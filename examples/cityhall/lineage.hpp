@@ -1,11 +1,10 @@
 // lineage: which history a node holds, and whether a replica may follow a leader. Pure.
 //
-// A history is named by its first record, which begins its first leader's life with a random number. A leader announces
-// the name and its epoch in the handshake; one of an older version announces nothing, and then the records decide.
+// A history is named by its first record, which holds a random number. A leader announces the name and its epoch in the
+// handshake. A leader of an older version announces nothing, and then the records decide.
 #pragma once
 
-#include <lockstep/core/ids.hpp>
-#include <lockstep/core/mutant.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <algorithm>
 #include <cstdint>
@@ -32,7 +31,7 @@ inline history_id history_of(const position& first) noexcept {
   return std::max<history_id>(first.chain >> detail::epoch_bits, 1);
 }
 
-/// As channel_options::features carries it. Epochs from 2^24 - 1 on are announced as that one.
+/// Encodes a lineage for channel_options::features. The epoch is capped at 2^24 - 1.
 inline std::uint64_t to_features(const lineage& of) noexcept {
   return of.history << detail::epoch_bits | std::min(of.epoch, detail::last_announced_epoch);
 }
@@ -41,24 +40,22 @@ inline lineage from_features(std::uint64_t features) noexcept {
 }
 
 enum class kinship {
-  same,     ///< nothing speaks against following the leader
-  older,    ///< the leader lacks a later leader's records, which are here: a copy was restored, or it is an old leader
+  same,     ///< the replica may follow the leader
+  older,    ///< the replica has records of a later epoch: the leader was restored from a copy, or was replaced
   foreign,  ///< the two histories have nothing in common
 };
 
-/// What the handshake tells.
+/// Compares the lineages of a handshake.
 inline kinship compare(const lineage& own, const lineage& leader) noexcept {
-  if (mutated(mutant::follow_any_history)) return kinship::same;
   if (own.history != 0 && leader.history != 0 && own.history != leader.history) return kinship::foreign;
   const epoch_t announced = std::min(own.epoch, detail::last_announced_epoch);
   return leader.epoch != 0 && leader.epoch < announced ? kinship::older : kinship::same;
 }
 
-/// The same from where the two histories part. The leader that went on from there had the next epoch, however often it
-/// was started since; records of a later one are those of leaders that came after a copy was taken.
-/// @param common  the last common record, or, when it is not kept here, the one before the first that is.
-inline kinship compare_behind(const position& common, const position& own_last) noexcept {
-  if (mutated(mutant::follow_any_history)) return kinship::same;
+/// Compares by the point where the histories diverge. The leader continued from there with the next epoch, however
+/// often it restarted later. Own records of a still later epoch were written after the leader's copy was taken.
+/// @param common  the last common record, or the log's base if that record is compacted.
+inline kinship compare_after(const position& common, const position& own_last) noexcept {
   return own_last.epoch > common.epoch + 1 ? kinship::older : kinship::same;
 }
 

@@ -11,7 +11,7 @@ int main(int argc, char** argv) {
       {{"a leader", "cityhall leader --port 7878 --replication-port 7879 --data-dir /tmp/leader"},
        {"a replica", "cityhall replica --leader 127.0.0.1:7879 --data-dir /tmp/replica1"},
        {"a write", "cityhall client --addr 127.0.0.1:7878 put city Nairobi"},
-       {"what a replica has", "cityhall replica status --data-dir /tmp/replica1"}});
+       {"the status of a replica", "cityhall replica status --data-dir /tmp/replica1"}});
   lockstep::examples::add_tls_flags(program);
   leader_command leader;
   replica_command replica;

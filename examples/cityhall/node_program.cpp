@@ -14,13 +14,13 @@ using examples::exit_error;
 
 namespace {
 
-store_options to_store_options(const node_options& from, bool start_over) {
+store_options to_store_options(const node_options& from, node_role role) {
   store_options options;
   options.log.sync = from.sync;
   options.log.segment_bytes = from.segment_bytes;
   options.snapshot_every = from.snapshot_every;
   options.retain_bytes = from.retain_bytes;
-  options.start_over = start_over;
+  options.start_over = role == node_role::replica;
   return options;
 }
 
@@ -40,7 +40,7 @@ void tell_recovery(spdlog::logger& log, const node_store& store) {
   }
   const kv_state& state = store.state();
   log.info("opened {} at epoch {} index {}: {}, {}, {}", store.directory(), state.at().epoch, state.at().index,
-           counted(state.counts().segments, "segment", "segments"), counted(state.counts().entries, "entry", "entries"),
+           counted(state.counts().batches, "segment", "segments"), counted(state.counts().entries, "entry", "entries"),
            counted(state.pairs().size(), "key", "keys"));
 }
 
@@ -66,15 +66,16 @@ exit_code run_node(const node_options& options, const std::function<awaitable<vo
   } catch (const std::system_error& error) {
     if (error.code() == errc::diverged) throw exit_error(exit_code::negative, error.what());
     if (error.code() != errc::log_failed) throw;
-    throw exit_error(exit_code::failure, "the log in " + options.data_dir + " failed and takes nothing more: " +
-                                             error.what() + "; start it again when its disk and directory are well");
+    throw exit_error(exit_code::failure, "the log in " + options.data_dir +
+                                             " failed and accepts no more writes: " + error.what() +
+                                             "; start it again when its disk and directory are repaired");
   }
   return exit_code::ok;
 }
 
-awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options, bool start_over,
+awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options, node_role role,
                                                   std::shared_ptr<spdlog::logger> log) {
-  const store_options with = to_store_options(options, start_over);
+  const store_options with = to_store_options(options, role);
   std::unique_ptr<node_store> store = co_await node_store::open(env, options.data_dir, with);
   tell_recovery(*log, *store);
   store->on_snapshot_failure = [log, &of = *store] { tell_snapshot_failure(*log, of); };

@@ -1,4 +1,4 @@
-// What the programs of leader and replica have in common: a store, listening ports, log lines, exit codes.
+// The parts that the leader and replica programs share: a store, listening ports, log lines, exit codes.
 #pragma once
 
 #include "cityhall/commands.hpp"
@@ -13,20 +13,22 @@ namespace lockstep::cityhall {
 
 using node_store = basic_store<real::env>;
 
-/// Runs `node` until it is stopped by a signal.
-/// @throws exit_error for what an operator can act on; otherwise what `node` throws.
+/// Runs `node` until a signal stops it.
+/// @throws exit_error for faults that an operator can fix; other exceptions of `node` pass through.
 examples::exit_code run_node(const node_options& options,
                              const std::function<awaitable<void>(real::env&, stop_signal&)>& node);
 
-/// Opens the store in options.data_dir, and says in the log what it holds, and later when a snapshot can't be written.
-/// @param start_over  see store_options.
-awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options, bool start_over,
+/// Only a replica may start over (see store_options), since it can fetch everything again.
+enum class node_role { leader, replica };
+
+/// Opens the store in options.data_dir. Logs its contents now, and any failed snapshot later.
+awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options, node_role role,
                                                   std::shared_ptr<spdlog::logger> log);
 
 /// @throws exit_error that names the address.
 real::acceptor listen(real::env& env, const std::string& host, std::uint16_t port);
 
-/// For the events of leader and replica.
+/// Returns a callback for leader_events and replica_events that logs at `level`.
 inline std::function<void(const std::string&)> log_at(spdlog::level::level_enum level,
                                                       std::shared_ptr<spdlog::logger> log) {
   return [level, to = std::move(log)](const std::string& text) { to->log(level, "{}", text); };

@@ -4,8 +4,8 @@
 #include "cityhall/status.hpp"
 #include "common/logging.hpp"
 
-#include <lockstep/core/first_failure.hpp>
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/first_failure.hpp>
+#include <lockstep/async/task_group.hpp>
 #include <lockstep/env/timed_waits.hpp>
 
 #include <unistd.h>
@@ -16,17 +16,17 @@
 
 namespace lockstep::cityhall {
 
-/// A note that can't be written is no reason to stop: the log has a warning once.
+/// If the note cannot be written, the node logs one warning and continues.
 class note_keeper {
  public:
-  /// @param about  what does not change while the node runs.
+  /// @param about  the fields that stay constant while the node runs.
   note_keeper(real::env& env, std::string directory, replica_note about)
       : env_(env), directory_(std::move(directory)), note_(std::move(about)), changes_(env) {
     note_.pid = ::getpid();
     note_.running = true;
   }
 
-  /// Fills in what changes, before each writing.
+  /// Updates the other fields before each write.
   std::function<void(replica_note&)> look = [](replica_note&) {};
 
   /// Writes the note now.
@@ -35,8 +35,8 @@ class note_keeper {
     write_out();
   }
 
-  /// Writes it once a second until `serving` has ended, and within a tenth of one after changed().
-  /// @throws what `serving` throws.
+  /// Writes the note once a second until `serving` ends, and within 100 ms of changed().
+  /// @throws any exception of `serving`.
   awaitable<void> keep_during(awaitable<void> serving) {
     task_group keeping(env_.get_executor());
     keeping.spawn(keep());
@@ -51,7 +51,7 @@ class note_keeper {
     changes_.notify_all();
   }
 
-  /// The last one. @param how  the node has ended.
+  /// Writes the final note. @param how  the failure that ended the node, if any.
   void write_end(const first_failure& how) {
     note_.running = false;
     try {

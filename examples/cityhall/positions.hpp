@@ -1,7 +1,7 @@
-// Positions as people and scripts see them.
+// Formats and parses log positions.
 #pragma once
 
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -16,7 +16,7 @@ std::string shown(const position& at);
 /// {"epoch": 1, "index": 2, "chain": "0123456789abcdef"}
 nlohmann::ordered_json to_json(const position& at);
 
-/// Either of both, also with more around it, so that what `put` printed can be handed back as it is.
+/// Parses either form and ignores surrounding text, so that the output of `put` can be passed unchanged.
 /// @throws std::invalid_argument naming `text`
 position parse_position(std::string_view text);
 

@@ -1,10 +1,10 @@
-// What clients ask: method numbers and the bytes of requests and answers. Pure.
+// The client protocol: method numbers and the encoding of requests and replies. Pure.
 #pragma once
 
 #include "cityhall/kv_state.hpp"
 #include "cityhall/records.hpp"
 
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/fields.hpp>
 
 #include <cstdint>
 #include <optional>
@@ -19,16 +19,16 @@ inline constexpr const char* replication_purpose = "replication";
 
 enum method : std::uint32_t { put_method = 1, del_method, get_method, scan_method, watch_method, status_method };
 
-/// What a handler refuses with: rpc_status::remote_code().
+/// The error codes of the handlers; see rpc_status::remote_code().
 enum refused : std::uint32_t {
   refused_not_leader = 1,  ///< the text names the leader
   refused_too_large = 2,
   refused_malformed = 3,
   refused_storage = 4,  ///< the log failed; whether the change survives is unknown
-  refused_lost = 5,     ///< get: the history goes on without the record at min_position
+  refused_lost = 5,     ///< get: the record at min_position was replaced
 };
 
-/// put and del.
+/// The request of put and del.
 struct change_request {
   std::string_view key;
   std::string_view value;
@@ -50,14 +50,14 @@ struct change_request {
 
 struct change_reply {
   position at;
-  std::uint64_t segment = 0;
+  std::uint64_t batch = 0;
 
-  void encode(byte_buffer& to) const { field_writer(to).at(at).number(segment); }
+  void encode(byte_buffer& to) const { field_writer(to).at(at).number(batch); }
   static std::optional<change_reply> decode(bytes_view bytes) noexcept {
     field_reader from(bytes);
     change_reply found;
     found.at = from.at();
-    found.segment = from.number<std::uint64_t>();
+    found.batch = from.number<std::uint64_t>();
     if (!from.complete()) return std::nullopt;
     return found;
   }
@@ -164,7 +164,7 @@ struct status_reply {
   std::string health;
 
   void encode(byte_buffer& to) const {
-    field_writer(to).text(role).at(at).number(counts.segments).number(counts.entries).number(keys).number(followers);
+    field_writer(to).text(role).at(at).number(counts.batches).number(counts.entries).number(keys).number(followers);
     field_writer(to).text(leader).text(health);
   }
   static std::optional<status_reply> decode(bytes_view bytes) {
@@ -172,7 +172,7 @@ struct status_reply {
     status_reply found;
     found.role = std::string(from.text());
     found.at = from.at();
-    found.counts.segments = from.number<std::uint64_t>();
+    found.counts.batches = from.number<std::uint64_t>();
     found.counts.entries = from.number<std::uint64_t>();
     found.keys = from.number<std::uint64_t>();
     found.followers = from.number<std::uint64_t>();

@@ -1,18 +1,19 @@
-// What CityHall writes into its log. Pure.
+// The records of CityHall's log. Pure.
 //
-//   data record    a segment: what one group commit changed, 1..N entries
+//   data record    a batch: the 1..N entries of one group commit
 //     +-----------+----------------------------------------------------------+
 //     | count u32 | count times: | op u8 | key (u32, bytes) | value (likewise) |
 //     +-----------+----------------------------------------------------------+
-//   epoch record   a leader's life begins
+//   epoch record   a leader has started
 //     +-----------+------------------------+
 //     | nonce u64 | clients (u32, bytes)   |
 //     +-----------+------------------------+
 //
-// Segments are numbered 1, 2, 3… by counting data records from the beginning of the history.
+// Batches are numbered 1, 2, 3… from the beginning of the history. The program's output calls a batch a "segment". In
+// the code that word always means a file of the log.
 #pragma once
 
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/fields.hpp>
 
 #include <cassert>
 #include <cstdint>
@@ -24,12 +25,12 @@ namespace lockstep::cityhall {
 
 inline constexpr std::size_t max_key_bytes = std::size_t{64} << 10;
 inline constexpr std::size_t max_value_bytes = std::size_t{4} << 20;
-/// A segment takes no further entry once it is this large.
-inline constexpr std::size_t full_segment_bytes = std::size_t{1} << 20;
+/// A batch accepts no further entry once it is this large.
+inline constexpr std::size_t full_batch_bytes = std::size_t{1} << 20;
 
 enum class operation : std::uint8_t { put = 1, del = 2 };
 
-/// One change. A view: whoever hands it out says for how long it is valid. A del has no value.
+/// One change. It does not own its key and value. A del has no value.
 struct entry {
   operation op = operation::put;
   std::string_view key;
@@ -38,12 +39,12 @@ struct entry {
   friend bool operator==(const entry&, const entry&) = default;
 };
 
-/// Encodes one segment after the other into the same memory.
-class segment_builder {
+/// Encodes the entries of one batch. clear() keeps the memory.
+class write_batch {
  public:
-  segment_builder() { clear(); }
+  write_batch() { clear(); }
 
-  /// Copies `added`, whose key and value keep to their limits.
+  /// Copies `added`, whose key and value must be within their limits.
   void add(const entry& added) {
     assert(added.key.size() <= max_key_bytes && added.value.size() <= max_value_bytes);
     field_writer(bytes_).number(static_cast<std::uint8_t>(added.op)).text(added.key).text(added.value);
@@ -51,7 +52,7 @@ class segment_builder {
   }
 
   [[nodiscard]] std::uint32_t count() const noexcept { return count_; }
-  [[nodiscard]] bool full() const noexcept { return bytes_.size() >= full_segment_bytes; }
+  [[nodiscard]] bool full() const noexcept { return bytes_.size() >= full_batch_bytes; }
   /// Valid until the next add() or clear().
   [[nodiscard]] bytes_view payload() const noexcept { return bytes_.view(); }
 
@@ -65,12 +66,12 @@ class segment_builder {
   std::uint32_t count_ = 0;
 };
 
-/// A segment's entries, in order. A view into its payload.
-class segment_view {
+/// The entries of a batch, in order. A view into its payload.
+class write_batch_view {
  public:
-  /// @return nothing when `payload` is no segment; then nothing of it may be used.
-  static std::optional<segment_view> parse(bytes_view payload) noexcept {
-    const segment_view found(payload);
+  /// @return nothing if any part of `payload` is malformed.
+  static std::optional<write_batch_view> parse(bytes_view payload) noexcept {
+    const write_batch_view found(payload);
     field_reader from(payload);
     (void)from.number<std::uint32_t>();
     for (std::uint32_t i = 0; i < found.count_ && from.good(); ++i) {
@@ -93,7 +94,7 @@ class segment_view {
   }
 
  private:
-  explicit segment_view(bytes_view payload) noexcept
+  explicit write_batch_view(bytes_view payload) noexcept
       : payload_(payload), count_(field_reader(payload).number<std::uint32_t>()) {}
 
   static entry take(field_reader& from) noexcept {
@@ -108,20 +109,20 @@ class segment_view {
   std::uint32_t count_ = 0;
 };
 
-/// A leader's life.
-struct life {
-  std::uint64_t nonce = 0;  ///< random: two lives of the same epoch differ from their first record on
-  std::string clients;      ///< where its clients connect: what a replica tells those who want to write
+/// The payload of an epoch record, which a leader appends at each start.
+struct epoch_start {
+  std::uint64_t nonce = 0;  ///< random, so that two leaders of the same epoch have different chains
+  std::string clients;      ///< the address to which replicas redirect writes
 
   [[nodiscard]] byte_buffer encode() const {
     byte_buffer bytes;
     field_writer(bytes).number(nonce).text(clients);
     return bytes;
   }
-  /// @return nothing when `payload` is none.
-  static std::optional<life> decode(bytes_view payload) {
+  /// @return nothing if `payload` is malformed.
+  static std::optional<epoch_start> decode(bytes_view payload) {
     field_reader from(payload);
-    life found;
+    epoch_start found;
     found.nonce = from.number<std::uint64_t>();
     found.clients = std::string(from.text());
     if (!from.complete()) return std::nullopt;

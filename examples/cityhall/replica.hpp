@@ -1,8 +1,12 @@
 // replica: follows a leader's log, reconnects by itself, and serves reads.
+//
+// follow() runs the library's follower, which appends the leader's records to the local log. As on the leader,
+// basic_store::apply_all() applies them once they are durable.
 #pragma once
 
 #include "cityhall/service.hpp"
 
+#include <lockstep/async/uncancellable.hpp>
 #include <lockstep/catchup/follower.hpp>
 #include <lockstep/rpc/link.hpp>
 #include <lockstep/rpc/server.hpp>
@@ -14,14 +18,14 @@
 
 namespace lockstep::cityhall {
 
-/// What a replica tells its program.
+/// The replica's callbacks for log messages and progress.
 struct replica_events {
   std::function<void(const std::string& text)> info = [](const std::string&) {};
   std::function<void(const std::string& text)> warning = [](const std::string&) {};
-  /// Of a catch-up, in records; of a snapshot, in bytes. It has ended when done == total.
+  /// A catch-up counts records, a snapshot bytes. Each has ended when done == total.
   std::function<void(std::uint64_t done, std::uint64_t total)> progress = [](std::uint64_t, std::uint64_t) {};
   std::function<void(std::uint64_t done, std::uint64_t total)> snapshot_progress = [](std::uint64_t, std::uint64_t) {};
-  std::function<void()> health_changed = [] {};  ///< told before the text that says so
+  std::function<void()> health_changed = [] {};  ///< called before the change is logged
   std::function<void()> position_changed = [] {};
 };
 
@@ -31,7 +35,7 @@ struct replica_options {
   address leader;
   node_id id = 2;
   repair on_divergence = repair::save_and_truncate;
-  /// Also follow a leader whose history shares nothing with this one, or is older. What is here is set aside first.
+  /// Also follows a leader whose history is unrelated or older. The local data is set aside first.
   bool take_any_history = false;
   duration idle_timeout = std::chrono::seconds(5);  ///< the leader sends a heartbeat twice a second
 };
@@ -52,17 +56,17 @@ class basic_replica : follower_events {
     service_.on(put_method, refuse);
     service_.on(del_method, refuse);
     service_.on(status_method, [this](const rpc_request&, rpc_reply& out) { return status(out); });
-    store_.on_applied = [this](const record& applied) { tell_applied(applied); };
+    store_.on_applied = [this](const record& applied) { report_applied(applied); };
   }
 
-  /// Follows until close().
-  /// @param readers  where clients read; nothing: no reads are served.
-  /// @throws what ends a replica: a failed log, and divergence when it is told to stop there.
+  /// Follows the leader until close().
+  /// @param readers  accepts the clients; without it no reads are served.
+  /// @throws system_error if the log fails, or on divergence with repair::stop.
   awaitable<void> run(std::optional<typename Env::acceptor> readers) {
     if (readers) {
       server_options options;
       options.channel.cluster = cluster_name;
-      options.on_event = [this](const server_event& event) { tell(event); };
+      options.on_event = [this](const server_event& event) { report(event); };
       for_readers_.emplace(env_, std::move(*readers), options);
       for_readers_->on(client_purpose, service_);
       tasks_.spawn(for_readers_->run());
@@ -73,20 +77,20 @@ class basic_replica : follower_events {
     if (fatal_) std::rethrow_exception(fatal_);
   }
 
-  /// Answers the reads under way, leaves the leader, and ends run().
+  /// Answers the reads in flight, disconnects from the leader, and ends run().
   awaitable<void> close() {
     if (for_readers_) co_await for_readers_->close();
     co_await link_.close();
     tasks_.cancel();
   }
 
-  /// For people: "caught up", "syncing (behind by 3)", "disconnected: … since …".
+  /// Returns a human-readable state: "caught up", "syncing (behind by 3)", "disconnected: …".
   [[nodiscard]] std::string health() const {
     if (store_.log().failure()) return "failed: " + store_.log().failure().message();
     const follower_state now = follower_.state();
-    const link_report& line = link_.report();
+    const link_report& connection = link_.report();
     if (store_.snapshot_failure()) return "cannot write a snapshot: " + store_.snapshot_failure().message();
-    if (!now.connected) return line.text.empty() ? "connecting" : "disconnected: " + line.text;
+    if (!now.connected) return connection.text.empty() ? "connecting" : "disconnected: " + connection.text;
     return now.caught_up ? "caught up" : "syncing (behind by " + std::to_string(now.lag_records) + ")";
   }
   [[nodiscard]] follower_state following() const { return follower_.state(); }
@@ -105,11 +109,11 @@ class basic_replica : follower_events {
     options.channel.purpose = replication_purpose;
     options.channel.idle_timeout = options_.idle_timeout;
     options.channel.admit = [this](const peer_info& leader) { return admit(leader); };
-    options.on_change = [this](const link_report& line) { tell(line); };
+    options.on_change = [this](const link_report& connection) { report(connection); };
     return options;
   }
 
-  // One connection's life. What a new connection can't mend ends the replica.
+  // Follows over one connection. An error that reconnecting cannot fix stops the replica.
   awaitable<void> follow(basic_channel<Env>& up) {
     if (must_clear_) co_await clear();
     try {
@@ -126,7 +130,7 @@ class basic_replica : follower_events {
     }
   }
 
-  // --- whom to follow ---
+  // --- admitting a leader
 
   [[nodiscard]] bool stops() const noexcept { return options_.on_divergence == repair::stop; }
   [[nodiscard]] bool holds_data() const noexcept { return store_.state().counts().entries != 0; }
@@ -135,27 +139,27 @@ class basic_replica : follower_events {
     return std::to_string(keys) + (keys == 1 ? " key" : " keys");
   }
 
-  // Asked in each handshake, so that the leader's log has the reason too.
+  // Runs in each handshake, so that the leader can log the reason for a refusal too.
   std::optional<refusal> admit(const peer_info& leader) {
     announced_ = from_features(leader.features);
     const lineage own = store_.kin();
     const kinship found = compare(own, announced_);
-    // An older version announces nothing: then it counts what its last connection has shown.
+    // A leader of an older version announces nothing, so the decision from its last connection is kept.
     const bool may_clear = !stops() && (options_.take_any_history || !holds_data());
     must_clear_ = may_clear && (found != kinship::same || (must_clear_ && announced_ == lineage()));
     if (stops() || found == kinship::same || must_clear_) return std::nullopt;
-    return refusal(announced_.epoch < own.epoch ? errc::stale_epoch : errc::diverged, why_not(found));
+    return refusal(announced_.epoch < own.epoch ? errc::stale_epoch : errc::diverged, refusal_text(found));
   }
 
-  // An older version's leader, which announces nothing, was refused by its records.
+  // Handles a leader of an older version, which announces nothing and was refused because of its records.
   void leader_is_older(const std::string& text) {
     if (announced_.epoch != 0 || stops()) return;
     must_clear_ = options_.take_any_history || !holds_data();
-    if (!must_clear_) throw std::system_error(errc::stale_epoch, text + ": " + why_not(kinship::older));
+    if (!must_clear_) throw std::system_error(errc::stale_epoch, text + ": " + refusal_text(kinship::older));
   }
 
-  // At most 255 bytes: the leader's log shows it too.
-  [[nodiscard]] std::string why_not(kinship found) {
+  // The text is sent to the leader too, and so is limited to 255 bytes.
+  [[nodiscard]] std::string refusal_text(kinship found) {
     found_older_ = found_older_ || found == kinship::older;
     const std::string remedy = ". If it is the right one, start the replica with --on-divergence replace";
     if (found == kinship::foreign) {
@@ -167,21 +171,19 @@ class basic_replica : follower_events {
   }
 
   // @param common  the last record that both keep; {}: none.
-  [[nodiscard]] kinship kinship_behind(const position& common) {
+  [[nodiscard]] kinship kinship_after(const position& common) {
     const lineage own = store_.kin();
     const bool is_named = own.history != 0 && own.history == announced_.history;
-    if (common == position{} && !is_named && !mutated(mutant::follow_any_history)) return kinship::foreign;
+    if (common == position{} && !is_named) return kinship::foreign;
     const position& parted = common == position{} ? store_.log().base() : common;
-    return found_older_ ? kinship::older : compare_behind(parted, store_.log().last());
+    return found_older_ ? kinship::older : compare_after(parted, store_.log().last());
   }
 
-  // --- giving up what the leader does not have ---
+  // --- dropping data that the leader lacks
 
   awaitable<void> clear() {
     if (holds_data()) co_await set_aside();
-    task_group clearing(env_.get_executor());  // to its end, also while this is cancelled
-    clearing.spawn(store_.clear());
-    co_await clearing.join();
+    co_await uncancellable(store_.clear());
     must_clear_ = found_older_ = false;
   }
 
@@ -190,25 +192,25 @@ class basic_replica : follower_events {
     const std::string kept = co_await store_.set_aside();
     events_.warning("this replica takes the leader's history in place of its own; the " + keys +
                     " that it held are set aside in " + kept +
-                    ". To have them back, start a leader there: " + "cityhall leader --data-dir " + kept);
+                    ". To recover them, start a leader there: " + "cityhall leader --data-dir " + kept);
   }
 
-  void tell(const link_report& line) {
+  void report(const link_report& connection) {
     events_.health_changed();
-    if (line.state == link_state::waiting && line.error) {
-      const auto wait = std::chrono::duration_cast<std::chrono::milliseconds>(line.next_attempt - env_.now());
-      events_.warning("disconnected from leader " + line.where.to_string() + ": " + line.text + "; next attempt in " +
-                      std::to_string(wait.count()) + " ms");
+    if (connection.state == link_state::waiting && connection.error) {
+      const auto wait = std::chrono::duration_cast<std::chrono::milliseconds>(connection.next_attempt - env_.now());
+      events_.warning("disconnected from leader " + connection.where.to_string() + ": " + connection.text +
+                      "; next attempt in " + std::to_string(wait.count()) + " ms");
       events_.progress(0, 0);
       events_.snapshot_progress(0, 0);
     }
   }
 
-  void tell(const server_event& event) {
+  void report(const server_event& event) {
     if (is_trouble(event)) events_.warning(event.text);
   }
 
-  // --- follower_events ---
+  // --- follower_events
 
   void subscribed(const position& have, index_t source_last) override {
     catching_up_from_ = have.index;
@@ -226,16 +228,16 @@ class basic_replica : follower_events {
 
   void caught_up(const position& at) override {
     events_.health_changed();
-    tasks_.spawn(tell_caught_up(at));
+    tasks_.spawn(report_caught_up(at));
   }
 
-  // After the segments that it took.
-  awaitable<void> tell_caught_up(position at) {
-    const std::error_code ec = co_await store_.holding(at);
+  // Waits first, so that this line is logged after those of the applied batches.
+  awaitable<void> report_caught_up(position at) {
+    const std::error_code ec = co_await store_.wait_applied(at);
     if (!ec) events_.info("caught up at index " + std::to_string(at.index));
   }
 
-  // The name of what is held here, which an older version did not keep.
+  // Stores the name of the history, which older versions did not keep.
   awaitable<void> learn_history(history_id history) {
     try {
       co_await store_.remember_history(history);
@@ -245,25 +247,25 @@ class basic_replica : follower_events {
     }
   }
 
-  // Asked before anything is saved: an older version's leader has announced nothing, and is known by its records only.
+  // Called before anything is saved. A leader of an older version can be judged only by its records.
   repair nothing_common(index_t, index_t, index_t) override {
-    const bool follows = !holds_data() || options_.take_any_history || kinship_behind(position()) == kinship::same;
+    const bool follows = !holds_data() || options_.take_any_history || kinship_after(position()) == kinship::same;
     return follows ? options_.on_divergence : repair::stop;
   }
 
   awaitable<void> diverged(position common, index_t first_lost, index_t last_lost, std::string saved_to) override {
-    const kinship found = stops() || !holds_data() ? kinship::same : kinship_behind(common);
+    const kinship found = stops() || !holds_data() ? kinship::same : kinship_after(common);
     if (found != kinship::same && !options_.take_any_history) {
-      throw std::system_error(found == kinship::older ? errc::stale_epoch : errc::diverged, why_not(found));
+      throw std::system_error(found == kinship::older ? errc::stale_epoch : errc::diverged, refusal_text(found));
     }
-    const bool begins_anew = common == position{} || !store_.continues_without(common.index);
-    if (!stops() && holds_data() && (begins_anew || found != kinship::same)) co_await set_aside();
+    const bool starts_over = common == position{} || !store_.continues_without(common.index);
+    if (!stops() && holds_data() && (starts_over || found != kinship::same)) co_await set_aside();
     if (found == kinship::foreign) co_await store_.remember_history(0);
-    events_.warning("diverged from the leader behind index " + std::to_string(common.index) + " (epoch " +
+    events_.warning("diverged from the leader after index " + std::to_string(common.index) + " (epoch " +
                     std::to_string(common.epoch) + "): records " + std::to_string(first_lost) + " to " +
                     std::to_string(last_lost) + " are not the leader's" +
                     (saved_to.empty() ? std::string() : ", saved to " + saved_to + " and cut off"));
-    if (!stops()) co_await store_.give_up_snapshot_behind(common.index);
+    if (!stops()) co_await store_.discard_snapshot_after(common.index);
   }
 
   awaitable<void> snapshot_begin(position upto, std::uint64_t size) override {
@@ -285,16 +287,16 @@ class basic_replica : follower_events {
     events_.info("snapshot installed");
   }
 
-  // --- the rest ---
+  // --- reports and requests
 
-  void tell_applied(const record& applied) {
+  void report_applied(const record& applied) {
     if (applied.kind == data_record) {
-      const auto segment = segment_view::parse(applied.payload);
-      const std::uint32_t entries = segment ? segment->count() : 0;
-      // A long catch-up is told of by its progress.
+      const auto batch = write_batch_view::parse(applied.payload);
+      const std::uint32_t entries = batch ? batch->count() : 0;
+      // A long catch-up reports its progress instead of each batch.
       const bool few = catching_up_to_ - catching_up_from_ <= 1000 || applied.index > catching_up_to_;
       if (few) {
-        events_.info("synced segment " + std::to_string(store_.state().counts().segments) + " (" +
+        events_.info("synced segment " + std::to_string(store_.state().counts().batches) + " (" +
                      std::to_string(entries) + (entries == 1 ? " entry" : " entries") + ") at index " +
                      std::to_string(applied.index));
       }
@@ -305,11 +307,11 @@ class basic_replica : follower_events {
     events_.position_changed();
   }
 
-  // Where clients write. A leader that listens on every address is where this replica finds it.
+  // Returns the address for writes. A wildcard host is replaced by the host at which this replica reaches the leader.
   [[nodiscard]] std::string leader_clients() const {
-    const std::string& told = store_.state().leader_clients();
-    std::optional<address> at = address::parse(told);
-    if (!at || (at->host != "0.0.0.0" && at->host != "::")) return told;
+    const std::string& announced = store_.state().leader_clients();
+    std::optional<address> at = address::parse(announced);
+    if (!at || (at->host != "0.0.0.0" && at->host != "::")) return announced;
     return address(options_.leader.host, at->port).to_string();
   }
 
@@ -344,8 +346,8 @@ class basic_replica : follower_events {
   index_t catching_up_from_ = 0;
   index_t catching_up_to_ = 0;
   lineage announced_;         // by the leader of the latest handshake
-  bool must_clear_ = false;   // everything here goes before that leader is followed
-  bool found_older_ = false;  // a leader was refused for that, and none was followed since
+  bool must_clear_ = false;   // all data is dropped before that leader is followed
+  bool found_older_ = false;  // a leader was refused as older, and none was followed since
   position arriving_upto_;
   std::uint64_t arriving_size_ = 0;
   std::uint64_t arrived_ = 0;

@@ -1,4 +1,4 @@
-// cityhall replica: its blocks, and the order in which they end.
+// cityhall replica: assembles the node and shuts it down in order.
 #include "cityhall/catch_up_bar.hpp"
 #include "cityhall/node_program.hpp"
 #include "cityhall/note_keeper.hpp"
@@ -57,7 +57,7 @@ awaitable<void> serve_replica(real::env& env, stop_signal& signal, const replica
 awaitable<void> follow(real::env& env, stop_signal& signal, replica_command command) {
   const auto log = examples::component_logger("replica");
   const examples::data_directory data = examples::open_data_directory(command.server.data_dir);
-  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, true, log);
+  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, node_role::replica, log);
   replica_note about;
   about.id = command.id;
   about.leader = command.leader->to_string();

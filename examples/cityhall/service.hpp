@@ -1,10 +1,9 @@
-// What leader and replica answer alike: reads, scans, watches.
+// The methods that both leader and replica serve: get, scan and watch.
 #pragma once
 
 #include "cityhall/protocol.hpp"
 #include "cityhall/store.hpp"
 
-#include <lockstep/core/mutant.hpp>
 #include <lockstep/rpc/peer.hpp>
 #include <lockstep/rpc/server.hpp>
 
@@ -20,7 +19,7 @@ Request decode_or_refuse(bytes_view arguments) {
   return *request;
 }
 
-/// What an operator wants to know of; not that accepting ends with the node.
+/// Whether an event deserves a warning. An accept that is cancelled at shutdown does not.
 inline bool is_trouble(const server_event& event) {
   const bool is_failure = event.kind == server_event_kind::refused || event.kind == server_event_kind::accept_failed;
   return is_failure && !is_cancelled(event.error);
@@ -39,8 +38,7 @@ void serve_reads(rpc_service& service, basic_store<Env>& store) {
 template <environment Env>
 awaitable<void> answer_get(basic_store<Env>& store, const rpc_request& in, rpc_reply& out) {
   const get_request request = decode_or_refuse<get_request>(in.arguments);
-  std::error_code ec;
-  if (!mutated(mutant::ignore_min_position)) ec = co_await store.holding(request.min_position);
+  const std::error_code ec = co_await store.wait_applied(request.min_position);
   if (ec == errc::diverged) {
     const position& wanted = request.min_position;
     throw rpc_error(refused_lost, "the record of epoch " + std::to_string(wanted.epoch) + " at index " +
@@ -52,7 +50,7 @@ awaitable<void> answer_get(basic_store<Env>& store, const rpc_request& in, rpc_r
   get_reply::encode(out.body(), store.state().at(), store.state().find(request.key));
 }
 
-// Page by page, since the state may change while the reader is slow.
+// Copies one page at a time, because the state may change while a write to the client waits.
 template <environment Env>
 awaitable<void> answer_scan(basic_store<Env>& store, const rpc_request& in, rpc_item_writer& out) {
   constexpr std::size_t page = 256;
@@ -82,7 +80,7 @@ awaitable<void> answer_scan(basic_store<Env>& store, const rpc_request& in, rpc_
   }
 }
 
-// Reads the log on from its end.
+// Follows the log from its current end.
 template <environment Env>
 awaitable<void> answer_watch(basic_store<Env>& store, const rpc_request& in, rpc_item_writer& out) {
   const scan_request request = decode_or_refuse<scan_request>(in.arguments);
@@ -91,13 +89,13 @@ awaitable<void> answer_watch(basic_store<Env>& store, const rpc_request& in, rpc
   std::vector<change_item> changes;
   byte_buffer item;
   for (;;) {
-    const record_batch batch = co_await reader.next(std::size_t{256} << 10);
-    for (const record each : batch) {
+    const record_batch records = co_await reader.next(std::size_t{256} << 10);
+    for (const record each : records) {
       if (each.kind != data_record) continue;
-      const std::optional<segment_view> segment = segment_view::parse(each.payload);
-      if (!segment) continue;
+      const std::optional<write_batch_view> batch = write_batch_view::parse(each.payload);
+      if (!batch) continue;
       changes.clear();
-      segment->for_each([&](const entry& change) {
+      batch->for_each([&](const entry& change) {
         if (change.key.starts_with(prefix)) changes.push_back({each.index, change});
       });
       for (const change_item& change : changes) {

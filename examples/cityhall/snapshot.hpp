@@ -1,4 +1,4 @@
-// A snapshot's bytes: a whole state that stands for all records up to its position. Pure.
+// The snapshot format: a whole state, which replaces all records up to its position. Pure.
 //
 //   +-----------+----------------------------+------------------------+-----------+---------------------+-----------+
 //   | magic u64 | position (3 u64) | totals  | leader's clients (text) | count u64 | count times: k, v   | check u64 |
@@ -9,8 +9,8 @@
 
 #include "cityhall/kv_state.hpp"
 
-#include <lockstep/core/checksum.hpp>
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/checksum.hpp>
+#include <lockstep/base/fields.hpp>
 
 #include <cstdint>
 #include <optional>
@@ -19,10 +19,10 @@ namespace lockstep::cityhall {
 
 inline constexpr std::uint64_t snapshot_magic = 0x31504e53'59544943;  // "CITYSNP1"
 
-/// What stands before the pairs.
+/// Writes the fields before the pairs.
 inline void write_snapshot_head(byte_buffer& to, const kv_state& state) {
   field_writer fields(to);
-  fields.number(snapshot_magic).at(state.at()).number(state.counts().segments).number(state.counts().entries);
+  fields.number(snapshot_magic).at(state.at()).number(state.counts().batches).number(state.counts().entries);
   fields.text(state.leader_clients()).number(std::uint64_t{state.pairs().size()});
 }
 
@@ -41,7 +41,7 @@ inline byte_buffer encode_snapshot(const kv_state& state) {
   return bytes;
 }
 
-/// What a snapshot says before its pairs.
+/// The fields of a snapshot before its pairs.
 struct snapshot_summary {
   position at;
   totals counts;
@@ -51,7 +51,7 @@ struct snapshot_summary {
 
 namespace detail {
 
-/// The fields between magic and check, once both are good.
+/// Verifies magic and check, and returns the bytes between them.
 inline std::optional<bytes_view> checked_snapshot_body(bytes_view bytes) noexcept {
   constexpr std::size_t around = 2 * sizeof(std::uint64_t);
   if (bytes.size() < around || load_le<std::uint64_t>(bytes.data()) != snapshot_magic) return std::nullopt;
@@ -63,7 +63,7 @@ inline std::optional<bytes_view> checked_snapshot_body(bytes_view bytes) noexcep
 inline snapshot_summary take_summary(field_reader& from) {
   snapshot_summary summary;
   summary.at = from.at();
-  summary.counts.segments = from.number<std::uint64_t>();
+  summary.counts.batches = from.number<std::uint64_t>();
   summary.counts.entries = from.number<std::uint64_t>();
   summary.leader_clients = std::string(from.text());
   summary.keys = from.number<std::uint64_t>();
@@ -72,7 +72,7 @@ inline snapshot_summary take_summary(field_reader& from) {
 
 }  // namespace detail
 
-/// What a snapshot says before its pairs, unverified. @return nothing when it does not even begin as one.
+/// Reads the summary without verifying the snapshot. @return nothing if its beginning is malformed.
 inline std::optional<snapshot_summary> peek_snapshot_summary(bytes_view bytes) {
   field_reader from(bytes);
   if (from.number<std::uint64_t>() != snapshot_magic) return std::nullopt;
@@ -81,7 +81,7 @@ inline std::optional<snapshot_summary> peek_snapshot_summary(bytes_view bytes) {
   return summary;
 }
 
-/// Verifies all bytes and builds nothing. @return nothing when they are no snapshot, cut short, or changed.
+/// Verifies all bytes and reads only the summary. @return nothing if they are malformed, truncated or damaged.
 inline std::optional<snapshot_summary> read_snapshot_summary(bytes_view bytes) {
   const auto body = detail::checked_snapshot_body(bytes);
   if (!body) return std::nullopt;
@@ -91,7 +91,7 @@ inline std::optional<snapshot_summary> read_snapshot_summary(bytes_view bytes) {
   return summary;
 }
 
-/// @return nothing when `bytes` are no snapshot, cut short, or changed.
+/// @return nothing if `bytes` are malformed, truncated or damaged.
 inline std::optional<kv_state> decode_snapshot(bytes_view bytes) {
   const auto body = detail::checked_snapshot_body(bytes);
   if (!body) return std::nullopt;

@@ -1,11 +1,11 @@
-// snapshot_files: a data directory's snapshot on the disk. It is written beside the present one, in pieces, while the
-// state goes on, and takes its name when it is whole and durable (D1).
+// snapshot_files: the snapshot of a data directory. A new one is written to a temporary file in pieces while the state
+// keeps changing, and is renamed when it is complete and durable (D1).
 #pragma once
 
 #include "cityhall/frozen_state.hpp"
 
-#include <lockstep/core/errors.hpp>
-#include <lockstep/core/mutant.hpp>
+#include <lockstep/base/errors.hpp>
+#include <lockstep/base/paths.hpp>
 #include <lockstep/env/env.hpp>
 
 #include <functional>
@@ -27,7 +27,7 @@ class basic_snapshot_files {
 
   [[nodiscard]] std::string path() const { return snapshot_path(directory_); }
 
-  /// What a program left that ended while it wrote: it may take the room that the log needs.
+  /// Removes the temporary files of interrupted writes, whose space the log may need.
   void remove_leftovers() {
     drop(written());
     drop(arriving());
@@ -45,10 +45,10 @@ class basic_snapshot_files {
   /// @return null when there is none. @throws system_error
   [[nodiscard]] std::shared_ptr<typename Env::mapping> map() const { return map(path()); }
 
-  /// Writes `state` beside the present snapshot, and goes on to do so while it changes.
-  /// @param frozen  made of the state in the same turn; told of each change until this completes.
-  /// @param wanted  asked between two pieces.
-  /// @return what the file system said, operation_aborted when it was no longer wanted. Then nothing is left of it.
+  /// Writes `state` to a temporary file. The state may change meanwhile.
+  /// @param frozen  made from the state without suspending since; must see each change until this completes.
+  /// @param wanted  is called after each piece; false aborts.
+  /// @return the file system's error or operation_aborted; then the temporary file is removed.
   awaitable<std::error_code> write(const kv_state& state, frozen_state& frozen, std::function<bool()> wanted) {
     const std::string name = written();
     std::error_code ec;
@@ -66,18 +66,12 @@ class basic_snapshot_files {
     co_return ec;
   }
 
-  /// Gives what write() wrote the snapshot's name; for good after sync().
+  /// Renames the file of write() into place. The new name is durable after sync().
   [[nodiscard]] std::error_code publish() { return publish(written()); }
 
-  awaitable<std::error_code> sync() {
-    std::error_code ec;
-    if (!mutated(mutant::skip_snapshot_directory_sync)) {
-      ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
-    }
-    co_return ec;
-  }
+  awaitable<std::error_code> sync() { co_return co_await env_.sync_directory(directory_, sync_on::disk_thread); }
 
-  /// The snapshot goes, for good (D3).
+  /// Removes the snapshot durably (D3).
   awaitable<std::error_code> remove() {
     std::error_code ec;
     env_.remove(path(), ec);
@@ -86,9 +80,9 @@ class basic_snapshot_files {
     co_return ec;
   }
 
-  // --- a leader's snapshot ---
+  // --- a leader's snapshot
 
-  /// Reserves the room for it, so that one that does not fit is refused before it is sent.
+  /// Reserves the space, so that a snapshot that does not fit is refused before it is sent.
   [[nodiscard]] std::error_code begin_arrival(std::uint64_t size) {
     std::error_code ec;
     arriving_offset_ = 0;
@@ -103,7 +97,7 @@ class basic_snapshot_files {
     if (arriving_piece_.size() >= piece_bytes_) ec = co_await store_arrived();
     co_return ec;
   }
-  /// @return the whole snapshot, durable and verified; null with corrupt when it is none, or what the file system said.
+  /// @return the durable and verified snapshot; or null, with corrupt or the file system's error in `ec`.
   awaitable<std::shared_ptr<typename Env::mapping>> end_arrival(std::error_code& ec) {
     ec = co_await store_arrived();
     std::shared_ptr<typename Env::mapping> mapped;
@@ -112,7 +106,7 @@ class basic_snapshot_files {
     if (ec) mapped = nullptr;
     co_return mapped;
   }
-  /// Gives it the snapshot's name; for good after sync().
+  /// Renames the received file into place. The new name is durable after sync().
   [[nodiscard]] std::error_code publish_arrival() {
     arriving_file_ = typename Env::file();
     return publish(arriving());
@@ -125,11 +119,11 @@ class basic_snapshot_files {
   }
 
  private:
-  [[nodiscard]] std::string written() const { return path() + ".tmp"; }
+  [[nodiscard]] std::string written() const { return path() + std::string(file_paths::temporary_suffix); }
   [[nodiscard]] std::string arriving() const { return path() + ".arriving"; }
 
   void drop(const std::string& name) {
-    std::error_code ignored;  // it is not there, or takes room until the next start
+    std::error_code ignored;  // a file that remains is removed at the next start
     env_.remove(name, ignored);
   }
 
@@ -137,18 +131,13 @@ class basic_snapshot_files {
     typename Env::file to = env_.open(name, open_mode::truncate, ec);
     if (ec) return to;
     to.allocate(0, bytes, ec);
-    if (!is_disk_full(ec)) ec.clear();  // where space can't be reserved, the writes tell
+    if (!is_disk_full(ec)) ec.clear();  // without reservation, the writes detect a full disk
     return to;
   }
 
-  // D1. On the disk's thread, piece by piece: neither the node nor the log's own syncs wait long.
+  // Syncs each piece on the disk thread (D1), so that neither the node nor the log's syncs wait long.
   static awaitable<std::error_code> append(typename Env::file& to, std::uint64_t& offset, bytes_view piece) {
-    std::error_code ec;
-    if (mutated(mutant::rename_snapshot_before_sync)) {
-      to.pwrite(offset, {&piece, 1}, ec);
-    } else {
-      ec = co_await to.pwrite_datasync(offset, {&piece, 1}, sync_on::disk_thread);
-    }
+    const std::error_code ec = co_await to.pwrite_datasync(offset, {&piece, 1}, sync_on::disk_thread);
     offset += piece.size();
     co_return ec;
   }

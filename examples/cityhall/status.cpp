@@ -81,14 +81,14 @@ directory_contents read_contents(real::env& env, const std::string& directory) {
   if (log.report.verdict == log_verdict::corrupt) return contents;
   log_reader reader(env, log_path(directory), std::move(log));
   if (contents.damaged_snapshot && reader.base().index != 0) {
-    throw store_corrupt(snapshot_path(directory) + " is damaged, and the log begins behind it");
+    throw store_corrupt(snapshot_path(directory) + " is damaged, and the log no longer has its records");
   }
   if (reader.last().index <= contents.at.index) return contents;
   const recovery_report counted = reader.for_each(contents.at.index + 1, [&](const record& each) {
     if (each.kind == data_record) {
-      const auto segment = segment_view::parse(each.payload);
-      contents.counts.segments += 1;
-      contents.counts.entries += segment ? segment->count() : 0;
+      const auto batch = write_batch_view::parse(each.payload);
+      contents.counts.batches += 1;
+      contents.counts.entries += batch ? batch->count() : 0;
     }
     contents.at = each.position();
     return true;

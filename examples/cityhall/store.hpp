@@ -1,22 +1,22 @@
-// store: a node's data directory. The log is the state: what leader and replica hold is what its records add up to.
+// store: a node's data directory. Leader and replica both get their state by applying the log.
 //
 //   D/LOCK      held while a node runs; its holder's pid
 //   D/log/      the log, see lockstep/log.hpp
-//   D/snapshot  the state up to some record, so that the log before it may go
+//   D/snapshot  the state up to some record, so that the log before it can be compacted
 //   D/history   the name of the history, see lineage.hpp, for when its first record is gone
 //   D/set-aside-EPOCH-INDEX/  what a replica held before it took another history: a data directory of its own
 //
-// A record counts once, because applying it is nothing but reading the log on: kill -9 at any moment neither loses nor
-// double-counts.
+// The state is derived only by reading the log, so kill -9 at any moment neither loses a record nor counts one twice.
 #pragma once
 
 #include "cityhall/history.hpp"
 #include "cityhall/lineage.hpp"
 #include "cityhall/snapshot_files.hpp"
 
+#include <lockstep/async/gate.hpp>
+#include <lockstep/async/task_group.hpp>
+#include <lockstep/base/paths.hpp>
 #include <lockstep/catchup/source_options.hpp>
-#include <lockstep/core/mutant.hpp>
-#include <lockstep/core/task_group.hpp>
 #include <lockstep/env/replace_file.hpp>
 #include <lockstep/log.hpp>
 
@@ -37,13 +37,13 @@ struct store_options {
   store_options() {}
 
   log_options log;
-  /// Records after which a snapshot is written; 0: never. One is also written when the log is larger than retain_bytes
-  /// and has grown by as much as the state takes.
+  /// A snapshot is written after this many records; 0: never. One is also written when the log is larger than
+  /// retain_bytes and has grown by the size of the state.
   std::uint64_t snapshot_every = 1'000'000;
-  std::uint64_t retain_bytes = std::uint64_t{1} << 30;       ///< log kept behind a snapshot for replicas that lag
-  duration snapshot_retry_after = std::chrono::seconds(10);  ///< one that could not be written
-  std::size_t snapshot_piece_bytes = std::size_t{1} << 20;   ///< written at once; changes go on in between
-  bool start_over = false;  ///< what no snapshot continues any more is dropped: a replica gets everything again
+  std::uint64_t retain_bytes = std::uint64_t{1} << 30;       ///< log kept after a snapshot, for replicas that lag
+  duration snapshot_retry_after = std::chrono::seconds(10);  ///< the pause after a failed snapshot
+  std::size_t snapshot_piece_bytes = std::size_t{1} << 20;   ///< changes are applied between pieces
+  bool start_over = false;  ///< drops a log that continues no snapshot, so that a replica fetches everything again
 };
 
 /// Thrown by open() when stored data is damaged; what() names the range, the reason, and what to do.
@@ -67,7 +67,7 @@ class store_locked : public std::runtime_error {
   long pid_;
 };
 
-/// Thread safety: none; everything on the environment's executor. close() before the destructor.
+/// Thread safety: none; use it on the environment's executor. Call close() before the destructor.
 template <environment Env>
 class basic_store : public snapshot_provider {
  public:
@@ -80,10 +80,10 @@ class basic_store : public snapshot_provider {
         directory_(std::move(directory)),
         options_(options),
         snapshots_(env, directory_, options_.snapshot_piece_bytes),
-        stored_(env.get_executor()),
         applied_(env.get_executor()),
-        grown_(env.get_executor()),
-        retry_(env) {}
+        snapshot_due_(env.get_executor()),
+        retry_(env),
+        snapshot_gate_(env.get_executor()) {}
 
   [[nodiscard]] basic_append_log<Env>& log() noexcept { return *log_; }
   [[nodiscard]] const kv_state& state() const noexcept { return state_; }
@@ -94,37 +94,37 @@ class basic_store : public snapshot_provider {
     const std::error_code& failure = log_->failure();
     return failure ? directory_ + " (" + failure.message() + ")" : directory_;
   }
-  /// open() found the snapshot damaged and did without it: the log still begins at the beginning.
+  /// Whether open() ignored a damaged snapshot, because the log still begins with the first record.
   [[nodiscard]] bool passed_over_snapshot() const noexcept { return passed_over_snapshot_; }
-  /// Why the latest snapshot could not be written; no error when it could. The log goes on growing meanwhile.
+  /// The error of the latest attempt to write a snapshot, if it failed. The log keeps growing meanwhile.
   [[nodiscard]] const std::error_code& snapshot_failure() const noexcept { return snapshot_failure_; }
 
-  /// Told of each record after it was applied.
+  /// Called with each record after it was applied.
   std::function<void(const record&)> on_applied;
-  /// Told when snapshot_failure() changes.
+  /// Called when snapshot_failure() changes.
   std::function<void()> on_snapshot_failure;
 
-  /// Of the history that lies here.
+  /// The lineage of the stored history.
   [[nodiscard]] lineage kin() {
     const bool begins_here = log_->base().index == 0 && log_->last().index != 0;
     return {begins_here ? history_of(*log_->position_at(1)) : history_, log_->last().epoch};
   }
 
   /// Waits until the state holds the record at `wanted`; see holds().
-  /// @return nothing; diverged when it never will, closed, operation_aborted.
-  awaitable<std::error_code> holding(position wanted) {
-    while (!stopped_) {
+  /// @return no error; diverged if it never will; closed; operation_aborted.
+  awaitable<std::error_code> wait_applied(position wanted) {
+    while (!is_closed()) {
       const held found = applied_holds(wanted);
       if (found == held::never) co_return errc::diverged;
       if (found == held::yes) co_return std::error_code();
-      const std::error_code ec = co_await applied_.wait();
+      const std::error_code ec = co_await applied_.wait();  // woken by apply_new(), rebuild() and close()
       if (is_cancelled(ec)) co_return ec;
     }
     co_return errc::closed;
   }
 
-  /// Applies records as they become durable, and writes snapshots beside that, until close(). Its failure is the
-  /// node's; a snapshot that can't be written is none.
+  /// Applies records as they become durable, and writes snapshots, until close(). An exception is fatal for the node. A
+  /// failed snapshot does not throw.
   awaitable<void> run() {
     task_group tasks(env_.get_executor());
     tasks.spawn(apply_all());
@@ -132,24 +132,24 @@ class basic_store : public snapshot_provider {
     co_await tasks.join_passing_cancellation();
   }
 
-  /// Makes the present state durable as the snapshot, and lets go of log that it replaces, except for retain_bytes.
-  /// The state may go on meanwhile.
-  /// @throws system_error: it could not be written, and the one before is still there; or the log has failed.
+  /// Writes a durable snapshot of the current state, and compacts the log down to retain_bytes. The state may change
+  /// meanwhile.
+  /// @throws system_error if the log has failed, or if writing fails; then the previous snapshot remains.
   awaitable<void> write_snapshot() {
     const std::error_code ec = co_await replace_snapshot();
     if (ec && !is_cancelled(ec)) throw std::system_error(ec, "cannot write " + snapshots_.path());
   }
 
-  /// D1. Makes a leader's snapshot durable; the log is reset behind it afterwards, and until then no other one is
-  /// stored. @param bytes  an encoded snapshot at `at`; stay until this returns.
+  /// Makes a leader's snapshot durable (D1). The caller then resets the log; until then no other snapshot is written.
+  /// @param bytes  an encoded snapshot at `at`; must stay valid until this returns.
   awaitable<void> install_snapshot(bytes_view bytes, position at) {
     begin_snapshot(bytes.size());
     co_await take_snapshot(bytes);
     co_await install_snapshot(at);
   }
 
-  /// The same in pieces, which go to the disk as they arrive. drop_snapshot() when the rest does not come.
-  /// @throws system_error, at the beginning when there is no room for it.
+  /// These three install a snapshot in pieces, which are written as they arrive. drop_snapshot() abandons it.
+  /// @throws system_error; begin_snapshot() throws if the disk has no room for it.
   void begin_snapshot(std::uint64_t size) { throw_if(snapshots_.begin_arrival(size)); }
   awaitable<void> take_snapshot(bytes_view bytes) {
     const std::error_code ec = co_await snapshots_.arrive(bytes);
@@ -162,9 +162,9 @@ class basic_store : public snapshot_provider {
       throw std::system_error(errc::corrupt, "the leader's snapshot");
     }
     throw_if(ec);
-    changing_ = true;
-    while (storing_) (void)co_await stored_.wait_uncancellable();
-    const storing_mark mark(*this);
+    rewind_pending_ = true;
+    co_await snapshot_gate_.join();
+    const snapshot_lock locked(*this);
     ec = snapshots_.publish_arrival();
     if (!ec) snapshot_ = at;
     if (!ec) ec = co_await snapshots_.sync();
@@ -172,77 +172,78 @@ class basic_store : public snapshot_provider {
   }
   void drop_snapshot() { snapshots_.drop_arrival(); }
 
-  /// The records behind `kept` are about to be taken back: a snapshot that holds some of them goes before them, also
-  /// one that is being written; for good (D3), so that a crash leaves a log with its snapshot, or one that starts over.
-  awaitable<void> give_up_snapshot_behind(index_t kept) {
-    ++given_up_;
-    changing_ = true;
-    if (snapshot_.index <= kept || mutated(mutant::keep_snapshot_of_lost_records)) co_return;
+  /// Call it before the records after `kept` are truncated. Durably removes a snapshot that includes any of them (D3),
+  /// and aborts one that is being written. After a crash the log then matches its snapshot, or starts over.
+  awaitable<void> discard_snapshot_after(index_t kept) {
+    ++discards_;
+    rewind_pending_ = true;
+    if (snapshot_.index <= kept) co_return;
     const std::error_code ec = co_await snapshots_.remove();
     if (ec) throw std::system_error(ec, "cannot remove " + snapshots_.path());
     snapshot_ = position{};
   }
 
-  /// Whether records behind `common` can be taken back and what is left makes a state.
+  /// Whether the state can be rebuilt if the records after `common` are truncated.
   [[nodiscard]] bool continues_without(index_t common) const {
     return log_->base().index == 0 || (snapshot_.index != 0 && snapshot_.index <= common);
   }
 
-  /// Writes all that is held here into a directory of its own, on which a leader can start.
-  /// @return its path. @throws system_error, and there is nothing new.
+  /// Writes the whole state into a new directory, on which a leader can start.
+  /// @return its path. @throws system_error; then no copy was made.
   awaitable<std::string> set_aside();
 
-  /// Whether the disk takes so many bytes more; true where nobody can tell without writing them.
+  /// Whether the disk has room for `bytes` more. True if the file system cannot reserve space.
   [[nodiscard]] bool has_room_for(std::uint64_t bytes) { return snapshots_.has_room_for(bytes); }
 
-  /// Everything goes, and the log begins anew.
+  /// Drops all data and resets the log.
   awaitable<void> clear() {
     co_await remember_history(0);
-    co_await give_up_snapshot_behind(0);
+    co_await discard_snapshot_after(0);
     co_await log_->reset(position{});
   }
 
-  /// What comes next is of this history.
+  /// Stores the name of the history to which the next records belong.
   awaitable<void> remember_history(history_id of);
 
   std::optional<snapshot_image> latest() override;
 
-  /// Everything staged is flushed and the directory released.
+  /// Flushes the staged records and unlocks the directory.
   awaitable<void> close() {
-    stopped_ = true;
+    snapshot_gate_.close();
     applied_.notify_all(errc::closed);
-    grown_.notify_all();
+    snapshot_due_.notify_all();
     retry_.cancel();
-    while (storing_) (void)co_await stored_.wait_uncancellable();
-    snapshots_.remove_leftovers();  // of one that was cut short
+    co_await snapshot_gate_.join();
+    snapshots_.remove_leftovers();  // of an aborted snapshot
     if (log_) co_await log_->close();
     lock_ = typename Env::file_lock();
   }
 
  private:
-  // One snapshot at a time is written, and the state that it reads stays.
-  struct storing_mark {
-    explicit storing_mark(basic_store& in) : of(in), alive(in.alive_) {
-      assert(!of.storing_);
-      of.storing_ = true;
+  // Held while a snapshot is written. Meanwhile no other one is written, and the state is not rebuilt.
+  struct snapshot_lock {
+    explicit snapshot_lock(basic_store& of) : store(of), inside(free_gate(of)) {}
+    snapshot_lock(const snapshot_lock&) = delete;
+    ~snapshot_lock() {
+      if (!inside.owner_is_gone()) store.frozen_.reset();
     }
-    storing_mark(const storing_mark&) = delete;
-    ~storing_mark() {
-      if (alive.expired()) return;
-      of.storing_ = false;
-      of.frozen_.reset();
-      of.stored_.notify_all();
+    static gate& free_gate(basic_store& of) {
+      assert(of.snapshot_gate_.empty());
+      return of.snapshot_gate_;
     }
-    basic_store& of;
-    std::weak_ptr<const void> alive;
+    basic_store& store;
+    const gate::holder inside;
   };
+
+  [[nodiscard]] bool is_closed() const noexcept { return snapshot_gate_.is_closed(); }
+  [[nodiscard]] bool is_writing_snapshot() const noexcept { return !snapshot_gate_.empty(); }
 
   void throw_if(const std::error_code& ec) const {
     if (ec) throw std::system_error(ec, "cannot write " + snapshots_.path());
   }
 
   [[nodiscard]] bool snapshot_is_due() const {
-    if (options_.snapshot_every == 0 || changing_ || storing_) return false;
+    if (options_.snapshot_every == 0 || rewind_pending_ || is_writing_snapshot()) return false;
     if (snapshot_failure_ || state_.at().index >= snapshot_.index + options_.snapshot_every) return true;
     const std::uint64_t grown = applied_bytes_ - snapshot_applied_bytes_;
     return options_.retain_bytes != 0 && grown >= std::max(state_.bytes(), options_.log.segment_bytes) &&
@@ -254,12 +255,12 @@ class basic_store : public snapshot_provider {
 
   held applied_holds(const position& wanted) {
     if (wanted == state_.at()) return held::yes;
-    if (rewinds_ != log_->rewinds()) return held::not_yet;  // the state is of records that may be gone
+    if (rewinds_ != log_->rewinds()) return held::not_yet;  // the state may include truncated records
     const bool known = wanted.index >= log_->base().index && wanted.index <= state_.at().index;
     return holds(wanted, log_->base(), state_.at(), known ? log_->position_at(wanted.index) : std::nullopt);
   }
 
-  // The log's beginning up to the snapshot, from the beginning of the history.
+  // Whether the log has all records that the damaged snapshot covers.
   [[nodiscard]] bool log_replaces(const snapshot_summary& damaged) {
     return log_->base().index == 0 && damaged.at.index <= log_->last().index &&
            log_->position_at(damaged.at.index) == damaged.at;
@@ -273,15 +274,16 @@ class basic_store : public snapshot_provider {
 
   awaitable<void> apply_all() {
     for (;;) {
-      while (rewinds_ != log_->rewinds() && !mutated(mutant::keep_state_after_rewind)) {
-        if (storing_) {
-          (void)co_await stored_.wait_uncancellable();
+      while (rewinds_ != log_->rewinds()) {
+        if (is_writing_snapshot()) {
+          co_await snapshot_gate_.join();
         } else if (!rebuild()) {
           co_await start_over();
         }
       }
       apply_new();
-      if (snapshot_is_due()) grown_.notify_all();
+      if (snapshot_is_due()) snapshot_due_.notify_all();
+      // Woken by the log when the next record is durable, or when the log is truncated or reset.
       const std::error_code ec = co_await log_->readable(state_.at().index + 1, visibility::durable);
       if (ec == errc::closed) co_return;
       if (ec) throw std::system_error(ec, failure_text());
@@ -297,24 +299,20 @@ class basic_store : public snapshot_provider {
   basic_snapshot_files<Env> snapshots_;
   kv_state state_;
   position snapshot_;
-  std::optional<frozen_state> frozen_;  // of the state, while it is written
-  history_id history_ = 0;              // as D/history has it
+  std::optional<frozen_state> frozen_;  // set while a snapshot is written
+  history_id history_ = 0;              // the content of D/history
   typename basic_append_log<Env>::read_place place_;
   std::uint64_t rewinds_ = 0;
-  std::uint64_t applied_bytes_ = 0;           // of records
-  std::uint64_t snapshot_applied_bytes_ = 0;  // of these, those that the snapshot stands for
+  std::uint64_t applied_bytes_ = 0;           // the size of all applied records
+  std::uint64_t snapshot_applied_bytes_ = 0;  // applied_bytes_ at the last snapshot
   std::error_code snapshot_failure_;
   bool passed_over_snapshot_ = false;
-  bool stopped_ = false;
-  bool storing_ = false;
-  bool changing_ = false;       // the log is about to be: what is applied must not become a snapshot any more
-  std::uint64_t given_up_ = 0;  // how often a snapshot was
-  wait_list stored_;
+  bool rewind_pending_ = false;  // the log is about to be truncated or reset: no snapshot may start
+  std::uint64_t discards_ = 0;   // counts calls of discard_snapshot_after()
   wait_list applied_;
-  wait_list grown_;  // keep_snapshots()
+  wait_list snapshot_due_;  // wakes keep_snapshots()
   typename Env::timer retry_;
-  // Coroutines that still wait are destroyed with the executor, maybe after the store.
-  std::shared_ptr<const void> alive_ = std::make_shared<char>();
+  gate snapshot_gate_;  // held by snapshot_lock, closed by close(); last, so that it is destroyed first
 };
 
 }  // namespace lockstep::cityhall

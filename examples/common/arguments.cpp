@@ -12,10 +12,10 @@
 namespace lockstep::examples {
 namespace {
 
-// No argument of a process has one, and with it at the end CLI11 sees plain text.
+// No real argument contains this byte. Appending it makes CLI11 treat an argument as plain text.
 constexpr char guard = '\0';
 
-/// Decimal, as people mean it: CLI11 reads a leading zero as octal. Hexadecimal with 0x is left to it.
+/// Keeps a number decimal, since CLI11 reads a leading zero as octal. Leaves 0x to CLI11.
 std::string read_number(std::string& text, bool is_signed) {
   std::string_view digits = text;
   const bool is_negative = digits.starts_with('-');

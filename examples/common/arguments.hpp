@@ -1,5 +1,5 @@
-// Arguments reach CLI11's options as they were typed. By itself it takes `++` for the end of a command and `[a,b]` for
-// a list, reads 010 as eight and -1 as the largest number.
+// Passes arguments to CLI11's options exactly as they were typed. Otherwise CLI11 takes `++` for the end of a command
+// and `[a,b]` for a list, and reads 010 as eight and -1 as the largest number.
 #pragma once
 
 #include <string>
@@ -9,13 +9,13 @@
 
 namespace lockstep::examples {
 
-/// For CLI::App::parse(std::vector<std::string>&&), which takes them from the last to the first.
+/// Returns the arguments in reverse order, as CLI::App::parse() expects a vector.
 std::vector<std::string> guarded_arguments(int argc, const char* const* argv);
 
-/// Makes the options of `app` and of its commands take guarded arguments. Once, when all are added.
+/// Makes the options of `app` and its commands accept guarded arguments. Call it once, after all are added.
 void accept_guarded_arguments(CLI::App& app);
 
-/// What the user typed, out of a guarded argument.
+/// Removes the guard from an argument.
 std::string as_typed(std::string argument);
 
 }  // namespace lockstep::examples

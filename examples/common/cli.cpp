@@ -38,7 +38,7 @@ class examples_first final : public CLI::Formatter {
     return text + "\n" + CLI::Formatter::make_help(app, std::move(name), mode);
   }
 
-  /// Options of the commands above, which may stand here too.
+  /// Lists the options of the parent commands, which are accepted here too.
   std::string make_footer(const CLI::App* app) const override {
     std::string text;
     for (const CLI::App* above = app->get_parent(); above != nullptr; above = above->get_parent()) {
@@ -46,7 +46,7 @@ class examples_first final : public CLI::Formatter {
           [above](const CLI::Option* option) { return option->nonpositional() && option != above->get_help_ptr(); });
       if (!options.empty()) text += make_group("Options of " + path_of(*above), false, options);
     }
-    if (!text.empty()) text = text.substr(1) + "\n";  // what is above ends with an empty line
+    if (!text.empty()) text = text.substr(1) + "\n";  // the preceding text ends with an empty line
     return text + CLI::Formatter::make_footer(app);
   }
 
@@ -59,8 +59,8 @@ std::string_view base_name(std::string_view path) {
   return slash == std::string_view::npos ? path : path.substr(slash + 1);
 }
 
-/// A file that is opened gets the lowest free number: without this, what is printed to a closed standard output goes
-/// into the first file of data. Reading and writing still fail there.
+/// A new file gets the lowest free descriptor, so output to a closed standard stream would go into a data file. This
+/// occupies the closed descriptors. Reading and writing them still fails.
 void occupy_standard_descriptors() {
   for (const int number : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
     if (::fcntl(number, F_GETFD) >= 0) continue;
@@ -110,7 +110,7 @@ std::string names_of_commands(const CLI::App& app) {
   return names;
 }
 
-/// What databases call the commands of ours.
+/// Suggests a command, also for the names that other databases use.
 std::string suggested_command(const CLI::App& app, const std::string& typed) {
   const std::map<std::string, std::string> synonyms{{"set", "put"},    {"delete", "del"}, {"rm", "del"},
                                                     {"remove", "del"}, {"read", "get"},   {"list", "scan"},
@@ -125,7 +125,7 @@ std::string suggested_command(const CLI::App& app, const std::string& typed) {
   return "";
 }
 
-/// An option that was written in part only.
+/// Suggests the option that `typed` abbreviates.
 std::string suggested_option(const CLI::App& app, const std::string& typed) {
   const std::string name = typed.substr(0, typed.find('='));
   if (name.size() < 4 || !name.starts_with("--")) return "";
@@ -152,7 +152,7 @@ std::string help_flag(const std::vector<std::string>& arguments) {
 
 constexpr std::string_view dash_hint = "write -- before arguments that begin with a dash";
 
-/// From the last to the first.
+/// `arguments` are in reverse order.
 bool has_dash(const std::vector<std::string>& arguments) {
   const auto is_mark = [](const std::string& each) { return each == "--"; };
   return std::ranges::none_of(arguments, is_mark) &&
@@ -226,7 +226,7 @@ const CLI::Option* program::missing_argument(const CLI::App& of) const {
   return has_one ? missing : nullptr;
 }
 
-// `put key -h` asks for nothing: a script would take the exit code 0 for a value that is stored.
+// Rejects `put key -h`: a script would take the exit code 0 of the help as a stored value.
 void program::refuse_help_as_value(const std::vector<std::string>& arguments) {
   const auto [chosen, path] = chosen_command(app_);
   const CLI::Option* const missing = missing_argument(*chosen);

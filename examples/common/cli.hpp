@@ -2,9 +2,9 @@
 // errors that quote the text, one place that turns exceptions into exit codes.
 //
 //   int main(int argc, char** argv) {
-//     program p("cityhall", "A key-value store that ships its log.", {{"start a leader", "cityhall leader --port
-//     7878"}}); leader_options options; auto& leader = p.add_command(p.root(), "leader", "Run a leader.", {{"on any
-//     free port", "cityhall leader --port 0"}},
+//     program p("cityhall", "A key-value store that ships its log.", {{"start a leader", "cityhall leader"}});
+//     leader_options options;
+//     auto& leader = p.add_command(p.root(), "leader", "Run a leader.", {{"any port", "cityhall leader --port 0"}},
 //                                  [&] { return run_leader(options); });
 //     add_port(leader, "--port", options.port, "Port for clients");
 //     return p.run(argc, argv);
@@ -40,7 +40,7 @@ namespace lockstep::examples {
 /// Standard output is flushed and its errors count; SIGPIPE is ignored.
 int run_main(int argc, const char* const* argv, const std::function<exit_code()>& body);
 
-/// A command as it can be pasted into a shell, and what it is good for.
+/// A command line that can be pasted into a shell, with its purpose.
 struct example {
   std::string purpose;
   std::string command;
@@ -63,13 +63,13 @@ class program {
   CLI::App& add_command(CLI::App& parent, std::string name, std::string description, std::vector<example> examples,
                         action run = {});
 
-  /// `what` runs before the action of `app`, when the whole line is parsed: for what --help must not do. A usage error
-  /// of it names the command's help.
+  /// Runs `what` after parsing and before the action of `app`, but not for --help. Its usage errors point to the
+  /// command's help.
   void prepare(const CLI::App& app, std::function<void()> what);
-  /// The same before every action, and before what belongs to one of them.
+  /// Runs `what` before every action, and before that action's own preparations.
   void prepare(std::function<void()> what) { general_preparations_.push_back(std::move(what)); }
 
-  /// `by` may stand in place of the positional `of`.
+  /// Allows the option `by` in place of the positional `of`.
   void add_substitute(const CLI::Option& of, const CLI::Option& by) { substitutes_.emplace(&of, &by); }
 
   /// Standard input can be read once. @throws exit_error{usage} when another argument of this line has read it.
@@ -80,7 +80,7 @@ class program {
   /// Parse, set up logging, then call the chosen action, all under run_main().
   int run(int argc, const char* const* argv);
 
-  /// Only parse. The action that is returned does what prepare() was given first.
+  /// Parses without running. The returned action runs the preparations first.
   /// @return nothing when --help or --version was answered on standard output.
   /// @throws exit_error{usage}
   std::optional<action> parse(int argc, const char* const* argv);
@@ -138,7 +138,7 @@ requires std::same_as<typename detail::stored<Target>::type, address> CLI::Optio
   return option;
 }
 
-/// A host without a port, as --host has it: `[::1]` is `::1`.
+/// A host without a port, as for --host. `[::1]` becomes `::1`.
 inline CLI::Option* add_host(CLI::App& app, const std::string& name, std::string& target,
                              const std::string& description) {
   return add_parsed(app, name, target, parse_host, "HOST", description)->default_str(target);
@@ -161,7 +161,7 @@ requires std::same_as<typename detail::stored<Target>::type, std::uint16_t> CLI:
   return option;
 }
 
-/// "800ms", "2s", "1m"; finer than Target counts is an error. The default is shown unless it is 0.
+/// "800ms", "2s", "1m". A value finer than Target's resolution is an error. The default is shown unless it is 0.
 template <typename Target>
 requires std::constructible_from<std::chrono::nanoseconds, typename detail::stored<Target>::type> CLI::Option*
 add_duration(CLI::App& app, const std::string& name, Target& target, const std::string& description) {
@@ -194,8 +194,7 @@ requires std::unsigned_integral<typename detail::stored<Target>::type> CLI::Opti
   return option;
 }
 
-/// One of some words, upper or lower case; the help lists them and the default. The number of an enumerator will do
-/// too.
+/// A word from a list, in any case, or the number of its enumerator. The help shows the words and the default.
 template <typename T>
 CLI::Option* add_choice(CLI::App& app, const std::string& name, T& target,
                         std::vector<std::pair<std::string, T>> choices, const std::string& description) {
@@ -215,6 +214,16 @@ CLI::Option* add_choice(CLI::App& app, const std::string& name, T& target,
     throw std::invalid_argument("'" + std::string(text) + "': expected one of " + words);
   };
   return add_parsed(app, name, target, parse, "{" + words + "}", description)->default_str(chosen);
+}
+
+/// An option with one value that may be given several times.
+inline CLI::Option* add_repeated(CLI::App& to, const std::string& name, std::vector<std::string>& target,
+                                 const std::string& type, const std::string& description) {
+  return to.add_option(name, target, description)
+      ->type_name(type)
+      ->expected(1)
+      ->allow_extra_args(false)
+      ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
 }
 
 /// `-o,--output text|json`.

@@ -3,7 +3,7 @@
 #include <memory>
 #include <system_error>
 
-#include <lockstep/core/first_failure.hpp>
+#include <lockstep/async/first_failure.hpp>
 #include <lockstep/run.hpp>
 
 #include "common/encryption.hpp"
@@ -26,7 +26,7 @@ awaitable<void> converse(real::env& env, const contact& with, const conversation
   const std::shared_ptr<rpc_peer> server = co_await connected(client);
   first_failure failure;
   co_await failure.of(talk(*server));
-  client.reset();  // answers that are still to come are not waited for
+  client.reset();  // does not wait for outstanding answers
   co_await client.close();
   failure.rethrow();
 }

@@ -1,4 +1,4 @@
-// A program that asks a server and ends: an rpc_client whose errors are exit codes.
+// Support for short-lived clients: an rpc_client whose errors are exit codes.
 //
 //   run_client([&](real::env& env) { return converse(env, server, talk); });
 #pragma once
@@ -17,18 +17,18 @@ namespace lockstep::examples {
 /// @throws exit_error{unreachable}, when it does not wait for a server.
 awaitable<std::shared_ptr<rpc_peer>> connected(rpc_client& client);
 
-/// "cannot connect to 127.0.0.1:7878: connection refused", or what is there instead of the server. Throw it.
+/// Returns the error to throw: "cannot connect to 127.0.0.1:7878: connection refused", or what answered instead.
 exit_error unreachable(const link_report& last);
 
 struct contact {
   address where;
   std::string cluster;
   std::string purpose;
-  duration patience{};  ///< with the connection, and with the handshake; 0: no limit
+  duration patience{};  ///< the timeout for connecting and for the handshake; 0: none
   rpc_options rpc{};    ///< of the connection
 };
 
-/// What is said over one connection.
+/// The calls to make over one connection.
 using conversation = std::function<awaitable<void>(rpc_peer&)>;
 
 /// Connects, talks, closes.
@@ -36,8 +36,8 @@ using conversation = std::function<awaitable<void>(rpc_peer&)>;
 /// @throws exit_error{unreachable}: no connection; what `talk` throws.
 awaitable<void> converse(real::env& env, const contact& with, const conversation& talk);
 
-/// Runs `work` on an io_context of its own to its end, and throws what it throws; an exit_error with its text escaped,
-/// since it may have a peer's bytes in it.
+/// Runs `work` to its end on a new io_context, and rethrows its exception. The text of an exit_error is escaped, since
+/// it may contain a peer's bytes.
 void run_client(const std::function<awaitable<void>(real::env&)>& work);
 
 }  // namespace lockstep::examples

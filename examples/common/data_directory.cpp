@@ -17,7 +17,7 @@ namespace {
 namespace fs = std::filesystem;
 
 bool holds_data(const fs::path& directory) {
-  std::error_code unreadable;  // then opening it says why
+  std::error_code unreadable;  // opening the directory reports this later
   for (const fs::directory_entry& each : fs::directory_iterator(directory, unreadable)) {
     const fs::path name = each.path().filename();
     if (name != "LOCK" && name != "lost+found") return true;
@@ -25,7 +25,7 @@ bool holds_data(const fs::path& directory) {
   return false;
 }
 
-/// The nearest of `path` and those above it that exists.
+/// Returns `path` or its nearest ancestor that exists.
 fs::path existing_part(fs::path path) {
   std::error_code ignored;
   while (path.has_relative_path() && !fs::exists(fs::symlink_status(path, ignored))) path = path.parent_path();

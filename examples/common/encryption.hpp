@@ -11,7 +11,7 @@ namespace lockstep::examples {
 /// and accept. The environment's LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and LOCKSTEP_TLS_CA are their defaults.
 void add_tls_flags(program& to);
 
-/// Of each real::env that the program makes.
+/// The options for each real::env of the program.
 real::env_options network_options();
 
 }  // namespace lockstep::examples

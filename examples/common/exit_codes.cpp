@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 #include <asio/error.hpp>
-#include <lockstep/core/errors.hpp>
+#include <lockstep/base/errors.hpp>
 
 namespace lockstep::examples {
 namespace {
@@ -62,7 +62,7 @@ std::string describe(const std::system_error& error) {
   const std::string ending = ": " + words;
   if (!text.ends_with(ending)) return std::string(text);
   const std::string_view before = text.substr(0, text.size() - ending.size());
-  // Who throws one of these tells what the other side is instead.
+  // The texts of these errors already describe the peer.
   const auto& code = error.code();
   const bool is_told = code == errc::not_lockstep || code == errc::wrong_version || code == errc::wrong_cluster ||
                        code == errc::wrong_node;

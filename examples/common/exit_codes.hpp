@@ -43,7 +43,7 @@ inline constexpr std::array<exit_code_info, 10> exit_code_table{{
     {exit_code::interrupted, "stopped at once by a second SIGINT or SIGTERM"},
 }};
 
-/// The table as the last section of a `--help`.
+/// Formats the table for the last section of `--help`.
 std::string exit_code_help();
 
 /// Ends the program with `code` when thrown below run_main(); `what()` is printed unless it is empty.
@@ -56,18 +56,18 @@ class exit_error : public std::runtime_error {
   exit_code code_;
 };
 
-/// What a CLI11 exit code (0, or 100 to 127) means here: ok or usage.
+/// Maps a CLI11 exit code (0, or 100 to 127) to ok or usage.
 constexpr exit_code from_cli11(int cli11_code) noexcept { return cli11_code == 0 ? exit_code::ok : exit_code::usage; }
 
-/// The code for an error of the system, of Asio or of the library that nothing closer to it has explained.
-/// A bare time-out counts as outcome_unknown, which promises less than unreachable.
+/// Maps an otherwise unhandled error of the system, Asio or the library to an exit code. A plain timeout becomes
+/// outcome_unknown, which promises less than unreachable.
 exit_code from_error(const std::error_code& error) noexcept;
 
 /// `error`'s message as it reads after a colon: "address already in use".
 std::string describe(const std::error_code& error);
 
-/// `error`'s text without the code's own words where they only repeat it: "127.0.0.1:80 does not speak the lockstep
-/// protocol", and no ": peer does not speak the lockstep protocol" behind it.
+/// Returns the text of `error`, without the code's message if that only repeats it: "127.0.0.1:80 does not speak the
+/// lockstep protocol" is not followed by ": peer does not speak the lockstep protocol".
 std::string describe(const std::system_error& error);
 
 /// "cannot listen on 127.0.0.1:7878: address already in use", with from_error()'s code. Throw it.

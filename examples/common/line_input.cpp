@@ -41,7 +41,7 @@ std::size_t decode(std::string_view text, wchar_t& character) {
   return length == 0 ? 1 : length;  // Ctrl+Space is a zero
 }
 
-/// Whether the first key of `typed` is there as a whole. Esc alone is one.
+/// Whether `typed` begins with a complete key. Esc alone counts as one.
 bool begins_with_key(std::string_view typed) {
   if (typed.substr(0, 2) == "\x1b[") return typed.find_first_not_of("0123456789;", 2) != std::string_view::npos;
   if (typed == "\x1bO") return false;
@@ -49,7 +49,7 @@ bool begins_with_key(std::string_view typed) {
   return !typed.empty() && decode(typed, character) != incomplete;
 }
 
-/// In which row below its first the cursor is that stands behind `text`.
+/// Returns how many rows the cursor moves down when `text` is printed.
 std::size_t rows_of(std::string_view text, std::size_t columns) {
   std::size_t cells = 0;
   while (!text.empty()) {
@@ -62,14 +62,14 @@ std::size_t rows_of(std::string_view text, std::size_t columns) {
       continue;
     }
     const int width = ::wcwidth(character);
-    // What is two columns wide does not begin in a row's last one.
+    // A wide character does not begin in the last column.
     if (width == 2 && cells % columns == columns - 1) ++cells;
     cells += width < 0 ? 1 : static_cast<std::size_t>(width);
   }
   return cells / columns;
 }
 
-// Terminals put these around what is pasted, when they are asked to.
+// Bracketed paste: on request, terminals enclose pasted text in marks.
 constexpr std::string_view ask_for_paste_marks = "\x1b[?2004h";
 constexpr std::string_view no_paste_marks = "\x1b[?2004l";
 constexpr std::string_view paste_begins = "\x1b[200~";
@@ -90,7 +90,7 @@ constexpr binding bindings[] = {
     {"\\e[1;5D", "ed-prev-word"},
     {"^Z", "suspend"},
     {"^I", "complete"},
-    // What libedit has here reads more keys before it returns, and takes their absence for the end of the input.
+    // libedit's default bindings read further keys, and take their absence for the end of the input.
     {"^R", "ed-search-prev-history"},
     {"^V", "ed-unassigned"},
     {"\\e[2~", "ed-unassigned"},
@@ -98,7 +98,7 @@ constexpr binding bindings[] = {
     {"\\eX", "ed-unassigned"},
 };
 
-// Asio's handler interrupts system calls: what is being written to the terminal then would be lost.
+// Asio's signal handler interrupts system calls, which would lose output to the terminal.
 void restart_calls_after(int signal_number) {
   struct sigaction now {};
   ::sigaction(signal_number, nullptr, &now);
@@ -106,7 +106,7 @@ void restart_calls_after(int signal_number) {
   ::sigaction(signal_number, &now, nullptr);
 }
 
-/// The command that begins with `typed`, in any case, and a space; what several have in common; nothing: none does.
+/// Completes `typed`, ignoring case. Returns the only match and a space, the common prefix of several, or nothing.
 std::string completion(std::string_view typed, const std::vector<std::string>& commands) {
   const auto same = [](char a, char b) { return std::toupper(static_cast<unsigned char>(a)) == b; };
   std::string found;
@@ -190,19 +190,19 @@ void line_input::read_some() {
   }
 }
 
-// --- the terminal -----------------------------------------------------------------------------------------------
+// --- the terminal
 
-// libedit's own interface, since its imitation of readline writes behind its buffer when a line of more than 1 kB is
-// not ASCII. ~/.editrc is not read: it could bind commands that wait for keys. Its handling of signals is not used: it
-// would take the terminal back from the next job after Ctrl+Z and `bg`.
+// Uses libedit's native interface, because its readline emulation overruns a buffer on non-ASCII lines over 1 kB.
+// ~/.editrc is not read: it could bind commands that wait for keys. libedit's signal handling is off: it would seize
+// the terminal from the next job after Ctrl+Z and `bg`.
 void line_input::begin_editing() {
   std::string unfinished;
   int behind_cursor = 0;
   if (editor_ == nullptr) {
-    use_utf8();  // before libedit begins, which looks at it then
+    use_utf8();  // libedit reads the locale when it starts
     typed_before_ = ::history_init();
     editor_ = ::el_init("lockstep", stdin, stdout, stderr);
-    if (editor_ == nullptr || typed_before_ == nullptr) throw std::runtime_error("libedit does not begin");
+    if (editor_ == nullptr || typed_before_ == nullptr) throw std::runtime_error("cannot initialize libedit");
     HistEvent event{};
     ::history(typed_before_, &event, H_SETSIZE, 1000);
     ::el_set(editor_, EL_CLIENTDATA, this);
@@ -226,11 +226,11 @@ void line_input::begin_editing() {
   if (unfinished.empty()) return;
   ::el_insertstr(editor_, unfinished.c_str());
   ::el_cursor(editor_, -behind_cursor);
-  put("\r\x1b[J");  // the prompt comes again
+  put("\r\x1b[J");  // the prompt is redrawn
   show();
 }
 
-/// With its prompt.
+/// Starts a new line and shows the prompt.
 void line_input::begin_line() {
   is_mode_set_ = false;
   ::el_set(editor_, EL_UNBUFFERED, 0);
@@ -259,14 +259,14 @@ void line_input::wait_for_signal() {
   });
 }
 
-// The shell has printed below the line meanwhile, and set the terminal as it likes it.
+// The shell has printed below the line and changed the terminal's mode meanwhile.
 void line_input::resume() {
   if (!is_editing_) return;
   is_editing_ = is_shown_ = false;
   input_.wake();
 }
 
-// The terminal has wrapped the line anew, which the editor cannot know.
+// The terminal has rewrapped the line, which the editor cannot know.
 void line_input::resize() {
   if (!is_editing_ || !input_.is_in_foreground()) return;
   hide();
@@ -281,7 +281,7 @@ unsigned char line_input::suspend(editline* editor, wint_t) {
   return CC_NORM;
 }
 
-/// Behind the first word, and in a paste, a tab is a tab.
+/// Tab inserts itself after the first word and in a paste.
 unsigned char line_input::complete(editline* editor, wint_t) {
   line_input* self = nullptr;
   ::el_get(editor, EL_CLIENTDATA, &self);
@@ -297,8 +297,8 @@ unsigned char line_input::complete(editline* editor, wint_t) {
   return ::el_insertstr(editor, completed.c_str()) == 0 ? CC_REFRESH : CC_ERROR;
 }
 
-/// Only characters of a paste are taken as keys: none of it edits, or ends the program.
-/// @return whether to look again.
+/// Passes only the text of a paste to the editor, so that a paste cannot edit the line or end the program.
+/// @return whether to check the input again.
 bool line_input::take_paste() {
   const std::string_view mark = is_pasting_ ? paste_ends : paste_begins;
   if (keys_.starts_with(mark)) {
@@ -343,7 +343,7 @@ char* line_input::prompt(editline* editor) {
   return self->is_mode_set_ ? self->prompt_.data() : nothing;
 }
 
-// Where libedit reads. At 0, for nothing there, it forgets the key that it has begun, such as Esc.
+// libedit's read callback. If it returns 0 for no input, libedit drops an incomplete key, such as Esc.
 int line_input::next_character(editline* editor, wchar_t* character) {
   line_input* self = nullptr;
   ::el_get(editor, EL_CLIENTDATA, &self);
@@ -363,7 +363,7 @@ void line_input::print(std::string_view text) {
   show();
 }
 
-// From the editor's cursor up to the begin of its first row, and all below erased.
+// Moves the cursor to the start of the editor's first row and erases everything below.
 void line_input::hide() {
   if (!std::exchange(is_shown_, false)) return;
   const LineInfo* const line = ::el_line(editor_);

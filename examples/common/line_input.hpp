@@ -1,13 +1,13 @@
-// Lines that somebody types, or that a pipe or a file brings, on standard input.
+// line_input: reads lines from standard input, which may be a terminal, a pipe or a file.
 //
 //   line_input input(env.get_executor(), "raft 1> ");
 //   while (const std::optional<std::string> line = co_await input.next()) input.print(answer_to(*line) + "\n");
 //
-// On a terminal the line, of UTF-8, is edited (libedit: history with the arrow keys, Ctrl+A and so on; Ctrl+R brings
-// back the last line that contains what is typed), and whatever is printed or logged meanwhile appears above it. No key
-// makes the program wait for the next one. While another job has the terminal, it is left alone.
+// On a terminal, libedit edits the UTF-8 line: arrow keys for history, Ctrl+A and so on, and Ctrl+R for the last line
+// that contains the typed text. Output and log lines appear above it. No key blocks the program until the next one. The
+// terminal is left alone while another job owns it.
 //
-// From elsewhere lines come as people save them: see text_input.hpp.
+// Other input may have any encoding and line end that text_input.hpp accepts.
 #pragma once
 
 #include <deque>
@@ -27,7 +27,7 @@ struct history;
 
 namespace lockstep::examples {
 
-/// One at a time in a process. Thread safety: none; on the executor, and so whatever is logged meanwhile.
+/// A process may have one at a time. Thread safety: none; use it, and log meanwhile, only on the executor.
 class line_input {
  public:
   /// On a terminal it sets the process's LC_CTYPE: use_utf8().
@@ -37,7 +37,7 @@ class line_input {
   line_input(const line_input&) = delete;
   ~line_input();
 
-  /// Whether somebody edits lines here now: standard input and output are a terminal, and no other job has it.
+  /// Whether lines are edited now: standard input and output are a terminal, and no other job owns it.
   [[nodiscard]] bool interactive() const { return interactive_ && input_.is_in_foreground(); }
 
   /// The next line, without its end; nothing at the end of the input. The last line may lack its newline.
@@ -73,12 +73,12 @@ class line_input {
 
   // On a terminal only.
   std::optional<asio::signal_set> signals_;  // SIGCONT and SIGWINCH
-  std::shared_ptr<line_input*> self_;        // their handler may come after the end of this
+  std::shared_ptr<line_input*> self_;        // the signal handler may run after the destructor
   std::deque<std::string> typed_;
-  editline* editor_ = nullptr;  // from the first time in the foreground on
+  editline* editor_ = nullptr;  // created when the job is first in the foreground
   struct history* typed_before_ = nullptr;
-  std::string keys_;          // typed, and not yet with the editor
-  bool is_mode_set_ = false;  // the terminal is as the editor needs it: the prompt may invite to type
+  std::string keys_;          // typed, but not yet passed to the editor
+  bool is_mode_set_ = false;  // the terminal is ready for typing, so the prompt may be shown
   bool is_editing_ = false;   // the terminal is in the editor's mode
   bool is_shown_ = false;     // the editor's line is on the screen
   bool is_pasting_ = false;

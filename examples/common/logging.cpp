@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cctype>
+#include <mutex>
 #include <stdexcept>
 #include <utility>
 
@@ -70,7 +71,7 @@ std::shared_ptr<spdlog::logger> make_logger(const std::string& name) {
 level_enum parse_log_level(std::string_view text) {
   std::string wanted(text);
   std::ranges::transform(wanted, wanted.begin(), [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
-  // As other programs call them.
+  // Accepts the names that other programs use.
   if (wanted == "warning") wanted = "warn";
   if (wanted == "critical" || wanted == "fatal") wanted = "error";
   for (const auto& [name, level] : levels) {
@@ -87,6 +88,8 @@ void init_logging(const std::string& program, level_enum level) {
 }
 
 std::shared_ptr<spdlog::logger> component_logger(const std::string& component) {
+  static std::mutex making;
+  const std::lock_guard held(making);
   if (auto existing = spdlog::get(component)) return existing;
   auto created = make_logger(component);
   spdlog::initialize_logger(created);

@@ -23,8 +23,7 @@ spdlog::level::level_enum parse_log_level(std::string_view text);
 /// program::run() calls it. Call it on one thread, before others log.
 void init_logging(const std::string& program, spdlog::level::level_enum level);
 
-/// The logger of one component, made at first use; the same object for the same name. Logging is thread-safe, the
-/// first use of a name is not.
+/// The logger of one component, made at first use; the same object for the same name. Thread-safe.
 std::shared_ptr<spdlog::logger> component_logger(const std::string& component);
 
 }  // namespace lockstep::examples

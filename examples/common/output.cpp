@@ -75,7 +75,7 @@ void tell(std::string_view text) {
   static bool has_reader = true;
   static bool is_failing = false;
   if (!has_reader) return;
-  std::fflush(stdout);  // what was written before goes first; if it fails, so does this
+  std::fflush(stdout);  // keeps the order with buffered output, and shares its failure
   int error = 0;
   while (!text.empty() && error == 0) {
     const ssize_t written = ::write(STDOUT_FILENO, text.data(), text.size());
@@ -89,11 +89,10 @@ void tell(std::string_view text) {
     }
   }
   if (error == EPIPE || error == EBADF) has_reader = false;
-  if (error == EBADF) return;  // closed by who started this
+  if (error == EBADF) return;  // the parent process closed it
   if (std::exchange(is_failing, error != 0) == (error != 0)) return;
   if (error == 0) return spdlog::info("standard output can be written to again");
-  spdlog::warn("cannot write to standard output: {}; the work goes on without it",
-               std::generic_category().message(error));
+  spdlog::warn("cannot write to standard output: {}; continuing without it", std::generic_category().message(error));
 }
 
 std::string escape(std::string_view bytes) {
@@ -131,6 +130,10 @@ std::string unescape(std::string_view text) {
     }
   }
   return bytes;
+}
+
+std::string json_text(const nlohmann::ordered_json& of, int indent) {
+  return of.dump(indent, ' ', false, nlohmann::ordered_json::error_handler_t::replace);
 }
 
 nlohmann::ordered_json json_bytes(std::string_view bytes) {

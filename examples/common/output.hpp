@@ -20,28 +20,30 @@ output_format parse_output_format(std::string_view text);
 ///         std::system_error for any other failure, as a full disk.
 void write_out(std::string_view text);
 
-/// Hand what was written to the reader. run_main() does it at the end; a command that goes on printing (watch) does it
-/// after each result. @throws as write_out().
+/// Flushes standard output. run_main() calls it at the end; a command that keeps printing (watch) calls it after each
+/// result. @throws as write_out().
 void flush_out();
 
-/// What a server has to say, whose work goes on when nobody reads it: writes `text` to standard output at once. The
-/// first failure (a closed pipe, a full disk) is logged as a warning; a full disk is tried again with the next text.
-/// Never throws.
+/// Writes `text` to standard output at once, for a server that must continue without a reader. Logs the first failure
+/// (a closed pipe, a full disk) as a warning, and retries a full disk with the next text. Never throws.
 void tell(std::string_view text);
 
-/// `bytes` as one line that is safe on a terminal: UTF-8 text stays as it is (see is_plain()), a backslash becomes
-/// `\\`, and every other byte (what controls, reorders or hides, invalid UTF-8) becomes `\xNN`.
+/// Returns `bytes` as one line that is safe on a terminal. Plain UTF-8 (see is_plain()) is kept, and a backslash
+/// becomes `\\`. Control and format characters and invalid UTF-8 become `\xNN`.
 std::string escape(std::string_view bytes);
 
 /// The bytes that escape() shows as `text`. @throws std::invalid_argument on any other use of a backslash.
 std::string unescape(std::string_view text);
 
-/// `bytes` exactly when `raw`, else escaped: for values among other text on a line, as in lists, also in a pipe. A
-/// value alone is printed by write_value().
+/// Escapes `bytes` unless `raw`. Use it for values among other text, also in a pipe. write_value() prints a value
+/// alone.
 inline std::string shown(std::string_view bytes, bool raw) { return raw ? std::string(bytes) : escape(bytes); }
 
 /// `bytes` for JSON: a string when it is valid UTF-8, else {"hex": "00ff…"}.
 nlohmann::ordered_json json_bytes(std::string_view bytes);
+
+/// JSON as text. Bytes that are not UTF-8 are replaced.
+std::string json_text(const nlohmann::ordered_json& of, int indent = -1);
 
 /// A short list of named values, shown as an aligned `Label: value` table or as one JSON object.
 class report {

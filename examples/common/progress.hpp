@@ -20,7 +20,7 @@ namespace lockstep::examples {
 
 enum class progress_unit { bytes, records };
 
-/// One moment of the work, as shown.
+/// The progress at one moment.
 struct progress_view {
   std::uint64_t done = 0;
   std::uint64_t total = 0;                   ///< 0: not known yet; no percentage and no bar then
@@ -28,14 +28,14 @@ struct progress_view {
   std::optional<std::chrono::seconds> left;  ///< nothing: not known yet
 };
 
-/// At most `width` columns; the bar gives way first. `label` is ASCII.
+/// Uses at most `width` columns, and shrinks the bar first. `label` is ASCII.
 std::string format_progress_bar(std::string_view label, progress_unit unit, const progress_view& view,
                                 std::size_t width);
 
 /// "catching up: 42%, 1.2 GiB of 3.0 GiB, 120.0 MiB/s, 0:15 left"
 std::string format_progress_log(std::string_view label, progress_unit unit, const progress_view& view);
 
-/// Speed as an average that forgets what is older than some five seconds, and the time left at that speed.
+/// Estimates the speed as a moving average over about five seconds, and the time left at that speed.
 class progress_meter {
  public:
   using time_point = std::chrono::steady_clock::time_point;

@@ -25,7 +25,7 @@ bool has_standard_input() {
 }
 
 readable::readable(const asio::any_io_executor& executor, int fd)
-    : fd_(fd), requests_{}, news_(executor), self_(std::make_shared<readable*>(this)) {
+    : fd_(fd), requests_{}, ready_(executor), self_(std::make_shared<readable*>(this)) {
   if (::pipe2(requests_, O_CLOEXEC) != 0) throw std::system_error(errno, std::system_category(), "pipe");
   thread_ = std::thread([this] { watch(); });
 }
@@ -54,14 +54,14 @@ void readable::watch() {
     const bool is_there = wanted == request::input ? is_ready() : wanted == request::foreground && is_in_foreground();
     if (is_there) {
       wanted = request::none;
-      asio::post(news_.get_executor(), [weak = std::weak_ptr(self_)] {
+      asio::post(ready_.get_executor(), [weak = std::weak_ptr(self_)] {
         const std::shared_ptr<readable*> self = weak.lock();
         if (!self) return;
         (*self)->asked_ = request::none;
         (*self)->wake();
       });
     }
-    // Nothing tells a process that its terminal is its own again.
+    // No event tells a process that it is in the foreground again.
     const bool is_away = wanted != request::none && !is_in_foreground();
     const int milliseconds = is_away ? 200 : -1;
     std::array<pollfd, 2> both{{{requests_[0], POLLIN, 0}, {fd_, POLLIN, 0}}};
@@ -74,7 +74,7 @@ awaitable<void> readable::wait_for(request what) {
   if (std::exchange(asked_, what) != what) {
     if (::write(requests_[1], &what, 1) != 1) throw std::system_error(errno, std::system_category(), "pipe");
   }
-  if (const std::error_code ended = co_await news_.wait()) throw std::system_error(ended);
+  if (const std::error_code ended = co_await ready_.wait()) throw std::system_error(ended);
 }
 
 }  // namespace lockstep::examples

@@ -17,14 +17,14 @@ std::string one_word(std::string_view text) {
 
 }  // namespace
 
-std::string ready_line(std::initializer_list<listening> where, const data_directory& data) {
+std::string ready_line(const std::vector<listening>& where, const data_directory& data) {
   std::string line = "ready:";
   for (const auto& [name, at] : where) line += fmt::format(" {}={}", name, one_word(at.to_string()));
   if (!data.path.empty()) line += fmt::format(" data={} new={}", one_word(data.path), data.is_new ? "yes" : "no");
   return line + fmt::format(" pid={}", ::getpid());
 }
 
-void print_ready(std::initializer_list<listening> where, const data_directory& data) {
+void print_ready(const std::vector<listening>& where, const data_directory& data) {
   tell(ready_line(where, data) + "\n");
 }
 

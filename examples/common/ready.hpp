@@ -1,4 +1,4 @@
-// The `ready:` line: the one line on standard output that says a server may be used, and where.
+// The `ready:` line on standard output announces that a server accepts requests, and where.
 //
 //   ready: clients=127.0.0.1:7878 replication=127.0.0.1:7879 data=/var/lib/city new=no pid=812
 //
@@ -8,12 +8,12 @@
 // characters in a value are escaped as by escape().
 #pragma once
 
-#include <initializer_list>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include <asio/ip/tcp.hpp>
-#include <lockstep/core/address.hpp>
+#include <lockstep/base/address.hpp>
 
 #include "common/data_directory.hpp"
 
@@ -31,10 +31,10 @@ inline address to_address(const asio::ip::tcp::endpoint& endpoint) {
 }
 
 /// The line, without its newline.
-std::string ready_line(std::initializer_list<listening> where, const data_directory& data = {});
+std::string ready_line(const std::vector<listening>& where, const data_directory& data = {});
 
 /// Write the line to standard output at once, as tell() does. Call it when every listed address accepts connections.
 /// @param data  from open_data_directory(), before the server opened it.
-void print_ready(std::initializer_list<listening> where, const data_directory& data = {});
+void print_ready(const std::vector<listening>& where, const data_directory& data = {});
 
 }  // namespace lockstep::examples

@@ -1,4 +1,4 @@
-// What a program does about signals that are no requests; see lockstep/stop_signal.hpp for those that are.
+// Signals that do not ask the program to stop. lockstep/stop_signal.hpp handles those that do.
 #pragma once
 
 #include <csignal>

@@ -1,5 +1,4 @@
-// Standard error as one shared place: whole lines scroll, and at most one status line (a progress bar) stays below
-// them.
+// Shares standard error between scrolling lines and at most one status line (a progress bar) below them.
 //
 // The log sink and the progress bar both write through status_line, so that neither tears the other. Thread-safe.
 #pragma once
@@ -28,7 +27,7 @@ class status_line {
   status_line(const status_line&) = delete;
   status_line& operator=(const status_line&) = delete;
 
-  /// The one for standard error.
+  /// The instance for standard error.
   static status_line& standard_error();
 
   [[nodiscard]] bool interactive() const noexcept { return interactive_; }
@@ -46,8 +45,8 @@ class status_line {
   /// Erase the status.
   void clear();
 
-  /// From now on a line editor has the terminal: `hide` takes its line off the screen before lines are written, and
-  /// `show` puts it back. Empty ones end that. Lines are written on the editor's thread only meanwhile.
+  /// Shares the terminal with a line editor. `hide` removes its line before other lines are written, and `show`
+  /// restores it. Empty functions end the sharing. Until then, write lines only on the editor's thread.
   void set_editor(std::function<void()> hide, std::function<void()> show);
 
  private:
@@ -56,7 +55,7 @@ class status_line {
   const int fd_;
   const bool interactive_;
   std::mutex mutex_;
-  std::string status_;  // what stands on the terminal's last line now; guarded by mutex_
+  std::string status_;  // the text on the terminal's last line; guarded by mutex_
   std::function<void()> hide_editor_;
   std::function<void()> show_editor_;
 };

@@ -18,7 +18,7 @@ constexpr char32_t replacement = 0xfffd;
 
 bool is_ascii_text(char c) { return (c >= 0x20 && c < 0x7f) || (c >= 0x09 && c <= 0x0d); }
 
-/// Two characters of ASCII as UTF-16 without a byte-order mark; `zero` is where each has its zero byte.
+/// Detects two ASCII characters in UTF-16 without a byte-order mark. `zero` is the offset of the zero byte in each.
 bool is_bare_utf16(std::string_view bytes, std::size_t zero) {
   return bytes.size() >= 4 && bytes[zero] == '\0' && bytes[zero + 2] == '\0' && is_ascii_text(bytes[1 - zero]) &&
          is_ascii_text(bytes[3 - zero]);
@@ -45,9 +45,9 @@ std::string with_plain_space(std::string_view text) {
 
 }  // namespace
 
-// --- text_decoder -----------------------------------------------------------------------------------------------
+// --- text_decoder
 
-// @return whether enough is there to tell.
+// @return whether there were enough bytes to detect the encoding.
 bool text_decoder::recognize(bool is_end) {
   constexpr std::string_view mark_8 = "\xef\xbb\xbf";
   constexpr std::string_view mark_little = "\xff\xfe";
@@ -111,10 +111,10 @@ std::string text_decoder::finish() {
   return text;
 }
 
-// --- line_splitter ----------------------------------------------------------------------------------------------
+// --- line_splitter
 
 void line_splitter::add(std::string_view bytes) {
-  // What was searched has no end of a line, but perhaps its first half.
+  // The text searched so far has no line end, but may end with the CR of one.
   const std::size_t known = unfinished_.size() - (unfinished_.ends_with('\r') ? 1 : 0);
   unfinished_ += decoder_.decode(bytes);
   split(known);
@@ -139,7 +139,7 @@ std::size_t line_splitter::find_end(std::size_t from) {
   if (end_ == line_end::unknown) {
     const std::size_t first = unfinished_.find_first_of("\r\n", from);
     if (first == std::string::npos || first + 1 == unfinished_.size()) {
-      if (first == std::string::npos || unfinished_[first] == '\r') return std::string::npos;  // what follows it tells
+      if (first == std::string::npos || unfinished_[first] == '\r') return std::string::npos;  // the next byte decides
     }
     // A progress bar has a CR too, and an LF after it.
     const bool has_lf = unfinished_.find('\n', first) != std::string::npos;
@@ -158,7 +158,7 @@ void line_splitter::split(std::size_t from) {
   unfinished_.erase(0, begin);
 }
 
-// --- whole files ------------------------------------------------------------------------------------------------
+// --- whole files
 
 std::string clean_text(std::string_view bytes) {
   text_decoder decoder;

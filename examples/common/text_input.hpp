@@ -1,4 +1,4 @@
-// Text as people save it: with a byte-order mark, as UTF-16, with the line ends of Windows or of an old Mac.
+// Decodes text files as editors save them: with a byte-order mark, as UTF-16, or with CR LF or CR as line ends.
 #pragma once
 
 #include <cstddef>
@@ -10,13 +10,13 @@
 
 namespace lockstep::examples {
 
-/// UTF-8 out of bytes that arrive in pieces: without a byte-order mark, and decoded when they are UTF-16. All other
-/// bytes stay as they are, valid UTF-8 or not.
+/// Converts a stream of bytes to UTF-8: drops a byte-order mark and decodes UTF-16. All other bytes pass unchanged,
+/// valid UTF-8 or not.
 class text_decoder {
  public:
   /// @throws std::invalid_argument: they are UTF-32.
   std::string decode(std::string_view bytes);
-  /// What is left at the end: what was too short to be recognized.
+  /// Returns the remaining bytes, which were too few to detect an encoding.
   std::string finish();
 
  private:
@@ -30,7 +30,7 @@ class text_decoder {
   char32_t surrogate_ = 0;  // the first half of a pair
 };
 
-/// Lines out of text that arrives in pieces, without their ends: LF, CR LF, or CR alone where the first line ends so.
+/// Splits a stream of text into lines without their ends: LF, CR LF, or CR alone if the first line ends that way.
 class line_splitter {
  public:
   void add(std::string_view bytes);
@@ -52,8 +52,8 @@ class line_splitter {
   std::deque<std::string> lines_;
 };
 
-/// The text of a whole file: UTF-8, lines that end with LF, and plain spaces in place of no-break ones. Bytes that are
-/// no UTF-8 (a comment in an old code page) stay; is_utf8() tells where a value has such.
+/// Converts a whole file to UTF-8 with LF line ends, and no-break spaces to plain ones. Keeps invalid UTF-8, such as a
+/// comment in an old code page; check values with is_utf8().
 /// @throws std::invalid_argument naming the cause: UTF-32, or a zero byte and its line.
 std::string clean_text(std::string_view bytes);
 

@@ -12,7 +12,7 @@ struct code_point {
   std::size_t length = 0;  ///< in bytes; 0: they are not valid UTF-8
 };
 
-/// The first one of `bytes`, which are not empty.
+/// Decodes the first code point of `bytes`, which must not be empty.
 code_point decode_utf8(std::string_view bytes);
 
 void append_utf8(std::string& to, char32_t value);
@@ -23,8 +23,7 @@ bool is_utf8(std::string_view bytes);
 /// characters that reorder, hide or break text. Tabs and the joiners of emoji, Persian and Hindi are text.
 bool is_plain(char32_t c);
 
-/// The bytes of the white space that `text` begins with: spaces and tabs, and those that editors and web pages put in
-/// their place (no-break, ideographic).
+/// Returns the length in bytes of the leading white space: spaces, tabs, and no-break or ideographic spaces.
 std::size_t leading_space(std::string_view text);
 
 }  // namespace lockstep::examples

@@ -15,23 +15,10 @@
 #include <fmt/format.h>
 
 #include "common/terminal.hpp"
+#include "common/unique_fd.hpp"
 
 namespace lockstep::examples {
 namespace {
-
-class descriptor {
- public:
-  explicit descriptor(int number) : number_(number) {}
-  descriptor(const descriptor&) = delete;
-  ~descriptor() {
-    if (number_ >= 0) ::close(number_);
-  }
-  [[nodiscard]] int get() const noexcept { return number_; }
-  [[nodiscard]] int release() noexcept { return std::exchange(number_, -1); }
-
- private:
-  int number_;
-};
 
 [[noreturn]] void write_failed(int error, const std::string& file) {
   throw std::system_error(error, std::generic_category(), "cannot write to " + file);
@@ -46,7 +33,7 @@ void write_all(int to, std::string_view bytes, const std::string& file) {
   }
 }
 
-/// Where the links of `path` lead: a new name in place of a link would leave the file behind it as it is.
+/// Resolves links, because a rename would replace the link and leave its target unchanged.
 std::string without_links(const std::string& path) {
   const std::unique_ptr<char, decltype(&std::free)> real(::realpath(path.c_str(), nullptr), &std::free);
   return real ? real.get() : path;
@@ -55,7 +42,7 @@ std::string without_links(const std::string& path) {
 void replace_file(const std::string& path, std::string_view bytes, mode_t mode) {
   const std::string target = without_links(path);
   std::string temporary = target + ".XXXXXX";
-  descriptor out(::mkostemp(temporary.data(), O_CLOEXEC));
+  unique_fd out(::mkostemp(temporary.data(), O_CLOEXEC));
   if (out.get() < 0) write_failed(errno, path);
   try {
     if (::fchmod(out.get(), mode) != 0) write_failed(errno, path);
@@ -73,7 +60,7 @@ void write_file(const std::string& path, std::string_view bytes) {
   struct stat now {};
   const bool exists = ::stat(path.c_str(), &now) == 0;
   if (exists && !S_ISREG(now.st_mode)) {
-    const descriptor out(::open(path.c_str(), O_WRONLY | O_CLOEXEC));
+    const unique_fd out(::open(path.c_str(), O_WRONLY | O_CLOEXEC));
     if (out.get() < 0) write_failed(errno, path);
     return write_all(out.get(), bytes, path);
   }
@@ -87,7 +74,7 @@ void write_file(const std::string& path, std::string_view bytes) {
 std::string read_bytes(const std::string& path, std::size_t most) {
   const bool is_standard_input = path == "-";
   const std::string name = is_standard_input ? "standard input" : path;
-  const descriptor file(is_standard_input ? -1 : ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  const unique_fd file(is_standard_input ? -1 : ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   const int from = is_standard_input ? STDIN_FILENO : file.get();
   const auto fail = [&name] {
     throw std::invalid_argument(fmt::format("cannot read {}: {}", name, std::generic_category().message(errno)));
@@ -103,14 +90,14 @@ std::string read_bytes(const std::string& path, std::size_t most) {
     bytes.append(part.data(), static_cast<std::size_t>(count));
   }
   throw std::invalid_argument(
-      fmt::format("{} has more than {}, the most that is taken", name, format_size(static_cast<double>(most))));
+      fmt::format("{} has more than {}, which is the limit", name, format_size(static_cast<double>(most))));
 }
 
 void add_value(program& p, CLI::App& app, const std::string& name, std::string& target, value_rules rules) {
   const auto file = std::make_shared<std::string>();
   CLI::Option* const typed = app.add_option(name, target, rules.description);
   CLI::Option* const named =
-      app.add_option(rules.file_option, *file, "Take it from a file; - is standard input")->type_name("FILE");
+      app.add_option(rules.file_option, *file, "Read it from a file; - is standard input")->type_name("FILE");
   p.add_substitute(*typed, *named);
   p.prepare(app, [&p, &target, file, typed, named, name, rules] {
     const bool is_typed = typed->count() != 0;
@@ -122,8 +109,8 @@ void add_value(program& p, CLI::App& app, const std::string& name, std::string& 
     const std::string& spelt = is_typed ? name : rules.file_option;
     if (is_typed && source != "-") {
       if (source.size() <= rules.most) return;
-      throw usage_error(fmt::format("{} has more than {}, the most that is taken", name,
-                                    format_size(static_cast<double>(rules.most))));
+      throw usage_error(
+          fmt::format("{} has more than {}, which is the limit", name, format_size(static_cast<double>(rules.most))));
     }
     if (source == "-") p.take_standard_input(spelt);
     try {

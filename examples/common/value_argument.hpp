@@ -33,12 +33,10 @@ void add_value(program& p, CLI::App& app, const std::string& name, std::string& 
 /// `--file FILE` of a command that prints a value.
 CLI::Option* add_value_file(CLI::App& app, std::string& target);
 
-/// Prints a value, or puts it into `file`.
-/// @param file  empty: standard output gets the value and a newline, escaped when it is a terminal. "-": standard
-/// output
-///   gets the exact bytes. Else a file that has the old content or the new one, never a part; a device or a pipe is
-///   written to as it is.
-/// @param raw  as a `file` of "-", but a terminal gets the newline still.
+/// Prints a value, or writes it to `file`.
+/// @param file  if empty, prints the value and a newline, escaped on a terminal. If "-", prints the exact bytes.
+///   Otherwise replaces the file atomically; a device or a pipe is written directly.
+/// @param raw  like a `file` of "-", but a terminal still gets the newline.
 /// @throws std::system_error naming the file; as write_out().
 void write_value(std::string_view bytes, const std::string& file, bool raw = false);
 

@@ -117,8 +117,7 @@ constexpr std::string_view size_expected =
 constexpr std::string_view address_expected = "expected HOST:PORT, as in localhost:PORT or [::1]:PORT";
 
 std::string_view why_not_an_address(std::string_view text) {
-  if (text.find("://") != std::string_view::npos)
-    return "it is a URL: leave out what stands before and behind HOST:PORT";
+  if (text.find("://") != std::string_view::npos) return "it is a URL: give only HOST:PORT";
   const std::size_t colon = text.rfind(':');
   if (colon == std::string_view::npos) {
     const bool is_port = !text.empty() && std::ranges::all_of(text, is_digit);
@@ -218,7 +217,7 @@ std::string format_duration(std::chrono::nanoseconds duration) {
   if (duration.count() < 0) return "-" + format_duration(-duration);
   const auto ns = static_cast<std::uint64_t>(duration.count());
   if (ns == 0) return "0s";
-  // The largest unit that the value fills, but no minutes or longer for a value that they would make crooked (90s).
+  // Picks the largest unit that fits, but minutes and longer units only without a fraction (90s).
   const unit* chosen = &duration_units.front();
   for (const unit& candidate : duration_units) {
     const bool fits = candidate.factor <= second_ns ? ns >= candidate.factor : ns % candidate.factor == 0;

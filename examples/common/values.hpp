@@ -1,4 +1,4 @@
-// Values as people type and read them: addresses, ports, durations and byte sizes.
+// Parses and formats addresses, ports, durations and byte sizes.
 //
 // Every parse function throws std::invalid_argument with a message that quotes the text and says what was expected.
 #pragma once
@@ -9,14 +9,14 @@
 #include <string_view>
 #include <vector>
 
-#include <lockstep/core/address.hpp>
+#include <lockstep/base/address.hpp>
 
 namespace lockstep::examples {
 
 /// `HOST:PORT`, `[::1]:PORT` or `unix:PATH`.
 address parse_address(std::string_view text);
 
-/// One or more, with commas between them, and perhaps spaces.
+/// A comma-separated list of one or more addresses. Spaces are allowed.
 std::vector<address> parse_addresses(std::string_view text);
 
 /// A name, an IPv4 or an IPv6 address, with or without brackets.

@@ -29,7 +29,7 @@ until grep -q '^9: 9 boj$' results.out; do
   }
   sleep 0.1
 done
-# What was done just before a kill may not have been printed; nothing is printed twice.
+# A result just before a kill may be missing from the output, but none is printed twice.
 sort -n results.out | uniq -d >twice
 [ ! -s twice ] || {
   cat twice >&2

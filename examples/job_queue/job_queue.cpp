@@ -1,4 +1,4 @@
-// A queue between two programs that survives both: `job_queue add TEXT`, and `job_queue work`, in one folder.
+// A crash-safe queue between two programs. Run `job_queue add TEXT` and `job_queue work` in one folder.
 #include <lockstep.hpp>
 
 #include <algorithm>
@@ -19,7 +19,7 @@ awaitable<void> add(real::env& env, std::string job) {
   co_await jobs->close();
 }
 
-// The result of job N is record N of a log of its own, which therefore says where to go on: no result comes twice.
+// The result of job N is record N of a second log. Work resumes at that log's end, so no result is stored twice.
 awaitable<void> work(real::env& env) {
   const auto results = co_await open_log(env, "results");
   file_cursor jobs(env, "jobs", results->last().index + 1);  // another program writes them

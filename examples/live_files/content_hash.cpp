@@ -1,12 +1,12 @@
 #include "live_files/content_hash.hpp"
 
-#include <lockstep/core/checksum.hpp>
+#include <lockstep/base/checksum.hpp>
 
 #include <fmt/format.h>
 
 namespace lockstep::live_files {
 
-// On the heap: it must be aligned as no coroutine frame is.
+// The state is on the heap, because it needs more alignment than a coroutine frame has.
 struct content_hasher::state {
   XXH3_state_t of;
 };

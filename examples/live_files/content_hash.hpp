@@ -1,9 +1,9 @@
-// content_hash of bytes that come in pieces.
+// Computes a content_hash incrementally.
 #pragma once
 
 #include "live_files/tree.hpp"
 
-#include <lockstep/core/bytes.hpp>
+#include <lockstep/base/bytes.hpp>
 
 #include <memory>
 #include <string>

@@ -14,7 +14,7 @@ using namespace examples;
 using namespace std::chrono_literals;
 using json = nlohmann::ordered_json;
 
-/// What each node says, in the order of the endpoints; of one that cannot be reached, "error".
+/// Returns each node's answer in the order of the endpoints, with "error" for an unreachable node.
 awaitable<json> ask_all(real::env& env, const ctl_command& command, method what, duration limit) {
   json all = json::array();
   for (const address& where : command.endpoints) {
@@ -62,7 +62,7 @@ std::string describe(const json& one) {
   return text;
 }
 
-/// Whether every node has put all in place that any of them knows of.
+/// Whether every node has placed every change that any node knows of.
 bool are_equal(const json& all) {
   for (const json& each : all) {
     if (each.contains("error") || each["leader"].is_null() || !each.value("trouble", "").empty()) return false;
@@ -115,7 +115,7 @@ awaitable<void> wait_until_equal(real::env& env, const ctl_command& command, exi
   std::optional<progress> bar;
   const time_point deadline = env.now() + command.timeout;
   real::env::timer pause(env);
-  for (int times = 0; times < 2;) {  // one node after the other is asked: what was on its way then has arrived now
+  for (int times = 0; times < 2;) {  // nodes are asked in turn, so a second round catches changes that were in flight
     const json all = co_await ask_all(env, command, status_method, 5s);
     show_progress(all, bar);
     times = are_equal(all) ? times + 1 : 0;

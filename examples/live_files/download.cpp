@@ -40,11 +40,11 @@ awaitable<std::string> download::run(std::vector<file_ptr> local, std::vector<no
   co_return trouble;
 }
 
-/// Keeps the file open for as long as it takes.
+/// Keeps the file open until the sync ends.
 static awaitable<void> sync_file(file_ptr file) { co_await file->sync(); }
 
 awaitable<bool> download::attempt(source from) {
-  constexpr std::uint64_t sync_every = 8 << 20;  // the log's syncs wait for the disk behind these
+  constexpr std::uint64_t sync_every = 8 << 20;  // a larger sync would delay the log's
   resumed_ = partial_->look().size;
   sums_.clear();
   if (!from.file && wanted_.size > largest_inside) {
@@ -110,7 +110,7 @@ void download::need_room(std::uint64_t bytes) const {
                           "needs " + examples::format_size(static_cast<double>(needed - free)) + " more");
 }
 
-/// Gets the blocks from done() on. One that cannot be had is left short.
+/// Gets the blocks from done() on. An unavailable block is left short.
 awaitable<void> download::fill(const source& from, std::span<block> blocks) {
   task_group receiving(of_.on.executor());
   std::vector<block*> missing;

@@ -22,7 +22,7 @@ class download {
 
   /// Tries local files that should have the content, then `peers`. @return why it failed; empty: the store has it.
   awaitable<std::string> run(std::vector<file_ptr> local, std::vector<node_id> peers);
-  /// After run(): an open file would count as being written by a program.
+  /// Call it after run(): an open file would look as if a program were writing it.
   void close() { partial_ = older_ = nullptr; }
 
   [[nodiscard]] const wanted_content& wanted() const noexcept { return wanted_; }
@@ -30,7 +30,7 @@ class download {
 
  private:
   struct source {
-    file_ptr file;  // or
+    file_ptr file;  // null if the source is a peer
     node_id peer = 0;
   };
   struct block {

@@ -5,8 +5,8 @@
 
 #include "live_files/tree.hpp"
 
-#include <lockstep/core/asio_compat.hpp>
-#include <lockstep/core/bytes.hpp>
+#include <lockstep/async/asio_compat.hpp>
+#include <lockstep/base/bytes.hpp>
 
 #include <cstdint>
 #include <memory>
@@ -17,7 +17,7 @@
 
 namespace lockstep::live_files {
 
-/// What stat() tells of a path. While it stays equal, the file is unchanged, except within one tick of the clock.
+/// The result of stat(). An equal stamp means an unchanged file, except within one tick of the clock.
 struct stamp {
   item_kind kind = item_kind::other;
   std::uint32_t mode = 0;
@@ -25,7 +25,7 @@ struct stamp {
   std::uint64_t size = 0;
   std::int64_t modified_ns = 0;
   std::int64_t changed_ns = 0;
-  std::int64_t born_ns = 0;  ///< tells a reused inode number from its last file; 0: unknown
+  std::int64_t born_ns = 0;  ///< detects a reused inode number; 0: unknown
 
   /// Equal, apart from a rename or a new mode.
   [[nodiscard]] bool is_same_file(const stamp& other) const {
@@ -39,10 +39,10 @@ class open_file {
  public:
   virtual ~open_file() = default;
   [[nodiscard]] virtual stamp look() const = 0;
-  /// @return how many bytes; fewer than `into` takes only at the end of the file.
+  /// @return the number of bytes read, which is short only at the end of the file.
   virtual std::size_t read(std::uint64_t offset, mutable_bytes into) const = 0;
   virtual void write(std::uint64_t offset, bytes_view bytes) = 0;
-  /// What is added is a hole.
+  /// Growing the file adds a hole.
   virtual void resize(std::uint64_t size) = 0;
   virtual awaitable<void> sync() = 0;
 };
@@ -63,24 +63,24 @@ class folder {
   [[nodiscard]] virtual std::optional<stamp> look(const std::string& path) const = 0;
   /// The names in a folder; "" is the root. Empty when it does not exist.
   [[nodiscard]] virtual std::vector<std::string> list(const std::string& path) const = 0;
-  /// For reading. @return null: no file is there.
+  /// Opens a file for reading. @return null if there is none.
   [[nodiscard]] virtual file_ptr open(const std::string& path) const = 0;
   [[nodiscard]] virtual std::string target_of(const std::string& path) const = 0;
   /// Whether a program has the file open for writing; false when the system does not tell.
   [[nodiscard]] virtual bool has_writer(const std::string& path) const = 0;
 
-  /// For reading and writing. A file that exists keeps its content.
+  /// Opens or creates a file for reading and writing. An existing file keeps its content.
   virtual file_ptr create(const std::string& path) = 0;
   virtual void make_folder(const std::string& path) = 0;
   virtual void make_link(const std::string& path, const std::string& target) = 0;
-  /// Mode and modification time.
+  /// Sets the mode and the modification time.
   virtual void set_attributes(const std::string& path, const item& as) = 0;
   /// Atomic. @param to  a folder on the same file system.
   virtual std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) = 0;
   /// Removes a file, a link or an empty folder.
   virtual std::error_code erase(const std::string& path) = 0;
 
-  // Of the whole file system.
+  // The free space of the whole file system.
   [[nodiscard]] virtual std::uint64_t free_bytes() const = 0;
   virtual awaitable<void> sync_all() = 0;
   /// Changes when the machine restarts, and so whenever unsynced writes may have been lost.

@@ -24,7 +24,7 @@ class history {
     index_t index = 0;
     std::uint64_t time_ns = 0;
   };
-  /// After a snapshot without a history: it begins with the next event.
+  /// The horizon after a snapshot without a history. The history then begins with the next event.
   static constexpr horizon unknown{UINT64_MAX, UINT64_MAX};
 
   history() = default;
@@ -34,7 +34,7 @@ class history {
   [[nodiscard]] const std::deque<event>& all() const noexcept { return events_; }
   [[nodiscard]] horizon begin() const noexcept { return begin_; }
 
-  /// At or below `path`, the newest first.
+  /// Returns the events at or below `path`, the newest first.
   [[nodiscard]] std::vector<event> newest(const std::string& path, std::size_t limit) const;
   /// The last change at or before that time. @return nothing: the time is before begin().
   [[nodiscard]] std::optional<index_t> index_at(std::uint64_t time_ns) const;

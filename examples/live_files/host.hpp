@@ -1,10 +1,10 @@
-// host: what a replica needs of its environment and its Raft group. hosted_replica.hpp provides it in real::env and in
-// the simulator, so that both run the same compiled code.
+// host: a replica's interface to its environment and its Raft group. hosted_replica.hpp implements it for real::env and
+// for the simulator, so that both run the same compiled code.
 #pragma once
 
-#include <lockstep/core/asio_compat.hpp>
-#include <lockstep/core/bytes.hpp>
-#include <lockstep/core/ids.hpp>
+#include <lockstep/async/asio_compat.hpp>
+#include <lockstep/base/bytes.hpp>
+#include <lockstep/base/ids.hpp>
 #include <lockstep/env/env.hpp>
 
 #include <memory>
@@ -17,7 +17,7 @@ namespace lockstep::live_files {
 class bell {
  public:
   virtual ~bell() = default;
-  /// Until ring() or `deadline`. Cancellation: throws operation_aborted.
+  /// Waits for ring() or `deadline`. Cancellation: throws operation_aborted.
   virtual awaitable<void> wait(time_point deadline) = 0;
   virtual void ring() = 0;
 };
@@ -38,7 +38,7 @@ class host {
   virtual awaitable<void> catch_up(index_t at_least) = 0;
   /// Retries until this node has applied `command`, which may be applied twice. @return the machine's answer.
   virtual awaitable<byte_buffer> commit(bytes_view command) = 0;
-  /// One attempt at a method of protocol.hpp.
+  /// Calls a method of protocol.hpp, without retries.
   virtual awaitable<std::error_code> call(node_id to, std::uint32_t method, bytes_view arguments,
                                           byte_buffer& result) = 0;
 

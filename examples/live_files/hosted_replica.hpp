@@ -3,7 +3,7 @@
 
 #include "live_files/replica.hpp"
 
-#include <lockstep/core/first_failure.hpp>
+#include <lockstep/async/first_failure.hpp>
 #include <lockstep/env/timed_waits.hpp>
 #include <lockstep/log/cursor.hpp>
 #include <lockstep/raft/member.hpp>
@@ -20,7 +20,7 @@ class hosted_replica final : public host {
   hosted_replica(Env& env, replica_options options, folder& users, folder& state)
       : env_(env), replica_(*this, std::move(options), users, state) {}
 
-  /// Once, before anything else. @return as replica::begin(). @throws system_error.
+  /// Call it once, before anything else. @return as replica::begin(). @throws system_error.
   awaitable<std::string> open(raft::node_options joining, std::string journal_directory) {
     joining.core.id = replica_.space().options.id;
     joining.core.election_timeout = std::chrono::milliseconds(500);
@@ -36,14 +36,14 @@ class hosted_replica final : public host {
     co_return replica_.begin();
   }
 
-  /// Until close(). Once. @throws what made it stop.
+  /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run() {
     task_group running(executor());
     running.spawn(member_->run());
     running.spawn(replica_.run());
     co_await running.join_passing_cancellation();
   }
-  /// Before the server is closed.
+  /// Call it before the server is closed.
   awaitable<void> close() {
     first_failure failure;
     co_await failure.of(replica_.close());
@@ -115,7 +115,7 @@ class hosted_replica final : public host {
 
   awaitable<void> open_journal(std::string directory) {
     log_options options;
-    options.sync = sync_policy::never;  // what is lost is found again by comparing contents
+    options.sync = sync_policy::never;  // comparing contents makes up for lost records
     options.segment_bytes = 8 << 20;
     auto opened = co_await basic_append_log<Env>::open(env_, directory, options);
     if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + opened.report.reason);
@@ -134,7 +134,7 @@ class hosted_replica final : public host {
       try {
         journal_->append(1, record);
       } catch (const std::system_error&) {
-        // A full disk: after a restart contents are compared.
+        // The disk is full. After a restart the contents are compared instead.
       }
     };
     if (last < journal_->first_index() + 2 * known.all().size() + 10'000) co_return;

@@ -9,7 +9,7 @@
 namespace lockstep::live_files {
 namespace {
 
-/// Without empty parts.
+/// Drops empty parts.
 std::vector<std::string> split_at(std::string_view text, std::string_view separators) {
   std::vector<std::string> parts;
   for (std::size_t begin = 0, end = 0; begin < text.size(); begin = end + 1) {

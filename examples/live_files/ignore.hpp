@@ -9,9 +9,9 @@ namespace lockstep::live_files {
 
 class ignore_rules {
  public:
-  /// One pattern. Later patterns override earlier ones. @throws invalid_argument: it has no name in it.
+  /// Adds a pattern, which overrides earlier ones. @throws invalid_argument if it contains no name.
   void add(std::string_view pattern);
-  /// The lines of a pattern file, with comments and empty lines. @throws invalid_argument.
+  /// Adds the patterns of a file, skipping comments and empty lines. @throws invalid_argument.
   void add_lines(std::string_view text);
 
   /// Whether the path, or a folder above it, is ignored.

@@ -9,21 +9,21 @@ using namespace std::chrono_literals;
 
 constexpr std::size_t placed_at_once = 512;
 
-inbox::inbox(workspace& of, transfers& contents) : of_(of), transfers_(contents), news_(of.on.make_bell()) {
+inbox::inbox(workspace& of, transfers& contents) : of_(of), transfers_(contents), path_due_(of.on.make_bell()) {
   transfers_.on_end = std::bind_front(&inbox::end_of_transfer, this);
 }
 
-// --- what is due ------------------------------------------------------------------------------------------------
+// --- scheduling
 
 void inbox::add(const std::string& path) {
   late_.erase(path);
-  if (due_.insert(path).second) news_->ring();
+  if (due_.insert(path).second) path_due_->ring();
 }
 
 void inbox::try_later(const std::string& path, const std::string& why, duration wait) {
   late_[path] = of_.on.now() + wait;
   skipped_[path] = why;
-  news_->ring();
+  path_due_->ring();
 }
 
 /// @return when the next one is due.
@@ -54,7 +54,7 @@ awaitable<void> inbox::run() {
   for (time_point removed_at = of_.on.now();;) {
     const time_point next = wake_late();
     if (due_.empty() && to_remove_.empty()) {
-      co_await news_->wait(next);
+      co_await path_due_->wait(next);
       continue;
     }
     if (to_remove_.empty()) removed_at = of_.on.now();
@@ -73,7 +73,7 @@ void inbox::attempt(const std::string& path, const std::function<void()>& step) 
   }
 }
 
-/// From the top down.
+/// Places parents before their children.
 awaitable<void> inbox::place_some() {
   std::vector<ready_item> ready;
   for (std::size_t left = placed_at_once; left != 0 && !due_.empty(); --left) {
@@ -111,7 +111,7 @@ awaitable<void> inbox::sync(const std::vector<ready_item>& all) {
   }
 }
 
-/// From below.
+/// Removes children before their parents.
 void inbox::remove_some() {
   for (std::size_t left = placed_at_once; left != 0 && !to_remove_.empty(); --left) {
     const std::string path = std::move(to_remove_.extract(std::prev(to_remove_.end())).value());
@@ -119,7 +119,7 @@ void inbox::remove_some() {
   }
 }
 
-// --- one path ---------------------------------------------------------------------------------------------------
+// --- one path
 
 /// Whether the folder is behind the tree. A user's edit goes to the scanner first, which hands the path back.
 bool inbox::needs_change(const std::string& path) {
@@ -156,7 +156,7 @@ bool inbox::is_untouched(const std::string& path, const known_item& known, const
   return file && hash_at_once(*file) == known.hash;
 }
 
-/// Does what needs no sync, and adds the rest to `ready`.
+/// Makes the changes that need no sync, and adds the others to `ready`.
 void inbox::update(const std::string& path, std::vector<ready_item>& ready) {
   if (!needs_change(path)) return;
   const item* const wanted = of_.files.all().find(path);
@@ -235,7 +235,7 @@ void inbox::remove(const std::string& path) {
   of_.contents.keep(was.hash, to.path, store::use::kept);
 }
 
-/// Arranges the next attempt if it is not.
+/// Schedules a retry unless the path is done.
 bool inbox::is_done(const std::string& path, placement result) {
   switch (result) {
     case placement::done: return true;
@@ -249,7 +249,7 @@ bool inbox::is_done(const std::string& path, placement result) {
   return false;
 }
 
-/// Moves what is never sent out of a deleted folder, to history/INDEX/PATH in the node's directory.
+/// Moves items that are never sent out of a deleted folder, to history/INDEX/PATH in the node's directory.
 void inbox::set_aside_leftovers(const std::string& path) {
   for (const std::string& name : of_.users.list(path)) {
     const std::string below = join_path(path, name);
@@ -266,11 +266,11 @@ void inbox::set_aside_leftovers(const std::string& path) {
   }
 }
 
-/// @param placed  what this node has put there, or left there.
+/// @param placed  the stamp of the item that this node has put or left there.
 void inbox::note(const std::string& path, const item& is, const stamp& placed) {
   skipped_.erase(path);
   const std::optional<stamp> now = of_.users.look(path);
-  // A user may have changed it again: that is an edit, and not what was put there.
+  // If a user has changed it since, it must count as an edit.
   const bool is_as_placed = now && now->is_same_file(placed) && now->mode == placed.mode;
   of_.known.set(path, {is_as_placed ? *now : placed, is.hash, is.version});
   if (!is_as_placed) of_.look_at(path, hint::written);

@@ -1,4 +1,4 @@
-// inbox: puts what the group has agreed on into a node's folder.
+// inbox: applies the group's committed changes to a node's folder.
 #pragma once
 
 #include "live_files/transfers.hpp"
@@ -13,19 +13,19 @@ class inbox {
 
   /// Compares a path with the tree soon.
   void add(const std::string& path);
-  /// Until cancelled.
+  /// Runs until it is cancelled.
   awaitable<void> run();
 
   [[nodiscard]] std::size_t waiting() const noexcept {
     return due_.size() + to_remove_.size() + late_.size() + fetching_.size() + under_way_;
   }
-  /// What could not be placed yet, with the time of the next attempt.
+  /// The paths that could not be placed yet, with the time of the next attempt.
   [[nodiscard]] const std::map<std::string, time_point>& late() const noexcept { return late_; }
   /// Paths that are not placed, and why.
   [[nodiscard]] const std::map<std::string, std::string>& skipped() const noexcept { return skipped_; }
 
  private:
-  // An item that lies beside the folder, ready to be moved in.
+  // An item outside the folder that is ready to be moved in.
   struct ready_item {
     std::string path;
     side_path at;
@@ -53,9 +53,9 @@ class inbox {
 
   workspace& of_;
   transfers& transfers_;
-  const std::unique_ptr<bell> news_;
+  const std::unique_ptr<bell> path_due_;
   std::set<std::string> due_;
-  std::set<std::string> to_remove_;  // after all of due_, which may take their files under new names
+  std::set<std::string> to_remove_;  // handled after due_, which may reuse their files for renames
   std::map<std::string, time_point> late_;
   std::set<std::pair<content_hash, std::string>> fetching_;
   std::map<std::string, std::string> skipped_;

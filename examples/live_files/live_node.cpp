@@ -8,7 +8,7 @@
 #include "live_files/node.hpp"
 #include "raft_replication/topology.hpp"
 
-#include <lockstep/core/first_failure.hpp>
+#include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
 
 #include <filesystem>
@@ -57,7 +57,7 @@ void check(node_command& command) {
   }
 }
 
-/// Files are moved from one into the other.
+/// Files are renamed between the two directories.
 bool is_one_file_system(const std::string& a, const std::string& b) {
   struct stat first {};
   struct stat second {};
@@ -115,14 +115,10 @@ int main(int argc, char** argv) {
       ->expected(1)
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
   add_path(root, "--folder", with.folder, "The folder; created when missing");
-  add_path(root, "--state", with.state, "What the node keeps for itself, on the same file system")
+  add_path(root, "--state", with.state, "The node's own data directory, on the same file system")
       ->default_str("FOLDER/../.replication/NAME");
-  root.add_option("--ignore", command.patterns,
-                  "Neither send these paths nor put them into the folder, as in .gitignore; may be repeated")
-      ->type_name("PATTERN")
-      ->expected(1)
-      ->allow_extra_args(false)
-      ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
+  add_repeated(root, "--ignore", command.patterns, "PATTERN",
+               "Neither send these paths nor put them into the folder, as in .gitignore; may be repeated");
   add_path(root, "--ignore-from", command.ignore_file, "A file of such patterns, read at the start");
   add_size(root, "--history", with.history_bytes, "Disk space for old versions");
   add_port(root, "--http", command.http, "Serve a live page, /metrics, /status, /healthz and /readyz on this port");

@@ -2,7 +2,7 @@
 
 #include "live_files/protocol.hpp"
 
-#include <lockstep/core/endian.hpp>
+#include <lockstep/base/endian.hpp>
 
 #include <array>
 
@@ -71,7 +71,7 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
   }
 }
 
-/// The author keeps its own too, for the history: the users of all nodes may overwrite their files in place.
+/// The author stores the content too, for the history: users on all nodes may overwrite their files in place.
 void machine::keep_contents(const change& of, const std::vector<verdict>& verdicts) {
   const store::use as = of.author == id_ ? store::use::kept : store::use::fresh;
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
@@ -83,7 +83,7 @@ void machine::keep_contents(const change& of, const std::vector<verdict>& verdic
   }
 }
 
-// | version u32 | snapshot_head | its events | pairs of path and item |, each value behind its size (u32).
+// | version u32 | snapshot_head | its events | pairs of path and item |, each value prefixed by its size (u32).
 // Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   // The log is the only durable copy of contents that are not written yet.
@@ -93,7 +93,7 @@ awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
   for (const event& each : history_.all()) append_sized(all, each);
   for (const auto& each : tree_.all()) append_sized(all, std::pair<std::string, item>(each));
-  co_await contents_.sync();  // the log that has them may go
+  co_await contents_.sync();  // the log that holds them may be compacted
   for (std::size_t at = 0; at < all.size(); at += block_bytes) {
     co_await to.write(all.view().subspan(at, std::min(block_bytes, all.size() - at)));
   }
@@ -123,7 +123,7 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
       read.insert(decoded<std::pair<std::string, item>>(one.view()));
     }
   }
-  if (!history_.all().empty()) co_await contents_.sync();  // the log that has them goes
+  if (!history_.all().empty()) co_await contents_.sync();  // the log that holds them is reset
   history_ = std::move(past);
   const tree::items before = tree_.all();
   tree_.replace(std::move(read));

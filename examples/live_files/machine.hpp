@@ -1,7 +1,7 @@
 // machine: the tree as a Raft group replicates it. A command is one of
 //   | 1 u8 | piece |      part of a larger file; written by older versions only
 //   | 2 u8 | change |     the answer is a list of verdicts
-// both written as values (core/values.hpp).
+// both written as values (base/values.hpp).
 #pragma once
 
 #include "live_files/history.hpp"
@@ -16,7 +16,7 @@
 namespace lockstep::live_files {
 
 struct piece {
-  std::uint64_t upload = 0;  ///< drawn by the node that sends the file
+  std::uint64_t upload = 0;  ///< a random id, chosen by the sender
   std::uint64_t offset = 0;
   std::string bytes;
 };
@@ -29,7 +29,7 @@ class machine {
   /// @param contents  outlives it; gets the contents that come in the log. @param id  this node's.
   machine(store& contents, node_id id) : contents_(contents), id_(id) {}
 
-  /// Called with each path whose item has changed. Before the node is opened.
+  /// Called with each path whose item has changed. Set it before the node is opened.
   std::function<void(const std::string& path)> on_changed = [](const std::string&) {};
 
   void apply(const raft::entry& next, byte_buffer& result);
@@ -39,8 +39,8 @@ class machine {
   [[nodiscard]] const tree& all() const noexcept { return tree_; }
   [[nodiscard]] const history& past() const noexcept { return history_; }
 
-  /// Whether this node's own edit with that version was replaced by an older one, which a killed process of this node
-  /// still had in the network. True once.
+  /// Whether this node's edit with that version was replaced by an older edit, which a killed incarnation of this node
+  /// still had in flight. Returns true only once.
   bool was_overtaken(const std::string& path, index_t version) { return overtaken_.erase({path, version}) != 0; }
 
  private:

@@ -37,7 +37,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   joining.log.sync = options.sync;
   const std::string refilled = co_await made->self_.open(joining, options.state + "/seen");
   if (!refilled.empty()) {
-    log->warn("{} is {}: no file counts as deleted; what is missing is put there again", options.folder, refilled);
+    log->warn("{} is {}: no file counts as deleted; missing files are restored", options.folder, refilled);
   }
   made->serve_status();
   server_options serving;
@@ -51,7 +51,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
 awaitable<void> node::run() {
   looking_.spawn(watcher_.run());
   looking_.spawn(keep_looking());
-  looking_.spawn(tell_leaders());
+  looking_.spawn(log_leaders());
   task_group running(env_.get_executor());
   running.spawn(server_->run());
   running.spawn(self_.run());
@@ -69,7 +69,7 @@ awaitable<void> node::close() {
   failure.rethrow();
 }
 
-awaitable<void> node::tell_leaders() {
+awaitable<void> node::log_leaders() {
   for (node_id before = 0;;) {
     const node_id leads = self_.member().node().core().leader();
     if (leads != before && leads != 0) log_->info("node {} leads", leads);
@@ -78,7 +78,7 @@ awaitable<void> node::tell_leaders() {
   }
 }
 
-/// Polls where the system has too few watches, and sweeps for what raises no event, as writes through a mapping.
+/// Polls if the system has too few watches, and sweeps for changes without an event, such as writes to a mapping.
 awaitable<void> node::keep_looking() {
   bool has_told = false;
   std::string last_trouble;

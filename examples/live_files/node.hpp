@@ -28,12 +28,12 @@ class node {
   static awaitable<std::unique_ptr<node>> open(real::env& env, node_options options,
                                                std::shared_ptr<spdlog::logger> log);
 
-  /// Takes part until close(). Once. @throws what made it stop.
+  /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
   /// Idempotent.
   awaitable<void> close();
 
-  /// For the HTTP server, which this outlives.
+  /// Returns the callbacks for an HTTP server. The node must outlive that server.
   examples::monitored monitor();
 
  private:
@@ -41,15 +41,15 @@ class node {
 
   node(real::env& env, node_options options, std::shared_ptr<spdlog::logger> log);
 
-  awaitable<void> tell_leaders();
+  awaitable<void> log_leaders();
   awaitable<void> keep_looking();
 
-  // status.cpp
+  // --- defined in status.cpp
   void serve_status();
   json status();
   awaitable<json> group_status();
   std::string metrics();
-  /// What keeps the whole node from working; empty: nothing does.
+  /// Returns the problem that keeps the whole node from working, or an empty string.
   std::string trouble();
 
   real::env& env_;

@@ -30,7 +30,7 @@ awaitable<void> outbox::send(std::vector<finding> all) {
   made.author = of_.options.id;
   for (finding& each : all) {
     const edit& one = made.edits.emplace_back(std::move(each.what));
-    // Now, since this node may get the record only as part of a snapshot.
+    // Stores the content now, since this node may get the record only as part of a snapshot.
     if (one.way == content_way::inside) of_.contents.put(one.is->hash, as_bytes(one.content), store::use::kept);
   }
   const std::vector<verdict> verdicts = co_await commit_change(of_.on, made);

@@ -13,7 +13,7 @@ class outbox {
   outbox(workspace& of, scanner& finds, transfers& contents)
       : of_(of), scanner_(finds), transfers_(contents), large_(of.tasks) {}
 
-  /// Until cancelled.
+  /// Runs until it is cancelled.
   awaitable<void> run();
 
  private:

@@ -5,9 +5,9 @@
 namespace lockstep::live_files {
 namespace {
 
-/// Checked before a move, so that readers rarely see one undone, and after it, when no user can interfere.
+/// Runs before a move, so that readers rarely see one undone, and again after it, when no user can interfere.
 placement check_old(const folder& in, const std::string& path, const known_item& expected) {
-  // In this order: a writer that closes in between has left its mark.
+  // The writer is checked before the stamp: if it closes the file in between, the stamp shows its change.
   const bool is_written = expected.disk.kind == item_kind::file && in.has_writer(path);
   const std::optional<stamp> now = in.look(path);
   if (!now || !now->is_same_file(expected.disk)) return placement::edited;

@@ -1,5 +1,5 @@
-// Moves items into and out of the user's folder. A reader sees each file old or new, and a user's save is never
-// overwritten: what comes out is compared with what was expected, and goes back when it differs.
+// Moves items into and out of the user's folder. A reader sees either the old or the new file. A user's save is never
+// overwritten: the replaced item is compared with the expected one, and is moved back if it differs.
 #pragma once
 
 #include "live_files/seen.hpp"

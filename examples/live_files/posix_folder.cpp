@@ -1,5 +1,7 @@
 #include "live_files/posix_folder.hpp"
 
+#include "common/unique_fd.hpp"
+
 #include <algorithm>
 #include <array>
 #include <cerrno>
@@ -19,6 +21,8 @@
 namespace lockstep::live_files {
 namespace {
 
+using examples::unique_fd;
+
 std::error_code error_of(long result) {
   return result < 0 ? std::error_code(errno, std::system_category()) : std::error_code();
 }
@@ -31,23 +35,6 @@ bool is_missing(long result) {
   must(result);
   return false;
 }
-
-class descriptor {
- public:
-  explicit descriptor(int of = -1) noexcept : fd_(of) {}
-  descriptor(descriptor&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  descriptor& operator=(descriptor&& other) noexcept {
-    std::swap(fd_, other.fd_);
-    return *this;
-  }
-  ~descriptor() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  [[nodiscard]] int get() const noexcept { return fd_; }
-
- private:
-  int fd_;
-};
 
 std::int64_t to_ns(const statx_timestamp& of) {
   constexpr std::int64_t limit = INT64_MAX / 1'000'000'000 - 1;
@@ -116,7 +103,7 @@ class posix_open_file final : public open_file {
   awaitable<void> sync() override { return sync_in(syncing_, &::fdatasync, fd_.get()); }
 
  private:
-  const descriptor fd_;
+  const unique_fd fd_;
   asio::thread_pool& syncing_;
 };
 
@@ -133,7 +120,7 @@ class write_permit {
   }
 
  private:
-  const descriptor fd_;
+  const unique_fd fd_;
   std::optional<mode_t> mode_;
 };
 
@@ -181,7 +168,7 @@ class posix_folder final : public folder {
   // The kernel refuses a read lease on such a file. The lease ends with the descriptor.
   [[nodiscard]] bool has_writer(const std::string& path) const override {
     const entry at = need(path);
-    const descriptor file(::openat(at.parent, at.name, reading));
+    const unique_fd file(::openat(at.parent, at.name, reading));
     // A writer that comes meanwhile raises this signal, which is ignored, instead of SIGIO, which kills.
     if (::fcntl(file.get(), F_SETSIG, SIGURG) != 0) return false;
     return ::fcntl(file.get(), F_SETLEASE, F_RDLCK) != 0 && errno == EAGAIN;
@@ -250,25 +237,25 @@ class posix_folder final : public folder {
   struct entry {
     int parent;
     const char* name;  // points into the path
-    descriptor owned;
+    unique_fd owned;
   };
 
   /// @return nothing: a folder on the way is missing.
   [[nodiscard]] std::optional<entry> find(const std::string& path) const {
-    entry at{self_.get(), ".", descriptor()};
+    entry at{self_.get(), ".", unique_fd()};
     std::size_t begin = 0;
     if (const std::size_t last = path.rfind('/'); last != std::string::npos) {
       const open_how how{O_PATH | O_DIRECTORY | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS};
       const auto fd =
           static_cast<int>(::syscall(SYS_openat2, at.parent, path.substr(0, last).c_str(), &how, sizeof how));
-      if (fd >= 0) return entry{fd, path.c_str() + last + 1, descriptor(fd)};
+      if (fd >= 0) return entry{fd, path.c_str() + last + 1, unique_fd(fd)};
     }
-    // Step by step: for the reason, for paths beyond PATH_MAX, and before Linux 5.6.
+    // Walks the path part by part: to find the error, for paths beyond PATH_MAX, and before Linux 5.6.
     for (std::size_t slash = 0; (slash = path.find('/', begin)) != std::string::npos; begin = slash + 1) {
       const std::string part = path.substr(begin, slash - begin);
       at.parent = ::openat(at.parent, part.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
       if (is_missing(at.parent)) return std::nullopt;
-      at.owned = descriptor(at.parent);
+      at.owned = unique_fd(at.parent);
     }
     if (!path.empty()) at.name = path.c_str() + begin;
     return at;
@@ -287,7 +274,7 @@ class posix_folder final : public folder {
   }
 
   const std::string root_;
-  const descriptor self_;
+  const unique_fd self_;
   asio::thread_pool& syncing_;
   struct stat opened_ {};
 };

@@ -7,7 +7,7 @@
 
 namespace lockstep::live_files {
 
-/// @param syncing  outlives the folder and its files. Syncs run there, so that the Raft log's do not queue behind them.
+/// @param syncing  outlives the folder and its files. Syncs run there, so that they do not delay the Raft log's.
 /// @throws system_error: `root` cannot be opened.
 std::unique_ptr<folder> open_posix_folder(const std::string& root, asio::thread_pool& syncing);
 

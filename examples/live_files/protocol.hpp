@@ -1,10 +1,10 @@
-// The rpc methods of a node, beside those of raft/group_calls.hpp. Structs are written as values (core/values.hpp).
+// The rpc methods of a node, beside those of raft/group_calls.hpp. Structs are written as values (base/values.hpp).
 #pragma once
 
 #include "live_files/history.hpp"
 
-#include <lockstep/core/errors.hpp>
-#include <lockstep/core/values.hpp>
+#include <lockstep/base/errors.hpp>
+#include <lockstep/base/values.hpp>
 
 namespace lockstep::live_files {
 
@@ -38,7 +38,7 @@ struct wanted_content {
   std::string path;    ///< the file there may have some of its blocks
   node_id source = 0;  ///< asked first
 };
-/// Neither held nor in trouble: the transfer is still running.
+/// If the content is not held and there is no trouble, the transfer is still running.
 struct hold_answer {
   bool is_held = false;
   std::string trouble;

@@ -1,4 +1,4 @@
-// Hashing files and folders, the large ones in turns with the node's other work. Read errors are thrown.
+// Hashes files and folders. Hashing a large one yields to the node's other work. Read errors are thrown.
 #pragma once
 
 #include "live_files/folder.hpp"
@@ -8,16 +8,16 @@
 
 namespace lockstep::live_files {
 
-/// Without hash and target.
+/// Leaves the hash and the target empty.
 item item_of(const stamp& disk);
-/// Up to `size` bytes from the start.
+/// Reads up to `size` bytes from the start.
 std::string read_start(const open_file& from, std::uint64_t size);
 content_hash hash_at_once(const open_file& of);
 bool is_zeros(bytes_view block);
-/// 0 exactly for a block of zeros.
+/// Returns 0 if and only if the block is all zeros.
 std::uint64_t sum_of_block(bytes_view block);
 
-/// Between two attempts that each read a whole file, so that they take a small part of the node's time.
+/// The pause between two attempts that each read a whole file. It limits their share of the node's time.
 inline duration pause_for(std::uint64_t file_bytes) {
   return std::chrono::milliseconds(std::min<std::uint64_t>(file_bytes / 32'000, 60'000));
 }
@@ -26,7 +26,7 @@ struct file_digest {
   content_hash hash;
   block_sums sums;
 };
-/// Of the first `size` bytes. @return nothing: the file is shorter.
+/// Hashes the first `size` bytes. @return nothing if the file is shorter.
 awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::uint64_t size);
 
 /// One number for a folder: equal when names, contents, permissions and times are. Skipped paths do not count.

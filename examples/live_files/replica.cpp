@@ -51,7 +51,7 @@ awaitable<void> replica::run() {
 
 awaitable<void> replica::start() {
   co_await space_.on.catch_up(space_.known.upto());
-  // What was held for another node before the restart may still be committed.
+  // Contents that were held for another node before the restart may still be committed.
   std::set<content_hash> unknown = space_.contents.hashes();
   for (const auto& [path, each] : space_.files.all().all()) unknown.erase(each.hash);
   for (const event& each : space_.files.past().all()) {

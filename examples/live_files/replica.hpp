@@ -12,14 +12,14 @@ class replica {
   /// @param on, users, state  outlive it. Both folders are on one file system.
   replica(host& on, replica_options options, folder& users, folder& state);
 
-  /// After the journal of `seen` is loaded.
-  /// @return why missing files are put back instead of counting as deleted; empty: it is the folder that it was.
+  /// Call it after the journal of `seen` is loaded.
+  /// @return why missing files are restored instead of counting as deleted; empty if it is still the same folder.
   std::string begin();
-  /// Until close(). Once. @throws what made it stop.
+  /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
   awaitable<void> close();
 
-  /// For when hints may have been lost.
+  /// Rescans the whole folder. Call it when hints may have been lost.
   void look_at_everything();
   /// Serves a method of protocol.hpp, except status and verify. @throws system_error.
   awaitable<void> answer(method asked, bytes_view arguments, byte_buffer& result);

@@ -20,7 +20,7 @@ std::string refusal_of(const workspace& of, const std::string& path, std::option
   return is_known ? "" : "neither the folder nor the history has '" + path + "'; paths are relative to the folder";
 }
 
-/// Removals from below, then the rest from the top down.
+/// Returns the removals, children first, and then the other edits, parents first.
 std::deque<edit> edits_back_to(const machine& files, index_t at, const std::string& within) {
   std::deque<edit> all;
   for (const auto& [path, was] : files.past().changed_since(at, within)) {
@@ -37,7 +37,7 @@ std::deque<edit> edits_back_to(const machine& files, index_t at, const std::stri
 bool puts_file(const edit& one) { return one.is && one.is->kind == item_kind::file; }
 wanted_content content_of(const edit& one) { return {one.is->hash, one.is->size, one.path, one.is->author}; }
 
-/// @return why the content cannot be had; empty: the edit can be proposed.
+/// @return why the content is unavailable; empty if the edit can be proposed.
 awaitable<std::string> attach_content(transfers& contents, edit& to) {
   const wanted_content wanted = content_of(to);
   const hold_answer here = co_await contents.hold(wanted, time_point::max());

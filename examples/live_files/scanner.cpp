@@ -9,13 +9,13 @@ namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
 
-// --- what is due ------------------------------------------------------------------------------------------------
+// --- scheduling
 
 void scanner::add(const std::string& path, hint what) {
-  // A file that was moved is to be found before it counts as removed: then its content need not be sent again.
+  // A moved file should be found before it counts as removed, so that its content is not sent again.
   const duration wait = what == hint::growing ? 200ms : what == hint::gone ? 20ms : 0ms;
   const time_point now = of_.on.now();
-  const auto [found, is_new] = due_.try_emplace(path, due_path{time_point::max(), false, false, now});
+  const auto [found, is_new] = due_.try_emplace(path, due_path{.at = time_point::max(), .growing_since = now});
   due_path& due = found->second;
   due.was_written |= what == hint::growing || what == hint::written;
   due.descends |= what == hint::unknown;
@@ -23,13 +23,13 @@ void scanner::add(const std::string& path, hint what) {
   if (what != hint::growing) due.growing_since.reset();
   if (due.at <= now + wait) return;
   due.at = now + wait;
-  news_->ring();
+  path_due_->ring();
 }
 
 void scanner::retry(const std::string& path, std::uint64_t file_bytes, const std::string& why) {
   skipped_[path] = why;
-  due_.try_emplace(path, due_path{of_.on.now() + 500ms + pause_for(file_bytes), true, false, std::nullopt});
-  news_->ring();
+  due_.try_emplace(path, due_path{.at = of_.on.now() + 500ms + pause_for(file_bytes), .was_written = true});
+  path_due_->ring();
 }
 
 void scanner::resend(const std::string& path) {
@@ -58,7 +58,7 @@ time_point scanner::next_due() const {
   return next;
 }
 
-/// First what is there, from the top down, then what is gone, from below.
+/// Returns existing items, parents first, and then removals, children first.
 awaitable<std::vector<finding>> scanner::next() {
   batch found;
   for (;;) {
@@ -74,7 +74,7 @@ awaitable<std::vector<finding>> scanner::next() {
     if (!found.all.empty()) co_return std::move(found.all);
     const time_point wake = gone_.empty() ? next_due() : of_.on.now();
     if (wake > of_.on.now()) {
-      co_await news_->wait(wake);
+      co_await path_due_->wait(wake);
     } else {
       co_await of_.on.yield();
     }
@@ -87,7 +87,7 @@ void scanner::collect(finding found, batch& into) {
   into.all.push_back(std::move(found));
 }
 
-// --- what is there ----------------------------------------------------------------------------------------------
+// --- existing items
 
 void scanner::find_present(batch& into) {
   std::size_t left = most_edits / 2;  // the other half is for the old paths of renamed files
@@ -134,7 +134,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
     of_.put_in_place(path);
     return std::nullopt;
   }
-  // A folder that was replaced has lost what was in it.
+  // A replaced folder has lost its former children.
   const bool was_another = known && known->disk.kind == item_kind::folder && !known->disk.is_same_file(*disk);
   if (was_another && waits_for_children(path) && disk->kind != item_kind::folder) return std::nullopt;
 
@@ -163,13 +163,13 @@ std::optional<finding> scanner::read_file(finding found, const due_path& why) {
   const duration age = std::chrono::abs(of_.on.wall_now().time_since_epoch() - duration(now.changed_ns));
   if (now.size > largest_inside) {
     if (has_hash) return is_edit(found) ? std::optional(std::move(found)) : std::nullopt;
-    // Each version costs time by its size: a fast copy is sent once, when it is closed.
+    // Sending a version takes time in proportion to its size, so a fast copy is sent only once, when it is closed.
     if (why.growing_since && of_.on.now() < *why.growing_since + pause_for(now.size)) {
       due_.insert_or_assign(path, why).first->second.at = *why.growing_since + pause_for(now.size);
       return std::nullopt;
     }
     if (!why.growing_since && !why.has_rested && age < tick) {  // so that a later write changes the stamp
-      due_.insert_or_assign(path, due_path{of_.on.now() + tick, true, false, std::nullopt, true});
+      due_.insert_or_assign(path, due_path{.at = of_.on.now() + tick, .was_written = true, .has_rested = true});
       return std::nullopt;
     }
     found.what.way = content_way::beside;
@@ -221,7 +221,7 @@ bool scanner::is_edit(const finding& found) {
   return false;
 }
 
-/// @return 0: what a power loss has left of a version; nothing: a user made it.
+/// @return the file's version; 0 if it is the remainder of one after a power loss; nothing if a user made it.
 std::optional<index_t> scanner::earlier_version(const finding& found) const {
   const std::string& path = found.what.path;
   const item& is = *found.what.is;
@@ -241,7 +241,7 @@ std::optional<index_t> scanner::earlier_version(const finding& found) const {
   return version == 0 ? std::nullopt : std::optional(version);
 }
 
-// --- what is gone -----------------------------------------------------------------------------------------------
+// --- removed items
 
 void scanner::find_removed(std::set<std::string>& among, batch& into) {
   for (std::size_t left = most_edits; left != 0 && !among.empty() && !into.is_full(); --left) {
@@ -264,11 +264,11 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
   if (of_.known.is_in_doubt(path)) of_.forget(path);  // the power loss may have removed it
   const known_item* const known = of_.known.find(path);
   if (!known) {
-    add_below(of_.known.all(), path);  // a folder that was forgotten took them along
+    add_below(of_.known.all(), path);  // its children were forgotten with it
     of_.put_in_place(path);
     return std::nullopt;
   }
-  // A folder that was moved away, or is not mounted, is no removal of all that it had.
+  // If the folder was moved away or is not mounted, its files do not count as removed.
   if (!of_.users.is_there()) return std::nullopt;
   if (known->disk.kind == item_kind::folder && waits_for_children(path)) return std::nullopt;
   going_.insert(path);
@@ -278,7 +278,7 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
   return found;
 }
 
-/// A folder goes after what was in it, or together with that.
+/// A folder is removed after its children, or in the same record.
 bool scanner::waits_for_children(const std::string& path) {
   const std::string below = path + "/";
   const seen::items& all = of_.known.all();

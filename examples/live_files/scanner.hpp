@@ -14,18 +14,18 @@ struct finding {
 class scanner {
  public:
   /// @param of  outlives it.
-  explicit scanner(workspace& of) : of_(of), news_(of.on.make_bell()) {}
+  explicit scanner(workspace& of) : of_(of), path_due_(of.on.make_bell()) {}
 
-  /// Has a path compared soon.
+  /// Schedules a comparison of the path.
   void add(const std::string& path, hint what);
-  /// Has a file read again after a pause. @param why  it is skipped until then.
+  /// Schedules another read of the file after a pause. @param why  the reason for skipping it until then.
   void retry(const std::string& path, std::uint64_t file_bytes, const std::string& why);
-  /// Has a file found again, with its content.
+  /// Makes the scanner report the file again, with its content.
   void resend(const std::string& path);
   /// Compares the folder at `path` ("": all), and everything that is or was below it.
   void add_tree(const std::string& path);
 
-  /// The edits for one record, whose paths are busy from now on. Waits until there are some.
+  /// Waits for edits and returns those for one record. Their paths are busy from then on.
   awaitable<std::vector<finding>> next();
   /// Whether a finding with its hash is an edit. If not, it is noted as seen.
   bool is_edit(const finding& found);
@@ -41,7 +41,7 @@ class scanner {
     time_point at;
     bool was_written = false;
     bool descends = false;
-    std::optional<time_point> growing_since;  // only while it has had no other hint
+    std::optional<time_point> growing_since{};  // only while it has had no other hint
     bool has_rested = false;
   };
   struct batch {
@@ -65,7 +65,7 @@ class scanner {
   void add_below(const Map& paths, const std::string& path);
 
   workspace& of_;
-  const std::unique_ptr<bell> news_;
+  const std::unique_ptr<bell> path_due_;
   std::map<std::string, due_path> due_;
   std::map<std::string, std::string> skipped_;
   std::set<std::string> with_content_;  // whose content the other nodes no longer have

@@ -1,4 +1,4 @@
-// seen: what a node last found or put at each path of its folder. A difference from it is a user's edit.
+// seen: the item that a node last found or put at each path of its folder. A difference from it is a user's edit.
 //
 // It is kept over restarts as an unsynced journal. After a power loss the journal may be ahead of the folder, so the
 // paths that were noted since the file system's last sync are in doubt then.
@@ -29,7 +29,7 @@ class seen {
   std::function<void(bytes_view record)> append;
   std::function<index_t()> applied;
   void begin(const folder& of);
-  /// Appends everything anew, so that earlier records can be dropped.
+  /// Appends the whole state, so that earlier records can be dropped.
   void rewrite();
 
   [[nodiscard]] const known_item* find(const std::string& path) const;
@@ -44,10 +44,10 @@ class seen {
 
   /// How far the group's log was applied at the last record. An older tree must not be compared with this.
   [[nodiscard]] index_t upto() const noexcept { return upto_; }
-  /// Of the folder that the records describe; 0: there are none.
+  /// The inode of the folder that the records describe; 0 if there are no records.
   [[nodiscard]] std::uint64_t root_inode() const noexcept { return root_inode_; }
 
-  /// Until the next set() or erase() of the path.
+  /// A path stays in doubt until its next set() or erase().
   [[nodiscard]] bool is_in_doubt(const std::string& path) const { return in_doubt_.contains(path); }
   /// Syncs the file system if paths were noted since the last time, and notes that.
   awaitable<void> checkpoint(folder& of);

@@ -1,4 +1,4 @@
-// What a node tells live_ctl, its page and Prometheus.
+// The status of a node for live_ctl, its page and Prometheus.
 #include "common/output.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/event_text.hpp"

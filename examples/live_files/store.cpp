@@ -82,7 +82,7 @@ void store::drop(const slot& at) {
 void store::put(const content_hash& hash, bytes_view content, use is) try {
   if (is == use::kept && has_fresh(hash)) retain(hash);
   if (const file_ptr old = open(hash); old && hash_at_once(*old) == hash) return;
-  // Not overwritten: it may be a hard link to a user's file.
+  // Removes the file instead of overwriting it, because it may be a hard link to a user's file.
   if (files_.contains({hash, use::kept})) drop({hash, use::kept});
   const file_ptr to = state_.create(stored_path({hash, is}));
   to->write(0, content);
@@ -138,7 +138,7 @@ void store::rescue(const std::string& from) try {
   if (const file_ptr file = state_.open(from)) return keep(hash_at_once(*file), from, use::kept);
   (void)state_.erase(from);
 } catch (const std::system_error&) {
-  // Unreadable: it stays where it is.
+  // An unreadable file stays where it is.
 }
 
 bool store::has_fresh(const content_hash& hash) const { return files_.contains({hash, use::fresh}); }
@@ -165,7 +165,7 @@ void store::trim(std::uint64_t most_bytes, const std::function<worth(const conte
   for (const auto& [at, each] : files_) {
     const worth is = worth_of(at.first);
     if (is == worth::needed) continue;
-    // One that can never fit must not push out all the others first.
+    // A content that can never fit must not evict all the others first.
     spare.emplace_back(each.bytes() > most_bytes ? worth::duplicate : is, each.since_ns, at);
     spare_bytes += each.bytes();
   }

@@ -23,13 +23,13 @@ class store {
     fresh,  ///< written by this process, to be moved into the folder
     kept,   ///< stays in the store. It is only copied, and checked then: a user or a power loss may have changed it
   };
-  /// In the order in which trim() drops contents.
+  /// trim() drops contents in this order.
   enum class worth : std::uint8_t { duplicate, old_version, needed };
 
   /// @param state  outlives it. @throws system_error.
   explicit store(folder& state);
 
-  /// What cannot be written, as on a full disk, waits in memory for flush().
+  /// Stores a content. If writing fails, as on a full disk, it stays in memory until flush().
   void put(const content_hash& hash, bytes_view content, use is);
   void add_piece(std::uint64_t upload, std::uint64_t offset, bytes_view bytes);
   void finish(std::uint64_t upload, const content_hash& hash, std::uint64_t size);
@@ -37,7 +37,7 @@ class store {
   void keep(const content_hash& hash, const std::string& from, use is);
   /// Turns a fresh content into a kept one.
   void retain(const content_hash& hash);
-  /// Takes over whatever lies at a temporary path, reading it to learn its hash.
+  /// Takes over the file at a temporary path, and reads it to learn its hash.
   void rescue(const std::string& from);
 
   [[nodiscard]] bool has_fresh(const content_hash& hash) const;
@@ -57,7 +57,7 @@ class store {
   [[nodiscard]] std::set<content_hash> hashes() const;
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
-  /// @return whether all that put() was given is written now.
+  /// @return whether all contents from put() are written now.
   bool flush();
   awaitable<void> sync() { return state_.sync_all(); }
 

@@ -6,7 +6,7 @@
 
 namespace lockstep::live_files {
 
-// --- receiving --------------------------------------------------------------------------------------------------
+// --- receiving
 
 std::shared_ptr<transfers::job> transfers::job_for(const wanted_content& wanted) {
   std::shared_ptr<job>& one = jobs_[wanted.hash];
@@ -56,7 +56,7 @@ std::vector<const download*> transfers::running() const {
   return all;
 }
 
-// --- sending ----------------------------------------------------------------------------------------------------
+// --- sending
 
 awaitable<std::string> transfers::spread(wanted_content wanted, file_ptr file, block_sums sums) {
   std::erase_if(offers_, [](const auto& each) { return each.second.expired(); });

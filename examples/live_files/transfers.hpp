@@ -1,5 +1,5 @@
-// transfers: moves contents between nodes, beside the log. Receivers pull them. The author of a large file asks the
-// others to, and proposes its edit only when a majority holds the content.
+// transfers: moves contents between nodes, outside the log. Receivers pull them. The author of a large file asks the
+// other nodes to pull it, and proposes its edit only when a majority holds the content.
 #pragma once
 
 #include "live_files/download.hpp"
@@ -15,15 +15,15 @@ class transfers {
 
   /// Starts to bring a content into the store, unless that is under way.
   void start(const wanted_content& wanted) { (void)job_for(wanted); }
-  /// Told when a transfer has ended. @param trouble  empty: it succeeded.
+  /// Called when a transfer has ended. @param trouble  empty if it succeeded.
   std::function<void(const content_hash& hash, const std::string& trouble)> on_end;
   /// Makes sure that this node has the content, and keeps it until it is committed.
   awaitable<hold_answer> hold(wanted_content wanted, time_point deadline);
-  /// Has a majority hold the content of `file`. @param sums  of the file; may be empty.
-  /// @return why that failed; empty: it did not.
+  /// Copies the content of `file` to a majority. @param sums  the file's block sums; may be empty.
+  /// @return the reason for a failure, or an empty string.
   awaitable<std::string> spread(wanted_content wanted, file_ptr file, block_sums sums);
 
-  /// For content_method and sums_method. @throws system_error: this node does not have the content.
+  /// Serve content_method and sums_method. @throws system_error if this node does not have the content.
   void read_block(const content_request& asked, byte_buffer& into) const;
   awaitable<block_sums> read_sums(content_request asked);
   [[nodiscard]] file_ptr open(const content_hash& hash) const;
@@ -35,7 +35,7 @@ class transfers {
   void unpin(const content_hash& hash) { pins_.erase(hash); }
   [[nodiscard]] bool is_pinned(const content_hash& hash) const;
 
-  /// Of large files. Valid until the caller suspends.
+  /// The running downloads of large files. Valid until the caller suspends.
   [[nodiscard]] std::vector<const download*> running() const;
   [[nodiscard]] const transfer_counters& counters() const noexcept { return counters_; }
 

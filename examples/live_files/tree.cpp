@@ -30,7 +30,7 @@ std::string conflict_name(const std::string& name, node_id author, index_t at) {
   const std::string end =
       std::string(mark) + std::to_string(author) + " " + std::to_string(at) + ")" + name.substr(dot);
   std::string stem = name.substr(0, std::min(dot, longest_name - std::min(longest_name, end.size())));
-  // Not within a character of several bytes.
+  // Does not cut inside a multi-byte character.
   while (stem.size() < dot && !stem.empty() && (static_cast<unsigned char>(name[stem.size()]) & 0xC0U) == 0x80U) {
     stem.pop_back();
   }
@@ -66,7 +66,8 @@ void tree::erase(items::iterator at) {
   items_.erase(at);
 }
 
-/// Whether its author has seen what is there. A node that stopped before it heard of its own edits has their content.
+/// Whether the edit's author has seen the current item. A node has seen its own edits, even if it stopped before they
+/// were acknowledged.
 bool tree::is_current(const edit& of, const item* now, const context& by) {
   if (!now) return of.base == 0;
   return now->version == of.base || (now->author == by.author && of.base >= now->after);
@@ -78,7 +79,7 @@ void tree::set(const std::string& path, item to, const context& by) {
   to.author = by.author;
   to.after = !now ? 0 : now->author == by.author ? now->after : now->version;
   by.changed.push_back({path, now ? std::optional(*now) : std::nullopt, to});
-  if (to.kind == item_kind::file) ++contents_[to.hash];  // before the old one's may go
+  if (to.kind == item_kind::file) ++contents_[to.hash];  // before the old content is released
   if (const auto old = items_.find(path); old != items_.end()) erase(old);
   items_.emplace(path, std::move(to));
 }
@@ -146,8 +147,8 @@ bool tree::is_free_for(const item& wanted, const edit& as, const item* now, cons
   return !would_lose_children || !has_children(as.path);
 }
 
-/// A name for what cannot have its own. One that is there already when this was kept before: its author may have
-/// stopped before it heard that.
+/// Returns the name for a conflict copy. Reuses an existing copy of the same edit, because its author may have stopped
+/// before it got the answer.
 std::string tree::copy_beside(const std::string& path, const item& like, const context& by) const {
   const auto [folder, name] = split_path(path);
   const std::string begin = folder + name.substr(0, extension_of(name)) + std::string(mark);
@@ -158,8 +159,7 @@ std::string tree::copy_beside(const std::string& path, const item& like, const c
   return folder + conflict_name(name, by.author, by.at);
 }
 
-/// Makes the folders above `path` that are missing. @return the path; another one where a file or a link has the place
-/// of a folder.
+/// Creates the missing parents of `path`. @return the path, or a different one if a file or a link is in the way.
 std::string tree::make_parents(std::string path, const context& by) {
   item folder;
   folder.kind = item_kind::folder;

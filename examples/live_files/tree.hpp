@@ -1,9 +1,9 @@
-// tree: what all nodes agree on, the items of the shared folder. It decides which of two edits keeps the name. Pure.
+// tree: the replicated items of the shared folder. It decides which of two conflicting edits keeps the name. Pure.
 //
 // A path is relative to the folder, with '/' between its parts.
 #pragma once
 
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <cstddef>
 #include <cstdint>
@@ -26,14 +26,14 @@ struct content_hash {
 
 struct item {
   item_kind kind = item_kind::file;
-  std::uint32_t mode = 0;        ///< permission bits; 0 of links
-  std::int64_t modified_ns = 0;  ///< since 1970; 0 of all but files
+  std::uint32_t mode = 0;        ///< permission bits; 0 for links
+  std::int64_t modified_ns = 0;  ///< since 1970; for files only
   std::uint64_t size = 0;        ///< of files
   content_hash hash;             ///< of files
   std::string target;            ///< of links
-  index_t version = 0;           ///< the log's record by which it came
+  index_t version = 0;           ///< the index of the record that wrote it
   node_id author = 0;
-  index_t after = 0;  ///< what its author had last from another node; all versions since are its own
+  index_t after = 0;  ///< the last version that its author got from another node; later ones are its own
 
   /// Whether both have the same bytes, whatever their attributes.
   [[nodiscard]] bool has_content_of(const item& other) const {
@@ -53,7 +53,7 @@ enum class content_way : std::uint8_t {
   beside,  ///< a majority holds it (transfers.hpp)
 };
 
-/// What a node has found in its folder.
+/// A change that a node has found in its folder.
 struct edit {
   std::string path;
   index_t base = 0;        ///< the version that this node had there before; 0: none
@@ -64,13 +64,13 @@ struct edit {
   std::uint64_t pieces = 0;  ///< how many; zeros need none
 };
 
-/// Edits of one node. New items come before those that were removed: a file that was renamed keeps its content so.
+/// Edits of one node. New items come before removals, so that a renamed file keeps its content.
 struct change {
   node_id author = 0;
   std::vector<edit> edits;
 };
 
-/// Limits of one change, so that no heartbeat waits long behind it.
+/// Limits of one change, so that it does not delay a heartbeat for long.
 inline constexpr std::size_t most_edits = 1000;
 inline constexpr std::size_t most_record_bytes = 192 * 1024;
 inline std::size_t bytes_of(const edit& one) {
@@ -84,13 +84,13 @@ struct difference {
   std::optional<item> after;
 };
 
-/// What became of an edit.
+/// The outcome of an edit.
 struct verdict {
   enum class what : std::uint8_t {
-    taken,           ///< it is what the tree has at its path, as `version`
+    taken,           ///< the tree has it at its path, as `version`
     kept_elsewhere,  ///< another edit was first: it is at `path` now
-    dropped,         ///< a removal of what another node has changed meanwhile; or its path is none
-    needs_content,   ///< the tree no longer has a file with this content: to be sent again with it
+    dropped,         ///< it removes an item that another node has changed, or its path is invalid
+    needs_content,   ///< the tree no longer has this content: resend the edit with it
   };
   what is = what::taken;
   index_t version = 0;
@@ -102,19 +102,20 @@ class tree {
  public:
   using items = std::map<std::string, item>;
 
-  /// The same on every node. @param at  the record's index, which becomes the version of what changes.
+  /// Applies a change deterministically.
+  /// @param at  the record's index, which becomes the version of the changed items.
   /// @param changed  gets each step.
   std::vector<verdict> apply(const change& of, index_t at, std::vector<difference>& changed);
 
   [[nodiscard]] const item* find(const std::string& path) const;
   [[nodiscard]] bool has_content(const content_hash& hash) const { return contents_.contains(hash); }
-  /// Files with that content.
+  /// Counts the files with that content.
   [[nodiscard]] std::size_t count(const content_hash& hash) const {
     const auto found = contents_.find(hash);
     return found == contents_.end() ? 0 : found->second;
   }
   [[nodiscard]] const items& all() const noexcept { return items_; }
-  /// For a snapshot's.
+  /// Replaces all items with those of a snapshot.
   void replace(items by);
 
  private:
@@ -135,16 +136,16 @@ class tree {
   void erase(items::iterator at);
 
   items items_;
-  std::map<content_hash, std::size_t> contents_;  // files that have it
+  std::map<content_hash, std::size_t> contents_;  // the number of files with each content
 };
 
-/// Whether it leads to a place within the folder, and nowhere else.
+/// Whether `text` is a valid path that stays within the folder.
 bool is_path(const std::string& text);
 
 inline std::string join_path(const std::string& above, const std::string& name) {
   return above.empty() ? name : above + "/" + name;
 }
-/// Whether `path` is `top` or lies below it. "" is the whole folder.
+/// Whether `path` is `top` or below it. "" is the whole folder.
 inline bool is_within(const std::string& path, const std::string& top) {
   return top.empty() || (path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/'));
 }

@@ -26,14 +26,14 @@ void watcher::add(const std::string& path) {
     is_incomplete_ = is_incomplete_ || errno == ENOSPC;
     return;
   }
-  // After a rename whose events are lost or unread, the watch or the path is known by another.
+  // If the events of a rename are lost or unread, the watch or the path still has an old entry.
   if (const auto old = paths_.find(watch); old != paths_.end()) watches_.erase(old->second);
   if (const auto old = watches_.find(path); old != watches_.end()) paths_.erase(old->second);
   paths_[watch] = path;
   watches_[path] = watch;
 }
 
-/// Of a folder and all below it: the system's watches stay with a folder wherever it is moved.
+/// Removes the watches of a folder and all below it, since inotify watches follow a moved folder.
 void watcher::forget(const std::string& path) {
   const auto drop = [this](auto each) {
     (void)::inotify_rm_watch(events_.native_handle(), each->second);
@@ -66,7 +66,7 @@ void watcher::hear(const inotify_event& event) {
   tell_(path, hint_of(event, path));
   constexpr std::uint32_t another = IN_MOVED_FROM | IN_DELETE | IN_CREATE | IN_MOVED_TO;
   if ((event.mask & IN_ISDIR) == 0 || (event.mask & another) == 0) return;
-  // What is there now counts: of two that were exchanged, the system tells first what came and then what went.
+  // Uses the current state: for an exchange, inotify reports the arrival before the departure.
   forget(path);
   struct stat found {};
   if (::lstat((root_ + "/" + path).c_str(), &found) == 0) tell_(path, hint::unknown);

@@ -1,10 +1,9 @@
-// watcher: hears from the system which paths of a folder to look at. What it tells is a hint: the folder says what is
-// there.
+// watcher: reports the paths of a folder for which inotify has events. These are only hints to examine the paths.
 #pragma once
 
 #include "live_files/hint.hpp"
 
-#include <lockstep/core/asio_compat.hpp>
+#include <lockstep/async/asio_compat.hpp>
 
 #include <asio/posix/stream_descriptor.hpp>
 
@@ -29,12 +28,12 @@ class watcher {
   watcher(const asio::any_io_executor& executor, std::string root, listener tell, std::function<void()> lost);
   watcher(const watcher&) = delete;
 
-  /// Tells from now on what changes in one folder. "" is the whole one.
+  /// Starts to watch one folder. "" is the root.
   void add(const std::string& path);
-  /// Until cancelled.
+  /// Runs until it is cancelled.
   awaitable<void> run();
 
-  /// Folders that the system does not let it watch (fs.inotify.max_user_watches).
+  /// Whether the system has refused a watch (fs.inotify.max_user_watches).
   [[nodiscard]] bool is_incomplete() const noexcept { return is_incomplete_; }
 
  private:

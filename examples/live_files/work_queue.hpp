@@ -1,7 +1,7 @@
 // work_queue: runs jobs on files a few at a time. Huge files have a lane of their own, so smaller ones overtake them.
 #pragma once
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
 
 #include <array>
 #include <cstdint>

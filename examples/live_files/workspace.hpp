@@ -8,7 +8,7 @@
 #include "live_files/seen.hpp"
 #include "live_files/store.hpp"
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
 
 #include <functional>
 #include <map>
@@ -58,7 +58,7 @@ struct workspace {
     return options.ignored.matches(path, kind == item_kind::folder);
   }
 
-  /// For what is gone from the folder. The folder above may have waited for that.
+  /// Forgets a path that has left the folder. The removal of its parent may have waited for that.
   void forget(const std::string& path) {
     known.erase(path);
     if (const std::size_t slash = path.rfind('/'); slash != std::string::npos) {
@@ -74,7 +74,7 @@ struct workspace {
   machine files;
   seen known;
 
-  std::set<std::string> busy;  ///< whose edits are on their way to the others
+  std::set<std::string> busy;  ///< paths whose edits are in flight
 
   std::function<void(const std::string& path, hint what)> look_at;  ///< for the outbox
   std::function<void(const std::string& path)> put_in_place;        ///< for the inbox

@@ -43,7 +43,7 @@ if [ "$(cat answer)" != "mine, token 2" ]; then
   exit 1
 fi
 
-# A signal lets a node end in order.
+# A signal shuts a node down cleanly.
 kill "$(cat 1.pid)"
 wait "$(cat 1.pid)"
 

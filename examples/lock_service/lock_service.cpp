@@ -1,4 +1,4 @@
-// `lock_service 1`, 2 and 3, in one folder, are the nodes, of which one may die; `lock_service` takes a lock.
+// Run the nodes `lock_service 1`, 2 and 3 in one folder; one may fail. `lock_service` alone acquires a lock.
 #include <iostream>
 #include "locks.hpp"
 
@@ -7,7 +7,7 @@ const raft::cluster cluster("locks", {{1, "unix:1.socket"}, {2, "unix:2.socket"}
 awaitable<void> work(real::env& env) {
   service::client client(env, cluster);  // finds the leader, reconnects, keeps a session
   const acquire wanted{"file", 10s};
-  const answer got = co_await client.apply(wanted);  // applied once, also when the leader changes
+  const answer got = co_await client.apply(wanted);  // applied once, even if the leader changes
   std::cout << (got.done ? "mine, token " : "taken, token ") << got.token << '\n';
 }
 

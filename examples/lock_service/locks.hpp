@@ -1,11 +1,11 @@
-// Locks that three machines keep together. One client at a time has a lock, until its lease is over.
+// Locks replicated on three machines. One client at a time holds a lock, until its lease expires.
 #pragma once
 
 #include <lockstep.hpp>
 using namespace lockstep;
 using namespace std::chrono_literals;
 
-// Plain structs: their bytes come from their fields.
+// Plain structs are serialized field by field.
 struct acquire {
   std::string lock;
   duration lease;
@@ -26,7 +26,7 @@ struct locks {
   };
   std::map<std::string, holder> all;  // also the snapshot
 
-  answer apply(const acquire& wanted, const raft::context& now) {  // once for each, on every node in the same order
+  answer apply(const acquire& wanted, const raft::context& now) {  // runs once on every node, in log order
     holder& at = all[wanted.lock];
     if (at.who != 0 && at.until > now.time) return {false, at.token};
     at = {now.session, now.time + wanted.lease, at.token + 1};

@@ -8,7 +8,7 @@
 #include <fstream>
 #include <iostream>
 
-// The draft: a lease ends by the calendar of the next client.
+// The draft expires a lease by the wall clock of the next client.
 struct draft_acquire {
   std::string lock;
   duration lease;
@@ -24,7 +24,7 @@ struct draft_locks : locks {
     if (got.done) ends[wanted.lock] = wanted.now + wanted.lease;
     return got;
   }
-  awaitable<void> snapshot(raft::snapshot_sink&) { co_return; }  // of a run that is too short for any
+  awaitable<void> snapshot(raft::snapshot_sink&) { co_return; }  // the run is too short for a snapshot
   awaitable<void> restore(raft::snapshot_source&) { co_return; }
 };
 using draft_service = raft::service<draft_locks, draft_acquire, release>;
@@ -33,7 +33,7 @@ constexpr duration lease = 5s;
 acquire wanted_from(service, sim::env&) { return {"file", lease}; }
 draft_acquire wanted_from(draft_service, sim::env& env) { return {"file", lease, env.wall_now()}; }
 
-// Takes the lock and gives it back, again and again. `last` is the last token that any client was given.
+// Acquires and releases the lock in a loop. `last` is the last token that any client was given.
 template <class Service>
 awaitable<void> take_turns(sim::env& env, const raft::cluster& cluster, std::uint64_t& last) {
   typename Service::template client<sim::env> client(env, cluster);
@@ -48,7 +48,7 @@ awaitable<void> take_turns(sim::env& env, const raft::cluster& cluster, std::uin
       sim::simulation::require(got.token > last, "a lock was given away twice");
       last = got.token;
       const answer gone = co_await client.apply(freed);
-      const bool is_late = env.now() > asked + lease * 4 / 5;  // no two clocks run alike
+      const bool is_late = env.now() > asked + lease * 4 / 5;  // allows for clock drift
       sim::simulation::require(gone.done || is_late, "a client could not release what it holds");
       env.note("has released it");
     }

@@ -1,4 +1,4 @@
-// The commands of lockstep-log, each with what its command line says.
+// The commands of lockstep-log and their arguments.
 #pragma once
 
 #include <cstdint>
@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
@@ -31,13 +31,13 @@ struct dump_arguments {
   std::optional<index_t> from;
   std::optional<index_t> to;
   std::optional<std::uint64_t> limit;
-  bool follow = false;  ///< go on with what is written meanwhile
+  bool follow = false;  ///< keep printing new records
   payload_style payload = payload_style::text;
   std::uint64_t preview_bytes = 64;  ///< 0: all
   output_format output = output_format::text;
 };
 
-/// Negative when a range was asked for and no record lies in it.
+/// Returns negative if a range was requested and contains no record.
 exit_code run_dump(const dump_arguments& arguments);
 
 struct diff_arguments {
@@ -66,8 +66,7 @@ std::uint64_t parse_count(std::string_view text);
 std::size_t parse_threads(std::string_view text);
 payload_style parse_payload_style(std::string_view text);
 
-/// Files are mapped, and what can't be read of them arrives as SIGBUS: make it end the program with a message instead
-/// of a core dump.
+/// A read error in a mapped file raises SIGBUS. This makes it end the program with a message instead of a core dump.
 void explain_unreadable_mappings();
 
 }  // namespace lockstep::examples

@@ -11,7 +11,7 @@
 namespace lockstep::examples {
 namespace {
 
-/// Prints what lies in the range and says where the printing ended.
+/// Prints the records in the range and remembers where it stopped.
 class record_printer {
  public:
   explicit record_printer(const dump_arguments& arguments)
@@ -35,15 +35,15 @@ class record_printer {
     return printed_ != arguments_.limit && found.index != end_;
   }
 
-  /// The index to go on with.
+  /// The next index to print.
   [[nodiscard]] index_t next() const noexcept { return next_; }
   [[nodiscard]] std::uint64_t printed() const noexcept { return printed_; }
   [[nodiscard]] bool is_past_end() const noexcept { return end_ && next_ > *end_ && (arguments_.to || printed_ != 0); }
 
-  /// The records up to `upto` are not kept any more.
+  /// Skips the records up to `upto`, which were compacted.
   void skip(index_t upto) {
     if (next_ > upto) return;
-    if (printed_ != 0 || arguments_.from) spdlog::warn("records {} to {} are not kept any more", next_, upto);
+    if (printed_ != 0 || arguments_.from) spdlog::warn("records {} to {} are no longer kept", next_, upto);
     next_ = upto + 1;
   }
 
@@ -59,7 +59,7 @@ void explain_end(const verified_log& log) {
   spdlog::warn("torn tail: opening the log cuts off from index {} ({})", *log.report.truncated_from, log.report.reason);
 }
 
-/// Until nothing more is wanted.
+/// Prints new records until the range or the limit is exhausted.
 awaitable<void> follow(real::env& env, const std::string& directory, record_printer& printer) {
   file_cursor reader(env, directory, printer.next());
   for (;;) {
@@ -72,9 +72,9 @@ awaitable<void> follow(real::env& env, const std::string& directory, record_prin
   }
 }
 
-/// From the first record that is kept, or the one that was asked for.
+/// Starts at the requested record, or at the first one that is kept.
 exit_code run_follow(const dump_arguments& arguments, const std::string& directory, record_printer& printer) {
-  if (directory != arguments.directory) throw usage_error("--follow: nobody writes to a file of saved records");
+  if (directory != arguments.directory) throw usage_error("--follow: a file of saved records never grows");
   if (!arguments.from) {
     file_reader files;
     verify_options headers;
@@ -96,7 +96,7 @@ exit_error nothing_in_range(const log_reader& reader) {
 
 exit_code run_dump(const dump_arguments& arguments) {
   if (arguments.from && arguments.to && *arguments.from > *arguments.to) {
-    throw usage_error(fmt::format("--from {} lies behind --to {}", *arguments.from, *arguments.to));
+    throw usage_error(fmt::format("--from {} is greater than --to {}", *arguments.from, *arguments.to));
   }
   const log_location location(arguments.directory);
   file_reader files;

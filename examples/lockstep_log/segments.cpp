@@ -15,7 +15,7 @@ std::string utc(std::uint64_t ns_since_1970) {
   return fmt::format("{:%Y-%m-%dT%H:%M:%SZ}", fmt::gmtime(static_cast<std::time_t>(ns_since_1970 / 1'000'000'000)));
 }
 
-/// What a segment's header and its successor's say. The last segment's end is known only by reading it.
+/// Facts from the headers of a segment and its successor. The last segment's end is known only by reading it.
 struct segment_facts {
   std::optional<index_t> last;
   std::optional<std::uint64_t> bytes;
@@ -47,6 +47,28 @@ json json_or_null(const std::optional<T>& value) {
   return value ? json(*value) : json(nullptr);
 }
 
+void print_segment(const segment_image& segment, const segment_facts& facts, output_format format) {
+  const std::string_view state = facts.sealed ? "sealed" : "open";
+  const std::string created = utc(segment.header->created_ns);
+  if (format == output_format::json) {
+    const json line{{"file", segment.file},
+                    {"first", segment.header->first_index()},
+                    {"last", json_or_null(facts.last)},
+                    {"bytes", json_or_null(facts.bytes)},
+                    {"on_disk", segment.file_bytes},
+                    {"created", created},
+                    {"base", json_of(segment.header->base)},
+                    {"state", state},
+                    {"recycled", facts.recycled}};
+    write_out(line.dump() + "\n");
+  } else {
+    write_out(fmt::format("{:<24} {:>10} {:>10} {:>12} {:>12} {:<20} {:016x} {}{}\n", segment.file,
+                          segment.header->first_index(), text_or_dash(facts.last), text_or_dash(facts.bytes),
+                          segment.file_bytes, created, segment.header->base.chain, state,
+                          facts.recycled ? ", recycled file" : ""));
+  }
+}
+
 }  // namespace
 
 exit_code run_segments(const segments_arguments& arguments) {
@@ -70,25 +92,7 @@ exit_code run_segments(const segments_arguments& arguments) {
       continue;
     }
     const segment_facts facts = facts_of(found, i, first_unsealed);
-    const std::string_view state = facts.sealed ? "sealed" : "open";
-    const std::string created = utc(segment.header->created_ns);
-    if (as_json) {
-      const json line{{"file", segment.file},
-                      {"first", segment.header->first_index()},
-                      {"last", json_or_null(facts.last)},
-                      {"bytes", json_or_null(facts.bytes)},
-                      {"on_disk", segment.file_bytes},
-                      {"created", created},
-                      {"base", json_of(segment.header->base)},
-                      {"state", state},
-                      {"recycled", facts.recycled}};
-      write_out(line.dump() + "\n");
-    } else {
-      write_out(fmt::format("{:<24} {:>10} {:>10} {:>12} {:>12} {:<20} {:016x} {}{}\n", segment.file,
-                            segment.header->first_index(), text_or_dash(facts.last), text_or_dash(facts.bytes),
-                            segment.file_bytes, created, segment.header->base.chain, state,
-                            facts.recycled ? ", recycled file" : ""));
-    }
+    print_segment(segment, facts, arguments.output);
   }
   if (!as_json) {
     for (const std::string& name : found.recycled) write_out(fmt::format("{:<24} kept for reuse\n", name));

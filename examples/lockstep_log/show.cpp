@@ -20,7 +20,7 @@ namespace {
 namespace fs = std::filesystem;
 using json = nlohmann::ordered_json;
 
-// Not the lock file: the directories of other programs' data have one as well.
+// The lock file does not count, because the data directories of other programs have one too.
 bool belongs_to_a_log(const std::string& name) {
   return log_files::parse_segment_name(name) != 0 || name == log_files::watermark || name == log_files::reset_intent;
 }
@@ -37,7 +37,7 @@ exit_error unreadable(const std::string& path, const std::error_code& why) {
   return {exit_code::failure, fmt::format("cannot read {}: {}", path, why.message())};
 }
 
-/// The first index of the segment that a file is, whatever its name; 0 when it is none.
+/// Returns the first index of a segment file, whatever its name; 0 if the file is not a segment.
 index_t first_index_in(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   std::array<char, log_format::segment_header_used> page{};
@@ -160,10 +160,10 @@ std::string_view name_of(corruption rule) {
 std::string_view words_of(corruption rule) {
   switch (rule) {
     case corruption::none: return "";
-    case corruption::sealed_segment: return "the record lies in a sealed segment, which was synced whole";
-    case corruption::watermark: return "the watermark says that the record was synced here";
+    case corruption::sealed_segment: return "the record is in a sealed segment, which was synced whole";
+    case corruption::watermark: return "the watermark shows that the record was synced here";
     case corruption::known_durable: return "the record is known durable from elsewhere";
-    case corruption::in_flight_limit: return "more bytes stand behind the record than can have been in flight";
+    case corruption::in_flight_limit: return "more bytes follow the record than can have been in flight";
     case corruption::structure: return "segment files are missing, renamed or have a bad header";
   }
   return "";

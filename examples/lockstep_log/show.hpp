@@ -1,4 +1,4 @@
-// What the commands of lockstep-log share: finding a log, and showing positions, records and verdicts.
+// Shared parts of the commands of lockstep-log: finding a log, and showing positions, records and verdicts.
 #pragma once
 
 #include <string>
@@ -20,13 +20,12 @@ struct file_reader {
   real::env env{io.get_executor()};
 };
 
-/// Where a log that the command line names lies: in that directory, or all of it in one segment's file, as a follower
-/// saves records that its leader does not have. Such a file is linked alone into a temporary directory.
+/// The log that the command line names: a directory, or a single segment file, such as the diverged records that a
+/// follower saves. A single file is linked into a temporary directory.
 class log_location {
  public:
-  /// @throws exit_error: usage when `path` is neither, with a hint to a directory below it that holds a log; failure
-  /// when
-  ///         it cannot be read.
+  /// @throws exit_error: usage if `path` is neither, with a hint to a subdirectory that holds a log; failure if it
+  ///   cannot be read.
   explicit log_location(const std::string& path);
   log_location(const log_location&) = delete;
   log_location& operator=(const log_location&) = delete;
@@ -59,7 +58,7 @@ nlohmann::ordered_json json_of(const record& shown, payload_style style);
 std::string_view name_of(corruption rule);
 std::string_view words_of(corruption rule);
 
-/// Add the verdict on a log and its reasons; `report` is not empty of other rows.
+/// Adds the verdict on a log and its reasons to a report that already has other rows.
 void add_verdict(report& to, const verified_log& log);
 
 /// "D is corrupt: record 7: checksum mismatch", with its exit code. Throw it.

@@ -1,4 +1,4 @@
-// A log and its copy in another process, each of which may die: `mirrored_log original` and `mirrored_log copy`.
+// A log and its copy in another process. Run `mirrored_log original` and `mirrored_log copy`; either may crash.
 #include <lockstep.hpp>
 
 #include <iostream>
@@ -34,7 +34,7 @@ awaitable<void> original(real::env& env) {
   co_await running.join_passing_cancellation();
 }
 
-// The copy's log is all that it has to remember: it says where to go on, and what was printed comes from it.
+// The copy's only state is its log. Printing resumes at the log's end.
 awaitable<void> print(append_log& log) {
   for (cursor reader(log, log.last().index + 1);;) {
     const record_batch batch = co_await reader.next(64 * 1024);

@@ -8,14 +8,17 @@ add_library(monitoring STATIC http_server.cpp)
 target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}" "${prometheus_cpp_INCLUDE_DIR}")
 target_link_libraries(monitoring PUBLIC lockstep_examples_common "${http_parser_LIBRARY}" "${prometheus_cpp_core_LIBRARY}")
 
-# Links a program with it, and makes the caller's page.html available as <example>/page.hpp. @STYLE@ there is page.css.
+# Links a program with it, and makes the caller's page.html available as <example>/page.hpp.
+# @STYLE@ there is page.css, and @SCRIPT@ is page.js.
 function(lockstep_add_page target)
   set(here "${CMAKE_CURRENT_FUNCTION_LIST_DIR}")
   get_filename_component(EXAMPLE "${CMAKE_CURRENT_SOURCE_DIR}" NAME)
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS page.html "${here}/page.css")
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS page.html "${here}/page.css" "${here}/page.js")
   file(READ "${here}/page.css" STYLE)
+  file(READ "${here}/page.js" SCRIPT)
   file(READ page.html PAGE)
   string(REPLACE "@STYLE@" "${STYLE}" PAGE "${PAGE}")
+  string(REPLACE "@SCRIPT@" "${SCRIPT}" PAGE "${PAGE}")
   configure_file("${here}/page.hpp.in" include/${EXAMPLE}/page.hpp @ONLY)
   target_include_directories(${target} PRIVATE "${CMAKE_CURRENT_BINARY_DIR}/include")
   target_link_libraries(${target} PRIVATE monitoring)

@@ -1,8 +1,9 @@
 #include "monitoring/http_server.hpp"
 
 #include "common/exit_codes.hpp"
+#include "common/output.hpp"
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
 
 #include <restinio/all.hpp>
 
@@ -62,7 +63,7 @@ class http_server::implementation {
 
   restinio::request_handling_status_t answer(const request_handle& asked) {
     const std::string_view path(asked->header().path().data(), asked->header().path().size());
-    const bool is_stream = path == "/events";  // without an end, and so without a length that HEAD could tell
+    const bool is_stream = path == "/events";  // endless, so it has no length for HEAD
     if (asked->header().method() != restinio::http_method_get() && (!is_head(asked) || is_stream)) {
       return asked->create_response(restinio::status_method_not_allowed())
           .append_header(restinio::http_field::allow, is_stream ? "GET" : "GET, HEAD")
@@ -81,6 +82,10 @@ class http_server::implementation {
     if (path == "/status") {
       return respond(asked, restinio::status_ok(), "application/json", json_text(node_.status(), 2) + "\n");
     }
+    if (path == "/health" && node_.health) {
+      return respond(asked, node_.not_ready().empty() ? restinio::status_ok() : restinio::status_service_unavailable(),
+                     "application/json", json_text(node_.health(), 2) + "\n");
+    }
     if (path == "/healthz") return respond(asked, restinio::status_ok(), "text/plain", "ok\n");
     if (path == "/readyz") {
       const std::string why_not = node_.not_ready();
@@ -94,7 +99,7 @@ class http_server::implementation {
 
   static restinio::request_handling_status_t respond(const request_handle& asked, restinio::http_status_line_t status,
                                                      const char* type, std::string body) {
-    if (is_head(asked)) {  // what GET would get, without the content (RFC 9110, 9.3.2)
+    if (is_head(asked)) {  // the answer to GET without its content (RFC 9110, 9.3.2)
       return asked->create_response<restinio::user_controlled_output_t>(std::move(status))
           .set_content_length(body.size())
           .append_header(restinio::http_field::content_type, type)
@@ -118,7 +123,7 @@ class http_server::implementation {
     return restinio::request_accepted();
   }
 
-  // One page's failure is not the others'.
+  // A failure affects only this request.
   awaitable<void> send_page(request_handle asked) {
     std::string failure;
     try {
@@ -130,7 +135,7 @@ class http_server::implementation {
     if (!failure.empty()) respond(asked, restinio::status_internal_server_error(), "text/plain", failure + "\n");
   }
 
-  // It shows the group as it is now at once, before the stream has begun.
+  // Embeds the group's current state, so that the page shows it before the stream begins.
   awaitable<std::string> page_of_now() {
     const json told = co_await node_.group();
     std::string now = json_text(told);
@@ -141,12 +146,8 @@ class http_server::implementation {
     co_return page;
   }
 
-  static std::string json_text(const json& of, int indent = -1) {
-    return of.dump(indent, ' ', false, json::error_handler_t::replace);
-  }
-
-  // While a page is open: four times a second, since lags change all the time. A failure ends the streams, and the
-  // pages come again.
+  // Sends an event four times a second while a page is open, since lags change all the time. A failure ends the
+  // streams, and the pages reconnect.
   awaitable<void> feed() {
     try {
       real::timer timer(env_);

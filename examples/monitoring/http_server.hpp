@@ -1,4 +1,4 @@
-// What monitoring and browsers ask a node for.
+// A node's HTTP endpoints for monitoring and browsers.
 //
 //   /          a page that shows the group live       /events    what the page is fed with (server-sent events)
 //   /metrics   for Prometheus                         /status    the node's status as JSON
@@ -15,17 +15,18 @@
 
 namespace lockstep::examples {
 
-/// What a node shows.
+/// The content of the endpoints.
 struct monitored {
   std::string page;  ///< HTML, in which "null /* the group */" is replaced by group()
   std::function<awaitable<nlohmann::ordered_json>()> group;
   std::function<nlohmann::ordered_json()> status;
   std::function<std::string()> metrics;
-  std::function<std::string()> not_ready;  ///< why; empty: it is ready
+  std::function<std::string()> not_ready;                    ///< why; empty: it is ready
+  std::function<nlohmann::ordered_json()> health = nullptr;  ///< if set, /health has it, with the status of /readyz
 };
 
-/// Serves from its construction to close(), on the environment's executor, which is an io_context's. Connections that
-/// idle then are left to the end of that io_context. Thread safety: none.
+/// Serves from its construction until close(), on the environment's executor, which must belong to an io_context.
+/// Connections that are idle then stay open until that io_context ends. Thread safety: none.
 class http_server {
  public:
   /// @throws exit_error: the address cannot be listened on.

@@ -4,6 +4,7 @@
 #include <prometheus/metric_family.h>
 #include <prometheus/text_serializer.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <vector>
@@ -20,22 +21,20 @@ class metric_families {
   void counter(const std::string& name, const std::string& help, std::uint64_t value, labels with = {}) {
     add(name, help, prometheus::MetricType::Counter, std::move(with)).counter.value = static_cast<double>(value);
   }
+  void histogram(const std::string& name, const std::string& help, prometheus::ClientMetric::Histogram value,
+                 labels with = {}) {
+    add(name, help, prometheus::MetricType::Histogram, std::move(with)).histogram = std::move(value);
+  }
   [[nodiscard]] std::string text() const { return prometheus::TextSerializer().Serialize(all_); }
 
  private:
-  // Metrics of one family follow each other.
   prometheus::ClientMetric& add(const std::string& name, const std::string& help, prometheus::MetricType type,
                                 labels with) {
-    if (all_.empty() || all_.back().name != name) {
-      prometheus::MetricFamily family;
-      family.name = name;
-      family.help = help;
-      family.type = type;
-      all_.push_back(std::move(family));
-    }
-    prometheus::ClientMetric metric;
+    auto family = std::find_if(all_.begin(), all_.end(), [&name](const auto& each) { return each.name == name; });
+    if (family == all_.end()) family = all_.insert(family, {name, help, type, {}});
+    prometheus::ClientMetric& metric = family->metric.emplace_back();
     metric.label = std::move(with);
-    return all_.back().metric.emplace_back(std::move(metric));
+    return metric;
   }
 
   std::vector<prometheus::MetricFamily> all_;

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Three processes talk, go on without one that is killed, and when it comes back it prints what the others have printed.
+# Three processes send lines and continue when one is killed. After its restart it prints the same lines.
 # Usage: check.sh ORDERED_LINES
 set -eu
 program=$1
@@ -29,7 +29,7 @@ wait_for() { # NUMBER OUTPUT
 for id in 1 2 3; do begin $id $id.out; done
 for id in 1 2 3; do wait_for 10 $id.out; done
 kill -9 "$(cat 3.pid)" # the highest, which leads most often
-wait "$(cat 3.pid)" || true # until then it has its directory
+wait "$(cat 3.pid)" || true # it holds its directory until then
 ordered=$(($(wc -l <1.out) + 10))
 for id in 1 2; do wait_for $ordered $id.out; done
 begin 3 again.out
@@ -42,7 +42,7 @@ cmp 1.all 2.all
 cmp 1.all again.all
 seq $ordered >numbers # no gap
 cut -d : -f 1 1.all | cmp - numbers
-for id in 1 2 3; do # everybody is heard
+for id in 1 2 3; do # each node's lines are delivered
   grep -q "of process $id\$" 1.all
 done
 twice=$(cut -d : -f 2 1.all | sort | uniq -d)

@@ -1,16 +1,16 @@
-// What three processes say, in one order on all of them: `ordered_lines 1`, 2 and 3, in one folder. One may die.
+// Three processes print each other's lines in one order. Run `ordered_lines 1`, 2 and 3 in one folder; one may fail.
 #include <lockstep.hpp>
 
 #include <iostream>
 using namespace lockstep;
 
 struct printer final : sequencer::receiver {
-  void deliver(const sequencer::delivered& next) override {  // durable on a majority, and in the same place everywhere
+  void deliver(const sequencer::delivered& next) override {  // durable on a majority; same index on every node
     std::cout << next.at.index << ": " << as_text(next.message.payload) << std::endl;
   }
 };
 
-// Each line gets into the order once, whoever leads and however often it has to be sent.
+// Each line is ordered once, even if the leader changes and the line is resent.
 awaitable<void> talk(real::env& env, sequencer::member& self, node_id id) {
   real::env::timer timer(env);
   for (int line = 1;; ++line) {

@@ -3,7 +3,7 @@
 #include "common/exit_codes.hpp"
 #include "raft_replication/protocol.hpp"
 
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/fields.hpp>
 
 #include <utility>
 
@@ -27,7 +27,7 @@ awaitable<reply> ask(rpc_client& nodes, const request& asked, duration limit, rp
   encode(arguments, asked);
   byte_buffer result;
   if (!asked.changes()) repeat = rpc_repeat::always;
-  // The node knows better why it takes too long: it is given the time to say so.
+  // The extra second lets the node report why it timed out.
   const rpc_status status = co_await nodes.call(ask_method, arguments.view(), result, limit + 1s, repeat);
   if (!status.ok()) {
     const bool unknown = status.outcome_unknown() && (asked.changes() || status.code() == errc::timed_out);

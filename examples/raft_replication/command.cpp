@@ -22,25 +22,25 @@ struct command_form {
   std::string_view name;
   std::string_view usage;
   std::string_view purpose;
-  std::size_t words;  // behind the name and its flag
+  std::size_t words;  // the number of arguments after the name and its flag
 };
 
 constexpr std::array<command_form, 16> forms{{
     {verb::put, "PUT", "PUT <key> <value>", "set a key", 2},
-    {verb::get, "GET", "GET [--stale] <key>", "read a key; --stale: as this node has it, without asking others", 1},
+    {verb::get, "GET", "GET [--stale] <key>", "read a key; --stale: from this node's copy, which may lag", 1},
     {verb::del, "DEL", "DEL <key>", "remove a key", 1},
     {verb::cas, "CAS", "CAS <key> <old> <new>",
-     "set a key that has the value <old>; CAS --absent <key> <new>: has none", 3},
+     "set a key that has the value <old>; CAS --absent <key> <new>: only if it is absent", 3},
     {verb::keys, "KEYS", "KEYS [<prefix>]", "list the keys, or those that begin with <prefix>", 0},
     {verb::watch, "WATCH", "WATCH <key>", "print the key's changes from now on", 1},
-    {verb::unwatch, "UNWATCH", "UNWATCH <key>", "and no more", 1},
-    {verb::status, "STATUS", "STATUS", "what this node is and knows", 0},
-    {verb::members, "MEMBERS", "MEMBERS", "who belongs to the group", 0},
-    {verb::add, "ADD", "ADD <id> <host:port>", "let a node follow, without a vote", 2},
-    {verb::promote, "PROMOTE", "PROMOTE <id>", "give a node that follows a vote, when it has caught up", 1},
-    {verb::remove, "REMOVE", "REMOVE <id>", "let a node go", 1},
-    {verb::transfer, "TRANSFER", "TRANSFER <id>", "let another node lead", 1},
-    {verb::snapshot, "SNAPSHOT", "SNAPSHOT", "write this node's state down, and shorten its log", 0},
+    {verb::unwatch, "UNWATCH", "UNWATCH <key>", "stop printing them", 1},
+    {verb::status, "STATUS", "STATUS", "show this node's role, log and peers", 0},
+    {verb::members, "MEMBERS", "MEMBERS", "list the group's members", 0},
+    {verb::add, "ADD", "ADD <id> <host:port>", "add a node as a learner, without a vote", 2},
+    {verb::promote, "PROMOTE", "PROMOTE <id>", "make a learner a voter, once it has caught up", 1},
+    {verb::remove, "REMOVE", "REMOVE <id>", "remove a node from the group", 1},
+    {verb::transfer, "TRANSFER", "TRANSFER <id>", "transfer leadership to a node", 1},
+    {verb::snapshot, "SNAPSHOT", "SNAPSHOT", "take a snapshot on this node, and compact its log", 0},
     {verb::help, "HELP", "HELP", "this list", 0},
     {verb::exit, "EXIT", "EXIT", "stop this node", 0},
 }};
@@ -48,7 +48,7 @@ constexpr std::array<command_form, 16> forms{{
 const command_form& form_of(const std::string& word) {
   std::string name = word;
   std::ranges::transform(name, name.begin(), [](unsigned char c) { return static_cast<char>(std::toupper(c)); });
-  // What other stores call them.
+  // Accept the names that other stores use.
   constexpr std::array<std::pair<std::string_view, std::string_view>, 4> other_names{
       {{"QUIT", "EXIT"}, {"SET", "PUT"}, {"DELETE", "DEL"}, {"?", "HELP"}}};
   for (const auto& [other, ours] : other_names) {
@@ -65,16 +65,16 @@ node_id parse_node(const std::string& word) {
   node_id id = 0;
   const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), id);
   if (error != std::errc() || end != word.data() + word.size() || id == 0) {
-    throw std::invalid_argument("'" + examples::escape(word) + "': expected the number of a node, from 1 on");
+    throw std::invalid_argument("'" + examples::escape(word) + "': expected a node id, 1 or greater");
   }
   return id;
 }
 
-/// With the right spelling of what looks like a value with spaces.
+/// Returns the usage. If the words look like an unquoted value with spaces, it also shows the quoted form.
 std::string usage_of(const command_form& form, const std::vector<std::string>& words, std::size_t wanted) {
   std::string text = fmt::format("usage: {}", form.usage);
   if (words.size() <= wanted || wanted == 0) return text;
-  text += "; quote what has spaces";
+  text += "; quote words that contain spaces";
   if (form.what != verb::put) return text;
   std::string value = words[1];
   for (std::size_t i = 2; i < words.size(); ++i) value += " " + words[i];
@@ -89,7 +89,7 @@ char hex_digit(char c) {
   throw std::invalid_argument("a backslash in double quotes must be followed by \\, \" or xNN");
 }
 
-/// What a backslash at `at` stands for; `at` is moved to its last character.
+/// Decodes the escape sequence at `at`, and moves `at` to its last character.
 char unescaped(std::string_view line, std::size_t& at) {
   const std::string_view rest = line.substr(at + 1);
   if (rest.starts_with('"') || rest.starts_with('\\')) return line[++at];
@@ -100,20 +100,20 @@ char unescaped(std::string_view line, std::size_t& at) {
   return static_cast<char>(hex_digit(rest[1]) * 16 + hex_digit(rest[2]));
 }
 
-/// Also one that a web page or a modifier key has made.
+/// Includes Unicode spaces, which come from pasted web pages or a modifier key.
 bool is_space_at(std::string_view line, std::size_t at) { return examples::leading_space(line.substr(at)) != 0; }
 
-/// The word that the quote at `at` begins; `at` is moved behind its end.
+/// Reads the quoted word that begins at `at`, and moves `at` past its end.
 std::string take_quoted(std::string_view line, std::size_t& at) {
   const char quote = line[at++];
   std::string word;
   for (; at < line.size() && line[at] != quote; ++at) {
     word += quote == '"' && line[at] == '\\' ? unescaped(line, at) : line[at];
   }
-  if (at == line.size()) throw std::invalid_argument(std::string("a ") + quote + " without its end");
+  if (at == line.size()) throw std::invalid_argument(std::string("missing closing ") + quote);
   if (++at < line.size() && !is_space_at(line, at)) {
     throw std::invalid_argument(
-        std::string("behind the closing ") + quote +
+        std::string("after the closing ") + quote +
         R"( there must be a space; a quote within double quotes is typed \", and '{"a": "b c"}' is taken as it is)");
   }
   return word;
@@ -232,7 +232,7 @@ std::vector<std::string> split_words(std::string_view line) {
 std::string as_word(std::string_view bytes) {
   std::string shown = examples::escape(bytes);
   const auto backslashes = static_cast<std::size_t>(std::ranges::count(bytes, '\\'));
-  const bool is_printable = shown.size() == bytes.size() + backslashes;  // only they were escaped
+  const bool is_printable = shown.size() == bytes.size() + backslashes;  // only backslashes were escaped
   const bool begins_quoted = bytes.starts_with('"') || bytes.starts_with('\'');
   bool has_space = false;
   for (std::size_t at = 0; at < bytes.size(); ++at) has_space = has_space || is_space_at(bytes, at);

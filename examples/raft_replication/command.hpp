@@ -1,4 +1,4 @@
-// What people and scripts ask a node for, as they type it, and the bytes of question and answer. Pure.
+// The commands of the shell and raft_ctl: their syntax, and the encoding of requests and replies. Pure.
 //
 //   request   | verb u8 | flags u8: 1 stale, 2 expected | key (text) | value (text) | expected (text) | node u64 |
 //             | address (text) |
@@ -6,8 +6,8 @@
 //   text      | length u32 | that many bytes |            integers are little-endian
 #pragma once
 
-#include <lockstep/core/bytes.hpp>
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/bytes.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <cstdint>
 #include <optional>
@@ -30,7 +30,7 @@ enum class verb : std::uint8_t {
   remove,
   transfer,
   snapshot,
-  // of the shell alone
+  // Only the shell has these.
   unwatch,
   help,
   exit,
@@ -39,14 +39,14 @@ enum class verb : std::uint8_t {
 
 struct request {
   verb what = verb::status;
-  std::string key;  ///< keys: what they begin with
+  std::string key;  ///< for keys: the prefix
   std::string value;
   std::optional<std::string> expected;  ///< cas; nothing: the key must be absent
   node_id node = 0;                     ///< add, promote, remove, transfer
   std::string address;                  ///< add
-  bool stale = false;                   ///< get: of this node's own state, which may be behind
+  bool stale = false;                   ///< get: read this node's own state, which may lag
 
-  /// Whether it changes the map or the group, so that an answer that did not come leaves a doubt.
+  /// Whether it changes the map or the group. If so, a missing reply leaves the outcome unknown.
   [[nodiscard]] bool changes() const noexcept;
   /// Whether a node that knows of no leader waits for one.
   [[nodiscard]] bool needs_leader() const noexcept { return changes() || (what == verb::get && !stale); }
@@ -58,18 +58,18 @@ enum class reply_code : std::uint8_t {
   ok = 0,
   absent = 1,           ///< get, del: there is no such key
   differs = 2,          ///< cas: the key is not as expected; nothing was changed
-  refused = 3,          ///< it makes no sense here; `words` say why, nothing was changed
-  no_leader = 4,        ///< until the deadline; nothing was changed
+  refused = 3,          ///< the request is invalid; `words` has the reason, and nothing was changed
+  no_leader = 4,        ///< no leader was found before the deadline; nothing was changed
   outcome_unknown = 5,  ///< it may have taken effect, and may yet
   failed = 6,
 };
 
 struct reply {
   reply_code code = reply_code::ok;
-  index_t index = 0;  ///< changes: of the entry in the log; get: of the entry that changed the key last
-  epoch_t term = 0;   ///< changes: of that entry
+  index_t index = 0;  ///< the log entry of a change; for get, the entry that last changed the key
+  epoch_t term = 0;   ///< the term of a change's entry
   std::optional<std::string> value;
-  std::string words;  ///< why not, for people; of status and members: JSON
+  std::string words;  ///< a human-readable reason; JSON for status and members
 
   [[nodiscard]] bool ok() const noexcept { return code == reply_code::ok; }
   friend bool operator==(const reply&, const reply&) = default;
@@ -83,28 +83,25 @@ std::optional<request> decode_request(bytes_view bytes);
 void encode(byte_buffer& to, const reply& answer);
 std::optional<reply> decode_reply(bytes_view bytes);
 
-/// The words of a line. A word that begins with a double quote ends at the next one, and may have spaces, `\"`, `\\`
-/// and
-/// `\xNN` in it; in single quotes all stands for itself, and so it does in a word without quotes around it, such as
-/// {"a":1} or C:\data.
-/// @throws std::invalid_argument: a quote without its end, or with more behind it than a space; an unknown use of a
-/// backslash.
+/// Splits a line into words. A word in double quotes may contain spaces, `\"`, `\\` and `\xNN`. A word in single quotes
+/// is taken literally, and so is an unquoted one, such as `{"a":1}` or `C:\data`.
+/// @throws std::invalid_argument: an unclosed quote, text directly after a closing quote, or an unknown escape.
 std::vector<std::string> split_words(std::string_view line);
 
-/// `bytes` as one word that can be typed: split_words() reads the same bytes from it. Safe on a terminal.
+/// Quotes `bytes` as one word from which split_words() reads the same bytes. The result is safe on a terminal.
 std::string as_word(std::string_view bytes);
 
-/// A command by its words; its name in any case.
-/// @throws std::invalid_argument saying what is wrong, with the command's usage.
+/// Parses a command. Its name is case-insensitive.
+/// @throws std::invalid_argument with the mistake and the command's usage.
 request parse_command(const std::vector<std::string>& words);
 
 /// The names of all commands.
 std::vector<std::string> command_names();
 
-/// All commands, a line each.
+/// Lists all commands, one per line.
 std::string help_text();
 
-/// What a shell prints, without a newline at the end; of status and members that is their JSON.
+/// Formats a reply for the shell, without a final newline. Returns the JSON for status and members.
 std::string describe(const request& asked, const reply& answer);
 
 }  // namespace lockstep::raft_replication

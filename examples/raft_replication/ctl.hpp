@@ -1,4 +1,4 @@
-// What the commands of raft_ctl share: which node is asked, and how.
+// The options and the connection code that the commands of raft_ctl share.
 #pragma once
 
 #include "common/exit_codes.hpp"
@@ -15,7 +15,7 @@ struct ctl_command {
   std::vector<address> endpoints;
   std::string cluster = "raft_replication";
   duration timeout = std::chrono::seconds(10);
-  bool keeps_trying = false;  ///< until the timeout, also when no endpoint takes a connection
+  bool keeps_trying = false;  ///< retry until the timeout even if no endpoint accepts a connection
   bool json = false;
   bool raw = false;
   bool absent = false;
@@ -23,30 +23,32 @@ struct ctl_command {
   std::string file;  ///< get, export, import: "-" is standard input or output; empty: none was named
 };
 
-/// To `endpoints`, of which the first that answers is asked.
+/// Options for a connection to the first of `endpoints` that answers.
 rpc_client_options connection_to(const ctl_command& command, std::vector<address> endpoints);
 
-/// At least 1 ms.
+/// The time until `deadline`, but at least 1 ms.
 duration left_until(real::env& env, time_point deadline);
 
 /// Connects to the first endpoint that can be reached. @throws exit_error{unreachable}.
-/// @param needs_ready  to the first that is ready. When none is, the first that answers will do: it waits until it is.
+/// @param needs_ready  prefers the first ready node. If none is ready, the first that answers is used, and the request
+///   waits there.
 awaitable<void> reach(real::env& env, rpc_client& nodes, const ctl_command& command, bool needs_ready);
 
-/// `command.asked`, of such an endpoint.
+/// Sends `command.asked` to the endpoint that reach() chooses.
 awaitable<reply> ask_any(real::env& env, const ctl_command& command);
 
 nlohmann::ordered_json as_json(const ctl_command& command, const reply& answer);
 
-// --- commands that do more than ask once -------------------------------------------------------------------------
+// --- commands that need more than one request
 
-/// Goes round the endpoints until the program is stopped.
+/// Prints a key's changes until the program is stopped, failing over between the endpoints.
 awaitable<void> watch(real::env& env, const ctl_command& command, examples::exit_code& code);
 
 awaitable<void> list_keys(real::env& env, const ctl_command& command, examples::exit_code& code);
-/// A line of JSON for each pair: {"key": "city", "value": "Nairobi"}; what is no UTF-8 as {"hex": "00ff"}.
+/// Writes one line of JSON per pair: `{"key": "city", "value": "Nairobi"}`.
+/// Bytes that are not UTF-8 become `{"hex": "00ff"}`.
 awaitable<void> export_pairs(real::env& env, const ctl_command& command, examples::exit_code& code);
-/// Puts what export_pairs() has written.
+/// Puts the pairs that export_pairs() wrote.
 awaitable<void> import_pairs(real::env& env, const ctl_command& command, examples::exit_code& code);
 
 }  // namespace lockstep::raft_replication

@@ -25,7 +25,7 @@ duration left_until(real::env& env, time_point deadline) { return std::max<durat
 
 namespace {
 
-// Older nodes do not say it.
+// Older nodes do not report "ready".
 bool is_ready(const json& status) { return status.value("ready", !status.value("leader", json()).is_null()); }
 
 }  // namespace

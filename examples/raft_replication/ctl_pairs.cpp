@@ -6,8 +6,8 @@
 #include "raft_replication/result_file.hpp"
 #include "raft_replication/tables.hpp"
 
-#include <lockstep/core/fields.hpp>
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
+#include <lockstep/base/fields.hpp>
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -26,9 +26,11 @@ using json = nlohmann::ordered_json;
 
 namespace {
 
+enum class listing { keys, pairs };
+
 using pair_handler = std::function<void(const raft::kv::stored_pair&)>;
 
-/// @return whether that was the end of the pairs.
+/// Passes each pair to `use`. @return whether the piece has the end marker.
 bool take_pairs(bytes_view piece, const pair_handler& use) {
   field_reader from(piece);
   while (from.left() != 0) {
@@ -40,19 +42,20 @@ bool take_pairs(bytes_view piece, const pair_handler& use) {
   return false;
 }
 
-/// @return why the node that was asked has sent nothing; empty: it has sent all.
-awaitable<std::string> list_from(rpc_client& nodes, time_point deadline, const ctl_command& command, bool keys_alone,
+/// @return an empty text if the node sent all pairs, or the reason why it sent none.
+awaitable<std::string> list_from(rpc_client& nodes, time_point deadline, const ctl_command& command, listing wanted,
                                  const pair_handler& use) {
   const std::shared_ptr<rpc_peer> node = co_await nodes.connection(deadline);
   if (!node) throw exit_error(exit_code::unreachable, nodes.why_down());
   byte_buffer arguments;
-  field_writer(arguments).number(static_cast<std::uint8_t>((command.asked.stale ? 1 : 0) | (keys_alone ? 2 : 0)));
+  field_writer(arguments).number(
+      static_cast<std::uint8_t>((command.asked.stale ? 1 : 0) | (wanted == listing::keys ? 2 : 0)));
   field_writer(arguments).number(static_cast<std::uint32_t>(command.timeout / 1ms)).text(command.asked.key);
   rpc_stream pieces = co_await node->open_stream(list_method, arguments.view());
   bool begun = false;
   bool whole = false;
   while (const std::optional<bytes_view> piece = co_await pieces.next()) {
-    // Before the pairs there is what they are a state of.
+    // The first item is the applied index; the pairs follow.
     whole = std::exchange(begun, true) && take_pairs(*piece, use);
   }
   if (whole) co_return std::string();
@@ -60,16 +63,16 @@ awaitable<std::string> list_from(rpc_client& nodes, time_point deadline, const c
   if (pieces.status().code() == errc::unknown_method) {
     throw exit_error(exit_code::failure, why + "; this node is older than this command");
   }
-  if (begun) throw exit_error(exit_code::failure, why + "; what was printed is not all");
+  if (begun) throw exit_error(exit_code::failure, why + "; the output is incomplete");
   co_return why;
 }
 
-awaitable<void> list(real::env& env, const ctl_command& command, bool keys_alone, const pair_handler& use) {
+awaitable<void> list(real::env& env, const ctl_command& command, listing wanted, const pair_handler& use) {
   rpc_client nodes(env, connection_to(command, command.endpoints));
   co_await reach(env, nodes, command, !command.asked.stale);
   std::string all;
   for (std::size_t untried = command.endpoints.size(); untried != 0; --untried) {
-    const std::string why = co_await list_from(nodes, env.now() + command.timeout, command, keys_alone, use);
+    const std::string why = co_await list_from(nodes, env.now() + command.timeout, command, wanted, use);
     if (why.empty()) co_return;
     all += (all.empty() ? "" : "; ") + why;
     nodes.go_on();
@@ -77,7 +80,7 @@ awaitable<void> list(real::env& env, const ctl_command& command, bool keys_alone
   throw exit_error(exit_code::unreachable, all);
 }
 
-// --- import ------------------------------------------------------------------------------------------------------
+// --- import
 
 std::string bytes_of(const json& value) {
   if (value.is_string()) return value.get<std::string>();
@@ -92,7 +95,7 @@ std::string bytes_of(const json& value) {
   return bytes;
 }
 
-/// Lines of export_pairs(), some at a time, no key twice among them.
+/// Reads the lines of export_pairs() in batches. No batch has a key twice.
 class pair_reader {
  public:
   explicit pair_reader(const std::string& path) : name_(path == "-" ? "standard input" : path) {
@@ -102,7 +105,7 @@ class pair_reader {
     from_ = &file_;
   }
 
-  /// @throws exit_error{usage} naming the line that is none.
+  /// @throws exit_error{usage} with the number of a malformed line.
   std::vector<request> next() {
     std::vector<request> batch;
     std::set<std::string> keys;
@@ -116,7 +119,7 @@ class pair_reader {
   }
 
  private:
-  static constexpr std::size_t most_pairs = 200;  // a node works at 256 requests of a connection
+  static constexpr std::size_t most_pairs = 200;  // a node serves 256 requests per connection at once
   static constexpr std::size_t most_bytes = std::size_t{4} << 20;
 
   bool read() {
@@ -148,7 +151,7 @@ class pair_reader {
 };
 
 awaitable<void> put(rpc_client& nodes, const request& pair, duration limit) {
-  // Twice is as good as once.
+  // A put is idempotent, so it may always be retried.
   const reply answer = co_await ask(nodes, pair, limit, rpc_repeat::always);
   if (answer.ok()) co_return;
   if (answer.code == reply_code::refused) {
@@ -165,7 +168,7 @@ awaitable<void> list_keys(real::env& env, const ctl_command& command, exit_code&
     examples::write_out((command.json ? json_text(examples::json_bytes(pair.key)) : examples::shown(pair.key, raw)) +
                         "\n");
   };
-  co_await list(env, command, true, print);
+  co_await list(env, command, listing::keys, print);
 }
 
 awaitable<void> export_pairs(real::env& env, const ctl_command& command, exit_code&) {
@@ -176,7 +179,7 @@ awaitable<void> export_pairs(real::env& env, const ctl_command& command, exit_co
     line["value"] = examples::json_bytes(pair.value);
     to.write(line.dump() + "\n");
   };
-  co_await list(env, command, false, write);
+  co_await list(env, command, listing::pairs, write);
   to.finish();
 }
 
@@ -185,7 +188,7 @@ awaitable<void> import_pairs(real::env& env, const ctl_command& command, exit_co
   rpc_client nodes(env, connection_to(command, command.endpoints));
   std::size_t count = 0;
   for (std::vector<request> batch = from.next(); !batch.empty(); batch = from.next()) {
-    if (count == 0) co_await reach(env, nodes, command, true);
+    if (count == 0) co_await reach(env, nodes, command, /*needs_ready=*/true);
     count += batch.size();
     task_group putting(env.get_executor());
     for (const request& pair : batch) putting.spawn(put(nodes, pair, command.timeout));
@@ -194,7 +197,7 @@ awaitable<void> import_pairs(real::env& env, const ctl_command& command, exit_co
     } catch (const exit_error& error) {
       if (error.code() != exit_code::unreachable && error.code() != exit_code::outcome_unknown) throw;
       throw exit_error(exit_code::outcome_unknown,
-                       std::string(error.what()) + "; what was read last may be missing: import it again");
+                       std::string(error.what()) + "; the last pairs may be missing: run the import again");
     }
   }
   examples::write_out(fmt::format("OK {} keys\n", count));

@@ -1,11 +1,11 @@
-// raft_ctl watch: a key's changes, from whichever endpoint is there.
+// raft_ctl watch: prints a key's changes from any reachable endpoint.
 #include "common/output.hpp"
 #include "raft_replication/ctl.hpp"
 #include "raft_replication/kv_codec.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/tables.hpp"
 
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/fields.hpp>
 #include <lockstep/raft/client.hpp>
 
 #include <spdlog/spdlog.h>
@@ -24,7 +24,7 @@ using json = nlohmann::ordered_json;
 
 namespace {
 
-/// Says when an endpoint is left that was watched.
+/// Logs the loss of the watched endpoint.
 void report(const link_report& now) {
   static bool was_up = false;
   if (std::exchange(was_up, now.state == link_state::up) && now.state == link_state::waiting) {
@@ -51,21 +51,21 @@ class watcher {
   awaitable<void> run() {
     const time_point give_up = env_.now() + (command_.keeps_trying ? command_.timeout : duration(0));
     bool is_known = false;
-    bool has_said = false;
+    bool has_warned = false;
     for (;;) {
       std::string trouble;
       try {
-        co_await go_on();
+        co_await print_next();
         is_known = true;
-        has_said = false;
+        has_warned = false;
       } catch (const exit_error& error) {
         if (error.code() != exit_code::unreachable && error.code() != exit_code::outcome_unknown) throw;
         trouble = error.what();
       }
       if (trouble.empty()) continue;
       if (!is_known && env_.now() >= give_up) throw exit_error(exit_code::unreachable, trouble);
-      if (!std::exchange(has_said, true)) {
-        spdlog::warn("no endpoint can be watched, trying on: {}", examples::escape(trouble));
+      if (!std::exchange(has_warned, true)) {
+        spdlog::warn("no endpoint can be watched, retrying: {}", examples::escape(trouble));
       }
       real::timer pause(env_);
       pause.expires_after(500ms);
@@ -74,9 +74,9 @@ class watcher {
   }
 
  private:
-  /// Takes the next change, and after a gap what the key is now.
-  awaitable<void> go_on() {
-    if (must_read_) co_await read_anew();
+  /// Prints the next change, or reads the key's current value after a gap.
+  awaitable<void> print_next() {
+    if (must_read_) co_await read_current();
     std::error_code ended;
     raft::watched<raft::published_change> next;
     try {
@@ -91,15 +91,15 @@ class watcher {
     if (!next.change) co_return;
     const auto became = raft::kv::decode_result(as_bytes(next.change->body));
     if (!became) throw exit_error(exit_code::failure, "malformed answer");
-    take(next.index, became->is == raft::kv::outcome::ok, became->value, false);
+    take(next.index, became->is == raft::kv::outcome::ok, became->value, /*gap=*/false);
   }
 
-  /// Released versions tell what happens from now on, and do not know what was told before.
+  /// Watches a node of an older release, which sends only new changes and cannot resume.
   awaitable<void> watch_older() {
     const std::shared_ptr<rpc_peer> node = co_await changes_.line().connection(time_point::max());
     if (!node) throw exit_error(exit_code::unreachable, changes_.line().why_down());
     rpc_stream items = co_await node->open_stream(watch_method, as_bytes(command_.asked.key));
-    co_await read_anew();
+    co_await read_current();
     while (const std::optional<bytes_view> item = co_await items.next()) {
       field_reader from(*item);
       const auto index = from.number<std::uint64_t>();
@@ -110,7 +110,7 @@ class watcher {
     spdlog::warn("changes may be missing in between");
   }
 
-  awaitable<void> read_anew() {
+  awaitable<void> read_current() {
     request get;
     get.what = verb::get;
     get.key = command_.asked.key;
@@ -118,13 +118,13 @@ class watcher {
     if (!now.ok() && now.code != reply_code::absent) throw exit_error(exit_code::unreachable, now.words);
     must_read_ = false;
     const bool differs = now.ok() ? now.index > index_ : is_there_;
-    if (std::exchange(has_begun_, true) && differs) print(now, true);
+    if (std::exchange(has_begun_, true) && differs) print(now, /*gap=*/true);
     index_ = std::max(index_, now.index);
     is_there_ = now.ok();
   }
 
   void take(index_t index, bool is_there, std::string_view value, bool gap) {
-    if (index != 0 && index <= index_) return;  // it was in what was read
+    if (index != 0 && index <= index_) return;  // the last read already covered it
     reply change;
     change.index = index;
     change.code = is_there ? reply_code::ok : reply_code::absent;
@@ -141,9 +141,9 @@ class watcher {
     shown_as.key = command_.asked.key;
     std::string line;
     if (command_.json) {
-      json told = as_json(command_, change);
-      if (gap) told["gap"] = true;
-      line = json_text(told);
+      json event = as_json(command_, change);
+      if (gap) event["gap"] = true;
+      line = json_text(event);
     } else {
       line = describe(shown_as, change);
     }
@@ -156,7 +156,7 @@ class watcher {
   raft::client client_;
   raft::watch changes_;
   bool must_read_ = false;
-  // What was printed last, or found when the watch began.
+  // The key's last printed state, or its state when the watch began.
   bool has_begun_ = false;
   index_t index_ = 0;
   bool is_there_ = false;

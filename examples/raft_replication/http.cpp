@@ -9,9 +9,9 @@ using namespace std::chrono_literals;
 using json = nlohmann::ordered_json;
 
 awaitable<json> group_seen_by(replica& of) {
-  json told;
-  told["nodes"] = co_await of.group_status(400ms);
-  told["seen_by"] = of.options().id;
+  json view;
+  view["nodes"] = co_await of.group_status(400ms);
+  view["seen_by"] = of.options().id;
   json events = json::array();
   for (const group_event& each : of.events()) {
     json event;
@@ -19,8 +19,8 @@ awaitable<json> group_seen_by(replica& of) {
     event["text"] = each.text;
     events.push_back(std::move(event));
   }
-  told["events"] = std::move(events);
-  co_return told;
+  view["events"] = std::move(events);
+  co_return view;
 }
 
 }  // namespace

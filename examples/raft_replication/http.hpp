@@ -1,4 +1,4 @@
-// What raft_node shows to monitoring and to browsers.
+// raft_node's HTTP endpoints for monitoring and browsers.
 #pragma once
 
 #include "monitoring/http_server.hpp"
@@ -11,7 +11,7 @@ using examples::http_server;
 /// @param of  outlives the result.
 examples::monitored monitor(replica& of);
 
-/// What /metrics answers.
+/// Returns the body of /metrics.
 std::string metrics_text(const replica& of);
 
 }  // namespace lockstep::raft_replication

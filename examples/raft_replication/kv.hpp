@@ -1,10 +1,10 @@
-// A key-value store as a state machine of Raft's. Its snapshots and lists are read while apply goes on (kv_view.hpp).
+// A key-value store as a Raft state machine. Snapshots and listings do not block apply() (kv_view.hpp).
 #pragma once
 
 #include "raft_replication/kv_codec.hpp"
 #include "raft_replication/kv_view.hpp"
 
-#include <lockstep/core/errors.hpp>
+#include <lockstep/base/errors.hpp>
 #include <lockstep/raft/state_machine.hpp>
 
 #include <functional>
@@ -18,8 +18,8 @@
 
 namespace lockstep::raft::kv {
 
-/// Told of each change of a key, in the order of the log, by apply(). Views until it returns. It must not use the
-/// machine. restore() leads to another state without telling it: whoever watches then reads anew.
+/// apply() calls this for each change of a key, in log order. The arguments are valid until it returns, and it must not
+/// use the machine. restore() does not call it, so a watcher must then read the state again.
 using watcher = std::function<void(std::string_view key, const item* now)>;  // null: deleted
 
 /// A state_machine. Thread safety: none.
@@ -36,17 +36,17 @@ class machine {
   }
 
   void apply(const entry& next, byte_buffer& to) {
-    const std::optional<command> told = decode_command(next.payload);
-    if (!told) return encode(to, result{outcome::malformed, 0, {}});
-    const item* const now = find(told->key);
+    const std::optional<command> wanted = decode_command(next.payload);
+    if (!wanted) return encode(to, result{outcome::malformed, 0, {}});
+    const item* const now = find(wanted->key);
     result answer = now ? result{outcome::ok, now->revision, now->value} : result{outcome::absent, 0, {}};
-    if (told->op == operation::cas && (now ? told->expected != now->value : told->expected.has_value())) {
+    if (wanted->op == operation::cas && (now ? wanted->expected != now->value : wanted->expected.has_value())) {
       answer.is = outcome::differs;
-    } else if (told->op == operation::put || told->op == operation::cas) {
-      change(told->key, item{std::string(told->value), next.at.index});
+    } else if (wanted->op == operation::put || wanted->op == operation::cas) {
+      change(wanted->key, item{std::string(wanted->value), next.at.index});
       answer = {outcome::ok, next.at.index, {}};
-    } else if (told->op == operation::del && now) {
-      change(told->key, std::nullopt);
+    } else if (wanted->op == operation::del && now) {
+      change(wanted->key, std::nullopt);
       answer = {outcome::ok, 0, {}};
     }
     encode(to, answer);
@@ -55,7 +55,7 @@ class machine {
   /// A pairs_view of this machine.
   class view : public pairs_view {
    public:
-    /// @param of  outlives it. @param keys_alone  with empty values.
+    /// @param of  must outlive the view. @param keys_alone  omits the values.
     explicit view(machine& of, std::string prefix = {}, bool keys_alone = false)
         : pairs_view(of.items_, std::move(prefix), keys_alone),
           of_(of),

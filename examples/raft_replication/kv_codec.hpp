@@ -1,4 +1,4 @@
-// What the key-value machine is told, what it answers, and its snapshot. Pure.
+// The encoding of the key-value machine's commands, results and snapshots. Pure.
 //
 //   command   | op u8 | key (text) | by op:
 //     put 1     | value (text) |
@@ -11,7 +11,7 @@
 //   text      | length u32 | that many bytes |            integers are little-endian
 #pragma once
 
-#include <lockstep/core/fields.hpp>
+#include <lockstep/base/fields.hpp>
 
 #include <cstddef>
 #include <cstdint>
@@ -22,17 +22,17 @@ namespace lockstep::raft::kv {
 
 inline constexpr std::size_t max_key_bytes = std::size_t{64} << 10;
 inline constexpr std::size_t max_value_bytes = std::size_t{3} << 20;
-/// Of an encoded command: a CAS has two values. It fits into a record of the log (log_options::max_payload_bytes).
+/// The largest encoded command, a CAS with two values. It fits into a log record (log_options::max_payload_bytes).
 inline constexpr std::size_t max_command_bytes = 14 + max_key_bytes + 2 * max_value_bytes;
 
 enum class operation : std::uint8_t { put = 1, get = 2, del = 3, cas = 4 };
 
-/// A view: whoever hands it out says for how long it is valid.
+/// Does not own its texts.
 struct command {
   operation op = operation::get;
   std::string_view key;                      ///< not empty
-  std::string_view value;                    ///< put and cas: the new one
-  std::optional<std::string_view> expected;  ///< cas: the old one; nothing: the key must be absent
+  std::string_view value;                    ///< put and cas: the new value
+  std::optional<std::string_view> expected;  ///< cas: the old value; nothing: the key must be absent
 
   [[nodiscard]] bool sound() const noexcept {
     const bool sizes = key.size() <= max_key_bytes && value.size() <= max_value_bytes &&
@@ -50,25 +50,25 @@ enum class outcome : std::uint8_t {
   malformed = 3,  ///< not a command; nothing was changed
 };
 
-/// A view, likewise.
+/// Does not own its value.
 struct result {
   outcome is = outcome::ok;
-  std::uint64_t revision = 0;  ///< of the key: the index of the entry that changed it last; 0: it is absent
-  std::string_view value;      ///< get, and cas that differs: the key's; otherwise empty
+  std::uint64_t revision = 0;  ///< the index of the entry that last changed the key; 0: it is absent
+  std::string_view value;      ///< the key's value, for get and a failed cas; otherwise empty
 
   friend bool operator==(const result&, const result&) = default;
 };
 
 /// Appends a sound command.
-inline void encode(byte_buffer& to, const command& told) {
+inline void encode(byte_buffer& to, const command& wanted) {
   field_writer fields(to);
-  fields.number(static_cast<std::uint8_t>(told.op)).text(told.key);
-  if (told.op == operation::cas) fields.number(static_cast<std::uint8_t>(told.expected ? 1 : 0));
-  if (told.expected) fields.text(*told.expected);
-  if (told.op == operation::put || told.op == operation::cas) fields.text(told.value);
+  fields.number(static_cast<std::uint8_t>(wanted.op)).text(wanted.key);
+  if (wanted.op == operation::cas) fields.number(static_cast<std::uint8_t>(wanted.expected ? 1 : 0));
+  if (wanted.expected) fields.text(*wanted.expected);
+  if (wanted.op == operation::put || wanted.op == operation::cas) fields.text(wanted.value);
 }
 
-/// @return nothing when `bytes` are no command; a view into them.
+/// @return a view into `bytes`; nothing if they are malformed.
 inline std::optional<command> decode_command(bytes_view bytes) noexcept {
   field_reader from(bytes);
   command found;
@@ -89,7 +89,7 @@ inline void encode(byte_buffer& to, const result& answer) {
   field_writer(to).number(static_cast<std::uint8_t>(answer.is)).number(answer.revision).text(answer.value);
 }
 
-/// @return nothing when `bytes` are no result; a view into them.
+/// @return a view into `bytes`; nothing if they are malformed.
 inline std::optional<result> decode_result(bytes_view bytes) noexcept {
   field_reader from(bytes);
   result found;
@@ -100,9 +100,9 @@ inline std::optional<result> decode_result(bytes_view bytes) noexcept {
   return found;
 }
 
-/// A view, likewise.
+/// Does not own its texts.
 struct stored_pair {
-  std::string_view key;  ///< empty: the end of a snapshot, without what follows
+  std::string_view key;  ///< empty: the end marker of a snapshot, which has no other fields
   std::uint64_t revision = 0;
   std::string_view value;
 };
@@ -113,7 +113,7 @@ inline void encode(byte_buffer& to, const stored_pair& pair) {
   if (!pair.key.empty()) fields.number(pair.revision).text(pair.value);
 }
 
-/// Takes one off the front. @return nothing when it is not whole.
+/// Reads one pair. @return nothing if it is incomplete.
 inline std::optional<stored_pair> take_pair(field_reader& from) noexcept {
   stored_pair found;
   found.key = from.text();

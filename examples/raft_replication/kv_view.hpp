@@ -1,10 +1,8 @@
-// The pairs of a key-value store as they were at one moment, read in the order of the keys while the store changes: a
-// pair that changes before the view has come to it is first set aside as it was.
+// A point-in-time view of a key-value store, read in key order while the store changes. Before a pair that the view has
+// not reached is changed, its old value is saved.
 #pragma once
 
 #include "raft_replication/kv_codec.hpp"
-
-#include <lockstep/core/mutant.hpp>
 
 #include <functional>
 #include <map>
@@ -22,17 +20,17 @@ struct item {
 
 using pairs = std::map<std::string, item, std::less<>>;
 
-/// How much is read at once, about.
+/// The approximate number of bytes that one read() returns.
 inline constexpr std::size_t piece_bytes = std::size_t{64} << 10;
 
 /// The pairs whose keys begin with a prefix, as they are at its construction.
 class pairs_view {
  public:
-  /// @param of  outlives it. @param keys_alone  with empty values.
+  /// @param of  must outlive the view. @param keys_alone  omits the values.
   pairs_view(const pairs& of, std::string prefix, bool keys_alone)
       : items_(of), prefix_(std::move(prefix)), keys_alone_(keys_alone), next_(prefix_) {}
 
-  /// Appends the next ones as a snapshot has them (kv_codec.hpp), about `piece_bytes`, with its end behind the last.
+  /// Appends about `piece_bytes` of pairs in the snapshot format (kv_codec.hpp), and the end marker after the last.
   /// @return whether there are more.
   bool read(byte_buffer& to) {
     const std::size_t begin = to.size();
@@ -53,14 +51,14 @@ class pairs_view {
     return false;
   }
 
-  /// Before a pair changes. @param now  null: the key is absent.
+  /// Call it before a pair changes. @param now  the current item; null if the key is absent.
   void keep(const std::string& key, const item* now) {
     const bool is_unread = !lost_ && (begun_ ? key > next_ : key >= next_) && key.starts_with(prefix_);
-    if (!is_unread || mutated(mutant::snapshot_sees_later_changes)) return;
+    if (!is_unread) return;
     changed_.try_emplace(key, now ? std::optional<item>(*now) : std::nullopt);
   }
 
-  /// The rest cannot be read: the store has another state now.
+  /// Invalidates the view, because the store's state was replaced.
   void lose() noexcept { lost_ = true; }
   [[nodiscard]] bool is_lost() const noexcept { return lost_; }
 
@@ -68,10 +66,10 @@ class pairs_view {
   const pairs& items_;
   const std::string prefix_;
   const bool keys_alone_;
-  std::string next_;  // what was read last, when `begun_`
+  std::string next_;  // the last key read, if `begun_`
   bool begun_ = false;
   bool lost_ = false;
-  std::map<std::string, std::optional<item>> changed_;  // as they were; nothing: the key was absent
+  std::map<std::string, std::optional<item>> changed_;  // the old items; nothing: the key was absent
 };
 
 }  // namespace lockstep::raft::kv

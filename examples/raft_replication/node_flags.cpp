@@ -59,19 +59,19 @@ void check(node_command& command) {
 void add_node_flags(program& to, node_command& command) {
   CLI::App& root = to.root();
   replica_options& node = command.node;
-  root.add_option("--id", node.id, "This node's number")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
+  root.add_option("--id", node.id, "This node's id")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
   add_parsed(root, "--listen", command.listen, parse_member_address, "HOST:PORT",
-             "Where the other nodes, raft_ctl and --peer find this one");
-  root.add_option("--peer", command.peers, "All nodes of a new group, this one too; may be given more than once")
+             "Address for the other nodes and raft_ctl; must match --peer");
+  root.add_option("--peer", command.peers, "All nodes of a new group, including this one; may be given more than once")
       ->type_name("ID=HOST:PORT[,...]")
       ->expected(1)
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
-  root.add_flag("--join", command.join, "Wait to be added to a group that exists");
+  root.add_flag("--join", command.join, "Wait to be added to an existing group");
   add_path(root, "--data-dir", node.data_dir, "Directory of log and snapshots; created when missing")
       ->default_str("raft_node-ID");
-  root.add_option("--cluster", node.cluster, "Name of the group; others are refused")->capture_default_str();
+  root.add_option("--cluster", node.cluster, "Name of the group; other names are refused")->capture_default_str();
   add_port(root, "--http", command.http, "Serve /metrics, /healthz, /readyz, /status and a page on this port");
-  root.add_option("--max-clients", node.max_clients, "Connections of clients that are served; members are not counted")
+  root.add_option("--max-clients", node.max_clients, "Maximum number of client connections; members are not counted")
       ->capture_default_str()
       ->check(CLI::Range(std::size_t{1}, std::size_t{1'000'000}));
   add_duration(root, "--timeout", command.timeout, "How long a command of the shell may take");
@@ -80,10 +80,11 @@ void add_node_flags(program& to, node_command& command) {
              {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
              "When an entry counts as durable: always (synced), interval (within 100 ms), never");
   add_duration(root, "--election-timeout", node.election_timeout,
-               "Silence of the leader after which another is elected; the same on every node");
-  add_duration(root, "--heartbeat", node.heartbeat_interval, "How often a leader says that it is there");
-  add_size(root, "--snapshot-bytes", node.snapshot_after_bytes, "Commands after which a snapshot is taken; 0: never");
-  add_size(root, "--keep-log-bytes", node.keep_log_bytes, "Log kept behind a snapshot for nodes that lag");
+               "Elect a new leader after this much silence; the same on every node");
+  add_duration(root, "--heartbeat", node.heartbeat_interval, "Interval between the leader's heartbeats");
+  add_size(root, "--snapshot-bytes", node.snapshot_after_bytes,
+           "Take a snapshot after this many bytes of commands; 0: never");
+  add_size(root, "--keep-log-bytes", node.keep_log_bytes, "Log to keep after a snapshot, for nodes that lag");
   add_size(root, "--log-segment-bytes", node.segment_bytes, "Size of a log file");
 }
 

@@ -20,12 +20,12 @@ struct node_command {
   duration timeout = std::chrono::seconds(10);
 };
 
-/// Takes what the command line says into `command`, which lives as long as the program.
+/// Declares the flags, which are parsed into `command`. It must live as long as the program.
 void add_node_flags(examples::program& to, node_command& command);
 
-/// For a node that takes part. Fills in what follows from the flags. @throws usage_error naming the flag.
+/// Validates the flags for running a node, and fills in derived options. @throws usage_error naming the flag.
 void check(node_command& command);
-/// For what concerns only the node itself.
+/// Like check(), but only for the node's id, address and directory.
 void check_identity(node_command& command);
 
 // Each runs to its end. @throws exit_error.

@@ -1,4 +1,4 @@
-// What raft_node does: it puts the replica, its shell and its HTTP server together.
+// Assembles raft_node from the replica, its shell and its HTTP server.
 #include "common/data_directory.hpp"
 #include "common/logging.hpp"
 #include "common/readable.hpp"
@@ -8,7 +8,7 @@
 #include "raft_replication/node_flags.hpp"
 #include "raft_replication/shell.hpp"
 
-#include <lockstep/core/first_failure.hpp>
+#include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/recover.hpp>
 
 #include <fmt/format.h>
@@ -22,7 +22,7 @@ using namespace examples;
 
 namespace {
 
-/// As many files and connections as the system allows. Fewer clients when that is not enough for them.
+/// Raises the file descriptor limit to its maximum, and lowers `max_clients` if that is not enough.
 void allow_descriptors(std::size_t& max_clients) {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
@@ -35,16 +35,16 @@ void allow_descriptors(std::size_t& max_clients) {
                max_clients);
 }
 
-awaitable<void> obey(real::env& env, replica& of, duration timeout) {
+awaitable<void> run_shell(real::env& env, replica& of, duration timeout) {
   shell typed(env, of, timeout);
-  const bool told_to_exit = co_await typed.run();
-  if (!told_to_exit) component_logger("raft")->info("standard input has ended: stopping; --no-shell runs without it");
+  const bool exit_requested = co_await typed.run();
+  if (!exit_requested) component_logger("raft")->info("standard input has ended: stopping; --no-shell runs without it");
 }
 
-// Its end is that of the program.
-awaitable<void> type(real::env& env, replica& of, duration timeout, stop_signal& signal) {
+// The program stops when the shell ends.
+awaitable<void> run_shell_then_stop(real::env& env, replica& of, duration timeout, stop_signal& signal) {
   first_failure failure;
-  co_await failure.of(obey(env, of, timeout));
+  co_await failure.of(run_shell(env, of, timeout));
   signal.stop();
   failure.rethrow();
 }
@@ -60,9 +60,9 @@ awaitable<void> stop(task_group& typing, http_server* http, replica& member) {
 
 awaitable<void> serve(real::env& env, stop_signal& signal, node_command command) {
   const auto log = component_logger("raft");
-  const auto told = [log](const std::string& text) { log->info("{}", text); };
+  const auto log_event = [log](const std::string& text) { log->info("{}", text); };
   const data_directory data = open_data_directory(command.node.data_dir);
-  const std::unique_ptr<replica> member = co_await replica::open(env, command.node, told);
+  const std::unique_ptr<replica> member = co_await replica::open(env, command.node, log_event);
   std::unique_ptr<http_server> http;
   if (command.http) {
     http = std::make_unique<http_server>(env, monitor(*member), address(command.node.listen.host, *command.http));
@@ -72,7 +72,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, node_command command)
   }
   task_group typing(env.get_executor());
   if (!command.no_shell && has_standard_input()) {
-    typing.spawn(type(env, *member, command.timeout, signal));
+    typing.spawn(run_shell_then_stop(env, *member, command.timeout, signal));
   } else if (!command.no_shell) {
     log->info("no shell, since standard input cannot be read; SIGTERM stops the node");
   }
@@ -85,9 +85,9 @@ awaitable<void> serve(real::env& env, stop_signal& signal, node_command command)
   log->info("stopped; applied up to index {}", member->node().applied());
 }
 
-/// What is wrong with the data directory, and what to do about it.
+/// Turns an error of the data directory into a message with advice.
 exit_error explain(const std::system_error& error, const std::string& directory) {
-  // What the code says of connections, or in general, does not fit.
+  // The error code's own text is generic or about connections, so it is dropped.
   std::string why = error.what();
   const std::string of_code = ": " + error.code().message();
   const bool is_usage = error.code() == errc::wrong_node || error.code() == errc::wrong_cluster ||

@@ -1,12 +1,12 @@
-// What goes between the nodes beside Raft's own messages, and between raft_ctl and a node: rpc on the same port. Pure.
+// The rpc methods that raft_ctl and other nodes call on a node. They share the port with Raft's messages. Pure.
 //
-//   ask         a request (command.hpp), before it u32 limit_ms: how long the node may try; the reply is a reply
-//   watch       a key (text); items: | index u64 | there u8 | value (text) | gap u8 |, which older nodes leave out
-//   list        | flags u8: 1 stale, 2 keys alone | limit_ms u32 | prefix (text) |; the first item: | applied index u64
-//   |,
-//               then pieces of a snapshot of these pairs (kv_codec.hpp), with its end
-// Watch is for the raft_ctl of released versions, and asked of their nodes.
-// And what every group of lockstep is asked: propose, change, transfer, find_leader, watch (raft/group_calls.hpp).
+//   ask     arguments: | limit_ms u32: how long the node may try | a request (command.hpp) |; result: a reply
+//   watch   arguments: a key; items: | index u64 | exists u8 | value (text) | gap u8, which older nodes omit |
+//   list    arguments: | flags u8: 1 stale, 2 keys only | limit_ms u32 | prefix (text) |
+//           items: | applied index u64 |, then the pieces of a snapshot of these pairs (kv_codec.hpp)
+//
+// This watch method exists for the raft_ctl and the nodes of older releases. A node also serves the methods of every
+// lockstep group: propose, change, transfer, find_leader and watch (raft/group_calls.hpp).
 #pragma once
 
 #include <lockstep/raft/group_calls.hpp>

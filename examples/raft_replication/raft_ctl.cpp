@@ -1,4 +1,4 @@
-// raft_ctl: asks a group of raft_nodes, for scripts. Any node answers; it forwards what only the leader can do.
+// raft_ctl: a client of a group of raft_nodes, for scripts. Any node answers, and forwards to the leader if necessary.
 #include "common/cli.hpp"
 #include "common/converse.hpp"
 #include "common/encryption.hpp"
@@ -53,7 +53,7 @@ awaitable<void> carry_out(real::env& env, const ctl_command& command, exit_code&
   } else if (command.asked.what == verb::get && answer.ok()) {
     write_value(*answer.value, command.file, command.raw);
   } else if (answer.code == reply_code::absent && !command.file.empty()) {
-    throw exit_error(code, describe(command.asked, answer));  // not into the file
+    throw exit_error(code, describe(command.asked, answer));  // keep this text out of the file
   } else if (answer.code == reply_code::absent || answer.code == reply_code::differs || answer.ok()) {
     write_out(describe(command.asked, answer) + "\n");
   } else {
@@ -61,7 +61,7 @@ awaitable<void> carry_out(real::env& env, const ctl_command& command, exit_code&
   }
 }
 
-/// Every endpoint is asked for itself.
+/// Asks each endpoint for its own status.
 awaitable<void> show_status(real::env& env, const ctl_command& command, exit_code& code) {
   json all = json::array();
   bool reached = false;
@@ -89,7 +89,7 @@ struct cas_values {
   std::string old_file, new_file;
 };
 
-/// The next that was typed, or the bytes of the file.
+/// Returns the content of `file` if one is named, and otherwise the next argument.
 std::string take_value(program& p, std::vector<std::string>& typed, const std::string& file, const std::string& name) {
   std::string source = file;
   if (file.empty()) {
@@ -126,7 +126,7 @@ exit_code run(ctl_command& command, verb what, action doing) {
     throw usage_error("get: --file takes the value as it is, and -o json prints it: name one of them");
   }
   if (what == verb::watch) {
-    // Nothing to drain: what was printed is flushed.
+    // Exit at once: every printed line is already flushed.
     for (const int number : {SIGINT, SIGTERM}) std::signal(number, [](int) { std::_Exit(0); });
   }
   exit_code code = exit_code::ok;
@@ -134,77 +134,99 @@ exit_code run(ctl_command& command, verb what, action doing) {
   return code;
 }
 
+/// Declares subcommands and their common arguments. It must exist until the program has run.
+struct subcommands {
+  program& of;
+  ctl_command& command;
+  const CLI::Option& timeout;
+
+  CLI::App& add(const char* name, const char* text, verb what, const std::string& arguments,
+                action doing = carry_out) const {
+    const std::string line = "raft_ctl --endpoints H:P " + std::string(name) + arguments;
+    return of.add_command(of.root(), name, text, {{"for example", line}}, [this, what, doing] {
+      command.keeps_trying = timeout.count() != 0;
+      return run(command, what, doing);
+    });
+  }
+  void add_key(CLI::App& to) const { to.add_option("key", command.asked.key)->required(); }
+  void add_node(CLI::App& to) const {
+    to.add_option("id", command.asked.node)->required()->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
+  }
+};
+
+void add_key_commands(const subcommands& all, program& p, ctl_command& command, cas_values& given) {
+  CLI::App& get = all.add("get", "Print a key's value.", verb::get, " city");
+  all.add_key(get);
+  get.add_flag("--stale", command.asked.stale, "Read the endpoint's own copy, which may lag");
+  add_value_file(get, command.file);
+  CLI::App& put = all.add("put", "Set a key.", verb::put, " city Nairobi");
+  all.add_key(put);
+  add_value(p, put, "value", command.asked.value, {.most = raft::kv::max_value_bytes});
+  all.add_key(all.add("del", "Remove a key.", verb::del, " city"));
+  CLI::App& cas = all.add("cas", "Set a key that has the value OLD.", verb::cas, " city Nairobi Mombasa");
+  all.add_key(cas);
+  cas.add_option("old", given.first, "The expected value; with --absent, the new value. - reads standard input");
+  cas.add_option("new", given.second, "The new value");
+  cas.add_option("--old-file", given.old_file, "Take OLD from a file")->type_name("FILE");
+  cas.add_option("--file", given.new_file, "Take NEW from a file")->type_name("FILE");
+  cas.add_flag("--absent", command.absent, "Set the key only if it is absent; takes no OLD");
+  p.prepare(cas, [&] { take_cas_values(p, given, command); });
+  all.add_key(
+      all.add("watch", "Print a key's changes from now on, from any reachable endpoint.", verb::watch, " city", watch));
+}
+
+void add_bulk_commands(const subcommands& all, ctl_command& command) {
+  const auto add_prefix = [&](CLI::App& to) {
+    to.add_option("prefix", command.asked.key, "Only keys that begin with it");
+    to.add_flag("--stale", command.asked.stale, "Read the endpoint's own copy; works without a majority");
+  };
+  add_prefix(all.add("keys", "List the keys.", verb::keys, " user/", list_keys));
+  CLI::App& exporting = all.add("export", "Write a consistent copy of all pairs, one line of JSON each.", verb::keys,
+                                " --file backup.jsonl", export_pairs);
+  add_prefix(exporting);
+  exporting.add_option("--file", command.file, "Output file; - is standard output, the default");
+  all.add("import", "Put the pairs that export has written.", verb::put, " --file backup.jsonl", import_pairs)
+      .add_option("--file", command.file, "Input file; - is standard input, the default");
+}
+
+void add_group_commands(const subcommands& all, ctl_command& command) {
+  CLI::App& joining = all.add("add", "Add a node as a learner, without a vote.", verb::add, " 4 127.0.0.1:7104");
+  all.add_node(joining);
+  const auto parse_joining = [](std::string_view text) { return parse_member_address(text).to_string(); };
+  add_parsed(joining, "address", command.asked.address, parse_joining, "HOST:PORT", "")->required();
+  all.add_node(all.add("promote", "Make a learner a voter, once it has caught up.", verb::promote, " 4"));
+  all.add_node(all.add("remove", "Remove a node from the group.", verb::remove, " 4"));
+  all.add_node(all.add("transfer", "Transfer leadership to a node.", verb::transfer, " 2"));
+  all.add("snapshot", "Take a snapshot on the endpoint, and compact its log.", verb::snapshot, "");
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
   ctl_command command;
-  program p("raft_ctl", "Asks a group of raft_nodes.",
-            {{"what the nodes are doing", "raft_ctl --endpoints 127.0.0.1:7101,127.0.0.1:7102 status"},
+  program p("raft_ctl", "Reads, writes and manages a group of raft_nodes.",
+            {{"the status of two nodes", "raft_ctl --endpoints 127.0.0.1:7101,127.0.0.1:7102 status"},
              {"a write", "raft_ctl --endpoints 127.0.0.1:7101,127.0.0.1:7102 put city Nairobi"},
              {"for a script", "raft_ctl --endpoints 127.0.0.1:7101 -o json get city"},
              {"a backup of all keys while the group runs",
               "raft_ctl --endpoints 127.0.0.1:7101 export --file backup.jsonl"}});
   examples::add_tls_flags(p);
   add_parsed(p.root(), "--endpoints", command.endpoints, parse_addresses, "HOST:PORT[,...]",
-             "Nodes to ask: the first that answers and knows who leads; status: every one");
+             "Nodes to try; the first that knows the leader is used, and status asks all");
   add_parsed(p.root(), "-o,--output", command.json, parse_table_or_json, "{table,json}", "How to print the result")
       ->default_str("table");
   CLI::Option* const timeout = add_duration(p.root(), "--timeout", command.timeout,
-                                            "How long an answer may take. Given, it is also how long to try when no "
-                                            "endpoint takes the connection, as while nodes start");
+                                            "How long an answer may take. If given, also how long to retry while no "
+                                            "endpoint accepts a connection");
   p.root().add_option("--cluster", command.cluster, "Name of the group")->capture_default_str();
   p.root().add_flag("--raw", command.raw, "get, keys: print the bytes as they are, on a terminal too");
 
-  const auto add = [&](const char* name, const char* text, verb what, const std::string& arguments,
-                       action doing = carry_out) -> CLI::App& {
-    const std::string line = "raft_ctl --endpoints H:P " + std::string(name) + arguments;
-    return p.add_command(p.root(), name, text, {{"for example", line}}, [&, what, doing] {
-      command.keeps_trying = timeout->count() != 0;
-      return run(command, what, doing);
-    });
-  };
-  const auto add_key = [&](CLI::App& to) { to.add_option("key", command.asked.key)->required(); };
-  const auto add_node = [&](CLI::App& to) {
-    to.add_option("id", command.asked.node)->required()->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
-  };
-  add("status", "Show what each endpoint is doing.", verb::status, "", show_status);
-  add("members", "Show who belongs to the group.", verb::members, "");
-  CLI::App& get = add("get", "Print a key's value.", verb::get, " city");
-  add_key(get);
-  get.add_flag("--stale", command.asked.stale, "As the endpoint has it, which may be behind");
-  add_value_file(get, command.file);
-  CLI::App& put = add("put", "Set a key.", verb::put, " city Nairobi");
-  add_key(put);
-  add_value(p, put, "value", command.asked.value, {.most = raft::kv::max_value_bytes});
-  add_key(add("del", "Remove a key.", verb::del, " city"));
-  CLI::App& cas = add("cas", "Set a key that has the value OLD.", verb::cas, " city Nairobi Mombasa");
-  add_key(cas);
+  const subcommands all{p, command, *timeout};
+  all.add("status", "Show each endpoint's status.", verb::status, "", show_status);
+  all.add("members", "List the group's members.", verb::members, "");
   cas_values given;
-  cas.add_option("old", given.first, "What the key must have; with --absent what it gets. - reads standard input");
-  cas.add_option("new", given.second, "What it gets");
-  cas.add_option("--old-file", given.old_file, "Take OLD from a file")->type_name("FILE");
-  cas.add_option("--file", given.new_file, "Take NEW from a file")->type_name("FILE");
-  cas.add_flag("--absent", command.absent, "Set a key that has none; no OLD then");
-  p.prepare(cas, [&] { take_cas_values(p, given, command); });
-  add_key(add("watch", "Print a key's changes from now on, whichever endpoint is there.", verb::watch, " city", watch));
-  const auto add_prefix = [&](CLI::App& to) {
-    to.add_option("prefix", command.asked.key, "Only keys that begin with it");
-    to.add_flag("--stale", command.asked.stale, "As the endpoint has them, also when no majority is left");
-  };
-  add_prefix(add("keys", "List the keys.", verb::keys, " user/", list_keys));
-  CLI::App& exporting = add("export", "Write all pairs as they are at one moment, a line of JSON each.", verb::keys,
-                            " --file backup.jsonl", export_pairs);
-  add_prefix(exporting);
-  exporting.add_option("--file", command.file, "Where to; - is standard output, the default");
-  add("import", "Put the pairs that export has written.", verb::put, " --file backup.jsonl", import_pairs)
-      .add_option("--file", command.file, "Where from; - is standard input, the default");
-  CLI::App& joining = add("add", "Let a node follow, without a vote.", verb::add, " 4 127.0.0.1:7104");
-  add_node(joining);
-  const auto parse_joining = [](std::string_view text) { return parse_member_address(text).to_string(); };
-  add_parsed(joining, "address", command.asked.address, parse_joining, "HOST:PORT", "")->required();
-  add_node(add("promote", "Give a node that follows a vote, when it has caught up.", verb::promote, " 4"));
-  add_node(add("remove", "Let a node go.", verb::remove, " 4"));
-  add_node(add("transfer", "Let another node lead.", verb::transfer, " 2"));
-  add("snapshot", "Write the endpoint's state down, and shorten its log.", verb::snapshot, "");
+  add_key_commands(all, p, command, given);
+  add_bulk_commands(all, command);
+  add_group_commands(all, command);
   return p.run(argc, argv);
 }

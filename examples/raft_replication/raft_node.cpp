@@ -8,18 +8,18 @@ using namespace lockstep::raft_replication;
 
 int main(int argc, char** argv) {
   node_command command;
-  program p("raft_node", "A key-value map that a group of nodes keeps by Raft, with a shell in each.",
+  program p("raft_node", "One node of a key-value map that is replicated by Raft, with a shell.",
             {{"the first of three",
               "raft_node --id 1 --listen 127.0.0.1:7101 "
               "--peer 1=127.0.0.1:7101,2=127.0.0.1:7102,3=127.0.0.1:7103"},
-             {"one that is added later (ADD 4 127.0.0.1:7104 in another's shell)",
+             {"a node that joins later (type ADD 4 127.0.0.1:7104 in a member's shell)",
               "raft_node --id 4 --listen 127.0.0.1:7104 --join"}},
             [&] { return run_node(command); });
   add_tls_flags(p);
   add_node_flags(p, command);
   p.add_command(p.root(), "recover",
                 "Begin a new group with this node's data, when a majority of the old one is lost for good.",
-                {{"on the survivor whose log reaches farthest, while it is stopped",
+                {{"on the survivor with the longest log, while it is stopped",
                   "raft_node recover --id 3 --listen 127.0.0.1:7103"}},
                 [&] { return recover(command); });
   return p.run(argc, argv);

@@ -1,4 +1,4 @@
-// What a replica is asked for: here, or by the leader, and each change once.
+// Executes a replica's requests, locally or through the leader. Each change is applied once.
 #include "common/exit_codes.hpp"
 #include "raft_replication/asking.hpp"
 #include "raft_replication/protocol.hpp"
@@ -16,7 +16,7 @@ using json = nlohmann::ordered_json;
 
 namespace {
 
-/// Not later than `deadline`; longer than 0, which is no limit for rpc.
+/// The time until `deadline`, but never 0, which rpc takes as no limit.
 duration left_until(time_point deadline, time_point now) { return std::max<duration>(deadline - now, 1ms); }
 
 }  // namespace
@@ -58,7 +58,7 @@ awaitable<reply> replica::dispatch(request asked, time_point deadline) {
   co_return answer;
 }
 
-// As no_leader or outcome_unknown.
+// Builds a no_leader or outcome_unknown reply.
 reply replica::gave_up(reply_code code, std::string why) const {
   reply answer;
   answer.code = code;
@@ -71,7 +71,7 @@ reply replica::gave_up(reply_code code, std::string why) const {
   return answer;
 }
 
-/// What the group's answer means to whoever asked this node.
+/// Translates the group's answer into a reply to this node's client.
 reply replica::to_reply(const raft::group_answer& answer) const {
   if (answer.outcome_unknown) return gave_up(reply_code::outcome_unknown, answer.text);
   if (answer.error == errc::not_leader) {
@@ -93,25 +93,25 @@ reply replica::to_reply(const raft::group_answer& answer) const {
 }
 
 awaitable<reply> replica::write(const request& asked, time_point deadline) {
-  raft::kv::command told;
-  told.op = asked.what == verb::put   ? raft::kv::operation::put
-            : asked.what == verb::del ? raft::kv::operation::del
-                                      : raft::kv::operation::cas;
-  told.key = asked.key;
-  told.value = asked.value;
-  if (asked.expected) told.expected = *asked.expected;
+  raft::kv::command wanted;
+  wanted.op = asked.what == verb::put   ? raft::kv::operation::put
+              : asked.what == verb::del ? raft::kv::operation::del
+                                        : raft::kv::operation::cas;
+  wanted.key = asked.key;
+  wanted.value = asked.value;
+  if (asked.expected) wanted.expected = *asked.expected;
   reply answer;
-  if (!told.sound()) {
+  if (!wanted.sound()) {
     answer.code = reply_code::refused;
     answer.words = "a key has from 1 byte to 64 KiB, a value at most 3 MiB";
     co_return answer;
   }
   byte_buffer command;
-  encode(command, told);
+  encode(command, wanted);
   const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()));
   answer = to_reply(done);
   if (!done.ok()) co_return answer;
-  // It is applied at the leader. Here too, before anybody is told, unless this node cannot.
+  // The leader has applied it. Wait until this node has too, if it can, before replying.
   std::string behind;
   while (node_->applied() < done.at.index && behind.empty()) {
     const std::error_code late =
@@ -134,8 +134,8 @@ awaitable<reply> replica::write(const request& asked, time_point deadline) {
   co_return answer;
 }
 
-/// Until this node has applied all that was committed when this was called.
-awaitable<reply> replica::be_current(time_point deadline) {
+/// Waits until this node has applied everything that was committed before the call.
+awaitable<reply> replica::catch_up(time_point deadline) {
   const std::error_code refused = co_await member_->read_barrier(left_until(deadline, env_.now()));
   if (refused == errc::closed) throw std::system_error(refused);
   co_return refused ? gave_up(reply_code::no_leader) : reply();
@@ -143,7 +143,7 @@ awaitable<reply> replica::be_current(time_point deadline) {
 
 awaitable<reply> replica::read(const request& asked, time_point deadline) {
   reply answer;
-  if (!asked.stale) answer = co_await be_current(deadline);
+  if (!asked.stale) answer = co_await catch_up(deadline);
   if (!answer.ok()) co_return answer;
   const raft::kv::item* const found = store_.find(asked.key);
   if (found) {
@@ -156,11 +156,11 @@ awaitable<reply> replica::read(const request& asked, time_point deadline) {
 }
 
 awaitable<reply> replica::list_some(std::string prefix, time_point deadline) {
-  reply answer = co_await be_current(deadline);
+  reply answer = co_await catch_up(deadline);
   if (!answer.ok()) co_return answer;
   constexpr std::size_t most = 1000;
   std::size_t count = 0;
-  raft::kv::machine::view pairs(store_.keys(), std::move(prefix), true);
+  raft::kv::machine::view pairs(store_.keys(), std::move(prefix), /*keys_alone=*/true);
   byte_buffer piece;
   for (bool more = true; more && count <= most;) {
     piece.clear();
@@ -176,8 +176,8 @@ awaitable<reply> replica::list_some(std::string prefix, time_point deadline) {
   co_return answer;
 }
 
-/// What the node at the new member's address says against it: another group's data, or another id. Empty: nothing, or
-/// it does not run yet.
+/// Checks that the node at the new member's address has the right id and no data of another group. Returns the
+/// objection; empty if there is none, or the node is not running yet.
 awaitable<std::string> replica::why_not_add(const request& asked, duration limit) {
   const std::optional<address> where = address::parse(asked.address);
   if (!where) co_return std::string();
@@ -185,18 +185,18 @@ awaitable<std::string> replica::why_not_add(const request& asked, duration limit
   with.connect_timeout = limit;
   with.waits_for_server = false;
   rpc_client there(env_, std::move(with));
-  json told;
+  json report;
   try {
-    told = co_await status_of(there, limit);
+    report = co_await status_of(there, limit);
   } catch (const examples::exit_error&) {
     co_return std::string();
   }
-  const json id = told.value("id", json());
+  const json id = report.value("id", json());
   if (id.is_number() && id != asked.node) {
     co_return fmt::format("the node at {} is node {}, not {}; nothing was changed", asked.address, id.dump(),
                           asked.node);
   }
-  const json theirs = told.value("group", json());
+  const json theirs = report.value("group", json());
   const raft::group_id ours = node_->status().group;
   if (ours == 0 || !theirs.is_string() || theirs == raft::name_of(ours)) co_return std::string();
   co_return fmt::format(
@@ -230,7 +230,7 @@ awaitable<reply> replica::change(const request& asked, time_point deadline) {
   }
   raft::change one;
   const bool votes = now.voters.incoming.contains(asked.node);
-  one.type = moves && votes                ? raft::change_type::add_voter  // as which it has another address now
+  one.type = moves && votes                ? raft::change_type::add_voter  // only its address changes
              : asked.what == verb::add     ? raft::change_type::add_learner
              : asked.what == verb::promote ? raft::change_type::add_voter
                                            : raft::change_type::remove;
@@ -244,7 +244,7 @@ awaitable<reply> replica::transfer(const request& asked, time_point deadline) {
   const raft::group_answer begun = co_await member_->transfer(asked.node, left_until(deadline, env_.now()));
   reply answer = to_reply(begun);
   if (!answer.ok()) co_return answer;
-  // Its leader gives it up after an election timeout.
+  // The leader abandons a transfer after an election timeout.
   const time_point until = std::min(deadline, env_.now() + 2 * options_.election_timeout);
   while (node_->core().leader() != asked.node) {
     if (env_.now() >= until) {
@@ -267,7 +267,7 @@ awaitable<reply> replica::take_snapshot(time_point deadline) {
   answer.words = fmt::format("snapshot at index {}", answer.index);
   if (failed) {
     answer.code = reply_code::outcome_unknown;
-    answer.words = "the snapshot takes longer than that";
+    answer.words = "the snapshot did not finish in time";
   }
   co_return answer;
 }

@@ -29,7 +29,7 @@ std::string words_of(int error) { return examples::describe(std::error_code(erro
 result_file::result_file(std::string path) : path_(std::move(path)) {
   if (path_ == "-") return;
   std::error_code missing;
-  const std::filesystem::path found = std::filesystem::canonical(path_, missing);  // a link stays one
+  const std::filesystem::path found = std::filesystem::canonical(path_, missing);  // keeps a symlink intact
   if (!missing) path_ = found.string();
   const bool is_special = !missing && !std::filesystem::is_regular_file(found);
   if (!is_special) unfinished_ = fmt::format("{}.{}.part", path_, ::getpid());

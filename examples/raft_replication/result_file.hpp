@@ -1,4 +1,4 @@
-// A user's file that is written piece by piece.
+// An output file that is written in pieces and replaced atomically.
 #pragma once
 
 #include <string>
@@ -6,26 +6,26 @@
 
 namespace lockstep::raft_replication {
 
-/// Where a result goes; "-" is standard output. A file appears as a whole at finish(), in the place of one that was
-/// there; until then that one stays as it was. What is no regular file, such as a pipe, is written to as it comes.
+/// The destination of a result; "-" is standard output. finish() replaces a regular file atomically, and until then the
+/// old file is unchanged. Other files, such as pipes, are written directly.
 class result_file {
  public:
   /// @throws exit_error{usage}: it cannot be written.
   explicit result_file(std::string path);
   result_file(const result_file&) = delete;
-  /// Removes what is not finished.
+  /// Removes an unfinished file.
   ~result_file();
 
   /// @throws exit_error{failure}
   void write(std::string_view bytes);
-  /// When it returns, the file is on the disk. @throws exit_error{failure}
+  /// Syncs the file and gives it its final name. @throws exit_error{failure}
   void finish();
 
  private:
   [[noreturn]] void fail(int error) const;
 
   std::string path_;
-  std::string unfinished_;  // its name until finish(); empty: there is none
+  std::string unfinished_;  // the temporary name until finish(), if any
   int fd_ = -1;             // -1: standard output
 };
 

@@ -18,14 +18,14 @@ shell::shell(real::env& env, replica& of, duration timeout)
 
 awaitable<bool> shell::run() {
   std::exception_ptr failure;
-  bool told_to_exit = false;
+  bool exit_requested = false;
   try {
     if (input_.interactive()) print("HELP lists the commands.");
     for (;;) {
       std::optional<std::string> line = co_await input_.next();
       if (!line) break;
-      told_to_exit = co_await obey(std::move(*line));
-      if (told_to_exit) break;
+      exit_requested = co_await execute(std::move(*line));
+      if (exit_requested) break;
     }
   } catch (...) {
     failure = std::current_exception();  // rethrown when the watches have ended
@@ -34,13 +34,13 @@ awaitable<bool> shell::run() {
   co_await this_coro::reset_cancellation_state();
   for (auto& [key, each] : watches_) co_await each->join();
   if (failure) std::rethrow_exception(failure);
-  co_return told_to_exit;
+  co_return exit_requested;
 }
 
 void shell::print(const std::string& lines) { input_.print(lines + "\n"); }
 
-// @return whether that was all.
-awaitable<bool> shell::obey(std::string line) {
+// Returns true for EXIT.
+awaitable<bool> shell::execute(std::string line) {
   request asked;
   try {
     const std::vector<std::string> words = split_words(line);
@@ -58,30 +58,35 @@ awaitable<bool> shell::obey(std::string line) {
       print(status_table(status));
       co_return false;
     }
-    case verb::watch: {
-      auto& group = watches_[asked.key];
-      if (!group) {
-        group = std::make_unique<task_group>(env_.get_executor());
-        group->spawn(watch(asked.key));
-      }
-      print("OK watching; UNWATCH ends it");
-      co_return false;
-    }
-    case verb::unwatch: {
-      const auto found = watches_.find(asked.key);
-      if (found == watches_.end()) {
-        print("ERROR nobody watches that");
-        co_return false;
-      }
-      const std::unique_ptr<task_group> ending = std::move(found->second);
-      watches_.erase(found);
-      ending->cancel();
-      co_await ending->join();
-      print("OK");
-      co_return false;
-    }
-    default: break;
+    case verb::watch: begin_watch(asked.key); co_return false;
+    case verb::unwatch: co_await end_watch(asked.key); co_return false;
+    default: co_await send_request(asked); co_return false;
   }
+}
+
+void shell::begin_watch(const std::string& key) {
+  auto& group = watches_[key];
+  if (!group) {
+    group = std::make_unique<task_group>(env_.get_executor());
+    group->spawn(watch(key));
+  }
+  print("OK watching; UNWATCH ends it");
+}
+
+awaitable<void> shell::end_watch(const std::string& key) {
+  const auto found = watches_.find(key);
+  if (found == watches_.end()) {
+    print("ERROR that key is not being watched");
+    co_return;
+  }
+  const std::unique_ptr<task_group> ending = std::move(found->second);
+  watches_.erase(found);
+  ending->cancel();
+  co_await ending->join();
+  print("OK");
+}
+
+awaitable<void> shell::send_request(const request& asked) {
   task_group reporting(env_.get_executor());
   const bool local = asked.stale || asked.what == verb::members || asked.what == verb::snapshot;
   if (!local) reporting.spawn(report_no_leader());
@@ -98,10 +103,9 @@ awaitable<bool> shell::obey(std::string line) {
   if (failure) std::rethrow_exception(failure);
   const bool tabular = answer.ok() && asked.what == verb::members;
   print(tabular ? members_table(nlohmann::ordered_json::parse(answer.words)) : describe(asked, answer));
-  co_return false;
 }
 
-// While a command is under way.
+// Runs beside a pending command, and reports every two seconds that there is no leader.
 awaitable<void> shell::report_no_leader() {
   for (time_point next{};;) {
     const std::string none = replica_.leaderless();
@@ -112,7 +116,9 @@ awaitable<void> shell::report_no_leader() {
       if (!missing.empty()) print(missing);
       next = now + 2s;
     }
-    if (co_await replica_.changed(none.empty() ? now + 1h : next)) co_return;
+    const time_point until = none.empty() ? now + 1h : next;
+    const std::error_code closed = co_await replica_.changed(until);
+    if (closed) co_return;
   }
 }
 

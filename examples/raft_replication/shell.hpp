@@ -1,11 +1,11 @@
-// What a person, or a script by a pipe, types into a running node.
+// A node's shell, which reads commands from a terminal or a pipe.
 #pragma once
 
 #include "raft_replication/replica.hpp"
 
 #include "common/line_input.hpp"
 
-#include <lockstep/core/task_group.hpp>
+#include <lockstep/async/task_group.hpp>
 
 #include <map>
 #include <memory>
@@ -16,16 +16,19 @@ namespace lockstep::raft_replication {
 /// Thread safety: none.
 class shell {
  public:
-  /// @param timeout  of one command.
+  /// @param timeout  for each command.
   shell(real::env& env, replica& of, duration timeout);
   shell(const shell&) = delete;
 
-  /// Carries out one line after the other, until EXIT or the end of the input.
+  /// Executes lines until EXIT or the end of the input.
   /// @return whether it was EXIT. Cancellation: throws operation_aborted.
   awaitable<bool> run();
 
  private:
-  awaitable<bool> obey(std::string line);
+  awaitable<bool> execute(std::string line);
+  awaitable<void> send_request(const request& asked);
+  void begin_watch(const std::string& key);
+  awaitable<void> end_watch(const std::string& key);
   awaitable<void> report_no_leader();
   awaitable<void> watch(std::string key);
   void print(const std::string& lines);

@@ -1,4 +1,4 @@
-// What a replica tells of itself.
+// A replica's status and readiness.
 #include "raft_replication/replica.hpp"
 
 #include <fmt/format.h>
@@ -25,6 +25,26 @@ std::string_view duty_of(const raft::configuration& config, node_id id) {
   if (config.voters.incoming.contains(id)) return "voter";
   if (config.voters.outgoing.contains(id)) return "outgoing voter";
   return config.learners.contains(id) ? "learner" : "none";
+}
+
+json peers_of(const raft::node_status& all) {
+  json peers = json::array();
+  for (const raft::member_status& each : all.members) {
+    json peer;
+    peer["id"] = each.id;
+    peer["address"] = each.address.empty() ? json() : json(each.address);
+    peer["duty"] = duty_of(all.core.members, each.id);
+    peer["connected"] = each.connected;
+    peer["silent_s"] = each.silent_for ? json(seconds(*each.silent_for)) : json();
+    peer["trouble"] = each.trouble.empty() ? json() : json(each.trouble);
+    if (all.core.role == raft::role::leader) {
+      peer["state"] = name_of(each.state);
+      peer["match"] = each.match;
+      peer["lag"] = each.lag;
+    }
+    peers.push_back(std::move(peer));
+  }
+  return peers;
 }
 
 }  // namespace
@@ -83,54 +103,38 @@ std::string replica::not_ready() const {
 json replica::status() const {
   const raft::node_status all = node_->status();
   const raft::core_status& now = all.core;
-  json told;
-  told["id"] = options_.id;
-  told["address"] = options_.listen.to_string();
-  told["cluster"] = options_.cluster;
-  told["role"] = name_of(now.role);
-  told["duty"] = duty_of(now.members, options_.id);
-  told["leader"] = now.leader == 0 ? json() : json(now.leader);
-  told["term"] = now.term;
-  told["commit"] = now.commit;
-  told["applied"] = all.applied;
-  told["durable"] = all.durable;
-  told["last"] = now.last;
-  told["first"] = all.first;
-  told["snapshot"] = all.snapshot;
-  told["quorum"] = now.quorum;
-  told["voters"] = now.members.voters.incoming.size();
-  told["members_committed"] = now.members_index <= now.commit;
-  told["sessions"] = member_->sessions();
+  json report;
+  report["id"] = options_.id;
+  report["address"] = options_.listen.to_string();
+  report["cluster"] = options_.cluster;
+  report["role"] = name_of(now.role);
+  report["duty"] = duty_of(now.members, options_.id);
+  report["leader"] = now.leader == 0 ? json() : json(now.leader);
+  report["term"] = now.term;
+  report["commit"] = now.commit;
+  report["applied"] = all.applied;
+  report["durable"] = all.durable;
+  report["last"] = now.last;
+  report["first"] = all.first;
+  report["snapshot"] = all.snapshot;
+  report["quorum"] = now.quorum;
+  report["voters"] = now.members.voters.incoming.size();
+  report["members_committed"] = now.members_index <= now.commit;
+  report["sessions"] = member_->sessions();
   const std::string& why = now.last_change;
   const std::string election = elected_ + (elected_.empty() || why.empty() ? "" : "; ") + why;
-  told["last_election"] = election.empty() ? json() : json(election);
+  report["last_election"] = election.empty() ? json() : json(election);
   const std::string none = leaderless();
-  told["leaderless"] = none.empty() ? json() : json(none);
+  report["leaderless"] = none.empty() ? json() : json(none);
   const std::string why_not = not_ready();
-  told["ready"] = why_not.empty();
-  told["not_ready"] = why_not.empty() ? json() : json(why_not);
-  told["data_dir"] = options_.data_dir;
-  told["group"] = all.group == 0 ? json() : json(raft::name_of(all.group));
-  told["refused"] = all.refused.empty() ? json() : json(all.refused);
-  told["uptime_s"] = seconds(env_.now() - began_);
-  json peers = json::array();
-  for (const raft::member_status& each : all.members) {
-    json peer;
-    peer["id"] = each.id;
-    peer["address"] = each.address.empty() ? json() : json(each.address);
-    peer["duty"] = duty_of(now.members, each.id);
-    peer["connected"] = each.connected;
-    peer["silent_s"] = each.silent_for ? json(seconds(*each.silent_for)) : json();
-    peer["trouble"] = each.trouble.empty() ? json() : json(each.trouble);
-    if (now.role == raft::role::leader) {
-      peer["state"] = name_of(each.state);
-      peer["match"] = each.match;
-      peer["lag"] = each.lag;
-    }
-    peers.push_back(std::move(peer));
-  }
-  told["peers"] = std::move(peers);
-  return told;
+  report["ready"] = why_not.empty();
+  report["not_ready"] = why_not.empty() ? json() : json(why_not);
+  report["data_dir"] = options_.data_dir;
+  report["group"] = all.group == 0 ? json() : json(raft::name_of(all.group));
+  report["refused"] = all.refused.empty() ? json() : json(all.refused);
+  report["uptime_s"] = seconds(env_.now() - began_);
+  report["peers"] = peers_of(all);
+  return report;
 }
 
 json replica::members() const {

@@ -1,4 +1,4 @@
-// The replicated map, and what its keys become.
+// The replicated map, and watches of its keys.
 #pragma once
 
 #include "raft_replication/kv.hpp"
@@ -13,8 +13,8 @@
 
 namespace lockstep::raft_replication {
 
-/// A state machine: raft::kv::machine, which publishes what each key becomes as a raft::kv::result, under the key's
-/// name. Thread safety: none.
+/// Wraps raft::kv::machine, and publishes each change as a raft::kv::result whose topic is the key.
+/// Thread safety: none.
 class store {
  public:
   store()
@@ -25,9 +25,9 @@ class store {
           changes_.publish(key, as_text(became.view()));
         }) {}
 
-  /// As raft::kv::machine::find().
+  /// See raft::kv::machine::find().
   [[nodiscard]] const raft::kv::item* find(std::string_view key) const { return keys_.find(key); }
-  /// For reading all of it, or listing keys.
+  /// The whole map, for exports and listings.
   [[nodiscard]] raft::kv::machine& keys() noexcept { return keys_; }
   [[nodiscard]] raft::change_feed& changes() noexcept { return changes_; }
 
@@ -42,14 +42,14 @@ class store {
 
 static_assert(raft::state_machine<store> && raft::publishing_machine<store>);
 
-/// What a key has become.
+/// A key's new state.
 struct key_change {
-  index_t index = 0;                 ///< of the entry that changed it; 0: after a gap
+  index_t index = 0;                 ///< the entry that changed it; 0 after a gap
   std::optional<std::string> value;  ///< nothing: it was deleted
   bool gap = false;                  ///< changes before it may be missing
 };
 
-/// A key's changes as this node applies them. Behind a gap: what the key is now.
+/// Returns a key's changes as this node applies them. After a gap it returns the key's current value.
 class key_watch {
  public:
   /// @param env, in  outlive this.
@@ -59,23 +59,23 @@ class key_watch {
   /// Cancellation: no change is lost.
   awaitable<key_change> next() {
     for (;;) {
-      const raft::watched<raft::published_change> told = co_await changes_.next();
-      if (!told.change) {
+      const raft::watched<raft::published_change> event = co_await changes_.next();
+      if (!event.change) {
         const raft::kv::item* const now = in_.find(key_);
         known_ = in_.changes().last();
         co_return key_change{0, now ? std::optional(now->value) : std::nullopt, true};
       }
-      const auto became = raft::kv::decode_result(as_bytes(told.change->body));
-      if (!became || told.index <= known_) continue;
+      const auto became = raft::kv::decode_result(as_bytes(event.change->body));
+      if (!became || event.index <= known_) continue;
       const bool is_there = became->is == raft::kv::outcome::ok;
-      co_return key_change{told.index, is_there ? std::optional<std::string>(became->value) : std::nullopt, false};
+      co_return key_change{event.index, is_there ? std::optional<std::string>(became->value) : std::nullopt, false};
     }
   }
 
  private:
   store& in_;
   const std::string key_;
-  index_t known_ = 0;  // up to here the state was read
+  index_t known_ = 0;  // changes up to here were covered by reading the state
   raft::basic_feed_watch<real::env> changes_;
 };
 

@@ -20,7 +20,7 @@ std::string shown(const json& value) {
   return value.is_string() ? examples::escape(value.get_ref<const std::string&>()) : json_text(value);
 }
 
-/// Columns of the fields `names`, each as wide as it needs to be, under their names in capitals.
+/// Formats the fields `names` of each row as aligned columns, with upper-case headings.
 std::string table(const json& rows, const std::vector<std::string>& names) {
   std::vector<std::vector<std::string>> lines(1);
   for (const std::string& name : names) {
@@ -51,7 +51,7 @@ std::string troubles(const json& status, const std::string& before) {
   std::string text;
   for (const json& peer : status.value("peers", json::array())) {
     const json trouble = peer.value("trouble", json());
-    if (trouble.is_null() || trouble == status.value("not_ready", json())) continue;  // its own disk's, say
+    if (trouble.is_null() || trouble == status.value("not_ready", json())) continue;  // such as its own full disk
     const bool has_dialled = peer.value("connected", false);
     text += "\n" + before + cannot_connect_to(shown(peer["id"]), shown(trouble)) +
             (has_dialled ? "; it has connected to this one" : "");
@@ -60,10 +60,6 @@ std::string troubles(const json& status, const std::string& before) {
 }
 
 }  // namespace
-
-std::string json_text(const json& what, int indent) {
-  return what.dump(indent, ' ', false, json::error_handler_t::replace);
-}
 
 std::string cannot_connect_to(std::string_view node, std::string_view trouble) {
   constexpr std::string_view said_already = "cannot connect to ";

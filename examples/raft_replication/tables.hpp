@@ -1,5 +1,7 @@
-// The JSON of replica::status() and replica::members() as tables for people. Without a newline at the end.
+// Formats the JSON of replica::status() and replica::members() as human-readable tables, without a final newline.
 #pragma once
+
+#include "common/output.hpp"
 
 #include <nlohmann/json.hpp>
 
@@ -8,11 +10,10 @@
 
 namespace lockstep::raft_replication {
 
-/// JSON as text, whatever bytes peers and users have put into it: what is no UTF-8 is replaced.
-std::string json_text(const nlohmann::ordered_json& what, int indent = -1);
+using examples::json_text;
 
 std::string status_table(const nlohmann::ordered_json& status);
-/// "cannot connect to node 2: 127.0.0.1:7102: Connection refused", of what an attempt ended with.
+/// Describes a failed attempt: "cannot connect to node 2: 127.0.0.1:7102: Connection refused".
 std::string cannot_connect_to(std::string_view node, std::string_view trouble);
 
 std::string members_table(const nlohmann::ordered_json& members);

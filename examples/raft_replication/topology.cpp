@@ -19,11 +19,11 @@ void add_peer(std::string_view text, std::map<node_id, std::string>& to) {
   const std::string_view number = text.substr(0, equals);
   const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), id);
   if (equals == std::string_view::npos || error != std::errc() || end != number.data() + number.size() || id == 0) {
-    throw std::invalid_argument(fmt::format("'{}': expected ID=HOST:PORT, the ID a number from 1 on", text));
+    throw std::invalid_argument(fmt::format("'{}': expected ID=HOST:PORT, with an ID of 1 or greater", text));
   }
   const std::string where = parse_member_address(text.substr(equals + 1)).to_string();
   for (const auto& [other, address] : to) {
-    if (other == id) throw std::invalid_argument(fmt::format("node {} is there twice: {} and {}", id, address, where));
+    if (other == id) throw std::invalid_argument(fmt::format("node {} is listed twice: {} and {}", id, address, where));
     if (address == where) {
       throw std::invalid_argument(fmt::format("nodes {} and {} have the same address {}", other, id, where));
     }
@@ -31,7 +31,7 @@ void add_peer(std::string_view text, std::map<node_id, std::string>& to) {
   to.emplace(id, where);
 }
 
-/// People put spaces behind commas, and line ends into files of settings.
+/// Users put spaces after commas, and configuration files add line ends.
 std::string_view trimmed(std::string_view text) {
   constexpr std::string_view spaces = " \t\r\n";
   text.remove_prefix(std::min(text.find_first_not_of(spaces), text.size()));

@@ -1,8 +1,8 @@
-// Who belongs to a new group, as the command line says it. Pure.
+// Parses and checks a new group's members as given on the command line. Pure.
 #pragma once
 
-#include <lockstep/core/address.hpp>
-#include <lockstep/core/ids.hpp>
+#include <lockstep/base/address.hpp>
+#include <lockstep/base/ids.hpp>
 
 #include <map>
 #include <string>
@@ -11,7 +11,7 @@
 
 namespace lockstep::raft_replication {
 
-/// Where the others find a node.
+/// Parses the address at which the other members reach a node.
 /// @throws std::invalid_argument: malformed; port 0.
 address parse_member_address(std::string_view text);
 
@@ -19,13 +19,13 @@ address parse_member_address(std::string_view text);
 /// @throws std::invalid_argument: malformed; port 0; a node or an address twice (both places are named).
 std::map<node_id, std::string> parse_peers(const std::vector<std::string>& lists);
 
-/// @param founds  whether they are to found a group, of which an even number is refused.
-/// @throws std::invalid_argument: `id` is not among the peers, or stands there with another address than `listen`; an
-/// even number of peers.
+/// @param founds  whether the peers found a new group, which needs an odd number of them.
+/// @throws std::invalid_argument: `id` is not among the peers, or its address there differs from `listen`; an even
+///   number of founders.
 void check_peers(const std::map<node_id, std::string>& peers, node_id id, const address& listen, bool founds = true);
 
-/// What `--peer` says and the group that a data directory belongs to does not: "--peer names the nodes 1, 2, 3, and the
-/// group of this data directory has 1". Empty: nothing.
+/// Describes how `--peer` differs from the stored group: "--peer names the nodes 1, 2, 3, and the group of this data
+/// directory has 1". Empty if they agree.
 std::string disagreement(const std::map<node_id, std::string>& peers, const std::map<node_id, std::string>& members);
 
 /// Whether all nodes of the group have new addresses, so that none can find another by the old ones.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Three counters count together, go on without the one that led, and count on from where they were when all begin anew.
+# Three counters count together, continue without their leader, and resume after all are restarted.
 # Usage: check.sh REPLICATED_COUNTER
 set -eu
 counter=$1
@@ -29,7 +29,7 @@ wait_beyond() { # NUMBER
 }
 end() { # ID
   kill -9 "$(cat "$1.pid")"
-  wait "$(cat "$1.pid")" || true # until then it has its directory
+  wait "$(cat "$1.pid")" || true # it holds its directory until then
 }
 
 for id in 1 2 3; do begin $id; done
@@ -43,7 +43,7 @@ for id in 1 2 3; do [ $id = "$leader" ] || end $id; done
 for id in 1 2 3; do begin $id; done
 wait_beyond $((before + 5))
 
-# What was printed was applied: no number comes twice.
+# Every printed number was applied, so none appears twice.
 twice=$(cat ./*.out | sort -n | uniq -d)
 if [ -n "$twice" ]; then
   echo "counted twice: $twice" >&2

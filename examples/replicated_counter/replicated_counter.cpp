@@ -1,4 +1,4 @@
-// A counter that three processes agree on: `replicated_counter 1`, 2 and 3, in one folder. One of them may die.
+// A counter replicated on three processes. Run `replicated_counter 1`, 2 and 3 in one folder; one may fail.
 #include <lockstep.hpp>
 
 #include <iostream>
@@ -7,7 +7,7 @@ using namespace lockstep;
 struct counter {
   std::uint64_t sum = 0;
 
-  void apply(const raft::entry& next, byte_buffer& result) {  // a function of the state and the entry alone
+  void apply(const raft::entry& next, byte_buffer& result) {  // may depend only on the state and the entry
     sum += next.payload.size();
     field_writer(result).number(sum);
   }

@@ -30,7 +30,7 @@ done
 kill "$server"
 wait "$server"
 server=
-# The end of the server is that of the stream.
+# The stream ends when the server does.
 if wait "$watcher"; then
   echo "the watcher did not notice that its server has gone" >&2
   exit 1

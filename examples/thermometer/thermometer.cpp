@@ -1,11 +1,11 @@
-// Temperatures by rpc: `thermometer serve`, `thermometer kitchen 21.5`, and `thermometer watch`, in one folder.
+// Temperatures over rpc. Run `thermometer serve`, `thermometer kitchen 21.5` and `thermometer watch` in one folder.
 #include <lockstep.hpp>
 
 #include <iostream>
 using namespace lockstep;
 using namespace std::chrono_literals;
 
-struct reading {  // a plain struct: its bytes come from its fields
+struct reading {  // a plain struct, serialized field by field
   std::string room;
   double degrees = 0;
 };

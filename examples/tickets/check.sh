@@ -1,6 +1,6 @@
 #!/bin/sh
-# The office on a real disk and socket: its numbers go on after kill -9, and none comes twice. Under the simulator: no
-# seed fails, and an office that does not wait for its disk is found out, as the guide shows it.
+# On a real disk and socket, the office's numbers continue after kill -9 and none appears twice. In the simulator no
+# seed fails, and an office that does not wait for its disk is caught, as the guide shows.
 # Usage: check.sh TICKETS SIMULATED_TICKETS GUIDE
 set -eu
 tickets=$1

@@ -1,5 +1,5 @@
-// The office and a visitor on real disks and networks. `tickets office DIRECTORY ADDRESS`, `tickets visit ADDRESS
-// COUNT`; with --tls-cert, --tls-key and --tls-ca encrypted.
+// The office and a visitor on real disks and networks. --tls-cert, --tls-key and --tls-ca encrypt the connection.
+// Usage: `tickets office DIRECTORY ADDRESS`, `tickets visit ADDRESS COUNT`
 #include "tickets.hpp"
 
 #include <lockstep/run.hpp>

@@ -1,14 +1,14 @@
-// run: a program that is one coroutine.
+// run: runs one coroutine as the whole program.
 //
 // @code
 //   awaitable<void> work(real::env& env) { … }
 //   int main() { return lockstep::run(work); }
 // @endcode
 //
-// SIGINT and SIGTERM cancel the coroutine, which ends what it has begun; another signal ends the process at once. What
-// the coroutine throws is printed on standard error as one line, and the exit code is 1.
+// SIGINT and SIGTERM cancel the coroutine, so that it can clean up. A second signal ends the process at once. If the
+// coroutine throws, run() prints the exception as one line on standard error and returns 1.
 //
-// run(options, work) gives the environment options, such as what encrypts its connections (lockstep/tls.hpp).
+// run(options, work) passes options to the environment, such as its encryption (lockstep/tls.hpp).
 //
 // run(argc, argv, work) also passes on the command line:
 //
@@ -18,19 +18,19 @@
 //   }
 // @endcode
 //
-// If one of the program's files includes lockstep/tls.hpp, --tls-cert, --tls-key and --tls-ca encrypt its connections;
-// `given` is without them. Their defaults are the environment's LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
-// LOCKSTEP_TLS_CA. Any other program refuses them: it would not encrypt.
+// If any of the program's files includes lockstep/tls.hpp, the flags --tls-cert, --tls-key and --tls-ca encrypt its
+// connections and are removed from `given`. They default to the variables LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
+// LOCKSTEP_TLS_CA. Other programs reject the flags, because they cannot encrypt.
 //
-// A server that closes its blocks in order takes the signal itself, see lockstep/stop_signal.hpp:
+// A server that shuts down gracefully handles the signal itself; see lockstep/stop_signal.hpp:
 //
 // @code
 //   awaitable<void> work(real::env& env, stop_signal& signal) { … co_await signal.serve(server); … }
 // @endcode
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/program_arguments.hpp"
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/program_arguments.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/stop_signal.hpp"
 
@@ -42,6 +42,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <exception>
+#include <functional>
 #include <stdexcept>
 #include <string>
 #include <string_view>
@@ -57,90 +58,28 @@ namespace lockstep {
 
 namespace detail {
 
-inline std::string program_name() {
-#ifdef __GLIBC__
-  return program_invocation_short_name;
-#else
-  return "error";
-#endif
-}
+using plain_work = std::function<awaitable<void>(real::env&)>;
+using stoppable_work = std::function<awaitable<void>(real::env&, stop_signal&)>;
+enum class cancellation_is { failure, expected };
 
-/// Without what a terminal would obey: some of an error's text may come from a peer.
-inline std::string as_one_line(std::string_view text) {
-  std::string line;
-  for (const char each : text) {
-    const bool is_control = static_cast<unsigned char>(each) < 0x20 || each == 0x7f;
-    line += is_control ? ' ' : each;
-  }
-  return line;
-}
+// The bodies of the templates below, which are compiled once for all types of work.
+int run_cancellable(real::env_options options, const plain_work& work);
+void run_plain(real::env_options options, const plain_work& work);
+void run_stoppable(real::env_options options, const stoppable_work& work);
 
-/// @return the exit code.
-inline int report_end(const std::exception_ptr& failure, bool was_stopped) {
-  if (!failure) return 0;
-  std::string text = "unknown exception";
-  try {
-    std::rethrow_exception(failure);
-  } catch (const std::system_error& error) {
-    if (was_stopped && is_cancelled(error.code())) return 0;
-    text = error.what();
-  } catch (const std::exception& error) {
-    text = error.what();
-  } catch (...) {
-    // said above
-  }
-  std::fprintf(stderr, "%s: %s\n", program_name().c_str(), as_one_line(text).c_str());
-  return 1;
-}
+/// Prints `failure`, if there is one. @return the exit code.
+int report_end(const std::exception_ptr& failure, cancellation_is cancellation);
 
-/// Takes the TLS flags out of `arguments`. @throws invalid_argument, system_error: they cannot be used.
-inline real::env_options take_options(std::vector<std::string>& arguments) {
-  real::env_options made;
-  if (real::detail::take_encryption != nullptr) {
-    made.encryption = real::detail::take_encryption(arguments);
-    return made;
-  }
-  const auto flag = std::find_if(arguments.begin(), arguments.end(),
-                                 [](const std::string& each) { return each.starts_with("--tls-"); });
-  const char* const variable = std::getenv("LOCKSTEP_TLS_CERT");
-  const bool is_set = variable != nullptr && *variable != 0;
-  if (flag != arguments.end() || is_set) {
-    throw std::invalid_argument((flag != arguments.end() ? *flag : "LOCKSTEP_TLS_CERT") +
-                                ": this program cannot encrypt; include lockstep/tls.hpp in one of its files");
-  }
-  return made;
-}
+/// Removes the TLS flags from `arguments`. @throws invalid_argument, system_error if they cannot be used.
+real::env_options take_options(std::vector<std::string>& arguments);
 
 }  // namespace detail
 
-/// Runs `work(env)`, an awaitable<void>, to its end on an io_context of its own. What still waits there then is
-/// dropped.
-/// @return 0; 1 when it threw.
+/// Runs `work(env)`, an `awaitable<void>`, to completion on a new io_context, and drops any operations still pending.
+/// @return 0, or 1 if it threw.
 template <std::invocable<real::env&> Work>
 int run(real::env_options options, Work&& work) {
-  asio::io_context io(1);
-  real::env env(io.get_executor(), std::move(options));
-  asio::cancellation_signal stop;
-  asio::signal_set signals(io, SIGINT, SIGTERM);
-  bool was_stopped = false;
-  signals.async_wait([&](const std::error_code& error, int) {
-    if (error) return;
-    was_stopped = true;
-    signals.clear();  // from now on they do what they do without a handler
-    stop.emit(asio::cancellation_type::terminal);
-  });
-  std::exception_ptr failure;
-  const auto end = [&](std::exception_ptr ended) {
-    failure = ended;
-    io.stop();
-  };
-  try {
-    asio::co_spawn(io, std::forward<Work>(work)(env), asio::bind_cancellation_slot(stop.slot(), end));
-  } catch (...) {  // before its first coroutine, as for a bad argument
-    end(std::current_exception());
-  }
-  io.run();
-  return detail::report_end(failure, was_stopped);
+  return detail::run_cancellable(std::move(options), [&](real::env& env) { return std::forward<Work>(work)(env); });
 }
 
 template <std::invocable<real::env&> Work>
@@ -148,34 +87,23 @@ int run(Work&& work) {
   return run(real::env_options(), std::forward<Work>(work));
 }
 
-/// For a program that reports its errors itself: runs `work(env, signal)` to its end on an io_context of its own; or
-/// `work(env)`, which SIGINT and SIGTERM end as they end any program. What still waits there then is dropped.
-/// @throws what `work` throws.
+/// Like run(), but passes on the exception of `work`, for a program that reports its own errors.
+/// Accepts `work(env, signal)` or `work(env)`. With the latter, SIGINT and SIGTERM keep their default actions.
 template <class Work>
 void run_or_throw(real::env_options options, Work&& work) {
-  asio::io_context io(1);
-  real::env env(io.get_executor(), std::move(options));
-  std::exception_ptr failure;
-  const auto end = [&](std::exception_ptr ended) {
-    failure = ended;
-    io.stop();
-  };
   if constexpr (std::invocable<Work, real::env&, stop_signal&>) {
-    stop_signal signal(io.get_executor());
-    asio::co_spawn(io, std::forward<Work>(work)(env, signal), end);
-    io.run();
+    detail::run_stoppable(std::move(options),
+                          [&](real::env& env, stop_signal& signal) { return std::forward<Work>(work)(env, signal); });
   } else {
-    asio::co_spawn(io, std::forward<Work>(work)(env), end);
-    io.run();
+    detail::run_plain(std::move(options), [&](real::env& env) { return std::forward<Work>(work)(env); });
   }
-  if (failure) std::rethrow_exception(failure);
 }
 template <class Work>
 void run_or_throw(Work&& work) {
   run_or_throw(real::env_options(), std::forward<Work>(work));
 }
 
-/// As run(work) above, for `work(env, signal)`: nothing is cancelled.
+/// Like run() above, for `work(env, signal)`. A signal cancels nothing; it goes to the stop_signal.
 template <std::invocable<real::env&, stop_signal&> Work>
 int run(real::env_options options, Work&& work) {
   std::exception_ptr failure;
@@ -184,14 +112,14 @@ int run(real::env_options options, Work&& work) {
   } catch (...) {
     failure = std::current_exception();
   }
-  return detail::report_end(failure, false);
+  return detail::report_end(failure, detail::cancellation_is::failure);
 }
 template <std::invocable<real::env&, stop_signal&> Work>
 int run(Work&& work) {
   return run(real::env_options(), std::forward<Work>(work));
 }
 
-/// Runs `work(env, given)`, or `work(env, signal, given)`, as the others do. See the top of this file.
+/// Like the other overloads, for `work(env, given)` or `work(env, signal, given)`. See the top of this file.
 template <class Work>
 int run(int argc, const char* const* argv, Work&& work) {
   program_arguments given(argv + std::min(argc, 1), argv + argc);
@@ -199,7 +127,7 @@ int run(int argc, const char* const* argv, Work&& work) {
   try {
     options = detail::take_options(given);
   } catch (...) {
-    return detail::report_end(std::current_exception(), false);
+    return detail::report_end(std::current_exception(), detail::cancellation_is::failure);
   }
   if constexpr (std::invocable<Work, real::env&, program_arguments&>) {
     return run(std::move(options), [&](real::env& env) { return work(env, given); });
@@ -209,3 +137,7 @@ int run(int argc, const char* const* argv, Work&& work) {
 }
 
 }  // namespace lockstep
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/env/detail/run_impl.hpp"
+#endif

@@ -1,7 +1,8 @@
-// The simulator: a program built from the blocks runs in it unchanged, under every fault, from one seed. For tests: it
-// is not part of lockstep.hpp. docs/simulation.md is its guide.
+// The deterministic simulator. A program built from the blocks runs in it unchanged, under faults drawn from one seed.
+// It is meant for tests and is not part of lockstep.hpp. The manual is docs/simulation.md.
 #pragma once
 
+#include "lockstep/mutant.hpp"
 #include "lockstep/sim/check/commit_order.hpp"
 #include "lockstep/sim/check/convergence.hpp"
 #include "lockstep/sim/check/durability.hpp"
@@ -13,3 +14,7 @@
 #include "lockstep/sim/durable_view.hpp"
 #include "lockstep/sim/explore.hpp"
 #include "lockstep/sim/trace.hpp"
+
+#ifdef LOCKSTEP_SEPARATE_SIMULATOR
+#include "lockstep/sim/detail/extern_blocks.hpp"
+#endif

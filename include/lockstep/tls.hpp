@@ -1,4 +1,4 @@
-// tls: encrypted and authenticated connections for whatever runs in real::env.
+// tls: encrypts and authenticates all connections of a real::env.
 //
 // @code
 //   real::env_options options;
@@ -9,20 +9,20 @@
 // In a program that includes this header in any of its files, run(argc, argv, work) takes --tls-cert, --tls-key and
 // --tls-ca by itself (lockstep/run.hpp).
 //
-// Both sides show a certificate that the same authority has signed (TLS 1.3); a peer without one is refused. The
-// certificate of a member names its node: "node-2", as its common name or as a DNS name, for the node 2. A peer that
-// introduces itself as another node is refused. Clients, which are no node, may have any name.
+// Both sides present a certificate signed by the same authority (TLS 1.3); a peer without one is refused. A member's
+// certificate names its node: node 2 has "node-2" as its common name or as a DNS name. A peer that claims another
+// node's id is refused. Clients have no node id and may have any name.
 //
-// Renewed files are used from the next connection on. If they cannot be used, the last ones stay in use, and trouble()
-// says why. A slow handshake delays only its own connection.
+// Renewed files take effect with the next connection. If they are unusable, the previous ones stay in use and trouble()
+// gives the reason. A slow handshake delays only its own connection.
 //
-// What it does not promise: to tell two groups with the same authority apart. Their names do that (see
-// channel_options::cluster), but a node of one group has a certificate for the node of that number in the other.
+// Limits: certificates do not separate two groups that share an authority. Only the cluster name does (see
+// channel_options::cluster), and a node's certificate is also valid for the same id in the other group.
 //
 // Needs OpenSSL 1.1.1 or newer: link with the CMake target lockstep::tls, or with -lssl -lcrypto.
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
+#include "lockstep/async/asio_compat.hpp"
 #include "lockstep/env/real.hpp"
 
 #include <openssl/err.h>
@@ -47,12 +47,12 @@
 
 namespace lockstep::tls {
 
-/// What the certificate of a member is called.
+/// Returns the name that a member's certificate must have.
 inline std::string name_of_node(node_id id) { return "node-" + std::to_string(id); }
 
 namespace detail {
 
-/// Why a certificate was refused, by OpenSSL's numbers (X509_V_ERR_…).
+/// The error category of OpenSSL's reasons to refuse a certificate (X509_V_ERR_…).
 class refused_certificate final : public std::error_category {
  public:
   [[nodiscard]] const char* name() const noexcept override { return "certificate"; }
@@ -83,7 +83,7 @@ class connection final : public real::encrypted_socket, public std::enable_share
       if (failed) return complete(done, failed);
       stream_.async_read_some(asio::mutable_buffer(into),
                               [self = shared_from_this(), done](std::error_code ec, std::size_t count) {
-                                // As a socket tells it. Whether the peer's data was cut short is seen by the frames.
+                                // Report eof as a plain socket does. The frame layer detects truncated data.
                                 done(ec == asio::ssl::error::stream_truncated ? asio::error::eof : ec, count);
                               });
     });
@@ -116,7 +116,7 @@ class connection final : public real::encrypted_socket, public std::enable_share
   using certificate = std::unique_ptr<X509, void (*)(X509*)>;
   using waiter = std::function<void(std::error_code)>;
 
-  // Not within the call that began the operation.
+  // Posts the completion, so that it never runs inside the initiating call.
   void complete(const completion& done, std::error_code ec) {
     asio::post(stream_.get_executor(), [done, ec] { done(ec, 0); });
   }
@@ -126,13 +126,13 @@ class connection final : public real::encrypted_socket, public std::enable_share
     return certificate(::SSL_get_peer_certificate(of), &::X509_free);
   }
 
-  /// Calls `then` after the handshake, which the first one begins, with what was wrong with it.
+  /// Calls `then` with the result of the handshake. The first call starts the handshake.
   void when_ready(waiter then) {
     if (state_ == state::ready) return then(failure_);
     waiting_.push_back(std::move(then));
     if (std::exchange(state_, state::shaking_hands) == state::shaking_hands) return;
     stream_.async_handshake(side_, [self = shared_from_this()](std::error_code ec) {
-      // The first of OpenSSL's errors is often one of the arithmetic behind it.
+      // Prefer the verification result: OpenSSL's first error is often a low-level arithmetic one.
       const long refused = ::SSL_get_verify_result(self->stream_.native_handle());
       if (ec && refused != X509_V_OK) ec = refused_certificate::because_of(refused);
       self->state_ = state::ready;
@@ -147,7 +147,7 @@ class connection final : public real::encrypted_socket, public std::enable_share
   const asio::ssl::stream_base::handshake_type side_;
   asio::ssl::stream<socket_type> stream_;
   state state_ = state::fresh;
-  std::error_code failure_;  // of the handshake
+  std::error_code failure_;  // the handshake's error
   std::vector<waiter> waiting_;
 };
 
@@ -156,30 +156,37 @@ class connection final : public real::encrypted_socket, public std::enable_share
 /// See the top of this file. One object may serve several environments on one thread.
 class certificates final : public real::encryption {
  public:
-  /// PEM files. @param certificate  this program's, with those between it and the authority's behind it.
-  /// @param authority  certificate of the authority that signs the peers' certificates.
+  /// Loads three PEM files.
+  /// @param certificate  this program's certificate, followed by any intermediate certificates.
+  /// @param key  its private key.
+  /// @param authority  the certificate of the authority that signs the peers' certificates.
   /// @throws system_error that names the file that cannot be used.
   certificates(std::string certificate, std::string key, std::string authority)
       : certificate_(std::move(certificate)),
         key_(std::move(key)),
         authority_(std::move(authority)),
-        seen_(look()),
+        seen_(stat_files()),
         context_(read()) {}
 
   std::shared_ptr<real::encrypted_socket> begin(real::detail::generic_socket over, side as) override {
-    renew();
-    return std::make_shared<detail::connection>(std::move(over), context_, as);
+    return std::make_shared<detail::connection>(std::move(over), context(), as);
   }
 
-  /// Why renewed files are not used; empty: they are, or there are none.
+  /// Returns the context for the current files, for use with another library. Call it again for each connection.
+  std::shared_ptr<asio::ssl::context> context() {
+    renew();
+    return context_;
+  }
+
+  /// Returns why the renewed files are not in use; empty if they are, or if nothing was renewed.
   [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
-  /// Called when that changes, also to empty.
+  /// Is called whenever trouble() changes, including to empty.
   std::function<void(const std::string&)> on_trouble;
 
  private:
   using versions = std::array<std::int64_t, 6>;  // time and inode of each file
 
-  [[nodiscard]] versions look() const {
+  [[nodiscard]] versions stat_files() const {
     versions found{};
     std::size_t i = 0;
     for (const std::string* const each : {&certificate_, &key_, &authority_}) {
@@ -194,7 +201,7 @@ class certificates final : public real::encryption {
   }
 
   void renew() {
-    const versions now = look();
+    const versions now = stat_files();
     if (now == seen_) return;
     seen_ = now;
     std::string trouble;
@@ -232,8 +239,9 @@ class certificates final : public real::encryption {
   std::string trouble_;
 };
 
-/// For the values of --tls-cert, --tls-key and --tls-ca.
-/// @return null when all are empty. @throws invalid_argument: only some are empty; and as certificates().
+/// Loads the files that `--tls-cert`, `--tls-key` and `--tls-ca` name.
+/// @return null if all are empty.
+/// @throws invalid_argument if only some are empty; system_error if a file cannot be used.
 inline std::shared_ptr<certificates> load_certificates(const std::string& certificate, const std::string& key,
                                                        const std::string& authority) {
   if (certificate.empty() && key.empty() && authority.empty()) return nullptr;
@@ -243,9 +251,8 @@ inline std::shared_ptr<certificates> load_certificates(const std::string& certif
   return std::make_shared<certificates>(certificate, key, authority);
 }
 
-/// Takes `--tls-cert FILE`, `--tls-key FILE` and `--tls-ca FILE` out of `arguments`. Those that are missing are taken
-/// from the environment's LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and LOCKSTEP_TLS_CA.
-/// Result and errors: as load_certificates().
+/// Removes `--tls-cert FILE`, `--tls-key FILE` and `--tls-ca FILE` from `arguments`, and calls load_certificates().
+/// Missing flags default to the variables LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and LOCKSTEP_TLS_CA.
 inline std::shared_ptr<certificates> take_certificates(std::vector<std::string>& arguments) {
   const auto take = [&arguments](const std::string& flag, const char* variable) {
     std::string found;

@@ -1,4 +1,4 @@
-// Shipping allocates nothing a batch, at either side, once it has warmed up.
+// After warm-up, shipping a batch allocates nothing on either side.
 #include "lockstep/catchup/follower.hpp"
 #include "lockstep/catchup/source.hpp"
 
@@ -23,8 +23,8 @@ constexpr std::size_t measured = 1000;
 constexpr std::size_t batch_bytes = 32 << 10;
 const std::string payload(1000, 'x');
 
-/// The disk does not decide how long a test takes. Chunks are small enough to turn over while a test warms up, and
-/// large enough to take what one read of a socket brings.
+/// Keeps the test's duration independent of the disk. Chunks are small enough to be recycled during warm-up, and large
+/// enough for one socket read.
 log_options log_of(std::uint64_t segment_bytes, std::size_t chunk_bytes) {
   log_options options;
   options.sync = sync_policy::interval;
@@ -37,7 +37,7 @@ log_options log_of(std::uint64_t segment_bytes, std::size_t chunk_bytes) {
   return options;
 }
 
-/// Heartbeats come with time, and not with batches.
+/// Heartbeats depend on time, not on batches, so they are kept out of the count.
 source_options in_batches() {
   source_options options;
   options.heartbeat_interval = std::chrono::hours(1);
@@ -124,21 +124,24 @@ constexpr auto mode_name = [](const auto& each) { return each.param == catchup::
 INSTANTIATE_TEST_SUITE_P(by, shipping, testing::Values(catchup::mode::push, catchup::mode::pull), mode_name);
 INSTANTIATE_TEST_SUITE_P(by, shipping_segments, testing::Values(catchup::mode::push, catchup::mode::pull), mode_name);
 
-// --- From memory ----------------------------------------------------------------------------------------------------
+// --- From memory
 
 index_t acked_to(const catchup_source& source) {
   return source.followers().empty() ? 0 : source.followers().front().acked.index;
 }
 
-awaitable<std::size_t> counted_acks(append_log& log, const catchup_source& source, std::size_t records) {
+awaitable<void> ship(append_log& log, const catchup_source& source, std::size_t batches, std::size_t records) {
   const auto executor = co_await this_coro::executor;
-  std::size_t before = 0;
-  for (std::size_t i = 0; i < warm_up + measured; ++i) {
-    if (i == warm_up) before = test::allocations();
+  for (std::size_t i = 0; i < batches; ++i) {
     co_await append(log, records);
     while (acked_to(source) < log.last().index) co_await asio::post(executor, use_awaitable);
   }
-  co_return test::allocations() - before;
+}
+
+awaitable<std::size_t> counted_acks(append_log& log, const catchup_source& source, std::size_t records) {
+  co_await ship(log, source, warm_up, records);
+  const auto round = [&] { return ship(log, source, measured, records); };
+  co_return co_await test::fewest_allocations(round);
 }
 
 TEST_P(shipping, allocates_nothing_for_a_record_that_the_follower_acknowledges) {
@@ -153,36 +156,25 @@ TEST_P(shipping, allocates_nothing_for_a_batch_that_the_follower_acknowledges) {
   EXPECT_GE(received.batches, warm_up + measured);
 }
 
-// --- From segments --------------------------------------------------------------------------------------------------
+// --- From segments
 
 awaitable<void> fill_segments(append_log& log, std::size_t segments) {
   while (log.segment_count() <= segments) co_await append(log, 1000);
 }
 
-awaitable<std::size_t> counted_between(append_log& copy, const batch_counter& received, index_t first, index_t last,
-                                       std::size_t& batches) {
-  std::size_t before = 0;
-  while (copy.acked().index < last) {
-    if (before == 0 && copy.acked().index >= first) {
-      before = test::allocations();
-      batches = received.batches;
-    }
+awaitable<void> receive(append_log& copy, std::size_t records) {
+  for (const index_t last = copy.acked().index + records; copy.acked().index < last;) {
     (void)co_await copy.readable(copy.acked().index + 1, visibility::durable);
   }
-  batches = received.batches - batches;
-  co_return test::allocations() - before;
 }
 
 TEST_P(shipping_segments, allocates_nothing_within_a_sealed_segment) {
-  test::run(io, fill_segments(*log, 2));
-  const index_t begin = log->segment_of(log->segment_of(log->last().index) - 1);
-  ASSERT_EQ(log->segment_of(begin + 28'000), begin) << "the source, which is ahead, stays in it too";
+  constexpr std::size_t records = 5000;  // 150 batches and two syncs
+  test::run(io, fill_segments(*log, 3));
   connect();
-  std::size_t batches = 0;
-  const std::size_t allocated =
-      test::run_counting(io, counted_between(*copy, received, begin + 15'000, begin + 25'000, batches));
-  EXPECT_GE(batches, 300u);
-  EXPECT_EQ(allocated, 0u);
+  const auto round = [&] { return receive(*copy, records); };
+  EXPECT_EQ(test::run_counting(io, test::fewest_allocations(round)), 0u);
+  EXPECT_LT(copy->acked().index, log->segment_of(log->last().index));
 }
 
 }  // namespace

@@ -6,7 +6,7 @@
 #include <cerrno>
 #include <cstdlib>
 
-// glibc's own names for its allocator, meant for those who replace it.
+// glibc's own names for its allocator, provided for programs that replace malloc.
 extern "C" {
 void* __libc_malloc(std::size_t bytes);                           // NOLINT(bugprone-reserved-identifier)
 void* __libc_calloc(std::size_t count, std::size_t bytes);        // NOLINT(bugprone-reserved-identifier)

@@ -18,7 +18,7 @@ namespace {
 constexpr std::size_t warm_up = 200;
 constexpr std::size_t measured = 2000;
 
-TEST(allocation_counter, sees_what_is_allocated) {
+TEST(allocation_counter, counts_allocations) {
   const test::allocation_count count;
   const std::vector<int> one(100);
   EXPECT_EQ(count(), 1u);

@@ -9,8 +9,6 @@
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
 
-#include <algorithm>
-#include <limits>
 #include <memory>
 #include <string>
 #include <tuple>
@@ -20,11 +18,10 @@ namespace lockstep {
 namespace {
 
 constexpr std::size_t warm_up = 2000;
-constexpr std::size_t measured = 500;
-constexpr std::size_t repeats = 12;
-constexpr std::size_t in_all = warm_up + repeats * measured;
+constexpr std::size_t measured = 500;  // more records than between two syncs
+constexpr std::size_t in_all = warm_up + test::max_rounds * measured;
 
-/// Chunks, the hot tail and what may stay unsynced turn over many times while it warms up; the segment does not end.
+/// Chunks, the hot tail and the unsynced window are recycled many times during warm-up. The segment never fills.
 log_options steady(sync_policy policy, sync_on where) {
   log_options options;
   options.sync = policy;
@@ -57,18 +54,10 @@ awaitable<void> append_and_wait(append_log& log, std::size_t rounds, std::size_t
   }
 }
 
-/// In the best of some rounds, each longer than what is appended between two syncs. Asio keeps the memory of coroutine
-/// frames and may give a large piece to a small frame, so that once in thousands of records it allocates another; so
-/// does the look for the log's directory, once a second.
 awaitable<std::size_t> counted_appends(append_log& log, std::size_t batch) {
   co_await append_and_wait(log, warm_up, batch);
-  std::size_t best = std::numeric_limits<std::size_t>::max();
-  for (std::size_t i = 0; i < repeats && best != 0; ++i) {
-    const test::allocation_count allocated;
-    co_await append_and_wait(log, measured, batch);
-    best = std::min(best, allocated());
-  }
-  co_return best;
+  const auto round = [&] { return append_and_wait(log, measured, batch); };
+  co_return co_await test::fewest_allocations(round);
 }
 
 struct log_allocation : testing::TestWithParam<std::tuple<sync_policy, sync_on>> {
@@ -94,27 +83,29 @@ TEST_P(log_allocation, none_for_many_writers_that_share_their_syncs) {
   for (auto& each : others) ASSERT_TRUE(test::run_until(in.io, [&] { return each.done(); }));
 }
 
-awaitable<std::size_t> counted_reads(cursor at, index_t first_counted, index_t last) {
-  std::size_t before = 0;
-  while (at.next_index() <= last) {
-    if (before == 0 && at.next_index() >= first_counted) before = test::allocations();
-    const record_batch batch = co_await at.next(1000);
+awaitable<void> read_batches(cursor& at, std::size_t batches) {
+  for (std::size_t i = 0; i < batches; ++i) {
+    const record_batch batch = co_await at.next(300);  // two records
     for (const record& each : batch) EXPECT_EQ(each.payload.size(), payload.size());
   }
-  co_return test::allocations() - before;
+}
+
+awaitable<std::size_t> counted_reads(cursor at, std::size_t batches) {
+  const auto round = [&] { return read_batches(at, batches); };
+  co_return co_await test::fewest_allocations(round);
 }
 
 TEST(log_allocation_reading, none_for_a_cursor_that_reads_a_segment) {
   a_log in;
   constexpr index_t last = 20'000;  // far more than the hot tail
   test::run(in.io, append_and_wait(*in.log, last / 100, 100));
-  EXPECT_EQ(test::run_counting(in.io, counted_reads(cursor(*in.log, 1), 100, last - 1000)), 0u);
+  EXPECT_EQ(test::run_counting(in.io, counted_reads(cursor(*in.log, 1), measured)), 0u);
 }
 
 TEST(log_allocation_reading, none_for_a_cursor_that_reads_from_memory) {
   a_log in;
   test::run(in.io, append_and_wait(*in.log, 1, 100));
-  EXPECT_EQ(test::run_counting(in.io, counted_reads(cursor(*in.log, 1), 10, 100)), 0u);
+  EXPECT_EQ(test::run_counting(in.io, counted_reads(cursor(*in.log, 1), 4)), 0u);
 }
 
 awaitable<void> read_along(cursor at, index_t last) {
@@ -122,7 +113,7 @@ awaitable<void> read_along(cursor at, index_t last) {
 }
 
 TEST_P(log_allocation, none_for_a_cursor_that_waits_for_each_record) {
-  constexpr index_t last = in_all + 1;  // they still wait when the counting ends
+  constexpr index_t last = in_all + 1;  // so that the readers still wait when counting ends
   auto durable = test::start(in.io, read_along(cursor(*in.log, 1), last));
   auto staged = test::start(in.io, read_along(cursor(*in.log, 1, visibility::staged), last));
   EXPECT_EQ(test::run_counting(in.io, counted_appends(*in.log, 1)), 0u);
@@ -130,24 +121,22 @@ TEST_P(log_allocation, none_for_a_cursor_that_waits_for_each_record) {
   ASSERT_TRUE(test::run_until(in.io, [&] { return durable.done() && staged.done(); }));
 }
 
-awaitable<std::size_t> counted_copies(append_log& from, append_log& to, index_t last) {
-  append_log::read_place place;
-  std::size_t before = 0;
-  while (place.next <= last) {
-    if (before == 0 && place.next > last / 2) before = test::allocations();
+awaitable<void> copy_records(append_log& from, append_log::read_place& place, append_log& to, std::size_t records) {
+  for (const index_t end = place.next + records; place.next < end;) {
     const record_batch batch = from.read(place, 2000);
     bytes_view rest = batch.bytes();
     EXPECT_EQ(to.append_encoded(rest), log_codec::record_verdict::ok);
     co_await to.durable(batch.last());
   }
-  co_return test::allocations() - before;
 }
 
 TEST_P(log_allocation, none_for_encoded_records_from_another_log) {
-  constexpr index_t last = 10'000;
+  constexpr std::size_t records = 2500;
   a_log from;
-  test::run(from.io, append_and_wait(*from.log, last / 100, 100));
-  EXPECT_EQ(test::run_counting(in.io, counted_copies(*from.log, *in.log, last)), 0u);
+  test::run(from.io, append_and_wait(*from.log, (test::max_rounds + 1) * records / 100, 100));
+  append_log::read_place place;
+  const auto round = [&] { return copy_records(*from.log, place, *in.log, records); };
+  EXPECT_EQ(test::run_counting(in.io, test::fewest_allocations(round)), 0u);
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
-// What a Raft leader does at each ack allocates nothing.
+// A Raft leader handles an ack without allocating.
+#include "lockstep/quorum/majority.hpp"
 #include "lockstep/raft/progress.hpp"
-#include "lockstep/raft/quorum.hpp"
 
 #include "support/allocation_counter.hpp"
 
@@ -12,7 +12,7 @@
 namespace lockstep::raft {
 namespace {
 
-TEST(raft_allocation, none_for_what_seven_voters_have_committed) {
+TEST(raft_allocation, none_for_the_commit_index_of_seven_voters) {
   const joint both{{1, 2, 3, 4, 5, 6, 7}, {7, 8, 9, 10, 11, 12, 13}};
   const test::allocation_count allocated;
   const index_t committed = both.committed([](node_id id) { return std::optional<index_t>(id); });

@@ -1,4 +1,4 @@
-// What a Raft node writes beside its log allocates nothing, so that the size of a state does not count.
+// Writing votes and snapshot blocks allocates nothing, so allocations do not grow with the state.
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 

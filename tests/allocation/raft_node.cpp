@@ -1,5 +1,5 @@
-// Proposing allocates nothing of its own, in any of a group's nodes, once they have warmed up.
-#include "lockstep/core/task_group.hpp"
+// After warm-up, a proposal allocates nothing on any node of the group.
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/raft/node.hpp"
 
 #include "support/allocation_counter.hpp"
@@ -31,7 +31,7 @@ struct counter {
   awaitable<void> restore(snapshot_source&) { co_return; }
 };
 
-/// The disk does not decide how long a test takes, and no segment is rolled.
+/// Keeps the test's duration independent of the disk, and avoids rolling a segment.
 log_options quick_log() {
   log_options options;
   options.sync = sync_policy::interval;
@@ -95,7 +95,7 @@ awaitable<void> propose(node<counter>& leader, std::size_t commands, const std::
   }
 }
 
-// The clients are the same before and after, so that their own beginning does not count.
+// The same clients run before and after the count starts, so their startup is not counted.
 awaitable<void> propose_and_count(node<counter>& leader, const std::string& command, std::size_t& busy,
                                   std::size_t clients, std::size_t& before, std::size_t& after) {
   co_await propose(leader, warm_up, command);
@@ -117,8 +117,8 @@ awaitable<std::size_t> counted_proposals(node<counter>& leader, std::size_t clie
 
 TEST_P(raft_allocation_group, allocates_nothing_for_a_proposal) {
   ASSERT_TRUE(test::run_until(io, [&] { return nodes[0]->core().role() == role::leader; }));
-  // Three nodes on one thread seldom have the same coroutines at once: where Asio has kept no frame that is large
-  // enough, it gives one up and allocates. That is an event of the timing, not of a proposal nor of a batch of them.
+  // The mix of live coroutines varies with three nodes on one thread. If no cached frame is large enough, Asio frees
+  // one and allocates. That depends on timing, not on the number of proposals or batches.
   constexpr std::size_t proposals_for_one = 100;
   const std::size_t counted = test::run_counting(io, counted_proposals(*nodes[0], GetParam()));
   EXPECT_LT(counted, GetParam() * measured / proposals_for_one);

@@ -16,9 +16,9 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// --- Histories ------------------------------------------------------------------------------------------------------
+// --- histories
 
-// What one side knows: positions at [base, last]. Chains name histories: equal exactly when all before is equal.
+// One side's positions in [base, last]. Two chains are equal exactly when the histories up to them are.
 struct history {
   std::vector<position> at;  // by index, 0 included
   index_t base = 0;
@@ -48,7 +48,7 @@ subscribe_message subscription_of(const history& follower) {
   return result;
 }
 
-// Calls check(source, follower, common) for all histories of up to `most` records that part behind `common`.
+// Calls check(source, follower, common) for all histories of up to `most` records that diverge after `common`.
 template <class Check>
 void for_all_histories(index_t most, Check check) {
   for (index_t common = 0; common <= most; ++common) {
@@ -74,7 +74,7 @@ TEST(catchup_decide, accepts_exactly_positions_of_the_sources_history_whose_succ
   });
 }
 
-TEST(catchup_decide, followed_by_the_search_finds_the_last_position_that_both_keep_or_says_that_there_is_none) {
+TEST(catchup_decide, and_the_search_find_the_last_common_position_if_there_is_one) {
   for_all_histories(5, [](const history& source, const history& follower, index_t common) {
     const auto decided =
         decide(subscription_of(follower), source.at[source.base], source.at.back(), source.known(follower.last()));
@@ -99,10 +99,10 @@ TEST(catchup_decide, followed_by_the_search_finds_the_last_position_that_both_ke
     }
     EXPECT_EQ(found, expected);
     if (found) {
-      EXPECT_LT(*found, follower.last()) << "a divergence takes something away";
+      EXPECT_LT(*found, follower.last()) << "a divergence removes records";
       return;
     }
-    // A snapshot is required: either the follower only lies too far back, or a record of it is known to be foreign.
+    // A snapshot is required: the follower is too far behind, or one of its records is known to differ.
     if (differs_from == 0) {
       EXPECT_LT(follower.last(), source.base);
     } else {
@@ -116,14 +116,14 @@ TEST(catchup_decide, accepts_an_empty_follower_of_an_empty_source) {
   EXPECT_EQ(decide({}, {}, {}, position{}).answer, answer::accept);
 }
 
-TEST(catchup_decide, sends_an_empty_follower_of_a_compacted_source_to_the_snapshot_without_a_suspicion) {
+TEST(catchup_decide, sends_an_empty_follower_of_a_compacted_source_the_snapshot_without_a_divergence) {
   const position base{1, 10, 77};
   const auto decided = decide({}, base, {1, 20, 88}, std::nullopt);
   EXPECT_EQ(decided.answer, answer::snapshot_required);
   EXPECT_EQ(decided.differs_from, 0u);
 }
 
-TEST(catchup_decide, suspects_a_follower_that_begins_where_the_source_has_not_come_yet) {
+TEST(catchup_decide, reports_a_divergence_for_a_follower_that_begins_after_the_sources_end) {
   subscribe_message subscription;
   subscription.have = {1, 30, 5};
   subscription.base = 25;
@@ -143,7 +143,7 @@ TEST(catchup_decide, survives_the_largest_index) {
 TEST(divergence_search, finds_every_common_index_in_logarithmically_many_probes) {
   for (index_t lowest = 0; lowest <= 3; ++lowest) {
     for (index_t highest = lowest; highest <= lowest + 66; ++highest) {
-      // Agreement up to `common`; lowest - 1 stands for none.
+      // The histories agree up to `common`; lowest - 1 means nowhere.
       for (index_t common = lowest; common <= highest + 1; ++common) {
         const bool none = common == lowest;
         divergence_search search(lowest, highest);
@@ -175,15 +175,15 @@ TEST(divergence_search, of_an_interval_at_the_end_of_all_indexes_ends) {
   EXPECT_EQ(search.common(), end - 3);
 }
 
-// --- Lag ------------------------------------------------------------------------------------------------------------
+// --- lag
 
-TEST(lag_tracker, knows_of_no_lag_before_it_heard_anything) {
+TEST(lag_tracker, is_zero_before_the_first_heartbeat) {
   const lag_tracker lag;
   EXPECT_EQ(lag.records(), 0u);
   EXPECT_EQ(lag.behind_for(), 0ns);
 }
 
-TEST(lag_tracker, is_zero_while_an_idle_source_goes_on_beating) {
+TEST(lag_tracker, is_zero_while_an_idle_source_sends_heartbeats) {
   lag_tracker lag;
   lag.has(10);
   for (int i = 0; i < 100; ++i) {
@@ -222,7 +222,7 @@ TEST(lag_tracker, stays_constant_for_a_follower_that_runs_a_constant_time_behind
   }
 }
 
-TEST(lag_tracker, far_behind_a_busy_source_never_says_too_much_and_forgets_little) {
+TEST(lag_tracker, far_behind_a_busy_source_never_overestimates_and_stays_close) {
   lag_tracker lag;
   lag.heard(0, 0s);
   for (int second = 1; second <= 10'000; ++second) lag.heard(static_cast<index_t>(second), second * 1s);
@@ -247,7 +247,7 @@ TEST(lag_tracker, takes_a_clock_that_goes_back_as_standing_still) {
   EXPECT_EQ(lag.behind_for(), 3s);
 }
 
-TEST(lag_tracker, forgets_records_that_the_source_took_back) {
+TEST(lag_tracker, forgets_records_that_the_source_truncated) {
   lag_tracker lag;
   lag.heard(10, 1s);
   lag.heard(10, 5s);
@@ -261,7 +261,7 @@ TEST(lag_tracker, forgets_records_that_the_source_took_back) {
   EXPECT_EQ(lag.behind_for(), 2s);
 }
 
-TEST(lag_tracker, is_never_negative_whatever_it_hears) {
+TEST(lag_tracker, is_never_negative_for_any_heartbeats) {
   const std::uint64_t seed = 20240521;
   SCOPED_TRACE("seed " + std::to_string(seed));
   std::mt19937_64 random(seed);
@@ -284,7 +284,7 @@ TEST(lag_tracker, is_never_negative_whatever_it_hears) {
   }
 }
 
-// --- Messages -------------------------------------------------------------------------------------------------------
+// --- messages
 
 // Every truncation and every extension of an encoded message is refused; the message itself is read as it was.
 template <class Message, class Same>
@@ -328,7 +328,7 @@ TEST(catchup_messages, are_read_as_they_were_sent_and_at_no_other_length) {
   check_codec(failed_message{20, 21}, [](const auto& a, const auto& b) { return a.code == b.code && a.at == b.at; });
 }
 
-TEST(catchup_messages, lie_in_words_of_little_endian) {
+TEST(catchup_messages, are_little_endian_words) {
   const auto bytes = position_message{somewhere}.encode();
   EXPECT_EQ(bytes[0], std::byte{0x88});
   EXPECT_EQ(bytes[7], std::byte{0x11});
@@ -346,7 +346,7 @@ TEST(catchup_messages, that_no_correct_peer_sends_are_refused) {
   subscribe.mode = static_cast<mode>(2);
   EXPECT_FALSE(subscribe_message::decode(subscribe.encode()));
 
-  EXPECT_FALSE(snapshot_message::decode(snapshot_message{}.encode())) << "stands for nothing";
+  EXPECT_FALSE(snapshot_message::decode(snapshot_message{}.encode())) << "covers no record";
 
   heartbeat_message heartbeat;
   heartbeat.clock_ns = std::uint64_t{1} << 63;

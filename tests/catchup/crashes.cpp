@@ -1,5 +1,5 @@
-// Crashes of either side at each operation of its disk, with whatever a power loss may leave: reopened and connected
-// again the logs become equal, and what was acknowledged to the source was durable at the follower.
+// Either side crashes at each of its disk operations, with every outcome of a power loss. After a restart the logs
+// become equal, and the follower still has every record that it acknowledged.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -14,7 +14,7 @@
 namespace lockstep::test {
 namespace {
 
-// One process, on a log in segments so small that the few records of a test roll them.
+// One process. Its segments are so small that a few records fill one.
 log_options tiny_log() {
   log_options options = small_log();
   options.segment_bytes = 8 << 10;
@@ -29,14 +29,14 @@ void write(node& to, index_t upto, epoch_t epoch, const std::string& by) {
   to.append(1, epoch, by);
 }
 
-// What the source was told.
+// The follower's progress as the source saw it.
 struct story {
-  position acked;  // the last that it heard
+  position acked;  // the last acknowledgement received
 };
 
-// --- The follower crashes -------------------------------------------------------------------------------------------
+// --- the follower crashes
 
-// What the source holds and what the follower begins with.
+// The initial contents of both logs.
 struct plot {
   const char* name;
   void (*source)(world&, leader&);
@@ -61,7 +61,7 @@ void a_foreign_suffix(node& follower) {
 
 class catchup_crash_of_the_follower : public testing::TestWithParam<plot> {};
 
-TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_nothing_that_was_acknowledged_and_nothing_twice) {
+TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_no_acknowledged_record_and_duplicates_none) {
   const plot& of = GetParam();
   faulty_disk source_disk;
   faulty_disk before;
@@ -79,7 +79,7 @@ TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_nothing_that_was_ac
   };
 
   const auto live = [&](faulty_disk& disk) {
-    story told;
+    story events;
     faulty_disk there = source_disk.process_crash();
     world in;
     leader source(in, there, tiny_log());
@@ -89,21 +89,21 @@ TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_nothing_that_was_ac
       connection link(in, source, follower);
       (void)in.run_until([&] {
         const position acked = source.follower().acked;
-        // A follower that was cut back or took a snapshot presents what is durable then.
-        if (acked != position{}) told.acked = acked;
+        // After a truncation or a snapshot, the follower subscribes with its new durable position.
+        if (acked != position{}) events.acked = acked;
         return follower.has_all_of(source) || link.over();
       });
       (void)in.run_until([&] {
         const position acked = source.follower().acked;
-        if (acked != position{}) told.acked = acked;
+        if (acked != position{}) events.acked = acked;
         return acked == source.log().last() || link.over();
       });
     } catch (const std::system_error&) {  // the crash came while the log was being opened
     }
-    return told;
+    return events;
   };
 
-  const auto check = [&](faulty_disk& image, const story& told, const std::string& which) {
+  const auto check = [&](faulty_disk& image, const story& events, const std::string& which) {
     SCOPED_TRACE(which);
     if (testing::Test::HasFatalFailure()) return;
     world in;
@@ -112,15 +112,15 @@ TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_nothing_that_was_ac
     find_snapshot(source);
     replica follower(in, image, repairing(), tiny_log());
     // Only what the source holds can have been acknowledged since.
-    if (told.acked.index != 0 && source.log().position_at(told.acked.index) == told.acked) {
-      ASSERT_GE(follower.log().last().index, told.acked.index);
-      if (told.acked.index > follower.log().base().index) {
-        ASSERT_EQ(follower.at.at(told.acked.index), told.acked);
+    if (events.acked.index != 0 && source.log().position_at(events.acked.index) == events.acked) {
+      ASSERT_GE(follower.log().last().index, events.acked.index);
+      if (events.acked.index > follower.log().base().index) {
+        ASSERT_EQ(follower.at.at(events.acked.index), events.acked);
       }
     }
     ASSERT_TRUE(catch_up(in, source, follower));
     expect_equal(source, follower);
-    for (const auto& each : follower.told.divergences) {
+    for (const auto& each : follower.events.divergences) {
       if (!each.saved_to.empty()) {
         EXPECT_TRUE(image.exists(each.saved_to, view::durable));
       }
@@ -129,14 +129,14 @@ TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_nothing_that_was_ac
     follower.at.close();
   };
 
-  // for_each_crash() of a disk that holds something already.
+  // Like for_each_crash(), for a disk that is not empty.
   unsigned operations = 0;
   for (;; ++operations) {
     faulty_disk disk = before.power_loss({survives::everything, survives::everything, survives::everything, 0});
     disk.crash_at(operations);
-    const story told = live(disk);
+    const story events = live(disk);
     for_each_crash_image(disk, 6, [&](faulty_disk& image, const std::string& which) {
-      check(image, told, "crash at operation " + std::to_string(operations) + ", " + which + "\n" + disk.story());
+      check(image, events, "crash at operation " + std::to_string(operations) + ", " + which + "\n" + disk.story());
     });
     ASSERT_FALSE(HasFailure());
     if (!disk.crashed()) break;
@@ -151,48 +151,48 @@ INSTANTIATE_TEST_SUITE_P(of, catchup_crash_of_the_follower,
                                          plot{"diverged_and_compacted", compacted, a_foreign_suffix}),
                          [](const auto& each) { return std::string(each.param.name); });
 
-// --- The source crashes ---------------------------------------------------------------------------------------------
+// --- the source crashes
 
 struct source_story {
   faulty_disk follower_disk;
-  position acked_at_source;  // what the source's own program was promised
+  position acked_at_source;  // the last record that the source's own log acknowledged
 };
 
 TEST(catchup_crash_of_the_source, at_any_operation_leaves_no_follower_ahead_of_what_it_recovers) {
   const auto live = [](faulty_disk& disk) {
-    source_story told;
+    source_story events;
     world in;
     try {
       leader source(in, disk, tiny_log());
-      replica follower(in, told.follower_disk, {}, tiny_log());
+      replica follower(in, events.follower_disk, {}, tiny_log());
       connection link(in, source, follower);
       for (int i = 0; i < 10 && !disk.crashed(); ++i) {
         for (int n = 0; n < 4; ++n) source.at.append_one(1, "r" + filler);
         (void)in.run_until([&] {
-          told.acked_at_source = source.log().acked();
+          events.acked_at_source = source.log().acked();
           return follower.has_all_of(source) || link.over() || disk.crashed();
         });
         in.settle();
-        told.acked_at_source = source.log().acked();
+        events.acked_at_source = source.log().acked();
       }
     } catch (const std::system_error&) {
     }
-    return told;
+    return events;
   };
-  const auto check = [](faulty_disk& image, const source_story& told, const std::string& which) {
+  const auto check = [](faulty_disk& image, const source_story& events, const std::string& which) {
     SCOPED_TRACE(which);
     if (testing::Test::HasFatalFailure()) return;
     world in;
     leader source(in, image, tiny_log());
-    faulty_disk there = told.follower_disk.process_crash();
+    faulty_disk there = events.follower_disk.process_crash();
     replica follower(in, there, {}, tiny_log());
-    ASSERT_GE(source.log().last().index, told.acked_at_source.index);
+    ASSERT_GE(source.log().last().index, events.acked_at_source.index);
     const position theirs = follower.log().last();
     ASSERT_GE(source.log().last().index, theirs.index) << "the follower got what was not durable";
     ASSERT_EQ(source.at.at(theirs.index), theirs);
     source.at.append(3, 2, "after the crash");
     ASSERT_TRUE(catch_up(in, source, follower));
-    EXPECT_TRUE(follower.told.divergences.empty());
+    EXPECT_TRUE(follower.events.divergences.empty());
     expect_equal(source, follower);
     source.at.close();
     follower.at.close();
@@ -200,38 +200,38 @@ TEST(catchup_crash_of_the_source, at_any_operation_leaves_no_follower_ahead_of_w
   EXPECT_GT(for_each_crash(6, live, check), 25u);
 }
 
-TEST(catchup_crash_of_the_source, that_ships_what_is_not_durable_is_repaired_when_the_follower_may) {
+TEST(catchup_crash_of_the_source, that_ships_staged_records_is_repaired_if_the_follower_allows_it) {
   source_options staged;
   staged.ship = visibility::staged;
   unsigned repaired = 0;
   const auto live = [&](faulty_disk& disk) {
-    source_story told;
+    source_story events;
     world in;
     try {
       leader source(in, disk, tiny_log(), staged);
-      replica follower(in, told.follower_disk, {}, tiny_log());
+      replica follower(in, events.follower_disk, {}, tiny_log());
       connection link(in, source, follower);
       for (int i = 0; i < 10 && !disk.crashed(); ++i) {
         for (int n = 0; n < 4; ++n) source.at.append_one(1, "r" + filler);
         (void)in.run_until([&] { return follower.has_all_of(source) || link.over(); });
-        told.acked_at_source = source.log().acked();
+        events.acked_at_source = source.log().acked();
       }
     } catch (const std::system_error&) {
     }
-    return told;
+    return events;
   };
-  const auto check = [&](faulty_disk& image, const source_story& told, const std::string& which) {
+  const auto check = [&](faulty_disk& image, const source_story& events, const std::string& which) {
     SCOPED_TRACE(which);
     if (testing::Test::HasFatalFailure()) return;
     world in;
     leader source(in, image, tiny_log());
-    faulty_disk there = told.follower_disk.process_crash();
+    faulty_disk there = events.follower_disk.process_crash();
     replica follower(in, there, repairing(), tiny_log());
     const index_t theirs = follower.log().last().index;
     const index_t ours = source.log().last().index;
     source.at.append(3, 2, "after the crash");
     ASSERT_TRUE(catch_up(in, source, follower));
-    EXPECT_EQ(follower.told.divergences.size(), theirs > ours ? 1u : 0u);
+    EXPECT_EQ(follower.events.divergences.size(), theirs > ours ? 1u : 0u);
     repaired += theirs > ours ? 1 : 0;
     expect_equal(source, follower);
     source.at.close();

@@ -17,7 +17,7 @@
 namespace lockstep::test {
 namespace {
 
-// A source, a follower, and what they begin with.
+// A source and a follower with their initial logs.
 struct scene {
   explicit scene(const std::function<void(scene&)>& prepare, follower_options options = repairing())
       : source(in, source_disk), follower(in, follower_disk, options) {
@@ -28,7 +28,7 @@ struct scene {
     follower.at.close();
   }
 
-  // A connection that ends after so many bytes of one side. @return whether the follower has everything.
+  // Runs a connection that is cut after a number of bytes from one side. @return whether the follower caught up.
   bool connect(unsigned side, std::uint64_t cut_after, std::uint64_t chunk_seed) {
     wire_options wire;
     wire.cut_after[side] = cut_after;
@@ -62,7 +62,7 @@ void plain(scene& of) {
   of.follower.at.append(3, 1, "r");
 }
 
-// The follower has records of its own behind the fifth.
+// The follower's log diverges after the fifth record.
 void diverged(scene& of) {
   of.source.at.append(5, 1, "common");
   of.follower.at.append(5, 1, "common");
@@ -70,7 +70,7 @@ void diverged(scene& of) {
   of.follower.at.append(4, 2, "follower's");
 }
 
-// What the follower lacks is compacted.
+// The source has compacted the records that the follower needs.
 void compacted(scene& of) {
   for (int i = 0; i < 60; ++i) of.source.at.append_one(1, std::string(700, 'f'));
   of.source.at.append(6);
@@ -87,21 +87,21 @@ class catchup_cutting : public testing::TestWithParam<std::string> {
  protected:
   static void expect_everything_once(scene& of) {
     expect_equal(of.source, of.follower);
-    // Received in order, each once: the batches continue each other, except where the log was cut or reset.
+    // Each record arrives once and in order: the batches are consecutive, except after a truncation or reset.
     index_t next = 0;
-    for (const auto& [first, last] : of.follower.told.batches) {
+    for (const auto& [first, last] : of.follower.events.batches) {
       if (next != 0) {
         EXPECT_EQ(first, next);
       }
       next = last + 1;
     }
-    if (!of.follower.told.batches.empty()) {
+    if (!of.follower.events.batches.empty()) {
       EXPECT_EQ(next, of.source.log().last().index + 1);
     }
   }
 };
 
-TEST_P(catchup_cutting, after_each_byte_of_either_side_leaves_what_the_next_connection_completes) {
+TEST_P(catchup_cutting, after_each_byte_of_either_side_is_completed_by_the_next_connection) {
   for (const unsigned side : {0u, 1u}) {
     unsigned incomplete = 0;
     for (std::uint64_t cut = 0;; cut += stride) {
@@ -129,9 +129,9 @@ TEST_P(catchup_cutting, again_and_again_in_parts_of_random_size_gets_everything_
     std::mt19937_64 random(seed);
     scene of(scenes.at(GetParam()));
     bool all = false;
-    for (int life = 0; !all; ++life) {
-      ASSERT_LT(life, 500);
-      const std::uint64_t most = 150 + static_cast<std::uint64_t>(life) * 40;
+    for (int round = 0; !all; ++round) {
+      ASSERT_LT(round, 500);
+      const std::uint64_t most = 150 + static_cast<std::uint64_t>(round) * 40;
       all = of.connect(static_cast<unsigned>(random() % 2), random() % most, random() | 1);
       if (random() % 4 == 0) {
         of.source.at.append(1, 3);
@@ -143,7 +143,7 @@ TEST_P(catchup_cutting, again_and_again_in_parts_of_random_size_gets_everything_
   }
 }
 
-TEST_P(catchup_cutting, by_either_program_after_each_step_leaves_what_the_next_connection_completes) {
+TEST_P(catchup_cutting, by_either_program_after_each_step_is_completed_by_the_next_connection) {
   for (const unsigned side : {0u, 1u}) {
     bool cut = true;
     for (unsigned step = 0; cut; ++step) {
@@ -165,7 +165,7 @@ TEST_P(catchup_cutting, by_either_program_after_each_step_leaves_what_the_next_c
   }
 }
 
-TEST_P(catchup_cutting, by_cancellation_of_either_side_after_each_step_leaves_what_the_next_connection_completes) {
+TEST_P(catchup_cutting, by_cancellation_of_either_side_after_each_step_is_completed_by_the_next_connection) {
   for (const unsigned side : {0u, 1u}) {
     bool cut = true;
     // By the sixth handler both coroutines run.
@@ -194,7 +194,7 @@ TEST_P(catchup_cutting, by_cancellation_of_either_side_after_each_step_leaves_wh
 INSTANTIATE_TEST_SUITE_P(of, catchup_cutting, testing::Values("plain", "diverged", "compacted"),
                          [](const auto& of) { return of.param; });
 
-TEST(catchup_cutting_a_pull, after_each_byte_leaves_what_the_next_connection_completes) {
+TEST(catchup_cutting_a_pull, after_each_byte_is_completed_by_the_next_connection) {
   follower_options options = pulling(std::chrono::seconds(1));
   options.max_batch_bytes = 100;
   for (const unsigned side : {0u, 1u}) {
@@ -205,7 +205,7 @@ TEST(catchup_cutting_a_pull, after_each_byte_leaves_what_the_next_connection_com
         ASSERT_TRUE(of.connect(side, wire_options::forever, cut + 1));
       }
       expect_equal(of.source, of.follower);
-      EXPECT_EQ(of.follower.told.records, 9u);
+      EXPECT_EQ(of.follower.events.records, 9u);
       ASSERT_FALSE(testing::Test::HasFailure());
     }
   }

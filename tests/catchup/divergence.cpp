@@ -1,5 +1,4 @@
-// Divergence: where two histories part is found, told and repaired as the follower was asked to, and never papered
-// over.
+// A divergence is found, reported and, if the follower's options allow it, repaired. It is never hidden.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -31,6 +30,17 @@ class catchup_divergence : public testing::Test {
   }
 };
 
+// The records fill many segments, so that compaction can remove the point of divergence.
+void diverge_after_60_of_201(leader& source, replica& follower) {
+  const std::string filler(300, 'f');
+  for (index_t i = 1; i <= 200; ++i) {
+    source.at.append_one(i <= 60 ? 1 : 3, filler);
+    follower.at.append_one(i <= 60 ? 1 : 2, filler);
+  }
+  source.at.append(1, 3);
+  follower.at.append(1, 2);
+}
+
 TEST_F(catchup_divergence, stops_a_follower_that_may_not_repair_and_changes_nothing) {
   leader source(in, source_disk);
   replica follower(in, follower_disk);
@@ -41,12 +51,12 @@ TEST_F(catchup_divergence, stops_a_follower_that_may_not_repair_and_changes_noth
   ASSERT_TRUE(link.ends());
   EXPECT_EQ(link.following.error(), errc::diverged);
   EXPECT_EQ(link.serving.error(), std::error_code());
-  ASSERT_EQ(follower.told.divergences.size(), 1u);
-  const auto& told = follower.told.divergences[0];
-  EXPECT_EQ(told.common, source.at.at(10));
-  EXPECT_EQ(told.first_lost, 11u);
-  EXPECT_EQ(told.last_lost, 17u);
-  EXPECT_EQ(told.saved_to, "");
+  ASSERT_EQ(follower.events.divergences.size(), 1u);
+  const auto& events = follower.events.divergences[0];
+  EXPECT_EQ(events.common, source.at.at(10));
+  EXPECT_EQ(events.first_lost, 11u);
+  EXPECT_EQ(events.last_lost, 17u);
+  EXPECT_EQ(events.saved_to, "");
   EXPECT_EQ(follower.at.records(), before);
   EXPECT_EQ(follower_disk.files(), files);
 }
@@ -54,8 +64,8 @@ TEST_F(catchup_divergence, stops_a_follower_that_may_not_repair_and_changes_noth
 TEST_F(catchup_divergence, from_a_source_that_shares_nothing_stops_a_follower_that_wants_that) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, repairing());
-  follower.told.when_nothing_is_common = repair::stop;
-  part(source, follower, 0, 1, 17);  // an empty leader has written that it leads, and nothing else
+  follower.events.when_nothing_is_common = repair::stop;
+  part(source, follower, 0, 1, 17);  // a new leader with an empty log has written only its first record
   const auto before = follower.at.records();
   const auto files = follower_disk.files();
   {
@@ -63,23 +73,23 @@ TEST_F(catchup_divergence, from_a_source_that_shares_nothing_stops_a_follower_th
     ASSERT_TRUE(link.ends());
     EXPECT_EQ(link.following.error(), errc::diverged);
   }
-  EXPECT_EQ(follower.told.unrelated, (std::vector<std::array<index_t, 3>>{{1, 17, 0}}));
+  EXPECT_EQ(follower.events.unrelated, (std::vector<std::array<index_t, 3>>{{1, 17, 0}}));
   EXPECT_EQ(follower.at.records(), before);
   EXPECT_EQ(follower_disk.files(), files);
 
-  follower.told.when_nothing_is_common = repair::save_and_truncate;
+  follower.events.when_nothing_is_common = repair::save_and_truncate;
   ASSERT_TRUE(catch_up(in, source, follower));
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_divergence, that_is_merely_late_is_repaired_without_that_question) {
+TEST_F(catchup_divergence, after_a_common_prefix_is_repaired_without_calling_nothing_common) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, repairing());
-  follower.told.when_nothing_is_common = repair::stop;
+  follower.events.when_nothing_is_common = repair::stop;
   part(source, follower, 1, 20, 17);
   ASSERT_TRUE(catch_up(in, source, follower));
   expect_equal(source, follower);
-  EXPECT_TRUE(follower.told.unrelated.empty());
+  EXPECT_TRUE(follower.events.unrelated.empty());
 }
 
 TEST_F(catchup_divergence, is_repaired_for_every_common_length_and_every_pair_of_lengths) {
@@ -93,14 +103,14 @@ TEST_F(catchup_divergence, is_repaired_for_every_common_length_and_every_pair_of
         leader source(in, here);
         replica follower(in, there, repairing());
         part(source, follower, common, source_last, follower_last);
-        // A source without records of its own would be of an older life than the follower's own records.
+        // A source without records of its own would have an older epoch than the follower.
         const bool older = source_last == common && follower_last > common;
         ASSERT_EQ(catch_up(in, source, follower), !older);
         if (older) {
           EXPECT_EQ(follower.log().last().index, follower_last);
         } else {
           expect_equal(source, follower);
-          EXPECT_EQ(follower.told.divergences.size(), follower_last > common ? 1u : 0u);
+          EXPECT_EQ(follower.events.divergences.size(), follower_last > common ? 1u : 0u);
         }
         source.at.close();
         follower.at.close();
@@ -116,8 +126,8 @@ TEST_F(catchup_divergence, saves_the_lost_records_as_a_segment_that_opens_as_a_l
   const auto lost = follower.at.records();
   const position last_lost = follower.log().last();
   ASSERT_TRUE(catch_up(in, source, follower));
-  ASSERT_EQ(follower.told.divergences.size(), 1u);
-  const std::string saved = follower.told.divergences[0].saved_to;
+  ASSERT_EQ(follower.events.divergences.size(), 1u);
+  const std::string saved = follower.events.divergences[0].saved_to;
   const auto bytes = follower_disk.bytes(saved, view::durable);
   ASSERT_TRUE(bytes.has_value()) << saved << " must be durable";
 
@@ -136,7 +146,7 @@ TEST_F(catchup_divergence, leaves_saved_records_alone_when_the_follower_reopens_
     replica follower(in, follower_disk, repairing());
     part(source, follower, 10, 20, 17);
     ASSERT_TRUE(catch_up(in, source, follower));
-    saved = follower.told.divergences.at(0).saved_to;
+    saved = follower.events.divergences.at(0).saved_to;
     follower.at.close();
   }
   replica follower(in, follower_disk);
@@ -145,14 +155,14 @@ TEST_F(catchup_divergence, leaves_saved_records_alone_when_the_follower_reopens_
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_divergence, of_a_follower_that_is_ahead_takes_what_the_source_does_not_have) {
+TEST_F(catchup_divergence, of_a_follower_that_is_ahead_removes_the_records_that_the_source_lacks) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, repairing());
   part(source, follower, 10, 10, 10);
   follower.at.append(5, 1, "never confirmed");
   connection link(in, source, follower);
   ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
-  EXPECT_EQ(follower.told.divergences.at(0).common.index, 10u);
+  EXPECT_EQ(follower.events.divergences.at(0).common.index, 10u);
   expect_equal(source, follower);
   source.at.append(5);
   ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source); }));
@@ -170,46 +180,43 @@ TEST_F(catchup_divergence, of_a_pulling_follower_is_repaired_too) {
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_divergence, in_segments_that_only_the_disk_holds_is_found) {
-  log_options cold = cold_log();
-  leader source(in, source_disk, cold);
-  replica follower(in, follower_disk, repairing(), cold);
+// Fills several segments on both sides. The histories differ after `common`.
+void part_over_segments(leader& source, replica& follower, index_t common, index_t last) {
   const std::string filler(300, 'f');
-  for (index_t i = 1; i <= 400; ++i) {
-    source.at.append_one(i <= 123 ? 1 : 3, filler);
-    follower.at.append_one(i <= 123 ? 1 : 2, filler);
+  for (index_t i = 1; i <= last; ++i) {
+    source.at.append_one(i <= common ? 1 : 3, filler);
+    follower.at.append_one(i <= common ? 1 : 2, filler);
   }
   source.at.append(1, 3);
   follower.at.append(1, 2);
+}
+
+TEST_F(catchup_divergence, in_segments_that_only_the_disk_holds_is_found) {
+  leader source(in, source_disk, cold_log());
+  replica follower(in, follower_disk, repairing(), cold_log());
+  part_over_segments(source, follower, 123, 400);
   ASSERT_GT(source.log().segment_count(), 5u);
   ASSERT_TRUE(catch_up(in, source, follower));
-  EXPECT_EQ(follower.told.divergences.at(0).common.index, 123u);
+  EXPECT_EQ(follower.events.divergences.at(0).common.index, 123u);
   expect_equal(source, follower);
 }
 
 TEST_F(catchup_divergence, with_bases_on_both_sides_is_found_between_them) {
-  log_options cold = cold_log();
-  leader source(in, source_disk, cold);
-  replica follower(in, follower_disk, repairing(), cold);
-  const std::string filler(300, 'f');
-  for (index_t i = 1; i <= 600; ++i) {
-    source.at.append_one(i <= 323 ? 1 : 3, filler);
-    follower.at.append_one(i <= 323 ? 1 : 2, filler);
-  }
-  source.at.append(1, 3);
-  follower.at.append(1, 2);
+  leader source(in, source_disk, cold_log());
+  replica follower(in, follower_disk, repairing(), cold_log());
+  part_over_segments(source, follower, 323, 600);
   in.run(source.log().compact_prefix(150));
   in.run(follower.log().compact_prefix(300));
   ASSERT_GT(source.log().base().index, 0u);
   ASSERT_GT(follower.log().base().index, source.log().base().index);
   ASSERT_TRUE(catch_up(in, source, follower));
-  EXPECT_EQ(follower.told.divergences.at(0).common.index, 323u);
+  EXPECT_EQ(follower.events.divergences.at(0).common.index, 323u);
   expect_equal(source, follower);
 }
 
-// --- Sources that must not be believed ------------------------------------------------------------------------------
+// --- stale and unrelated sources
 
-TEST_F(catchup_divergence, with_a_source_of_an_older_life_never_cuts_a_follower_back) {
+TEST_F(catchup_divergence, with_a_stale_source_never_truncates_a_follower) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, repairing());
   source.at.append(10, 1, "common");
@@ -221,10 +228,10 @@ TEST_F(catchup_divergence, with_a_source_of_an_older_life_never_cuts_a_follower_
   ASSERT_TRUE(link.ends());
   EXPECT_EQ(link.following.error(), errc::stale_epoch);
   EXPECT_EQ(follower.at.records(), before);
-  EXPECT_TRUE(follower.told.divergences.empty());
+  EXPECT_TRUE(follower.events.divergences.empty());
 }
 
-TEST_F(catchup_divergence, behind_what_a_compacted_follower_keeps_begins_from_nothing_at_a_source_that_keeps_all) {
+TEST_F(catchup_divergence, before_the_followers_base_restarts_it_empty_if_the_source_has_all_records) {
   for (const bool stops : {true, false}) {
     faulty_disk here;
     faulty_disk there;
@@ -247,19 +254,19 @@ TEST_F(catchup_divergence, behind_what_a_compacted_follower_keeps_begins_from_no
       EXPECT_EQ(follower.log().base(), position{});
       expect_equal(source, follower);
     }
-    ASSERT_EQ(follower.told.divergences.size(), 1u);
-    EXPECT_EQ(follower.told.divergences[0].common, position{});
-    EXPECT_EQ(follower.told.divergences[0].first_lost, base.index + 1);
-    EXPECT_EQ(follower.told.divergences[0].last_lost, 201u);
-    EXPECT_EQ(follower.told.divergences[0].saved_to.empty(), stops);
-    EXPECT_EQ(follower.told.snapshots_begun, 0u);
+    ASSERT_EQ(follower.events.divergences.size(), 1u);
+    EXPECT_EQ(follower.events.divergences[0].common, position{});
+    EXPECT_EQ(follower.events.divergences[0].first_lost, base.index + 1);
+    EXPECT_EQ(follower.events.divergences[0].last_lost, 201u);
+    EXPECT_EQ(follower.events.divergences[0].saved_to.empty(), stops);
+    EXPECT_EQ(follower.events.snapshots_begun, 0u);
     link.end();
     source.at.close();
     follower.at.close();
   }
 }
 
-TEST_F(catchup_divergence, with_a_compacted_source_of_an_older_life_is_not_overwritten_by_its_snapshot) {
+TEST_F(catchup_divergence, with_a_stale_compacted_source_is_not_overwritten_by_its_snapshot) {
   leader source(in, source_disk, cold_log());
   replica follower(in, follower_disk, repairing());
   for (int i = 0; i < 200; ++i) source.at.append_one(2, std::string(300, 'f'));
@@ -272,10 +279,10 @@ TEST_F(catchup_divergence, with_a_compacted_source_of_an_older_life_is_not_overw
   ASSERT_TRUE(link.ends());
   EXPECT_EQ(link.following.error(), errc::stale_epoch);
   EXPECT_EQ(follower.log().last().index, 10u);
-  EXPECT_EQ(follower.told.snapshots_begun, 0u);
+  EXPECT_EQ(follower.events.snapshots_begun, 0u);
 }
 
-TEST_F(catchup_divergence, of_two_followers_is_each_ones_own) {
+TEST_F(catchup_divergence, of_one_follower_does_not_affect_another) {
   faulty_disk third_disk;
   leader source(in, source_disk);
   replica follower(in, follower_disk, repairing());
@@ -285,16 +292,15 @@ TEST_F(catchup_divergence, of_two_followers_is_each_ones_own) {
   connection link(in, source, follower);
   connection other_link(in, source, other);
   ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) && other.has_all_of(source); }));
-  EXPECT_EQ(follower.told.divergences.size(), 1u);
-  EXPECT_TRUE(other.told.divergences.empty());
+  EXPECT_EQ(follower.events.divergences.size(), 1u);
+  EXPECT_TRUE(other.events.divergences.empty());
   expect_equal(source, follower);
   expect_equal(source, other);
 }
 
-// --- Changes while the search goes on --------------------------------------------------------------------------------
+// --- changes during the search
 
-TEST_F(catchup_divergence,
-       that_compaction_passes_by_during_the_search_ends_in_a_snapshot_or_a_repair_never_in_an_error) {
+TEST_F(catchup_divergence, that_is_compacted_during_the_search_ends_in_a_snapshot_or_a_repair) {
   bool interfered = true;
   unsigned snapshots = 0;
   unsigned repairs = 0;
@@ -304,13 +310,7 @@ TEST_F(catchup_divergence,
     faulty_disk there;
     leader source(in, here, cold_log());
     replica follower(in, there, repairing(), cold_log());
-    const std::string filler(300, 'f');
-    for (index_t i = 1; i <= 200; ++i) {
-      source.at.append_one(i <= 60 ? 1 : 3, filler);
-      follower.at.append_one(i <= 60 ? 1 : 2, filler);
-    }
-    source.at.append(1, 3);
-    follower.at.append(1, 2);
+    diverge_after_60_of_201(source, follower);
     source.snapshots.upto = source.at.at(190);
     unsigned handlers = 0;
     {
@@ -320,16 +320,16 @@ TEST_F(catchup_divergence,
       in.run(source.log().compact_prefix(180));
       ASSERT_GT(source.log().base().index, 100u);
       ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
-      // A segment whose file is just being removed can't be read: the follower comes back.
+      // A segment cannot be read while its file is removed. The follower then reconnects.
       if (link.over()) {
         ASSERT_EQ(link.serving.error(), std::errc::no_such_file_or_directory);
       }
     }
     ASSERT_TRUE(follower.has_all_of(source) || catch_up(in, source, follower));
     expect_equal(source, follower);
-    snapshots += follower.told.snapshots.empty() ? 0 : 1;
-    repairs += follower.told.snapshots.empty() && !follower.told.divergences.empty() ? 1 : 0;
-    EXPECT_EQ(follower.told.divergences.size(), 1u) << "told once";
+    snapshots += follower.events.snapshots.empty() ? 0 : 1;
+    repairs += follower.events.snapshots.empty() && !follower.events.divergences.empty() ? 1 : 0;
+    EXPECT_EQ(follower.events.divergences.size(), 1u) << "reported once";
     source.at.close();
     follower.at.close();
   }
@@ -337,32 +337,26 @@ TEST_F(catchup_divergence,
   EXPECT_GT(repairs, 0u);
 }
 
-TEST_F(catchup_divergence, of_a_follower_that_compacts_during_the_search_is_searched_in_what_it_keeps_then) {
+TEST_F(catchup_divergence, of_a_follower_that_compacts_during_the_search_is_searched_in_the_remaining_records) {
   bool interfered = true;
   unsigned cut = 0;
-  unsigned begun_anew = 0;
+  unsigned resets = 0;
   for (unsigned step = 0; interfered; ++step) {
     SCOPED_TRACE("compacted after " + std::to_string(step) + " handlers");
     faulty_disk here;
     faulty_disk there;
     leader source(in, here, cold_log());
     replica follower(in, there, repairing(), cold_log());
-    const std::string filler(300, 'f');
-    for (index_t i = 1; i <= 200; ++i) {
-      source.at.append_one(i <= 60 ? 1 : 3, filler);
-      follower.at.append_one(i <= 60 ? 1 : 2, filler);
-    }
-    source.at.append(1, 3);
-    follower.at.append(1, 2);
+    diverge_after_60_of_201(source, follower);
     unsigned handlers = 0;
     {
       connection link(in, source, follower);
-      ASSERT_TRUE(in.run_until([&] { return handlers++ == step || !follower.told.divergences.empty(); }));
-      interfered = follower.told.divergences.empty();
+      ASSERT_TRUE(in.run_until([&] { return handlers++ == step || !follower.events.divergences.empty(); }));
+      interfered = follower.events.divergences.empty();
       if (interfered) in.run(follower.log().compact_prefix(180));
       ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
-      // While the records are saved, compaction may pass by what they are cut back to: the follower comes back. And a
-      // segment whose file is just being removed can't be read.
+      // Compaction may remove the common position while the records are saved, and a segment cannot be read while its
+      // file is removed. The follower then reconnects.
       if (link.over()) {
         const std::error_code ec = link.following.error();
         ASSERT_TRUE(ec == errc::compacted || ec == std::errc::no_such_file_or_directory) << ec.message();
@@ -370,15 +364,15 @@ TEST_F(catchup_divergence, of_a_follower_that_compacts_during_the_search_is_sear
     }
     ASSERT_TRUE(follower.has_all_of(source) || catch_up(in, source, follower));
     expect_equal(source, follower);
-    (follower.told.divergences.front().common.index == 60 ? cut : begun_anew) += 1;
+    (follower.events.divergences.front().common.index == 60 ? cut : resets) += 1;
     source.at.close();
     follower.at.close();
   }
   EXPECT_GT(cut, 0u);
-  EXPECT_GT(begun_anew, 10u);
+  EXPECT_GT(resets, 10u);
 }
 
-TEST_F(catchup_divergence, is_found_again_when_the_source_takes_records_back_during_the_search) {
+TEST_F(catchup_divergence, is_found_again_when_the_source_truncates_during_the_search) {
   bool interfered = true;
   for (unsigned step = 0; interfered; ++step) {
     SCOPED_TRACE("cut back after " + std::to_string(step) + " handlers");

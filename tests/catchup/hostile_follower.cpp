@@ -1,4 +1,4 @@
-// A source whose peer says what no follower says: it ends that session by a clear error and changes nothing.
+// A follower violates the protocol. The source ends that session with a clear error and changes nothing.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -64,14 +64,14 @@ class catchup_hostile_follower : public testing::Test {
     return result;
   }
 
-  // Brings a session to where the source ships.
+  // Advances a session until the source ships records.
   static void subscribe(session& with, const position& have, catchup::mode mode = catchup::mode::push) {
-    with.peer.say(message::subscribe, subscription(have, mode));
-    EXPECT_EQ(with.peer.hear<catchup::position_message>(message::accepted).position, have);
-    (void)with.peer.hear(message::heartbeat);
+    with.peer.send(message::subscribe, subscription(have, mode));
+    EXPECT_EQ(with.peer.receive<catchup::position_message>(message::accepted).position, have);
+    (void)with.peer.receive(message::heartbeat);
   }
 
-  // The source serves an honest follower, and its log is what it was.
+  // Checks that the source still serves a correct follower, and that its log is unchanged.
   void expect_unharmed() {
     faulty_disk honest_disk;
     replica honest(in, honest_disk);
@@ -81,15 +81,15 @@ class catchup_hostile_follower : public testing::Test {
   }
 };
 
-TEST_F(catchup_hostile_follower, that_says_anything_before_subscribing_is_refused) {
+TEST_F(catchup_hostile_follower, that_sends_anything_before_subscribing_is_refused) {
   source.at.append(5);
   for (unsigned kind = 1; kind < 256; ++kind) {
     if (kind == static_cast<unsigned>(message::subscribe)) continue;
     SCOPED_TRACE(kind);
     const auto met = meet();
-    met->peer.say(static_cast<message>(kind), catchup::position_message{});
+    met->peer.send(static_cast<message>(kind), catchup::position_message{});
     EXPECT_EQ(met->end(), errc::malformed);
-    (void)met->peer.hear(message::failed);
+    (void)met->peer.receive(message::failed);
   }
   expect_unharmed();
 }
@@ -102,7 +102,7 @@ TEST_F(catchup_hostile_follower, whose_subscription_is_cut_or_padded_is_refused)
   for (std::size_t length = 0; length <= bytes.size(); ++length) {
     if (length == whole.size()) continue;
     const auto met = meet();
-    met->peer.say_bytes(message::subscribe, bytes_view(bytes).first(length));
+    met->peer.send_bytes(message::subscribe, bytes_view(bytes).first(length));
     EXPECT_EQ(met->end(), errc::malformed);
   }
 }
@@ -111,11 +111,11 @@ TEST_F(catchup_hostile_follower, that_subscribes_while_it_is_served_is_refused) 
   source.at.append(5);
   const auto met = meet();
   subscribe(*met, {});
-  met->peer.say(message::subscribe, subscription({}));
+  met->peer.send(message::subscribe, subscription({}));
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
-TEST_F(catchup_hostile_follower, that_subscribes_twice_in_one_breath_is_refused) {
+TEST_F(catchup_hostile_follower, that_subscribes_twice_at_once_is_refused) {
   source.at.append(5);
   const auto met = meet();
   const auto bytes = subscription({}).encode();
@@ -124,15 +124,15 @@ TEST_F(catchup_hostile_follower, that_subscribes_twice_in_one_breath_is_refused)
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
-// It may have compacted what it was asked for. What it replies to the question before is nothing any more.
-TEST_F(catchup_hostile_follower, that_subscribes_anew_during_a_search_is_answered_anew) {
+// The follower may have compacted the probed record. A reply to the earlier probe is then invalid.
+TEST_F(catchup_hostile_follower, that_subscribes_again_during_a_search_gets_a_new_answer) {
   source.at.append(5, 2);
   const auto met = meet();
-  met->peer.say(message::subscribe, subscription({1, 5, 99}));
-  (void)met->peer.hear(message::probe);
-  met->peer.say(message::subscribe, subscription({}));
-  (void)met->peer.hear(message::accepted);
-  met->peer.say(message::probe_reply, catchup::position_message{{2, 3, 99}});
+  met->peer.send(message::subscribe, subscription({1, 5, 99}));
+  (void)met->peer.receive(message::probe);
+  met->peer.send(message::subscribe, subscription({}));
+  (void)met->peer.receive(message::accepted);
+  met->peer.send(message::probe_reply, catchup::position_message{{2, 3, 99}});
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
@@ -144,9 +144,9 @@ TEST_F(catchup_hostile_follower, that_subscribes_during_a_snapshot_is_refused) {
   source.snapshots.upto = last;
   source.snapshots.bytes = std::string(8'000'000, 's');
   const auto met = meet();
-  met->peer.say(message::subscribe, subscription({}));
-  (void)met->peer.hear(message::snapshot);
-  met->peer.say(message::subscribe, subscription({}));
+  met->peer.send(message::subscribe, subscription({}));
+  (void)met->peer.receive(message::snapshot);
+  met->peer.send(message::subscribe, subscription({}));
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
@@ -154,19 +154,19 @@ TEST_F(catchup_hostile_follower, that_answers_another_probe_than_it_was_asked_is
   source.at.append(50, 2);
   for (const index_t wrong : {index_t{0}, index_t{1}, index_t{49}, std::numeric_limits<index_t>::max()}) {
     const auto met = meet();
-    met->peer.say(message::subscribe, subscription({1, 50, 99}));
-    const auto asked = met->peer.hear<catchup::probe_message>(message::probe).index;
+    met->peer.send(message::subscribe, subscription({1, 50, 99}));
+    const auto asked = met->peer.receive<catchup::probe_message>(message::probe).index;
     ASSERT_NE(asked, wrong);
-    met->peer.say(message::probe_reply, catchup::position_message{{1, wrong, 5}});
+    met->peer.send(message::probe_reply, catchup::position_message{{1, wrong, 5}});
     EXPECT_EQ(met->end(), errc::malformed);
   }
 }
 
-TEST_F(catchup_hostile_follower, that_answers_probes_which_nobody_asked_is_refused) {
+TEST_F(catchup_hostile_follower, that_replies_without_a_probe_is_refused) {
   source.at.append(5);
   const auto met = meet();
   subscribe(*met, {});
-  met->peer.say(message::probe_reply, catchup::position_message{source.at.at(3)});
+  met->peer.send(message::probe_reply, catchup::position_message{source.at.at(3)});
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
@@ -184,18 +184,18 @@ TEST_F(catchup_hostile_follower, that_acknowledges_what_it_cannot_have_is_refuse
     SCOPED_TRACE(lie.index);
     const auto met = meet();
     subscribe(*met, source.at.at(3));
-    (void)met->peer.hear(message::records);
-    met->peer.say(message::ack, catchup::position_message{lie});
+    (void)met->peer.receive(message::records);
+    met->peer.send(message::ack, catchup::position_message{lie});
     EXPECT_EQ(met->end(), errc::malformed);
   }
   const auto met = meet();
   subscribe(*met, source.at.at(3));
-  (void)met->peer.hear(message::records);
-  met->peer.say(message::ack, catchup::position_message{source.at.at(4)});
+  (void)met->peer.receive(message::records);
+  met->peer.send(message::ack, catchup::position_message{source.at.at(4)});
   EXPECT_EQ(source.follower().acked, source.at.at(4));
-  met->peer.say(message::ack, catchup::position_message{last});
+  met->peer.send(message::ack, catchup::position_message{last});
   EXPECT_EQ(source.follower().acked, last);
-  met->peer.say(message::ack, catchup::position_message{source.at.at(4)});
+  met->peer.send(message::ack, catchup::position_message{source.at.at(4)});
   EXPECT_EQ(met->end(), errc::malformed) << "durable records do not vanish";
 }
 
@@ -204,13 +204,13 @@ TEST_F(catchup_hostile_follower, that_fetches_in_push_mode_or_twice_is_refused) 
   {
     const auto met = meet();
     subscribe(*met, {});
-    met->peer.say(message::fetch, catchup::fetch_message{100, 0});
+    met->peer.send(message::fetch, catchup::fetch_message{100, 0});
     EXPECT_EQ(met->end(), errc::malformed);
   }
   const auto met = meet();
   subscribe(*met, source.log().last(), catchup::mode::pull);
-  met->peer.say(message::fetch, catchup::fetch_message{100, 1'000'000'000});
-  met->peer.say(message::fetch, catchup::fetch_message{100, 1'000'000'000});
+  met->peer.send(message::fetch, catchup::fetch_message{100, 1'000'000'000});
+  met->peer.send(message::fetch, catchup::fetch_message{100, 1'000'000'000});
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
@@ -229,32 +229,32 @@ TEST_F(catchup_hostile_follower, whose_fetch_asks_for_no_bytes_and_endless_waiti
   subscribe(*met, {}, catchup::mode::pull);
   const std::uint64_t endless = std::numeric_limits<std::uint64_t>::max();
   for (const index_t each : {1u, 2u}) {
-    met->peer.say(message::fetch, catchup::fetch_message{0, endless});
-    const auto bytes = met->peer.hear(message::records);
+    met->peer.send(message::fetch, catchup::fetch_message{0, endless});
+    const auto bytes = met->peer.receive(message::records);
     record_header header = log_codec::decode_header(bytes.data()).value();
     EXPECT_EQ(header.index, each);
     EXPECT_EQ(header.total_bytes(), bytes.size());
   }
-  met->peer.say(message::fetch, catchup::fetch_message{endless, endless});
+  met->peer.send(message::fetch, catchup::fetch_message{endless, endless});
   const time_point asked = in.clock.now();
-  EXPECT_EQ(met->peer.hear<catchup::heartbeat_message>(message::heartbeat).last, source.log().last());
+  EXPECT_EQ(met->peer.receive<catchup::heartbeat_message>(message::heartbeat).last, source.log().last());
   EXPECT_EQ(in.clock.now() - asked, 1h);
 }
 
-TEST_F(catchup_hostile_follower, that_takes_no_frames_at_all_is_told_so) {
+TEST_F(catchup_hostile_follower, that_accepts_no_frames_at_all_receives_an_error) {
   source.at.append(2);
   const auto met = meet();
   auto nothing = subscription({});
   nothing.max_frame_bytes = 0;
-  met->peer.say(message::subscribe, nothing);
+  met->peer.send(message::subscribe, nothing);
   EXPECT_EQ(met->end(), errc::frame_too_large);
 }
 
-TEST_F(catchup_hostile_follower, that_reads_nothing_holds_no_other_follower_and_ends_with_its_channel) {
+TEST_F(catchup_hostile_follower, that_reads_nothing_blocks_no_other_follower_and_ends_with_its_channel) {
   for (int i = 0; i < 1000; ++i) source.at.append_one(1, std::string(1000, 'f'));
   source.at.append(1);
   const auto met = meet();
-  met->peer.say(message::subscribe, subscription({}));
+  met->peer.send(message::subscribe, subscription({}));
   in.run_for(1min);
   EXPECT_FALSE(met->serving.done());
   expect_unharmed();
@@ -264,7 +264,7 @@ TEST_F(catchup_hostile_follower, that_reads_nothing_holds_no_other_follower_and_
   EXPECT_TRUE(source.source.followers().empty());
 }
 
-TEST_F(catchup_hostile_follower, of_every_seed_harms_nobody) {
+TEST_F(catchup_hostile_follower, that_sends_random_messages_does_no_harm) {
   for (int i = 0; i < 100; ++i) source.at.append_one(2, std::string(400, 'f'));
   source.at.append(10, 3);
   in.run(source.log().compact_prefix(60));
@@ -314,7 +314,7 @@ TEST_F(catchup_hostile_follower, of_every_seed_harms_nobody) {
       }
     }
     const std::error_code ec = met->end();
-    if (ec == errc::timed_out) continue;  // nothing that it said was wrong
+    if (ec == errc::timed_out) continue;  // all its messages were valid
     ++ended;
     EXPECT_TRUE(ec == errc::malformed || ec == errc::snapshot_required) << ec.message();
   }

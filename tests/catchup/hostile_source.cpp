@@ -1,8 +1,8 @@
-// A follower whose peer says what no source says: it ends by a clear error, and its log is never wrong.
+// A source violates the protocol. The follower ends with a clear error, and its log is never wrong.
 
 #include "lockstep/catchup/follower.hpp"
 
-#include "world.hpp"
+#include "hostile_source.hpp"
 
 #include <gtest/gtest.h>
 
@@ -19,113 +19,10 @@ namespace lockstep::test {
 namespace {
 
 using namespace std::chrono_literals;
-using catchup::message;
 
-class catchup_hostile_source : public testing::Test {
- protected:
-  world in;
-  faulty_disk disk;
-  faulty_disk honest_disk;
-  node honest{in, honest_disk};  // a log to take records from
-  std::unique_ptr<replica> follower;
+// --- valid messages at the wrong time
 
-  // A follower with 5 records, the first of the honest log's.
-  void make_follower(follower_options options = {}) {
-    if (follower) {
-      (void)error_of([&] { follower->at.close(); });
-      follower.reset();
-    }
-    disk = faulty_disk();
-    follower = std::make_unique<replica>(in, disk, options);
-    if (honest.log->last().index == 0) honest.append(20, 1, "common");
-    follower->at.append(5, 1, "common");
-    ASSERT_EQ(follower->log().last(), honest.at(5));
-  }
-
-  struct session {
-    session(world& of, replica& follower, pipe_env& peer_env)
-        : in(of),
-          pipes(connected_pipes(of)),
-          at_follower(follower.at.env, std::move(pipes.second), channel_of(2)),
-          peer(of, peer_env, std::move(pipes.first), 1),
-          following(start(of.io, follow(follower.follower, at_follower))) {
-      peer.finish_handshake();
-      subscription = peer.hear<catchup::subscribe_message>(message::subscribe);
-    }
-    ~session() {
-      peer.channel.abort();
-      if (!in.run_until([&] { return following.done(); })) ADD_FAILURE() << "the session does not end";
-    }
-    std::error_code end() {
-      if (!in.run_until([&] { return following.done(); }, 1min)) return make_error_code(errc::timed_out);
-      return following.error();
-    }
-
-    world& in;
-    std::pair<pipe_stream, pipe_stream> pipes;
-    test_channel at_follower;
-    scripted_peer peer;
-    started<void> following;
-    catchup::subscribe_message subscription;
-  };
-  std::unique_ptr<session> meet() { return std::make_unique<session>(in, *follower, honest.env); }
-
-  // Stages of the protocol, and how a source brings a follower there.
-  enum class stage { subscribed, accepted, following, pulling, receiving_snapshot };
-  static constexpr std::array all_stages = {stage::subscribed, stage::accepted, stage::following, stage::pulling,
-                                            stage::receiving_snapshot};
-
-  std::unique_ptr<session> bring_to(stage where) {
-    auto met = meet();
-    scripted_peer& peer = met->peer;
-    if (where == stage::subscribed) return met;
-    if (where == stage::receiving_snapshot) {
-      peer.say(message::snapshot, snapshot_of(100, 10));
-      return met;
-    }
-    peer.say(message::accepted, catchup::position_message{follower->log().last()});
-    if (where == stage::accepted) return met;
-    peer.say(message::heartbeat, beat(honest.log->last()));
-    if (where == stage::pulling) (void)peer.hear(message::fetch);
-    return met;
-  }
-  void make_follower_for(stage where) { make_follower(where == stage::pulling ? pulling(1h) : follower_options()); }
-
-  static catchup::heartbeat_message beat(const position& last) {
-    catchup::heartbeat_message result;
-    result.last = last;
-    result.clock_ns = 1'000'000'000;
-    return result;
-  }
-  static catchup::snapshot_message snapshot_of(index_t upto, std::uint64_t size) {
-    catchup::snapshot_message result;
-    result.upto = {3, upto, 4711};
-    result.size = size;
-    result.source_epoch = 3;
-    return result;
-  }
-
-  std::vector<std::byte> records(index_t first, index_t last) {
-    test_log::read_place place;
-    place.next = first;
-    std::vector<std::byte> bytes;
-    while (place.next <= last) {
-      const record_batch batch = honest.log->read(place, 1);
-      bytes.insert(bytes.end(), batch.bytes().begin(), batch.bytes().end());
-    }
-    return bytes;
-  }
-
-  void expect_unchanged() {
-    EXPECT_EQ(follower->log().last(), honest.at(5));
-    EXPECT_EQ(follower->at.records().size(), 5u);
-    EXPECT_TRUE(follower->told.snapshots.empty());
-  }
-};
-
-// --- The right thing at the wrong time ------------------------------------------------------------------------------
-
-TEST_F(catchup_hostile_source, that_says_something_out_of_turn_is_refused_in_every_stage) {
+TEST_F(catchup_hostile_source, that_sends_an_unexpected_message_is_refused_in_every_stage) {
   make_follower();
   const auto good_records = records(6, 7);
   const std::vector<std::byte> chunk(10);
@@ -164,7 +61,7 @@ TEST_F(catchup_hostile_source, that_says_something_out_of_turn_is_refused_in_eve
       const bool right = std::find(each.right_in.begin(), each.right_in.end(), where) != each.right_in.end();
       make_follower_for(where);
       const auto met = bring_to(where);
-      met->peer.say_bytes(each.kind, each.bytes);
+      met->peer.send_bytes(each.kind, each.bytes);
       if (right) {
         const auto error = met->following.done() ? met->following.error() : std::error_code();
         EXPECT_TRUE(!error || error == errc::diverged) << error.message();
@@ -186,7 +83,7 @@ TEST_F(catchup_hostile_source, whose_messages_are_cut_at_any_length_is_refused) 
         SCOPED_TRACE(std::to_string(static_cast<int>(kind)) + " of " + std::to_string(length) + " bytes");
         make_follower_for(where);
         const auto met = bring_to(where);
-        met->peer.say_bytes(kind, std::vector<std::byte>(length));
+        met->peer.send_bytes(kind, std::vector<std::byte>(length));
         EXPECT_EQ(met->end(), errc::malformed);
         expect_unchanged();
       }
@@ -194,7 +91,7 @@ TEST_F(catchup_hostile_source, whose_messages_are_cut_at_any_length_is_refused) 
   }
 }
 
-// --- Positions ------------------------------------------------------------------------------------------------------
+// --- positions
 
 TEST_F(catchup_hostile_source, that_accepts_another_position_than_was_presented_is_refused) {
   make_follower();
@@ -204,7 +101,7 @@ TEST_F(catchup_hostile_source, that_accepts_another_position_than_was_presented_
         position{have.epoch, have.index, have.chain + 1}}) {
     make_follower();
     const auto met = meet();
-    met->peer.say(message::accepted, catchup::position_message{wrong});
+    met->peer.send(message::accepted, catchup::position_message{wrong});
     EXPECT_EQ(met->end(), errc::malformed);
     expect_unchanged();
   }
@@ -214,20 +111,20 @@ TEST_F(catchup_hostile_source, that_probes_what_the_follower_does_not_keep_is_re
   for (const index_t wrong : {index_t{6}, std::numeric_limits<index_t>::max()}) {
     make_follower();
     const auto met = meet();
-    met->peer.say(message::probe, catchup::probe_message{wrong});
+    met->peer.send(message::probe, catchup::probe_message{wrong});
     EXPECT_EQ(met->end(), errc::malformed);
   }
   make_follower();
   in.run(follower->log().reset({1, 100, 7}));
   const auto met = meet();
   EXPECT_EQ(met->subscription.base, 100u);
-  met->peer.say(message::probe, catchup::probe_message{100});
-  EXPECT_EQ(met->peer.hear<catchup::position_message>(message::probe_reply).position, (position{1, 100, 7}));
-  met->peer.say(message::probe, catchup::probe_message{99});
+  met->peer.send(message::probe, catchup::probe_message{100});
+  EXPECT_EQ(met->peer.receive<catchup::position_message>(message::probe_reply).position, (position{1, 100, 7}));
+  met->peer.send(message::probe, catchup::probe_message{99});
   EXPECT_EQ(met->end(), errc::malformed);
 }
 
-TEST_F(catchup_hostile_source, that_names_a_divergence_which_is_none_cuts_nothing) {
+TEST_F(catchup_hostile_source, that_reports_a_false_divergence_truncates_nothing) {
   make_follower();
   const position at3 = honest.at(3);
   const std::vector<catchup::diverged_message> lies = {
@@ -240,42 +137,42 @@ TEST_F(catchup_hostile_source, that_names_a_divergence_which_is_none_cuts_nothin
   for (const auto& lie : lies) {
     make_follower(repairing());
     const auto met = meet();
-    met->peer.say(message::diverged, lie);
+    met->peer.send(message::diverged, lie);
     EXPECT_EQ(met->end(), errc::malformed);
     expect_unchanged();
-    EXPECT_TRUE(follower->told.divergences.empty());
+    EXPECT_TRUE(follower->events.divergences.empty());
   }
 }
 
-TEST_F(catchup_hostile_source, of_an_older_life_is_refused_in_whatever_it_says) {
+TEST_F(catchup_hostile_source, with_a_stale_epoch_is_refused_in_every_message) {
   make_follower(repairing());
-  const auto newer = [&] { follower->at.append(1, 7, "of a newer life"); };
+  const auto newer = [&] { follower->at.append(1, 7, "of a newer epoch"); };
   newer();
   const position have = follower->log().last();
   {
     const auto met = meet();
-    met->peer.say(message::diverged, catchup::diverged_message{honest.at(5), 6});
+    met->peer.send(message::diverged, catchup::diverged_message{honest.at(5), 6});
     EXPECT_EQ(met->end(), errc::stale_epoch);
   }
   {
     const auto met = meet();
     auto snapshot = snapshot_of(100, 10);
     snapshot.source_epoch = 6;
-    met->peer.say(message::snapshot, snapshot);
+    met->peer.send(message::snapshot, snapshot);
     EXPECT_EQ(met->end(), errc::stale_epoch);
   }
   {
     const auto met = meet();
-    met->peer.say(message::accepted, catchup::position_message{have});
-    met->peer.say(message::heartbeat, beat({6, 50, 1}));
+    met->peer.send(message::accepted, catchup::position_message{have});
+    met->peer.send(message::heartbeat, beat({6, 50, 1}));
     EXPECT_EQ(met->end(), errc::stale_epoch);
   }
   EXPECT_EQ(follower->log().last(), have);
-  EXPECT_TRUE(follower->told.divergences.empty());
-  EXPECT_EQ(follower->told.snapshots_begun, 0u);
+  EXPECT_TRUE(follower->events.divergences.empty());
+  EXPECT_EQ(follower->events.snapshots_begun, 0u);
 }
 
-// --- Records --------------------------------------------------------------------------------------------------------
+// --- records
 
 TEST_F(catchup_hostile_source, whose_records_have_any_bit_flipped_gets_no_wrong_byte_into_the_log) {
   make_follower();
@@ -286,7 +183,7 @@ TEST_F(catchup_hostile_source, whose_records_have_any_bit_flipped_gets_no_wrong_
     auto bad = good;
     bad[at] ^= std::byte{1} << (at % 8);
     const auto met = bring_to(stage::following);
-    met->peer.say_bytes(message::records, bad, frame_flag::self_checked);
+    met->peer.send_bytes(message::records, bad, frame_flag::self_checked);
     const auto error = met->end();
     EXPECT_TRUE(error == errc::corrupt || error == errc::malformed) << error.message();
     const index_t last = follower->log().last().index;
@@ -302,7 +199,7 @@ TEST_F(catchup_hostile_source, whose_records_are_cut_at_any_length_gets_only_who
     SCOPED_TRACE(length);
     make_follower();
     const auto met = bring_to(stage::following);
-    met->peer.say_bytes(message::records, bytes_view(good).first(length), frame_flag::self_checked);
+    met->peer.send_bytes(message::records, bytes_view(good).first(length), frame_flag::self_checked);
     const std::size_t whole = length / (good.size() / 3);
     if (length != 0 && length % (good.size() / 3) == 0) {
       EXPECT_FALSE(met->following.done());
@@ -318,7 +215,7 @@ TEST_F(catchup_hostile_source, whose_records_do_not_follow_each_other_is_refused
   for (const auto& [first, last] : {std::pair<index_t, index_t>{5, 6}, {4, 4}, {7, 8}, {1, 20}}) {
     make_follower();
     const auto met = bring_to(stage::following);
-    met->peer.say_bytes(message::records, records(first, last), frame_flag::self_checked);
+    met->peer.send_bytes(message::records, records(first, last), frame_flag::self_checked);
     EXPECT_EQ(met->end(), errc::malformed);
     expect_unchanged();
   }
@@ -333,7 +230,7 @@ TEST_F(catchup_hostile_source, whose_records_are_of_another_history_is_refused) 
   place.next = 6;
   const record_batch batch = other.log->read(place, 1000);
   const auto met = bring_to(stage::following);
-  met->peer.say_bytes(message::records, batch.bytes(), frame_flag::self_checked);
+  met->peer.send_bytes(message::records, batch.bytes(), frame_flag::self_checked);
   EXPECT_EQ(met->end(), errc::corrupt);
   expect_unchanged();
 }
@@ -345,30 +242,30 @@ TEST_F(catchup_hostile_source, whose_records_belong_to_an_older_epoch_is_refused
   const bytes_view payload = as_bytes("12345678");
   (void)log_codec::encode_record(bytes.data(), follower->log().last(), 8, data_record, {&payload, 1});
   const auto met = meet();
-  met->peer.say(message::accepted, catchup::position_message{follower->log().last()});
-  met->peer.say(message::heartbeat, beat({9, 50, 1}));
-  met->peer.say_bytes(message::records, bytes, frame_flag::self_checked);
+  met->peer.send(message::accepted, catchup::position_message{follower->log().last()});
+  met->peer.send(message::heartbeat, beat({9, 50, 1}));
+  met->peer.send_bytes(message::records, bytes, frame_flag::self_checked);
   EXPECT_EQ(met->end(), errc::malformed);
   EXPECT_EQ(follower->log().last().index, 6u);
 }
 
-TEST_F(catchup_hostile_source, that_answers_a_pulling_follower_while_it_rests_is_refused) {
+TEST_F(catchup_hostile_source, that_answers_a_pulling_follower_between_polls_is_refused) {
   for (const bool by_records : {true, false}) {
     make_follower(pulling());
     const auto met = bring_to(stage::pulling);
-    met->peer.say(message::heartbeat, beat(honest.at(5)));  // nothing new: the follower rests
+    met->peer.send(message::heartbeat, beat(honest.at(5)));  // nothing new, so the follower pauses
     EXPECT_FALSE(met->following.done());
     if (by_records) {
-      met->peer.say_bytes(message::records, records(6, 6), frame_flag::self_checked);
+      met->peer.send_bytes(message::records, records(6, 6), frame_flag::self_checked);
     } else {
-      met->peer.say(message::heartbeat, beat(honest.at(5)));
+      met->peer.send(message::heartbeat, beat(honest.at(5)));
     }
     EXPECT_EQ(met->end(), errc::malformed);
     expect_unchanged();
   }
 }
 
-// --- Heartbeats -----------------------------------------------------------------------------------------------------
+// --- heartbeats
 
 TEST_F(catchup_hostile_source, whose_heartbeats_are_absurd_makes_no_negative_lag) {
   make_follower();
@@ -378,16 +275,16 @@ TEST_F(catchup_hostile_source, whose_heartbeats_are_absurd_makes_no_negative_lag
     catchup::heartbeat_message absurd;
     absurd.last = {max_epoch, std::numeric_limits<index_t>::max(), 1};
     absurd.clock_ns = i % 2 == 0 ? longest : 0;
-    met->peer.say(message::heartbeat, absurd);
+    met->peer.send(message::heartbeat, absurd);
     EXPECT_EQ(follower->follower.state().lag_records, std::numeric_limits<index_t>::max() - 5);
     EXPECT_GE(follower->follower.state().lag_time, 0s);
   }
   EXPECT_FALSE(met->following.done());
 }
 
-// --- Snapshots ------------------------------------------------------------------------------------------------------
+// --- snapshots
 
-TEST_F(catchup_hostile_source, whose_snapshot_makes_no_sense_is_refused_before_the_program_hears_of_it) {
+TEST_F(catchup_hostile_source, whose_snapshot_is_implausible_is_refused_before_any_callback) {
   make_follower();
   const auto with = [](auto change) {
     catchup::snapshot_message result = snapshot_of(100, 10);
@@ -396,7 +293,7 @@ TEST_F(catchup_hostile_source, whose_snapshot_makes_no_sense_is_refused_before_t
   };
   const std::vector<catchup::snapshot_message> senseless = {
       with([](auto& of) { of.upto = {}; }),
-      with([](auto& of) { of.upto.index = 5; }),                    // not ahead, and no reason why
+      with([](auto& of) { of.upto.index = 5; }),                    // neither ahead nor diverged
       with([](auto& of) { of.upto.index = 3; }),                    // likewise
       with([](auto& of) { of.upto.epoch = of.source_epoch + 1; }),  // newer than its source
       with([](auto& of) { of.differs_from = 6; }),                  // differs where the follower has nothing
@@ -405,11 +302,11 @@ TEST_F(catchup_hostile_source, whose_snapshot_makes_no_sense_is_refused_before_t
   for (const auto& each : senseless) {
     make_follower(repairing());
     const auto met = meet();
-    met->peer.say(message::snapshot, each);
+    met->peer.send(message::snapshot, each);
     EXPECT_EQ(met->end(), errc::malformed);
     expect_unchanged();
-    EXPECT_EQ(follower->told.snapshots_begun, 0u);
-    EXPECT_TRUE(follower->told.divergences.empty());
+    EXPECT_EQ(follower->events.snapshots_begun, 0u);
+    EXPECT_TRUE(follower->events.divergences.empty());
   }
 }
 
@@ -418,23 +315,23 @@ TEST_F(catchup_hostile_source, whose_snapshot_is_not_as_long_as_announced_or_end
   const auto upto = snapshot_of(100, 10).upto;
   using script = std::function<void(scripted_peer&)>;
   const std::vector<script> scripts = {
-      [&](scripted_peer& peer) { peer.say(message::snapshot_end, catchup::position_message{upto}); },
+      [&](scripted_peer& peer) { peer.send(message::snapshot_end, catchup::position_message{upto}); },
       [&](scripted_peer& peer) {
-        peer.say_bytes(message::snapshot_chunk, chunk);
-        peer.say(message::snapshot_end, catchup::position_message{upto});
+        peer.send_bytes(message::snapshot_chunk, chunk);
+        peer.send(message::snapshot_end, catchup::position_message{upto});
       },
       [&](scripted_peer& peer) {
-        peer.say_bytes(message::snapshot_chunk, chunk);
-        peer.say_bytes(message::snapshot_chunk, chunk);
+        peer.send_bytes(message::snapshot_chunk, chunk);
+        peer.send_bytes(message::snapshot_chunk, chunk);
       },
-      [&](scripted_peer& peer) { peer.say_bytes(message::snapshot_chunk, {}); },
+      [&](scripted_peer& peer) { peer.send_bytes(message::snapshot_chunk, {}); },
       [&](scripted_peer& peer) {
-        peer.say_bytes(message::snapshot_chunk, bytes_view(chunk).first(5));
-        peer.say_bytes(message::snapshot_chunk, bytes_view(chunk).first(5));
-        peer.say(message::snapshot_end, catchup::position_message{{upto.epoch, upto.index, upto.chain + 1}});
+        peer.send_bytes(message::snapshot_chunk, bytes_view(chunk).first(5));
+        peer.send_bytes(message::snapshot_chunk, bytes_view(chunk).first(5));
+        peer.send(message::snapshot_end, catchup::position_message{{upto.epoch, upto.index, upto.chain + 1}});
       },
-      [&](scripted_peer& peer) { peer.say(message::snapshot, snapshot_of(100, 10)); },
-      [&](scripted_peer& peer) { peer.say(message::accepted, catchup::position_message{honest.at(5)}); },
+      [&](scripted_peer& peer) { peer.send(message::snapshot, snapshot_of(100, 10)); },
+      [&](scripted_peer& peer) { peer.send(message::accepted, catchup::position_message{honest.at(5)}); },
   };
   for (std::size_t i = 0; i < scripts.size(); ++i) {
     SCOPED_TRACE(i);
@@ -452,10 +349,10 @@ TEST_F(catchup_hostile_source, that_ends_a_snapshot_which_an_earlier_connection_
   const auto upto = snapshot_of(100, 10).upto;
   {
     const auto met = bring_to(stage::receiving_snapshot);
-    met->peer.say_bytes(message::snapshot_chunk, whole);
+    met->peer.send_bytes(message::snapshot_chunk, whole);
   }
   const auto met = meet();
-  met->peer.say(message::snapshot_end, catchup::position_message{upto});
+  met->peer.send(message::snapshot_end, catchup::position_message{upto});
   EXPECT_EQ(met->end(), errc::malformed);
   expect_unchanged();
 }
@@ -464,25 +361,25 @@ TEST_F(catchup_hostile_source, that_does_not_continue_its_own_snapshot_is_refuse
   make_follower(repairing());
   const auto met = meet();
   auto snapshot = snapshot_of(100, 0);
-  met->peer.say(message::snapshot, snapshot);
-  met->peer.say(message::snapshot_end, catchup::position_message{snapshot.upto});
-  EXPECT_EQ(met->peer.hear<catchup::subscribe_message>(message::subscribe).have, snapshot.upto);
+  met->peer.send(message::snapshot, snapshot);
+  met->peer.send(message::snapshot_end, catchup::position_message{snapshot.upto});
+  EXPECT_EQ(met->peer.receive<catchup::subscribe_message>(message::subscribe).have, snapshot.upto);
   snapshot.differs_from = 100;
-  met->peer.say(message::snapshot, snapshot);
+  met->peer.send(message::snapshot, snapshot);
   EXPECT_EQ(met->end(), errc::malformed);
   EXPECT_EQ(follower->log().last(), snapshot.upto);
 }
 
-// --- Failures and chance --------------------------------------------------------------------------------------------
+// --- failures and random messages
 
-TEST_F(catchup_hostile_source, that_says_it_failed_is_believed_in_every_stage_whatever_the_code) {
+TEST_F(catchup_hostile_source, that_reports_a_failure_ends_the_session_in_every_stage_with_any_code) {
   for (const stage where : all_stages) {
     for (const std::uint64_t code :
          std::initializer_list<std::uint64_t>{std::uint64_t{0}, std::uint64_t{17}, std::uint64_t{22}, std::uint64_t{23},
                                               std::uint64_t{999}, std::numeric_limits<std::uint64_t>::max()}) {
       make_follower_for(where);
       const auto met = bring_to(where);
-      met->peer.say(message::failed, catchup::failed_message{code, 7});
+      met->peer.send(message::failed, catchup::failed_message{code, 7});
       const bool missing = code == static_cast<std::uint64_t>(errc::snapshot_required);
       EXPECT_EQ(met->end(), missing ? errc::snapshot_required : errc::remote_failure) << code;
       expect_unchanged();
@@ -490,14 +387,14 @@ TEST_F(catchup_hostile_source, that_says_it_failed_is_believed_in_every_stage_wh
   }
 }
 
-TEST_F(catchup_hostile_source, of_every_seed_gets_nothing_into_the_log_that_the_honest_one_does_not_hold) {
+TEST_F(catchup_hostile_source, that_sends_random_messages_gets_no_wrong_record_into_the_log) {
   unsigned refused = 0;
   for (std::uint64_t seed = 1; seed <= 400; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     std::mt19937_64 random(seed);
     const auto some = [&](std::uint64_t below) { return random() % below; };
     make_follower(some(2) == 0 ? follower_options() : pulling(1s));
-    follower->told.takes_snapshots = false;
+    follower->events.takes_snapshots = false;
     const auto some_position = [&]() -> position {
       const index_t index = some(4) == 0 ? random() : some(22);
       if (index <= 20 && some(4) != 0) return honest.at(index);

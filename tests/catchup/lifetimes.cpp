@@ -1,4 +1,4 @@
-// The program that ends in any state: its objects are destroyed while coroutines of catch-up are suspended anywhere.
+// A program may end in any state: its objects are destroyed while catch-up's coroutines are suspended anywhere.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -18,7 +18,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// What a program holds, in the order in which it declares it: the end comes in the reverse order, without joins.
+// A program's objects. They are destroyed in reverse order, without joins.
 struct program {
   explicit program(const follower_options& options) : source(in, source_disk), follower(in, follower_disk, options) {}
 
@@ -31,7 +31,7 @@ struct program {
   }
   static void ignore(std::exception_ptr) {}
 
-  // @return false when the program had nothing more to do before.
+  // @return false if the program ran out of work earlier.
   bool run_handlers(unsigned count) {
     unsigned handlers = 0;
     return in.run_until([&] { return handlers++ == count; }, 3s);
@@ -78,7 +78,7 @@ class catchup_lifetime : public testing::TestWithParam<ending> {
     result.max_batch_bytes = 2000;
     return result;
   }
-  // All steps near the beginning, and then fewer.
+  // Tries every step near the beginning, and fewer later.
   static unsigned next(unsigned step) { return step < 200 ? step + 1 : step + step / 20; }
 };
 

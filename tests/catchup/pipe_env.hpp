@@ -1,10 +1,10 @@
-// pipe_env: files of a faulty_disk, a clock that tests move, and connections in memory that tests cut: nothing of it
-// depends on the machine, so that the same seed is the same run.
+// pipe_env: a deterministic environment. It has the files of a faulty_disk, a clock that tests advance, and in-memory
+// connections that tests cut.
 #pragma once
 
 #include "faulty_env.hpp"
 
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/wait_list.hpp"
 
 #include <algorithm>
 #include <cstdint>
@@ -19,9 +19,9 @@
 
 namespace lockstep::test {
 
-// --- Time -----------------------------------------------------------------------------------------------------------
+// --- time
 
-/// The time of all nodes of a test. Timers fire inside advance_to_next(); what they wake runs when the test runs it.
+/// The clock of all nodes. Timers fire inside advance_to_next(), and their coroutines resume when the test polls.
 class virtual_clock {
  public:
   class timer {
@@ -67,7 +67,7 @@ class virtual_clock {
     }
   }
 
-  /// Advances to the first time that somebody waits for. @return false when nobody does.
+  /// Advances to the earliest timer. @return false if no timer is waiting.
   bool advance_to_next() {
     time_point next = time_point::max();
     for (const timer* const each : timers_) {
@@ -83,15 +83,15 @@ class virtual_clock {
   std::list<timer*> timers_;
 };
 
-// --- Connections ----------------------------------------------------------------------------------------------------
+// --- connections
 
-/// What is between two streams. Side 0 is the first of the pair.
+/// The options of a connection between two streams. Side 0 is the first of the pair.
 struct wire_options {
   wire_options() {}
 
   static constexpr std::uint64_t forever = std::numeric_limits<std::uint64_t>::max();
   std::uint64_t cut_after[2] = {forever, forever};  ///< so many bytes of each side arrive; then both see a reset
-  std::size_t capacity = std::size_t{64} << 10;     ///< bytes under way each way
+  std::size_t capacity = std::size_t{64} << 10;     ///< bytes in flight in each direction
   std::uint64_t chunk_seed = 0;                     ///< not 0: reads and writes take parts of random size
 };
 
@@ -179,7 +179,7 @@ class wire {
     wake(1);
   }
 
-  /// Keeps `handler` until trying again makes sense.
+  /// Keeps `handler` until a retry can make progress.
   void park(unsigned side, bool reading, std::unique_ptr<io_handler> handler, std::size_t size, void* data) {
     (reading ? readers_ : writers_)[side] = {std::move(handler), data, size};
   }
@@ -204,7 +204,7 @@ class wire {
     return options_.chunk_seed == 0 || most < 2 ? most : 1 + random_() % (random_() % 4 == 0 ? 3 % most + 1 : most);
   }
 
-  // Tries what `side` has parked again.
+  // Retries the parked operations of `side`.
   void wake(unsigned side) {
     if (readers_[side].handler) {
       std::error_code ec;
@@ -318,7 +318,7 @@ class pipe_stream {
   unsigned side_;
 };
 
-// --- The environment ------------------------------------------------------------------------------------------------
+// --- the environment
 
 class pipe_env : public faulty_env {
  public:
@@ -354,7 +354,7 @@ class pipe_env : public faulty_env {
       : faulty_env(std::move(executor), disk, seed), clock_(clock) {}
 
   [[nodiscard]] time_point now() const noexcept { return clock_.now(); }
-  /// Of this node: `wall_offset` moves it against the others'.
+  /// Returns this node's wall clock, skewed by `wall_offset`.
   [[nodiscard]] wall_time wall_now() const noexcept { return clock_.wall_now() + wall_offset; }
   duration wall_offset{0};
 

@@ -1,4 +1,4 @@
-// Pull: the follower asks, the source answers each question once, at the latest after its wait.
+// Pull mode: the source answers each fetch once, at the latest after the fetch's wait.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -7,7 +7,9 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <chrono>
+#include <set>
 #include <string>
 
 namespace lockstep::test {
@@ -43,19 +45,38 @@ TEST_F(catchup_pull, a_follower_gets_everything_and_goes_on_polling) {
   ASSERT_TRUE(in.run_until([&] { return source.follower().acked == source.log().last(); }));
 }
 
-TEST_F(catchup_pull, a_follower_is_told_at_once_how_far_the_source_is) {
+TEST_F(catchup_pull, a_follower_learns_the_sources_last_index_at_once) {
   leader source(in, source_disk);
   follower_options small = polling_every(1s);
   small.max_batch_bytes = 100;
   replica follower(in, follower_disk, small);
   source.at.append(100);
   connection link(in, source, follower);
-  ASSERT_TRUE(in.run_until([&] { return !follower.told.subscriptions.empty(); }));
-  EXPECT_EQ(follower.told.subscriptions[0].second, 100u);
+  ASSERT_TRUE(in.run_until([&] { return !follower.events.subscriptions.empty(); }));
+  EXPECT_EQ(follower.events.subscriptions[0].second, 100u);
   EXPECT_EQ(follower.follower.state().lag_records, 100u);
-  EXPECT_EQ(follower.told.records, 0u);
+  EXPECT_EQ(follower.events.records, 0u);
   ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
-  EXPECT_EQ(follower.told.records, 100u);
+  EXPECT_EQ(follower.events.records, 100u);
+}
+
+TEST_F(catchup_pull, a_source_limits_the_records_of_a_fetch_and_reports_acknowledgements) {
+  index_t acked = 0;
+  source_options limited;
+  limited.max_fetch_records = 7;
+  limited.on_ack = [&acked](const follower_status& by) { acked = by.acked.index; };
+  leader source(in, source_disk, small_log(), limited);
+  replica follower(in, follower_disk, polling_every(1s));
+  source.at.append(30);
+  connection link(in, source, follower);
+  std::set<index_t> ends;
+  ASSERT_TRUE(in.run_until([&] {
+    ends.insert(follower.log().last().index);
+    return acked == 30;
+  }));
+  EXPECT_GE(ends.size(), 6u);
+  EXPECT_EQ(std::adjacent_find(ends.begin(), ends.end(), [](index_t a, index_t b) { return b - a > 7; }), ends.end());
+  expect_equal(source, follower);
 }
 
 TEST_F(catchup_pull, a_poll_that_found_nothing_is_repeated_after_the_interval_and_not_before) {
@@ -71,7 +92,7 @@ TEST_F(catchup_pull, a_poll_that_found_nothing_is_repeated_after_the_interval_an
   EXPECT_EQ(follower.log().last().index, 1u);
 }
 
-TEST_F(catchup_pull, a_follower_that_is_behind_does_not_rest_between_batches) {
+TEST_F(catchup_pull, a_follower_that_is_behind_does_not_pause_between_batches) {
   leader source(in, source_disk);
   follower_options small = polling_every(24h);
   small.max_batch_bytes = 200;
@@ -79,7 +100,7 @@ TEST_F(catchup_pull, a_follower_that_is_behind_does_not_rest_between_batches) {
   source.at.append(500);
   connection link(in, source, follower);
   ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source); }, 1min));
-  for (const auto& [first, last] : follower.told.batches) EXPECT_LE(last - first, 4u) << "the batch limit holds";
+  for (const auto& [first, last] : follower.events.batches) EXPECT_LE(last - first, 4u) << "the batch limit holds";
 }
 
 TEST_F(catchup_pull, a_long_poll_brings_records_as_soon_as_they_are_durable) {
@@ -109,7 +130,7 @@ TEST_F(catchup_pull, a_long_poll_is_answered_by_a_heartbeat_after_its_wait) {
   in.run_for(2s);
   EXPECT_GT(follower.follower.state().last_contact, heard);
   in.run_for(1min);
-  EXPECT_GT(follower.follower.state().last_contact, heard + 61s) << "and is asked anew";
+  EXPECT_GT(follower.follower.state().last_contact, heard + 61s) << "and the follower fetches again";
 }
 
 TEST_F(catchup_pull, the_lag_is_right_while_a_follower_is_behind_batch_after_batch) {
@@ -121,7 +142,7 @@ TEST_F(catchup_pull, the_lag_is_right_while_a_follower_is_behind_batch_after_bat
   connection link(in, source, follower);
   ASSERT_TRUE(in.run_until([&] { return follower.log().last().index == 50; }));
   source.at.append(1000);
-  in.clock.advance(1s);  // the source beats with the next answer
+  in.clock.advance(1s);  // the next answer includes a heartbeat
   ASSERT_TRUE(in.run_until([&] { return follower.log().last().index == 100; }));
   EXPECT_GE(follower.follower.state().lag_records, 1900u);
   EXPECT_GE(follower.follower.state().lag_time, 1s);
@@ -143,7 +164,7 @@ TEST_F(catchup_pull, a_long_poll_ends_when_the_sources_log_closes) {
   EXPECT_EQ(link.following.error(), errc::remote_failure);
 }
 
-TEST_F(catchup_pull, a_resting_follower_notices_at_once_that_the_connection_is_gone) {
+TEST_F(catchup_pull, a_follower_notices_a_lost_connection_between_polls_at_once) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, polling_every(24h));
   connection link(in, source, follower);
@@ -154,7 +175,7 @@ TEST_F(catchup_pull, a_resting_follower_notices_at_once_that_the_connection_is_g
   EXPECT_TRUE(link.following.done());
 }
 
-TEST_F(catchup_pull, a_resting_follower_can_be_stopped) {
+TEST_F(catchup_pull, a_follower_can_be_stopped_between_polls) {
   leader source(in, source_disk);
   for (const auto& options : {polling_every(24h), pulling(24h)}) {
     faulty_disk disk;
@@ -170,7 +191,7 @@ TEST_F(catchup_pull, a_resting_follower_can_be_stopped) {
   }
 }
 
-TEST_F(catchup_pull, a_source_that_takes_back_only_what_it_has_not_shipped_goes_on) {
+TEST_F(catchup_pull, a_source_that_truncates_only_unshipped_records_continues) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, polling_every(1h));
   source.at.append(10, 1, "old");
@@ -185,7 +206,7 @@ TEST_F(catchup_pull, a_source_that_takes_back_only_what_it_has_not_shipped_goes_
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_pull, a_source_that_takes_back_what_it_shipped_ends_a_long_poll) {
+TEST_F(catchup_pull, a_source_that_truncates_shipped_records_ends_a_long_poll) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, pulling(1h));
   source.at.append(10);
@@ -197,7 +218,7 @@ TEST_F(catchup_pull, a_source_that_takes_back_what_it_shipped_ends_a_long_poll) 
   EXPECT_EQ(link.serving.error(), errc::diverged);
 }
 
-TEST_F(catchup_pull, a_follower_that_compaction_passes_by_gets_the_snapshot_as_its_answer) {
+TEST_F(catchup_pull, a_fetch_of_compacted_records_is_answered_with_the_snapshot) {
   for (const bool long_poll : {false, true}) {
     faulty_disk here;
     faulty_disk there;
@@ -215,7 +236,7 @@ TEST_F(catchup_pull, a_follower_that_compaction_passes_by_gets_the_snapshot_as_i
     ASSERT_GT(source.log().base().index, 100u);
     there.release_syncs();
     ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
-    EXPECT_EQ(follower.told.snapshots.size(), 1u);
+    EXPECT_EQ(follower.events.snapshots.size(), 1u);
     expect_equal(source, follower);
     source.at.append(10);
     ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));

@@ -1,4 +1,4 @@
-// Snapshots: what a follower gets in place of records that the source does not keep any more.
+// A follower receives a snapshot in place of the records that the source has compacted.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -42,7 +42,7 @@ class catchup_snapshot : public testing::Test {
   }
 };
 
-TEST_F(catchup_snapshot, stands_for_the_records_that_retention_has_removed) {
+TEST_F(catchup_snapshot, replaces_the_records_that_retention_has_removed) {
   leader source(in, source_disk);
   replica follower(in, follower_disk);
   write_and_compact(source);
@@ -50,16 +50,16 @@ TEST_F(catchup_snapshot, stands_for_the_records_that_retention_has_removed) {
   source.snapshots.bytes = std::string(1'000'000, 'S');
   connection link(in, source, follower);
   ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
-  ASSERT_EQ(follower.told.snapshots.size(), 1u);
-  EXPECT_EQ(follower.told.snapshots[0], source.snapshots.bytes);
+  ASSERT_EQ(follower.events.snapshots.size(), 1u);
+  EXPECT_EQ(follower.events.snapshots[0], source.snapshots.bytes);
   EXPECT_EQ(follower.log().base(), source.at.at(150));
-  EXPECT_EQ(follower.told.records, 51u);
-  EXPECT_TRUE(follower.told.divergences.empty());
-  EXPECT_EQ(follower.told.subscriptions.at(0).first, source.at.at(150));
+  EXPECT_EQ(follower.events.records, 51u);
+  EXPECT_TRUE(follower.events.divergences.empty());
+  EXPECT_EQ(follower.events.subscriptions.at(0).first, source.at.at(150));
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_snapshot, may_be_empty_and_may_stand_for_everything) {
+TEST_F(catchup_snapshot, may_be_empty_and_may_cover_all_records) {
   leader source(in, source_disk);
   replica follower(in, follower_disk);
   write_and_compact(source);
@@ -67,14 +67,14 @@ TEST_F(catchup_snapshot, may_be_empty_and_may_stand_for_everything) {
   source.snapshots.bytes = "";
   connection link(in, source, follower);
   ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
-  EXPECT_EQ(follower.told.snapshots, std::vector<std::string>{""});
+  EXPECT_EQ(follower.events.snapshots, std::vector<std::string>{""});
   EXPECT_EQ(follower.log().base(), source.log().last());
   source.at.append(5);
   ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source); }));
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_snapshot, may_stand_exactly_for_what_the_log_does_not_keep) {
+TEST_F(catchup_snapshot, may_cover_exactly_the_compacted_records) {
   leader source(in, source_disk);
   replica follower(in, follower_disk);
   write_and_compact(source);
@@ -102,22 +102,22 @@ TEST_F(catchup_snapshot, travels_in_chunks_that_both_sides_take) {
   narrow.max_frame_bytes = 400;
   connection link(in, source, follower, {}, channel_of(1), narrow);
   ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
-  EXPECT_EQ(follower.told.snapshots.size(), 1u);
+  EXPECT_EQ(follower.events.snapshots.size(), 1u);
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_snapshot, is_missed_clearly_by_both_sides_when_there_is_none_that_the_log_continues) {
+TEST_F(catchup_snapshot, that_is_missing_or_unusable_is_reported_by_both_sides) {
   leader source(in, source_disk);
   write_and_compact(source);
   const position base = source.log().base();
   const position last = source.log().last();
   const std::vector<std::optional<position>> unfit = {
       std::nullopt,
-      position{},                                        // of nothing
-      position{1, base.index - 1, 1234},                 // before what the log keeps
+      position{},                                        // covers no record
+      position{1, base.index - 1, 1234},                 // before the log's base
       position{base.epoch, base.index, base.chain + 1},  // of another history
       position{1, base.index + 10, 4711},                // likewise
-      position{last.epoch, last.index + 1, last.chain},  // of records that the log does not have
+      position{last.epoch, last.index + 1, last.chain},  // beyond the log's end
   };
   for (std::size_t i = 0; i < unfit.size(); ++i) {
     SCOPED_TRACE(i);
@@ -130,7 +130,7 @@ TEST_F(catchup_snapshot, is_missed_clearly_by_both_sides_when_there_is_none_that
     EXPECT_EQ(link.serving.error(), errc::snapshot_required);
     EXPECT_EQ(link.following.error(), errc::snapshot_required);
     EXPECT_EQ(follower.log().last().index, 3u);
-    EXPECT_EQ(follower.told.snapshots_begun, 0u);
+    EXPECT_EQ(follower.events.snapshots_begun, 0u);
     follower.at.close();
   }
 }
@@ -138,7 +138,7 @@ TEST_F(catchup_snapshot, is_missed_clearly_by_both_sides_when_there_is_none_that
 TEST_F(catchup_snapshot, is_refused_by_a_program_that_takes_none) {
   leader source(in, source_disk);
   replica follower(in, follower_disk);
-  follower.told.takes_snapshots = false;
+  follower.events.takes_snapshots = false;
   write_and_compact(source);
   source.snapshots.upto = source.at.at(150);
   connection link(in, source, follower);
@@ -157,7 +157,7 @@ TEST_F(catchup_snapshot, that_the_program_fails_to_store_leaves_the_log_as_it_wa
     follower.at.append(3, 1, "kept");
     write_and_compact(source);
     source.snapshots.upto = source.at.at(150);
-    follower.told.on_snapshot = [&](const char* step) {
+    follower.events.on_snapshot = [&](const char* step) {
       if (step == failing) throw std::system_error(make_error_code(std::errc::no_space_on_device), "test");
     };
     {
@@ -166,7 +166,7 @@ TEST_F(catchup_snapshot, that_the_program_fails_to_store_leaves_the_log_as_it_wa
       EXPECT_EQ(link.following.error(), std::errc::no_space_on_device);
     }
     EXPECT_EQ(follower.log().last().index, 3u);
-    follower.told.on_snapshot = [](const char*) {};
+    follower.events.on_snapshot = [](const char*) {};
     ASSERT_TRUE(catch_up(in, source, follower));
     expect_equal(source, follower);
     source.at.close();
@@ -180,7 +180,7 @@ TEST_F(catchup_snapshot, that_is_outdated_when_it_has_arrived_is_followed_by_ano
   write_and_compact(source);
   source.snapshots.upto = source.at.at(150);
   bool compacted = false;
-  follower.told.on_snapshot = [&](const char* step) {
+  follower.events.on_snapshot = [&](const char* step) {
     if (std::string_view(step) != "end" || std::exchange(compacted, true)) return;
     for (int i = 0; i < 400; ++i) source.at.append_one(1, std::string(300, 'g'));
     asio::co_spawn(in.io, compact(source), asio::detached);
@@ -189,7 +189,7 @@ TEST_F(catchup_snapshot, that_is_outdated_when_it_has_arrived_is_followed_by_ano
   ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
   ASSERT_FALSE(link.over()) << link.serving.error().message();
   expect_equal(source, follower);
-  EXPECT_LE(follower.told.snapshots.size(), 2u);
+  EXPECT_LE(follower.events.snapshots.size(), 2u);
 }
 
 TEST_F(catchup_snapshot, that_replaces_foreign_records_needs_the_permission_to_repair) {
@@ -206,22 +206,22 @@ TEST_F(catchup_snapshot, that_replaces_foreign_records_needs_the_permission_to_r
     source.snapshots.upto = source.at.at(150);
     connection link(in, source, follower);
     ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
-    ASSERT_EQ(follower.told.divergences.size(), 1u);
-    const auto& told = follower.told.divergences[0];
-    EXPECT_EQ(told.common, position{});
-    EXPECT_EQ(told.first_lost, 1u);
-    EXPECT_EQ(told.last_lost, 181u);
+    ASSERT_EQ(follower.events.divergences.size(), 1u);
+    const auto& events = follower.events.divergences[0];
+    EXPECT_EQ(events.common, position{});
+    EXPECT_EQ(events.first_lost, 1u);
+    EXPECT_EQ(events.last_lost, 181u);
     if (may_repair) {
       expect_equal(source, follower);
       faulty_disk rescue;
-      rescue.replace("/log/00000000000000000001.seg", there.bytes(told.saved_to, view::durable).value());
+      rescue.replace("/log/00000000000000000001.seg", there.bytes(events.saved_to, view::durable).value());
       node found(in, rescue);
       EXPECT_EQ(found.records(), before);
       found.close();
     } else {
       EXPECT_EQ(link.following.error(), errc::diverged);
       EXPECT_EQ(follower.at.records(), before);
-      EXPECT_EQ(follower.told.snapshots_begun, 0u);
+      EXPECT_EQ(follower.events.snapshots_begun, 0u);
     }
     link.end();
     source.at.close();
@@ -243,9 +243,9 @@ TEST_F(catchup_snapshot, of_a_source_that_ends_before_a_followers_log_begins_nee
     source.snapshots.upto = source.at.at(20);
     connection link(in, source, follower);
     ASSERT_TRUE(in.run_until([&] { return follower.has_all_of(source) || link.over(); }));
-    ASSERT_EQ(follower.told.divergences.size(), 1u);
-    EXPECT_EQ(follower.told.divergences[0].first_lost, 1001u);
-    EXPECT_EQ(follower.told.divergences[0].last_lost, 1005u);
+    ASSERT_EQ(follower.events.divergences.size(), 1u);
+    EXPECT_EQ(follower.events.divergences[0].first_lost, 1001u);
+    EXPECT_EQ(follower.events.divergences[0].last_lost, 1005u);
     if (may_repair) {
       expect_equal(source, follower);
     } else {
@@ -258,7 +258,7 @@ TEST_F(catchup_snapshot, of_a_source_that_ends_before_a_followers_log_begins_nee
   }
 }
 
-TEST_F(catchup_snapshot, may_replace_a_foreign_snapshot_on_which_no_record_stands) {
+TEST_F(catchup_snapshot, may_replace_a_foreign_snapshot_that_no_record_follows) {
   log_options foreign = small_log();
   foreign.start = {1, 150, 77};
   leader source(in, source_disk);
@@ -266,10 +266,10 @@ TEST_F(catchup_snapshot, may_replace_a_foreign_snapshot_on_which_no_record_stand
   write_and_compact(source);
   source.snapshots.upto = source.at.at(160);
   ASSERT_TRUE(catch_up(in, source, follower));
-  ASSERT_EQ(follower.told.divergences.size(), 1u);
-  EXPECT_EQ(follower.told.divergences[0].first_lost, 151u);
-  EXPECT_EQ(follower.told.divergences[0].last_lost, 150u);
-  EXPECT_EQ(follower.told.divergences[0].saved_to, "");
+  ASSERT_EQ(follower.events.divergences.size(), 1u);
+  EXPECT_EQ(follower.events.divergences[0].first_lost, 151u);
+  EXPECT_EQ(follower.events.divergences[0].last_lost, 150u);
+  EXPECT_EQ(follower.events.divergences[0].saved_to, "");
   expect_equal(source, follower);
 }
 

@@ -1,4 +1,4 @@
-// The same over real sockets, with real files and with faulty ones.
+// Catch-up over real sockets, with real files and with in-memory ones.
 
 #include "lockstep/catchup/source.hpp"
 
@@ -48,7 +48,7 @@ awaitable<void> serve_connections(Env& env, typename Env::acceptor& on, basic_so
     try {
       co_await with.handshake();
       co_await source.serve(with);
-    } catch (const std::system_error&) {  // of a connection that was cut
+    } catch (const std::system_error&) {  // the connection was cut
     }
   }
 }
@@ -88,10 +88,10 @@ void ship_over_sockets(asio::io_context& io, Env& source_env, const std::string&
   basic_source<Env> source(source_env, *source_log);
   no_events events;
   basic_follower<Env> follower(follower_env, *follower_log, events, options);
-  constexpr int lives = 4;
-  auto serving = start(io, serve_connections(source_env, acceptor, source, lives));
-  for (int life = 1; life <= lives; ++life) {
-    fill(*source_log, static_cast<index_t>(life) * 500, 500);
+  constexpr int rounds = 4;
+  auto serving = start(io, serve_connections(source_env, acceptor, source, rounds));
+  for (int round = 1; round <= rounds; ++round) {
+    fill(*source_log, static_cast<index_t>(round) * 500, 500);
     run(io, source_log->durable(source_log->last().index));
     run(io, follow_until(follower_env, acceptor.local_address(), follower, *follower_log, source_log->last().index));
     EXPECT_EQ(follower_log->last(), source_log->last());

@@ -1,4 +1,4 @@
-// What all tests of catch-up instantiate, compiled once.
+// Instantiates the templates that all tests of catch-up use, once.
 
 #include "world.hpp"
 

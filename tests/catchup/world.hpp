@@ -56,11 +56,11 @@ inline log_options cold_log() {
 
 class world {
  public:
-  virtual_clock clock;  // before `io`, whose end destroys the timers that are left
+  virtual_clock clock;  // declared before `io`, whose destructor destroys the remaining timers
   asio::io_context io;
 
-  /// Runs what is ready, and moves time on when nothing is, until `condition()`.
-  /// @return false when nothing is left that could bring it about, or after very long.
+  /// Runs ready handlers, and advances time when there are none, until `condition()` holds.
+  /// @return false if no work is left, or after a very long time.
   template <class Condition>
   bool run_until(Condition condition, duration limit = std::chrono::hours(1)) {
     const time_point deadline = clock.now() + limit;
@@ -73,7 +73,7 @@ class world {
     return true;
   }
 
-  /// Runs what is ready, without moving time.
+  /// Runs ready handlers without advancing time.
   void settle() {
     io.restart();
     io.poll();
@@ -93,7 +93,7 @@ class world {
   }
 };
 
-/// What a record holds, whatever log it lies in.
+/// The part of a record that does not depend on its position.
 struct content {
   epoch_t epoch = 0;
   record_kind kind = 0;
@@ -111,7 +111,7 @@ class node {
     log = std::move(opened.log);
   }
 
-  /// Appends `count` records that say who wrote them, and makes them durable. @return the last position.
+  /// Appends `count` records that name their writer, and makes them durable. @return the last position.
   position append(std::size_t count, epoch_t epoch = 1, const std::string& by = "record") {
     for (std::size_t i = 0; i < count; ++i) append_one(epoch, by + " " + std::to_string(log->last().index + 1));
     in_.run(log->durable(log->last().index));
@@ -155,7 +155,7 @@ inline void expect_equal(const node& a, const node& b) {
   EXPECT_EQ(tail(a), tail(b));
 }
 
-/// What a follower told, and a program that takes snapshots.
+/// Records a follower's events, and accepts snapshots.
 class notes final : public follower_events {
  public:
   struct divergence {
@@ -168,10 +168,10 @@ class notes final : public follower_events {
   std::vector<std::pair<index_t, index_t>> batches;
   std::vector<position> caught_up_at;
   std::vector<divergence> divergences;
-  std::vector<std::array<index_t, 3>> unrelated;  ///< what nothing_common() was asked
+  std::vector<std::array<index_t, 3>> unrelated;  ///< the arguments of nothing_common()
   repair when_nothing_is_common = repair::save_and_truncate;
   std::uint64_t records = 0;
-  index_t last = 0;  ///< of the records received, or the snapshot
+  index_t last = 0;  ///< the last index received, as a record or in a snapshot
 
   bool takes_snapshots = true;
   std::vector<std::string> snapshots;  ///< those that were completed
@@ -216,7 +216,7 @@ class notes final : public follower_events {
   }
 };
 
-/// A snapshot that says for what it stands.
+/// Provides a snapshot whose bytes name its position.
 class snapshots_of final : public snapshot_provider {
  public:
   std::optional<position> upto;
@@ -245,7 +245,7 @@ struct leader {
   test_source source;
 
   [[nodiscard]] test_log& log() { return *at.log; }
-  /// The first one that is connected.
+  /// Returns the status of the first connected follower.
   [[nodiscard]] follower_status follower() const {
     return source.followers().empty() ? follower_status() : source.followers().front();
   }
@@ -254,15 +254,15 @@ struct leader {
 /// A node with a follower.
 struct replica {
   replica(world& in, faulty_disk& disk, follower_options options = {}, log_options log = small_log())
-      : at(in, disk, log), follower(at.env, *at.log, told, options) {}
+      : at(in, disk, log), follower(at.env, *at.log, events, options) {}
 
-  notes told;
+  notes events;
   node at;
   test_follower follower;
 
   [[nodiscard]] test_log& log() { return *at.log; }
   [[nodiscard]] bool caught_up() const { return follower.state().caught_up; }
-  /// It has everything that the leader has, durably.
+  /// Whether all of the leader's records are durable here.
   [[nodiscard]] bool has_all_of(leader& of) { return log().acked() == of.log().last(); }
 };
 
@@ -292,8 +292,8 @@ inline std::pair<pipe_stream, pipe_stream> connected_pipes(world& in, const wire
   return {pipe_stream(wire, 0), pipe_stream(wire, 1)};
 }
 
-/// Ends the channel with the coroutine, however that ends; where the executor's end destroys it, the channel object is
-/// gone already.
+/// Ends the channel when the coroutine ends. If the executor's destructor destroys the coroutine, the channel is
+/// already gone.
 class closing {
  public:
   explicit closing(const test_channel& of) : channel_(of.share()) {}
@@ -303,7 +303,7 @@ class closing {
  private:
   test_channel channel_;
 };
-/// As programs do it: a side that has ended closes its channel.
+/// A side that has ended closes its channel, as programs do.
 inline awaitable<void> serve(test_source& source, test_channel& with) {
   const closing mark(with);
   co_await with.handshake();
@@ -326,8 +326,9 @@ inline awaitable<void> follow(test_follower& follower, test_channel& with) {
 class connection {
  public:
   connection(world& in, leader& source, replica& follower, const wire_options& wire = {},
-             const channel_options& source_says = channel_of(1), const channel_options& follower_says = channel_of(2))
-      : connection(in, source, follower, connected_pipes(in, wire), source_says, follower_says) {}
+             const channel_options& source_channel_options = channel_of(1),
+             const channel_options& follower_channel_options = channel_of(2))
+      : connection(in, source, follower, connected_pipes(in, wire), source_channel_options, follower_channel_options) {}
   connection(const connection&) = delete;
   ~connection() { end(); }
 
@@ -352,9 +353,9 @@ class connection {
 
  private:
   connection(world& in, leader& source, replica& follower, std::pair<pipe_stream, pipe_stream> ends,
-             const channel_options& source_says, const channel_options& follower_says)
-      : at_source(source.at.env, std::move(ends.first), source_says),
-        at_follower(follower.at.env, std::move(ends.second), follower_says),
+             const channel_options& source_channel_options, const channel_options& follower_channel_options)
+      : at_source(source.at.env, std::move(ends.first), source_channel_options),
+        at_follower(follower.at.env, std::move(ends.second), follower_channel_options),
         serving(start(in.io, serve(source.source, at_source))),
         following(start(in.io, follow(follower.follower, at_follower))),
         in_(in) {}
@@ -368,7 +369,7 @@ inline bool catch_up(world& in, leader& source, replica& follower) {
   return in.run_until([&] { return follower.has_all_of(source) || link.over(); }) && follower.has_all_of(source);
 }
 
-/// One side of a connection that says what the test wants.
+/// One side of a connection, scripted by the test.
 class scripted_peer {
  public:
   scripted_peer(world& in, pipe_env& env, pipe_stream stream, node_id id, channel_options options = channel_of(0))
@@ -377,24 +378,24 @@ class scripted_peer {
   }
 
   template <class Message>
-  void say(catchup::message kind, const Message& message) {
+  void send(catchup::message kind, const Message& message) {
     const auto bytes = message.encode();
-    say_bytes(kind, bytes);
+    send_bytes(kind, bytes);
   }
-  void say_bytes(catchup::message kind, bytes_view payload, std::uint8_t flags = frame_flag::none) {
+  void send_bytes(catchup::message kind, bytes_view payload, std::uint8_t flags = frame_flag::none) {
     in_.run(channel.send(static_cast<std::uint8_t>(kind), 0, payload, flags));
     in_.settle();
   }
 
   /// The next message, which must be of this kind. @return its payload.
-  std::vector<std::byte> hear(catchup::message kind) {
+  std::vector<std::byte> receive(catchup::message kind) {
     const frame_view frame = in_.run(channel.receive());
     EXPECT_EQ(static_cast<int>(frame.kind), static_cast<int>(kind));
     return {frame.payload.begin(), frame.payload.end()};
   }
   template <class Message>
-  Message hear(catchup::message kind) {
-    return Message::decode(hear(kind)).value();
+  Message receive(catchup::message kind) {
+    return Message::decode(receive(kind)).value();
   }
 
   void finish_handshake() {

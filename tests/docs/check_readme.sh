@@ -1,6 +1,6 @@
 #!/bin/sh
-# Sources that documents show are compiled: what is shown must be what is there. Also: the links between documents,
-# and to their sections, resolve.
+# Checks that the sources shown in documents match the files that are compiled, and that links to documents and sections
+# resolve.
 # Usage: check_readme.sh SOURCE_DIR
 set -eu
 cd "$1"
@@ -42,13 +42,13 @@ if [ "$lines" -ge 150 ]; then
   status=1
 fi
 
-# The names by which links reach the sections of DOCUMENT.
+# Prints the anchors of DOCUMENT's sections.
 sections() {
   awk '/^```/ { code = !code } !code && /^#/' "$1" | tr '[:upper:]' '[:lower:]' |
     sed 's/^#* //; s/[^a-z0-9 _-]//g; s/ /-/g'
 }
 for document in $(git ls-files '*.md' 2>/dev/null || find . -name '*.md' -not -path './build/*'); do
-  # Links hold no blanks; code, where a lambda looks like one, holds none.
+  # Links contain no spaces. Code blocks are skipped, because a lambda looks like a link.
   # shellcheck disable=SC2013
   for link in $(awk '/^```/ { code = !code } !code' "$document" | grep -o ']([^):]*)' | sed 's/^](//; s/)$//'); do
     target=$document

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Prints the tables of docs/building.md: the processor time and memory that programs take to compile.
+"""Prints the table of docs/building.md: the processor time and memory that the examples take to compile.
 
-The time is a multiple of what a small program takes that uses Asio's coroutines alone. Takes about 5 minutes.
+The time is a multiple of that of a small program with Asio's coroutines alone. Takes about 4 minutes.
 """
 
 from __future__ import annotations
@@ -33,70 +33,46 @@ int main() {
 """
 
 
-class Compiler:
-    def __init__(self, name: str, scratch: str) -> None:
-        self.name = name
-        self.scratch = pathlib.Path(scratch)
-        asio_alone = self.write("asio_alone.cpp", ASIO_ALONE)
-        self.asio_alone = {level: self.compile(asio_alone, [level])[0] for level in ("-O0", "-O2")}
-
-    def write(self, name: str, text: str) -> pathlib.Path:
-        path = self.scratch / name
-        path.write_text(text)
-        return path
-
-    def compile(self, source: pathlib.Path, flags: list[str], output: str = "object") -> tuple[float, float]:
-        """Returns seconds of processor time and megabytes of memory."""
-        command = [self.name, "-std=c++20", "-DASIO_STANDALONE", f"-I{SOURCES}/include", *flags]
-        command += ["-c", str(source), "-o", str(self.scratch / output)]
-        process = subprocess.Popen(command)
-        _, status, usage = os.wait4(process.pid, 0)
-        if status != 0:
-            raise SystemExit(f"failed: {' '.join(command)}")
-        return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
-
-    def cell(self, source: pathlib.Path, level: str, flags: list[str]) -> str:
-        seconds, megabytes = self.compile(source, [level, *flags])
-        return f"{seconds / self.asio_alone[level]:.1f}, {megabytes:.0f} MB"
+PROGRAMS = {"quickstart": "a log", "thermometer": "an rpc service", "lock_service": "a Raft service"}
+SEPARATE = ["-DLOCKSTEP_SEPARATE_COMPILATION"]
 
 
-def print_programs(compiler: Compiler) -> None:
-    print("| program | -O0 | -O2 |\n|---|---|---|")
-    for name in ("quickstart", "lock_service"):
+def compile_once(compiler: list[str], source: pathlib.Path, output: pathlib.Path) -> tuple[float, float]:
+    """Returns seconds of processor time and megabytes of memory."""
+    command = [*compiler, "-std=c++20", "-DASIO_STANDALONE", f"-I{SOURCES}/include", "-c", str(source), "-o", str(output)]
+    process = subprocess.Popen(command)
+    _, status, usage = os.wait4(process.pid, 0)
+    if status != 0:
+        raise SystemExit(f"failed: {' '.join(command)}")
+    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024
+
+
+def print_table(compiler: list[str], scratch: pathlib.Path) -> None:
+    output = scratch / "object"
+    asio_alone = scratch / "asio_alone.cpp"
+    asio_alone.write_text(ASIO_ALONE)
+    unit = sorted(compile_once(compiler, asio_alone, output)[0] for _ in range(3))[1]
+
+    def cell(source: pathlib.Path, flags: list[str]) -> str:
+        seconds, megabytes = compile_once([*compiler, *flags], source, output)
+        return f"{seconds / unit:.1f}, {megabytes:.0f} MB"
+
+    print(f"Asio alone: {unit:.1f} s\n\n| program | header-only | with `lockstep::compiled` |\n|---|---|---|")
+    for name, kind in PROGRAMS.items():
         source = SOURCES / "examples" / name / f"{name}.cpp"
-        print(f"| `{name}` | {compiler.cell(source, '-O0', [])} | {compiler.cell(source, '-O2', [])} |", flush=True)
-
-
-def print_what_helps(compiler: Compiler) -> None:
-    print("| at -O0 | |\n|---|---|")
-    text = (SOURCES / "examples/quickstart/quickstart.cpp").read_text()
-    only_log = compiler.write(
-        "only_log.cpp",
-        text.replace("#include <lockstep.hpp>", "#include <lockstep/log.hpp>\n#include <lockstep/run.hpp>"),
-    )
-    print(f"| `quickstart` with the log's header alone | {compiler.cell(only_log, '-O0', [])} |", flush=True)
-    source = SOURCES / "examples/lock_service/lock_service.cpp"
-    separate = ["-DLOCKSTEP_SEPARATE_COMPILATION"]
-    print(f"| `lock_service`, blocks compiled separately | {compiler.cell(source, '-O0', separate)} |", flush=True)
-    header = compiler.write("all.hpp", "#include <lockstep.hpp>\n")
-    compiler.compile(header, ["-O0", *separate, "-x", "c++-header"], "all.hpp.gch")
-    precompiled = [*separate, "-include", str(header)]
-    print(f"| `lock_service`, and the header precompiled | {compiler.cell(source, '-O0', precompiled)} |", flush=True)
-    blocks = compiler.write("blocks.cpp", "#include <lockstep/compiled.hpp>\n")
-    print(f"| the blocks, once a program | {compiler.cell(blocks, '-O0', separate)} |", flush=True)
+        print(f"| `{name}`, {kind} | {cell(source, [])} | {cell(source, SEPARATE)} |", flush=True)
+    blocks = scratch / "blocks.cpp"
+    blocks.write_text("#include <lockstep/compiled.hpp>\n")
+    print(f"| all blocks in one unit, once | | {cell(blocks, SEPARATE)} |")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--compiler", default="g++")
+    parser.add_argument("-O", dest="level", default="2", help="optimization level (2)")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
-        compiler = Compiler(arguments.compiler, scratch)
-        limits = ", ".join(f"{seconds:.1f} s at {level}" for level, seconds in compiler.asio_alone.items())
-        print(f"Asio alone: {limits}\n")
-        print_programs(compiler)
-        print()
-        print_what_helps(compiler)
+        print_table([arguments.compiler, f"-O{arguments.level}"], pathlib.Path(scratch))
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ cleanup() {
 }
 trap cleanup EXIT
 cd "$directory"
-# On a host of its own, so that other tests may have the page's ports.
+# Uses its own loopback address, so that other tests can use the page's ports.
 host=127.9.$(($$ / 250 % 250)).$(($$ % 250 + 1))
 # shellcheck disable=SC2016 # these backquotes are a page's
 sed -n '/^```sh$/,/^```$/p' "$page" | sed -e '/^```/d' -e "s/127\.0\.0\.1/$host/g" >commands

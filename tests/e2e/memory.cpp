@@ -1,8 +1,7 @@
-// What logs, catch-up and snapshots cost in memory and in reading: processes of their own, judged by their anonymous
-// memory.
+// Measures the memory and the reads that logs, catch-up and snapshots need. Each case runs in its own process.
 //
-// Mapped files are the kernel's to drop and do not count; VmRSS and VmData would count them, or what was never touched.
-// LOCKSTEP_BIG_TESTS=1 runs the same with a log of 10 GiB (20 GiB of disk under TMPDIR).
+// Only anonymous memory counts, since the kernel can drop mapped files. VmRSS would count those, and VmData untouched
+// pages. LOCKSTEP_BIG_TESTS=1 uses a log of 10 GiB (20 GiB of disk under TMPDIR).
 #include "lockstep/catchup.hpp"
 #include "lockstep/log.hpp"
 #include "lockstep/raft/node.hpp"
@@ -46,7 +45,7 @@ using test::temporary_directory;
 
 constexpr std::uint64_t mib = 1 << 20;
 
-/// Of this process now.
+/// Returns this process's current anonymous memory.
 std::uint64_t anonymous_bytes() {
   std::ifstream status("/proc/self/status");
   std::string name;
@@ -80,7 +79,7 @@ class memory_watch {
   std::uint64_t peak_ = 0;
 };
 
-/// A process that computes one number, or says why it could not.
+/// A child process that returns one number or an error.
 class child {
  public:
   explicit child(const std::function<std::uint64_t()>& work) {
@@ -124,7 +123,7 @@ class child {
   int from_ = -1;
 };
 
-// --- A leader and a follower with a big log --------------------------------------------------------------------------
+// --- A leader and a follower with a big log
 
 constexpr std::size_t payload_bytes = 16 << 10;
 
@@ -168,12 +167,12 @@ awaitable<void> lead(real::env& env, append_log& log, std::uint64_t bytes, int c
   try {
     co_await source.serve(to);
   } catch (const std::system_error& error) {
-    // The follower goes when it has everything: between frames, or while a heartbeat is on its way.
+    // The follower disconnects when it has everything: between frames, or while a heartbeat is in flight.
     if (error.code() != asio::error::broken_pipe && error.code() != asio::error::connection_reset) throw;
   }
 }
 
-// Throws itself out of its follower when everything is there.
+// Thrown to stop the follower when it has everything.
 struct done {};
 class until_caught_up : public follower_events {
  public:
@@ -248,11 +247,11 @@ TEST(memory, leader_and_follower_with_a_big_log_stay_small) {
   if (!big) std::printf("LOCKSTEP_BIG_TESTS=1 runs this with 10 GiB\n");
 }
 
-// --- A snapshot of a big state ---------------------------------------------------------------------------------------
+// --- A snapshot of a big state
 
 constexpr std::uint64_t state_bytes = 256 * mib;
 
-/// A state that is made as it is written down, and looked at as it is read: nothing is kept of it.
+/// A state that is generated while it is written and checked while it is read, so it needs no memory.
 struct generated_state {
   bool restored = false;
 
@@ -305,7 +304,7 @@ void must(const std::error_code& ec) {
   if (ec) throw std::system_error(ec);
 }
 
-// The leader has no log for the other one any more.
+// The leader has compacted the records that the new node needs.
 awaitable<void> grow_from_one_to_two(real::env& env, generating_node& leader, generating_node& other,
                                      const generated_state& of_other, std::string where) {
   const auto soon = [&env] { return env.now() + std::chrono::milliseconds(10); };
@@ -364,9 +363,9 @@ TEST(memory, a_snapshot_goes_from_disk_to_disk_without_the_state_in_memory) {
   EXPECT_LT(grown, 64 * mib);
 }
 
-// --- Opening many segments -------------------------------------------------------------------------------------------
+// --- Opening many segments
 
-// The real environment, which counts what is read of files, and does not sync: these tests pull no plug.
+// The real environment, but it counts file reads and skips syncs, which these tests do not need.
 class counting_env : public real::env {
  public:
   class file : public real::file {
@@ -450,7 +449,7 @@ TEST(memory, open_reads_headers_and_the_unsealed_tail_only) {
   const std::uint64_t read = env.take_bytes_read();
   EXPECT_EQ(log->last(), last);
   EXPECT_EQ(log->segment_count(), segments);
-  // The tail is read twice: to verify it, and to write it anew.
+  // The tail is read twice: to verify it and to rewrite it.
   EXPECT_LE(read, segments * log_format::segment_header_used + 2 * tail + 2 * log_format::watermark_bytes);
   EXPECT_GE(read, segments * log_format::segment_header_used);
   test::run(io, log->close());

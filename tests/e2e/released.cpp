@@ -1,5 +1,5 @@
-// What released versions stored opens whole: tests/released/ has the data that each of them wrote, and write.sh there
-// the commands that made it. Each archive is unpacked, and today's programs must find all that was put in.
+// The current programs must read all data that released versions stored. tests/released/ has an archive from each
+// release, and write.sh there has the commands that made it.
 #include "support/process.hpp"
 
 #include <fcntl.h>
@@ -59,7 +59,7 @@ class released : public testing::TestWithParam<std::string> {
   const temp_dir dir_;
 };
 
-/// The pairs that write.sh left in both key-value stores, but for the last one put.
+/// The pairs that write.sh left in both key-value stores, except the last one.
 std::map<std::string, std::string> expected_pairs(const std::string& tail) {
   std::map<std::string, std::string> all;
   for (int i = 1; i <= 120; ++i) all["key" + std::to_string(i)] = "value " + std::to_string(i) + tail;
@@ -92,7 +92,7 @@ TEST_P(released, log_has_its_records) {
   const run_result dumped = run({program("lockstep-log"), "dump", at("quickstart.log"), "-o", "json"});
   EXPECT_EQ(dumped.code, 0) << dumped.err;
   EXPECT_THAT(dumped.out, HasSubstr("hello, log"));
-  // The program that wrote it goes on. It is not built with sanitizers.
+  // The quickstart appends to its old log. It is not built with sanitizers.
   if (!std::filesystem::exists(program("quickstart"))) return;
   const run_result more = run({program("quickstart")}, {}, default_deadline, [this] {
     start_options options;
@@ -113,7 +113,7 @@ TEST_P(released, cityhall_leader_and_replica_have_all_keys) {
   const auto replica = start(
       {program("cityhall"), "replica", "--leader", ready.at("replication"), "--port", "0", "--data-dir", "replica"});
   EXPECT_EQ(scanned(replica->wait_ready().at("clients")), expected);
-  // It follows on from where it was.
+  // The old data accepts new writes.
   EXPECT_EQ(run({program("cityhall"), "client", "--addr", ready.at("clients"), "put", "new", "1"}).code, 0);
   leader->signal(SIGINT);
   EXPECT_EQ(leader->wait_exit(), 0) << leader->describe();
@@ -136,7 +136,7 @@ TEST_P(released, raft_group_has_all_keys_and_goes_on) {
     return run(std::move(argv));
   };
   EXPECT_EQ(ctl(all, {"put", "new", "1"}).code, 0) << nodes[0]->describe();
-  // Each node for itself, from its own snapshot and log. A sample: each question is a process of its own.
+  // Each node answers from its own snapshot and log. Only some keys are read, since each read starts a process.
   for (const std::string id : {"1", "2", "3"}) {
     const std::string where = "127.77.0." + id + ":7101";
     for (const std::string key : {"key1", "key3", "key77", "key120"}) {
@@ -170,6 +170,7 @@ class released_chat : public released {
       EXPECT_THAT(told.out, HasSubstr("✓ seq=4" + id)) << "the numbers go on";
       EXPECT_THAT(told.out, HasSubstr("[seq=40] node_7: Message 40"));
     }
+    for (const auto& each : nodes) each->out().wait_for_text("[seq=43]");
     for (const auto& each : nodes) each->signal(SIGINT);
     for (const auto& each : nodes) EXPECT_EQ(each->wait_exit(), 0) << each->describe();
     std::vector<std::string> verify{program("chat_log"), "verify"};

@@ -48,7 +48,7 @@ TEST(tls_programs, a_raft_node_with_the_certificate_of_another_is_not_let_in) {
   group.start(1, ours.flags("node-1"));
   group.start(2, ours.flags("node-2"));
   group.start(3, ours.flags("node-33"));
-  (void)group.node(1).err().wait_for("says that it is node 3, and its certificate names 'node-33'");
+  (void)group.node(1).err().wait_for("claims to be node 3, and its certificate names 'node-33'");
   EXPECT_EQ(group.ctl(and_then(ours.flags("ann"), {"put", "k", "v"})).code, 0);
 }
 
@@ -75,7 +75,7 @@ TEST(tls_programs, cityhall_ships_its_log_and_answers_encrypted) {
   EXPECT_NE(city::client(leader.clients(), {"--timeout", "1s", "get", "city"}).code, 0);
 }
 
-TEST(tls_programs, the_chat_takes_what_is_said_encrypted) {
+TEST(tls_programs, the_chat_accepts_encrypted_messages) {
   test::authority ours;
   chat_group group(2, 1000ms);
   for (const unsigned each : {1u, 2u}) group.start(each, ours.flags(node_name(each)));

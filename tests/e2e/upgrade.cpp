@@ -52,7 +52,7 @@ class upgrade : public testing::Test {
   std::string released_;
 };
 
-/// Writes one key after the other until it is stopped, each again until it is acknowledged.
+/// Writes one key after another until it is stopped, and retries each until it is acknowledged.
 class writer {
  public:
   explicit writer(std::vector<std::string> put) : put_(std::move(put)), thread_([this] { write_all(); }) {}
@@ -204,8 +204,8 @@ class chat_upgrade : public upgrade {
       said += 20;
     }
     std::vector<std::string> verify{today("chat_log"), "verify"};
+    for (int id = 1; id <= 3; ++id) (void)nodes[id]->out().wait_for("seq=60\\]");
     for (int id = 1; id <= 3; ++id) {
-      (void)nodes[id]->out().wait_for("seq=60\\]");
       stop(nodes[id]);
       verify.push_back(path("logs/node_" + std::to_string(id) + "_messages.jsonl"));
     }

@@ -24,7 +24,7 @@ byte_buffer encoded(const message& of) {
   return bytes;
 }
 
-TEST(election_codec, EveryTypeComesBackWithAllItsFields) {
+TEST(election_codec, every_type_round_trips_with_all_its_fields) {
   for (std::uint8_t type = 1; type <= 8; ++type) {
     const message sent = every_field(static_cast<message_type>(type));
     const auto back = decode_message(encoded(sent).view(), 1, 2);
@@ -40,7 +40,7 @@ TEST(election_codec, EveryTypeComesBackWithAllItsFields) {
   }
 }
 
-TEST(election_codec, TheBytesAreThoseOfTheDocumentation) {
+TEST(election_codec, the_bytes_match_the_documented_layout) {
   const byte_buffer bytes = encoded(every_field(message_type::consent));
   ASSERT_EQ(bytes.size(), 34u);
   EXPECT_EQ(load_le<std::uint8_t>(bytes.data()), 5u);
@@ -50,7 +50,7 @@ TEST(election_codec, TheBytesAreThoseOfTheDocumentation) {
   }
 }
 
-TEST(election_codec, WhatNoNodeSaysIsRefused) {
+TEST(election_codec, malformed_messages_are_refused) {
   byte_buffer bytes = encoded(every_field(message_type::probe));
   for (std::size_t size = 0; size < bytes.size(); ++size) {
     EXPECT_FALSE(decode_message(bytes.view().first(size), 1, 2)) << size;

@@ -1,33 +1,14 @@
-// Who leads, and when. The paper is Garcia-Molina's: see election/core.hpp.
+// The election's behavior with and without the majority gate. The paper is Garcia-Molina's: see election/core.hpp.
 #include "lockstep/election/core.hpp"
 
-#include "cluster.hpp"
+#include "core_fixture.hpp"
 
 #include <gtest/gtest.h>
 
-#include <ostream>
-
-namespace lockstep::election {
-
-void PrintTo(const event& of, std::ostream* to) {
-  *to << "event " << static_cast<int>(of.is) << " of node " << of.node << ", epoch " << of.epoch;
-}
-
-namespace test {
+namespace lockstep::election::test {
 namespace {
 
-using what = event::what;
-
-constexpr instant timeout = core_options{}.election_timeout;
-constexpr instant answer_timeout = core_options{}.answer_timeout;
-
-core_options without_gate() {
-  core_options chosen;
-  chosen.majority_gate = false;
-  return chosen;
-}
-
-// What is so with the gate and without.
+// These tests run both with and without the gate.
 class election_of_any_kind : public ::testing::TestWithParam<bool> {
  protected:
   [[nodiscard]] static core_options options() {
@@ -39,15 +20,15 @@ class election_of_any_kind : public ::testing::TestWithParam<bool> {
 INSTANTIATE_TEST_SUITE_P(gate, election_of_any_kind, ::testing::Bool(),
                          [](const auto& gate) { return std::string(gate.param ? "on" : "off"); });
 
-TEST_P(election_of_any_kind, the_highest_of_those_who_start_together_leads) {
+TEST_P(election_of_any_kind, the_highest_of_the_nodes_that_start_together_leads) {
   cluster c(3, options());
   EXPECT_EQ(c.elect(), 3u);
   EXPECT_EQ(c[3].epoch(), 1u);
-  EXPECT_LT(c.now, answer_timeout);  // all have answered: nobody had to wait
+  EXPECT_LT(c.now, answer_timeout);  // all have answered, so no timeout was needed
   EXPECT_EQ(c.nodes.at(1).events.back(), (event{what::leader_known, 3, 1}));
 }
 
-TEST_P(election_of_any_kind, the_next_highest_follows_a_leader_that_fails) {  // Garcia-Molina
+TEST_P(election_of_any_kind, the_next_highest_node_replaces_a_failed_leader) {  // Garcia-Molina
   cluster c(3, options());
   c.elect();
   for (auto& [id, of] : c.nodes) of.events.clear();
@@ -60,7 +41,7 @@ TEST_P(election_of_any_kind, the_next_highest_follows_a_leader_that_fails) {  //
   EXPECT_EQ(c[1].last_change(), "epoch 2: node 2 leads");
 }
 
-TEST_P(election_of_any_kind, a_higher_node_that_comes_back_follows_the_leader_of_the_day) {
+TEST_P(election_of_any_kind, a_higher_node_that_returns_follows_the_current_leader) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
@@ -88,7 +69,7 @@ TEST_P(election_of_any_kind, a_higher_node_that_wrongly_suspects_the_leader_does
   EXPECT_EQ(c[3].epoch(), 2u);
 }
 
-TEST_P(election_of_any_kind, who_cannot_hear_the_leader_and_hears_who_does_gives_way) {
+TEST_P(election_of_any_kind, a_candidate_yields_when_another_node_still_hears_the_leader) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
@@ -105,14 +86,14 @@ TEST_P(election_of_any_kind, who_cannot_hear_the_leader_and_hears_who_does_gives
   EXPECT_TRUE(c.run_until([&] { return c.leader() == 2; }));
 }
 
-TEST_P(election_of_any_kind, a_connection_that_is_lost_with_the_leader_is_enough) {
+TEST_P(election_of_any_kind, losing_the_connection_to_the_leader_starts_an_election) {
   cluster c(3, options());
   c.elect();
-  c.crash(3, true);
-  EXPECT_TRUE(c.run_until([&] { return c.leader() == 2; }, 50ms));  // and nobody waits for the one that is gone
+  c.crash(3, crash_kind::process);
+  EXPECT_TRUE(c.run_until([&] { return c.leader() == 2; }, 50ms));  // no node waits for the crashed one
 }
 
-TEST_P(election_of_any_kind, who_was_suspected_and_speaks_is_waited_for_again) {
+TEST_P(election_of_any_kind, a_suspected_node_that_sends_a_message_is_waited_for_again) {
   cluster c(3, options());
   c.elect();
   c.perform(1, c[1].suspect(2, "silent", c.now));
@@ -131,16 +112,16 @@ TEST_P(election_of_any_kind, priority_comes_before_the_id) {
   c.nodes.at(1).options.priority = 10;
   c.nodes.at(2).options.priority = 10;
   for (const node_id id : c.all()) c.start(id);
-  EXPECT_EQ(c.elect(), 2u);  // of equal ones, the higher id
+  EXPECT_EQ(c.elect(), 2u);  // the higher id breaks the tie
 }
 
-TEST_P(election_of_any_kind, a_candidate_gives_way_to_a_higher_one_that_lives) {  // Garcia-Molina
+TEST_P(election_of_any_kind, a_candidate_yields_to_a_live_higher_node) {  // Garcia-Molina
   cluster c(3, options());
   c.elect();
   c.crash(3);
   c.perform(1, c[1].suspect(3, "silent", c.now));
   c.perform(2, c[2].suspect(3, "silent", c.now));
-  c.receive(c.made(message_type::answer, 2, 1));  // to no question of this node
+  c.receive(c.made(message_type::answer, 2, 1));  // it answers no request of this node
   EXPECT_EQ(c[1].role(), role::candidate);
   c.receive(c.made(message_type::election, 2, 1));
   EXPECT_EQ(c[1].role(), role::joining);
@@ -160,14 +141,14 @@ TEST_P(election_of_any_kind, one_election_is_enough_for_many_candidates) {
     lower.priority = 0;
     c.receive(lower);
   }
-  EXPECT_TRUE(c.nodes.at(1).events.empty());  // it waits for the one that it gave way to
+  EXPECT_TRUE(c.nodes.at(1).events.empty());  // it waits for the node that it yielded to
 }
 
 TEST_P(election_of_any_kind, a_higher_node_takes_over_the_election_of_a_lower_one) {  // Garcia-Molina
   cluster c(3, options());
   c.elect();
   c.crash(3);
-  c.nodes.at(2).paused = true;  // it would suspect node 3 by itself
+  c.pause(2);  // it would suspect node 3 by itself
   c.run(3 * timeout / 5);
   c.resume(2);
   c.perform(2, c[2].disconnected(3, c.now));
@@ -187,7 +168,7 @@ TEST_P(election_of_any_kind, a_higher_node_does_not_wait_for_a_leader_that_a_low
   EXPECT_EQ(c.elect(), 2u);
 }
 
-TEST_P(election_of_any_kind, who_is_asked_by_a_lower_one_stands) {
+TEST_P(election_of_any_kind, a_node_campaigns_when_a_lower_one_asks_it) {
   cluster c(2, options());
   const auto answer = c.reply(c.made(message_type::election, 1, 2), message_type::answer);
   ASSERT_TRUE(answer);
@@ -195,7 +176,7 @@ TEST_P(election_of_any_kind, who_is_asked_by_a_lower_one_stands) {
   EXPECT_EQ(c[2].role(), role::candidate);
   EXPECT_EQ(c[2].last_change(), "epoch 0: node 1, which is lower, holds an election");
   c.receive(c.made(message_type::election, 2, 1));
-  EXPECT_EQ(c[1].role(), role::joining);  // who is asked by a higher one only answers
+  EXPECT_EQ(c[1].role(), role::joining);  // a node that a higher one asks only answers
 }
 
 TEST_P(election_of_any_kind, a_higher_node_that_takes_too_long_is_passed_over) {
@@ -207,7 +188,7 @@ TEST_P(election_of_any_kind, a_higher_node_that_takes_too_long_is_passed_over) {
   EXPECT_TRUE(c.run_until([&] { return c.leader_of({1, 2, 3}) == 2; }, 4 * timeout));
 }
 
-TEST_P(election_of_any_kind, whoever_waits_for_a_candidate_that_fails_stands_again) {
+TEST_P(election_of_any_kind, a_node_campaigns_again_when_the_candidate_it_waits_for_fails) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
@@ -220,7 +201,7 @@ TEST_P(election_of_any_kind, whoever_waits_for_a_candidate_that_fails_stands_aga
   EXPECT_EQ(c.nodes.at(1).events[0], (event{what::election_begun, 1, 2}));
 }
 
-TEST_P(election_of_any_kind, timeouts_are_longer_by_less_than_a_half) {
+TEST_P(election_of_any_kind, jitter_adds_less_than_half_a_timeout) {
   instant least = instant::max(), most{};
   for (std::uint64_t seed = 1; seed <= 200; ++seed) {
     core_options chosen = options();
@@ -244,7 +225,7 @@ TEST_P(election_of_any_kind, an_epoch_is_not_begun_again_after_a_restart) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
-  c.start(3);  // before anybody has noticed
+  c.start(3);  // before any node has noticed
   c.elect();
   EXPECT_EQ(c.nodes.at(3).hard.epoch, 2u);
   for (const node_id id : c.all()) c.crash(id);
@@ -261,7 +242,7 @@ TEST_P(election_of_any_kind, an_epoch_known_from_elsewhere_is_not_begun_again) {
   EXPECT_EQ(c[3].epoch(), 8u);
 }
 
-TEST_P(election_of_any_kind, the_epoch_is_durable_before_anybody_hears_of_it) {
+TEST_P(election_of_any_kind, an_epoch_is_durable_before_it_is_sent) {
   cluster c(2, options());
   const instant end = c.now + 5s;
   for (bool led = false; !led && c.now < end; c.step()) {
@@ -305,11 +286,11 @@ TEST_P(election_of_any_kind, a_leader_follows_the_leader_of_a_later_epoch) {
   EXPECT_EQ(events.back(), (event{what::leader_known, 1, 5}));
 }
 
-TEST_P(election_of_any_kind, a_leader_that_asks_who_leads_is_not_followed_any_more) {
+TEST_P(election_of_any_kind, a_leader_that_probes_is_no_longer_followed) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
-  c.start(3);  // so fast that nobody suspects it
+  c.start(3);  // so fast that no node suspects it
   EXPECT_TRUE(c.run_until([&] { return c.leader() == 3; }, 50ms));
   EXPECT_EQ(c[3].epoch(), 2u);
   c.receive(c.made(message_type::probe, 3, 1));
@@ -320,7 +301,7 @@ TEST_P(election_of_any_kind, a_leader_that_asks_who_leads_is_not_followed_any_mo
   EXPECT_EQ(c[2].last_change(), "epoch 2: its leader holds an election");
 }
 
-TEST_P(election_of_any_kind, what_a_leader_asked_before_it_led_changes_nothing) {
+TEST_P(election_of_any_kind, requests_that_a_leader_sent_before_it_led_change_nothing) {
   cluster c(3, options());
   c.elect();
   for (const message_type late : {message_type::probe, message_type::election}) {
@@ -350,7 +331,7 @@ TEST_P(election_of_any_kind, heartbeats_are_confirmed_and_go_out_at_their_interv
   EXPECT_EQ(c[1].deadline(), instant::max());
 }
 
-TEST_P(election_of_any_kind, what_was_said_of_an_earlier_epoch_says_nothing_of_this_one) {
+TEST_P(election_of_any_kind, messages_of_an_earlier_epoch_do_not_affect_the_current_one) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
@@ -369,7 +350,7 @@ TEST_P(election_of_any_kind, what_was_said_of_an_earlier_epoch_says_nothing_of_t
   }
 }
 
-TEST_P(election_of_any_kind, who_is_connected_hears_at_once_what_there_is_to_say) {
+TEST_P(election_of_any_kind, a_newly_connected_node_gets_the_current_announcement_at_once) {
   cluster c(3, options());
   const auto said = [&](node_id id, node_id to) {
     const effects& greeting = c[id].connected(to, c.now);
@@ -393,7 +374,7 @@ TEST_P(election_of_any_kind, a_single_node_leads) {
   EXPECT_EQ(c[1].epoch(), 1u);
 }
 
-TEST_P(election_of_any_kind, an_epoch_beyond_all_is_of_no_correct_node) {
+TEST_P(election_of_any_kind, an_epoch_beyond_the_maximum_is_ignored) {
   cluster c(3, options());
   c.elect();
   message wrong = c.made(message_type::coordinator, 2, 1);
@@ -403,20 +384,20 @@ TEST_P(election_of_any_kind, an_epoch_beyond_all_is_of_no_correct_node) {
   EXPECT_EQ(c[1].epoch(), 1u);
 }
 
-TEST_P(election_of_any_kind, a_process_that_stood_still_accuses_nobody) {
+TEST_P(election_of_any_kind, a_paused_process_suspects_no_other_node) {
   cluster c(3, options());
   c.elect();
   c.pause(1);
   c.run(20 * timeout);
   c.nodes.at(1).events.clear();
   c.resume(1);
-  c.tick(1);  // before it has read what has come
+  c.tick(1);  // before it has read its queued messages
   c.run(5 * timeout);
   EXPECT_TRUE(c.nodes.at(1).events.empty());
   EXPECT_EQ(c.leader(), 3u);
 }
 
-// --- the members ------------------------------------------------------------------------------------------------
+// --- the members
 
 TEST_P(election_of_any_kind, nodes_join_and_leave_while_it_runs) {
   cluster c(3, options());
@@ -427,14 +408,14 @@ TEST_P(election_of_any_kind, nodes_join_and_leave_while_it_runs) {
   EXPECT_EQ(c[4].epoch(), 1u);
   c.change_members({1, 2, 4});
   EXPECT_EQ(c[3].role(), role::joining);
-  EXPECT_EQ(c[3].last_change(), "epoch 1: it is no member any more");
+  EXPECT_EQ(c[3].last_change(), "epoch 1: it is no longer a member");
   EXPECT_TRUE(c.run_until([&] { return c.leader_of({1, 2, 4}) == 4; }));
   c.nodes.at(3).events.clear();
   c.run(5 * timeout);
   for (const event& each : c.nodes.at(3).events) EXPECT_NE(each.is, what::election_begun);
 }
 
-TEST_P(election_of_any_kind, a_leader_that_is_no_member_any_more_is_not_followed) {
+TEST_P(election_of_any_kind, a_removed_leader_is_not_followed) {
   cluster c(3, options());
   c.elect();
   c.perform(1, c[1].change_members({1, 2}, c.now));
@@ -444,7 +425,7 @@ TEST_P(election_of_any_kind, a_leader_that_is_no_member_any_more_is_not_followed
   EXPECT_EQ(c[1].leader(), 0u);
 }
 
-TEST_P(election_of_any_kind, a_candidate_does_not_wait_for_who_has_left) {
+TEST_P(election_of_any_kind, a_candidate_does_not_wait_for_a_removed_node) {
   cluster c(3, options());
   c.elect();
   c.crash(3);
@@ -458,7 +439,7 @@ TEST_P(election_of_any_kind, a_candidate_does_not_wait_for_who_has_left) {
   EXPECT_EQ(c[2].role(), role::leader);
 }
 
-TEST_P(election_of_any_kind, a_stranger_learns_who_leads_and_decides_nothing) {
+TEST_P(election_of_any_kind, a_non_member_learns_the_leader_and_decides_nothing) {
   cluster c(3, options());
   c.elect();
   c.add(9, {1, 2, 3, 9}, options());
@@ -481,7 +462,7 @@ TEST_P(election_of_any_kind, a_stranger_learns_who_leads_and_decides_nothing) {
   EXPECT_EQ(c[3].epoch(), 1u);
 }
 
-TEST_P(election_of_any_kind, status_tells_people) {
+TEST_P(election_of_any_kind, status_reports_the_role_and_the_peers) {
   cluster c(3, options());
   c.elect();
   c.run(2 * timeout);
@@ -500,254 +481,5 @@ TEST_P(election_of_any_kind, status_tells_people) {
   EXPECT_EQ(of.last_change, GetParam() ? "epoch 1: a majority agreed to it" : "epoch 1: no higher node answered it");
 }
 
-// --- with the gate ----------------------------------------------------------------------------------------------
-
-TEST(election_gate, a_minority_elects_nobody_and_begins_no_epoch) {
-  cluster c(5);
-  c.elect();
-  c.partition({{4, 5}, {1, 2, 3}});
-  c.run(20 * timeout);
-  EXPECT_EQ(c.leader_of({1, 2, 3}), 3u);
-  EXPECT_EQ(c[5].role() == role::leader || c[4].role() == role::leader, false);
-  EXPECT_EQ(c[5].epoch(), 1u);
-  c.heal();
-  ASSERT_TRUE(c.run_until([&] { return c.leader() != 0; }));
-  EXPECT_EQ(c.leader(), 3u);
-  EXPECT_EQ(c[3].epoch(), 2u);  // who comes back with the highest id disturbs nobody
-}
-
-TEST(election_gate, a_leader_that_hears_no_majority_steps_down) {
-  cluster c(3);
-  c.elect();
-  c.cut_off(1, 3);
-  c.run(3 * timeout);
-  EXPECT_EQ(c[3].role(), role::leader);  // one other is enough
-  c.cut_off(2, 3);                       // which hears it nonetheless
-  EXPECT_TRUE(c.run_until([&] { return c[3].role() != role::leader; }, timeout + 100ms));
-  EXPECT_EQ(c[3].last_change(), "epoch 1: as leader it did not hear from a majority");
-}
-
-// Node 5 reaches node 4 alone, and wants to lead.
-TEST(election_gate, a_higher_node_that_reaches_no_majority_is_passed_over) {
-  cluster c(5);
-  for (const node_id id : raft::id_set{1, 2, 3}) c.cut_off(id, 5), c.cut_off(5, id);
-  EXPECT_TRUE(c.run_until([&] { return c.leader_of({1, 2, 3, 4}) != 0; }, 10 * timeout));
-}
-
-TEST(election_gate, who_passes_a_higher_node_over_and_fails_gives_way_again) {
-  core_options chosen;
-  chosen.id = 1;
-  core c(chosen, {1, 2, 3}, {}, 0s);
-  c.tick(0s);
-  const auto stand_and_hear_of_a_higher_one = [&c] {
-    message answer = c.tick(c.deadline()).send.front();
-    EXPECT_EQ(std::exchange(answer.type, message_type::answer), message_type::election);
-    answer.from = answer.priority = 2;
-    answer.to = 1;
-    c.receive(answer, 0s);
-    return c.role();
-  };
-  EXPECT_EQ(stand_and_hear_of_a_higher_one(), role::joining);
-  EXPECT_EQ(stand_and_hear_of_a_higher_one(), role::candidate);
-  c.tick(c.deadline());
-  EXPECT_EQ(c.epoch(), 1u);  // which it claims
-  c.tick(c.deadline());
-  EXPECT_EQ(stand_and_hear_of_a_higher_one(), role::joining);
-}
-
-// What `to` says to a claim.
-std::optional<bool> agrees(cluster& c, node_id from, node_id to, epoch_t epoch) {
-  message claim = c.made(message_type::claim, from, to);
-  claim.epoch = epoch;
-  const auto consent = c.reply(claim, message_type::consent);
-  return consent ? std::optional(consent->granted) : std::nullopt;
-}
-
-TEST(election_gate, nobody_agrees_to_two_leaders_of_one_epoch_crashes_included) {
-  cluster c(3);
-  EXPECT_EQ(agrees(c, 1, 2, 4), true);
-  EXPECT_EQ(agrees(c, 3, 2, 4), false);
-  EXPECT_EQ(agrees(c, 1, 2, 4), true);
-  c.crash(2);
-  c.start(2);
-  EXPECT_EQ(agrees(c, 3, 2, 4), false);
-  EXPECT_EQ(agrees(c, 3, 2, 3), false);
-  EXPECT_EQ(agrees(c, 3, 2, 5), true);
-}
-
-TEST(election_gate, who_hears_a_leader_agrees_to_no_other) {
-  cluster c(3);
-  c.elect();
-  EXPECT_EQ(agrees(c, 2, 1, 9), false);
-  EXPECT_EQ(agrees(c, 2, 3, 9), false);
-  EXPECT_EQ(c[1].epoch(), 1u);
-  EXPECT_EQ(c[1].leader(), 3u);
-  EXPECT_EQ(agrees(c, 3, 1, 9), true);  // but to its own leader, which then does not lead any more
-  EXPECT_EQ(c[1].role(), role::joining);
-}
-
-// Node 1 has claimed an epoch and waits for consents.
-void make_claimant(cluster& c) {
-  c.elect();
-  for (const node_id id : c.all()) {
-    if (id != 1) c.crash(id);
-  }
-  c.perform(1, c[1].suspect(c[1].leader(), "silent", c.now));
-  const effects& asking = c[1].connected(2, c.now);
-  ASSERT_EQ(asking.send.size(), 1u);
-  ASSERT_EQ(asking.send[0].type, message_type::election);
-  const std::uint64_t round = asking.send[0].round;
-  for (const node_id id : c.all()) {
-    if (id == 1) continue;
-    message answer = c.made(message_type::answer, id, 1);
-    answer.round = round;
-    answer.priority = 0;
-    c.receive(answer);
-  }
-}
-
-TEST(election_gate, consents_count_once_and_for_their_epoch) {
-  cluster c(5);
-  make_claimant(c);
-  ASSERT_EQ(c[1].epoch(), 2u);
-  ASSERT_EQ(c[1].role(), role::candidate);
-  message consent = c.made(message_type::consent, 2, 1);
-  consent.granted = true;
-  consent.from = 3;
-  c.receive(consent);  // to a claim of epoch 1
-  consent.epoch = 2;
-  consent.granted = false;
-  consent.from = 4;
-  c.receive(consent);
-  consent.granted = true;
-  consent.from = 2;
-  c.receive(consent);
-  c.receive(consent);
-  EXPECT_EQ(c[1].role(), role::candidate);
-  consent.from = 5;
-  const effects& won = c[1].receive(consent, c.now);
-  EXPECT_EQ(c[1].role(), role::leader);
-  ASSERT_EQ(won.send.size(), 4u);
-  EXPECT_EQ(won.send[0].type, message_type::coordinator);
-}
-
-TEST(election_gate, a_claim_is_said_again_to_who_is_connected_and_given_up_in_time) {
-  cluster c(5);
-  make_claimant(c);
-  const effects& greeting = c[1].connected(4, c.now);
-  ASSERT_EQ(greeting.send.size(), 1u);
-  EXPECT_EQ(greeting.send[0].type, message_type::claim);
-  EXPECT_EQ(greeting.send[0].epoch, 2u);
-  c.run(answer_timeout * 3 / 2);
-  EXPECT_EQ(c[1].role(), role::joining);
-  EXPECT_EQ(c[1].last_change(), "epoch 2: a majority did not agree to it in time");
-}
-
-TEST(election_gate, a_claimant_follows_who_has_won_its_epoch) {
-  cluster c(5);
-  make_claimant(c);
-  message coordinator = c.made(message_type::coordinator, 2, 1);
-  coordinator.epoch = 2;
-  c.receive(coordinator);
-  EXPECT_EQ(c[1].leader(), 2u);
-  EXPECT_EQ(c.nodes.at(1).hard, (hard_state{2, 1}));
-}
-
-TEST(election_gate, two_leaders_of_one_epoch_stop_whoever_meets_them) {
-  cluster c(3);
-  c.elect();
-  message other = c.made(message_type::heartbeat, 2, 1);
-  EXPECT_THROW(c.receive(other), rule_broken);
-  other.to = 3;
-  EXPECT_EQ(c[3].receive(other, c.now).broken, "nodes 3 and 2 both lead epoch 1");
-}
-
-TEST(election_gate, a_majority_is_one_of_the_members_of_now) {
-  cluster c(3);
-  c.elect();
-  c.change_members({1, 2, 3, 4, 5});  // who are not there
-  c.run(2 * timeout);
-  EXPECT_EQ(c.leader(), 3u);
-  c.crash(1);
-  EXPECT_TRUE(c.run_until([&] { return c[3].role() != role::leader; }, 2 * timeout));
-  c.change_members({2, 3});
-  EXPECT_TRUE(c.run_until([&] { return c.leader_of({2, 3}) != 0; }));
-}
-
-// --- without the gate -------------------------------------------------------------------------------------------
-
-TEST(election_without_gate, each_side_of_a_partition_has_a_leader_and_the_later_epoch_stays) {
-  cluster c(5, without_gate());
-  c.elect();
-  c.partition({{4, 5}, {1, 2, 3}});
-  ASSERT_TRUE(c.run_until([&] { return c.leader_of({1, 2, 3}) == 3; }));
-  EXPECT_EQ(c.leader_of({4, 5}), 5u);
-  EXPECT_EQ(c[3].epoch(), 2u);
-  c.heal();
-  ASSERT_TRUE(c.run_until([&] { return c.leader() != 0; }));
-  EXPECT_EQ(c.leader(), 3u);
-  EXPECT_EQ(c[3].epoch(), 2u);
-}
-
-TEST(election_without_gate, two_leaders_of_one_epoch_begin_a_later_one_when_they_meet) {
-  cluster c(5, without_gate());
-  c.elect();
-  c.crash(5);
-  c.partition({{1, 2}, {3, 4}});
-  ASSERT_TRUE(c.run_until([&] { return c.leader_of({1, 2}) == 2 && c.leader_of({3, 4}) == 4; }));
-  ASSERT_EQ(c[2].epoch(), c[4].epoch());
-  c.heal();
-  ASSERT_TRUE(c.run_until([&] { return c.leader() != 0; }));
-  EXPECT_EQ(c.leader(), 4u);
-  EXPECT_EQ(c[4].epoch(), 3u);
-  EXPECT_EQ(c.leaders[3], std::set<node_id>{4});
-}
-
-TEST(election_without_gate, nobody_follows_two_leaders_of_one_epoch_crashes_included) {
-  cluster c(4, without_gate());
-  c.elect();  // 4 leads epoch 1
-  c.crash(4);
-  c.crash(1);
-  c.start(1);
-  message second = c.made(message_type::coordinator, 2, 1);  // of epoch 1
-  const auto reply = c.reply(second, message_type::heartbeat_reply);
-  ASSERT_TRUE(reply);
-  EXPECT_EQ(reply->leader, 4u);
-  EXPECT_EQ(c[1].leader(), 0u);
-}
-
-TEST(election_without_gate, a_leader_that_hears_of_another_one_of_its_epoch_stands_again) {
-  cluster c(3, without_gate());
-  c.elect();
-  message reply = c.made(message_type::heartbeat_reply, 1, 3);
-  reply.leader = 2;
-  c.receive(reply);
-  EXPECT_EQ(c[3].role(), role::candidate);
-  EXPECT_EQ(c[3].last_change(), "epoch 1: node 2 has led the same epoch");
-  EXPECT_EQ(c.elect(), 3u);
-  EXPECT_EQ(c[3].epoch(), 2u);
-}
-
-TEST(election_without_gate, a_leader_gives_in_to_an_epoch_that_it_hears_of_elsewhere) {
-  cluster c(3);
-  const node_id before = c.elect();
-  const epoch_t epoch = c[before].epoch();
-  c.perform(before, c[before].hear_of_epoch(epoch, c.now));
-  EXPECT_EQ(c.leader(), before) << "that is its own";
-  c.perform(before, c[before].hear_of_epoch(epoch + 3, c.now));
-  EXPECT_NE(c[before].role(), role::leader);
-  EXPECT_GT(c[c.elect()].epoch(), epoch + 3);
-}
-
-TEST(election_without_gate, a_leader_without_followers_goes_on) {
-  cluster c(3, without_gate());
-  c.elect();
-  c.isolate(3);
-  c.run(20 * timeout);
-  EXPECT_EQ(c[3].role(), role::leader);
-  EXPECT_EQ(c.leader_of({1, 2}), 2u);
-}
-
 }  // namespace
-}  // namespace test
-}  // namespace lockstep::election
+}  // namespace lockstep::election::test

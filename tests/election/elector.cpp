@@ -67,7 +67,7 @@ struct cluster {
   machine& at(node_id id) { return machines[id - 1]; }
   basic_elector<sim::env>& operator[](node_id id) { return *at(id).life->elector; }
 
-  /// Whom all of `group` follow in one epoch; 0: they do not.
+  /// The leader that all of `group` follow in one epoch; 0 if they disagree.
   node_id leader_of(const std::set<node_id>& group) {
     std::set<std::pair<node_id, epoch_t>> seen;
     for (const node_id id : group) {
@@ -101,14 +101,14 @@ core_options without_gate() {
   return options;
 }
 
-TEST(elector, TheHighestLeadsAndAllFollowIt) {
+TEST(elector, the_highest_leads_and_all_follow_it) {
   cluster c(3);
   EXPECT_EQ(c.elect({1, 2, 3}), 3u);
   EXPECT_THAT(c.at(1).events, Contains("follows 3 in " + std::to_string(c[3].epoch())));
   EXPECT_THAT(c.at(3).events, Contains("leads 3 in " + std::to_string(c[3].epoch())));
 }
 
-TEST(elector, TheEndOfTheLeadersProcessIsNoticedBeforeItsSilence) {
+TEST(elector, the_end_of_the_leaders_process_is_noticed_before_its_silence) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   const epoch_t before = c[3].epoch();
@@ -118,7 +118,7 @@ TEST(elector, TheEndOfTheLeadersProcessIsNoticedBeforeItsSilence) {
   EXPECT_THAT(c.at(2).suspicions, ElementsAre());
 }
 
-TEST(elector, ALeaderThatFallsSilentIsSuspectedWithTheReason) {
+TEST(elector, a_leader_that_falls_silent_is_suspected_with_the_reason) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   c.in.run_for(1s);
@@ -128,7 +128,7 @@ TEST(elector, ALeaderThatFallsSilentIsSuspectedWithTheReason) {
   EXPECT_THAT(c.at(1).suspicions, ElementsAre(HasSubstr("heartbeats missed")));
 }
 
-TEST(elector, AReturningHigherNodeFollows) {
+TEST(elector, a_returning_higher_node_follows) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   c.node(3).crash();
@@ -141,7 +141,7 @@ TEST(elector, AReturningHigherNodeFollows) {
   EXPECT_EQ(c[3].epoch(), epoch);
 }
 
-TEST(elector, EpochsGoOnAfterAllHaveLostPower) {
+TEST(elector, epochs_continue_after_all_have_lost_power) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   const epoch_t before = c[3].epoch();
@@ -151,7 +151,7 @@ TEST(elector, EpochsGoOnAfterAllHaveLostPower) {
   EXPECT_GT(c[1].epoch(), before);
 }
 
-TEST(elector, AFollowerThatStoodStillAccusesNobody) {
+TEST(elector, a_follower_that_was_paused_suspects_no_leader) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   const epoch_t epoch = c[3].epoch();
@@ -164,7 +164,7 @@ TEST(elector, AFollowerThatStoodStillAccusesNobody) {
   EXPECT_EQ(c[1].epoch(), epoch);
 }
 
-TEST(elector, AConnectionThatBreaksAndComesBackChangesNoLeader) {
+TEST(elector, a_connection_that_breaks_and_comes_back_changes_no_leader) {
   cluster c(2, without_gate());
   ASSERT_EQ(c.elect({1, 2}), 2u);
   const epoch_t epoch = c[1].epoch();
@@ -176,7 +176,7 @@ TEST(elector, AConnectionThatBreaksAndComesBackChangesNoLeader) {
   EXPECT_EQ(c[1].epoch(), epoch);
 }
 
-TEST(elector, WithTheGateAMinorityHasNoLeader) {
+TEST(elector, with_the_gate_a_minority_has_no_leader) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   c.cut(3, 1);
@@ -190,7 +190,7 @@ TEST(elector, WithTheGateAMinorityHasNoLeader) {
   EXPECT_EQ(c.elect({1, 2, 3}), 2u);
 }
 
-TEST(elector, WithoutTheGateEachSideHasOneUntilTheyMeetAgain) {
+TEST(elector, without_the_gate_each_side_has_one_until_they_meet_again) {
   cluster c(3, without_gate());
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   c.cut(3, 1);
@@ -203,7 +203,7 @@ TEST(elector, WithoutTheGateEachSideHasOneUntilTheyMeetAgain) {
   EXPECT_NE(c.elect({1, 2, 3}), 0u);
 }
 
-TEST(elector, TheDirectoryOfAnotherNodeIsRefused) {
+TEST(elector, the_directory_of_another_node_is_refused) {
   cluster c(1);
   ASSERT_EQ(c.elect({1}), 1u);
   c.node(1).crash();
@@ -217,7 +217,7 @@ TEST(elector, TheDirectoryOfAnotherNodeIsRefused) {
   EXPECT_THAT(c.node(1).failure_text(), HasSubstr("/election belongs to node 1 of cluster c, not to node 2"));
 }
 
-TEST(elector, ItTellsOfEachChangeAndOfItsEnd) {
+TEST(elector, changed_reports_each_change_and_the_close) {
   cluster c(3);
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);
   std::vector<std::string> told;

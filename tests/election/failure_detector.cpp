@@ -13,7 +13,7 @@ using namespace std::chrono_literals;
 detector_options by_timeout() { return {100ms, timeout_policy{500ms}, 200ms}; }
 detector_options by_phi(const phi_accrual_policy& policy = {}) { return {100ms, policy, 200ms}; }
 
-// A detector that is asked for as often as it wants, and a clock.
+// A detector with a clock that ticks it at every deadline.
 struct watcher {
   explicit watcher(const detector_options& options) : detector(options, now) { detector.watch(1, now); }
 
@@ -25,7 +25,7 @@ struct watcher {
   void beats(int count, std::chrono::nanoseconds interval = 100ms) {
     for (; count != 0; --count) pass(interval), detector.beat(1, now);
   }
-  // How long the silence is when it is suspected, to the millisecond.
+  // Returns the silence after which the node is suspected, to the millisecond.
   std::chrono::milliseconds patience() {
     auto silence = 0ms;
     for (; !detector.suspects(1) && silence < 1h; silence += 1ms) pass(1ms);
@@ -58,9 +58,9 @@ TEST(phi, never_falls_and_is_always_a_number) {
   EXPECT_EQ(phi_of(std::numeric_limits<double>::max(), 0, std::numeric_limits<double>::min()), most_phi);
 }
 
-TEST(failure_detector, by_timeout_patience_is_the_timeout) {
+TEST(failure_detector, the_timeout_policy_suspects_after_the_timeout) {
   watcher w(by_timeout());
-  EXPECT_EQ(w.patience(), 500ms);  // also with who has never been heard from
+  EXPECT_EQ(w.patience(), 500ms);  // also for a node that was never heard from
   w.detector.beat(1, w.now);
   EXPECT_FALSE(w.detector.suspects(1));
   EXPECT_EQ(w.patience(), 500ms);
@@ -69,7 +69,7 @@ TEST(failure_detector, by_timeout_patience_is_the_timeout) {
   EXPECT_EQ(w.detector.phi(1), 0);
 }
 
-TEST(failure_detector, by_phi_patience_follows_the_intervals) {
+TEST(failure_detector, the_phi_policy_adapts_to_the_intervals) {
   const struct {
     const char* name;
     phi_accrual_policy policy;
@@ -94,28 +94,28 @@ TEST(failure_detector, by_phi_patience_follows_the_intervals) {
   }
 }
 
-TEST(failure_detector, by_phi_it_assumes_the_heartbeat_interval_until_it_knows_better) {
+TEST(failure_detector, the_phi_policy_starts_from_the_configured_interval) {
   watcher w(by_phi({8, 100, 10ms}));
   const auto patience = w.patience();  // 100 +- 25 ms
   EXPECT_GE(patience, 240ms);
   EXPECT_LE(patience, 242ms);
 }
 
-TEST(failure_detector, by_phi_only_the_last_intervals_count) {
+TEST(failure_detector, the_phi_policy_uses_only_the_last_intervals) {
   watcher w(by_phi({8, 10, 10ms}));
   for (int i = 0; i < 50; ++i) w.beats(1, i % 2 == 0 ? 50ms : 150ms);
   w.beats(10);
   EXPECT_LE(w.patience(), 160ms);
 }
 
-TEST(failure_detector, a_silence_that_was_suspected_is_no_interval) {
+TEST(failure_detector, a_suspected_silence_is_not_recorded_as_an_interval) {
   watcher w(by_phi({8, 10, 10ms}));
   w.beats(20);
   w.beats(1, 1h);
   EXPECT_LE(w.patience(), 160ms);
 }
 
-TEST(failure_detector, other_messages_show_life_and_are_no_heartbeats) {
+TEST(failure_detector, other_messages_end_a_silence_but_are_not_heartbeats) {
   watcher w(by_phi({8, 10, 10ms}));
   for (int i = 0; i < 20; ++i) {
     w.pass(50ms);
@@ -126,7 +126,7 @@ TEST(failure_detector, other_messages_show_life_and_are_no_heartbeats) {
   EXPECT_EQ(w.patience(), 157ms);  // as with heartbeats alone
 }
 
-TEST(failure_detector, a_time_without_heartbeats_is_no_interval_either) {
+TEST(failure_detector, a_period_without_heartbeats_is_not_recorded_as_an_interval) {
   watcher w(by_phi({8, 10, 10ms}));
   w.beats(20);
   for (int i = 0; i < 1000; ++i) {
@@ -137,7 +137,7 @@ TEST(failure_detector, a_time_without_heartbeats_is_no_interval_either) {
   EXPECT_LE(w.patience(), 160ms);
 }
 
-TEST(failure_detector, a_suspicion_says_why) {
+TEST(failure_detector, a_suspicion_reports_its_evidence) {
   watcher w(by_timeout());
   w.pass(550ms);
   ASSERT_TRUE(w.detector.suspects(1));
@@ -159,7 +159,7 @@ TEST(failure_detector, a_suspicion_says_why) {
   EXPECT_EQ(describe(*accrual.detector.suspects(1)), "silent for 10000 ms, 100 heartbeats missed, phi 1000.0");
 }
 
-TEST(failure_detector, who_stood_still_gives_everybody_the_whole_time_anew) {
+TEST(failure_detector, a_local_pause_restarts_the_timer_of_every_node) {
   for (const detector_options& options : {by_timeout(), by_phi({8, 10, 10ms})}) {
     watcher usual(options);
     usual.beats(20);
@@ -168,7 +168,7 @@ TEST(failure_detector, who_stood_still_gives_everybody_the_whole_time_anew) {
     w.detector.watch(2, w.now);
     w.beats(20);
     const auto last = w.now;
-    w.now += 1h;  // nobody calls tick()
+    w.now += 1h;  // without calls to tick()
     w.detector.tick(w.now);
     EXPECT_FALSE(w.detector.suspects(1));
     EXPECT_FALSE(w.detector.suspects(2));
@@ -178,14 +178,14 @@ TEST(failure_detector, who_stood_still_gives_everybody_the_whole_time_anew) {
     EXPECT_EQ(why->silence, patience);
     EXPECT_GE(why->own_pause, 1h - 100ms);
     EXPECT_LE(why->own_pause, 1h);
-    EXPECT_NE(describe(*why).find("after an own pause of 3599950 ms"), std::string::npos) << describe(*why);
+    EXPECT_NE(describe(*why).find("after a local pause of 3599950 ms"), std::string::npos) << describe(*why);
     w.detector.beat(1, w.now);
     EXPECT_EQ(w.patience(), patience);  // the pause is part of no interval
     EXPECT_EQ(w.detector.suspects(1)->own_pause, 0ms);
   }
 }
 
-TEST(failure_detector, a_pause_shorter_than_its_patience_is_part_of_no_interval_either) {
+TEST(failure_detector, a_short_local_pause_is_also_excluded_from_the_intervals) {
   const auto patience = [](std::chrono::nanoseconds pause) {
     watcher w(by_phi({8, 10, 10ms}));
     for (int i = 0; i < 20; ++i) {
@@ -199,7 +199,7 @@ TEST(failure_detector, a_pause_shorter_than_its_patience_is_part_of_no_interval_
   EXPECT_LE(patience(300ms), patience(0ms));
 }
 
-TEST(failure_detector, a_pause_that_a_message_shows_first_is_a_pause) {
+TEST(failure_detector, a_pause_is_detected_when_a_message_arrives_before_the_tick) {
   watcher w(by_phi({8, 10, 10ms}));
   w.detector.watch(2, w.now);
   w.beats(20);
@@ -210,7 +210,7 @@ TEST(failure_detector, a_pause_that_a_message_shows_first_is_a_pause) {
   EXPECT_LE(w.patience(), 160ms);
 }
 
-TEST(failure_detector, what_is_late_within_the_tolerance_is_no_pause) {
+TEST(failure_detector, a_delay_within_the_tolerance_is_not_a_pause) {
   watcher w(by_timeout());
   w.beats(1);
   for (int i = 0; i < 10; ++i) w.detector.tick(w.now = w.detector.deadline() + 200ms);
@@ -226,7 +226,7 @@ TEST(failure_detector, it_asks_to_be_called_twice_a_heartbeat_interval) {
   EXPECT_EQ(w.detector.deadline(), w.now + 50ms);
 }
 
-TEST(failure_detector, a_clock_that_goes_back_stands_still) {
+TEST(failure_detector, a_clock_that_goes_back_counts_as_stopped) {
   watcher w(by_phi());
   w.beats(5);
   w.pass(30ms);
@@ -237,7 +237,7 @@ TEST(failure_detector, a_clock_that_goes_back_stands_still) {
   EXPECT_LT(w.detector.phi(1), before);
 }
 
-TEST(failure_detector, only_who_is_watched_is_suspected) {
+TEST(failure_detector, only_watched_nodes_are_suspected) {
   watcher w(by_phi());
   w.detector.beat(2, w.now);
   w.pass(1h);
@@ -249,7 +249,7 @@ TEST(failure_detector, only_who_is_watched_is_suspected) {
   EXPECT_FALSE(w.detector.suspects(1));
 }
 
-TEST(failure_detector, who_is_watched_again_begins_anew) {
+TEST(failure_detector, watching_a_node_again_resets_its_history) {
   watcher w(by_phi({8, 10, 10ms}));
   w.beats(20);
   w.pass(1h);

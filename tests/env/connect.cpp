@@ -20,7 +20,7 @@
 
 namespace {
 
-// A name whose resolution hangs while a name_server_silence lives.
+// Resolving this name hangs while a name_server_silence exists.
 constexpr const char* silent_name = "silent.invalid";
 
 class name_server_silence {
@@ -61,7 +61,7 @@ int find_two(const char* service, const addrinfo* hints, addrinfo** found) {
 
 }  // namespace
 
-// The test program's own, found before the C library's.
+// Overrides the C library's function.
 extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo* hints, addrinfo** found) {
   if (name && std::string_view(name) == silent_name) {
     ++silent_lookups;
@@ -69,6 +69,7 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
     return EAI_AGAIN;
   }
   if (name && std::string_view(name) == two_addresses) return find_two(service, hints, found);
+  if (name && std::string_view(name).ends_with(".invalid")) return EAI_NONAME;  // no test asks a name server
   return system_getaddrinfo()(name, service, hints, found);
 }
 
@@ -86,7 +87,7 @@ struct connect_test : testing::Test {
     return result;
   }
 
-  // Whether the thread that looks the silent name up has come to it.
+  // Whether a thread has started to look up the silent name.
   bool lookup_begins_after(int before) {
     const auto limit = std::chrono::steady_clock::now() + test::patience;
     while (silent_lookups == before && std::chrono::steady_clock::now() < limit) {

@@ -14,7 +14,7 @@
 namespace lockstep::real {
 namespace {
 
-// The process may open few files while this lives.
+// Lowers the descriptor limit for its lifetime.
 class low_limit {
  public:
   explicit low_limit(rlim_t files) {

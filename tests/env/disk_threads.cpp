@@ -71,7 +71,7 @@ TEST(disk_threads, there_is_at_least_one_thread) {
 }
 
 TEST(disk_threads, no_thread_is_started_without_a_job) {
-  const disk_threads threads(1'000'000);  // so many could not be started
+  const disk_threads threads(1'000'000);  // too many threads to start
   (void)threads;
 }
 

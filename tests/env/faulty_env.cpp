@@ -32,7 +32,7 @@ struct faulty_env_test : testing::Test {
   }
 };
 
-// --- syncs on a disk thread ---
+// --- syncs on a disk thread
 
 struct syncs : faulty_env_test {
   syncs() { disk.replace("/f", {}); }
@@ -177,7 +177,7 @@ awaitable<void> sync_in_marked_frame(faulty_env& env, int& destroyed) {
   (void)co_await synced.datasync(sync_on::disk_thread);
 }
 
-TEST(faulty_env_end, a_program_that_dies_in_a_held_sync_leaves_nothing_behind) {
+TEST(faulty_env_end, a_program_that_dies_in_a_held_sync_leaks_nothing) {
   faulty_disk disk;
   int destroyed = 0;
   {
@@ -192,7 +192,7 @@ TEST(faulty_env_end, a_program_that_dies_in_a_held_sync_leaves_nothing_behind) {
   EXPECT_EQ(disk.held_syncs(), 0u);
 }
 
-TEST(faulty_env_end, a_program_that_dies_before_or_after_its_sync_leaves_nothing_behind) {
+TEST(faulty_env_end, a_program_that_dies_before_or_after_its_sync_leaks_nothing) {
   for (int steps = 0; steps < 5; ++steps) {
     faulty_disk disk;
     int destroyed = 0;
@@ -238,7 +238,7 @@ TEST(faulty_env_end, files_and_maps_outlive_the_disk) {
   EXPECT_EQ(f.size(ec), 7u);
 }
 
-// --- several programs on one disk ---
+// --- several programs on one disk
 
 using programs = faulty_env_test;
 
@@ -253,7 +253,7 @@ TEST_F(programs, see_each_others_files_and_locks) {
   EXPECT_EQ(refused.holder_pid(), env.pid());
 }
 
-// --- clocks and chance ---
+// --- clocks and chance
 
 using clocks = faulty_env_test;
 
@@ -299,7 +299,7 @@ TEST_F(clocks, chance_is_the_same_for_the_same_seed) {
   EXPECT_NE(other.random(), drawn);
 }
 
-// --- the real network ---
+// --- the real network
 
 using network = faulty_env_test;
 
@@ -316,7 +316,7 @@ TEST_F(network, is_the_real_one) {
   EXPECT_EQ(received, sent);
 }
 
-// --- the helpers that run coroutines ---
+// --- the helpers that run coroutines
 
 awaitable<int> give(int value) { co_return value; }
 awaitable<int> fail(std::error_code with) {

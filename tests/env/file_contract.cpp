@@ -1,120 +1,12 @@
+// Opening, reading, writing, mapping and syncing files, in real::env and in faulty_env.
 #include "lockstep/env/env.hpp"
 
-#include "lockstep/core/errors.hpp"
-#include "lockstep/env/real.hpp"
+#include "file_contract_fixture.hpp"
 
-#include "support/faulty_env.hpp"
-#include "support/run.hpp"
-#include "support/temporary_directory.hpp"
-
-#include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-
-#include <algorithm>
-#include <array>
-#include <cstdint>
-#include <optional>
-#include <string>
-#include <string_view>
-#include <utility>
-#include <vector>
-
-// What every environment's files promise, asked of the real ones and of the model that tests crash.
-
-namespace lockstep {
+namespace lockstep::file_contract_tests {
 namespace {
 
-using test::run;
-
-struct real_world {
-  using env_type = real::env;
-  test::temporary_directory directory;
-  asio::io_context io;
-  real::env env{io.get_executor()};
-  [[nodiscard]] std::string at(const std::string& name) const { return directory.file(name); }
-};
-
-struct faulty_world {
-  using env_type = test::faulty_env;
-  test::faulty_disk disk;
-  asio::io_context io;
-  test::faulty_env env{io.get_executor(), disk};
-  [[nodiscard]] std::string at(const std::string& name) const { return name.empty() ? "/" : "/" + name; }
-};
-
-template <class World>
-struct file_contract : testing::Test {
-  using env_type = typename World::env_type;
-  using file = typename env_type::file;
-
-  World world;
-  env_type& env = world.env;
-
-  std::string at(const std::string& name) const { return world.at(name); }
-
-  file open(const std::string& name, open_mode mode = open_mode::create) {
-    std::error_code ec = make_error_code(errc::corrupt);
-    file opened = env.open(at(name), mode, ec);
-    if (ec) throw std::system_error(ec, "open " + name);
-    return opened;
-  }
-  std::error_code open_error(const std::string& name, open_mode mode) {
-    std::error_code ec;
-    const file opened = env.open(at(name), mode, ec);
-    EXPECT_NE(opened.is_open(), static_cast<bool>(ec));
-    return ec;
-  }
-  void make_directory(const std::string& name) {
-    std::error_code ec = make_error_code(errc::corrupt);
-    env.create_directory(at(name), ec);
-    if (ec) throw std::system_error(ec, "create_directory " + name);
-  }
-  std::vector<std::string> list(const std::string& name = "") {
-    std::error_code ec = make_error_code(errc::corrupt);
-    auto names = env.list(at(name), ec);
-    if (ec) throw std::system_error(ec, "list " + name);
-    std::sort(names.begin(), names.end());
-    return names;
-  }
-
-  static std::error_code write(file& to, std::uint64_t offset, std::string_view text) {
-    const std::array<bytes_view, 1> gather = {as_bytes(text)};
-    std::error_code ec = make_error_code(errc::corrupt);
-    to.pwrite(offset, gather, ec);
-    return ec;
-  }
-  static std::string read(const file& from, std::uint64_t offset, std::size_t count) {
-    std::string text(count, '?');
-    std::error_code ec = make_error_code(errc::corrupt);
-    const std::size_t got = from.pread(offset, {reinterpret_cast<std::byte*>(text.data()), count}, ec);
-    if (ec) throw std::system_error(ec, "pread");
-    text.resize(got);
-    return text;
-  }
-  static std::string all(const file& from) { return read(from, 0, static_cast<std::size_t>(size(from))); }
-  static std::uint64_t size(const file& of) {
-    std::error_code ec = make_error_code(errc::corrupt);
-    const std::uint64_t result = of.size(ec);
-    if (ec) throw std::system_error(ec, "size");
-    return result;
-  }
-  void put(const std::string& name, std::string_view content) {
-    file to = open(name, open_mode::truncate);
-    if (const std::error_code ec = write(to, 0, content)) throw std::system_error(ec, "pwrite " + name);
-  }
-  std::string content(const std::string& name) { return all(open(name, open_mode::read)); }
-};
-
-using worlds = testing::Types<real_world, faulty_world>;
-struct world_names {
-  template <class World>
-  static std::string GetName(int) {
-    return std::is_same_v<World, real_world> ? "real" : "faulty";
-  }
-};
-TYPED_TEST_SUITE(file_contract, worlds, world_names);
-
-// --- open ---
+// --- open
 
 TYPED_TEST(file_contract, read_and_read_write_want_a_file_that_exists) {
   EXPECT_EQ(this->open_error("f", open_mode::read), std::errc::no_such_file_or_directory);
@@ -184,7 +76,7 @@ TYPED_TEST(file_contract, two_handles_see_the_same_bytes) {
   EXPECT_EQ(this->all(second), "seen");
 }
 
-// --- pread and pwrite ---
+// --- pread and pwrite
 
 TYPED_TEST(file_contract, reads_stop_at_the_end_of_the_file) {
   auto f = this->open("f");
@@ -238,7 +130,7 @@ TYPED_TEST(file_contract, a_gather_write_takes_any_number_of_buffers) {
   }
 }
 
-TYPED_TEST(file_contract, empty_buffers_do_not_matter_wherever_they_stand) {
+TYPED_TEST(file_contract, empty_buffers_are_ignored_at_any_position) {
   for (const std::size_t empties : std::initializer_list<std::size_t>{1u, 63u, 64u, 65u, 200u}) {
     auto f = this->open("f", open_mode::truncate);
     std::vector<bytes_view> gather;
@@ -276,7 +168,7 @@ TYPED_TEST(file_contract, a_file_opened_for_reading_is_not_changed) {
   EXPECT_EQ(this->all(f), "content");
 }
 
-// --- truncate, allocate, size ---
+// --- truncate, allocate, size
 
 TYPED_TEST(file_contract, truncate_cuts_and_extends_with_zeros) {
   auto f = this->open("f");
@@ -290,7 +182,7 @@ TYPED_TEST(file_contract, truncate_cuts_and_extends_with_zeros) {
   EXPECT_EQ(this->all(f), "0123" + std::string(9'996, '\0'));
 }
 
-TYPED_TEST(file_contract, what_was_cut_off_does_not_come_back) {
+TYPED_TEST(file_contract, truncated_bytes_do_not_reappear) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, std::string(20'000, 'x')));
   std::error_code ec;
@@ -318,7 +210,7 @@ TYPED_TEST(file_contract, allocating_nothing_is_an_error) {
   EXPECT_TRUE(ec);
 }
 
-// --- map ---
+// --- map
 
 TYPED_TEST(file_contract, a_map_shows_the_bytes_at_any_offset) {
   auto f = this->open("f");
@@ -382,7 +274,7 @@ TYPED_TEST(file_contract, a_moved_map_keeps_its_address) {
   EXPECT_EQ(as_text(third.bytes()), "content");
 }
 
-// --- sync ---
+// --- sync
 
 TYPED_TEST(file_contract, syncs_on_either_thread_report_success) {
   for (const auto where : {sync_on::caller, sync_on::disk_thread}) {
@@ -414,200 +306,5 @@ TYPED_TEST(file_contract, a_missing_directory_is_not_synced) {
   EXPECT_EQ(run(this->world.io, this->env.sync_directory(this->at("f"), sync_on::caller)), std::errc::not_a_directory);
 }
 
-// --- names ---
-
-TYPED_TEST(file_contract, list_gives_names_and_no_paths) {
-  this->put("a", "");
-  this->put("b", "");
-  this->make_directory("d");
-  this->put("d/inner", "");
-  EXPECT_EQ(this->list(), (std::vector<std::string>{"a", "b", "d"}));
-  EXPECT_EQ(this->list("d"), std::vector<std::string>{"inner"});
-}
-
-TYPED_TEST(file_contract, only_a_directory_that_exists_is_listed) {
-  std::error_code ec;
-  EXPECT_TRUE(this->env.list(this->at("missing"), ec).empty());
-  EXPECT_EQ(ec, std::errc::no_such_file_or_directory);
-  this->put("f", "");
-  EXPECT_TRUE(this->env.list(this->at("f"), ec).empty());
-  EXPECT_EQ(ec, std::errc::not_a_directory);
-}
-
-TYPED_TEST(file_contract, rename_moves_the_content) {
-  this->put("old", "content");
-  std::error_code ec = make_error_code(errc::corrupt);
-  this->env.rename(this->at("old"), this->at("new"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_EQ(this->list(), std::vector<std::string>{"new"});
-  EXPECT_EQ(this->content("new"), "content");
-}
-
-TYPED_TEST(file_contract, rename_replaces_a_file_that_is_there) {
-  this->put("old", "old content");
-  this->put("new", "new content");
-  std::error_code ec = make_error_code(errc::corrupt);
-  this->env.rename(this->at("new"), this->at("old"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_EQ(this->list(), std::vector<std::string>{"old"});
-  EXPECT_EQ(this->content("old"), "new content");
-}
-
-TYPED_TEST(file_contract, rename_to_its_own_name_changes_nothing) {
-  this->put("f", "content");
-  std::error_code ec = make_error_code(errc::corrupt);
-  this->env.rename(this->at("f"), this->at("f"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_EQ(this->content("f"), "content");
-}
-
-TYPED_TEST(file_contract, rename_moves_between_directories_and_moves_directories) {
-  this->make_directory("d");
-  this->make_directory("e");
-  this->put("d/f", "content");
-  std::error_code ec;
-  this->env.rename(this->at("d/f"), this->at("e/g"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_TRUE(this->list("d").empty());
-  this->env.rename(this->at("e"), this->at("d"), ec);  // d is empty, and may be replaced
-  EXPECT_FALSE(ec);
-  EXPECT_EQ(this->content("d/g"), "content");
-}
-
-TYPED_TEST(file_contract, rename_that_cannot_be_is_an_error_and_changes_nothing) {
-  this->put("f", "content");
-  this->make_directory("d");
-  this->put("d/inner", "");
-  this->make_directory("e");
-  const auto rename_error = [this](const std::string& from, const std::string& to) {
-    std::error_code ec;
-    this->env.rename(this->at(from), this->at(to), ec);
-    return ec;
-  };
-  EXPECT_EQ(rename_error("missing", "x"), std::errc::no_such_file_or_directory);
-  EXPECT_EQ(rename_error("f", "missing/x"), std::errc::no_such_file_or_directory);
-  EXPECT_EQ(rename_error("f", "d"), std::errc::is_a_directory);
-  EXPECT_EQ(rename_error("d", "f"), std::errc::not_a_directory);
-  EXPECT_EQ(rename_error("e", "d"), std::errc::directory_not_empty);
-  EXPECT_EQ(this->list(), (std::vector<std::string>{"d", "e", "f"}));
-  EXPECT_EQ(this->content("f"), "content");
-}
-
-TYPED_TEST(file_contract, a_replaced_file_stays_readable_to_who_has_it_open) {
-  this->put("old", "old content");
-  this->put("new", "new content");
-  const auto open_old = this->open("old", open_mode::read);
-  std::error_code ec;
-  this->env.rename(this->at("new"), this->at("old"), ec);
-  EXPECT_EQ(this->all(open_old), "old content");
-}
-
-TYPED_TEST(file_contract, remove_takes_the_name_and_not_the_open_file) {
-  auto f = this->open("f");
-  EXPECT_FALSE(this->write(f, 0, "content"));
-  std::error_code ec = make_error_code(errc::corrupt);
-  this->env.remove(this->at("f"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_TRUE(this->list().empty());
-  EXPECT_FALSE(this->write(f, 7, "!"));
-  EXPECT_EQ(this->all(f), "content!");
-  this->put("f", "another");
-  EXPECT_EQ(this->all(f), "content!");
-}
-
-TYPED_TEST(file_contract, remove_takes_empty_directories_only) {
-  this->make_directory("d");
-  this->put("d/f", "");
-  std::error_code ec;
-  this->env.remove(this->at("d"), ec);
-  EXPECT_EQ(ec, std::errc::directory_not_empty);
-  this->env.remove(this->at("d/f"), ec);
-  EXPECT_FALSE(ec);
-  this->env.remove(this->at("d"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_TRUE(this->list().empty());
-  this->env.remove(this->at("d"), ec);
-  EXPECT_EQ(ec, std::errc::no_such_file_or_directory);
-}
-
-TYPED_TEST(file_contract, a_directory_that_exists_is_created_without_an_error) {
-  this->make_directory("d");
-  this->put("d/f", "content");
-  this->make_directory("d");
-  EXPECT_EQ(this->content("d/f"), "content");
-}
-
-TYPED_TEST(file_contract, a_directory_is_not_created_over_a_file_or_without_its_parent) {
-  this->put("f", "content");
-  std::error_code ec;
-  this->env.create_directory(this->at("f"), ec);
-  EXPECT_TRUE(ec);
-  EXPECT_EQ(this->content("f"), "content");
-  this->env.create_directory(this->at("missing/d"), ec);
-  EXPECT_EQ(ec, std::errc::no_such_file_or_directory);
-}
-
-// --- lock ---
-
-TYPED_TEST(file_contract, a_lock_is_held_until_its_end) {
-  std::error_code ec = make_error_code(errc::corrupt);
-  {
-    const auto first = this->env.lock(this->at("lock"), ec);
-    EXPECT_FALSE(ec);
-    EXPECT_TRUE(first.held());
-    const auto second = this->env.lock(this->at("lock"), ec);
-    EXPECT_EQ(ec, errc::log_locked);
-    EXPECT_FALSE(second.held());
-    EXPECT_NE(first.holder_pid(), 0);
-    EXPECT_EQ(second.holder_pid(), first.holder_pid());
-  }
-  const auto third = this->env.lock(this->at("lock"), ec);
-  EXPECT_FALSE(ec);
-  EXPECT_TRUE(third.held());
-}
-
-TYPED_TEST(file_contract, the_lock_file_holds_the_pid) {
-  std::error_code ec;
-  const auto lock = this->env.lock(this->at("lock"), ec);
-  EXPECT_EQ(this->content("lock"), std::to_string(lock.holder_pid()) + "\n");
-}
-
-TYPED_TEST(file_contract, a_longer_old_pid_is_not_left_behind) {
-  this->put("lock", "99999999999999999\n");
-  std::error_code ec;
-  const auto lock = this->env.lock(this->at("lock"), ec);
-  EXPECT_EQ(this->content("lock"), std::to_string(lock.holder_pid()) + "\n");
-}
-
-TYPED_TEST(file_contract, a_moved_lock_is_held_by_its_new_owner) {
-  std::error_code ec;
-  auto first = this->env.lock(this->at("a"), ec);
-  auto second = std::move(first);
-  EXPECT_FALSE(first.held());  // NOLINT(bugprone-use-after-move)
-  EXPECT_TRUE(second.held());
-  (void)this->env.lock(this->at("a"), ec);
-  EXPECT_EQ(ec, errc::log_locked);
-  second = this->env.lock(this->at("b"), ec);
-  EXPECT_FALSE(ec);
-  const auto again = this->env.lock(this->at("a"), ec);
-  EXPECT_FALSE(ec);
-}
-
-TYPED_TEST(file_contract, a_lock_without_its_directory_is_an_error) {
-  std::error_code ec;
-  const auto lock = this->env.lock(this->at("missing/lock"), ec);
-  EXPECT_EQ(ec, std::errc::no_such_file_or_directory);
-  EXPECT_FALSE(lock.held());
-  EXPECT_EQ(lock.holder_pid(), 0);
-}
-
-TYPED_TEST(file_contract, different_files_are_locked_independently) {
-  std::error_code ec;
-  const auto a = this->env.lock(this->at("a"), ec);
-  EXPECT_FALSE(ec);
-  const auto b = this->env.lock(this->at("b"), ec);
-  EXPECT_FALSE(ec);
-}
-
 }  // namespace
-}  // namespace lockstep
+}  // namespace lockstep::file_contract_tests

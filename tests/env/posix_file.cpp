@@ -15,6 +15,7 @@
 
 #include <array>
 #include <atomic>
+#include <filesystem>
 #include <fstream>
 #include <functional>
 #include <optional>
@@ -23,7 +24,7 @@
 #include <thread>
 #include <vector>
 
-// What env/file_contract.cpp cannot ask of every environment: threads, processes, and errors of real disks.
+// Tests beyond env/file_contract.cpp that need the real environment: threads, processes and disk errors.
 
 namespace {
 
@@ -35,7 +36,7 @@ std::function<int(int fd)>& instead_of_fdatasync() {
 
 }  // namespace
 
-// The test program's own, found before the C library's.
+// Overrides the C library's functions.
 extern "C" int fdatasync(int fd) {
   if (instead_of_fdatasync()) {
     if (const int error = instead_of_fdatasync()(fd)) {
@@ -52,7 +53,7 @@ namespace {
 using test::run;
 using test::start;
 
-// A gate for a disk thread: it stands there until the test opens it.
+// Blocks a disk thread until the test releases it.
 class gate {
  public:
   void pass() {
@@ -102,7 +103,7 @@ std::string content_of(const std::string& path) {
   return {std::istreambuf_iterator<char>(from), {}};
 }
 
-// --- disk threads ---
+// --- disk threads
 
 using on_disk_thread = posix_file_test;
 
@@ -278,7 +279,7 @@ TEST_F(on_callers_thread, the_sync_runs_at_once_and_here) {
   EXPECT_EQ(synced_on, std::this_thread::get_id());
 }
 
-// --- errors of real disks ---
+// --- errors of real disks
 
 using disk_errors = posix_file_test;
 
@@ -289,7 +290,7 @@ TEST_F(disk_errors, a_full_device_fails_the_write) {
   EXPECT_EQ(run(io, full.pwrite_datasync(0, gather, sync_on::disk_thread)), std::errc::no_space_on_device);
 }
 
-// A file system of `size` bytes at a directory, while it lives.
+// Mounts a file system of `size` bytes on a directory for its lifetime.
 class tiny_file_system {
  public:
   tiny_file_system(std::string at, std::size_t size) : at_(std::move(at)) {
@@ -322,13 +323,13 @@ TEST_F(disk_errors, a_full_file_system_fails_writes_and_allocations_and_stays_re
   f.allocate(0, 32 * 1024, ec);
   EXPECT_FALSE(ec);
 
-  // What one file has allocated another cannot take.
+  // A file cannot take space that another file has allocated.
   file other = open(directory.file("other"));
   EXPECT_EQ(write(other, std::string(60 * 1024, 'x')), std::errc::no_space_on_device);
   EXPECT_FALSE(write(f, std::string(32 * 1024, 'y')));
 }
 
-// btrfs writes changed blocks to new places, unless a file was told otherwise while it was empty.
+// btrfs copies on write, unless that was disabled while the file was empty.
 TEST_F(disk_errors, reserved_space_is_there_on_a_full_btrfs_too) {
   const auto sh = [this](const std::string& command) {
     return std::system(("cd " + directory.path() + " && { " + command + "; } >/dev/null 2>&1").c_str()) == 0;
@@ -350,7 +351,7 @@ TEST_F(disk_errors, reserved_space_is_there_on_a_full_btrfs_too) {
   EXPECT_TRUE(sh("umount disk"));
 }
 
-TEST_F(disk_errors, a_file_system_that_cannot_allocate_says_so) {
+TEST_F(disk_errors, a_file_system_that_cannot_allocate_reports_not_supported) {
   file f = open("/dev/null", open_mode::read_write);
   std::error_code ec;
   f.allocate(0, 4096, ec);
@@ -395,11 +396,11 @@ TEST_F(disk_errors, a_default_file_fails_every_call) {
   EXPECT_EQ(ec, std::errc::bad_file_descriptor);
 }
 
-// --- locks between processes ---
+// --- locks between processes
 
 using locks = posix_file_test;
 
-// A process that holds the lock until it is let go.
+// A process that holds the lock until the test releases it.
 class holder {
  public:
   explicit holder(const std::string& path) {
@@ -459,7 +460,7 @@ TEST_F(locks, a_lock_ends_with_its_process_also_when_it_is_killed) {
   EXPECT_EQ(lock.holder_pid(), ::getpid());
 }
 
-TEST_F(locks, a_lock_file_without_a_pid_is_held_by_nobody_known) {
+TEST_F(locks, a_lock_file_without_a_pid_has_an_unknown_holder) {
   std::error_code ec;
   const auto lock = world->lock(directory.file("lock"), ec);
   std::ofstream(directory.file("lock"), std::ios::trunc) << "";

@@ -1,5 +1,5 @@
-// What some systems answer to file calls, and others never: directories that cannot be synced or read, interrupted
-// reservations, locks that a forked child holds as well.
+// File behaviour that only some systems show: directories that cannot be synced or read, interrupted allocations, and
+// locks that a forked child shares.
 #include "lockstep/env/real.hpp"
 
 #include "support/run.hpp"
@@ -32,7 +32,7 @@ std::function<int()>& instead_of_fallocate() {
 
 }  // namespace
 
-// The test program's own, found before the C library's.
+// Overrides the C library's functions.
 extern "C" int fsync(int fd) {
   errno = instead_of_fsync() ? instead_of_fsync()() : 0;
   return errno != 0 ? -1 : reinterpret_cast<int (*)(int)>(::dlsym(RTLD_NEXT, "fsync"))(fd);
@@ -74,7 +74,7 @@ TEST_F(odd_system, a_directory_that_may_be_entered_and_not_read_is_synced_all_th
   ASSERT_EQ(::mkdir(inner.c_str(), 0700), 0);
   ASSERT_EQ(::chmod(directory.path().c_str(), 0711), 0);
   const pid_t child = ::fork();
-  if (child == 0) {  // as a user who owns nothing here; without root, as this one with fewer rights
+  if (child == 0) {  // root becomes an unprivileged user; any other user stays the same
     if (::geteuid() == 0) {
       if (::setgid(65534) != 0 || ::setuid(65534) != 0) ::_exit(2);
     } else if (::chmod(directory.path().c_str(), 0311) != 0) {

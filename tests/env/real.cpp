@@ -20,7 +20,7 @@ struct real_test : testing::Test {
   env world{io.get_executor()};
 };
 
-// --- random ---
+// --- random
 
 std::vector<std::uint64_t> numbers(asio::io_context& io, std::uint64_t seed) {
   env world(io.get_executor(), env_options{1, seed});
@@ -51,7 +51,7 @@ TEST_F(random_test, numbers_do_not_repeat) {
   EXPECT_EQ(std::set<std::uint64_t>(drawn.begin(), drawn.end()).size(), drawn.size());
 }
 
-// --- clocks ---
+// --- clocks
 
 using clock_test = real_test;
 
@@ -71,7 +71,7 @@ TEST_F(clock_test, wall_now_is_the_calendar) {
   EXPECT_LE(read, std::chrono::system_clock::now());
 }
 
-// --- timers ---
+// --- timers
 
 awaitable<std::error_code> wait(timer& on) { co_return co_await on.wait(); }
 
@@ -108,7 +108,7 @@ TEST_F(timer_test, cancel_ends_the_wait_with_operation_aborted) {
   EXPECT_EQ(waiting.result(), asio::error::operation_aborted);
 }
 
-TEST_F(timer_test, setting_it_anew_ends_the_wait_with_operation_aborted) {
+TEST_F(timer_test, setting_it_again_ends_the_wait_with_operation_aborted) {
   on.expires_after(1h);
   auto waiting = start(io, wait(on));
   test::poll(io);
@@ -161,7 +161,7 @@ TEST_F(timer_test, timers_of_different_times_expire_in_their_order) {
   EXPECT_EQ(order, (std::vector<int>{1, 2, 3}));
 }
 
-// --- the whole ---
+// --- the whole
 
 TEST(real_env, gives_the_executor_that_it_was_given) {
   asio::io_context io;

@@ -1,98 +1,12 @@
+// The streams and acceptors of real::env, on every kind of socket.
 #include "lockstep/env/socket.hpp"
 
-#include "lockstep/env/real.hpp"
+#include "socket_fixture.hpp"
 
-#include "support/full_listener.hpp"
-#include "support/run.hpp"
-#include "support/temporary_directory.hpp"
-
-#include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/read.hpp>
-#include <asio/write.hpp>
-
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <unistd.h>
-
-#include <array>
-#include <csignal>
-#include <filesystem>
-#include <fstream>
-#include <optional>
-#include <string>
-#include <vector>
-
-namespace lockstep::real {
+namespace lockstep::real::socket_tests {
 namespace {
 
-using namespace std::chrono_literals;
-using test::full_listener;
-using test::run;
-using test::start;
-using test::started;
-
-constexpr duration patience = 20s;
-
-// Asio 1.22's system category is not the standard's, and its codes do not equal std::errc's.
-std::error_code system_error(int number) { return {number, asio::error::get_system_category()}; }
-
-awaitable<std::string> read_all(stream& from) {
-  std::string text;
-  std::error_code ec;
-  co_await asio::async_read(from, asio::dynamic_buffer(text), asio::redirect_error(use_awaitable, ec));
-  if (ec != asio::error::eof) throw std::system_error(ec);
-  co_return text;
-}
-
-awaitable<std::string> read_exactly(stream& from, std::size_t count) {
-  std::string text(count, '\0');
-  co_await asio::async_read(from, asio::buffer(text), use_awaitable);
-  co_return text;
-}
-
-awaitable<void> write_all(stream& to, std::string text) {
-  co_await asio::async_write(to, asio::buffer(text), use_awaitable);
-}
-
-std::size_t write_text(stream& to, std::string_view text, std::error_code& ec) {
-  const std::array<bytes_view, 1> gather = {as_bytes(text)};
-  return to.write_now(gather, ec);
-}
-
-struct socket_test : testing::Test {
-  test::temporary_directory directory;
-  asio::io_context io;
-  env world{io.get_executor()};
-
-  acceptor listen(const address& where) {
-    std::error_code ec;
-    acceptor result = world.listen(where, ec);
-    if (ec) throw std::system_error(ec, "listen on " + where.to_string());
-    return result;
-  }
-  std::error_code listen_error(const address& where) {
-    std::error_code ec;
-    (void)world.listen(where, ec);
-    return ec;
-  }
-  stream connect(const address& where) { return run(io, world.connect(where, patience)); }
-
-  struct pair {
-    stream client, server;
-  };
-  pair connected(const address& where) {
-    acceptor listening = listen(where);
-    auto accepted = start(io, listening.accept());
-    stream client = connect(listening.local_address());
-    test::run_until(io, [&] { return accepted.done(); });
-    return {std::move(client), accepted.result()};
-  }
-  address unix_address() { return address::unix_socket(directory.file("socket")); }
-};
-
-// --- both kinds of socket ---
+// --- both kinds of socket
 
 enum class kind { tcp, tcp6, unix_domain };
 
@@ -138,7 +52,7 @@ TEST_P(stream_test, programs_that_are_started_inherit_no_socket) {
   for (int fd = 0; fd < 1024; ++fd) {
     struct stat status {};
     if (::fstat(fd, &status) != 0 || !S_ISSOCK(status.st_mode)) continue;
-    if (fd <= STDERR_FILENO) continue;  // whoever runs the tests may have made these sockets
+    if (fd <= STDERR_FILENO) continue;  // the test runner may own these sockets
     ++sockets;
     EXPECT_EQ(::fcntl(fd, F_GETFD) & FD_CLOEXEC, FD_CLOEXEC) << "descriptor " << fd;
   }
@@ -175,7 +89,7 @@ TEST_P(stream_test, write_now_takes_a_part_of_many_buffers) {
   EXPECT_EQ(run(io, read_exactly(server, expected.size())), expected);
 }
 
-TEST_P(stream_test, write_now_finds_the_bytes_behind_many_empty_buffers) {
+TEST_P(stream_test, write_now_finds_the_bytes_after_many_empty_buffers) {
   auto [client, server] = connected();
   std::vector<bytes_view> gather(500);
   gather.push_back(as_bytes("x"));
@@ -192,7 +106,7 @@ TEST_P(stream_test, write_now_of_nothing_sends_nothing) {
   EXPECT_FALSE(ec);
 }
 
-TEST_P(stream_test, write_now_says_would_block_when_the_peer_does_not_read) {
+TEST_P(stream_test, write_now_reports_would_block_when_the_peer_does_not_read) {
   auto [client, server] = connected();
   const std::string much(1 << 20, 'x');
   std::error_code ec;
@@ -225,7 +139,7 @@ TEST_P(stream_test, a_peer_that_is_gone_is_an_error_code_and_no_signal) {
   auto [client, server] = connected();
   server.close();
   std::error_code ec;
-  // The first write may still be taken; the answer to it is that nobody is there.
+  // The first write may still succeed; the peer's host answers it with a reset.
   for (int i = 0; i < 1000 && !ec; ++i) {
     write_text(client, "anybody there?", ec);
     test::poll(io);
@@ -336,7 +250,7 @@ TEST_P(stream_test, closing_the_acceptor_ends_a_pending_accept) {
   listening.close();
 }
 
-TEST_P(stream_test, nobody_connects_to_a_closed_acceptor) {
+TEST_P(stream_test, a_closed_acceptor_refuses_connections) {
   acceptor listening = listen(here());
   const address where = listening.local_address();
   listening.close();
@@ -347,7 +261,7 @@ TEST_P(stream_test, a_second_listener_finds_the_address_in_use) {
   acceptor listening = listen(here());
   const address where = listening.local_address();
   EXPECT_EQ(listen_error(where), asio::error::address_in_use);
-  // … and has not taken it from the first.
+  // The first listener still has the address.
   stream client = connect(where);
   EXPECT_EQ(listening.local_address(), where);
 }
@@ -370,232 +284,5 @@ TEST_P(stream_test, assigning_an_acceptor_closes_the_one_before) {
   (void)connect(listening.local_address());
 }
 
-// --- TCP ---
-
-using tcp_test = socket_test;
-
-TEST_F(tcp_test, port_zero_becomes_a_real_port) {
-  acceptor listening = listen(address("127.0.0.1", 0));
-  EXPECT_EQ(listening.local_address().host, "127.0.0.1");
-  EXPECT_NE(listening.local_address().port, 0);
-}
-
-TEST_F(tcp_test, remote_addresses_name_the_peer) {
-  acceptor listening = listen(address("127.0.0.1", 0));
-  stream client = connect(listening.local_address());
-  stream server = run(io, listening.accept());
-  EXPECT_EQ(client.remote_address(), listening.local_address().to_string());
-  const auto seen = address::parse(server.remote_address());
-  ASSERT_TRUE(seen) << server.remote_address();
-  EXPECT_EQ(seen->host, "127.0.0.1");
-  client.close();
-  EXPECT_EQ(client.remote_address(), "disconnected");
-}
-
-TEST_F(tcp_test, an_ipv6_address_is_written_with_brackets) {
-  std::error_code ec;
-  acceptor listening = world.listen(address("::1", 0), ec);
-  if (ec) GTEST_SKIP() << "this machine has no IPv6";
-  EXPECT_EQ(listening.local_address().to_string().rfind("[::1]:", 0), 0u) << listening.local_address().to_string();
-}
-
-TEST_F(tcp_test, localhost_can_be_listened_on_and_connected_to) {
-  acceptor listening = listen(address("localhost", 0));
-  EXPECT_EQ(listening.local_address().host, "127.0.0.1");
-  stream client = connect(address("localhost", listening.local_address().port));
-  (void)run(io, listening.accept());
-}
-
-TEST_F(tcp_test, a_name_is_no_address_to_listen_on) {
-  EXPECT_EQ(listen_error(address("no.such.host.invalid", 0)), asio::error::invalid_argument);
-}
-
-TEST_F(tcp_test, an_address_of_another_machine_is_no_address_to_listen_on) {
-  EXPECT_EQ(listen_error(address("192.0.2.1", 0)), system_error(EADDRNOTAVAIL));
-}
-
-TEST_F(tcp_test, sends_without_delay) {
-  auto [client, server] = connected(address("127.0.0.1", 0));
-  for (stream* each : {&client, &server}) {
-    int on = 0;
-    socklen_t size = sizeof on;
-    ASSERT_EQ(::getsockopt(each->native_handle(), IPPROTO_TCP, TCP_NODELAY, &on, &size), 0);
-    EXPECT_NE(on, 0);
-  }
-}
-
-TEST_F(tcp_test, a_vanished_host_is_noticed_by_a_side_that_only_listens) {
-  auto [client, server] = connected(address("127.0.0.1", 0));
-  for (stream* each : {&client, &server}) {
-    int on = 0;
-    socklen_t size = sizeof on;
-    ASSERT_EQ(::getsockopt(each->native_handle(), SOL_SOCKET, SO_KEEPALIVE, &on, &size), 0);
-    EXPECT_NE(on, 0);
-  }
-}
-
-TEST_F(tcp_test, a_refused_connection_names_the_address) {
-  const address where = [this] { return listen(address("127.0.0.1", 0)).local_address(); }();
-  try {
-    (void)connect(where);
-    FAIL() << "connected";
-  } catch (const std::system_error& refused) {
-    EXPECT_EQ(refused.code(), asio::error::connection_refused);
-    EXPECT_NE(std::string(refused.what()).find("cannot connect to " + where.to_string()), std::string::npos)
-        << refused.what();
-  }
-}
-
-TEST_F(tcp_test, an_unresolvable_name_is_an_error_that_names_it) {
-  try {
-    (void)connect(address("no.such.host.invalid", 1));
-    FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
-    EXPECT_TRUE(thrown.code());
-    EXPECT_NE(std::string(thrown.what()).find("no.such.host.invalid:1"), std::string::npos) << thrown.what();
-  }
-}
-
-TEST_F(tcp_test, connecting_to_a_full_listener_times_out) {
-  const full_listener full(asio::ip::tcp::endpoint(asio::ip::address_v4::loopback(), 0));
-  try {
-    (void)run(io, world.connect(full.where(), 50ms));
-    FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
-    EXPECT_EQ(thrown.code(), errc::timed_out);
-    EXPECT_NE(std::string(thrown.what()).find(full.where().to_string()), std::string::npos) << thrown.what();
-  }
-}
-
-TEST_F(tcp_test, a_connect_can_be_cancelled) {
-  const full_listener full(asio::ip::tcp::endpoint(asio::ip::address_v4::loopback(), 0));
-  auto connecting = start(io, world.connect(full.where(), patience));
-  test::poll(io);
-  EXPECT_FALSE(connecting.done());
-  connecting.cancel();
-  ASSERT_TRUE(test::run_until(io, [&] { return connecting.done(); }));
-  EXPECT_EQ(connecting.error(), asio::error::operation_aborted);
-}
-
-TEST_F(tcp_test, a_connect_leaves_no_timer_behind) {
-  acceptor listening = listen(address("127.0.0.1", 0));
-  stream client = connect(listening.local_address());
-  test::poll(io);
-  EXPECT_TRUE(io.stopped());  // with a timer that waits, the context would not run out of work
-}
-
-TEST_F(tcp_test, a_pending_connect_ends_with_the_io_context) {
-  const full_listener full(asio::ip::tcp::endpoint(asio::ip::address_v4::loopback(), 0));
-  asio::io_context other;
-  env there(other.get_executor());
-  auto connecting = start(other, there.connect(full.where(), patience));
-  test::poll(other);
-  EXPECT_FALSE(connecting.done());
-}
-
-// --- Unix-domain sockets ---
-
-using unix_test = socket_test;
-
-TEST_F(unix_test, the_path_is_the_local_address_and_the_clients_remote_one) {
-  acceptor listening = listen(unix_address());
-  EXPECT_EQ(listening.local_address(), unix_address());
-  stream client = connect(unix_address());
-  EXPECT_EQ(client.remote_address(), unix_address().to_string());
-  stream server = run(io, listening.accept());
-  EXPECT_EQ(server.remote_address().rfind("unix:", 0), 0u) << server.remote_address();
-}
-
-TEST_F(unix_test, the_path_is_removed_by_close_and_by_the_destructor) {
-  {
-    acceptor listening = listen(unix_address());
-    EXPECT_TRUE(std::filesystem::exists(unix_address().path));
-    listening.close();
-    EXPECT_FALSE(std::filesystem::exists(unix_address().path));
-  }
-  { acceptor listening = listen(unix_address()); }
-  EXPECT_FALSE(std::filesystem::exists(unix_address().path));
-}
-
-TEST_F(unix_test, a_moved_from_acceptor_does_not_remove_the_path) {
-  std::optional<acceptor> first(listen(unix_address()));
-  const acceptor second(std::move(*first));
-  first.reset();
-  EXPECT_TRUE(std::filesystem::exists(unix_address().path));
-  (void)connect(unix_address());
-}
-
-TEST_F(unix_test, closing_late_does_not_remove_the_next_listeners_path) {
-  acceptor first = listen(unix_address());
-  first.close();
-  acceptor second = listen(unix_address());
-  first.close();
-  EXPECT_TRUE(std::filesystem::exists(unix_address().path));
-}
-
-// What a process leaves that was killed: a socket file that nobody listens on.
-void leave_stale_socket(const std::string& path) {
-  const detail::descriptor fd(::socket(AF_UNIX, SOCK_STREAM, 0));
-  const asio::local::stream_protocol::endpoint at(path);
-  ASSERT_EQ(::bind(fd.get(), static_cast<const sockaddr*>(at.data()), static_cast<socklen_t>(at.size())), 0);
-  ASSERT_EQ(::listen(fd.get(), 1), 0);
-}
-
-TEST_F(unix_test, a_stale_socket_file_is_replaced) {
-  leave_stale_socket(unix_address().path);
-  acceptor listening = listen(unix_address());
-  (void)connect(unix_address());
-}
-
-TEST_F(unix_test, a_file_that_is_no_socket_is_left_alone) {
-  std::ofstream(unix_address().path) << "precious";
-  EXPECT_EQ(listen_error(unix_address()), asio::error::address_in_use);
-  std::string content;
-  std::ifstream(unix_address().path) >> content;
-  EXPECT_EQ(content, "precious");
-}
-
-TEST_F(unix_test, a_listener_with_a_full_queue_is_not_stale) {
-  const full_listener full(asio::local::stream_protocol::endpoint(unix_address().path));
-  EXPECT_EQ(listen_error(unix_address()), asio::error::address_in_use);
-  EXPECT_TRUE(std::filesystem::exists(unix_address().path));
-}
-
-TEST_F(unix_test, connecting_to_a_stale_socket_is_refused) {
-  leave_stale_socket(unix_address().path);
-  EXPECT_EQ(test::error_of([&] { (void)connect(unix_address()); }), asio::error::connection_refused);
-}
-
-TEST_F(unix_test, connecting_to_a_missing_path_names_it) {
-  try {
-    (void)connect(unix_address());
-    FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
-    EXPECT_EQ(thrown.code(), system_error(ENOENT));
-    EXPECT_NE(std::string(thrown.what()).find(unix_address().to_string()), std::string::npos) << thrown.what();
-  }
-}
-
-TEST_F(unix_test, connecting_to_a_full_listener_fails_and_does_not_block) {
-  const full_listener full(asio::local::stream_protocol::endpoint(unix_address().path));
-  EXPECT_EQ(test::error_of([&] { (void)connect(full.where()); }), asio::error::no_buffer_space);
-}
-
-TEST_F(unix_test, a_path_that_is_too_long_is_an_error_code) {
-  const address where = address::unix_socket(directory.file(std::string(200, 'x')));
-  EXPECT_EQ(listen_error(where), asio::error::name_too_long);
-  try {
-    (void)connect(where);
-    FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
-    EXPECT_EQ(thrown.code(), asio::error::name_too_long);
-    EXPECT_NE(std::string(thrown.what()).find("cannot connect to unix:"), std::string::npos) << thrown.what();
-  }
-}
-
-TEST_F(unix_test, a_directory_that_is_missing_is_an_error_code) {
-  EXPECT_EQ(listen_error(address::unix_socket(directory.file("missing/socket"))), system_error(ENOENT));
-}
-
 }  // namespace
-}  // namespace lockstep::real
+}  // namespace lockstep::real::socket_tests

@@ -19,7 +19,7 @@ TEST(time, a_sum_that_does_not_fit_is_the_last_or_first_time_there_is) {
   EXPECT_EQ(saturating_add(-day.time_since_epoch() + time_point(), duration::min()), time_point::min());
 }
 
-// What a handler has left when its caller gave no deadline, counted from a later moment.
+// A handler without a deadline adds its remaining time to a later moment.
 TEST(time, no_deadline_stays_none_when_it_is_handed_on) {
   const duration left = time_point::max() - day;
   EXPECT_EQ(saturating_add(day + 1s, left), time_point::max());

@@ -50,7 +50,7 @@ struct tls_test : testing::Test {
   }
   ~tls_test() override { test::run(io, serving->close()); }
 
-  /// @return "ok" when a large text came back as it was, or why it did not.
+  /// @return "ok" if a large text was echoed intact, otherwise the error.
   std::string ask(std::shared_ptr<real::encryption> as_client, node_id as = 0) {
     real::env from(io.get_executor(), with(std::move(as_client)));
     rpc_client_options options({serving->local_address()}, "echo");
@@ -93,7 +93,7 @@ TEST_F(tls_test, a_certificate_names_its_node) {
   const auto second = ours.certificate("node-2");
   EXPECT_EQ(ask(second, 2), "ok");
   EXPECT_THAT(ask(second, 3), HasSubstr("the certificate names 'node-2', not node 3"));
-  EXPECT_THAT(told, HasSubstr("says that it is node 3, and its certificate names 'node-2'"));
+  EXPECT_THAT(told, HasSubstr("claims to be node 3, and its certificate names 'node-2'"));
 }
 
 TEST_F(tls_test, renewed_certificates_are_used_and_broken_ones_are_not) {

@@ -20,7 +20,7 @@ using test::run;
 using test::small_buffer;
 using test::start;
 
-/// A channel on manual time, whose peer does what the test says.
+/// A channel on manual time with a scripted peer.
 struct scene {
   explicit scene(int buffer_bytes = 0) : scene(test::connected_sockets(buffer_bytes)) {}
   explicit scene(std::pair<int, int> sockets)
@@ -114,7 +114,7 @@ TEST(frame_closing, what_still_arrives_is_discarded) {
   EXPECT_FALSE(closing.failed());
 }
 
-// What arrived after close() was read over the frame that somebody still used.
+// Bytes that arrive after close() must not overwrite a frame that is still in use.
 TEST(frame_closing, a_frame_that_was_received_before_stays_as_it_is) {
   scene s;
   std::string bytes(frame_header_bytes, '\0');
@@ -281,8 +281,7 @@ TEST(frame_closing, assigning_a_channel_ends_the_one_before) {
   EXPECT_TRUE(s.here->is_open());
 }
 
-// The end of an io_context destroys the frames of its coroutines, and with them whatever they own. Leak checkers see
-// what nobody destroyed.
+// Destroying an io_context destroys its coroutine frames and everything they own. A leak checker reports the rest.
 
 template <class Start>
 void end_context_during(Start begin) {

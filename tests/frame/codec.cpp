@@ -44,7 +44,7 @@ void take_all(frame_decoder& decoder, std::vector<owned_frame>& into) {
   ASSERT_EQ(found, verdict::need_more);
 }
 
-/// As a stream delivers: as much as there is room for, the frames in it, and so on.
+/// Feeds bytes as a stream does: fills the buffer, takes the frames, and repeats.
 void feed(frame_decoder& decoder, std::string_view bytes, std::vector<owned_frame>& into) {
   while (!bytes.empty()) {
     const mutable_bytes room = decoder.prepare();
@@ -99,7 +99,7 @@ TEST(frame_codec, every_pair_of_cuts_gives_the_same_frames) {
   }
 }
 
-TEST(frame_codec, a_cut_frame_needs_more_and_says_how_much) {
+TEST(frame_codec, a_partial_frame_reports_how_many_bytes_it_needs) {
   const std::string bytes = encoded({1, 0, 1, "abc"});
   for (std::size_t size = 0; size < bytes.size(); ++size) {
     const decoded_frame found = decode_frame(as_bytes(std::string_view(bytes).substr(0, size)), limit);
@@ -171,7 +171,7 @@ TEST(frame_codec, a_frame_larger_than_the_buffer_arrives_whole) {
   EXPECT_EQ(decoded_in_chunks(encoded(frames), {}), frames);
 }
 
-TEST(frame_codec, a_buffer_that_grew_is_given_back_after_a_while) {
+TEST(frame_codec, a_grown_buffer_shrinks_after_a_while) {
   frame_decoder decoder(limit, 4096);
   std::vector<owned_frame> frames;
   feed(decoder, encoded({1, 0, 1, std::string(100'000, 'b')}), frames);

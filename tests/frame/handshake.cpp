@@ -99,7 +99,7 @@ hello answer_in(const std::string& bytes) {
 
 bool contains(const std::string& text, const std::string& part) { return text.find(part) != std::string::npos; }
 
-TEST(frame_handshake, both_sides_learn_who_the_other_is) {
+TEST(frame_handshake, both_sides_learn_the_peers_identity) {
   channel_options first = as("orders", 1, "catchup");
   first.features = 0x11;
   channel_options second = as("orders", 2);
@@ -137,7 +137,7 @@ TEST(frame_handshake, a_peer_with_this_nodes_own_id_is_refused_on_both_sides) {
   EXPECT_TRUE(contains(one.text, "this node's own id 3")) << one.text;
 }
 
-TEST(frame_handshake, a_node_that_was_not_expected_hears_whom_the_other_wanted) {
+TEST(frame_handshake, an_unexpected_node_learns_which_node_was_expected) {
   channel_options first = as("a", 1);
   first.expected_node = 7;
   const auto [one, other] = shake(first, as("a", 2));
@@ -171,7 +171,7 @@ TEST(frame_handshake, another_protocol_is_not_lockstep) {
   EXPECT_TRUE(contains(ended.text, "does not speak the lockstep protocol")) << ended.text;
 }
 
-TEST(frame_handshake, another_version_is_refused_and_told_why) {
+TEST(frame_handshake, another_version_is_refused_with_a_reason) {
   against_bytes c;
   std::string theirs = encoded(hello::step_t::offer, "a", 2);
   theirs[8] = 9;
@@ -226,7 +226,7 @@ TEST(frame_handshake, an_answer_before_an_offer_is_malformed) {
   EXPECT_EQ(c.ended().code, errc::malformed);
 }
 
-TEST(frame_handshake, a_peer_that_says_nothing_is_given_up_in_time) {
+TEST(frame_handshake, a_silent_peer_times_out) {
   against_bytes c;
   c.env.advance(c.here.options().handshake_timeout);
   test::poll(c.io);
@@ -261,7 +261,7 @@ TEST(frame_handshake, a_peer_that_goes_in_the_middle_is_reported_wherever_it_goe
   }
 }
 
-TEST(frame_handshake, frames_right_behind_an_acceptance_are_kept) {
+TEST(frame_handshake, frames_right_after_an_acceptance_are_kept) {
   against_bytes c;
   std::string frame(frame_header_bytes, '\0');
   encode_frame_header(reinterpret_cast<std::byte*>(frame.data()), {5, 0, 77}, 0, xxh3_64(bytes_view()));

@@ -25,7 +25,7 @@ std::string encoded(const hello& message) {
   return std::string(as_text(bytes.view()));
 }
 
-TEST(frame_hello, comes_back_as_it_was) {
+TEST(frame_hello, round_trips) {
   const std::string bytes = encoded(sample());
   const decoded_hello found = decode_hello(as_bytes(bytes + "what follows"));
   ASSERT_EQ(found.is, verdict::ok);

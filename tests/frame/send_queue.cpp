@@ -51,7 +51,7 @@ class scene {
     };
   }
 
-  /// Hands over up to `most` bytes, as a stream that takes them now.
+  /// Sends up to `most` bytes as a synchronous write does.
   void write_now(std::size_t most) {
     std::array<bytes_view, 5> pieces;
     std::size_t total = 0;
@@ -65,7 +65,7 @@ class scene {
     queue.sent(taken, finished());
   }
 
-  /// Hands over up to `most` bytes, as a stream that takes its time while `meanwhile` happens.
+  /// Sends up to `most` bytes as an asynchronous write does, during which `meanwhile` runs.
   template <class Meanwhile>
   void write_later(std::size_t most, Meanwhile meanwhile) {
     const bytes_view pinned = queue.pin(10);
@@ -111,7 +111,7 @@ TEST(frame_send_queue, references_follow_what_was_copied) {
   EXPECT_EQ(s.received(), (std::vector<std::string>{"first", "second", "third"}));
 }
 
-TEST(frame_send_queue, a_mark_is_finished_by_what_stands_before_it) {
+TEST(frame_send_queue, a_mark_finishes_when_the_bytes_before_it_are_sent) {
   scene s;
   s.copy("before");
   reference mark;

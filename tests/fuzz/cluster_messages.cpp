@@ -1,6 +1,6 @@
-// The messages of election and membership: whatever the bytes, they are refused, or say what their encoding says.
+// Fuzzes the election and membership codecs: any input is either rejected or survives a round trip.
 //
-// Input: a byte that says which of the two, then the bytes to decode.
+// Input: a byte that selects the codec, then the bytes to decode.
 #include "lockstep/election/codec.hpp"
 #include "lockstep/membership/codec.hpp"
 

@@ -1,7 +1,7 @@
-// A stream of bytes gives the same frames and the same end in any chunks as in one piece.
+// Fuzzes the frame decoder: a stream yields the same frames and the same final status however it is split into chunks.
 //
-// Input: a byte of options, a byte that seeds the sizes of the chunks, then the stream; with option bit 0 the stream is
-// made of frames that are built from the input, so that checks hold, and with bit 1 one of its bytes is changed.
+// Input: an options byte, a byte that seeds the chunk sizes, then the stream. Option bit 0 builds valid frames from the
+// input, so that their checksums pass. Bit 1 changes one byte of the stream.
 #include "lockstep/frame/codec.hpp"
 
 #include "support/fuzz_input.hpp"
@@ -20,7 +20,7 @@ using test::fuzz_input;
 constexpr std::size_t max_payload = 10'000;
 
 struct history {
-  std::string frames;  // what was delivered, in a form that tells any two histories apart
+  std::string frames;  // the delivered frames, encoded unambiguously
   verdict end = verdict::need_more;
   errc reason{};
   std::size_t left = 0;

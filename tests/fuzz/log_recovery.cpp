@@ -1,7 +1,7 @@
-// Recovery over segment images: whatever the files hold, the verdict is never wrong data.
+// Fuzzes recovery over segment images: whatever the files hold, recovery never accepts wrong data.
 //
-// Input: a byte of options, then with option bit 0 a history that is written as a log writes it and then damaged, and
-// without it segments with arbitrary headers and bytes.
+// Input: an options byte, then the data. With option bit 0, the data describes a valid log and damage to it. Without
+// it, the data describes segments with arbitrary headers and bytes.
 #include "lockstep/log/recovery.hpp"
 
 #include "support/fuzz_input.hpp"
@@ -33,7 +33,7 @@ struct segment_file {
   std::size_t written_bytes = 0;  // before the damage
 };
 
-/// What was written, before the damage.
+/// The log's content before the damage.
 struct history {
   position base;
   std::vector<position> positions;
@@ -59,7 +59,7 @@ byte_vector encoded(const position& previous, epoch_t epoch, bytes_view payload,
 
 void append(byte_vector& to, bytes_view bytes) { to.insert(to.end(), bytes.begin(), bytes.end()); }
 
-/// Each record that a scan takes for good follows the one before it, and is what its own fields encode to.
+/// Checks that each record that a scan accepts follows its predecessor, and re-encodes to the same bytes.
 segment_scan scan(const segment_header& header, bytes_view image) {
   position previous = header.base;
   byte_vector again;
@@ -113,7 +113,7 @@ judgement judge_files(const std::vector<segment_file>& files, const recovery_bou
   return result;
 }
 
-/// Cuts off what the verdict says, as recovery does: what is left is clean and ends at the same record.
+/// Truncates at the verdict, as recovery does, and checks that the rest is clean and ends at the same record.
 void expect_clean_after_truncation(std::vector<segment_file> files, const judgement& first,
                                    const recovery_bounds& bounds) {
   if (first.report.verdict != log_verdict::torn_tail) return;
@@ -149,7 +149,7 @@ void arbitrary(fuzz_input& from, bool scan_all) {
   expect_clean_after_truncation(files, judge_files(files, bounds, scan_all), bounds);
 }
 
-/// A log as its writer leaves it: whole segments, the last with room behind its records, zero or of an older life.
+/// A log as its writer leaves it. Zeros or stale records follow the records of the last segment.
 struct written_log {
   std::vector<segment_file> files;
   history records;
@@ -159,7 +159,7 @@ struct written_log {
     const std::size_t options = from.number(1);
     const bool recycles = (options & 1) != 0;
     const bool bounded = (options & 2) != 0;
-    // A file is recycled when its records are all below those that come: there must be some below the first.
+    // A recycled file's stale records have lower indexes than the new ones, so lower indexes must exist.
     records.base = {options >> 4, (options & 5) != 0 ? index_t{1000} : index_t{0}, options};
     const std::size_t segments = 1 + from.number(1) % 3;
     epoch_t epoch = records.base.epoch;
@@ -243,7 +243,7 @@ void written_and_damaged(fuzz_input& from, bool scan_all) {
   const recovery_report& report = found.report;
   if (!damaged) {
     check(report.verdict != log_verdict::corrupt && report.last_good == log.records.last());
-    // A payload of an older life may look like a later record, which nothing but a record can tell: nothing is lost.
+    // A stale payload may be indistinguishable from a later record. Nothing is lost in that case.
     check(report.verdict == log_verdict::clean || found.images.back().header->has(log_format::recycled));
   }
   if (report.verdict != log_verdict::corrupt && !log.files.empty()) {

@@ -1,7 +1,7 @@
-// Commands, answers, session tables and snapshots: whatever the bytes, they are refused or mean what their encoding
-// says, and replicas that are shown the same log agree, also when one of them begins from a snapshot.
+// Fuzzes two properties. Commands, answers, session tables and snapshots are either rejected or survive a round trip.
+// Replicas that apply the same log agree, even if one starts from a snapshot.
 //
-// Input: a byte that says which of the two, then the bytes to decode, or the entries of a log.
+// Input: a byte that selects the property, then the bytes to decode, or the entries of a log.
 #include "lockstep/raft/sessions.hpp"
 
 #include "raft_replication/kv.hpp"
@@ -73,7 +73,7 @@ raft::kv::command kv_command(fuzz_input& from) {
   return made;
 }
 
-/// An entry's payload: mostly a request with numbers so small that they meet again.
+/// Builds an entry's payload: usually a request whose numbers are small enough to collide.
 byte_buffer payload(fuzz_input& from, index_t index) {
   byte_buffer made;
   const std::size_t kind = from.number(1);

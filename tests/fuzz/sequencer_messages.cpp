@@ -1,7 +1,6 @@
-// The sequencer's messages, and its table of senders: whatever the bytes, they are refused, or say what their encoding
-// says.
+// Fuzzes the sequencer's messages and its sender table: any input is either rejected or survives a round trip.
 //
-// Input: a byte that says which of the two, then the bytes to decode.
+// Input: a byte that selects the codec, then the bytes to decode.
 #include "lockstep/sequencer/codec.hpp"
 #include "lockstep/sequencer/sender_table.hpp"
 

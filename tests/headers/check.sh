@@ -5,8 +5,9 @@
 #   check.sh two_units COMPILER  two translation units that include everything link (but what is for one)
 #   check.sh pure                the headers of pure.txt include no Asio
 #   check.sh floors              a header includes nothing from a floor above its own (floors.txt)
-#   check.sh asio_version        only core/asio_compat.hpp knows Asio's versions
-#   check.sh asio_moved          core/asio_compat.hpp takes each name from where newer versions of Asio have it
+#   check.sh moved               each old path of moved.txt forwards to the new one
+#   check.sh asio_version        only async/asio_compat.hpp knows Asio's versions
+#   check.sh asio_moved          async/asio_compat.hpp takes each name from where newer versions of Asio have it
 #   check.sh refusals COMPILER   what lacks C++20 or coroutines is told so, and nothing else
 #   check.sh names               public names can be used beside POSIX's and after `using namespace lockstep`
 #
@@ -31,8 +32,22 @@ need_compiler() {
   }
 }
 
-# The headers, one a line, relative to include/.
-headers() { (cd "$include" && find . -name '*.hpp' -type f | sed 's|^\./||' | LC_ALL=C sort); }
+moved() { grep -v '^#' "$here/moved.txt"; }
+
+# The headers that do more than forward, one a line, relative to include/.
+headers() {
+  (cd "$include" && find . -name '*.hpp' -type f | sed 's|^\./||' | LC_ALL=C sort) | grep -vxFf <(moved | cut -d ' ' -f 1)
+}
+
+check_moved() {
+  local old new
+  while read -r old new; do
+    [ -f "$include/$new" ] || fail "moved.txt: $new does not exist"
+    [ "$(cat "$include/$old")" = "#include \"$new\"" ] || fail "$old must be one line that includes $new"
+    if grep -rnF "#include \"$old\"" "$include" "$include/../examples"; then fail "include $new instead"; fi
+  done < <(moved)
+  echo "$(moved | wc -l) old paths forward"
+}
 
 count_headers() {
   local count
@@ -41,8 +56,18 @@ count_headers() {
   echo "$count"
 }
 
+# Most of the time goes into these. A header that includes one of them gets it precompiled, and so nothing that it lacks.
+shared_headers=(lockstep/env/real.hpp lockstep/async/asio_compat.hpp)
+
 compile_alone() {  # COMPILER HEADER
-  printf '#include "%s"\n#include "%s"\n' "$2" "$2" | "$1" "${flags[@]}" -fsyntax-only -x c++ - || {
+  local first=() included shared
+  included=$("$1" "${flags[@]}" -MM -x c++ - <<<"#include \"$2\"")
+  for shared in "${shared_headers[@]}"; do
+    [[ $included == *"$shared"* ]] || continue
+    first=(-include "$precompiled/${shared##*/}")
+    break
+  done
+  printf '#include "%s"\n#include "%s"\n' "$2" "$2" | "$1" "${flags[@]}" "${first[@]}" -fsyntax-only -x c++ - || {
     echo "$1: $2 does not compile alone" >&2
     return 1
   }
@@ -50,9 +75,16 @@ compile_alone() {  # COMPILER HEADER
 
 check_alone() {
   need_compiler "$1"
-  local count
-  count=$(headers | grep -vc /detail/)
-  headers | grep -v /detail/ | xargs -P "$jobs" -I{} "$BASH" "$here/check.sh" compile_alone "$1" {} ||
+  local count shared
+  precompiled=$(mktemp -d)
+  export precompiled
+  trap 'rm -rf "$precompiled"' EXIT
+  for shared in "${shared_headers[@]}"; do
+    echo "#include \"$shared\"" >"$precompiled/${shared##*/}"
+    "$1" "${flags[@]}" -x c++-header "$precompiled/${shared##*/}" || fail "$shared does not compile alone"
+  done
+  count=$(headers | grep -vcE '/(detail|compiled)/')
+  headers | grep -vE '/(detail|compiled)/' | xargs -P "$jobs" -I{} "$BASH" "$here/check.sh" compile_alone "$1" {} ||
     fail "failed with $1"
   echo "$count headers compile alone with $1"
 }
@@ -61,9 +93,9 @@ check_two_units() {
   need_compiler "$1"
   scratch=$(mktemp -d)
   trap 'rm -rf "$scratch"' EXIT
-  local for_one_unit='lockstep/(compiled|sim/guard)\.hpp'
+  local for_one_unit='lockstep/(.*compiled.*|sim/guard|sim/detail/extern_blocks)\.hpp'
   headers | grep -vxE "$for_one_unit" | sed 's/.*/#include "&"/' >"$scratch/everything.hpp"
-  headers | grep -xE "$for_one_unit" | sed 's/.*/#include "&"/' >"$scratch/once.hpp"
+  echo '#include "lockstep/sim/guard.hpp"' >"$scratch/once.hpp"
   printf '#include "everything.hpp"\nint other() { return 0; }\n' >"$scratch/other.cpp"
   printf '#include "once.hpp"\n#include "everything.hpp"\nint other();\nint main() { return other(); }\n' \
     >"$scratch/main.cpp"
@@ -112,11 +144,11 @@ check_asio_version() {
   local count bad=0 header
   count=$(count_headers)
   while read -r header; do
-    [ "$header" != lockstep/core/asio_compat.hpp ] || continue
+    [ "$header" != lockstep/async/asio_compat.hpp ] || continue
     if grep -Hn 'ASIO_VERSION\|asio/version\.hpp' "$include/$header"; then bad=1; fi
   done < <(headers)
-  [ "$bad" = 0 ] || fail "only core/asio_compat.hpp may know Asio's versions"
-  echo "$count headers leave Asio's versions to core/asio_compat.hpp"
+  [ "$bad" = 0 ] || fail "only async/asio_compat.hpp may know Asio's versions"
+  echo "$count headers leave Asio's versions to async/asio_compat.hpp"
 }
 
 # Asio 1.33 without the rest of it: its version, the new place of what moved, and the old one gone.
@@ -127,9 +159,9 @@ check_asio_moved() {
   printf '#pragma once\n#define ASIO_VERSION 103300\n' >"$scratch/asio/version.hpp"
   printf '#pragma once\nnamespace asio { struct as_tuple; }\n' >"$scratch/asio/as_tuple.hpp"
   printf '#error "this header went with Asio 1.33"\n' >"$scratch/asio/experimental/as_tuple.hpp"
-  printf '#include "lockstep/core/asio_compat.hpp"\nlockstep::as_tuple* found;\n' |
+  printf '#include "lockstep/async/asio_compat.hpp"\nlockstep::as_tuple* found;\n' |
     g++ -I "$scratch" "${flags[@]}" -fsyntax-only -x c++ - || fail "Asio 1.33 is not understood"
-  echo "core/asio_compat.hpp fits Asio 1.33"
+  echo "async/asio_compat.hpp fits Asio 1.33"
 }
 
 # The first line that a user reads, and how many follow.
@@ -172,7 +204,7 @@ check_names() {
 
 case $#:${1:-} in
   2:alone | 2:two_units | 2:refusals) "check_$1" "$2" ;;
-  1:pure | 1:floors | 1:asio_version | 1:asio_moved | 1:names) "check_$1" ;;
+  1:pure | 1:floors | 1:moved | 1:asio_version | 1:asio_moved | 1:names) "check_$1" ;;
   3:compile_alone) compile_alone "$2" "$3" ;;
-  *) fail "usage: $0 alone|two_units|refusals COMPILER, or $0 pure|floors|asio_version|asio_moved|names" ;;
+  *) fail "usage: $0 alone|two_units|refusals COMPILER, or $0 pure|floors|moved|asio_version|asio_moved|names" ;;
 esac

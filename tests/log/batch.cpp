@@ -20,8 +20,8 @@ std::vector<std::string> payloads(const record_batch& batch) {
 }
 
 TEST(record_batch, iterates_over_its_records_in_order) {
-  const position behind{3, 9, 77};
-  record_run run(behind);
+  const position base{3, 9, 77};
+  record_run run(base);
   run.add("one", 3, 16).add("").add("three is longer than eight bytes", 5);
   const record_batch batch(run.bytes, 10, 12, nullptr);
   EXPECT_EQ(payloads(batch), (std::vector<std::string>{"one", "", "three is longer than eight bytes"}));
@@ -61,7 +61,7 @@ TEST(record_batch, keeps_its_bytes_as_long_as_one_copy_lives) {
   EXPECT_TRUE(watched.expired());
 }
 
-// --- walk_records ----------------------------------------------------------------------------------------------------
+// --- walk_records
 
 struct walked : testing::Test {
   record_run run = record_run().add("a").add("bb").add("ccc").add("dddd");  // 40 bytes each
@@ -108,7 +108,7 @@ TEST_F(walked, notices_a_record_with_another_index_than_expected) {
 
 TEST_F(walked, never_steps_beyond_the_bytes_that_it_was_given) {
   for (std::size_t size = 0; size <= run.bytes.size(); ++size) {
-    // A copy of just this size, so that a sanitizer sees a byte too far.
+    // The copy has exactly this size, so that a sanitizer detects an overrun.
     const test::byte_vector shorter(run.bytes.begin(), run.bytes.begin() + static_cast<std::ptrdiff_t>(size));
     EXPECT_EQ(walk_records(shorter, 1, 100, 1 << 20).bytes, size / each * each) << size;
   }

@@ -34,8 +34,7 @@ record_verdict verdict_on(bytes_view bytes, const position& previous = before) {
   return log_codec::decode_record(bytes, previous, ignored);
 }
 
-// --- golden bytes: made by a C program that knows the drawing in format.hpp and xxHash, and nothing of this library
-// ---
+// --- golden bytes, made by an independent C program from the drawing in format.hpp and xxHash
 
 TEST(log_format_golden, a_record_with_payload_and_padding) {
   EXPECT_EQ(hex(encoded(before, 7, "hello", first_user_kind)),
@@ -102,7 +101,7 @@ TEST(log_format_golden, sizes_are_multiples_of_eight_that_hold_header_and_payloa
   EXPECT_EQ(log_format::record_bytes(log_format::max_payload_bytes), (std::size_t{1} << 30) + 32);
 }
 
-// --- records ---------------------------------------------------------------------------------------------------------
+// --- records
 
 TEST(log_record, comes_back_as_it_was_encoded) {
   for (const std::size_t size : std::initializer_list<std::size_t>{0, 1, 7, 8, 9, 100, 4096}) {
@@ -164,7 +163,7 @@ TEST(log_record, leaves_what_follows_it_alone) {
   EXPECT_EQ(verdict_on(bytes), record_verdict::ok);
 }
 
-TEST(log_record, follows_only_the_record_that_it_was_encoded_behind) {
+TEST(log_record, verifies_only_after_its_own_predecessor) {
   const byte_vector bytes = encoded(before, 7, "hello");
   EXPECT_EQ(verdict_on(bytes, {5, 40, before.chain}), record_verdict::wrong_index);
   EXPECT_EQ(verdict_on(bytes, {5, 42, before.chain}), record_verdict::wrong_index);
@@ -178,13 +177,13 @@ TEST(log_record, zeros_are_no_record) {
   EXPECT_EQ(verdict_on(zeros, {}), record_verdict::bad_header);
 }
 
-TEST(log_record, with_index_zero_is_none_even_with_a_matching_check) {
+TEST(log_record, with_index_zero_is_invalid_even_with_a_matching_check) {
   byte_vector bytes(log_format::record_header_bytes);
   store_le(bytes.data() + 4, log_codec::header_check(0, 0, 0));
   EXPECT_FALSE(log_codec::decode_header(bytes.data()));
 }
 
-TEST(log_record, longer_than_any_record_is_none_even_with_a_matching_check) {
+TEST(log_record, above_the_maximum_length_is_invalid_even_with_a_matching_check) {
   byte_vector bytes(log_format::record_header_bytes);
   const std::uint32_t length = log_format::max_payload_bytes + 1;
   store_le(bytes.data(), length);
@@ -213,7 +212,7 @@ TEST(log_record, its_chain_names_the_whole_history) {
   EXPECT_NE(one.last.chain, test::record_run().add("a").add("b").add("c", 1, 16).last.chain) << "so is the kind";
 }
 
-// --- segment headers -------------------------------------------------------------------------------------------------
+// --- segment headers
 
 segment_header some_header() {
   segment_header header;
@@ -283,9 +282,9 @@ TEST(log_segment_header, with_a_flag_that_this_version_does_not_know_is_refused_
   EXPECT_FALSE(segment_header::decode(page));
 }
 
-TEST(log_segment_header, of_zeros_is_none) { EXPECT_FALSE(segment_header::decode(byte_vector(4096))); }
+TEST(log_segment_header, of_zeros_is_invalid) { EXPECT_FALSE(segment_header::decode(byte_vector(4096))); }
 
-// --- watermarks ------------------------------------------------------------------------------------------------------
+// --- watermarks
 
 TEST(log_watermark, comes_back_as_it_was_encoded) {
   byte_vector bytes(log_format::watermark_bytes);
@@ -305,7 +304,7 @@ TEST(log_watermark, no_changed_bit_goes_unnoticed) {
   }
 }
 
-TEST(log_watermark, cut_short_or_empty_says_nothing) {
+TEST(log_watermark, is_invalid_when_short_or_empty) {
   byte_vector bytes(log_format::watermark_bytes);
   log_codec::encode_watermark(bytes.data(), before);
   for (std::size_t size = 0; size < bytes.size(); ++size) {

@@ -56,7 +56,7 @@ TEST_F(copied_log, opens_whole_when_its_watermark_was_copied_first) {
   run(io, found.log->close());
 }
 
-TEST_F(copied_log, whose_watermark_was_copied_last_names_the_cause_and_the_way_out) {
+TEST_F(copied_log, whose_watermark_was_copied_last_reports_the_cause_and_the_remedy) {
   write_up_to(100);
   copy_segments();
   write_up_to(101);

@@ -1,8 +1,8 @@
-// append_log: one story of a program, told again and again: it crashes at each of its operations, or the operation
-// fails. Whatever the disk then holds, the log must be what was promised.
+// append_log: one workload runs many times, with a crash or an error at each of its disk operations in turn. Whatever
+// the disk then holds, the log must keep its guarantees.
 #include "lockstep/log/append_log.hpp"
 
-#include "life.hpp"
+#include "process.hpp"
 
 #include <gtest/gtest.h>
 
@@ -16,31 +16,31 @@
 namespace lockstep::test {
 namespace {
 
-/// How much of the world a crash took.
+/// The extent of a crash.
 enum class crash { of_the_process, of_the_machine };
 
-/// What a program knows of its log: what it appended, and what it was promised.
+/// A model of the log: the appended records and the guarantees for them.
 struct knowledge {
-  index_t begins_behind = 0;          ///< where the history begins
-  strings records;                    ///< appended behind it
+  index_t base_index = 0;             ///< where the history begins
+  strings records;                    ///< appended after the base
   index_t acknowledged = 0;           ///< durable() returned
   index_t synced = 0;                 ///< a sync of everything returned
   index_t compacted = 0;              ///< segments that hold only records up to here may be gone
   std::optional<index_t> cutting;     ///< a truncate_suffix() is under way
   std::optional<position> resetting;  ///< a reset() is under way
-  int appends = 0;                    ///< so far, in all lives: no two records are equal
+  int appends = 0;                    ///< counted across restarts, so that no two records are equal
 
-  [[nodiscard]] index_t last() const { return begins_behind + records.size(); }
+  [[nodiscard]] index_t last() const { return base_index + records.size(); }
 
-  /// What is wrong with a log that holds `found` behind `base`; nothing when it is what was promised.
+  /// Describes how a log with `found` after `base` violates the guarantees. Empty if it does not.
   [[nodiscard]] std::string objection(index_t base, const strings& found, index_t promised) const {
     if (resetting && base == resetting->index && found.empty()) return {};
     const index_t end = base + found.size();
-    if (base < begins_behind) return "begins too early, behind " + std::to_string(base);
-    if (base > begins_behind && base > compacted) return "begins too late, behind " + std::to_string(base);
-    if (end > last()) return "has records up to " + std::to_string(end) + ", that nobody appended";
+    if (base < base_index) return "begins too early, after " + std::to_string(base);
+    if (base > base_index && base > compacted) return "begins too late, after " + std::to_string(base);
+    if (end > last()) return "has records up to " + std::to_string(end) + ", which were never appended";
     for (index_t i = base + 1; i <= end; ++i) {
-      const std::string& expected = records[i - begins_behind - 1];
+      const std::string& expected = records[i - base_index - 1];
       if (found[i - base - 1] != expected) return "record " + std::to_string(i) + " is not " + expected;
     }
     if (cutting) promised = std::min(promised, *cutting);
@@ -48,9 +48,9 @@ struct knowledge {
     return {};
   }
 
-  /// The log was opened and holds this: it is all durable now.
+  /// Adopts the contents of a log that was just opened, all of which are durable.
   void adopt(index_t base, strings found) {
-    begins_behind = base;
+    base_index = base;
     records = std::move(found);
     acknowledged = synced = last();
     compacted = base;
@@ -59,24 +59,24 @@ struct knowledge {
   }
 };
 
-/// A program that keeps a log, and what it knows.
+/// A program that writes a log and updates the model.
 class program {
  public:
   program(faulty_disk& disk, const log_options& options, knowledge known = {})
       : disk_(disk), options_(options), known_(std::move(known)) {}
 
   [[nodiscard]] const knowledge& known() const { return known_; }
-  [[nodiscard]] log_life& life() { return *life_; }
+  [[nodiscard]] log_process& process() { return *process_; }
 
   using step = std::function<void(program&)>;
 
-  /// Runs the steps until they end or the disk crashed. When a step fails otherwise, the next one follows, in a new
-  /// life when the log has failed.
+  /// Runs the steps until they end or the disk crashes. After any other error it continues with the next step, and
+  /// first reopens the log if that has failed.
   void run(const std::vector<step>& steps) {
     for (const step& each : steps) {
       if (testing::Test::HasFatalFailure()) break;
       try {
-        if (!life_ || !life_->log) open();
+        if (!process_ || !process_->log) open();
         if (testing::Test::HasFatalFailure()) break;
         each(*this);
       } catch (const std::system_error&) {
@@ -84,33 +84,33 @@ class program {
         resolve();
       }
     }
-    life_.reset();
+    process_.reset();
   }
 
-  /// The process was killed, or the machine lost power, when the last life ended.
+  /// Ends the process, and notes which records must survive this kind of crash.
   void after(crash what) {
-    life_.reset();
+    process_.reset();
     promised_ =
         what == crash::of_the_process || options_.sync == sync_policy::always ? known_.acknowledged : known_.synced;
   }
 
   void open() {
-    life_.reset();
-    life_ = std::make_unique<log_life>(disk_, options_);
-    const recovery_report report = life_->open();
-    ASSERT_TRUE(life_->log) << "rule " << testing::PrintToString(report.rule) << ": " << report.reason << "\n"
-                            << disk_.story(60);
-    const index_t base = life_->log->base().index;
+    process_.reset();
+    process_ = std::make_unique<log_process>(disk_, options_);
+    const recovery_report report = process_->open();
+    ASSERT_TRUE(process_->log) << "rule " << testing::PrintToString(report.rule) << ": " << report.reason << "\n"
+                               << disk_.story(60);
+    const index_t base = process_->log->base().index;
     strings found;
     try {
-      found = life_->contents();
+      found = process_->contents();
     } catch (const std::system_error&) {
-      life_.reset();  // killed
+      process_.reset();  // killed
       throw;
     }
     const std::string objection = known_.objection(base, found, promised_.value_or(known_.acknowledged));
-    ASSERT_EQ(objection, "") << testing::PrintToString(found) << " behind " << base << "\n" << disk_.story(60);
-    ASSERT_EQ(report.last_good.index, life_->log->last().index);
+    ASSERT_EQ(objection, "") << testing::PrintToString(found) << " after " << base << "\n" << disk_.story(60);
+    ASSERT_EQ(report.last_good.index, process_->log->last().index);
     known_.adopt(base, std::move(found));
     promised_.reset();
   }
@@ -119,10 +119,10 @@ class program {
     const int serial = known_.appends++;
     const std::string payload =
         "record " + std::to_string(serial) + std::string(static_cast<std::size_t>(serial % 3 * 20), '.');
-    // What was staged may be in the log from the moment of the call.
+    // A staged record may be in the log from the moment of the call.
     known_.records.push_back(payload);
     try {
-      life_->append(payload, std::max<epoch_t>(life_->log->last().epoch, 1));
+      process_->append(payload, std::max<epoch_t>(process_->log->last().epoch, 1));
     } catch (...) {
       known_.records.pop_back();
       throw;
@@ -131,7 +131,7 @@ class program {
   }
   void burst(int count) {
     for (int i = 0; i < count; ++i) append();
-    life_->durable();
+    process_->durable();
     known_.acknowledged = known_.last();
   }
   void one_by_one(int count) {
@@ -139,37 +139,37 @@ class program {
   }
   void together(int writers, int each) {
     std::vector<started<void>> running;
-    for (int i = 0; i < writers; ++i) running.push_back(start(life_->io, write(each)));
+    for (int i = 0; i < writers; ++i) running.push_back(start(process_->io, write(each)));
     for (auto& writer : running) {
-      ASSERT_TRUE(run_until(life_->io, [&] { return writer.done(); }));
+      ASSERT_TRUE(run_until(process_->io, [&] { return writer.done(); }));
     }
     for (auto& writer : running) writer.result();
   }
   void sync() {
     const index_t last = known_.last();
-    life_->sync();
+    process_->sync();
     known_.acknowledged = known_.synced = last;
   }
   void cut(index_t keep) {
     known_.cutting = keep;
-    life_->truncate(keep);
+    process_->truncate(keep);
     cut_was_made(keep);
   }
   void compact(index_t first_kept) {
     known_.compacted = std::max(known_.compacted, first_kept - 1);
-    life_->compact(first_kept);
+    process_->compact(first_kept);
   }
   void reset(const position& begin) {
     known_.resetting = begin;
-    life_->reset(begin);
+    process_->reset(begin);
     known_.adopt(begin.index, {});
   }
   void close() {
     const index_t last = known_.last();
-    life_->close();
+    process_->close();
     known_.acknowledged = last;
     if (options_.sync != sync_policy::never) known_.synced = last;
-    life_.reset();
+    process_.reset();
   }
 
  private:
@@ -177,26 +177,26 @@ class program {
     for (int i = 0; i < count; ++i) {
       append();
       const index_t mine = known_.last();
-      co_await life_->log->durable(mine);
+      co_await process_->log->durable(mine);
       known_.acknowledged = std::max(known_.acknowledged, mine);
     }
   }
 
   void cut_was_made(index_t keep) {
-    known_.records.resize(keep - known_.begins_behind);
+    known_.records.resize(keep - known_.base_index);
     known_.acknowledged = known_.synced = keep;
     known_.cutting.reset();
   }
 
-  // A step failed. The log says what became of it, or a new life finds out.
+  // After a failed step, learns its outcome from the log, or by reopening it.
   void resolve() {
-    if (!life_ || !life_->log) return;
-    if (life_->log->failure()) {
-      (void)error_of([&] { test::run(life_->io, life_->log->close()); });
-      life_.reset();
+    if (!process_ || !process_->log) return;
+    if (process_->log->failure()) {
+      (void)error_of([&] { test::run(process_->io, process_->log->close()); });
+      process_.reset();
       return;
     }
-    if (known_.cutting && life_->log->last().index == *known_.cutting) cut_was_made(*known_.cutting);
+    if (known_.cutting && process_->log->last().index == *known_.cutting) cut_was_made(*known_.cutting);
     known_.cutting.reset();
     known_.resetting.reset();
   }
@@ -204,12 +204,12 @@ class program {
   faulty_disk& disk_;
   log_options options_;
   knowledge known_;
-  std::optional<index_t> promised_;  // by the life before, when it ended by a crash
-  std::unique_ptr<log_life> life_;
+  std::optional<index_t> promised_;  // by the previous process, if it crashed
+  std::unique_ptr<log_process> process_;
 };
 
-/// Records of 40 to 88 bytes; a segment holds about six. Everything that a log can do is done once, and some of it into
-/// files that are used again.
+/// Uses every operation of the log once, some of them on recycled files. Records have 40 to 88 bytes, so a segment
+/// holds about six.
 std::vector<program::step> story() {
   return {
       [](program& it) { it.burst(4); },          [](program& it) { it.together(3, 2); },
@@ -222,8 +222,8 @@ std::vector<program::step> story() {
   };
 }
 
-/// The second half of the story, which begins with a log to recover.
-std::vector<program::step> second_life() {
+/// The second half of the workload, which begins with a recovery.
+std::vector<program::step> second_half() {
   return {
       [](program& it) { it.burst(2); },
       [](program& it) { it.close(); },
@@ -268,16 +268,16 @@ crash crash_of(const std::string& image) {
   return image == "process crash" ? crash::of_the_process : crash::of_the_machine;
 }
 
-TEST_P(append_log_crashes, the_story_ends_well_when_nothing_happens) {
+TEST_P(append_log_crashes, the_workload_succeeds_without_faults) {
   faulty_disk disk;
   prepare(disk);
   program it(disk, options());
   it.run(story());
-  it.run(second_life());
+  it.run(second_half());
   RecordProperty("operations", static_cast<int>(disk.operations()));
 }
 
-/// Tells the story with a crash at each operation, from `first` in steps of `step`, and shows each image of each crash.
+/// Runs the workload with a crash at every `step`th operation from `first` on, and visits each image of each crash.
 template <class Check>
 void for_each_crash_of_the_story(std::uint64_t first, std::uint64_t step, std::size_t images, std::uint64_t short_write,
                                  const Check& check) {
@@ -300,8 +300,8 @@ TEST_P(append_log_crashes, at_every_operation_the_log_recovers_as_promised) {
   for_each_crash_of_the_story(0, 1, 16, 0, [](const knowledge& known, faulty_disk& image, crash what) {
     program next(image, options(), known);
     next.after(what);
-    next.run(second_life());
-    // And what the second life was promised is there for the third.
+    next.run(second_half());
+    // The records that the second process had acknowledged survive another restart.
     program third(image, options(), next.known());
     third.after(crash::of_the_process);
     third.run({[](program&) {}});
@@ -313,7 +313,7 @@ TEST_P(append_log_crashes, also_when_the_last_write_was_torn) {
     for_each_crash_of_the_story(torn % 3, 3, 6, torn, [](const knowledge& known, faulty_disk& image, crash what) {
       program next(image, options(), known);
       next.after(what);
-      next.run(second_life());
+      next.run(second_half());
     });
   }
 }
@@ -325,15 +325,15 @@ TEST_P(append_log_crashes, also_when_the_recovery_crashes_in_turn) {
       again.crash_at(at);
       program next(again, options(), known);
       next.after(what);
-      next.run(second_life());
+      next.run(second_half());
       ASSERT_FALSE(testing::Test::HasFatalFailure());
       for_each_crash_image(again, 3, [&](faulty_disk& image_of_both, const std::string& which) {
         if (testing::Test::HasFatalFailure()) return;
         SCOPED_TRACE("then at operation " + std::to_string(at) + " of the recovery, " + which + "\n" + again.story());
         program last(image_of_both, options(), next.known());
-        // Before open() returned, the promises are those of the first life.
+        // Until open() returns, the first process's guarantees apply.
         last.after(what == crash::of_the_machine ? what : crash_of(which));
-        last.run(second_life());
+        last.run(second_half());
       });
       if (!again.crashed()) break;
     }
@@ -357,7 +357,7 @@ TEST_P(append_log_crashes, an_operation_that_fails_breaks_no_promise) {
         SCOPED_TRACE("operation " + std::to_string(at) + " fails, then " + which);
         program next(image, options(), it.known());
         next.after(crash_of(which));
-        next.run(second_life());
+        next.run(second_half());
       });
       ASSERT_FALSE(HasFatalFailure());
       if (at >= disk.operations()) break;  // not reached
@@ -379,7 +379,7 @@ TEST_P(append_log_crashes, an_operation_that_fails_and_a_crash_soon_after_break_
       SCOPED_TRACE("operation " + std::to_string(at) + " fails, then crash, " + which);
       program next(image, options(), it.known());
       next.after(crash_of(which));
-      next.run(second_life());
+      next.run(second_half());
     });
     ASSERT_FALSE(HasFatalFailure());
     if (!disk.crashed()) break;

@@ -14,7 +14,7 @@ namespace {
 
 #ifdef __has_feature
 #if __has_feature(undefined_behavior_sanitizer)
-// It needs a descriptor to see whether an object is one, and takes each for another when it gets none.
+// The sanitizer needs a descriptor to check an object's type, and reports false errors without one.
 #define LOCKSTEP_NEEDS_DESCRIPTORS
 #endif
 #endif
@@ -40,7 +40,7 @@ class no_free_descriptors {
     ::setrlimit(RLIMIT_NOFILE, &before_);
   }
 
-  /// As clients that connect the moment that one is free. @return how many there were.
+  /// Takes every free descriptor, as connecting clients would. @return how many there were.
   std::size_t take() {
     const std::size_t had = taken_.size();
     for (int fd = ::dup(0); fd >= 0; fd = ::dup(0)) taken_.push_back(fd);

@@ -18,7 +18,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// The writer and the reader know nothing of each other but the directory.
+// The writer and the reader share only the directory.
 class file_cursor_test : public testing::Test {
  protected:
   static log_options small_segments() {
@@ -44,7 +44,7 @@ class file_cursor_test : public testing::Test {
     test::run(io, log->durable(log->last().index));
   }
 
-  // All that is there, in batches of a few records.
+  // Reads all available records, in small batches.
   static std::vector<std::string> read(file_cursor& from, std::size_t max_bytes = 200) {
     std::vector<std::string> texts;
     for (record_batch batch = from.try_next(max_bytes); !batch.empty(); batch = from.try_next(max_bytes)) {
@@ -65,7 +65,7 @@ class file_cursor_test : public testing::Test {
   std::unique_ptr<append_log> log;
 };
 
-TEST_F(file_cursor_test, reads_what_is_there_and_then_what_comes) {
+TEST_F(file_cursor_test, reads_existing_records_and_then_new_ones) {
   open();
   write(100);
   file_cursor reader(env, where, 1);
@@ -95,7 +95,7 @@ TEST_F(file_cursor_test, waits_for_the_next_record) {
   EXPECT_EQ(cancelled.error(), asio::error::operation_aborted);
 }
 
-TEST_F(file_cursor_test, returns_nothing_that_a_power_loss_could_take_back) {
+TEST_F(file_cursor_test, returns_nothing_that_a_power_loss_could_lose) {
   open();
   write(3);
   log->append(1, as_bytes("staged"));
@@ -114,7 +114,7 @@ TEST_F(file_cursor_test, goes_on_when_the_writer_was_started_again) {
   EXPECT_EQ(read(reader), expected(8, 47));
 }
 
-TEST_F(file_cursor_test, keeps_its_place_while_files_are_compacted_and_recycled_behind_it) {
+TEST_F(file_cursor_test, keeps_its_place_while_earlier_files_are_compacted_and_recycled) {
   open();
   file_cursor reader(env, where, 1);
   std::vector<std::string> all;
@@ -128,7 +128,7 @@ TEST_F(file_cursor_test, keeps_its_place_while_files_are_compacted_and_recycled_
   EXPECT_EQ(all, expected(1, 50 * 17));
 }
 
-TEST_F(file_cursor_test, says_when_what_it_wants_is_no_longer_kept) {
+TEST_F(file_cursor_test, fails_when_its_next_record_was_compacted) {
   open();
   write(5);
   file_cursor reader(env, where, 1);
@@ -141,16 +141,16 @@ TEST_F(file_cursor_test, says_when_what_it_wants_is_no_longer_kept) {
   EXPECT_EQ(test::error_of([&] { (void)read(late); }), errc::compacted);
 }
 
-TEST_F(file_cursor_test, says_when_what_it_has_returned_was_taken_back) {
+TEST_F(file_cursor_test, fails_when_a_returned_record_was_truncated) {
   open();
   write(60);
-  for (const int written_anew : {0, 10, 100}) {
+  for (const int rewritten : {0, 10, 100}) {
     file_cursor reader(env, where, 1);
     const std::size_t before = log->last().index;
     EXPECT_EQ(read(reader).size(), before);
     test::run(io, log->truncate_suffix(before - 10));
-    if (written_anew != 0) write(written_anew, static_cast<epoch_t>(written_anew));
-    EXPECT_EQ(test::error_of([&] { (void)read(reader); }), errc::diverged) << written_anew;
+    if (rewritten != 0) write(rewritten, static_cast<epoch_t>(rewritten));
+    EXPECT_EQ(test::error_of([&] { (void)read(reader); }), errc::diverged) << rewritten;
   }
 }
 
@@ -179,7 +179,7 @@ TEST_F(file_cursor_test, damage_is_not_taken_for_the_end) {
   EXPECT_EQ(test::error_of([&] { (void)read(reader); }), errc::corrupt);
 }
 
-TEST_F(file_cursor_test, a_log_that_is_not_there_is_named) {
+TEST_F(file_cursor_test, the_error_names_a_missing_log) {
   file_cursor reader(env, where, 1);
   EXPECT_EQ(test::error_of([&] { (void)read(reader); }), std::errc::no_such_file_or_directory);
 }

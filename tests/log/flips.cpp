@@ -1,9 +1,8 @@
-// Every byte of a small log's files is changed, one at a time: the verdict is the right one, and never are wrong
-// records returned.
+// Changes every byte of a small log's files, one at a time. The verdict must be right, and no wrong record may be read.
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/verify.hpp"
 
-#include "life.hpp"
+#include "process.hpp"
 
 #include <gtest/gtest.h>
 
@@ -18,9 +17,9 @@ namespace {
 constexpr std::size_t page = log_format::segment_header_bytes;
 
 /// The records up to the first that is not good, or whose place can't be found.
-strings good_records(log_life::log_type& log) {
+strings good_records(log_process::log_type& log) {
   strings found;
-  log_life::log_type::read_place place;
+  log_process::log_type::read_place place;
   place.next = log.first_index();
   position last = log.base();
   try {
@@ -50,7 +49,7 @@ std::map<std::string, std::vector<std::byte>> files_but_the_lock(const faulty_di
   return files;
 }
 
-/// What opening a log came to.
+/// The result of opening a log.
 struct opening {
   recovery_report report;
   strings records;  // good ones that can be read; none when corrupt
@@ -60,12 +59,12 @@ opening open_damaged(const faulty_disk& original, const std::string& path, std::
   faulty_disk disk = original.process_crash();  // a copy
   disk.flip_bit(path, offset, bit);
   const auto before = files_but_the_lock(disk);
-  log_life life(disk);
+  log_process process(disk);
   opening result;
-  result.report = life.open();
-  if (life.log) {
-    result.records = good_records(*life.log);
-    life.close();
+  result.report = process.open();
+  if (process.log) {
+    result.records = good_records(*process.log);
+    process.close();
   } else {
     EXPECT_EQ(files_but_the_lock(disk), before) << "C7: corrupt, and files changed";
     EXPECT_NE(result.report.reason, "");
@@ -83,8 +82,8 @@ recovery_report verify_damaged(const faulty_disk& original, const std::string& p
   return verify_log(env, "/log").report;
 }
 
-/// Calls check(offset, bit): every bit where headers are, one bit of each byte of the records, and of the empty rest of
-/// the header page and behind the records only some.
+/// Calls check(offset, bit) for every bit of the headers, one bit in each byte of the records, and a sample of the
+/// unused bytes in the header page and after the records.
 void for_each_flip(const faulty_disk& disk, const std::string& path,
                    const std::function<void(std::uint64_t offset, unsigned bit)>& check) {
   const std::uint64_t size = disk.bytes(path)->size();
@@ -107,17 +106,17 @@ void for_each_flip(const faulty_disk& disk, const std::string& path,
 struct flipped : testing::Test {
   faulty_disk disk;
   flipped() {
-    log_life life(disk);
-    life.opened();
-    for (index_t i = 1; i <= 25; ++i) life.write_up_to(i);
+    log_process process(disk);
+    process.opened();
+    for (index_t i = 1; i <= 25; ++i) process.write_up_to(i);
     disk.settle();
-    run(life.io, life.log->close());
+    run(process.io, process.log->close());
   }
   static constexpr index_t record_at(index_t first, std::uint64_t offset) { return first + (offset - page) / 40; }
 
   /// The watermark was not yet written when the machine stopped.
   void lower_watermark(index_t to) {
-    log_life life(disk);
+    log_process process(disk);
     auto bytes = disk.bytes("/log/watermark");
     position lower = *log_codec::decode_watermark(*bytes);
     lower.index = to;
@@ -126,7 +125,7 @@ struct flipped : testing::Test {
   }
 };
 
-TEST_F(flipped, nothing_yet_the_log_is_good) {
+TEST_F(flipped, nothing_leaves_the_log_clean) {
   const opening found = open_damaged(disk, "/log/LOCK", 0, 0);
   EXPECT_EQ(found.report.verdict, log_verdict::clean);
   EXPECT_EQ(found.records, numbered(1, 25));
@@ -148,7 +147,7 @@ TEST_F(flipped, a_sealed_segments_header_is_corruption) {
   }
 }
 
-TEST_F(flipped, a_sealed_record_is_corruption_to_whoever_reads_it_all_and_never_read_as_something_else) {
+TEST_F(flipped, a_sealed_record_fails_a_full_verification_and_is_never_misread) {
   constexpr index_t first = 11;
   for_each_flip(disk, segment_path(first), [&](std::uint64_t offset, unsigned bit) {
     if (offset < page) return;
@@ -182,7 +181,7 @@ TEST_F(flipped, the_last_segments_header_is_corruption) {
   });
 }
 
-TEST_F(flipped, a_record_at_or_below_the_watermark_is_corruption_and_one_beyond_is_cut_off) {
+TEST_F(flipped, a_record_at_or_below_the_watermark_is_corruption_and_a_later_one_is_truncated) {
   for (const index_t watermark : {index_t{25}, index_t{23}}) {
     lower_watermark(watermark);
     for_each_flip(disk, segment_path(21), [&](std::uint64_t offset, unsigned bit) {
@@ -215,16 +214,16 @@ TEST_F(flipped, the_watermark_or_the_lock_changes_nothing_as_long_as_the_records
   }
 }
 
-// The records 41 to 45 stand in a file that held 1 to 10 before.
-TEST(flipped_recycled, an_older_lifes_bytes_mean_nothing_and_this_lifes_are_watched) {
+// Records 41 to 45 are in a file that held 1 to 10 before.
+TEST(flipped_recycled, stale_bytes_are_ignored_and_current_ones_are_checked) {
   faulty_disk disk;
   {
-    log_life life(disk);
-    life.opened().write_up_to(35);
-    life.compact(31);
-    for (index_t i = 36; i <= 45; ++i) life.write_up_to(i);
+    log_process process(disk);
+    process.opened().write_up_to(35);
+    process.compact(31);
+    for (index_t i = 36; i <= 45; ++i) process.write_up_to(i);
     disk.settle();
-    // Not closed: open() would write the segment anew.
+    // The log is not reopened, because open() would rewrite the segment.
   }
   const std::string path = segment_path(41);
   ASSERT_TRUE(segment_header::decode(*disk.bytes(path))->has(log_format::recycled));
@@ -250,8 +249,8 @@ TEST_F(flipped, or_missing_or_renamed_or_cut_files_are_corruption_and_nothing_is
       damage(env);
     }
     const auto before = files_but_the_lock(damaged);
-    log_life life(damaged);
-    const recovery_report report = life.open();
+    log_process process(damaged);
+    const recovery_report report = process.open();
     EXPECT_EQ(report.rule, rule) << what << ": " << report.reason;
     EXPECT_EQ(files_but_the_lock(damaged), before) << what;
   };

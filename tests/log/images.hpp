@@ -22,14 +22,14 @@ inline byte_vector encoded(const position& previous, epoch_t epoch, std::string_
   return bytes;
 }
 
-/// Records one after the other, as they lie in a segment, a chunk or a frame.
+/// Consecutive encoded records, as in a segment, a chunk or a frame.
 struct record_run {
   position last;
   byte_vector bytes;
   std::vector<std::size_t> begins;  ///< where each record begins
 
   record_run() = default;
-  explicit record_run(const position& behind) : last(behind) {}
+  explicit record_run(const position& base) : last(base) {}
 
   record_run& add(std::string_view payload, epoch_t epoch = 1, record_kind kind = data_record) {
     const bytes_view part = as_bytes(payload);
@@ -44,7 +44,7 @@ struct record_run {
 /// A segment's file.
 struct segment_file {
   segment_header header;
-  byte_vector bytes;                ///< header page and records, and what is written behind them
+  byte_vector bytes;                ///< the header page, the records and any bytes after them
   std::vector<std::size_t> begins;  ///< where each record begins in the file
   position last;
 

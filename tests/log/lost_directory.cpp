@@ -1,4 +1,4 @@
-// A log whose directory somebody removes, replaces or empties while it is open.
+// A log whose directory is removed, replaced or emptied while it is open.
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/cursor.hpp"
 
@@ -29,7 +29,7 @@ struct lost_log_directory : testing::Test {
   }
   void write() { run(io, log->durable(log->append(1, as_bytes("record")).index)); }
 
-  /// What durable() says of a record that is written now.
+  /// Appends a record and returns the error of durable().
   std::string refusal() {
     try {
       write();
@@ -41,13 +41,13 @@ struct lost_log_directory : testing::Test {
   }
 
   void expect_noticed_before_the_next_ack() {
-    run_for(io, std::chrono::milliseconds(15));  // so long an earlier look counts
+    run_for(io, std::chrono::milliseconds(15));  // until the previous check has expired
     const std::string said = refusal();
     EXPECT_NE(said.find(path), std::string::npos) << said;
     EXPECT_EQ(log->failure(), errc::directory_lost) << said;
   }
 
-  /// Its close() says again what it could not make safe.
+  /// close() reports the failure again if records could not be synced.
   void leave() {
     (void)error_of([&] { run(io, log->close()); });
     log.reset();
@@ -66,7 +66,7 @@ TEST_F(lost_log_directory, that_is_removed) {
   leave();
 }
 
-TEST_F(lost_log_directory, that_is_made_anew) {
+TEST_F(lost_log_directory, that_is_recreated) {
   write();
   fs::remove_all(path);
   const auto other = open(path);
@@ -104,7 +104,7 @@ TEST_F(lost_log_directory, whose_newest_file_is_emptied_in_place) {  // as by lo
   leave();
 }
 
-TEST_F(lost_log_directory, while_nobody_writes) {
+TEST_F(lost_log_directory, while_the_log_is_idle) {
   write();
   cursor reader(*log, 2);
   auto reading = start(io, reader.next(100));
@@ -132,7 +132,7 @@ TEST_F(lost_log_directory, at_the_next_segment) {
   leave();
 }
 
-TEST_F(lost_log_directory, is_not_confused_with_one_that_is_there) {
+TEST_F(lost_log_directory, is_not_reported_for_an_intact_directory) {
   log_options options;
   options.segment_bytes = 8 << 10;
   run(io, log->close());
@@ -147,7 +147,7 @@ TEST_F(lost_log_directory, is_not_confused_with_one_that_is_there) {
   EXPECT_FALSE(log->failure()) << log->failure_text();
 }
 
-TEST_F(lost_log_directory, is_not_confused_with_a_relative_path_of_a_program_that_goes_elsewhere) {
+TEST_F(lost_log_directory, is_not_reported_for_a_relative_path_after_a_change_of_the_working_directory) {
   run(io, log->close());
   log_options options;
   options.segment_bytes = 8 << 10;

@@ -1,4 +1,4 @@
-// How gtest's messages show the log's types.
+// Prints the log's types in gtest's messages.
 #pragma once
 
 #include "lockstep/log/options.hpp"

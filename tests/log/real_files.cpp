@@ -2,7 +2,7 @@
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/cursor.hpp"
 
-#include "life.hpp"
+#include "process.hpp"
 
 #include <gtest/gtest.h>
 #include <sched.h>
@@ -20,7 +20,7 @@
 namespace lockstep::test {
 namespace {
 
-/// A directory of this test's own, removed with all that is in it.
+/// A temporary directory, removed with its contents.
 class temporary_directory {
  public:
   temporary_directory() {
@@ -39,12 +39,12 @@ class temporary_directory {
   std::string path_;
 };
 
-struct real_life {
+struct real_process {
   asio::io_context io;
   real::env env{io.get_executor(), real::env_options{2, 1}};
   std::unique_ptr<append_log> log;
 
-  real_life& opened(const std::string& directory, const log_options& options) {
+  real_process& opened(const std::string& directory, const log_options& options) {
     auto found = run(io, append_log::open(env, directory, options));
     if (!found.log) throw std::runtime_error("the log is corrupt: " + found.report.reason);
     log = std::move(found.log);
@@ -69,34 +69,34 @@ struct append_log_on_real_files : testing::TestWithParam<std::tuple<sync_policy,
 };
 INSTANTIATE_TEST_SUITE_P(policies, append_log_on_real_files, policies(), name_of_policy);
 
-TEST_P(append_log_on_real_files, a_long_life_with_restarts) {
+TEST_P(append_log_on_real_files, a_long_run_with_restarts) {
   const std::string path = directory / "log";
   {
-    real_life life;
-    life.opened(path, options()).write_up_to(57);
-    EXPECT_EQ(contents(*life.log), numbered(1, 57));
-    run(life.io, life.log->truncate_suffix(33));
-    EXPECT_EQ(contents(*life.log), numbered(1, 33));
-    run(life.io, life.log->sync());
-    EXPECT_EQ(run(life.io, life.log->compact_prefix(25)), 21u);
-    life.write_up_to(66);  // into recycled files
-    EXPECT_EQ(contents(*life.log), numbered(21, 66));
-    life.close();
+    real_process process;
+    process.opened(path, options()).write_up_to(57);
+    EXPECT_EQ(contents(*process.log), numbered(1, 57));
+    run(process.io, process.log->truncate_suffix(33));
+    EXPECT_EQ(contents(*process.log), numbered(1, 33));
+    run(process.io, process.log->sync());
+    EXPECT_EQ(run(process.io, process.log->compact_prefix(25)), 21u);
+    process.write_up_to(66);  // into recycled files
+    EXPECT_EQ(contents(*process.log), numbered(21, 66));
+    process.close();
   }
   {
-    real_life life;
-    life.opened(path, options());
-    EXPECT_EQ(contents(*life.log), numbered(21, 66));
-    run(life.io, life.log->reset({2, 5, 9}));
-    life.log->append(2, as_bytes("r6"));
-    run(life.io, life.log->sync());
-    life.close();
+    real_process process;
+    process.opened(path, options());
+    EXPECT_EQ(contents(*process.log), numbered(21, 66));
+    run(process.io, process.log->reset({2, 5, 9}));
+    process.log->append(2, as_bytes("r6"));
+    run(process.io, process.log->sync());
+    process.close();
   }
-  real_life life;
-  life.opened(path, options());
-  EXPECT_EQ(life.log->base(), (position{2, 5, 9}));
-  EXPECT_EQ(contents(*life.log), numbered(6, 6));
-  life.close();
+  real_process process;
+  process.opened(path, options());
+  EXPECT_EQ(process.log->base(), (position{2, 5, 9}));
+  EXPECT_EQ(contents(*process.log), numbered(6, 6));
+  process.close();
 }
 
 awaitable<void> write_and_wait(append_log& log, int times, std::atomic<index_t>* acked) {
@@ -129,43 +129,43 @@ awaitable<void> tail_the_log(basic_cursor<real::env> cursor, index_t upto, strin
 TEST_P(append_log_on_real_files, many_writers_and_readers_at_once) {
   constexpr int writers = 16, each = 12;
   constexpr index_t all = writers * each;
-  real_life life;
-  life.opened(directory / "log", options());
+  real_process process;
+  process.opened(directory / "log", options());
   std::vector<strings> found(4);
   std::vector<started<void>> running;
   for (std::size_t i = 0; i < found.size(); ++i) {
     const visibility seen = i % 2 ? visibility::durable : visibility::staged;
-    running.push_back(start(life.io, tail_the_log(basic_cursor<real::env>(*life.log, 1, seen), all, found[i])));
+    running.push_back(start(process.io, tail_the_log(basic_cursor<real::env>(*process.log, 1, seen), all, found[i])));
   }
-  for (int i = 0; i < writers; ++i) running.push_back(start(life.io, write_and_wait(*life.log, each, nullptr)));
+  for (int i = 0; i < writers; ++i) running.push_back(start(process.io, write_and_wait(*process.log, each, nullptr)));
   for (auto& one : running) {
-    ASSERT_TRUE(run_until(life.io, [&] { return one.done(); }));
+    ASSERT_TRUE(run_until(process.io, [&] { return one.done(); }));
     one.result();
   }
   for (const strings& one : found) EXPECT_EQ(one, numbered(1, all));
-  EXPECT_EQ(contents(*life.log), numbered(1, all));
-  life.close();
-  life.opened(directory / "log", options());
-  EXPECT_EQ(contents(*life.log), numbered(1, all));
-  life.close();
+  EXPECT_EQ(contents(*process.log), numbered(1, all));
+  process.close();
+  process.opened(directory / "log", options());
+  EXPECT_EQ(contents(*process.log), numbered(1, all));
+  process.close();
 }
 
-TEST_P(append_log_on_real_files, ends_of_the_log_change_while_records_are_on_their_way) {
-  real_life life;
-  life.opened(directory / "log", options()).write_up_to(40);
-  auto writing = start(life.io, write_and_wait(*life.log, 40, nullptr));
+TEST_P(append_log_on_real_files, ends_of_the_log_change_while_records_are_being_flushed) {
+  real_process process;
+  process.opened(directory / "log", options()).write_up_to(40);
+  auto writing = start(process.io, write_and_wait(*process.log, 40, nullptr));
   for (int round = 0; round < 10; ++round) {
-    run(life.io, life.log->truncate_suffix(life.log->last().index - 1));
-    (void)run(life.io, life.log->compact_prefix(life.log->synced().index));
-    run(life.io, life.log->sync());
+    run(process.io, process.log->truncate_suffix(process.log->last().index - 1));
+    (void)run(process.io, process.log->compact_prefix(process.log->synced().index));
+    run(process.io, process.log->sync());
   }
-  ASSERT_TRUE(run_until(life.io, [&] { return writing.done(); }));
+  ASSERT_TRUE(run_until(process.io, [&] { return writing.done(); }));
   writing.result();
-  const strings seen = contents(*life.log);
-  life.close();
-  life.opened(directory / "log", options());
-  EXPECT_EQ(contents(*life.log), seen);
-  life.close();
+  const strings seen = contents(*process.log);
+  process.close();
+  process.opened(directory / "log", options());
+  EXPECT_EQ(contents(*process.log), seen);
+  process.close();
 }
 
 TEST_P(append_log_on_real_files, a_killed_process_loses_nothing_that_was_acknowledged) {
@@ -179,12 +179,12 @@ TEST_P(append_log_on_real_files, a_killed_process_loses_nothing_that_was_acknowl
     const pid_t child = ::fork();
     if (child == 0) {
       try {
-        real_life life;
-        life.opened(path, options());
+        real_process process;
+        process.opened(path, options());
         std::vector<started<void>> writers;
-        for (int i = 0; i < 4; ++i) writers.push_back(start(life.io, write_and_wait(*life.log, 1 << 20, acked)));
-        life.io.restart();
-        life.io.run();
+        for (int i = 0; i < 4; ++i) writers.push_back(start(process.io, write_and_wait(*process.log, 1 << 20, acked)));
+        process.io.restart();
+        process.io.run();
       } catch (...) {
       }
       ::_exit(1);
@@ -200,20 +200,20 @@ TEST_P(append_log_on_real_files, a_killed_process_loses_nothing_that_was_acknowl
     ::kill(child, SIGKILL);
     ::waitpid(child, &status, 0);
     const index_t promised = acked->load();
-    real_life life;
-    life.opened(path, options());
-    const strings found = contents(*life.log);
+    real_process process;
+    process.opened(path, options());
+    const strings found = contents(*process.log);
     EXPECT_GE(found.size(), promised);
     EXPECT_EQ(found, numbered(1, found.size()));
-    life.write_up_to(found.size() + 5);
-    life.close();
+    process.write_up_to(found.size() + 5);
+    process.close();
   }
   ::munmap(shared, sizeof(std::atomic<index_t>));
 }
 
 TEST(append_log_real, of_a_locked_directory_names_the_pid) {
   const temporary_directory directory;
-  real_life holder, other;
+  real_process holder, other;
   holder.opened(directory / "log", small_options());
   try {
     other.opened(directory / "log", small_options());
@@ -230,45 +230,45 @@ TEST(append_log_real, of_a_locked_directory_names_the_pid) {
 
 TEST(append_log_real, two_logs_share_an_environment) {
   const temporary_directory directory;
-  real_life life;
-  life.opened(directory / "one", small_options());
-  auto second = run(life.io, append_log::open(life.env, directory / "two", small_options()));
+  real_process process;
+  process.opened(directory / "one", small_options());
+  auto second = run(process.io, append_log::open(process.env, directory / "two", small_options()));
   std::vector<started<void>> writers;
-  for (int i = 0; i < 4; ++i) writers.push_back(start(life.io, write_and_wait(*life.log, 20, nullptr)));
-  for (int i = 0; i < 4; ++i) writers.push_back(start(life.io, write_and_wait(*second.log, 20, nullptr)));
+  for (int i = 0; i < 4; ++i) writers.push_back(start(process.io, write_and_wait(*process.log, 20, nullptr)));
+  for (int i = 0; i < 4; ++i) writers.push_back(start(process.io, write_and_wait(*second.log, 20, nullptr)));
   for (auto& each : writers) {
-    ASSERT_TRUE(run_until(life.io, [&] { return each.done(); }));
+    ASSERT_TRUE(run_until(process.io, [&] { return each.done(); }));
     each.result();
   }
-  EXPECT_EQ(contents(*life.log), numbered(1, 80));
+  EXPECT_EQ(contents(*process.log), numbered(1, 80));
   EXPECT_EQ(contents(*second.log), numbered(1, 80));
-  run(life.io, second.log->close());
-  life.close();
+  run(process.io, second.log->close());
+  process.close();
 }
 
-TEST(append_log_real, with_the_options_of_a_default_takes_large_records) {
+TEST(append_log_real, accepts_large_records_with_the_default_options) {
   const temporary_directory directory;
   log_options options;
   options.segment_bytes = 4 << 20;
   strings expected;
   {
-    real_life life;
-    life.opened(directory / "log", options);
+    real_process process;
+    process.opened(directory / "log", options);
     for (const std::size_t size :
          std::initializer_list<std::size_t>{std::size_t{0}, std::size_t{100}, std::size_t{300 << 10},
                                             std::size_t{5 << 20}, std::size_t{8 << 20}, std::size_t{1}}) {
       expected.emplace_back(size, static_cast<char>('a' + expected.size()));
-      life.log->append(1, as_bytes(expected.back()));
-      run(life.io, life.log->durable(life.log->last().index));
+      process.log->append(1, as_bytes(expected.back()));
+      run(process.io, process.log->durable(process.log->last().index));
     }
-    EXPECT_TRUE(contents(*life.log) == expected);
-    life.close();
+    EXPECT_TRUE(contents(*process.log) == expected);
+    process.close();
   }
-  real_life life;
-  life.opened(directory / "log", options);
-  EXPECT_TRUE(contents(*life.log) == expected);
-  EXPECT_GE(life.log->segment_count(), 3u);
-  life.close();
+  real_process process;
+  process.opened(directory / "log", options);
+  EXPECT_TRUE(contents(*process.log) == expected);
+  EXPECT_GE(process.log->segment_count(), 3u);
+  process.close();
 }
 
 }  // namespace

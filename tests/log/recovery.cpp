@@ -1,7 +1,9 @@
+// judge() distinguishes a clean log, a torn tail and corruption.
 #include "lockstep/log/recovery.hpp"
 
 #include "images.hpp"
 #include "print.hpp"
+#include "recycled_segment.hpp"
 
 #include <gtest/gtest.h>
 
@@ -16,155 +18,11 @@ namespace {
 using log_codec::record_verdict;
 using test::byte_vector;
 using test::encoded;
+using test::first_header;
+using test::recycled_segment;
 using test::segment_file;
 
 constexpr std::size_t page = log_format::segment_header_bytes;
-
-segment_header first_header(std::uint64_t in_flight_limit = 1 << 20) {
-  segment_header header;
-  header.in_flight_limit = in_flight_limit;
-  return header;
-}
-
-// --- scan_segment ----------------------------------------------------------------------------------------------------
-
-TEST(scan_segment, visits_every_record_and_ends_with_the_file) {
-  const segment_file file = segment_file(first_header()).add("a").add("b", 2).add("c", 2);
-  std::string visited;
-  const segment_scan scan =
-      scan_segment(file.bytes, file.header, [&](const record& each) { visited += as_text(each.payload); });
-  EXPECT_EQ(visited, "abc");
-  EXPECT_EQ(scan.last, file.last);
-  EXPECT_EQ(scan.good_bytes, file.bytes.size());
-  EXPECT_EQ(scan.suspect_bytes, 0u);
-}
-
-TEST(scan_segment, zeros_behind_the_last_record_are_its_end) {
-  const segment_file file = segment_file(first_header()).add_many(3).zeros(5000);
-  const segment_scan scan = file.scan();
-  EXPECT_EQ(scan.last, file.last);
-  EXPECT_EQ(scan.good_bytes, file.bytes.size() - 5000);
-  EXPECT_EQ(scan.suspect_bytes, 0u);
-}
-
-TEST(scan_segment, stops_before_the_first_bad_record_and_suspects_what_stands_behind) {
-  const segment_file file = segment_file(first_header()).add_many(5).damage(2).zeros(100);
-  const segment_scan scan = file.scan();
-  EXPECT_EQ(scan.last.index, 2u);
-  EXPECT_EQ(scan.good_bytes, file.begins[2]);
-  EXPECT_EQ(scan.stopped_by, record_verdict::bad_chain);
-  // The last record's padding is zero, so that only its 7 bytes of payload count.
-  EXPECT_EQ(scan.suspect_bytes, file.begins[4] + 32 + 7 - file.begins[2]);
-}
-
-TEST(scan_segment, of_an_empty_segment_ends_at_its_base) {
-  segment_header header = first_header();
-  header.base = {4, 99, 1234};
-  for (const std::size_t size : std::initializer_list<std::size_t>{std::size_t{0}, std::size_t{80}, page, page + 100}) {
-    const segment_scan scan = segment_file(header).cut(size).scan();
-    EXPECT_EQ(scan.last, header.base) << size;
-    EXPECT_EQ(scan.good_bytes, page) << size;
-    EXPECT_EQ(scan.suspect_bytes, 0u) << size;
-  }
-}
-
-TEST(scan_segment, takes_a_record_that_the_file_cuts_off_for_incomplete) {
-  segment_file file = segment_file(first_header()).add_many(2);
-  file.cut(file.bytes.size() - 1);
-  const segment_scan scan = file.scan();
-  EXPECT_EQ(scan.last.index, 1u);
-  EXPECT_EQ(scan.stopped_by, record_verdict::incomplete);
-  EXPECT_GT(scan.suspect_bytes, 0u);
-}
-
-TEST(scan_segment, does_not_continue_from_another_history) {
-  segment_header header = first_header();
-  header.base = {1, 3, 42};
-  segment_file file(header);
-  const byte_vector stray = encoded({1, 3, 43}, 1, "of another log");
-  file.bytes.insert(file.bytes.end(), stray.begin(), stray.end());
-  EXPECT_EQ(file.scan().last, header.base);
-  EXPECT_EQ(file.scan().stopped_by, record_verdict::bad_chain);
-}
-
-TEST(scan_segment, does_not_go_back_to_an_older_epoch) {
-  segment_file file = segment_file(first_header()).add("new", 5);
-  const byte_vector stale = encoded(file.last, 4, "stale");
-  file.bytes.insert(file.bytes.end(), stale.begin(), stale.end());
-  EXPECT_EQ(file.scan().last, file.last);
-  EXPECT_EQ(file.scan().stopped_by, record_verdict::stale_epoch);
-}
-
-// P2: the file held records of an older life before.
-struct recycled_segment : testing::Test {
-  segment_file old = segment_file(first_header()).add_many(20, "OLDLIFE");
-
-  // Records 100 and 101 over the records 1 to 20 of the older life.
-  segment_file recycled(std::size_t records) {
-    segment_header header = first_header();
-    header.flags = log_format::recycled;
-    header.base = {1, 99, 555};
-    segment_file file = segment_file(header).add_many(records);
-    file.bytes.insert(file.bytes.end(), old.bytes.begin() + static_cast<std::ptrdiff_t>(file.bytes.size()),
-                      old.bytes.end());
-    return file;
-  }
-};
-
-TEST_F(recycled_segment, does_not_read_on_into_the_older_life) {
-  const segment_file file = recycled(2);
-  const segment_scan scan = file.scan();
-  EXPECT_EQ(scan.last, file.last);
-  EXPECT_EQ(scan.stopped_by, record_verdict::wrong_index);
-}
-
-TEST_F(recycled_segment, does_not_suspect_the_records_of_the_older_life) {
-  EXPECT_EQ(recycled(2).scan().suspect_bytes, 0u);
-  EXPECT_EQ(recycled(0).scan().suspect_bytes, 0u);
-}
-
-TEST_F(recycled_segment, suspects_later_records_of_this_life) {
-  const segment_file file = recycled(5).damage(2);
-  const segment_scan scan = file.scan();
-  EXPECT_EQ(scan.last.index, 101u);
-  EXPECT_EQ(scan.suspect_bytes, file.begins[4] + 40 - file.begins[2]) << "up to the end of record 104";
-}
-
-TEST_F(recycled_segment, suspects_a_record_whose_payload_did_not_arrive) {
-  segment_file file = recycled(3);
-  file.cut(file.begins[2] + 32);
-  const segment_scan scan = file.scan();
-  EXPECT_EQ(scan.last.index, 101u);
-  EXPECT_EQ(scan.suspect_bytes, 32u) << "never beyond the file";
-}
-
-TEST_F(recycled_segment, never_takes_an_older_record_for_one_of_its_own_wherever_they_meet) {
-  const segment_file full = recycled(10);
-  const std::size_t end = full.begins[9] + 40;
-  for (std::size_t torn = page; torn < end; ++torn) {
-    byte_vector mixed = old.bytes;
-    std::copy_n(full.bytes.begin(), torn, mixed.begin());
-    const segment_scan scan = scan_segment(mixed, full.header, [&](const record& each) {
-      ASSERT_GE(each.index, 100u);
-      ASSERT_EQ(as_text(each.payload), "payload");
-    });
-    // A record is whole without its last byte: the padding is zero in both lives.
-    ASSERT_EQ(scan.last.index, 99 + (torn - page + 1) / 40) << torn;
-  }
-}
-
-TEST(end_of_nonzero, finds_the_last_byte_wherever_it_is) {
-  for (std::size_t size = 0; size < 40; ++size) {
-    EXPECT_EQ(log_codec::end_of_nonzero(byte_vector(size)), 0u);
-    for (std::size_t at = 0; at < size; ++at) {
-      byte_vector bytes(size);
-      bytes[at] = std::byte{1};
-      EXPECT_EQ(log_codec::end_of_nonzero(bytes), at + 1) << size << " " << at;
-    }
-  }
-}
-
-// --- judge -----------------------------------------------------------------------------------------------------------
 
 /// Segment files in a directory, as recovery sees them.
 struct directory_image {
@@ -188,7 +46,7 @@ struct directory_image {
   }
 
   [[nodiscard]] recovery_report recover(const recovery_bounds& bounds = {}) { return judged(bounds, false); }
-  /// As recover(), with the sealed segments scanned too.
+  /// Like recover(), but scans the sealed segments too.
   [[nodiscard]] recovery_report verify(const recovery_bounds& bounds = {}) { return judged(bounds, true); }
 
  private:
@@ -214,7 +72,7 @@ recovery_bounds known_elsewhere(index_t index) {
 
 directory_image one(const segment_file& file) { return directory_image({file}); }
 
-/// 1..10, 11..20, 21..25, each sealed by the next; the last has zeros behind its end.
+/// Records 1..10, 11..20 and 21..25. Each segment is sealed by the next, and the last ends with zeros.
 struct three_segments : testing::Test {
   segment_file a = segment_file(first_header()).add_many(10);
   segment_file b = segment_file(a.successor()).add_many(10);
@@ -246,7 +104,7 @@ TEST_F(three_segments, that_are_whole_are_clean) {
   EXPECT_FALSE(report.truncated_from);
 }
 
-TEST_F(three_segments, need_no_scan_but_of_the_last) {
+TEST_F(three_segments, need_only_the_last_scanned) {
   directory_image image = directory();
   (void)image.recover();
   EXPECT_FALSE(image.images[0].scan);
@@ -281,7 +139,7 @@ TEST_F(three_segments, c1_a_sealed_segment_of_another_history_is_corrupt) {
   EXPECT_EQ(image.verify().rule, corruption::sealed_segment);
 }
 
-TEST_F(three_segments, c1_a_sealed_segment_that_is_shorter_than_its_successor_says_is_corrupt_without_a_scan) {
+TEST_F(three_segments, c1_a_sealed_segment_that_is_too_short_is_corrupt_without_a_scan) {
   b.cut(b.bytes.size() - 1);
   const recovery_report report = directory().recover();
   EXPECT_EQ(report.rule, corruption::sealed_segment);
@@ -350,7 +208,7 @@ TEST(judge, the_higher_of_watermark_and_known_index_bounds_the_damage) {
 }
 
 // C4
-TEST(judge, c4_more_behind_the_first_bad_record_than_was_in_flight_is_corruption) {
+TEST(judge, c4_more_after_the_first_bad_record_than_was_in_flight_is_corruption) {
   // Three records of 40 bytes are suspect, of which the last byte is padding.
   const segment_file file = segment_file(first_header(119)).add_many(10).damage(7);
   ASSERT_EQ(file.scan().suspect_bytes, 119u);
@@ -374,7 +232,7 @@ TEST(judge, c4_does_not_bound_a_log_that_never_syncs) {
 }
 
 // C5
-TEST(judge, c5_garbage_behind_the_end_is_a_torn_tail) {
+TEST(judge, c5_garbage_after_the_end_is_a_torn_tail) {
   const segment_file file = segment_file(first_header()).add_many(3).garbage(20);
   const recovery_report report = one(file).recover(watermark_at(3));
   EXPECT_EQ(report.verdict, log_verdict::torn_tail);
@@ -405,11 +263,11 @@ TEST_F(recycled_segment, p2_is_clean_where_its_own_records_end) {
   EXPECT_EQ(one(recycled(0)).recover(watermark_at(99)).verdict, log_verdict::clean);
 }
 
-TEST_F(recycled_segment, p2_is_corrupt_below_its_watermark_though_older_records_stand_there) {
+TEST_F(recycled_segment, p2_is_corrupt_below_its_watermark_despite_stale_records) {
   EXPECT_EQ(one(recycled(2)).recover(watermark_at(102)).rule, corruption::watermark);
 }
 
-TEST_F(recycled_segment, p2_is_torn_where_a_later_record_of_its_own_stands_behind_a_gap) {
+TEST_F(recycled_segment, p2_is_torn_where_a_later_record_of_its_own_follows_a_gap) {
   const recovery_report report = one(recycled(5).damage(2)).recover();
   EXPECT_EQ(report.verdict, log_verdict::torn_tail);
   EXPECT_EQ(report.truncated_from, 102u);
@@ -500,7 +358,7 @@ TEST_F(unsealed_segments, are_sealed_by_a_watermark_that_covers_them) {
   EXPECT_EQ(unsealed(35), 1u) << "the last is always scanned";
 }
 
-TEST_F(unsealed_segments, are_cut_at_the_first_bad_record_and_the_segments_behind_go) {
+TEST_F(unsealed_segments, are_truncated_at_the_first_bad_record_with_all_later_segments) {
   b.damage(5);
   const recovery_report report = directory().recover();
   EXPECT_EQ(report.verdict, log_verdict::torn_tail);
@@ -515,7 +373,7 @@ TEST_F(unsealed_segments, are_cut_before_one_that_does_not_continue_them) {
   EXPECT_EQ(directory().recover().truncated_from, 16u);
 }
 
-TEST_F(unsealed_segments, are_corrupt_where_the_watermark_says_that_they_were_synced) {
+TEST_F(unsealed_segments, are_corrupt_when_damaged_below_the_watermark) {
   b.damage(5);
   EXPECT_EQ(directory().recover(watermark_at(15)).verdict, log_verdict::torn_tail);
   EXPECT_EQ(directory().recover(watermark_at(16)).rule, corruption::watermark);
@@ -564,7 +422,7 @@ TEST_F(unsealed_segments, the_first_of_which_is_unreadable_are_corrupt) {
   EXPECT_EQ(image.recover().rule, corruption::structure) << "it was synced when the log was opened";
 }
 
-TEST_F(unsealed_segments, behind_sealed_ones_do_not_excuse_those) {
+TEST_F(unsealed_segments, do_not_hide_damage_in_earlier_sealed_ones) {
   directory_image image = directory();
   image.images[0].header.reset();
   EXPECT_EQ(image.recover(watermark_at(20)).rule, corruption::structure);

@@ -1,26 +1,26 @@
 // append_log on a disk that syncs more slowly than the program writes.
 #include "lockstep/log/append_log.hpp"
 
-#include "life.hpp"
+#include "process.hpp"
 
 #include <gtest/gtest.h>
 
 namespace lockstep::test {
 namespace {
 
-TEST(append_log_on_a_slow_disk, a_log_that_never_waits_for_syncs_closes_a_bounded_number_of_segments_ahead_of_them) {
+TEST(append_log_on_a_slow_disk, policy_never_bounds_the_number_of_unsynced_full_segments) {
   faulty_disk disk;
-  log_life life(disk, small_options(sync_policy::never));
-  life.opened();
+  log_process process(disk, small_options(sync_policy::never));
+  process.opened();
   disk.hold_syncs();
-  life.append_up_to(200);  // 20 segments
-  poll(life.io);
-  EXPECT_LT(life.log->acked().index, 200u);
-  EXPECT_LE(life.log->segment_count(), 10u);
+  process.append_up_to(200);  // 20 segments
+  poll(process.io);
+  EXPECT_LT(process.log->acked().index, 200u);
+  EXPECT_LE(process.log->segment_count(), 10u);
   disk.release_syncs();
-  life.durable(200);
-  EXPECT_EQ(life.contents(), numbered(1, 200));
-  life.close();
+  process.durable(200);
+  EXPECT_EQ(process.contents(), numbered(1, 200));
+  process.close();
 }
 
 }  // namespace

@@ -26,7 +26,7 @@ byte_buffer encoded(const message& of) {
   return bytes;
 }
 
-TEST(membership_codec, EveryTypeComesBackWithAllItsFields) {
+TEST(membership_codec, every_type_round_trips_with_all_its_fields) {
   for (std::uint8_t type = 1; type <= 6; ++type) {
     const message sent = made(static_cast<message_type>(type));
     const auto back = decode_message(encoded(sent).view());
@@ -44,7 +44,7 @@ TEST(membership_codec, EveryTypeComesBackWithAllItsFields) {
   }
 }
 
-TEST(membership_codec, WhatNoNodeSaysIsRefused) {
+TEST(membership_codec, malformed_messages_are_refused) {
   message bare = made(message_type::join);
   bare.members.clear();
   const byte_buffer bytes = encoded(bare);

@@ -1,5 +1,7 @@
 #include "lockstep/membership/core.hpp"
 
+#include "../support/core_cluster.hpp"
+
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -8,7 +10,6 @@
 #include <memory>
 #include <random>
 #include <set>
-#include <stdexcept>
 
 namespace lockstep::membership {
 namespace {
@@ -18,20 +19,22 @@ using namespace std::chrono_literals;
 address at(node_id id) { return {"node" + std::to_string(id), 7000}; }
 member node(node_id id, std::uint64_t life = 1) { return {id, life, at(id)}; }
 
-// Nodes by where they listen, and a network that delivers in order unless it is told otherwise.
-class cluster {
+node_id host_of(const address& where) { return std::stoull(where.to_string().substr(std::string_view("node").size())); }
+
+struct seen {
+  std::unique_ptr<membership::core> core;
+  int joined = 0;
+  bool left = false;
+  std::optional<refused_join> refused;
+};
+
+// Nodes are keyed by the number in their address, because two nodes may claim one id. Messages arrive in order unless
+// the test picks another one.
+class cluster : public core_test::core_cluster<seen, message, effects> {
  public:
-  struct seen {
-    std::unique_ptr<membership::core> core;
-    int joined = 0;
-    bool left = false;
-    std::optional<refused_join> refused;
-  };
-  instant now{};
-  std::map<std::string, seen> nodes;
   std::deque<message> wire;
-  std::set<node_id> lost;  // what goes to these is
-  // Of who is added from now on.
+  std::set<node_id> lost;  // messages to these hosts are dropped
+  // These options apply to nodes that are added later.
   std::function<bool(const member&)> admits;
   std::function<bool(const member&)> is_replaceable;
 
@@ -43,51 +46,46 @@ class cluster {
     options.seed = self.id * 31 + self.life;
     options.admits = admits;
     options.is_replaceable = is_replaceable;
-    seen& made = nodes[self.where.to_string()] = {};
+    seen& made = nodes[host_of(self.where)] = {};
     made.core = std::make_unique<membership::core>(options, now);
     return *made.core;
   }
-  core& operator[](node_id id) { return *of(id).core; }
-  seen& of(node_id id) { return nodes.at(at(id).to_string()); }
-  void crash(node_id id) { nodes.erase(at(id).to_string()); }
+  seen& of(node_id id) { return nodes.at(id); }
 
-  void perform(const address& where, const effects& done) {
-    seen& by = nodes.at(where.to_string());
-    for (const message& each : done.send) wire.push_back(each);
-    by.joined += done.joined;
-    by.left = by.left || done.left;
-    if (done.refused) by.refused = done.refused;
-    if (const std::string broken = by.core->broken_rule(); !broken.empty()) throw std::logic_error(broken);
-  }
-  void perform(node_id id, const effects& done) { perform(at(id), done); }
   void deliver(std::size_t which = 0) {
-    const message next = wire[which];
-    wire.erase(wire.begin() + static_cast<std::ptrdiff_t>(which));
-    const auto to = nodes.find(next.to.to_string());
-    if (to == nodes.end()) return;
-    for (const node_id id : lost) {
-      if (next.to == at(id)) return;
-    }
-    perform(next.to, to->second.core->receive(next, now));
+    const message next = core_test::take_at(wire, which);
+    const node_id to = host_of(next.to);
+    if (reaches(host_of(next.from.where), to) && !lost.contains(to)) perform(to, (*this)[to].receive(next, now));
   }
-  void settle() {
-    while (!wire.empty()) deliver();
-  }
+  // Like run(), with coarser steps for long waits.
   void pass(instant by) {
-    const instant step = by > 1s ? 100ms : 10ms;
-    for (const instant end = now + by; now < end; settle()) {
-      now += step;
-      for (auto& [where, each] : nodes) perform(*address::parse(where), each.core->tick(now));
-    }
+    for (const instant end = now + by; now < end; settle()) tick_all(by > 1s ? 100ms : 10ms);
   }
   void lead(node_id leader, epoch_t epoch) {
-    for (auto& [where, each] : nodes) perform(*address::parse(where), each.core->lead_by(leader, epoch, now));
+    for (const node_id id : all()) {
+      if (up(id)) perform(id, (*this)[id].lead_by(leader, epoch, now));
+    }
     settle();
   }
   std::vector<node_id> ids(node_id id) {
-    std::vector<node_id> all;
-    for (const member& each : (*this)[id].members()) all.push_back(each.id);
-    return all;
+    std::vector<node_id> result;
+    for (const member& each : (*this)[id].members()) result.push_back(each.id);
+    return result;
+  }
+
+ private:
+  void drive(node_id id, const effects& work) override {
+    seen& by = of(id);
+    for (const message& each : work.send) wire.push_back(each);
+    by.joined += work.joined;
+    by.left = by.left || work.left;
+    if (work.refused) by.refused = work.refused;
+    check_invariants(id);
+  }
+  bool settle_once() override {
+    if (wire.empty()) return false;
+    deliver();
+    return true;
   }
 };
 
@@ -104,7 +102,7 @@ using ids = std::vector<node_id>;
 
 bool is_up_to_three(const member& who) { return who.id <= 3; }
 
-TEST(membership, a_node_that_is_not_admitted_is_refused_and_on_nobodys_list) {
+TEST(membership, a_node_that_is_not_admitted_is_refused_and_on_no_list) {
   cluster c;
   c.admits = is_up_to_three;
   for (node_id id = 1; id <= 3; ++id) c.add(node(id), {1, 2, 3});
@@ -118,7 +116,7 @@ TEST(membership, a_node_that_is_not_admitted_is_refused_and_on_nobodys_list) {
   for (node_id id = 1; id <= 3; ++id) EXPECT_EQ(c.ids(id), (ids{1, 2, 3}));
 }
 
-TEST(membership, one_seed_whose_list_is_wrong_keeps_nobody_out) {
+TEST(membership, one_misconfigured_seed_does_not_keep_a_node_out) {
   cluster c;
   c.admits = [](const member& who) { return who.id != 3; };
   c.add(node(1), {1, 2});
@@ -131,7 +129,7 @@ TEST(membership, one_seed_whose_list_is_wrong_keeps_nobody_out) {
   EXPECT_EQ(c[3].state(), state::joined);
 }
 
-TEST(membership, a_node_does_not_join_those_whom_it_does_not_admit) {
+TEST(membership, a_node_does_not_join_seeds_that_it_does_not_admit) {
   cluster c;
   c.add(node(4), {});
   c.admits = is_up_to_three;
@@ -142,7 +140,7 @@ TEST(membership, a_node_does_not_join_those_whom_it_does_not_admit) {
   EXPECT_EQ(c.of(1).refused->by.id, 4u);
 }
 
-TEST(membership, who_is_not_admitted_is_left_out_of_a_leaders_list) {
+TEST(membership, a_node_that_is_not_admitted_is_filtered_from_the_leader_s_list) {
   cluster c;
   c.add(node(1), {});
   c.add(node(4), {1});
@@ -174,8 +172,8 @@ TEST(membership, a_member_that_is_gone_for_good_is_replaced_at_its_address_only)
   EXPECT_EQ(c[1].find(2)->life, 9u);
 }
 
-// They may be all who are left of a majority.
-TEST(membership, a_member_that_starts_again_is_taken_in_also_while_nobody_leads) {
+// Restarted members may be needed to form a majority.
+TEST(membership, a_restarted_member_is_accepted_even_without_a_leader) {
   three c;
   c.crash(1);
   c.crash(2);
@@ -186,7 +184,7 @@ TEST(membership, a_member_that_starts_again_is_taken_in_also_while_nobody_leads)
   EXPECT_EQ(c.ids(2), (ids{1, 2, 3}));
   c.add(node(4), {3});
   c.pass(1s);
-  EXPECT_EQ(c[4].state(), state::joining) << "only a leader adds somebody to the list";
+  EXPECT_EQ(c[4].state(), state::joining) << "only a leader adds a new node to the list";
 }
 
 TEST(membership, a_node_without_seeds_begins_a_cluster) {
@@ -199,7 +197,7 @@ TEST(membership, a_node_without_seeds_begins_a_cluster) {
   EXPECT_EQ(c[1].deadline(), instant::max());
 }
 
-TEST(membership, nodes_that_begin_together_take_each_other_in_and_the_first_leader_s_list_counts) {
+TEST(membership, nodes_that_start_together_accept_each_other_until_the_first_leader_s_list) {
   cluster c;
   c.add(node(1), {});
   c.add(node(2), {1});
@@ -228,7 +226,7 @@ TEST(membership, a_seed_that_follows_sends_a_node_to_the_leader) {
   for (node_id id = 1; id <= 4; ++id) EXPECT_EQ(c.ids(id), (ids{1, 2, 3, 4}));
 }
 
-TEST(membership, a_seed_takes_nobody_in_while_the_leader_is_gone) {
+TEST(membership, a_seed_accepts_no_new_node_while_the_leader_is_gone) {
   three c;
   c.crash(1);
   c.lead(0, 1);
@@ -242,7 +240,7 @@ TEST(membership, a_seed_takes_nobody_in_while_the_leader_is_gone) {
   EXPECT_EQ(c.ids(3), (ids{1, 2, 3, 4}));
 }
 
-TEST(membership, a_node_of_another_cluster_is_refused_and_told_why) {
+TEST(membership, a_node_of_another_cluster_is_refused_with_the_reason) {
   three c;
   c.add(node(4), {2}, "other");
   c.pass(10ms);
@@ -267,7 +265,7 @@ TEST(membership, an_id_that_belongs_to_another_node_is_refused) {
   EXPECT_EQ(*c[1].find(2), node(2));
 }
 
-TEST(membership, a_node_that_comes_back_is_the_same_one_wherever_it_listens_now) {
+TEST(membership, a_restarted_node_keeps_its_identity_at_a_new_address) {
   three c;
   c.crash(3);
   member moved = node(3);
@@ -299,7 +297,7 @@ TEST(membership, a_node_asks_again_and_waits_longer_each_time) {
   EXPECT_EQ(lonely.state(), state::joined);
 }
 
-TEST(membership, who_leaves_is_on_nobody_s_list) {
+TEST(membership, a_node_that_leaves_is_removed_from_every_list) {
   three c;
   c.perform(3, c[3].leave(c.now));
   c.settle();
@@ -309,7 +307,7 @@ TEST(membership, who_leaves_is_on_nobody_s_list) {
   EXPECT_EQ(c.ids(2), (ids{1, 2}));
 }
 
-TEST(membership, leaving_is_asked_again_and_ends_without_an_answer) {
+TEST(membership, a_leave_request_is_retried_and_finally_ends_without_an_answer) {
   three c;
   c.lost = {3};  // the answers
   c.perform(3, c[3].leave(c.now));
@@ -369,7 +367,7 @@ TEST(membership, an_earlier_list_replaces_no_later_one) {
   EXPECT_EQ(c[2].leader(), 3u);
 }
 
-TEST(membership, a_lost_announcement_is_made_up_for) {
+TEST(membership, a_lost_announcement_is_repeated) {
   three c;
   c.lost = {3};
   c.add(node(4), {1});
@@ -380,7 +378,7 @@ TEST(membership, a_lost_announcement_is_made_up_for) {
   EXPECT_EQ(c.ids(3), (ids{1, 2, 3, 4}));
 }
 
-TEST(membership, who_is_missing_in_a_new_leader_s_list_asks_there) {
+TEST(membership, a_node_missing_from_a_new_leader_s_list_joins_again) {
   three c;
   c.lost = {2};
   c.add(node(4), {1});
@@ -397,7 +395,7 @@ TEST(membership, who_is_missing_in_a_new_leader_s_list_asks_there) {
 
 TEST(membership, two_clusters_that_do_not_know_each_other_become_one) {
   three c;
-  c.add(node(3, 1), {4});  // started again, while it reaches nobody but node 4
+  c.add(node(3, 1), {4});  // restarted, and reaches only node 4
   c.add(node(4), {3});
   c.lost = {1, 2};
   c.pass(1s);
@@ -410,12 +408,12 @@ TEST(membership, two_clusters_that_do_not_know_each_other_become_one) {
   c.pass(20s);
   EXPECT_EQ(c[1].leader(), 4u);
   EXPECT_EQ(c.ids(1), (ids{1, 3, 4}));
-  c.perform(2, c[2].lead_by(4, 2, c.now));  // whose leader is none any more
+  c.perform(2, c[2].lead_by(4, 2, c.now));  // its old leader no longer leads
   c.pass(20s);
   for (node_id id = 1; id <= 4; ++id) EXPECT_EQ(c.ids(id), (ids{1, 2, 3, 4}));
 }
 
-TEST(membership, of_two_leaders_of_one_epoch_the_list_counts_of_whom_a_node_follows) {
+TEST(membership, with_two_leaders_in_one_epoch_a_node_keeps_the_list_of_the_one_it_follows) {
   three c;
   c.lost = {1};
   c.perform(3, c[3].lead_by(3, 2, c.now));  // for a moment, on the other side of a partition

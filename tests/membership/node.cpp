@@ -49,7 +49,7 @@ struct members_in_sim {
   basic_node<sim::env>& operator[](std::size_t machine) { return *lives[machine - 1]->membership; }
   node_id leader(std::size_t machine) { return lives[machine - 1]->elector->leader(); }
 
-  /// Whom a machine counts as members; nobody, while it has not joined.
+  /// A machine's list of members; empty until it has joined.
   ids members(std::size_t machine) {
     const sim_member* const at = lives[machine - 1];
     ids found;
@@ -67,19 +67,19 @@ struct members_in_sim {
         limit);
   }
 
-  std::function<bool(const member&)> admits;  // of who is added from now on
+  std::function<bool(const member&)> admits;  // for the machines that are added from now on
   std::deque<sim_member*> lives;              // null: not up
   sim::world in{1};
 };
 
 awaitable<void> leave(basic_node<sim::env>& goes) { co_await goes.leave(); }
 
-TEST(membership_node, NodesThatKnowTheirSeedsOnlyFindEachOtherAndElectALeader) {
+TEST(membership_node, nodes_that_know_their_seeds_only_find_each_other_and_elect_a_leader) {
   members_in_sim c(3);
   EXPECT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
 }
 
-TEST(membership_node, ANodeThatComesLaterJoinsAndFollows) {
+TEST(membership_node, a_node_that_comes_later_joins_and_follows) {
   members_in_sim c(2);
   ASSERT_TRUE(c.agree({1, 2}, {1, 2}));
   c.add(3);
@@ -87,7 +87,7 @@ TEST(membership_node, ANodeThatComesLaterJoinsAndFollows) {
   EXPECT_EQ(c.leader(3), 2u);
 }
 
-TEST(membership_node, ANodeThatWasStartedAgainIsTheSameMember) {
+TEST(membership_node, a_node_that_was_started_again_is_the_same_member) {
   members_in_sim c(3);
   ASSERT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
   c.node(1).lose_power(sim::power_cut::seeded(1));
@@ -96,7 +96,7 @@ TEST(membership_node, ANodeThatWasStartedAgainIsTheSameMember) {
   EXPECT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
 }
 
-TEST(membership_node, ANodeThatLeavesIsOnNobodysList) {
+TEST(membership_node, a_node_that_leaves_is_on_no_list) {
   members_in_sim c(3);
   ASSERT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
   for (const std::size_t goes : {1u, 3u}) {  // a follower, then the leader
@@ -107,7 +107,7 @@ TEST(membership_node, ANodeThatLeavesIsOnNobodysList) {
   }
 }
 
-TEST(membership_node, AnotherNodeOfAMembersIdIsRefusedAndToldWhere) {
+TEST(membership_node, a_second_node_with_a_members_id_is_refused_with_the_address) {
   members_in_sim c(3);
   ASSERT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
   sim::node& twice = c.add(3);
@@ -117,7 +117,7 @@ TEST(membership_node, AnotherNodeOfAMembersIdIsRefusedAndToldWhere) {
   EXPECT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
 }
 
-TEST(membership_node, TheIdOfAMemberThatIsDownIsNotFreeUntilItIsRemoved) {
+TEST(membership_node, the_id_of_a_member_that_is_down_is_not_free_until_it_is_removed) {
   members_in_sim c(3);
   ASSERT_TRUE(c.agree({1, 2, 3}, {1, 2, 3}));
   c.node(1).crash();
@@ -132,7 +132,7 @@ TEST(membership_node, TheIdOfAMemberThatIsDownIsNotFreeUntilItIsRemoved) {
   EXPECT_TRUE(c.agree({2, 3, 4}, {1, 2, 3}));
 }
 
-TEST(membership_node, ANodeThatIsNotAdmittedIsToldByWhom) {
+TEST(membership_node, a_node_that_is_not_admitted_learns_which_member_refused_it) {
   members_in_sim c(0);
   c.admits = [](const member& who) { return who.id <= 2; };
   c.add(1);
@@ -145,7 +145,7 @@ TEST(membership_node, ANodeThatIsNotAdmittedIsToldByWhom) {
   EXPECT_TRUE(c.agree({1, 2}, {1, 2}));
 }
 
-TEST(membership_node, ANodeOfAnotherClusterIsRefused) {
+TEST(membership_node, a_node_of_another_cluster_is_refused) {
   members_in_sim c(2);
   ASSERT_TRUE(c.agree({1, 2}, {1, 2}));
   sim::node& stranger = c.add(3, "other");

@@ -29,15 +29,18 @@ run_consumer() {  # PROGRAM
 
 check_install() {
   rm -rf "$work/source" "$work/build" "$work/first" "$work/moved"
-  # A copy that is gone afterwards: the installed package must not need its source.
-  mkdir "$work/source"
+  # Installs from a temporary copy, because the installed package must not need its source.
+  mkdir -p "$work/source/tests"
+  cp -r "$source/tests/mutants" "$work/source/tests"
   cp -r "$source/CMakeLists.txt" "$source/LICENSE" "$source/cmake" "$source/include" "$work/source"
   find "$work/source" -type d -empty -delete
-  # As on a machine that has nothing but the library's own dependencies.
+  # Configures as on a machine that has only the library's own dependencies.
   cmake -G Ninja -S "$work/source" -B "$work/build" -DCMAKE_INSTALL_PREFIX="$work/first" \
     -DCMAKE_DISABLE_FIND_PACKAGE_CLI11=ON
   cmake --install "$work/build"
-  diff -r "$work/source/include" "$work/first/include" || fail "the installed headers differ from the source's"
+  # But for the lines that select the hooked copies.
+  diff -r -x 'hooked*' -I '^#\(ifndef LOCKSTEP_MUTANTS\|else\|include "lockstep/mutant/hooked/.*\|endif\)$' \
+    "$work/source/include" "$work/first/include" || fail "the installed headers differ from the source's"
   mv "$work/first" "$work/moved"
   rm -rf "$work/source" "$work/build"
   if grep -rnF -e "$work" "$work/moved"; then
@@ -49,8 +52,9 @@ consume_with_cmake() {  # VIA [CMAKE ARGUMENT...]
   local via=$1 build=$work/$1
   shift
   rm -rf "$build"
-  cmake -G Ninja -S "$here/consumer" -B "$build" -DCMAKE_BUILD_TYPE=Release -DLOCKSTEP_VIA="$via" "$@"
+  cmake -G Ninja -S "$here/consumer" -B "$build" -DLOCKSTEP_VIA="$via" "$@"
   cmake --build "$build"
+  "$build/mutants" || fail "LOCKSTEP_MUTANTS has no effect"
   run_consumer "$build/consumer"
 }
 

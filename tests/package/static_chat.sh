@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# chat_node as examples/chat/deploy/Dockerfile builds it, two nodes of it in a root that holds nothing but the program,
-# their files and the names of hosts, which an engine puts there too. Needs root, and is skipped without. Builds the
-# program a second time, which takes minutes: only with LOCKSTEP_BIG_TESTS=1.
+# Builds chat_node as examples/chat/deploy/Dockerfile does. Runs two nodes in a root that holds only the program, their
+# files and /etc/hosts, which a container engine provides too. The build takes minutes, so the test is skipped unless it
+# runs as root with LOCKSTEP_BIG_TESTS=1.
 #   static_chat.sh SOURCE WORK
 set -euo pipefail
 source=$1
@@ -31,7 +31,7 @@ chmod 755 "$root"
 mkdir "$root"/{bin,configs,etc,data}
 cp "$work/build/bin/chat_node" "$root/bin"
 chown 10001:10001 "$root/data"
-# Addresses that no other run of this has.
+# Picks addresses that no concurrent run uses.
 network=127.$(($$ >> 16 & 127 | 128)).$(($$ >> 8 & 255))
 for id in 1 2; do
   address=$network.$(((($$ & 127) << 1) + id - 1))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The version stands in CMakeLists.txt; every other place that needs it in its own file must say the same.
+# Checks that every file that repeats the version agrees with CMakeLists.txt.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

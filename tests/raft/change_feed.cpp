@@ -1,4 +1,4 @@
-// What a state machine has published, and who reads it how fast.
+// The change feed, with fast and slow readers.
 #include "lockstep/raft/change_feed.hpp"
 
 #include <gmock/gmock.h>
@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-namespace lockstep::raft {
+namespace lockstep::raft::change_feed_test {
 namespace {
 
 using testing::ElementsAre;
@@ -26,7 +26,7 @@ class raft_change_feed : public testing::Test {
     for (const std::string& each : bodies) feed.publish(topic, each);
     feed.applied(++index);
   }
-  // "3: a b", "gap 5"; until there is nothing.
+  // Reads everything available, as "3: a b" or "gap 5".
   static std::vector<std::string> read_all(reader& by) {
     std::vector<std::string> all;
     while (const auto batch = by.reads.read()) {
@@ -43,7 +43,7 @@ class raft_change_feed : public testing::Test {
   index_t index = 0;
 };
 
-TEST_F(raft_change_feed, tells_the_changes_of_each_record_together_and_in_order) {
+TEST_F(raft_change_feed, returns_the_changes_of_each_record_together_and_in_order) {
   apply("x", {"a", "b"});
   apply("x", {});
   apply("y", {"c"});
@@ -71,7 +71,7 @@ TEST_F(raft_change_feed, wakes_a_reader_for_its_topic_alone_and_once) {
   EXPECT_THAT(read_all(all), ElementsAre("1: a", "2: b", "3: c d", "4: e")) << "by records";
 }
 
-TEST_F(raft_change_feed, a_slow_reader_is_told_of_a_gap_and_others_miss_nothing) {
+TEST_F(raft_change_feed, a_slow_reader_gets_a_gap_and_others_miss_nothing) {
   feed.keep(4 * (sizeof(published_change) + 101));
   reader slow(feed, "x", 0);
   reader fast(feed, "x", 0);
@@ -89,7 +89,7 @@ TEST_F(raft_change_feed, a_slow_reader_is_told_of_a_gap_and_others_miss_nothing)
   EXPECT_THAT(read_all(elsewhere), ElementsAre("11: a")) << "nothing of its topic was dropped";
 }
 
-TEST_F(raft_change_feed, changes_that_fit_into_no_frame_are_a_gap) {
+TEST_F(raft_change_feed, changes_too_large_for_a_frame_become_a_gap) {
   reader waiting(feed, "x", 0);
   EXPECT_THAT(read_all(waiting), IsEmpty());
   apply("x", {std::string(change_feed::longest_batch, 'v')});
@@ -97,7 +97,7 @@ TEST_F(raft_change_feed, changes_that_fit_into_no_frame_are_a_gap) {
   EXPECT_THAT(read_all(waiting), ElementsAre("gap 1", "2: a"));
 }
 
-TEST_F(raft_change_feed, begins_anew_behind_a_snapshot) {
+TEST_F(raft_change_feed, restarts_after_a_snapshot) {
   apply("x", {"a"});
   reader waiting(feed, "x", 1);
   reader unread(feed, "x", 0);
@@ -112,7 +112,7 @@ TEST_F(raft_change_feed, begins_anew_behind_a_snapshot) {
   EXPECT_THAT(read_all(later), ElementsAre("21: b"));
 }
 
-TEST_F(raft_change_feed, who_has_read_a_longer_history_is_told_of_a_gap) {
+TEST_F(raft_change_feed, a_reader_of_a_longer_history_gets_a_gap) {
   apply("x", {"a"});
   reader foreign(feed, "x", 5);
   EXPECT_THAT(read_all(foreign), ElementsAre("gap 1"));
@@ -121,4 +121,4 @@ TEST_F(raft_change_feed, who_has_read_a_longer_history_is_told_of_a_gap) {
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::change_feed_test

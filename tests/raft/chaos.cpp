@@ -1,5 +1,4 @@
-// Raft groups of pure cores through whatever chance brings. The simulator's scenario raft_core runs the same with many
-// more seeds.
+// Runs groups of Raft cores through random faults. The simulator's raft_core scenario does so with many more seeds.
 #include "chaos.hpp"
 
 #include <gtest/gtest.h>

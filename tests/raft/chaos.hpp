@@ -1,4 +1,4 @@
-// A Raft group of pure cores through whatever chance brings; then everything must come to work again.
+// Runs a group of Raft cores through random faults, and then checks that it recovers.
 #pragma once
 
 #include "cluster.hpp"
@@ -13,10 +13,10 @@ using namespace std::chrono_literals;
 
 class chaos {
  public:
-  /// @param random  64 bits of chance at each call; the same ones make the same run.
+  /// @param random  returns 64 random bits. The same sequence reproduces the same run.
   explicit chaos(std::function<std::uint64_t()> random)
       : random_(std::move(random)),
-        trouble_(one_of<std::uint64_t>({1, 4, 15, 60})),
+        fault_rate_(one_of<std::uint64_t>({1, 4, 15, 60})),
         changes_members_(below(3) != 0),
         damages_(!changes_members_ && below(2) == 0),
         like_(draw_options()),
@@ -24,7 +24,7 @@ class chaos {
     group_.ships_at_once = false;
     group_.installs_at_once = false;
     for (auto& [id, of] : group_.nodes) {
-      settle_in(of);
+      randomize_node(of);
       if (of.bootstrap.witnesses.contains(id)) were_witnesses_.insert(id);
     }
   }
@@ -63,12 +63,12 @@ class chaos {
     if (voters >= 3 && below(3) == 0) first.witnesses.insert(2);
     return first;
   }
-  // What is different on every node: its clock, within the drift that leases allow for, and its priority.
-  void settle_in(node& of) {
+  // Draws the node's priority, and a clock rate within the drift that leases allow.
+  void randomize_node(node& of) {
     const double drift = of.options.lease_drift;
     of.clock_rate = one_of({1.0, 1 + drift, 1 - drift});
     of.options.priority = one_of<std::uint8_t>({100, 100, 60, 1});
-    // A group whose last voter with all records may not lead has no leader.
+    // Priority 0 is safe only if this node can never be the only voter that has all records.
     const bool may_rest = !changes_members_ && !damages_ && of.bootstrap.voters.incoming.size() >= 3;
     if (may_rest && of.bootstrap.witnesses.empty() && of.id == 1 && below(4) == 0) of.options.priority = 0;
     group_.start(of);
@@ -77,14 +77,14 @@ class chaos {
   void step() {
     const node_id id = any();
     const node_id other = any();
-    if (below(1000) >= trouble_) {
-      go_on(id, other);
+    if (below(1000) >= fault_rate_) {
+      make_progress(id, other);
     } else {
-      go_wrong(id, other);
+      inject_fault(id, other);
     }
   }
 
-  void go_on(node_id id, node_id other) {
+  void make_progress(node_id id, node_id other) {
     const std::uint64_t what = below(10);
     if (what == 0) return pass_time(id);
     if (what >= 6) return deliver();
@@ -100,8 +100,7 @@ class chaos {
     }
   }
 
-  // More often in some seeds than in others.
-  void go_wrong(node_id id, node_id other) {
+  void inject_fault(node_id id, node_id other) {
     switch (below(14)) {
       case 0:
         if (id != other) group_.lose_connection(id, other);
@@ -112,7 +111,9 @@ class chaos {
         return;
       case 3:
       case 4: return group_.heal();
-      case 5: return group_.up(id) ? group_.crash(id, below(2) == 0) : group_.start(id);
+      case 5:
+        return group_.up(id) ? group_.crash(id, below(2) == 0 ? crash_kind::power_loss : crash_kind::process)
+                             : group_.start(id);
       case 6: return group_.up(id) ? group_.compact(id) : group_.start(id);
       case 7:
         if (group_.up(id)) (void)group_.transfer(id, other);
@@ -135,7 +136,7 @@ class chaos {
     if (group_.up(id)) group_.tick(id);
     if (below(50) == 0 && !group_.up(id)) group_.start(id);
   }
-  // Nobody writes for a while, and everything arrives, but what is cut off.
+  // Runs for a while without proposals or new faults.
   void quiet_time() {
     for (std::uint64_t ticks = below(100); ticks != 0; --ticks) {
       group_.tick_all(like_.heartbeat_interval / 2);
@@ -144,18 +145,18 @@ class chaos {
       if (group_.up(reader) && below(4) == 0) (void)group_.read(reader, ++reads_);
     }
   }
-  // A process stands still, wakes up to find that it has waited too long, and only then gets its messages.
+  // Pauses a process. When it resumes, its timers have expired and its messages are still queued.
   void pause(node_id id) {
     group_.paused = {id};
     quiet_time();
     group_.paused.clear();
     if (!group_.up(id)) return;
-    if (below(2) == 0) hear_before_looking_at_the_clock(id);
+    if (below(2) == 0) receive_before_tick(id);
     group_.tick(id);
     group_.sync(id);
   }
-  // Of what has come meanwhile, a part.
-  void hear_before_looking_at_the_clock(node_id id) {
+  // Delivers some of the queued messages.
+  void receive_before_tick(node_id id) {
     for (const auto& [ends, queue] : group_.links) {
       for (std::uint64_t most = below(4); ends.second == id && most != 0; --most) group_.deliver(ends.first, id);
     }
@@ -168,7 +169,7 @@ class chaos {
     }
     if (waiting.empty()) return;
     const auto ends = waiting[below(waiting.size())];
-    // A few come twice, the second time after all that has been sent since.
+    // Some messages are duplicated. The copy goes to the end of the queue.
     const message& next = group_.links[ends].front();
     if (below(next.rejected ? 2 : 20) == 0) group_.links[ends].push_back(message(next));
     group_.deliver(ends.first, ends.second);
@@ -179,7 +180,7 @@ class chaos {
     group_.propose(id, filler + std::to_string(++proposals_));
   }
 
-  // At most one node at a time, which the others can do without.
+  // Damages at most one node at a time, and only if the others form a quorum without it.
   void damage(node_id id) {
     for (const auto& [each, of] : group_.nodes) {
       if (of.refills()) return;
@@ -203,7 +204,7 @@ class chaos {
       one.type = one_of({change_type::add_voter, change_type::add_voter, change_type::add_learner,
                          change_type::add_witness, change_type::remove});
       one.node = 1 + below(6);
-      // Whoever has been a witness has no payloads: as anything else it would begin with an empty disk.
+      // A former witness lacks payloads. It could take another role only with an empty disk.
       const bool witness = one.type == change_type::add_witness;
       if (!witness && one.type != change_type::remove && were_witnesses_.contains(one.node)) return;
       list.changes.push_back(one);
@@ -212,7 +213,7 @@ class chaos {
     if (below(4) == 0) list.how = one_of({transition::joint_auto_leave, transition::joint_explicit});
     for (const change& each : list.changes) {
       if (each.type == change_type::add_witness) were_witnesses_.insert(each.node);
-      if (!group_.nodes.contains(each.node)) settle_in(group_.add(each.node, like_));
+      if (!group_.nodes.contains(each.node)) randomize_node(group_.add(each.node, like_));
     }
     (void)group_.change_members(id, list, ec);
   }
@@ -228,12 +229,12 @@ class chaos {
       if (group_.leader() != 0) (void)group_.propose(group_.leader(), "healed");
       return group_.rules.committed.size() > before + 3;
     }),
-            "nothing is committed any more");
-    require(group_.run_until([&] { return everybody_has_everything(); }), "somebody does not catch up");
-    everybody_reads();
+            "the group no longer commits");
+    require(group_.run_until([&] { return all_caught_up(); }), "a member does not catch up");
+    read_on_all_members();
   }
 
-  bool everybody_has_everything() {
+  bool all_caught_up() {
     const node_id leader = group_.leader();
     if (leader == 0) return false;
     const configuration members = group_[leader].members();
@@ -247,7 +248,7 @@ class chaos {
     return equal;
   }
 
-  void everybody_reads() {
+  void read_on_all_members() {
     group_[group_.leader()].members().for_each_member([&](node_id id) {
       const bool served = group_.run_until([&] {
         const std::uint64_t read = ++reads_;
@@ -261,7 +262,7 @@ class chaos {
   }
 
   std::function<std::uint64_t()> random_;
-  const std::uint64_t trouble_;  // of 1000 steps
+  const std::uint64_t fault_rate_;  // per 1000 steps
   const bool changes_members_, damages_;
   const core_options like_;
   cluster group_;

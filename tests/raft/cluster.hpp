@@ -1,7 +1,8 @@
-// A Raft group of pure cores for tests: logs in memory, a network, disks and clocks that do what the test says or what
-// chance brings, and Raft's rules checked after every step (rules.hpp).
+// A group of Raft cores for tests, with logs in memory and one ordered queue for each directed link. The test controls
+// the network, the disks and the clocks. rules.hpp checks Raft's rules after every step.
 #pragma once
 
+#include "../support/core_cluster.hpp"
 #include "memory_log.hpp"
 #include "rules.hpp"
 
@@ -16,30 +17,24 @@
 
 namespace lockstep::raft::test {
 
-/// Unless a test says otherwise.
+/// The default election timeout.
 inline constexpr instant timeout = core_options{}.election_timeout;
 
-/// The network between two nodes, one way: what was sent and has not arrived.
+/// The messages in flight on one directed link.
 using link_queue = std::deque<message>;
 
-class cluster {
+class cluster : public core_test::core_cluster<node, message, effects> {
  public:
-  instant now{};
-  std::map<node_id, node> nodes;
   std::map<std::pair<node_id, node_id>, link_queue> links;
-  std::set<std::pair<node_id, node_id>> cut;     // directed
   std::map<std::uint64_t, released_read> reads;  // answered
   raft::test::rules rules{nodes};
-  bool ships_at_once = true;     // perform() also ships whatever may be shipped
-  bool installs_at_once = true;  // a snapshot that is wanted is there at once; or when install() is called
-  std::set<node_id> slow_disks;  // settle() does not wait for these
-  std::set<node_id> paused;      // nothing arrives there, and it sees no time pass
+  bool ships_at_once = true;     // perform() also calls ship()
+  bool installs_at_once = true;  // if false, an accepted snapshot waits for install()
 
   cluster() = default;
-  cluster(const cluster&) = delete;
-  /// Nodes 1 to `voters`, all up.
+  /// Starts nodes 1 to `voters`.
   explicit cluster(node_id voters, const core_options& like = {}) : cluster(first_voters(voters), like) {}
-  /// The members of `first`, all up.
+  /// Starts the members of `first`.
   explicit cluster(const configuration& first, const core_options& like = {}) {
     first.for_each_member([&](node_id id) { add(id, like, first); });
   }
@@ -49,7 +44,7 @@ class cluster {
     return all;
   }
 
-  /// A node that is down has a log from elsewhere: records of these terms, all durable.
+  /// Restarts a node with one more durable record for each of these terms.
   void give(node_id id, std::initializer_list<term_t> terms) {
     node& to = nodes.at(id);
     to.core.reset();
@@ -90,15 +85,7 @@ class cluster {
     lose_connections(of.id);
   }
   void start(node_id id) { start(nodes.at(id)); }
-  void crash(node_id id, bool power = true) {
-    node& of = nodes.at(id);
-    of.core.reset();
-    if (power) of.log.lose_power();
-    wanted_snapshots_.erase(id);
-    std::erase_if(asked_, [id](const auto& each) { return each.second.by == id; });
-    lose_connections(id);
-  }
-  /// Its disk has lost all behind `kept`, and it knows. (design: C6)
+  /// Crashes a node and destroys its records after `kept`. The node detects the loss when it restarts. (design: C6)
   void damage(node_id id, index_t kept) {
     node& of = nodes.at(id);
     crash(id);
@@ -106,21 +93,9 @@ class cluster {
     of.log.truncate(std::max(kept, of.log.base().index));
   }
 
-  core_type& operator[](node_id id) { return *nodes.at(id).core; }
-  [[nodiscard]] bool up(node_id id) const { return nodes.at(id).core != nullptr; }
-  [[nodiscard]] index_t last(node_id id) const { return nodes.at(id).log.last().index; }
-  /// The node's own clock.
-  [[nodiscard]] instant clock(node_id id) const { return nodes.at(id).clock(now); }
+  [[nodiscard]] instant clock(node_id id) const override { return nodes.at(id).clock(now); }
 
-  /// What a driver does with effects; then the rules.
-  void perform(node_id id, const effects& of) {
-    node& at = nodes.at(id);
-    carry_out(at, of);
-    rules.hold(at, clock(id));
-    if (ships_at_once) ship(id);
-  }
-
-  /// A leader sends whatever may be sent. @return whether there was anything.
+  /// Lets a leader send all the appends that it may. Returns whether there were any.
   bool ship(node_id id, std::size_t most_records = 5) {
     node& at = nodes.at(id);
     bool sent = false;
@@ -165,7 +140,7 @@ class cluster {
     }
   }
 
-  /// A message as `from` would send it now, of its term.
+  /// Builds a message in the current term of `from`.
   [[nodiscard]] message made(message_type type, node_id from, node_id to) const {
     message made;
     made.type = type;
@@ -174,27 +149,23 @@ class cluster {
     made.term = nodes.at(from).hard.term;
     return made;
   }
-  /// The first message of this type that is under way, which then is not any more.
+  /// Removes and returns the first message of this type on the link.
   std::optional<message> take(message_type type, node_id from, node_id to) {
-    auto& queue = links[{from, to}];
-    const auto found = std::find_if(queue.begin(), queue.end(), [type](const message& of) { return of.type == type; });
-    if (found == queue.end()) return std::nullopt;
-    const message taken = *found;
-    queue.erase(found);
-    return taken;
+    return core_test::take_first(links[{from, to}], [type](const message& each) { return each.type == type; });
   }
   void post(const message& of) {
-    if (!cut.contains({of.from, of.to}) && nodes.contains(of.to) && up(of.to)) links[{of.from, of.to}].push_back(of);
+    if (observer) observer->on_send(of);
+    if (reaches(of.from, of.to)) links[{of.from, of.to}].push_back(of);
   }
   bool deliver(node_id from, node_id to) {
     auto& queue = links[{from, to}];
     if (queue.empty()) return false;
-    const message arrived = std::move(queue.front());
-    queue.pop_front();
+    const message arrived = core_test::take_at(queue, 0);
     if (up(to)) receive(arrived);
     return true;
   }
   void receive(const message& of) {
+    if (observer) observer->on_receive(of);
     node& to = nodes.at(of.to);
     const effects& answer = to.core->receive(of, clock(of.to));
     rules.received(to, of, answer, clock(of.to));
@@ -202,7 +173,7 @@ class cluster {
     perform(of.to, answer);
     if (installs_at_once) install(of.to);
   }
-  /// The bytes of the snapshot that the node wants have come, if it still needs them.
+  /// Completes the transfer of the snapshot that the node accepted, and installs it if it is still needed.
   void install(node_id id) {
     const auto wanted = wanted_snapshots_.find(id);
     if (wanted == wanted_snapshots_.end()) return;
@@ -216,11 +187,6 @@ class cluster {
     to.snap = sent;
     perform(id, to.core->installed(sent.at, sent.config, clock(id)));
   }
-  void sync(node_id id) {
-    node& of = nodes.at(id);
-    of.log.sync(of.log.last().index);
-    if (of.core) perform(id, of.core->persisted(clock(id)));
-  }
   void lose_connection(node_id a, node_id b) {
     links[{a, b}].clear();
     links[{b, a}].clear();
@@ -232,23 +198,16 @@ class cluster {
       if (other != id) lose_connection(id, other);
     }
   }
-  /// Nothing that `from` sends reaches `to`.
-  void cut_off(node_id from, node_id to) {
-    cut.insert({from, to});
+  /// Also drops the messages in flight.
+  void cut_off(node_id from, node_id to) override {
+    core_cluster::cut_off(from, to);
     links[{from, to}].clear();
   }
-  void isolate(node_id id) {
-    for (const auto& [other, unused] : nodes) {
-      if (other == id) continue;
-      cut_off(id, other);
-      cut_off(other, id);
-    }
-  }
-  /// All can reach all, by new connections.
-  void heal() {
+  /// The restored links get new connections.
+  void heal() override {
     for (const auto& [from, to] : std::exchange(cut, {})) lose_connection(from, to);
   }
-  /// A snapshot of what is committed, and the log without it.
+  /// Replaces the committed records with a snapshot.
   void compact(node_id id) {
     node& of = nodes.at(id);
     const index_t at = std::min(of.core->commit(), of.log.acked().index);
@@ -257,50 +216,7 @@ class cluster {
     of.log.compact(at + 1);
   }
 
-  /// Everything that is under way arrives and becomes durable, until nothing is.
-  void settle() {
-    int rounds = 0;
-    for (bool any = true; any;) {
-      require(++rounds < 10000, "messages beget messages for ever");
-      any = false;
-      for (auto& [id, of] : nodes) {
-        if (!of.core) continue;
-        if (of.log.acked() != of.log.last() && !slow_disks.contains(id) && !paused.contains(id)) sync(id), any = true;
-        any = ship(id) || any;
-      }
-      for (auto& [ends, queue] : links) {
-        while (!paused.contains(ends.second) && deliver(ends.first, ends.second)) any = true;
-      }
-    }
-  }
-  /// Time passes for this node alone, until it has something to do.
-  void wake(node_id id) {
-    now = std::max(now, (*this)[id].deadline());
-    tick(id);
-  }
-  void tick(node_id id) {
-    node& of = nodes.at(id);
-    const bool led = of.core->role() == role::leader;
-    perform(id, of.core->tick(clock(id)));
-    rules.ticked(of, led, clock(id));
-  }
-  void tick_all(instant by) {
-    now += by;
-    for (auto& [id, of] : nodes) {
-      if (of.core && !paused.contains(id)) tick(id);
-    }
-  }
-  /// Lets time pass, with everything working that is not cut off.
-  bool run_until(const std::function<bool()>& condition, instant limit = std::chrono::seconds(60)) {
-    const instant end = now + limit;
-    while (!condition()) {
-      if (now >= end) return false;
-      tick_all(std::chrono::milliseconds(10));
-      settle();
-    }
-    return true;
-  }
-  /// The leader of the highest term, when it is up; 0: there is none.
+  /// The running leader with the highest term, or 0.
   [[nodiscard]] node_id leader() const {
     node_id found = 0;
     term_t term = 0;
@@ -309,14 +225,14 @@ class cluster {
     }
     return found;
   }
-  /// The nodes beside the leader, from 1 on.
+  /// The n-th node other than the leader, counting from 1.
   [[nodiscard]] node_id follower(std::size_t which = 1) const {
     for (const auto& [id, unused] : nodes) {
       if (id != leader() && --which == 0) return id;
     }
     return 0;
   }
-  /// This node leads.
+  /// Makes this node the leader, and waits until it has committed its log.
   void elect(node_id id) {
     require(run_until([&] {
               if (leader() == 0) wake(id), settle();
@@ -337,12 +253,12 @@ class cluster {
       const handover& last = handovers_[id];
       const bool gives_way =
           last.term == (*this)[id].term() && clock(id) < last.until && (*this)[id].progress_of(last.to) != nullptr;
-      require(!gives_way, "node ", id, " takes a proposal while it gives way to another leader");
+      require(!gives_way, "node ", id, " accepts a proposal during a leadership transfer");
     }
     perform(id, wanted);
     return !ec;
   }
-  /// Asks for an index to read at; `reads` will have it.
+  /// Requests a read index. The answer appears in `reads`.
   std::error_code read(node_id id, std::uint64_t read_id) {
     std::error_code ec;
     asked_[read_id] = {id, rules.committed.size(), clock(id)};
@@ -353,7 +269,7 @@ class cluster {
     perform(id, answer);
     return ec;
   }
-  /// Every read has an answer, or nobody waits for it any more.
+  /// Ignores the reads of nodes that have crashed since.
   [[nodiscard]] bool all_reads_answered() const {
     return std::all_of(asked_.begin(), asked_.end(), [this](const auto& each) { return reads.contains(each.first); });
   }
@@ -370,28 +286,56 @@ class cluster {
   }
 
  private:
-  // Together with its leader it could commit what nobody has who can lead.
+  void drive(node_id id, const effects& work) override {
+    node& at = nodes.at(id);
+    carry_out(at, work);
+    rules.hold(at, clock(id));
+    if (ships_at_once) ship(id);
+  }
+  bool settle_once() override {
+    bool any = false;
+    for (const auto& [id, unused] : nodes) {
+      any = sync_if_needed(id) || any;
+      any = ship(id) || any;
+    }
+    for (auto& [ends, queue] : links) {
+      while (!paused.contains(ends.second) && deliver(ends.first, ends.second)) any = true;
+    }
+    return any;
+  }
+  void tick_node(node_id id) override {
+    const bool led = (*this)[id].role() == role::leader;
+    core_cluster::tick_node(id);
+    rules.ticked(nodes.at(id), led, clock(id));
+  }
+  void on_crash(node_id id, crash_kind) override {
+    wanted_snapshots_.erase(id);
+    std::erase_if(asked_, [id](const auto& each) { return each.second.by == id; });
+    lose_connections(id);
+  }
+
+  // A witness must not help to commit a record that no electable voter has.
   void hold_back_from_witness(const node& leader, index_t last) const {
     const term_t term = leader.log.position_at(last)->epoch;
     bool has_payload = false;
     for (const auto& [id, of] : nodes) {
-      if (of.hard.term > leader.hard.term || of.refills()) return;  // whose records may be gone again
+      if (of.hard.term > leader.hard.term || of.refills()) return;  // this node may have lost the record since
       const bool votes = leader.core->members().voters.contains(id) && !leader.core->members().witnesses.contains(id);
       const std::optional<position> there = of.log.position_at(last);
       has_payload = has_payload || (votes && of.log.acked().index >= last && (!there || there->epoch == term));
     }
-    require(has_payload, "a witness is sent what nobody has durable who can lead");
+    require(has_payload, "a witness is sent a record that is durable on no electable voter");
   }
   void carry_out(node& at, const effects& of) {
     require(of.broken.empty(), "node ", at.id, ": ", of.broken);
-    require(of.lost == 0, "node ", at.id, " has not kept what it has acknowledged, up to ", of.lost);
-    const effects doing = of;  // what is done may be another input
+    require(of.lost == 0, "node ", at.id, " has lost acknowledged records, up to ", of.lost);
+    const effects doing = of;  // a copy, because adopt() below is another input
     if (doing.persist) at.hard = *doing.persist;
     const index_t first_lost = doing.truncate.value_or(at.log.last().index) + 1;
     const std::optional<position> was = at.log.position_at(first_lost);
     if (doing.truncate) at.log.truncate(*doing.truncate);
     const index_t before = at.log.last().index;
-    require(at.log.append(doing.append), "node ", at.id, " is to append what does not continue its log");
+    require(at.log.append(doing.append), "node ", at.id, " appends records that do not continue its log");
     if (was) rules.truncated(at, *was);
     for (const own_record& each : doing.append_own) at.log.append(at.core->term(), each.kind, each.payload);
     for (index_t i = before + 1; !doing.append.empty() && i <= at.log.last().index; ++i) {
@@ -413,11 +357,11 @@ class cluster {
     }
   }
 
-  std::map<index_t, snapshot> snapshots_;  // that anybody has made
+  std::map<index_t, snapshot> snapshots_;  // from all nodes
   std::map<node_id, snapshot> wanted_snapshots_;
   struct asked_read {
     node_id by = 0;
-    std::size_t committed = 0;  // then
+    std::size_t committed = 0;  // the commit index when the read arrived
     instant at{};
   };
   std::map<std::uint64_t, asked_read> asked_;
@@ -426,7 +370,7 @@ class cluster {
     term_t term = 0;
     instant until{};
   };
-  std::map<node_id, handover> handovers_;  // by whom
+  std::map<node_id, handover> handovers_;  // by leader
 };
 
 }  // namespace lockstep::raft::test

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-namespace lockstep::raft {
+namespace lockstep::raft::codec_test {
 namespace {
 
 using lockstep::test::byte_vector;
@@ -39,7 +39,7 @@ configuration two_members() {
 
 record_batch batch_of(const record_run& run, index_t first) { return {run.bytes, first, run.last.index, nullptr}; }
 
-/// One message of each type that encode_message() takes, with another number in each of its fields.
+/// One message of each type that encode_message() takes, with a different number in each field.
 std::vector<message> one_of_each() {
   static const record_run records = record_run({4, 20, 5}).add("one", 4).add("", 5).add("three", 5);
   const position at{4, 20, 5};
@@ -130,7 +130,7 @@ byte_vector joined(bytes_view fixed, std::string_view rest) {
   return bytes;
 }
 
-/// Every message there is, as a frame.
+/// Every kind of message, as a frame.
 struct any_frame {
   std::uint8_t kind = 0;
   std::uint8_t flags = 0;
@@ -159,14 +159,14 @@ std::vector<any_frame> every_frame() {
   return all;
 }
 
-/// Whether a node would take it for anything.
+/// Whether any decoder accepts the frame.
 bool is_understood(const frame_view& frame) {
   return decode_message(frame) || decode_snapshot_offer(frame) || snapshot_accepted::decode(frame) ||
          snapshot_chunk::decode(frame) || snapshot_done::decode(frame) || snapshot_refused::decode(frame) ||
          group_notice::decode(frame);
 }
 
-// --- golden bytes: made by a C program that knows the drawing in codec.hpp and xxHash, and nothing of this library ---
+// --- golden bytes, from an independent C program that uses only xxHash and the layout in codec.hpp
 
 TEST(raft_codec_golden, a_pre_vote_request) {
   message of;
@@ -181,7 +181,7 @@ TEST(raft_codec_golden, a_pre_vote_request) {
             "00000000000000000100000000000000");
 }
 
-TEST(raft_codec_golden, an_append_with_the_first_record_of_all) {
+TEST(raft_codec_golden, an_append_with_the_first_record_of_a_log) {
   const record_run records = record_run().add("hello");
   message of;
   of.type = message_type::append;
@@ -224,9 +224,9 @@ TEST(raft_codec_golden, a_snapshot_chunk_and_a_refusal) {
   EXPECT_EQ(hex(refused.encode().view()), "88776655443322111100000000000000");
 }
 
-// --- round trips ----------------------------------------------------------------------------------------------------
+// --- round trips
 
-TEST(raft_codec, gives_back_each_message_with_all_its_fields) {
+TEST(raft_codec, each_message_round_trips_with_all_its_fields) {
   for (const message& each : one_of_each()) {
     const byte_vector payload = payload_of(each);
     const auto found = decoded(each.type, payload);
@@ -235,7 +235,7 @@ TEST(raft_codec, gives_back_each_message_with_all_its_fields) {
   }
 }
 
-TEST(raft_codec, gives_back_each_flag_by_itself) {
+TEST(raft_codec, each_flag_round_trips_by_itself) {
   for (const message& each : one_of_each()) {
     for (bool message::*flag :
          {&message::pre, &message::transfer, &message::granted, &message::rejected, &message::quiet, &message::lost}) {
@@ -249,14 +249,14 @@ TEST(raft_codec, gives_back_each_flag_by_itself) {
   }
 }
 
-TEST(raft_codec, gives_back_an_append_without_records) {
+TEST(raft_codec, an_append_without_records_round_trips) {
   message of = one_of_each()[2];
   of.records = {};
   const auto found = decoded(message_type::append, payload_of(of));
   ASSERT_TRUE(found);
   EXPECT_TRUE(found->records.empty());
   of.at = {};
-  EXPECT_TRUE(decoded(message_type::append, payload_of(of))) << "behind the empty history";
+  EXPECT_TRUE(decoded(message_type::append, payload_of(of))) << "after the empty history";
 }
 
 TEST(raft_codec, records_are_a_view_that_keeps_its_owner) {
@@ -271,7 +271,7 @@ TEST(raft_codec, records_are_a_view_that_keeps_its_owner) {
   EXPECT_EQ(watched.use_count(), 1);
 }
 
-TEST(raft_codec, gives_back_what_the_snapshot_stream_says) {
+TEST(raft_codec, the_frames_of_the_snapshot_stream_round_trip) {
   const byte_vector payload = payload_of(some_offer());
   const auto offer = decode_snapshot_offer(frame_of(message_type::snapshot_offer, payload));
   ASSERT_TRUE(offer);
@@ -306,9 +306,9 @@ TEST(raft_codec, gives_back_what_the_snapshot_stream_says) {
   EXPECT_EQ(found_refused->why, "no room");
 }
 
-// --- what no node says ----------------------------------------------------------------------------------------------
+// --- malformed frames
 
-TEST(raft_codec, refuses_each_frame_cut_within_its_fixed_part_and_with_a_byte_behind_it) {
+TEST(raft_codec, refuses_a_truncated_fixed_part_and_a_trailing_byte) {
   for (const any_frame& each : every_frame()) {
     SCOPED_TRACE("kind " + std::to_string(each.kind));
     const frame_view whole{each.kind, each.flags, 7, each.payload};
@@ -316,7 +316,7 @@ TEST(raft_codec, refuses_each_frame_cut_within_its_fixed_part_and_with_a_byte_be
     const bool is_notice = each.kind == group_notice::kind;
     const bool ends_with_text = is_notice || each.kind == static_cast<std::uint8_t>(snapshot_frame::refused);
     const std::size_t fixed = is_notice ? 24 : ends_with_text ? 16 : each.fixed;
-    // An offer's configuration is as long as the frame says: without its last address it is another one.
+    // An offer's configuration extends to the frame's end, so it is still valid without its last address.
     const bool is_offer = each.kind == static_cast<std::uint8_t>(message_type::snapshot_offer);
     const std::size_t without_address = fixed - sizeof(node_id) - 1 - two_members().addresses.at(1).size();
     for (std::size_t size = 0; size < fixed; ++size) {
@@ -348,7 +348,7 @@ TEST(raft_codec, refuses_an_empty_chunk) {
   EXPECT_FALSE(snapshot_chunk::decode(frame_of(snapshot_frame::chunk, chunk.encode().view())));
 }
 
-TEST(raft_codec, no_flipped_bit_of_a_frame_but_in_what_is_checked_later_is_taken) {
+TEST(raft_codec, a_flipped_bit_is_detected_except_in_bytes_that_are_checked_later) {
   for (const any_frame& each : every_frame()) {
     byte_vector bytes(frame_header_bytes);
     encode_frame_header(bytes.data(), {each.kind, each.flags, 7}, each.payload.size(), xxh3_64(each.payload));
@@ -365,7 +365,7 @@ TEST(raft_codec, no_flipped_bit_of_a_frame_but_in_what_is_checked_later_is_taken
   }
 }
 
-TEST(raft_codec, no_flipped_bit_of_a_records_length_check_index_epoch_or_kind_is_taken) {
+TEST(raft_codec, a_flipped_bit_in_a_records_length_check_index_epoch_or_kind_is_detected) {
   const message of = one_of_each()[2];
   byte_vector payload = payload_of(of);
   std::size_t begin = encode_message(of).view().size();
@@ -382,12 +382,12 @@ TEST(raft_codec, no_flipped_bit_of_a_records_length_check_index_epoch_or_kind_is
   EXPECT_EQ(begin, payload.size());
 }
 
-TEST(raft_codec, refuses_frames_of_other_kinds_and_those_whose_payload_nobody_has_checked) {
+TEST(raft_codec, refuses_frames_of_other_kinds_and_unchecked_payloads) {
   for (const any_frame& each : every_frame()) {
     for (unsigned kind = 0; kind < 256; ++kind) {
       const frame_view other{static_cast<std::uint8_t>(kind), each.flags, 7, each.payload};
       if (kind == each.kind || !is_understood(other)) continue;
-      // Of the same size and fields.
+      // These kinds have the same size and fields.
       EXPECT_EQ(other.payload.size(), each.payload.size()) << kind << " for " << int{each.kind};
     }
     const auto swapped = static_cast<std::uint8_t>(each.flags ^ frame_flag::self_checked);
@@ -417,14 +417,14 @@ TEST(raft_codec, refuses_flags_that_a_type_does_not_have) {
   }
 }
 
-TEST(raft_codec, refuses_what_no_node_can_mean) {
+TEST(raft_codec, refuses_impossible_field_values) {
   const struct {
     std::string_view what;
     void (*change)(message&);
     bool has_records = false;
   } table[] = {
-      {"from nobody", [](message& of) { of.from = 0; }},
-      {"to nobody", [](message& of) { of.to = 0; }},
+      {"from node 0", [](message& of) { of.from = 0; }},
+      {"to node 0", [](message& of) { of.to = 0; }},
       {"a term that no record can have", [](message& of) { of.term = max_epoch + 1; }},
       {"a record of a later term", [](message& of) { of.at.epoch = of.term + 1; }},
       {"the empty history with a term",
@@ -436,7 +436,7 @@ TEST(raft_codec, refuses_what_no_node_can_mean) {
          of.at = {0, 0, 1};
        }},
       {"records that do not follow", [](message& of) { of.at.index -= 1; }, true},
-      {"records behind the last index of all", [](message& of) { of.at.index = highest; }, true},
+      {"records after the highest index", [](message& of) { of.at.index = highest; }, true},
   };
   for (const auto& each : table) {
     message of = one_of_each()[each.has_records ? 2 : 0];
@@ -451,14 +451,14 @@ TEST(raft_codec, refuses_what_no_node_can_mean) {
   EXPECT_TRUE(decoded(message_type::append, payload_of(last_term)));
 }
 
-TEST(raft_codec, refuses_offers_of_nothing_and_with_a_configuration_that_is_none) {
+TEST(raft_codec, refuses_empty_offers_and_invalid_configurations) {
   snapshot_offer offer = some_offer();
   offer.announced.at = {};
   EXPECT_FALSE(decode_snapshot_offer(frame_of(message_type::snapshot_offer, payload_of(offer))));
   byte_vector payload = payload_of(some_offer());
-  payload[8 * 8] = std::byte{2};  // a version that nobody knows
+  payload[8 * 8] = std::byte{2};  // an unknown version
   EXPECT_FALSE(decode_snapshot_offer(frame_of(message_type::snapshot_offer, payload)));
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::codec_test

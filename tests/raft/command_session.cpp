@@ -14,13 +14,13 @@
 #include <utility>
 #include <vector>
 
-namespace lockstep::raft {
+namespace lockstep::raft::command_session_test {
 namespace {
 
 using namespace std::chrono_literals;
 using testing::ElementsAre;
 
-// Applies what it is given, and remembers it.
+// Records each command that it applies.
 struct notebook {
   std::vector<std::string> lines;
   void apply(const entry& next, byte_buffer& result) {
@@ -33,7 +33,7 @@ struct notebook {
 
 enum class way { there_and_back, there_only, nowhere };
 
-// A group of one, to which requests get and from which answers come as the test says.
+// A group of one node. The test decides which requests and answers get through.
 class unreliable_route final : public basic_leader_route<real::env> {
  public:
   using basic_leader_route::basic_leader_route;
@@ -74,7 +74,7 @@ struct raft_command_session : testing::Test {
   basic_command_session<real::env> session{env, route, session_limits{100, 2, 4, 100}};
 };
 
-TEST_F(raft_command_session, applies_once_what_it_had_to_send_often) {
+TEST_F(raft_command_session, a_retried_command_is_applied_once) {
   int calls = 0;
   route.next_way = [&] {
     return ++calls % 3 == 0 ? way::there_and_back : calls % 3 == 1 ? way::there_only : way::nowhere;
@@ -96,7 +96,7 @@ TEST_F(raft_command_session, a_lost_session_is_followed_by_another_one) {
   EXPECT_THAT(route.book.lines, ElementsAre("a", "b"));
 }
 
-TEST_F(raft_command_session, what_may_have_been_applied_is_not_sent_in_another_session) {
+TEST_F(raft_command_session, a_command_that_may_have_been_applied_is_not_retried_in_another_session) {
   EXPECT_TRUE(apply("a").ok());
   int calls = 0;
   route.next_way = [&] {
@@ -123,7 +123,7 @@ TEST_F(raft_command_session, gives_up_in_time_when_no_session_lasts) {
   EXPECT_TRUE(route.book.lines.empty());
 }
 
-TEST_F(raft_command_session, says_whether_a_command_can_have_been_applied_when_its_time_is_over) {
+TEST_F(raft_command_session, a_timeout_reports_whether_the_command_may_have_been_applied) {
   EXPECT_TRUE(apply("a").ok());
   route.next_way = [] { return way::nowhere; };
   EXPECT_EQ(apply("b", 10ms).error, errc::not_leader);
@@ -144,4 +144,4 @@ TEST_F(raft_command_session, an_answer_too_long_to_be_kept_may_be_lost) {
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::command_session_test

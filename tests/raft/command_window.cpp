@@ -9,13 +9,13 @@
 #include <memory>
 #include <vector>
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft::command_window_test {
 namespace {
 
 using namespace std::chrono_literals;
 
 struct raft_command_window : testing::Test {
-  using window_type = command_window<real::env>;
+  using window_type = detail::command_window<real::env>;
 
   asio::io_context io;
   real::env env{io.get_executor()};
@@ -39,7 +39,7 @@ TEST_F(raft_command_window, numbers_and_waits_may_be_destroyed_after_their_windo
   small.reset();
 }
 
-TEST_F(raft_command_window, those_who_wait_get_their_numbers_in_the_order_of_their_coming) {
+TEST_F(raft_command_window, waiters_get_their_numbers_in_fifo_order) {
   std::vector<std::unique_ptr<window_type::number>> held(9);
   std::vector<lockstep::test::started<void>> all;
   for (int i = 0; i < 8; ++i) all.push_back(lockstep::test::start(io, enter(i, 1h, held[static_cast<std::size_t>(i)])));
@@ -50,7 +50,7 @@ TEST_F(raft_command_window, those_who_wait_get_their_numbers_in_the_order_of_the
   lockstep::test::poll(io);
   EXPECT_EQ(order.size(), 3U) << "the oldest keeps the window where it is";
   held[0].reset();
-  // Who comes now must not overtake those who wait.
+  // A new caller must not overtake the waiters.
   all.push_back(lockstep::test::start(io, enter(8, 1h, held[8])));
   lockstep::test::poll(io);
   EXPECT_EQ(order, (std::vector<int>{0, 1, 2, 3, 4}));
@@ -63,7 +63,7 @@ TEST_F(raft_command_window, those_who_wait_get_their_numbers_in_the_order_of_the
   for (auto& each : all) EXPECT_TRUE(each.done());
 }
 
-TEST_F(raft_command_window, who_gives_up_leaves_the_queue_and_takes_no_number) {
+TEST_F(raft_command_window, a_waiter_that_gives_up_leaves_the_queue_without_a_number) {
   std::vector<std::unique_ptr<window_type::number>> held(6);
   for (std::size_t i = 0; i < 3; ++i) lockstep::test::run(io, enter(static_cast<int>(i), 1h, held[i]));
   lockstep::test::run(io, enter(3, 1ms, held[3]));
@@ -80,12 +80,12 @@ TEST_F(raft_command_window, who_gives_up_leaves_the_queue_and_takes_no_number) {
   EXPECT_EQ(held[5]->value(), 4U);
 }
 
-TEST_F(raft_command_window, a_number_that_comes_too_late_for_a_cancelled_one_is_given_back) {
+TEST_F(raft_command_window, a_cancelled_waiter_releases_the_number_that_it_was_assigned) {
   std::vector<std::unique_ptr<window_type::number>> held(5);
   for (std::size_t i = 0; i < 3; ++i) lockstep::test::run(io, enter(static_cast<int>(i), 1h, held[i]));
   auto cancelled = lockstep::test::start(io, enter(3, 1h, held[3]));
   lockstep::test::poll(io);
-  held[0].reset();  // its turn has come, and it does not know yet
+  held[0].reset();  // the waiter has its number, but has not resumed yet
   cancelled.cancel();
   lockstep::test::poll(io);
   held[3].reset();
@@ -96,4 +96,4 @@ TEST_F(raft_command_window, a_number_that_comes_too_late_for_a_cancelled_one_is_
 }
 
 }  // namespace
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::raft::command_window_test

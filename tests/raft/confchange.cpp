@@ -18,6 +18,9 @@ namespace lockstep::raft {
 
 void PrintTo(change_error error, std::ostream* to) { *to << describe(error); }
 
+}  // namespace lockstep::raft
+
+namespace lockstep::raft::confchange_test {
 namespace {
 
 change voter(node_id id, std::string address = {}) { return {change_type::add_voter, id, std::move(address)}; }
@@ -35,7 +38,7 @@ configuration of_voters(majority voters, id_set learners = {}, id_set witnesses 
   return c;
 }
 
-/// What a change comes to, when it must succeed.
+/// Returns the result of a change that must succeed.
 configuration done(const change_result& result) {
   EXPECT_EQ(result.error, change_error::none);
   return result.config;
@@ -45,7 +48,7 @@ configuration joint_of(const configuration& now, const changes& wanted) {
   return done(enter_joint(now, wanted, false));
 }
 
-// --- Simple changes ---
+// --- simple changes
 
 TEST(raft_confchange, a_simple_change_lets_one_voter_differ) {
   struct {
@@ -77,7 +80,7 @@ TEST(raft_confchange, the_last_change_of_a_node_counts) {
   EXPECT_EQ(done(simple_change(now, changes{witness(3), removal(3)})), of_voters({1, 2}));
 }
 
-TEST(raft_confchange, what_is_so_already_changes_nothing) {
+TEST(raft_confchange, a_redundant_change_has_no_effect) {
   const configuration now = of_voters({1, 2, 3}, {4}, {3});
   EXPECT_EQ(done(simple_change(now, changes{voter(1), learner(4), witness(3), removal(9)})), now);
   EXPECT_EQ(done(simple_change(now, {})), now);
@@ -96,7 +99,7 @@ TEST(raft_confchange, a_simple_change_of_two_voters_is_refused) {
   }
 }
 
-// --- Joint changes ---
+// --- joint changes
 
 TEST(raft_confchange, entering_keeps_the_old_voters_as_the_outgoing_half) {
   configuration then = of_voters({3, 4}, {5});
@@ -118,7 +121,7 @@ TEST(raft_confchange, a_demoted_voter_becomes_a_learner_when_the_joint_configura
   EXPECT_EQ(done(leave_joint(joint)), of_voters({1}, {2}));
 }
 
-TEST(raft_confchange, a_demotion_that_is_taken_back_leaves_no_trace) {
+TEST(raft_confchange, a_reverted_demotion_leaves_no_trace) {
   const configuration now = of_voters({1, 2});
   for (const changes& each : {changes{learner(2), voter(2)}, changes{learner(2), removal(2), voter(2)}}) {
     EXPECT_EQ(done(leave_joint(joint_of(now, each))), now);
@@ -140,7 +143,7 @@ TEST(raft_confchange, an_outgoing_voter_that_becomes_a_witness_is_one_at_once) {
   EXPECT_EQ(joint_of(now, {witness(3), removal(3)}).witnesses, id_set());
 }
 
-// --- Refusals ---
+// --- refusals
 
 TEST(raft_confchange, a_joint_configuration_is_left_before_the_next_change) {
   const configuration joint = joint_of(of_voters({1}), {});
@@ -201,14 +204,14 @@ TEST(raft_confchange, every_error_has_its_own_sentence) {
   EXPECT_EQ(sentences.count("Unknown error."), 0u);
 }
 
-// --- Addresses ---
+// --- addresses
 
 TEST(raft_confchange, an_address_comes_with_its_node_and_goes_with_it) {
   configuration c = done(simple_change({}, changes{voter(1, "a")}));
   c = done(simple_change(c, changes{learner(2, "b")}));
   EXPECT_EQ(c.addresses, (std::map<node_id, std::string>{{1, "a"}, {2, "b"}}));
   c = done(simple_change(c, changes{voter(2)}));
-  EXPECT_EQ(c.addresses.at(2), "b") << "kept when no other is told";
+  EXPECT_EQ(c.addresses.at(2), "b") << "kept when no other is given";
   c = done(simple_change(c, changes{voter(2, "c")}));
   EXPECT_EQ(c.addresses.at(2), "c");
   const configuration joint = joint_of(c, {removal(2)});
@@ -216,7 +219,7 @@ TEST(raft_confchange, an_address_comes_with_its_node_and_goes_with_it) {
   EXPECT_EQ(done(leave_joint(joint)).addresses, (std::map<node_id, std::string>{{1, "a"}}));
 }
 
-TEST(raft_confchange, a_removal_tells_no_address) {
+TEST(raft_confchange, a_removal_sets_no_address) {
   change gone = removal(2);
   gone.address = "nowhere";
   EXPECT_EQ(joint_of(of_voters({1, 2}), {gone}).addresses.size(), 0u);
@@ -227,9 +230,9 @@ TEST(raft_confchange, an_address_has_at_most_255_bytes) {
   EXPECT_EQ(simple_change({}, changes{voter(1, std::string(256, 'x'))}).error, change_error::address_too_long);
 }
 
-// --- Lists ---
+// --- lists
 
-TEST(raft_confchange, a_list_is_applied_as_it_says) {
+TEST(raft_confchange, a_list_is_applied_with_its_transition) {
   const configuration now = of_voters({1, 2});
   const changes wanted{voter(3)};
   EXPECT_EQ(apply(now, {transition::simple, wanted}).config, simple_change(now, wanted).config);
@@ -259,18 +262,18 @@ std::optional<change_list> decoded(std::string_view bytes) { return decode_chang
 
 const change_list some{transition::joint_explicit, {voter(1, "a"), learner(2), witness(300, "bc"), removal(0)}};
 
-TEST(raft_confchange, the_bytes_of_a_list_are_as_drawn) {
+TEST(raft_confchange, a_list_is_encoded_as_documented) {
   using namespace std::string_literals;
   EXPECT_EQ(encoded({transition::joint_auto_leave, {witness(258, "ab")}}),
             "\x01\x01\x01\0"s + "\x03\x02\x02\x01\0\0\0\0\0\0"s + "ab"s);
 }
 
-TEST(raft_confchange, a_list_comes_back_as_it_was) {
+TEST(raft_confchange, a_list_round_trips) {
   change_list longest{transition::simple, changes(max_changes, voter(1, std::string(255, 'x')))};
   for (const change_list& each : {change_list(), some, longest}) EXPECT_EQ(decoded(encoded(each)), each);
 }
 
-TEST(raft_confchange, a_list_cut_short_or_continued_is_refused) {
+TEST(raft_confchange, a_list_with_missing_or_trailing_bytes_is_refused) {
   const std::string whole = encoded(some);
   for (std::size_t size = 0; size < whole.size(); ++size) {
     EXPECT_FALSE(decoded(std::string_view(whole).substr(0, size))) << size;
@@ -301,7 +304,7 @@ TEST(raft_confchange, a_list_of_too_many_changes_is_refused) {
   EXPECT_FALSE(decoded(bytes));
 }
 
-// --- Random sequences ---
+// --- random sequences
 
 changes some_changes(std::mt19937_64& random) {
   changes result;
@@ -314,7 +317,7 @@ changes some_changes(std::mt19937_64& random) {
   return result;
 }
 
-/// Whether each majority of the one shares a voter with each majority of the other.
+/// Whether every majority of one set shares a voter with every majority of the other.
 bool majorities_overlap(const majority& a, const majority& b) {
   const std::size_t only_a = a.size() - a.common_with(b);
   const std::size_t only_b = b.size() - b.common_with(a);
@@ -324,7 +327,7 @@ bool majorities_overlap(const majority& a, const majority& b) {
   return common_needed_by_a + common_needed_by_b > a.common_with(b);
 }
 
-/// Nobody stores payloads who has been a witness since it was last no member.
+/// A witness gets no role that stores payloads unless it was removed in between.
 void expect_no_witness_got_payloads(const configuration& before, const configuration& after) {
   for (const node_id id : before.witnesses) {
     EXPECT_TRUE(after.witnesses.contains(id) || !after.is_member(id)) << id;
@@ -365,7 +368,7 @@ TEST(raft_confchange, random_sequences_keep_every_invariant) {
   for (const int count : succeeded) EXPECT_GT(count, 1000);
 }
 
-TEST(raft_confchange, a_joint_change_comes_to_what_a_simple_one_does) {
+TEST(raft_confchange, a_joint_change_has_the_same_result_as_a_simple_one) {
   std::mt19937_64 random(3);
   int compared = 0;
   configuration c = of_voters({1, 2, 3});
@@ -384,4 +387,4 @@ TEST(raft_confchange, a_joint_change_comes_to_what_a_simple_one_does) {
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::confchange_test

@@ -9,10 +9,10 @@
 #include <utility>
 #include <vector>
 
-namespace lockstep::raft {
+namespace lockstep::raft::config_test {
 namespace {
 
-/// Joint, and with something in every set.
+/// A joint configuration in which no set is empty.
 configuration busy() {
   configuration c;
   c.voters = {{1, 2, 300}, {2, 4, 5}};
@@ -64,13 +64,13 @@ TEST(raft_config, sound_configurations_break_no_invariant) {
   EXPECT_FALSE(broken_invariant(busy()));
 }
 
-TEST(raft_config, each_broken_invariant_is_told) {
+TEST(raft_config, each_broken_invariant_is_reported) {
   struct {
     std::string_view told;
     void (*broken)(configuration&);
   } const table[]{
-      {"0 names no node.", [](configuration& c) { c.voters.incoming.insert(0); }},
-      {"0 names no node.", [](configuration& c) { c.learners.insert(0); }},
+      {"0 is not a valid node id.", [](configuration& c) { c.voters.incoming.insert(0); }},
+      {"0 is not a valid node id.", [](configuration& c) { c.learners.insert(0); }},
       {"A set has more than 255 nodes.",
        [](configuration& c) {
          for (node_id id = 1000; id < 1000 + max_set_size; ++id) c.learners.insert(id);
@@ -83,9 +83,8 @@ TEST(raft_config, each_broken_invariant_is_told) {
        }},
       {"An incoming voter is a learner.", [](configuration& c) { c.learners.insert(1); }},
       {"An outgoing voter is a learner already.", [](configuration& c) { c.learners.insert(4); }},
-      {"One who becomes a learner later is not an outgoing voter.",
-       [](configuration& c) { c.learners_next.insert(6); }},
-      {"One who becomes a learner later is an incoming voter.", [](configuration& c) { c.learners_next.insert(2); }},
+      {"A future learner is not an outgoing voter.", [](configuration& c) { c.learners_next.insert(6); }},
+      {"A future learner is an incoming voter.", [](configuration& c) { c.learners_next.insert(2); }},
       {"A witness becomes a learner later.", [](configuration& c) { c.learners_next.insert(5); }},
       {"A configuration that is not joint cannot be left.",
        [](configuration& c) {
@@ -123,7 +122,7 @@ TEST(raft_config, witnesses_may_be_half_of_an_even_number_but_not_a_majority) {
   EXPECT_TRUE(broken_invariant(one));
 }
 
-TEST(raft_config, the_bytes_are_as_drawn) {
+TEST(raft_config, is_encoded_as_documented) {
   configuration c = of_voters({2, 1});
   c.learners = {3};
   c.witnesses = {2};
@@ -133,7 +132,7 @@ TEST(raft_config, the_bytes_are_as_drawn) {
                             le64(1) + "\x02"s + "ab"s + le64(3) + "\x01"s + "c"s);
 }
 
-TEST(raft_config, a_configuration_comes_back_as_it_was) {
+TEST(raft_config, a_configuration_round_trips) {
   configuration long_address = of_voters({~node_id{0}});
   long_address.addresses[~node_id{0}] = std::string(255, 'x');
   configuration crowded = of_voters({1});
@@ -169,7 +168,7 @@ TEST(raft_config, a_configuration_cut_short_anywhere_is_refused_or_another_whole
   }
 }
 
-TEST(raft_config, whatever_one_byte_changes_into_is_refused_or_canonical) {
+TEST(raft_config, any_change_of_one_byte_is_refused_or_canonical) {
   const std::string good = encoded(busy());
   std::size_t refused = 0;
   for (std::size_t at = 0; at < good.size(); ++at) {
@@ -230,4 +229,4 @@ TEST(raft_config, bytes_of_a_configuration_that_breaks_an_invariant_are_refused)
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::config_test

@@ -1,4 +1,4 @@
-// Who leads. The paper is Ongaro and Ousterhout's, the dissertation Ongaro's: see raft/core.hpp.
+// Raft's elections. raft/core.hpp cites the paper and the dissertation.
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -18,7 +18,7 @@ message vote_request(node_id from, node_id to, term_t term, position last) {
   return asked;
 }
 
-// What `to` says when it is asked now; nothing when it says nothing.
+// Delivers a vote request, and returns the answer, if any.
 std::optional<bool> vote(cluster& c, const message& asked) {
   c.receive(asked);
   const auto answer = c.take(message_type::vote_response, asked.to, asked.from);
@@ -35,7 +35,7 @@ TEST(raft_election, a_crash_between_vote_and_answer_never_double_votes) {
   EXPECT_EQ(vote(c, vote_request(1, 2, 1, {})), true);
 }
 
-TEST(raft_election, only_who_has_all_that_may_be_committed_gets_a_vote) {  // paper, 5.4.1
+TEST(raft_election, only_an_up_to_date_candidate_gets_a_vote) {  // paper, 5.4.1
   cluster c(3);
   c.give(2, {1, 1, 2});
   EXPECT_EQ(vote(c, vote_request(1, 2, 5, {1, 9, 0})), false);
@@ -44,7 +44,7 @@ TEST(raft_election, only_who_has_all_that_may_be_committed_gets_a_vote) {  // pa
   EXPECT_EQ(vote(c, vote_request(1, 2, 8, {3, 1, 0})), true);
 }
 
-TEST(raft_election, a_partitioned_node_disturbs_nobody_when_it_returns) {  // dissertation, 9.6
+TEST(raft_election, a_partitioned_node_does_not_disrupt_the_group_when_it_returns) {  // dissertation, 9.6
   cluster c(3);
   const node_id leader = c.elect();
   const term_t term = c[leader].term();
@@ -60,7 +60,7 @@ TEST(raft_election, a_partitioned_node_disturbs_nobody_when_it_returns) {  // di
   EXPECT_EQ(c[lonely].leader(), leader);
 }
 
-TEST(raft_election, a_removed_node_disturbs_nobody) {  // dissertation, 4.2.3
+TEST(raft_election, a_removed_node_does_not_disrupt_the_group) {  // dissertation, 4.2.3
   cluster c(4);
   const node_id leader = c.elect();
   const term_t term = c[leader].term();
@@ -71,13 +71,13 @@ TEST(raft_election, a_removed_node_disturbs_nobody) {  // dissertation, 4.2.3
   c.settle();
   c.heal();
   c.run_until([] { return false; }, 20 * timeout);
-  EXPECT_TRUE(c[removed].members().voters.contains(removed));  // it does not know, and asks to lead
+  EXPECT_TRUE(c[removed].members().voters.contains(removed));  // it has not learned of its removal, and campaigns
   EXPECT_EQ(c[removed].last_change(), "term 1: it lost the election");
   EXPECT_EQ(c.leader(), leader);
   EXPECT_EQ(c[leader].term(), term);
 }
 
-TEST(raft_election, whoever_hears_a_leader_does_not_help_to_replace_it) {  // dissertation, 4.2.3
+TEST(raft_election, a_node_that_hears_a_leader_does_not_help_to_replace_it) {  // dissertation, 4.2.3
   cluster c(3);
   const node_id leader = c.elect();
   const node_id follower = c.follower(1), rival = c.follower(2);
@@ -103,7 +103,7 @@ TEST(raft_election, a_leader_steps_down_when_it_hears_from_no_quorum) {  // diss
   EXPECT_EQ(c[leader].last_change(), "term 1: as leader it did not hear from a quorum");
 }
 
-TEST(raft_election, what_comes_late_to_a_leader_s_own_pre_vote_changes_nothing) {
+TEST(raft_election, late_pre_vote_responses_do_not_affect_a_leader) {
   cluster c(3);
   c.wake(1);
   c.deliver(1, 2);
@@ -117,7 +117,7 @@ TEST(raft_election, what_comes_late_to_a_leader_s_own_pre_vote_changes_nothing) 
   EXPECT_EQ(c[1].term(), term);
 }
 
-TEST(raft_election, a_vote_of_an_older_term_counts_for_nothing) {
+TEST(raft_election, a_vote_of_an_older_term_is_ignored) {
   cluster c(5);
   c.wake(1);
   for (const node_id id : id_set{2, 3, 4, 5}) c.deliver(1, id), c.deliver(id, 1);
@@ -161,7 +161,7 @@ TEST(raft_election, a_promoted_learner_that_does_not_know_it_yet_votes) {  // di
   EXPECT_TRUE(c.run_until([&] { return c.leader() == 2; }));
 }
 
-TEST(raft_election, a_node_stands_by_the_last_configuration_of_its_log_committed_or_not) {  // paper, 6
+TEST(raft_election, a_candidate_uses_its_latest_configuration_even_if_uncommitted) {  // paper, 6
   cluster c(3);
   for (const node_id id : id_set{4, 5}) c.add(id, {});
   c.elect(1);
@@ -183,7 +183,7 @@ TEST(raft_election, a_node_stands_by_the_last_configuration_of_its_log_committed
   EXPECT_TRUE(c.run_until([&] { return c.leader() == 2; }));
 }
 
-TEST(raft_election, whom_the_last_configuration_leaves_out_may_still_be_needed) {  // dissertation, 4.2.2
+TEST(raft_election, a_removed_node_stays_electable_until_its_removal_commits) {  // dissertation, 4.2.2
   cluster c(2);
   c.elect(1);
   std::error_code ec;
@@ -197,7 +197,7 @@ TEST(raft_election, whom_the_last_configuration_leaves_out_may_still_be_needed) 
   EXPECT_FALSE(c[2].members().is_member(1));
 }
 
-TEST(raft_election, a_lower_priority_waits_longer_and_none_waits_for_ever) {
+TEST(raft_election, a_lower_priority_waits_longer_and_priority_zero_never_campaigns) {
   core_options last, never;
   last.priority = 1;
   never.priority = 0;
@@ -213,7 +213,7 @@ TEST(raft_election, a_lower_priority_waits_longer_and_none_waits_for_ever) {
   EXPECT_FALSE(c.run_until([&] { return c[2].role() != role::follower; }, 20 * timeout));
 }
 
-TEST(raft_election, a_witness_votes_and_never_stands) {
+TEST(raft_election, a_witness_votes_and_never_campaigns) {
   configuration first = cluster::first_voters(3);
   first.witnesses.insert(3);
   cluster c(first);
@@ -224,7 +224,7 @@ TEST(raft_election, a_witness_votes_and_never_stands) {
   EXPECT_TRUE(c.run_until([&] { return c.leader() == 2; }));
 }
 
-TEST(raft_election, who_lacks_what_it_has_acknowledged_neither_votes_nor_stands_until_it_has_it_again) {  // design: C6
+TEST(raft_election, a_damaged_node_neither_votes_nor_campaigns_until_refilled) {  // design: C6
   cluster c(3);
   c.elect(1);
   for (const char* const text : {"a", "b", "c"}) c.propose(1, text);
@@ -234,23 +234,23 @@ TEST(raft_election, who_lacks_what_it_has_acknowledged_neither_votes_nor_stands_
   c.crash(1);
   c.start(3);
   EXPECT_FALSE(c.run_until([&] { return c.leader() != 0 || c[3].role() != role::follower; }, 20 * timeout));
-  c.start(1);  // whoever leads now refills it
+  c.start(1);  // the current leader refills it
   ASSERT_TRUE(c.run_until([&] { return c.leader() != 0 && c.last(3) >= before; }));
   c.crash(c.leader());
   EXPECT_TRUE(c.run_until([&] { return c.leader() != 0; }));
 }
 
-TEST(raft_election, a_leader_whose_disk_stands_still_steps_down) {
+TEST(raft_election, a_leader_whose_disk_stalls_steps_down) {
   cluster c(3);
   const node_id leader = c.elect();
   c.slow_disks = {leader};
   c.propose(leader, "a");
   EXPECT_FALSE(c.run_until([&] { return c[leader].role() != role::leader; }, 9s));
   EXPECT_TRUE(c.run_until([&] { return c[leader].role() != role::leader; }, 2s));
-  EXPECT_EQ(c[leader].last_change(), "term 1: as leader its disk stood still");
+  EXPECT_EQ(c[leader].last_change(), "term 1: as leader its disk stalled");
 }
 
-TEST(raft_election, a_slow_disk_that_goes_on_does_not_end_a_leader) {
+TEST(raft_election, a_slow_disk_that_makes_progress_does_not_depose_a_leader) {
   cluster c(3);
   const node_id leader = c.elect();
   c.slow_disks = {leader};
@@ -258,13 +258,13 @@ TEST(raft_election, a_slow_disk_that_goes_on_does_not_end_a_leader) {
     c.propose(leader, "a");
     c.run_until([] { return false; }, 8s);
     c.nodes.at(leader).log.sync(c.last(leader));
-    c.propose(leader, "b");  // never is all of it durable
+    c.propose(leader, "b");  // some records are always unsynced
     c.perform(leader, c[leader].persisted(c.now));
   }
   EXPECT_EQ(c.leader(), leader);
 }
 
-TEST(raft_election, two_leaders_of_one_term_stop_whoever_meets_them) {  // paper, 5.2
+TEST(raft_election, a_node_stops_when_it_sees_two_leaders_of_one_term) {  // paper, 5.2
   cluster c(3);
   c.elect(1);
   const message other = c.made(message_type::heartbeat, 2, 3);
@@ -281,7 +281,7 @@ TEST(raft_election, two_records_of_one_index_and_term_stop_the_node) {  // paper
   append.term = 1;
   append.at = *c.nodes.at(2).log.position_at(2);
   append.at.chain ^= 1;
-  EXPECT_EQ(c[2].receive(append, c.now).broken, "record 2 of term 1 is another one here than at the leader");
+  EXPECT_EQ(c[2].receive(append, c.now).broken, "record 2 of term 1 differs from the leader's");
 }
 
 TEST(raft_election, milliseconds_beyond_32_bits_change_nothing) {
@@ -311,7 +311,7 @@ TEST(raft_election, a_single_node_elects_itself_and_commits_nothing_before_its_s
   EXPECT_EQ(c[1].term(), 1u);
 }
 
-TEST(raft_election, who_may_have_confirmed_a_lease_waits_for_its_end_after_a_restart) {  // dissertation, 6.4.1
+TEST(raft_election, a_restarted_node_waits_until_any_lease_has_expired) {  // dissertation, 6.4.1
   core_options with_lease;
   with_lease.lease_drift = 0.1;
   cluster c(3, with_lease);

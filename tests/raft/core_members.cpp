@@ -1,5 +1,4 @@
-// Members that change while the group works. The paper is Ongaro and Ousterhout's, section 6; the dissertation
-// Ongaro's, chapter 4.
+// Membership changes in a running group (paper, section 6; dissertation, chapter 4).
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -11,7 +10,7 @@ using namespace std::chrono_literals;
 
 change_list simply(change_type type, node_id node) { return {transition::simple, {{type, node, ""}}}; }
 
-// Node 4 and 5 come and 1 stays, of 1, 2, 3.
+// Changes the voters from 1, 2, 3 to 1, 4, 5.
 change_list replace_two(transition how) {
   return {how,
           {{change_type::add_voter, 4, ""},
@@ -63,7 +62,7 @@ TEST(raft_members, one_change_waits_for_the_commit_of_the_last) {  // dissertati
   EXPECT_EQ(c[5].members().voters.incoming.size(), 5u);
 }
 
-TEST(raft_members, none_changes_before_the_term_s_first_commit) {  // Ongaro, raft-dev, 2015
+TEST(raft_members, no_change_starts_before_the_term_s_first_commit) {  // Ongaro, raft-dev, 2015
   cluster c(3);
   c.slow_disks = {1, 2, 3};
   ASSERT_TRUE(c.run_until([&] { return c.leader() != 0; }));
@@ -74,7 +73,7 @@ TEST(raft_members, none_changes_before_the_term_s_first_commit) {  // Ongaro, ra
   EXPECT_FALSE(change(c, leader, simply(change_type::remove, c.follower())));
 }
 
-TEST(raft_members, only_the_leader_changes_them_and_nothing_that_is_wrong) {
+TEST(raft_members, only_the_leader_accepts_changes_and_only_valid_ones) {
   cluster c(3);
   c.elect(1);
   EXPECT_EQ(change(c, 2, simply(change_type::remove, 3)), errc::not_leader);
@@ -188,12 +187,12 @@ TEST(raft_members, a_joint_configuration_is_not_left_before_it_is_committed) {  
   EXPECT_EQ(configurations(c, 1), 2);
 }
 
-TEST(raft_members, a_joint_configuration_is_left_once_by_itself) {
+TEST(raft_members, a_joint_configuration_is_left_automatically_and_once) {
   cluster c(3);
   add_nodes(c);
   c.elect(1);
   EXPECT_FALSE(change(c, 1, replace_two(transition::joint_auto_leave)));
-  for (int i = 0; i < 5; ++i) c.propose(1, "behind it");
+  for (int i = 0; i < 5; ++i) c.propose(1, "after it");
   c.settle();
   for (int i = 0; i < 5; ++i) c.propose(1, "afterwards");
   c.settle();
@@ -201,7 +200,7 @@ TEST(raft_members, a_joint_configuration_is_left_once_by_itself) {
   EXPECT_EQ(configurations(c, 1), 2);
 }
 
-TEST(raft_members, a_joint_configuration_that_says_so_is_left_when_somebody_asks) {
+TEST(raft_members, an_explicit_joint_configuration_is_left_on_request) {
   cluster c(3);
   add_nodes(c);
   c.elect(1);
@@ -229,7 +228,7 @@ TEST(raft_members, a_new_leader_leaves_the_joint_configuration_that_it_finds) {
   c.slow_disks.clear();
   for (const node_id id : id_set{2, 3, 4, 5}) c.sync(id);
   ASSERT_EQ(c[1].commit(), 1u);
-  c.crash(1, false);
+  c.crash(1, crash_kind::process);
   ASSERT_TRUE(c.run_until([&] { return c.leader() > 1; }));
   c.start(1);
   EXPECT_TRUE(c.run_until([&] { return c.leader() != 0 && !c[c.leader()].members().is_joint(); }));
@@ -251,7 +250,7 @@ TEST(raft_members, a_leader_that_removes_itself_leads_until_that_is_committed) {
   c.slow_disks.clear();
   c.settle();
   EXPECT_EQ(c[1].role(), role::follower);
-  EXPECT_EQ(c[1].last_change(), "term 1: it is no voter any more");
+  EXPECT_EQ(c[1].last_change(), "term 1: it is no longer a voter");
   ASSERT_TRUE(c.run_until([&] { return c.leader() > 1; }));
   c.run_until([] { return false; }, 20 * timeout);
   EXPECT_EQ(c[1].role(), role::follower);
@@ -264,7 +263,7 @@ TEST(raft_members, a_leader_does_not_make_itself_a_witness) {
   EXPECT_EQ(configurations(c, 1), 0);
 }
 
-TEST(raft_members, who_may_be_a_witness_does_not_stand) {
+TEST(raft_members, a_node_that_may_be_a_witness_does_not_campaign) {
   cluster c(5);
   c.elect(1);
   for (const node_id id : id_set{3, 4, 5}) c.isolate(id);
@@ -292,7 +291,7 @@ TEST(raft_members, a_witness_has_nothing_that_its_leader_s_disk_may_lose) {
   EXPECT_TRUE(c.run_until([&] { return c.leader() == 1; }));
 }
 
-TEST(raft_members, a_witness_has_nothing_that_only_a_leader_has_who_goes) {
+TEST(raft_members, a_witness_gets_no_record_that_only_a_departing_leader_has) {
   configuration first = cluster::first_voters(3);
   first.witnesses.insert(3);
   cluster c(first);
@@ -305,7 +304,7 @@ TEST(raft_members, a_witness_has_nothing_that_only_a_leader_has_who_goes) {
   EXPECT_EQ(c.last(3), 1u);
 }
 
-TEST(raft_members, a_learner_counts_for_nothing_and_gets_everything) {  // dissertation, 4.2.1
+TEST(raft_members, a_learner_gets_all_records_and_counts_in_no_quorum) {  // dissertation, 4.2.1
   configuration first = cluster::first_voters(3);
   for (const node_id id : id_set{4, 5, 6}) first.learners.insert(id);
   cluster c(first);

@@ -1,4 +1,4 @@
-// Groups in which nothing happens, and a node as people see it.
+// Idle groups that stop their heartbeats, and a core's status.
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -19,7 +19,7 @@ bool all_quiet(const cluster& c) {
     return !each.second.core || each.second.core->deadline() == instant::max();
   });
 }
-bool anything_under_way(const cluster& c) {
+bool anything_in_flight(const cluster& c) {
   return std::any_of(c.links.begin(), c.links.end(), [](const auto& each) { return !each.second.empty(); });
 }
 
@@ -30,25 +30,25 @@ struct quiet_cluster : cluster {
     require(run_until([this] { return all_quiet(*this); }, 10s), "it does not fall quiet");
     for (int minutes = 0; minutes < 60; ++minutes) {
       tick_all(1min);
-      require(!anything_under_way(*this), "something is sent");
+      require(!anything_in_flight(*this), "something is sent");
     }
   }
 };
 
-TEST(raft_quiet, nothing_is_sent_when_everybody_has_everything) {
+TEST(raft_quiet, nothing_is_sent_when_all_members_are_up_to_date) {
   const quiet_cluster c;
   EXPECT_EQ(c.leader(), 1u);
   EXPECT_TRUE(c.nodes.at(1).core->status().quiet);
   EXPECT_TRUE(c.nodes.at(2).core->status().quiet);
 }
 
-TEST(raft_quiet, nobody_is_unless_asked_to) {
+TEST(raft_quiet, a_group_goes_quiet_only_if_configured) {
   cluster c(3);
   c.elect(1);
   EXPECT_FALSE(c.run_until([&] { return all_quiet(c); }, 60s));
 }
 
-TEST(raft_quiet, nobody_is_while_a_member_lacks_something) {
+TEST(raft_quiet, a_group_does_not_go_quiet_while_a_member_lags) {
   cluster c(3, quiescing());
   c.elect(1);
   c.crash(3);
@@ -57,11 +57,11 @@ TEST(raft_quiet, nobody_is_while_a_member_lacks_something) {
   EXPECT_TRUE(c.run_until([&] { return all_quiet(c); }, 10s));
 }
 
-TEST(raft_quiet, a_proposal_wakes_everybody) {
+TEST(raft_quiet, a_proposal_wakes_the_group) {
   quiet_cluster c;
   EXPECT_TRUE(c.propose(1, "a"));
   c.slow_disks = {1};
-  c.tick_all(1ms);  // its disk has not stood still for an hour
+  c.tick_all(1ms);  // the quiet hour must not count as a disk stall
   c.settle();
   EXPECT_EQ(c[1].role(), role::leader);
   EXPECT_EQ(c[2].commit(), 2u);
@@ -71,7 +71,7 @@ TEST(raft_quiet, a_proposal_wakes_everybody) {
   EXPECT_TRUE(c.run_until([&] { return all_quiet(c); }, 10s));
 }
 
-TEST(raft_quiet, a_read_wakes_everybody) {
+TEST(raft_quiet, a_read_wakes_the_group) {
   for (const node_id id : id_set{1, 2}) {
     quiet_cluster c;
     EXPECT_FALSE(c.read(id, 7));
@@ -99,7 +99,7 @@ TEST(raft_quiet, a_broken_connection_alone_replaces_no_leader) {
   EXPECT_TRUE(c.run_until([&] { return all_quiet(c); }, 10s));
 }
 
-TEST(raft_quiet, who_has_lost_the_leader_is_not_helped_by_who_has_not) {  // dissertation, 4.2.3
+TEST(raft_quiet, a_quiet_follower_does_not_vote_for_a_node_that_lost_the_leader) {  // dissertation, 4.2.3
   quiet_cluster c;
   c.cut_off(1, 2);
   c.cut_off(2, 1);
@@ -122,7 +122,7 @@ TEST(raft_quiet, a_leader_that_wakes_without_a_quorum_steps_down) {  // disserta
   EXPECT_TRUE(c.run_until([&] { return c[1].role() == role::follower; }, 2 * timeout));
 }
 
-TEST(raft_status, says_what_a_node_knows) {
+TEST(raft_status, reports_the_state_of_a_node_and_its_peers) {
   configuration first = cluster::first_voters(3);
   first.learners.insert(4);
   cluster c(first);

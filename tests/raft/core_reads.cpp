@@ -1,4 +1,4 @@
-// Reads that are linearizable: by asking a quorum, and by leases. The dissertation is Ongaro's, section 6.4.
+// Linearizable reads, by quorum and by lease (dissertation, section 6.4).
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -14,7 +14,7 @@ core_options leases(double drift) {
   return options;
 }
 
-// 0 for a read without an answer, and for one that was refused.
+// Returns the read index, or 0 if the read is unanswered or was refused.
 index_t answer(const cluster& c, std::uint64_t read) {
   const auto found = c.reads.find(read);
   return found == c.reads.end() ? 0 : found->second.index;
@@ -30,7 +30,7 @@ TEST(raft_reads, a_leader_answers_when_a_quorum_has_answered_it) {
   EXPECT_EQ(answer(c, 7), 1u);
 }
 
-TEST(raft_reads, none_is_answered_before_the_term_s_first_commit) {  // dissertation, 6.4, step 1
+TEST(raft_reads, no_read_is_answered_before_the_term_s_first_commit) {  // dissertation, 6.4, step 1
   cluster c(3);
   c.elect(2);
   c.propose(2, "a");
@@ -51,7 +51,7 @@ TEST(raft_reads, none_is_answered_before_the_term_s_first_commit) {  // disserta
   EXPECT_EQ(answer(c, 7), c.last(1));
 }
 
-TEST(raft_reads, one_is_not_confirmed_by_a_round_that_began_before_it) {
+TEST(raft_reads, a_read_is_not_confirmed_by_an_earlier_round) {
   cluster c(3);
   c.elect(1);
   c.wake(1);  // a round begins
@@ -66,7 +66,7 @@ TEST(raft_reads, one_is_not_confirmed_by_a_round_that_began_before_it) {
   EXPECT_EQ(answer(c, 7), 1u);
 }
 
-TEST(raft_reads, a_deposed_leader_answers_none) {
+TEST(raft_reads, a_deposed_leader_serves_no_read) {
   cluster c(3);
   c.elect(1);
   c.isolate(1);
@@ -105,10 +105,10 @@ TEST(raft_reads, duplicates_with_late_answers_of_an_old_leader_answer_nothing_wr
   EXPECT_EQ(answer(c, 7), c[c.leader()].commit());
 }
 
-TEST(raft_reads, late_answers_of_a_quorum_confirm_none_of_a_later_term_of_the_same_leader) {
+TEST(raft_reads, late_responses_confirm_no_read_of_the_same_leader_s_next_term) {
   cluster c(3);
   c.elect(1);
-  c.wake(1);  // rounds are counted anew in each term: the answers to this one could be to one of the next
+  c.wake(1);  // rounds restart in each term, so these responses could pass for the next term's
   while (c.deliver(1, 2) || c.deliver(1, 3)) {
   }
   const message late[] = {*c.take(message_type::heartbeat_response, 2, 1),
@@ -124,7 +124,7 @@ TEST(raft_reads, late_answers_of_a_quorum_confirm_none_of_a_later_term_of_the_sa
   EXPECT_FALSE(c.reads.contains(7));
 }
 
-TEST(raft_reads, a_follower_s_is_asked_for_again_when_it_or_its_answer_was_lost) {
+TEST(raft_reads, a_forwarded_read_is_retried_when_it_or_its_answer_is_lost) {
   cluster c(3);
   c.elect(1);
   EXPECT_FALSE(c.read(2, 7));
@@ -145,14 +145,14 @@ TEST(raft_reads, a_follower_s_is_asked_for_again_when_it_or_its_answer_was_lost)
   EXPECT_EQ(answer(c, 8), 1u);
 }
 
-TEST(raft_reads, a_restarted_node_serves_none_before_it_caught_up) {
+TEST(raft_reads, a_restarted_node_serves_no_read_before_it_has_caught_up) {
   cluster c(3);
   c.elect(1);
   c.crash(2);
   for (int i = 0; i < 10; ++i) c.propose(1, "a");
   c.settle();
   c.start(2);
-  EXPECT_EQ(c.read(2, 7), errc::not_leader);  // it knows none
+  EXPECT_EQ(c.read(2, 7), errc::not_leader);  // it knows no leader
   c.wake(1);
   while (c.deliver(1, 2)) {
   }
@@ -160,7 +160,7 @@ TEST(raft_reads, a_restarted_node_serves_none_before_it_caught_up) {
   EXPECT_FALSE(c.read(2, 8));
   c.settle();
   EXPECT_EQ(answer(c, 8), 11u);
-  EXPECT_LT(c[2].applicable(), 11u);  // the driver answers when this has come up to it
+  EXPECT_LT(c[2].applicable(), 11u);  // the driver waits until this reaches the read index
   c.slow_disks.clear();
   c.settle();
   c.wake(1);
@@ -168,7 +168,7 @@ TEST(raft_reads, a_restarted_node_serves_none_before_it_caught_up) {
   EXPECT_EQ(c[2].applicable(), 11u);
 }
 
-TEST(raft_reads, a_follower_s_are_refused_when_its_leader_is_replaced) {
+TEST(raft_reads, forwarded_reads_are_refused_when_the_leader_changes) {
   cluster c(3);
   c.elect(1);
   c.cut_off(2, 1);
@@ -179,7 +179,7 @@ TEST(raft_reads, a_follower_s_are_refused_when_its_leader_is_replaced) {
   EXPECT_TRUE(is_refused(c, 7));
 }
 
-TEST(raft_reads, a_follower_s_are_refused_when_it_comes_to_lead_itself) {
+TEST(raft_reads, forwarded_reads_are_refused_when_the_follower_becomes_leader) {
   cluster c(3);
   c.elect(1);
   c.cut_off(2, 1);
@@ -188,7 +188,7 @@ TEST(raft_reads, a_follower_s_are_refused_when_it_comes_to_lead_itself) {
   EXPECT_TRUE(is_refused(c, 7));
 }
 
-TEST(raft_reads, a_follower_s_are_refused_and_forgotten_when_it_loses_the_connection) {
+TEST(raft_reads, forwarded_reads_are_refused_and_forgotten_when_the_connection_is_lost) {
   cluster c(3);
   c.elect(1);
   EXPECT_FALSE(c.read(2, 7));
@@ -198,7 +198,7 @@ TEST(raft_reads, a_follower_s_are_refused_and_forgotten_when_it_loses_the_connec
   c.wake(1);
   c.settle();
   EXPECT_TRUE(is_refused(c, 7));
-  EXPECT_FALSE(c.read(2, 7));  // as after a crash of node 2, which then counts anew
+  EXPECT_FALSE(c.read(2, 7));  // as if node 2 had crashed and reused the id
   c.settle();
   EXPECT_EQ(answer(c, 7), 1u);
 }
@@ -231,7 +231,7 @@ TEST(raft_reads, without_leases_a_quorum_is_asked_however_fresh_its_last_answer_
   EXPECT_FALSE(c.reads.contains(7));
 }
 
-TEST(raft_reads, a_leader_that_gave_way_has_no_lease_however_late_its_word_arrives) {  // dissertation, 6.4.1
+TEST(raft_reads, a_leader_has_no_lease_after_timeout_now_however_late_it_arrives) {  // dissertation, 6.4.1
   cluster c(3, leases(0.01));
   c.elect(1);
   EXPECT_FALSE(c.transfer(1, 2));

@@ -1,5 +1,4 @@
-// What becomes of records: appended, acknowledged, committed. The paper is Ongaro and Ousterhout's, the dissertation
-// Ongaro's: see raft/core.hpp.
+// How records are appended, acknowledged and committed. raft/core.hpp cites the paper and the dissertation.
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -15,7 +14,7 @@ message ack(const cluster& c, node_id from, node_id to, index_t index) {
   return made;
 }
 
-// What `leader` has from index `next` on, up to `last`.
+// Builds an append with the leader's records in [next, last].
 message append(const cluster& c, node_id leader, node_id to, index_t next, index_t last, index_t commit = 0) {
   message made = c.made(message_type::append, leader, to);
   made.at = *c.nodes.at(leader).log.position_at(next - 1);
@@ -28,7 +27,7 @@ void propose(cluster& c, node_id leader, int count) {
   for (int i = 0; i < count; ++i) c.propose(leader, "record");
 }
 
-// Node 1 leads and nothing of what it sends has arrived.
+// Makes node 1 the leader, without delivering its records.
 void lead_alone(cluster& c) {
   c.elect(1);
   c.ships_at_once = false;
@@ -67,7 +66,7 @@ TEST(raft_replication, a_leader_counts_itself_when_its_own_disk_has_the_record) 
   EXPECT_EQ(c[1].commit(), own);
 }
 
-TEST(raft_replication, followers_can_commit_what_the_leader_s_disk_has_not_yet) {  // dissertation, 10.2.1
+TEST(raft_replication, followers_can_form_a_quorum_before_the_leader_s_disk_syncs) {  // dissertation, 10.2.1
   cluster c(3);
   c.elect(1);
   c.slow_disks = {1};
@@ -78,7 +77,7 @@ TEST(raft_replication, followers_can_commit_what_the_leader_s_disk_has_not_yet) 
   EXPECT_EQ(c[2].commit(), 2u);
 }
 
-TEST(raft_replication, a_follower_commits_what_it_has_durable_of_what_the_leader_has_committed) {  // paper, figure 2
+TEST(raft_replication, a_follower_commits_only_records_that_are_durable_locally) {  // paper, figure 2
   cluster c(3);
   lead_alone(c);
   propose(c, 1, 3);
@@ -96,7 +95,7 @@ TEST(raft_replication, a_follower_commits_nothing_that_the_leader_of_this_term_h
   c.give(1, {1, 1, 1, 1});
   c.give(2, {1, 1, 1, 1});
   c.give(3, {1, 1, 2, 2});
-  c.receive(append(c, 1, 2, 5, 4));  // to which all of it was the same
+  c.receive(append(c, 1, 2, 5, 4));  // the whole log matched this leader's
   c.receive(append(c, 3, 2, 2, 2, 4));
   EXPECT_EQ(c[2].commit(), 2u);
   EXPECT_EQ(c.nodes.at(2).log.acked().index, 4u) << "what follows is durable, and another leader's";
@@ -118,7 +117,7 @@ TEST(raft_replication, stale_acks_and_nacks_never_move_match) {
   nack.rejected = true;
   nack.at = {1, 1, 0};
   c.receive(nack);
-  c.receive(ack(c, 2, 1, 100));  // nobody who follows this leader says that
+  c.receive(ack(c, 2, 1, 100));  // a correct follower never sends this
   message of_older_term = ack(c, 2, 1, 5);
   of_older_term.term = 0;
   c.receive(of_older_term);
@@ -141,7 +140,7 @@ TEST(raft_replication, an_overlapping_or_stale_append_truncates_nothing_that_mat
   EXPECT_EQ(c.nodes.at(2).log.acked(), before);
 }
 
-TEST(raft_replication, what_conflicts_is_replaced_and_acknowledged_only_when_it_is_durable_again) {  // paper, 5.3
+TEST(raft_replication, a_conflict_is_replaced_and_acknowledged_only_when_durable) {  // paper, 5.3
   cluster c(3);
   c.give(1, {1, 2, 2});
   c.give(2, {1, 1, 1, 1});
@@ -155,7 +154,7 @@ TEST(raft_replication, what_conflicts_is_replaced_and_acknowledged_only_when_it_
   EXPECT_EQ(c.take(message_type::append_response, 2, 1)->index, 3u);
 }
 
-TEST(raft_replication, what_is_in_flight_and_not_committed_is_counted_back_to_zero) {
+TEST(raft_replication, in_flight_and_uncommitted_counts_return_to_zero) {
   core_options small_window;
   small_window.in_flight.messages = 3;
   cluster c(3, small_window);
@@ -174,7 +173,7 @@ TEST(raft_replication, what_is_in_flight_and_not_committed_is_counted_back_to_ze
   EXPECT_EQ(c[1].uncommitted_bytes(), 0u);
 }
 
-TEST(raft_replication, what_was_in_flight_over_a_lost_connection_is_not_waited_for) {
+TEST(raft_replication, a_lost_connection_clears_the_window) {
   core_options small_window;
   small_window.in_flight.messages = 2;
   cluster c(3, small_window);
@@ -191,7 +190,7 @@ TEST(raft_replication, what_was_in_flight_over_a_lost_connection_is_not_waited_f
   EXPECT_EQ(c[1].progress_of(2)->match(), c.last(1));
 }
 
-TEST(raft_replication, what_may_be_applied_never_goes_back_and_ends_with_all) {
+TEST(raft_replication, the_applicable_index_never_decreases_and_reaches_the_end) {
   core_options small_window;
   small_window.in_flight.messages = 1;
   cluster c(3, small_window);
@@ -213,7 +212,7 @@ TEST(raft_replication, what_may_be_applied_never_goes_back_and_ends_with_all) {
   EXPECT_EQ(c[1].commit(), 21u);
 }
 
-TEST(raft_replication, too_much_that_is_not_committed_is_refused) {
+TEST(raft_replication, proposals_are_refused_when_too_much_is_uncommitted) {
   core_options few_bytes;
   few_bytes.max_uncommitted_bytes = 10;
   cluster c(3, few_bytes);
@@ -225,9 +224,9 @@ TEST(raft_replication, too_much_that_is_not_committed_is_refused) {
   EXPECT_TRUE(c.propose(1, "a larger one than the limit, alone"));
 }
 
-TEST(raft_replication, a_follower_is_told_in_a_heartbeat_no_more_than_it_has_acknowledged) {  // paper, 5.3
+TEST(raft_replication, a_heartbeat_commits_no_more_than_the_follower_acknowledged) {  // paper, 5.3
   cluster c(3);
-  c.give(3, {1, 1, 1, 1});  // which a leader of term 1 has left behind
+  c.give(3, {1, 1, 1, 1});  // left over from a leader of term 1
   c.give(1, {2, 2});
   c.give(2, {2, 2});
   c.cut_off(3, 1);
@@ -286,7 +285,7 @@ TEST(raft_replication, a_follower_that_was_long_without_a_leader_acknowledges_wh
   EXPECT_EQ(c.take(message_type::heartbeat_response, 2, 1)->index, c.last(1));
 }
 
-TEST(raft_replication, a_lost_acknowledgement_is_made_up_for_by_the_next_heartbeat) {
+TEST(raft_replication, the_next_heartbeat_repeats_a_lost_acknowledgement) {
   cluster c(3);
   c.elect(1);
   c.crash(3);
@@ -302,7 +301,7 @@ TEST(raft_replication, a_lost_acknowledgement_is_made_up_for_by_the_next_heartbe
   EXPECT_EQ(c[1].commit(), c.last(1));
 }
 
-TEST(raft_replication, a_damaged_follower_is_refilled_by_the_leader_to_whom_it_has_acknowledged_more) {  // design: C6
+TEST(raft_replication, a_leader_refills_a_follower_that_lost_acknowledged_records) {  // design: C6
   cluster c(3);
   c.elect(1);
   propose(c, 1, 10);
@@ -314,7 +313,7 @@ TEST(raft_replication, a_damaged_follower_is_refilled_by_the_leader_to_whom_it_h
   EXPECT_EQ(c.leader(), 1u);
 }
 
-TEST(raft_replication, a_follower_refuses_what_does_not_follow_its_log) {  // paper, 5.3
+TEST(raft_replication, a_follower_rejects_records_that_do_not_continue_its_log) {  // paper, 5.3
   cluster c(3);
   lead_alone(c);
   propose(c, 1, 5);
@@ -326,7 +325,7 @@ TEST(raft_replication, a_follower_refuses_what_does_not_follow_its_log) {  // pa
   EXPECT_EQ(c.last(2), 1u);
 }
 
-TEST(raft_replication, a_leader_of_an_older_term_learns_that_it_is_over) {  // paper, 5.1
+TEST(raft_replication, a_leader_of_an_older_term_learns_that_it_is_deposed) {  // paper, 5.1
   cluster c(3);
   lead_alone(c);
   propose(c, 1, 1);
@@ -341,7 +340,7 @@ TEST(raft_replication, a_leader_of_an_older_term_learns_that_it_is_over) {  // p
   EXPECT_EQ(c[1].term(), 2u);
 }
 
-TEST(raft_replication, a_leader_with_another_record_where_one_is_committed_is_refused) {
+TEST(raft_replication, a_leader_that_conflicts_with_a_committed_record_is_refused) {
   cluster c(3);
   c.elect(1);
   propose(c, 1, 3);
@@ -374,7 +373,7 @@ TEST(raft_replication, the_first_leader_names_the_group_in_its_first_record_and_
   EXPECT_EQ(c[2].group(), 7u);
 }
 
-TEST(raft_replication, a_witness_gets_no_payloads_once_it_has_what_makes_it_one) {
+TEST(raft_replication, a_witness_gets_no_payloads_once_it_has_its_configuration) {
   cluster c(3);
   c.elect(1);
   std::error_code ec;

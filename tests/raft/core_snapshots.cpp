@@ -1,4 +1,4 @@
-// Followers that need what their leader does not keep any more. The paper is Ongaro and Ousterhout's, section 7.
+// Followers that need records which their leader has compacted (paper, section 7).
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -23,7 +23,7 @@ bool catches_up(cluster& c, node_id id) {
   return c.run_until([&] { return c[id].commit() == c[c.leader()].commit(); }, 10 * timeout);
 }
 
-TEST(raft_snapshots, a_leader_that_has_compacted_under_a_throttled_follower_sends_one) {
+TEST(raft_snapshots, a_throttled_follower_gets_a_snapshot_after_compaction) {
   core_options small_window;
   small_window.in_flight.messages = 1;
   cluster c(3, small_window);
@@ -39,7 +39,7 @@ TEST(raft_snapshots, a_leader_that_has_compacted_under_a_throttled_follower_send
   EXPECT_EQ(c.nodes.at(3).log.last(), c.nodes.at(1).log.last());
 }
 
-TEST(raft_snapshots, a_fully_compacted_leader_sends_one_to_an_empty_follower) {
+TEST(raft_snapshots, a_fully_compacted_leader_sends_a_snapshot_to_an_empty_follower) {
   cluster c(3);
   c.elect(1);
   commit(c, 1, 10);
@@ -53,7 +53,7 @@ TEST(raft_snapshots, a_fully_compacted_leader_sends_one_to_an_empty_follower) {
   EXPECT_EQ(c[4].members(), c[1].members());
 }
 
-TEST(raft_snapshots, one_that_failed_is_tried_again_from_where_the_follower_is) {
+TEST(raft_snapshots, a_failed_snapshot_is_retried_from_the_follower_s_position) {
   cluster c(3);
   compact_without(c, 3);
   c.installs_at_once = false;
@@ -71,7 +71,7 @@ TEST(raft_snapshots, one_that_failed_is_tried_again_from_where_the_follower_is) 
   EXPECT_EQ(c[1].progress_of(3)->match(), c.last(1));
 }
 
-TEST(raft_snapshots, one_that_comes_too_late_is_not_needed) {  // paper, figure 13, step 6
+TEST(raft_snapshots, a_snapshot_that_arrives_too_late_is_not_needed) {  // paper, figure 13, step 6
   cluster c(3);
   compact_without(c, 3);
   c.installs_at_once = false;
@@ -87,7 +87,7 @@ TEST(raft_snapshots, one_that_comes_too_late_is_not_needed) {  // paper, figure 
   EXPECT_FALSE(c.nodes.at(3).snap);
 }
 
-TEST(raft_snapshots, one_whose_follower_is_removed_in_the_meantime_does_no_harm) {
+TEST(raft_snapshots, removing_the_follower_during_a_transfer_does_no_harm) {
   cluster c(4);
   compact_without(c, 3);
   c.installs_at_once = false;
@@ -104,7 +104,7 @@ TEST(raft_snapshots, one_whose_follower_is_removed_in_the_meantime_does_no_harm)
   EXPECT_EQ(c[3].commit(), 11u);
 }
 
-TEST(raft_snapshots, an_older_one_is_answered_with_what_is_there) {
+TEST(raft_snapshots, an_old_snapshot_is_answered_with_the_follower_s_position) {
   cluster c(3);
   c.elect(1);
   commit(c, 1, 3);
@@ -115,13 +115,13 @@ TEST(raft_snapshots, an_older_one_is_answered_with_what_is_there) {
   for (const index_t index : {2u, 4u, 7u}) {
     offer.at = *c.nodes.at(1).log.position_at(index);
     c.receive(offer);
-    EXPECT_EQ(c.take(message_type::append_response, 3, 1)->index, 4u) << index;  // what is durable
+    EXPECT_EQ(c.take(message_type::append_response, 3, 1)->index, 4u) << index;  // the durable index
   }
   EXPECT_EQ(c.last(3), 7u);
   EXPECT_FALSE(c.nodes.at(3).snap);
 }
 
-TEST(raft_snapshots, one_brings_the_configuration_that_was_in_force) {
+TEST(raft_snapshots, a_snapshot_carries_the_configuration_that_was_in_force) {
   cluster c(4);
   c.elect(1);
   c.isolate(4);
@@ -138,7 +138,7 @@ TEST(raft_snapshots, one_brings_the_configuration_that_was_in_force) {
   EXPECT_EQ(c[4].members(), c[1].members());
 }
 
-TEST(raft_snapshots, one_replaces_configurations_that_were_never_committed) {
+TEST(raft_snapshots, a_snapshot_replaces_uncommitted_configurations) {
   cluster c(3);
   c.elect(3);
   c.isolate(3);
@@ -155,7 +155,7 @@ TEST(raft_snapshots, one_replaces_configurations_that_were_never_committed) {
   EXPECT_EQ(c[3].members(), cluster::first_voters(3));
 }
 
-TEST(raft_snapshots, one_that_comes_while_a_node_stands_ends_that) {
+TEST(raft_snapshots, installing_a_snapshot_ends_a_campaign) {
   cluster c(3);
   c.elect(1);
   c.isolate(3);
@@ -177,7 +177,7 @@ TEST(raft_snapshots, one_that_comes_while_a_node_stands_ends_that) {
   EXPECT_EQ(c[3].role(), role::follower);
 }
 
-TEST(raft_snapshots, what_begins_with_one_after_a_restart_goes_on_behind_it) {
+TEST(raft_snapshots, a_node_that_restarts_from_a_snapshot_continues_after_it) {
   cluster c(3);
   c.elect(1);
   commit(c, 1, 5);

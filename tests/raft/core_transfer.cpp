@@ -1,4 +1,4 @@
-// Leadership that is handed over. The dissertation is Ongaro's, section 3.10.
+// Leadership transfer (dissertation, section 3.10).
 #include "cluster.hpp"
 
 #include <gtest/gtest.h>
@@ -6,7 +6,7 @@
 namespace lockstep::raft::test {
 namespace {
 
-TEST(raft_transfer, hands_over_at_once_to_who_has_everything) {
+TEST(raft_transfer, hands_over_at_once_to_an_up_to_date_target) {
   cluster c(3);
   c.elect(1);
   const instant before = c.now;
@@ -49,7 +49,7 @@ TEST(raft_transfer, refuses_proposals_and_changes_until_it_is_given_up) {
   EXPECT_EQ(c.leader(), 1u);
 }
 
-TEST(raft_transfer, takes_voters_only_that_can_lead) {
+TEST(raft_transfer, accepts_only_voters_that_can_lead) {
   configuration first = cluster::first_voters(3);
   first.witnesses.insert(3);
   first.learners.insert(4);
@@ -63,7 +63,7 @@ TEST(raft_transfer, takes_voters_only_that_can_lead) {
   EXPECT_TRUE(c.propose(1, "nothing has changed"));
 }
 
-TEST(raft_transfer, ends_when_its_target_is_no_member_any_more) {
+TEST(raft_transfer, ends_when_its_target_is_removed) {
   cluster c(4);
   c.elect(1);
   std::error_code ec;
@@ -75,7 +75,7 @@ TEST(raft_transfer, ends_when_its_target_is_no_member_any_more) {
   EXPECT_TRUE(c.propose(1, "a"));
 }
 
-TEST(raft_transfer, an_order_to_stand_that_comes_in_a_later_term_is_ignored) {
+TEST(raft_transfer, a_timeout_now_that_arrives_in_a_later_term_is_ignored) {
   cluster c(3);
   c.elect(1);
   const message late = c.made(message_type::timeout_now, 1, 2);

@@ -19,23 +19,26 @@ inline void PrintTo(const hard_state& state, std::ostream* out) {
   *out << "{term " << state.term << ", vote " << state.vote << "}";
 }
 
+}  // namespace lockstep::raft
+
+namespace lockstep::raft::hard_state_file_test {
 namespace {
 
-using namespace test;
+using namespace lockstep::test;
 
 constexpr std::size_t slot_bytes = hard_state_format::slot_bytes;
 constexpr const char* path = "/node/hard_state";
 const node_identity me{"orders", 3};
 
-/// One life of a node that keeps its hard state on a faulty_disk.
-struct life {
+/// One incarnation of a node that keeps its hard state on a faulty_disk.
+struct incarnation {
   asio::io_context io;
   faulty_env env;
   std::unique_ptr<basic_hard_state_file<faulty_env>> file;
 
-  explicit life(faulty_disk& disk) : env(io.get_executor(), disk) {}
+  explicit incarnation(faulty_disk& disk) : env(io.get_executor(), disk) {}
 
-  life& opened(const node_identity& identity = me, sync_on where = sync_on::disk_thread) {
+  incarnation& opened(const node_identity& identity = me, sync_on where = sync_on::disk_thread) {
     file = run(io, basic_hard_state_file<faulty_env>::open(env, "/node", identity, where));
     return *this;
   }
@@ -43,13 +46,13 @@ struct life {
 };
 
 hard_state found_in(faulty_disk& disk) {
-  life next(disk);
+  incarnation next(disk);
   return next.opened().file->state();
 }
 
 /// The text of the exception that open() throws; empty when there is none.
-std::string refusal(faulty_disk& disk, errc expected, const node_identity& identity = me) {
-  life next(disk);
+std::string open_error(faulty_disk& disk, errc expected, const node_identity& identity = me) {
+  incarnation next(disk);
   try {
     next.opened(identity);
   } catch (const std::system_error& error) {
@@ -59,17 +62,17 @@ std::string refusal(faulty_disk& disk, errc expected, const node_identity& ident
   return "";
 }
 
-/// The states of a story: terms begin, and some of them with a vote that comes later.
-std::vector<hard_state> story() { return {{1, 0}, {1, 3}, {2, 2}, {4, 0}, {4, 1}, {5, 3}, {9, 0}}; }
+/// The states that the scenario writes: new terms, some of them followed by a vote.
+std::vector<hard_state> scenario() { return {{1, 0}, {1, 3}, {2, 2}, {4, 0}, {4, 1}, {5, 3}, {9, 0}}; }
 
-/// What a node knows of its hard state.
+/// The states that were acknowledged and attempted so far.
 struct knowledge {
-  std::size_t acknowledged = 0;  ///< so many of the story's states
+  std::size_t acknowledged = 0;  ///< so many of the scenario's states
   std::size_t attempted = 0;
 
-  /// What is wrong with what a new life finds; empty when it is what was acknowledged, or later.
+  /// Checks the state after a restart. Returns an empty text if it is the acknowledged state or a later one.
   [[nodiscard]] std::string objection(const hard_state& found) const {
-    const std::vector<hard_state> all = story();
+    const std::vector<hard_state> all = scenario();
     for (std::size_t i = acknowledged; i <= attempted; ++i) {
       if (found == (i == 0 ? hard_state() : all[i - 1])) return "";
     }
@@ -78,15 +81,15 @@ struct knowledge {
   }
 };
 
-/// Tells the rest of the story, in lives as many as it takes, until it ends or the disk crashes.
-knowledge tell(faulty_disk& disk, knowledge known = {}, sync_on where = sync_on::disk_thread) {
-  for (int lives = 0; lives < 4 && !disk.crashed(); ++lives) {
-    life now(disk);
+/// Runs the rest of the scenario, restarting after errors, until it ends or the disk crashes.
+knowledge run_scenario(faulty_disk& disk, knowledge known = {}, sync_on where = sync_on::disk_thread) {
+  for (int restarts = 0; restarts < 4 && !disk.crashed(); ++restarts) {
+    incarnation now(disk);
     try {
       now.opened(me, where);
       const hard_state& state = now.file->state();
       EXPECT_EQ(known.objection(state), "") << disk.story();
-      const std::vector<hard_state> all = story();
+      const std::vector<hard_state> all = scenario();
       const auto at = std::find(all.begin(), all.end(), state);
       known.acknowledged = at == all.end() ? 0 : static_cast<std::size_t>(at - all.begin()) + 1;
       known.attempted = known.acknowledged;
@@ -110,30 +113,30 @@ knowledge tell(faulty_disk& disk, knowledge known = {}, sync_on where = sync_on:
 
 faulty_disk disk_after_the_story() {
   faulty_disk disk;
-  tell(disk);
+  run_scenario(disk);
   disk.settle();
   return disk;
 }
 
-// --- what it is for -------------------------------------------------------------------------------------------------
+// --- writing and reading
 
-TEST(raft_hard_state_file, of_a_new_directory_has_no_term_and_no_vote) {
+TEST(raft_hard_state_file, a_new_directory_has_no_term_and_no_vote) {
   faulty_disk disk;
   EXPECT_EQ(found_in(disk), hard_state());
   EXPECT_EQ(disk.files(), std::vector<std::string>{path});
   EXPECT_EQ(found_in(disk), hard_state());
 }
 
-TEST(raft_hard_state_file, gives_back_what_was_written_last) {
+TEST(raft_hard_state_file, returns_the_last_written_state) {
   for (const sync_on where : {sync_on::disk_thread, sync_on::caller}) {
     faulty_disk disk;
-    for (const hard_state& each : story()) {
-      life now(disk);
+    for (const hard_state& each : scenario()) {
+      incarnation now(disk);
       now.opened(me, where).write(each);
       EXPECT_EQ(now.file->state(), each);
       EXPECT_EQ(found_in(disk), each);
     }
-    life now(disk);
+    incarnation now(disk);
     now.opened(me, where);
     now.write({10, 1});
     now.write({11, 0});
@@ -146,12 +149,12 @@ TEST(raft_hard_state_file, keeps_the_group_and_the_founders) {
   faulty_disk disk;
   node_identity founded = me;
   founded.founders = 5;
-  life first(disk);
+  incarnation first(disk);
   first.opened(founded);
   EXPECT_TRUE(first.file->is_new());
   run(first.io, first.file->keep_group(7));
   first.write({1, 2});
-  life next(disk);
+  incarnation next(disk);
   next.opened();
   EXPECT_FALSE(next.file->is_new());
   EXPECT_EQ(next.file->identity().group, 7u);
@@ -161,7 +164,7 @@ TEST(raft_hard_state_file, keeps_the_group_and_the_founders) {
 
 TEST(raft_hard_state_file, writes_its_slots_in_turn) {
   faulty_disk disk;
-  life now(disk);
+  incarnation now(disk);
   now.opened();
   std::vector<std::uint64_t> offsets;
   disk.on_operation([&](const op& each) {
@@ -174,11 +177,11 @@ TEST(raft_hard_state_file, writes_its_slots_in_turn) {
   EXPECT_EQ(offsets[3], offsets[1]);
 }
 
-TEST(raft_hard_state_file, a_new_life_leaves_the_last_ones_newest_slot_alone_until_there_is_another) {
+TEST(raft_hard_state_file, the_first_write_after_a_restart_keeps_the_newest_slot) {
   faulty_disk disk;
   std::uint64_t last = slot_bytes;  // where a new file's newest slot is
   for (const term_t term : std::initializer_list<term_t>{1, 2, 3, 4, 5}) {
-    life now(disk);
+    incarnation now(disk);
     now.opened();
     std::uint64_t offset = last;
     disk.on_operation([&](const op& each) {
@@ -193,14 +196,14 @@ TEST(raft_hard_state_file, a_new_life_leaves_the_last_ones_newest_slot_alone_unt
 
 TEST(raft_hard_state_file, an_acknowledged_state_is_durable) {
   faulty_disk disk;
-  life now(disk);
+  incarnation now(disk);
   now.opened().write({7, 2});
   faulty_disk after = disk.power_loss(power_cut{});
   EXPECT_EQ(found_in(after), (hard_state{7, 2}));
 }
 
 TEST(raft_hard_state_file, golden_copy) {
-  // Made by a C program that knows the drawing and xxHash, and nothing of this library.
+  // An independent C program made these bytes from xxHash and the documented layout.
   std::array<std::byte, slot_bytes> page;
   page.fill(std::byte{0xee});
   hard_state_format::encode_slot(page, 5, {7, 3}, {"orders", 2});
@@ -216,48 +219,48 @@ TEST(raft_hard_state_file, golden_copy) {
   }
 }
 
-// --- whose directory it is ------------------------------------------------------------------------------------------
+// --- identity
 
-TEST(raft_hard_state_file, of_another_node_is_refused_and_both_are_named) {
+TEST(raft_hard_state_file, the_file_of_another_node_is_refused_and_both_nodes_are_named) {
   faulty_disk disk;
-  { life(disk).opened({"x", 2}); }
+  { incarnation(disk).opened({"x", 2}); }
   const std::uint64_t before = disk.fingerprint();
-  EXPECT_NE(refusal(disk, errc::wrong_cluster, {"y", 3})
+  EXPECT_NE(open_error(disk, errc::wrong_cluster, {"y", 3})
                 .find("/node belongs to node 2 of cluster x, not to node 3 of cluster y"),
             std::string::npos);
-  EXPECT_NE(refusal(disk, errc::wrong_node, {"x", 3})
+  EXPECT_NE(open_error(disk, errc::wrong_node, {"x", 3})
                 .find("/node belongs to node 2 of cluster x, not to node 3 of cluster x"),
             std::string::npos);
-  EXPECT_NE(refusal(disk, errc::wrong_cluster, {"", 2}), "");
+  EXPECT_NE(open_error(disk, errc::wrong_cluster, {"", 2}), "");
   EXPECT_EQ(disk.fingerprint(), before);
-  EXPECT_EQ(refusal(disk, errc::wrong_node, {"x", 2}), "");
+  EXPECT_EQ(open_error(disk, errc::wrong_node, {"x", 2}), "");
 }
 
 TEST(raft_hard_state_file, keeps_the_longest_cluster_id) {
   faulty_disk disk;
   const node_identity longest{std::string(max_cluster_bytes, 'c'), ~node_id{0}};
-  { life(disk).opened(longest).write({1, longest.node}); }
-  life now(disk);
+  { incarnation(disk).opened(longest).write({1, longest.node}); }
+  incarnation now(disk);
   EXPECT_EQ(now.opened(longest).file->state(), (hard_state{1, longest.node}));
   EXPECT_EQ(now.file->identity(), longest);
 }
 
-TEST(raft_hard_state_file, that_is_missing_beside_what_else_a_node_has_is_corrupt) {
+TEST(raft_hard_state_file, a_missing_file_beside_other_node_files_is_corrupt) {
   for (const char* other : {"/node/log", "/node/snapshots"}) {
     faulty_disk disk;
     disk.make_directory(other);
-    EXPECT_NE(refusal(disk, errc::corrupt).find(std::string(other).substr(6)), std::string::npos);
+    EXPECT_NE(open_error(disk, errc::corrupt).find(std::string(other).substr(6)), std::string::npos);
     EXPECT_TRUE(disk.files().empty());
   }
   faulty_disk refilled;
   refilled.replace("/node/refill", as_bytes("of a node whose log.1 and snapshots.1 are there"));
-  EXPECT_NE(refusal(refilled, errc::corrupt).find("refill"), std::string::npos);
+  EXPECT_NE(open_error(refilled, errc::corrupt).find("refill"), std::string::npos);
   faulty_disk locked;
   locked.replace("/node/LOCK", as_bytes("1\n"));
   EXPECT_EQ(found_in(locked), hard_state()) << "the node's lock comes first";
 }
 
-// --- damage ---------------------------------------------------------------------------------------------------------
+// --- damage
 
 TEST(raft_hard_state_file, any_flipped_bit_leaves_the_state_as_it_was) {
   const faulty_disk original = disk_after_the_story();
@@ -266,22 +269,22 @@ TEST(raft_hard_state_file, any_flipped_bit_leaves_the_state_as_it_was) {
     if (!used && at % 7 != 0) continue;
     faulty_disk disk = original.process_crash();  // a copy
     disk.flip_bit(path, at, at / 3 % 8);
-    ASSERT_EQ(found_in(disk), story().back()) << at;
+    ASSERT_EQ(found_in(disk), scenario().back()) << at;
   }
 }
 
-TEST(raft_hard_state_file, any_bad_sector_but_one_that_cannot_be_read_leaves_the_state_as_it_was) {
+TEST(raft_hard_state_file, a_bad_but_readable_sector_leaves_the_state_as_it_was) {
   const faulty_disk original = disk_after_the_story();
   for (std::size_t sector = 0; sector < 2 * slot_bytes; sector += 512) {
     std::vector<std::byte> bytes = *original.bytes(path);
     std::fill_n(bytes.begin() + static_cast<std::ptrdiff_t>(sector), 512, std::byte{0x5a});
     faulty_disk disk = original.process_crash();
     disk.replace(path, bytes);
-    ASSERT_EQ(found_in(disk), story().back()) << sector;
+    ASSERT_EQ(found_in(disk), scenario().back()) << sector;
 
     faulty_disk unreadable = original.process_crash();
     unreadable.inject({.kinds = {op_kind::pread}, .touching = sector});
-    life next(unreadable);
+    incarnation next(unreadable);
     ASSERT_EQ(error_of([&] { next.opened(); }), disk_error(EIO)) << sector;
   }
 }
@@ -291,7 +294,7 @@ TEST(raft_hard_state_file, a_slot_without_a_good_copy_is_corrupt_and_nothing_is_
   const auto expect_corrupt = [&](const std::vector<std::byte>& bytes) {
     faulty_disk disk = original.process_crash();
     disk.replace(path, bytes);
-    EXPECT_NE(refusal(disk, errc::corrupt).find(path), std::string::npos);
+    EXPECT_NE(open_error(disk, errc::corrupt).find(path), std::string::npos);
     EXPECT_EQ(disk.bytes(path), bytes) << "C7";
   };
   const std::vector<std::byte> good = *original.bytes(path);
@@ -314,37 +317,37 @@ TEST(raft_hard_state_file, a_slot_without_a_good_copy_is_corrupt_and_nothing_is_
   }
 }
 
-// --- crashes and failures -------------------------------------------------------------------------------------------
+// --- crashes and failures
 
 TEST(raft_hard_state_file, at_every_crash_an_acknowledged_state_or_a_later_one_is_found) {
   for (const sync_on where : {sync_on::disk_thread, sync_on::caller}) {
-    const auto program = [&](faulty_disk& disk) { return tell(disk, {}, where); };
+    const auto program = [&](faulty_disk& disk) { return run_scenario(disk, {}, where); };
     const std::uint64_t operations =
         for_each_crash(20, program, [](faulty_disk& image, const knowledge& known, const std::string& which) {
           if (testing::Test::HasFailure()) return;
           SCOPED_TRACE(which);
-          EXPECT_EQ(tell(image, known).acknowledged, story().size());
+          EXPECT_EQ(run_scenario(image, known).acknowledged, scenario().size());
         });
-    EXPECT_GT(operations, 2 * story().size());
+    EXPECT_GT(operations, 2 * scenario().size());
   }
 }
 
-TEST(raft_hard_state_file, also_when_the_write_is_torn_and_when_the_next_life_crashes_in_turn) {
+TEST(raft_hard_state_file, survives_a_torn_write_and_a_second_crash) {
   for (const std::uint64_t torn : std::initializer_list<std::uint64_t>{1, 600, 4095}) {
     for (std::uint64_t at = 0;; ++at) {
       faulty_disk disk;
       disk.crash_at(at, torn);
-      const knowledge known = tell(disk);
+      const knowledge known = run_scenario(disk);
       for_each_crash_image(disk, 6, [&](faulty_disk& image, const std::string& which) {
         for (std::uint64_t again = 0; again < 12; ++again) {
           faulty_disk second = image.process_crash();  // a copy
           second.crash_at(again, torn);
-          const knowledge then = tell(second, known);
+          const knowledge then = run_scenario(second, known);
           for_each_crash_image(second, 4, [&](faulty_disk& last, const std::string& which_of_both) {
             if (testing::Test::HasFailure()) return;
             SCOPED_TRACE("operation " + std::to_string(at) + ", " + which + ", then operation " +
                          std::to_string(again) + ", " + which_of_both + "\n" + second.story());
-            EXPECT_EQ(tell(last, then).acknowledged, story().size());
+            EXPECT_EQ(run_scenario(last, then).acknowledged, scenario().size());
           });
         }
       });
@@ -353,13 +356,13 @@ TEST(raft_hard_state_file, also_when_the_write_is_torn_and_when_the_next_life_cr
   }
 }
 
-TEST(raft_hard_state_file, an_operation_that_fails_is_told_and_breaks_no_promise) {
+TEST(raft_hard_state_file, a_failed_operation_is_reported_and_breaks_no_guarantee) {
   for (const int error : {EIO, ENOSPC}) {
     for (std::uint64_t at = 0;; ++at) {
       faulty_disk disk;
       disk.fail_operation(at, error);
-      const knowledge known = tell(disk);
-      EXPECT_EQ(known.acknowledged, story().size()) << "another life tells the rest";
+      const knowledge known = run_scenario(disk);
+      EXPECT_EQ(known.acknowledged, scenario().size()) << "the next incarnation completes the scenario";
       for_each_crash_image(disk, 6, [&](faulty_disk& image, const std::string& which) {
         SCOPED_TRACE("operation " + std::to_string(at) + " fails, then " + which);
         EXPECT_EQ(known.objection(found_in(image)), "");
@@ -369,10 +372,10 @@ TEST(raft_hard_state_file, an_operation_that_fails_is_told_and_breaks_no_promise
   }
 }
 
-TEST(raft_hard_state_file, f2_what_a_failed_sync_left_in_the_cache_is_durable_before_a_new_life_sees_it) {
+TEST(raft_hard_state_file, f2_open_makes_the_data_of_a_failed_sync_durable) {
   faulty_disk disk;
   {
-    life now(disk);
+    incarnation now(disk);
     now.opened().write({1, 1});
     disk.inject({.kinds = {op_kind::datasync}});
     EXPECT_EQ(error_of([&] { now.write({2, 2}); }), disk_error(EIO));
@@ -385,9 +388,9 @@ TEST(raft_hard_state_file, f2_what_a_failed_sync_left_in_the_cache_is_durable_be
   EXPECT_EQ(found_in(after), found);
 }
 
-TEST(raft_hard_state_file, a_write_that_has_begun_is_seen_through) {
+TEST(raft_hard_state_file, a_write_that_has_begun_ignores_cancellation) {
   faulty_disk disk;
-  life now(disk);
+  incarnation now(disk);
   now.opened();
   disk.hold_syncs();
   auto writing = start(now.io, now.file->write({1, 2}));
@@ -401,7 +404,7 @@ TEST(raft_hard_state_file, a_write_that_has_begun_is_seen_through) {
   EXPECT_EQ(now.file->state(), (hard_state{1, 2}));
 }
 
-// --- the real environment -------------------------------------------------------------------------------------------
+// --- the real environment
 
 TEST(raft_hard_state_file, keeps_its_contract_on_real_files) {
   temporary_directory directory;
@@ -424,7 +427,7 @@ TEST(raft_hard_state_file, keeps_its_contract_on_real_files) {
   }
 }
 
-TEST(raft_hard_state_file, may_go_while_a_disk_thread_writes) {
+TEST(raft_hard_state_file, may_be_destroyed_while_a_disk_thread_writes) {
   temporary_directory directory;
   for (int i = 0; i < 20; ++i) {
     asio::io_context io;
@@ -438,4 +441,4 @@ TEST(raft_hard_state_file, may_go_while_a_disk_thread_writes) {
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::hard_state_file_test

@@ -1,4 +1,4 @@
-// What append_log is to a core, in memory.
+// memory_log: an in-memory replacement for append_log in tests of the pure cores.
 #pragma once
 
 #include "lockstep/log/codec.hpp"
@@ -29,12 +29,12 @@ class memory_log {
     made.at = log_codec::encode_record(made.bytes.data(), last(), epoch, kind, {&payload, 1});
     records_.push_back(std::move(made));
   }
-  /// @return whether all of them continue the log.
+  /// Returns false if a record does not continue the log.
   bool append(const record_batch& batch) {
     bytes_view rest = batch.bytes();
     for (const record& each : batch) {
       record verified = each;
-      // What a witness is sent keeps the chain of the record that it stands for.
+      // A witness_record keeps the chain of the record that it replaces.
       if (each.kind != witness_record &&
           log_codec::decode_record(rest, last(), verified) != log_codec::record_verdict::ok) {
         return false;
@@ -80,7 +80,7 @@ class memory_log {
   void sync(index_t up_to) {
     if (up_to > acked_.index) acked_ = *position_at(std::min(up_to, last().index));
   }
-  /// What is not durable is gone.
+  /// Drops the unsynced records.
   void lose_power() { truncate(acked_.index); }
 
  private:

@@ -1,4 +1,4 @@
-// What a node answers: to whom proposes, to other members, and to those who are none.
+// How a node responds to proposers, to other members, and to non-members.
 #include "raft/node_group.hpp"
 
 namespace lockstep::raft::test {
@@ -9,7 +9,7 @@ awaitable<void> send(channel_type& to, message what) {
   co_await to.send(static_cast<std::uint8_t>(what.type), 0, words.view());
 }
 
-/// As the member that `what` is from, when its receiver listens.
+/// Sends `what` in the name of its sender, as soon as its receiver listens.
 awaitable<void> say(sim::env& on, message what) {
   sim::env::timer timer(on);
   for (;;) {
@@ -19,7 +19,7 @@ awaitable<void> say(sim::env& on, message what) {
       co_await send(*over, what);
       co_await hear_all(*over);
     } catch (const std::system_error&) {
-      // Not yet, or it has ended.
+      // The receiver does not listen yet, or has stopped.
     }
     timer.expires_after(20ms);
     (void)co_await timer.wait();
@@ -35,7 +35,7 @@ std::error_code failure_of(const sim::node& ended) {
   return {};
 }
 
-// --- rules that are broken --------------------------------------------------------------------------------------
+// --- rules that are broken
 
 TEST(raft_node_answers, a_follower_of_two_leaders_in_one_term_stops_and_names_both) {
   group of(41);
@@ -71,9 +71,9 @@ TEST(raft_node_answers, a_leader_that_hears_another_one_of_its_term_stops_and_na
   EXPECT_NE(target.failure_text().find(said), std::string::npos) << target.failure_text();
 }
 
-// --- votes ------------------------------------------------------------------------------------------------------
+// --- votes
 
-/// Wants node 2's vote in term 10, as node `id`, and notes what it says.
+/// Requests node 2's vote in term 10 as node `id`, and records the response.
 awaitable<void> want_vote(sim::env& on, node_id id, std::optional<bool>& granted) {
   message request = from_leader(message_type::vote_request);
   request.from = id;
@@ -89,7 +89,7 @@ awaitable<void> want_vote(sim::env& on, node_id id, std::optional<bool>& granted
   }
 }
 
-/// Node 2 of three; a test speaks as the others.
+/// Node 2 of three. The test acts as the other two.
 struct lonely_voter : group {
   sim::node& target = *world.nodes()[1];
 
@@ -99,7 +99,7 @@ struct lonely_voter : group {
   }
   void await_node() {
     EXPECT_TRUE(world.run_until([&] { return nodes[1] != nullptr; }, 10s));
-    world.run_for(10ms);  // it listens
+    world.run_for(10ms);  // until it listens
   }
   void restart_after_power_loss() {
     target.lose_power({});
@@ -116,7 +116,7 @@ struct lonely_voter : group {
   }
 };
 
-TEST(raft_node_answers, a_vote_that_was_told_is_not_given_again_after_a_power_loss) {  // paper, figure 2
+TEST(raft_node_answers, a_granted_vote_is_not_given_again_after_a_power_loss) {  // paper, figure 2
   lonely_voter of(49);
   EXPECT_EQ(of.vote_for(1), true);
   of.restart_after_power_loss();
@@ -124,7 +124,7 @@ TEST(raft_node_answers, a_vote_that_was_told_is_not_given_again_after_a_power_lo
   EXPECT_EQ(of.vote_for(1), true);
 }
 
-// --- proposals --------------------------------------------------------------------------------------------------
+// --- proposals
 
 TEST(raft_node_answers, a_follower_refuses_a_proposal_and_names_the_leader) {
   group of(43);
@@ -140,12 +140,12 @@ TEST(raft_node_answers, a_follower_refuses_a_proposal_and_names_the_leader) {
   of.world.nodes()[leader]->crash();
   of.world.nodes()[3 - leader - follower]->crash();
   ASSERT_TRUE(of.world.run_until([&] { return of.nodes[follower]->core().leader() == 0; }, 10s));
-  outcome nobody_leads;
+  outcome leaderless;
   of.run_on(follower, [&](sim::env&, node_type& node) -> awaitable<void> {
-    nobody_leads = co_await node.propose(as_bytes("refused"), 5s);
+    leaderless = co_await node.propose(as_bytes("refused"), 5s);
   });
-  EXPECT_EQ(nobody_leads.error, errc::not_leader);
-  EXPECT_EQ(nobody_leads.leader, 0u);
+  EXPECT_EQ(leaderless.error, errc::not_leader);
+  EXPECT_EQ(leaderless.leader, 0u);
   of.world.nodes()[leader]->start();
   of.world.nodes()[3 - leader - follower]->start();
   ASSERT_TRUE(of.goes_on(10));
@@ -156,7 +156,7 @@ awaitable<void> propose_into(node_type& to, std::string command, std::optional<o
   done = co_await to.propose(as_bytes(command), 30s);
 }
 
-TEST(raft_node_answers, more_than_may_be_uncommitted_is_refused_and_goes_on_when_there_is_room) {
+TEST(raft_node_answers, proposals_above_the_uncommitted_limit_are_refused_until_there_is_room) {
   node_options options;
   options.core.max_uncommitted_bytes = 1000;
   group of(44, options);
@@ -201,7 +201,7 @@ TEST(raft_node_answers, more_than_may_be_uncommitted_is_refused_and_goes_on_when
   cut(false);
   ASSERT_TRUE(of.world.run_until([&] { return ended() == 10; }, 30s));
   EXPECT_EQ(std::count_if(done.begin(), done.end(), [](const auto& each) { return each->ok(); }), 3);
-  // One that is alone may be as large as a record may be.
+  // A single uncommitted proposal may have the maximum record size.
   for (const std::size_t size : {300u, 2000u}) {
     outcome later;
     of.run_on(leader, [&](sim::env&, node_type& node) -> awaitable<void> {
@@ -218,7 +218,7 @@ TEST(raft_node_answers, more_than_may_be_uncommitted_is_refused_and_goes_on_when
   }
 }
 
-// --- another cluster --------------------------------------------------------------------------------------------
+// --- another cluster
 
 TEST(raft_node_answers, the_directory_of_another_cluster_or_node_is_refused_by_a_text_that_names_both) {
   group of(45);
@@ -260,7 +260,7 @@ TEST(raft_node_answers, the_directory_of_another_cluster_or_node_is_refused_by_a
   EXPECT_TRUE(of.agrees());
 }
 
-TEST(raft_node_answers, a_node_of_another_cluster_is_refused_and_told_both_names) {
+TEST(raft_node_answers, a_node_of_another_cluster_is_refused_with_both_names) {
   group of(46, node_options(), 4);
   of.founders = 3;
   of.world.nodes()[3]->crash();
@@ -289,13 +289,13 @@ TEST(raft_node_answers, a_node_of_another_cluster_is_refused_and_told_both_names
   ASSERT_TRUE(of.goes_on(200));
   for (std::size_t i = 0; i < 3; ++i) {
     EXPECT_FALSE(of.nodes[i]->connected(4));
-    EXPECT_EQ(of.nodes[i]->core().term(), term) << "it disturbs nobody";
+    EXPECT_EQ(of.nodes[i]->core().term(), term) << "it disturbs no member";
   }
 }
 
-// --- what is sent -----------------------------------------------------------------------------------------------
+// --- outgoing messages
 
-/// A learner that takes down what it is sent, and acknowledges records when it may.
+/// A learner that records the messages it receives, and acknowledges records when the test allows it.
 struct listener {
   struct batch {
     std::size_t bytes;
@@ -363,7 +363,7 @@ TEST(raft_node_answers, batches_are_bounded_by_bytes_and_heartbeats_carry_no_rec
   });
   ASSERT_TRUE(of.world.run_until([&] { return learner.heartbeats >= 20; }, 10s)) << "while nothing is acknowledged";
   learner.acknowledges = true;
-  // What was sent is not sent again over this connection.
+  // The leader does not send a record twice on one connection.
   of.world.net().reset(*of.world.nodes()[0], *of.world.nodes()[1]);
   const index_t last = of.nodes[0]->log().last().index;
   ASSERT_TRUE(of.world.run_until([&] { return learner.has == last; }, 30s)) << learner.has;

@@ -1,4 +1,4 @@
-// A node's end, whatever it is doing then: nothing of it goes on, whoever waits is told, and the next life begins.
+// Closing a node in any state: all its work stops, every pending call returns, and the node can be opened again.
 #include "raft/node_group.hpp"
 
 #include <map>
@@ -6,21 +6,21 @@
 namespace lockstep::raft::test {
 namespace {
 
-/// What is to happen in the life of a node that is closed, and what came of it.
+/// The script for a node that is to be closed, and its results.
 struct ending {
-  std::function<bool(node_type&)> when = [](node_type&) { return true; };  // somebody begins to wait
-  std::function<bool(node_type&)> then = [](node_type&) { return true; };  // and it is closed
-  std::function<awaitable<std::error_code>(node_type&)> asks_first;        // of those who wait
+  std::function<bool(node_type&)> when = [](node_type&) { return true; };  // when the calls start
+  std::function<bool(node_type&)> then = [](node_type&) { return true; };  // when the node is closed
+  std::function<awaitable<std::error_code>(node_type&)> asks_first;        // the first of the calls
   bool runs = true;
   bool closes_twice_at_once = false;
-  std::size_t passing = 0;  // how many turns others have in between
+  std::size_t passing = 0;  // how often to yield in between
 
-  std::map<std::string, std::optional<std::error_code>> waits;  // what they ended with
-  std::vector<std::string> under_way;                           // those that had not ended when close() began
-  std::vector<std::string> late;                                // nor when it had completed
+  std::map<std::string, std::optional<std::error_code>> waits;  // the result of each call
+  std::vector<std::string> under_way;                           // calls pending when close() began
+  std::vector<std::string> late;                                // calls pending when close() returned
   std::optional<std::error_code> run_ended;
   bool over = false;
-  std::uint64_t operations = 0;  // of the disk, until then
+  std::uint64_t operations = 0;  // disk operations until then
   change_error why{};
 };
 
@@ -107,7 +107,7 @@ void begin(group& of, std::size_t i, ending& told) {
   target.start([&of, &told, i](sim::env& on) { return live_and_close(on, of, i, told); });
 }
 
-/// @param waiting  those that are under way when the node is closed.
+/// @param waiting  the calls that are pending when the node is closed.
 void expect_a_clean_end(group& of, std::size_t i, ending& told, const std::vector<std::string>& waiting) {
   sim::node& target = *of.world.nodes()[i];
   ASSERT_TRUE(of.world.run_until([&] { return told.over || !target.running(); }, 120s)) << "it does not end";
@@ -142,7 +142,7 @@ void expect_a_clean_end(group& of, std::size_t i, ending& told, const std::vecto
   EXPECT_TRUE(of.agrees());
 }
 
-/// Lets node i + 1 lead, which begins its life of an ending.
+/// Makes node i + 1 the leader, running the script of an `ending`.
 void let_lead(group& of, std::size_t i) {
   const auto leads = [&] { return of.nodes[i] && of.nodes[i]->core().role() == role::leader; };
   for (int attempt = 0; attempt < 50 && !leads(); ++attempt) {
@@ -208,7 +208,7 @@ TEST(raft_node_close, as_a_candidate) {
   }
 }
 
-/// Lets node i + 1 lead, and come to its end when the others are gone.
+/// Makes node i + 1 the leader, and closes it when the other nodes are down.
 void begin_alone(group& of, std::size_t i, ending& told) {
   told.when = [&of, i](node_type&) {
     const auto& nodes = of.world.nodes();
@@ -241,7 +241,7 @@ TEST(raft_node_close, as_a_leader_that_has_lost_the_others) {
   }
 }
 
-TEST(raft_node_close, while_another_is_to_lead) {
+TEST(raft_node_close, during_a_leadership_transfer) {
   for (std::size_t passing = 0; passing < 12; ++passing) {
     SCOPED_TRACE(passing);
     group of(100 + passing);
@@ -285,7 +285,7 @@ TEST(raft_node_close, while_a_joint_configuration_is_left) {
   }
 }
 
-/// Sets `met` when the disk is asked for this.
+/// Sets `met` when the disk receives this operation.
 void watch_for(sim::node& target, sim::op_kind kind, std::string path, bool& met) {
   target.storage.on_operation([kind, path = std::move(path), &met](const sim::op& next) {
     if (next.kind == kind && next.path.find(path) != std::string::npos) met = true;
@@ -350,7 +350,7 @@ TEST(raft_node_close, while_a_snapshot_is_sent) {
   expect_a_clean_end(of, i, told, {"read_barrier"});
 }
 
-/// From the moment when all of a snapshot has come, the disk's operations are counted.
+/// Counts disk operations from the arrival of a snapshot's last byte.
 struct installation {
   bool begun = false;
   std::size_t operations = 0;
@@ -394,7 +394,7 @@ TEST(raft_node_close, at_any_step_of_the_installation_of_a_snapshot) {
   EXPECT_GT(steps, 5u) << "most of them are syncs";
 }
 
-/// Cancels run() while a snapshot is on its way to the disk, which is seen through.
+/// Cancels run() while a snapshot is being written. The write runs to its end.
 awaitable<void> ask_while_its_run_ends(sim::env& on, group& of, std::size_t i, std::vector<std::error_code>& answers) {
   sim::node& self = on.on();
   bool publishes = false;

@@ -1,4 +1,4 @@
-// Raft nodes whole, with logs, connections and state machines, in a simulated world; and peers that a test speaks as.
+// Whole Raft nodes with logs, connections and state machines in a simulated world, and peers that a test scripts.
 #pragma once
 
 #include "lockstep/raft/node.hpp"
@@ -22,10 +22,10 @@ namespace lockstep::raft::test {
 
 using namespace std::chrono_literals;
 
-/// Adds up, and remembers in which order.
+/// Records the commands in order, and returns their count.
 struct adder {
   std::vector<std::string> applied;
-  bool others_ran = false;  // while the state was restored
+  bool others_ran = false;  // other handlers ran while the state was restored
 
   void apply(const entry& next, byte_buffer& result) {
     applied.emplace_back(as_text(next.payload));
@@ -73,7 +73,7 @@ inline channel_options as_member(node_id id) {
 
 using session_type = std::function<awaitable<void>(channel_type&)>;
 
-/// Listens where members do, and serves those who connect.
+/// Listens on a member's port, and runs `session` for each connection.
 inline awaitable<void> serve_as(sim::env& on, channel_options hello, session_type session, std::uint16_t port = 7000) {
   std::error_code ec;
   lockstep::server_options serving;
@@ -99,7 +99,7 @@ inline awaitable<void> accept_members(sim::env& on, node_id id, session_type ses
 
 struct group {
   std::size_t size;
-  std::size_t founders;  // the first ones; whoever else is there may become a member
+  std::size_t founders;  // how many nodes found the group; the others may be added
   node_id witness = 0;
   std::vector<std::shared_ptr<adder>> machines;
   std::vector<node_type*> nodes;
@@ -107,14 +107,14 @@ struct group {
   std::vector<std::deque<task>> tasks;
   std::vector<sim::env*> envs;
   std::vector<std::string> folders;                             // where each node's data is
-  std::map<std::size_t, std::map<node_id, std::string>> named;  // other founders than usual, by node
+  std::map<std::size_t, std::map<node_id, std::string>> named;  // overrides a node's list of founders
   std::vector<std::uint16_t> ports;                             // where each node listens
   std::vector<std::string> acknowledged;
   std::uint64_t proposed = 0;
   std::size_t command_bytes = 0;  // at least
   bool proposes = true;
   node_options like;
-  sim::world world;  // last: its end needs the rest
+  sim::world world;  // last: its destructor uses the other members
 
   explicit group(std::uint64_t seed, node_options options = node_options(), std::size_t of = 3)
       : size(of),
@@ -172,7 +172,7 @@ struct group {
     try {
       co_await node->close();
     } catch (const std::system_error&) {
-      // What made the node end says why.
+      // The failure that stopped the node is the better report.
     }
     if (failure) std::rethrow_exception(failure);
   }
@@ -208,7 +208,7 @@ struct group {
     tasks[i].push_back(noted);
     ASSERT_TRUE(world.run_until([&] { return done; }, 300s));
   }
-  /// Which one leads, when one does soon.
+  /// Waits for a leader and returns its index, or `size` on timeout.
   std::size_t leader(duration within = 300s) {
     std::size_t found = size;
     (void)world.run_until(

@@ -1,16 +1,16 @@
-// Histories that do not belong together stay apart, and what was committed stays committed.
+// Separately founded groups stay separate, and committed records stay committed.
 #include "raft/node_group.hpp"
 
 namespace lockstep::raft::test {
 namespace {
 
 /// Starts the nodes again, those named by `elsewhere` in another folder.
-void restart_in(group& of, std::vector<std::size_t> who, const std::string& folder) {
-  for (const std::size_t i : who) {
+void restart_in(group& of, std::vector<std::size_t> restarted, const std::string& folder) {
+  for (const std::size_t i : restarted) {
     if (of.nodes[i]) of.world.nodes()[i]->crash();
     of.folders[i] = folder;
   }
-  for (const std::size_t i : who) of.world.nodes()[i]->start();
+  for (const std::size_t i : restarted) of.world.nodes()[i]->start();
 }
 
 bool has(const group& of, std::size_t i, const std::string& command) {
@@ -37,8 +37,8 @@ TEST(raft_identity, all_nodes_know_the_group_that_their_first_leader_has_founded
   EXPECT_FALSE(of.nodes[0]->status().is_new);
 }
 
-// Two of three terminals are opened in another folder.
-TEST(raft_identity, a_majority_that_begins_anew_takes_nothing_from_a_node_that_has_data) {
+// An operator starts two of three nodes in the wrong folder.
+TEST(raft_identity, a_majority_that_starts_empty_takes_nothing_from_a_node_that_has_data) {
   for (std::uint64_t seed = 1; seed <= 2; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     group of(seed);
@@ -70,11 +70,11 @@ TEST(raft_identity, a_majority_that_begins_anew_takes_nothing_from_a_node_that_h
   }
 }
 
-TEST(raft_identity, founders_with_different_lists_are_told_both) {
+TEST(raft_identity, founders_with_different_lists_report_both) {
   group of(4);
   for (const auto& each : of.world.nodes()) each->crash();
   of.named[1] = {{1, "n1:7000"}, {2, "n2.example:7000"}, {3, "n3:7000"}};
-  of.folders.assign(of.size, "/anew");
+  of.folders.assign(of.size, "/fresh");
   std::string told;
   for (const auto& each : of.world.nodes()) {
     each->on_end = [&told](sim::node& ended) { told += ended.failure_text(); };
@@ -124,7 +124,7 @@ TEST(raft_identity, founders_that_were_all_replaced_may_still_be_named) {
   EXPECT_TRUE(of.world.run_until([&] { return of.nodes[0] != nullptr; }, 10s));
 }
 
-// A wrong port in ADD.
+// An operator gives a wrong port to ADD.
 TEST(raft_identity, a_node_of_another_group_that_is_added_goes_on_as_it_was) {
   group of(2, node_options(), 2);
   for (const auto& each : of.world.nodes()) each->crash();
@@ -167,10 +167,10 @@ TEST(raft_identity, a_node_knows_after_a_restart_what_was_committed_before) {
   for (const auto& each : of.world.nodes()) each->crash();
   of.world.nodes()[alone]->start();
   EXPECT_TRUE(of.world.run_until([&] { return of.nodes[alone] && of.nodes[alone]->applied() >= applied; }, 1s))
-      << "with nobody there to tell it";
+      << "without help from another node";
 }
 
-// The disks of a majority are put back from older copies, and what they write then takes the place of what was there.
+// The disks of a majority are restored from older copies, and new records reuse the indexes of committed ones.
 TEST(raft_identity, a_leader_that_lacks_what_is_committed_here_is_refused) {
   for (std::uint64_t seed = 1; seed <= 2; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));

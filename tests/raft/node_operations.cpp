@@ -1,4 +1,4 @@
-// What the people who run a group do with it, and what they are told when something is wrong.
+// Operating a group: administrative calls, and the faults that a node reports.
 #include "raft/node_group.hpp"
 
 #include "lockstep/raft/recover.hpp"
@@ -53,7 +53,8 @@ TEST(raft_operations, a_leader_that_stops_hands_over_before) {
   EXPECT_LT(took, 2s);
   of.world.nodes()[old]->crash();
   const std::size_t before = of.acknowledged.size();
-  EXPECT_TRUE(of.world.run_until([&] { return of.acknowledged.size() > before + 5; }, 3s)) << "nobody waits for it";
+  EXPECT_TRUE(of.world.run_until([&] { return of.acknowledged.size() > before + 5; }, 3s))
+      << "the group does not wait for it";
 }
 
 TEST(raft_operations, a_member_can_move_also_while_it_leads) {
@@ -118,9 +119,9 @@ TEST(raft_operations, a_removed_node_learns_of_it_also_after_a_restart) {
     change_error why{};
     (void)co_await node.remove(gone + 1, 10s, why);
   });
-  for (int life = 0; life < 2; ++life) {
+  for (int start = 0; start < 2; ++start) {
     of.start(gone);
-    EXPECT_TRUE(of.world.run_until([&] { return of.nodes[gone] && of.nodes[gone]->status().removed; }, 30s)) << life;
+    EXPECT_TRUE(of.world.run_until([&] { return of.nodes[gone] && of.nodes[gone]->status().removed; }, 30s)) << start;
     of.world.nodes()[gone]->crash();
   }
   for (std::size_t i = 0; i < of.size; ++i) EXPECT_TRUE(i == gone || !of.nodes[i]->status().removed);
@@ -133,7 +134,7 @@ TEST(raft_operations, a_removed_node_learns_of_it_also_after_a_restart) {
   EXPECT_TRUE(of.world.run_until([&] { return of.nodes[gone] && !of.nodes[gone]->status().removed; }, 30s));
 }
 
-// --- space --------------------------------------------------------------------------------------------------------
+// --- space
 
 node_options with_small_files() {
   node_options options;
@@ -143,7 +144,7 @@ node_options with_small_files() {
   return options;
 }
 
-TEST(raft_space, a_follower_that_can_append_nothing_says_so_until_it_can) {
+TEST(raft_space, a_follower_that_cannot_append_reports_it_until_it_can) {
   group of(1, with_small_files());
   ASSERT_TRUE(of.goes_on(20));
   const std::size_t full = (of.leader() + 1) % 3;
@@ -160,8 +161,8 @@ TEST(raft_space, a_follower_that_can_append_nothing_says_so_until_it_can) {
       [&] { return applied_there(of, full, last) && of.nodes[full]->status().trouble.empty(); }, 30s));
 }
 
-// Some file systems say only at the sync that there is no room, and some say that a quota is used up.
-TEST(raft_space, a_snapshot_that_does_not_fit_ends_nothing_and_leaves_nothing) {
+// Some file systems report a full disk only at the sync, and some report an exceeded quota instead.
+TEST(raft_space, a_snapshot_that_does_not_fit_neither_stops_the_node_nor_leaves_files) {
   for (const int error : {ENOSPC, EDQUOT}) {
     for (const sim::op_kind kind : {sim::op_kind::pwrite, sim::op_kind::datasync}) {
       SCOPED_TRACE(std::to_string(error) + (kind == sim::op_kind::pwrite ? " at a write" : " at a sync"));
@@ -227,7 +228,7 @@ TEST(raft_space, snapshots_are_taken_in_proportion_to_the_state) {
   EXPECT_EQ(of.nodes[0]->snapshot_index(), before) << "after a restart its size is known";
 }
 
-TEST(raft_space, a_node_whose_directory_is_removed_ends_and_says_why_though_nothing_is_written) {
+TEST(raft_space, an_idle_node_whose_directory_is_removed_stops_with_the_reason) {
   group of(5);
   ASSERT_TRUE(of.goes_on(20));
   of.proposes = false;
@@ -240,9 +241,9 @@ TEST(raft_space, a_node_whose_directory_is_removed_ends_and_says_why_though_noth
   }
 }
 
-// --- time ---------------------------------------------------------------------------------------------------------
+// --- time
 
-TEST(raft_time, the_time_of_records_passes_evenly_whatever_calendars_say) {
+TEST(raft_time, log_time_passes_evenly_when_calendars_jump) {
   group of(5);
   ASSERT_TRUE(of.goes_on(5));
   const auto time_of_next = [&] {
@@ -266,7 +267,7 @@ TEST(raft_time, the_time_of_records_passes_evenly_whatever_calendars_say) {
   of.world.nodes()[old]->crash();
   ASSERT_TRUE(of.goes_on(5));
   EXPECT_LT(differs_by(), second) << "another leader goes on from there";
-  // Nobody who starts again looks at its calendar, or a lease would end early.
+  // A restarted node ignores its calendar. Otherwise a lease could end early.
   for (const auto& each : of.world.nodes()) {
     each->crash();
     each->clock.wall_offset = std::chrono::hours(24);
@@ -296,7 +297,7 @@ TEST(raft_time, can_follow_the_calendar_of_a_group_that_was_stopped) {
   EXPECT_GT(last_time() - before, static_cast<std::uint64_t>(duration(std::chrono::minutes(59)).count()));
 }
 
-// --- a group founded again ----------------------------------------------------------------------------------------
+// --- a group founded again
 
 recovery_options alone(node_id id) {
   recovery_options options;
@@ -330,7 +331,7 @@ TEST(raft_recovery, one_survivor_founds_a_group_with_the_data_and_refuses_the_ol
     for (const std::string& each : before) ASSERT_TRUE(applied_there(of, 0, each)) << each;
     EXPECT_EQ(of.nodes[0]->status().group, made.group);
 
-    of.start(1);  // the lost ones come back
+    of.start(1);  // the lost nodes return
     of.start(2);
     ASSERT_TRUE(of.world.run_until([&] { return of.nodes[1] && !of.nodes[1]->status().refused.empty(); }, 30s));
     ASSERT_TRUE(of.goes_on(20));
@@ -382,7 +383,7 @@ TEST(raft_recovery, a_crash_meanwhile_leaves_the_old_group_or_the_new_one) {
   }
 }
 
-TEST(raft_recovery, what_makes_no_sense_is_refused) {
+TEST(raft_recovery, invalid_requests_are_refused) {
   group of(8);
   ASSERT_TRUE(of.goes_on(5));
   for (const auto& each : of.world.nodes()) each->crash();

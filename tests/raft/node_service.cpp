@@ -33,29 +33,29 @@ struct holder_of {
 
 struct lock_state {
   struct holder {
-    session_id who = 0;
+    session_id session = 0;
     log_time until{};
   };
   std::map<std::string, holder> all;
 
   bool apply(const take& wanted, const context& now) {
     holder& at = all[wanted.lock];
-    if (at.who != 0 && at.who != now.session && at.until > now.time) return false;
+    if (at.session != 0 && at.session != now.session && at.until > now.time) return false;
     at = {now.session, now.time + wanted.lease};
     return true;
   }
   void apply(const drop& freed, const context&) { all.erase(freed.lock); }
   session_id read(const holder_of& asked) const {
     const auto found = all.find(asked.lock);
-    return found == all.end() ? 0 : found->second.who;
+    return found == all.end() ? 0 : found->second.session;
   }
   void session_ended(session_id gone, const context&) {
-    std::erase_if(all, [gone](const auto& each) { return each.second.who == gone; });
+    std::erase_if(all, [gone](const auto& each) { return each.second.session == gone; });
   }
 };
 using lock_service = service<lock_state, take, drop, holder_of>;
 
-// --- the state machine -------------------------------------------------------------------------------------------
+// --- the state machine
 
 struct log_of_one {
   lock_service::machine machine;
@@ -91,7 +91,7 @@ struct log_of_one {
   [[nodiscard]] session_id holder(const std::string& lock) const { return machine.state().read(holder_of{lock}); }
 };
 
-TEST(raft_service_machine, what_a_session_holds_goes_with_it_whatever_ends_it) {
+TEST(raft_service_machine, a_session_releases_its_resources_however_it_ends) {
   session_limits limits;
   limits.max_sessions = 2;
   limits.expiry_ns = 100;
@@ -129,7 +129,7 @@ TEST(raft_service_machine, a_session_that_has_ended_is_gone_before_the_next_comm
   keep_session_alive kept;
   kept.session = second;
   (void)log.apply(kept);
-  log.time_ns += 30;  // the first has expired, and that is found out by this command
+  log.time_ns += 30;  // the first session has expired, and this command detects it
   EXPECT_TRUE(log.take_lock(second, 2, "a"));
 }
 
@@ -137,7 +137,7 @@ TEST(raft_service_machine, its_whole_state_is_the_snapshot) {
   log_of_one log;
   const session_id mine = log.open();
   for (int i = 0; i < 3000; ++i) ASSERT_TRUE(log.take_lock(mine, static_cast<std::uint64_t>(i) + 1, std::to_string(i)));
-  lockstep::test::memory_sink written([&] { (void)log.open(); });  // what comes meanwhile is not in it
+  lockstep::test::memory_sink written([&] { (void)log.open(); });  // the snapshot excludes this later command
   lockstep::test::run_in_memory(log.with_sessions.snapshot(written));
   const byte_buffer bytes = written.take();
   ASSERT_GT(bytes.size(), 64U << 10);
@@ -163,7 +163,7 @@ TEST(raft_service_machine, an_unknown_request_changes_nothing) {
   EXPECT_TRUE(machine.state().all.empty());
 }
 
-// --- a group -----------------------------------------------------------------------------------------------------
+// --- a group
 
 class raft_service_group : public testing::Test {
  protected:
@@ -178,7 +178,7 @@ class raft_service_group : public testing::Test {
     }
   }
 
-  // Runs `work` on a machine of its own to its end.
+  // Runs `work` to completion on a machine of its own.
   void visit(const std::function<awaitable<void>(sim::env&)>& work) {
     sim::node& visitor = run.in().add_node("visitor" + std::to_string(++visitors));
     bool ended = false;
@@ -212,12 +212,12 @@ TEST_F(raft_service_group, answers_what_the_state_returns) {
     EXPECT_EQ(holder, client.session());
     const drop freed{"file"};
     co_await client.apply(freed);
-    const session_id nobody = co_await client.read(asked);
-    EXPECT_EQ(nobody, 0U);
+    const session_id no_holder = co_await client.read(asked);
+    EXPECT_EQ(no_holder, 0U);
   });
 }
 
-TEST_F(raft_service_group, a_client_that_closes_leaves_nothing_behind) {
+TEST_F(raft_service_group, a_client_that_closes_leaves_no_state) {
   visit([this](sim::env& on) -> awaitable<void> {
     lock_service::client first(on, of);
     lock_service::client second(on, of);
@@ -231,7 +231,7 @@ TEST_F(raft_service_group, a_client_that_closes_leaves_nothing_behind) {
   });
 }
 
-TEST_F(raft_service_group, a_client_keeps_its_session_while_it_has_nothing_to_say) {
+TEST_F(raft_service_group, an_idle_client_keeps_its_session) {
   visit([this](sim::env& on) -> awaitable<void> {
     client_options brief;
     brief.session.expiry_ns = 3'000'000'000;
@@ -248,7 +248,7 @@ TEST_F(raft_service_group, a_client_keeps_its_session_while_it_has_nothing_to_sa
   });
 }
 
-TEST_F(raft_service_group, says_when_nobody_leads_in_time) {
+TEST_F(raft_service_group, reports_when_no_leader_is_found_in_time) {
   for (const std::size_t each : {0U, 1U}) run.in().nodes()[each]->pause();
   visit([this](sim::env& on) -> awaitable<void> {
     lock_service::client client(on, of);

@@ -14,7 +14,7 @@ namespace {
 
 using state = progress::state_t;
 
-/// In state replicate, with the records up to `match` acknowledged.
+/// Returns a progress in state replicate, with the records up to `match` acknowledged.
 progress replicating(index_t match, inflights_limits limits = {}) {
   progress p(match + 1, limits);
   p.on_ack(match);
@@ -27,7 +27,7 @@ void expect_nothing_in_flight(const progress& p) {
   EXPECT_EQ(p.in_flight().bytes(), 0u);
 }
 
-// --- The window ---
+// --- the window
 
 TEST(raft_inflights, a_window_is_full_at_its_number_of_messages) {
   inflights window({.messages = 3});
@@ -101,7 +101,7 @@ TEST(raft_inflights, a_window_agrees_with_a_queue_through_growth_and_wrapping) {
   }
 }
 
-// --- Probing ---
+// --- probing
 
 TEST(raft_progress, a_probe_is_sent_once_until_something_is_heard) {
   progress p(10);
@@ -109,7 +109,7 @@ TEST(raft_progress, a_probe_is_sent_once_until_something_is_heard) {
   EXPECT_FALSE(p.is_paused());
   p.on_sent(12, 100);
   EXPECT_TRUE(p.is_paused());
-  EXPECT_EQ(p.next(), 10u) << "nobody knows whether it fits";
+  EXPECT_EQ(p.next(), 10u) << "the probe may still be rejected";
   expect_nothing_in_flight(p);
   (void)p.on_heartbeat(0);
   EXPECT_FALSE(p.is_paused()) << "the probe may be lost";
@@ -131,7 +131,7 @@ TEST(raft_progress, a_heartbeat_makes_up_for_a_lost_acknowledgement) {
 
 TEST(raft_progress, a_heartbeat_does_not_end_a_probe) {
   progress p(10);
-  EXPECT_TRUE(p.on_heartbeat(3)) << "what a follower knows to be common once it was started anew is little";
+  EXPECT_TRUE(p.on_heartbeat(3)) << "a restarted follower acknowledges less than it has";
   EXPECT_EQ(p.state(), state::probe);
   EXPECT_EQ(p.match(), 3u);
   EXPECT_EQ(p.next(), 10u);
@@ -198,7 +198,7 @@ TEST(raft_progress, only_the_last_probe_can_be_rejected) {
   EXPECT_EQ(p.next(), 1u);
 }
 
-// --- Replicating ---
+// --- replicating
 
 TEST(raft_progress, messages_are_sent_ahead_of_their_acks) {
   progress p = replicating(5);
@@ -303,9 +303,9 @@ TEST(raft_progress, probing_again_forgets_what_is_in_flight) {
   EXPECT_EQ(unknown.next(), 10u) << "as likely as before";
 }
 
-// --- Snapshots ---
+// --- snapshots
 
-TEST(raft_progress, nothing_is_sent_beside_a_snapshot) {
+TEST(raft_progress, nothing_else_is_sent_during_a_snapshot) {
   progress p = replicating(5);
   p.on_sent(8, 10);
   p.become_snapshot(20);
@@ -319,7 +319,7 @@ TEST(raft_progress, nothing_is_sent_beside_a_snapshot) {
   EXPECT_EQ(p.state(), state::snapshot);
 }
 
-TEST(raft_progress, the_ack_of_a_snapshot_begins_replication_behind_it) {
+TEST(raft_progress, the_ack_of_a_snapshot_begins_replication_after_it) {
   progress p = replicating(5);
   p.become_snapshot(20);
   EXPECT_TRUE(p.on_ack(19));
@@ -330,7 +330,7 @@ TEST(raft_progress, the_ack_of_a_snapshot_begins_replication_behind_it) {
   EXPECT_EQ(p.pending_snapshot(), 0u);
 }
 
-TEST(raft_progress, a_snapshot_that_was_sent_is_probed_behind) {
+TEST(raft_progress, probing_resumes_after_a_sent_snapshot) {
   progress p = replicating(5);
   p.become_snapshot(20);
   p.become_probe();
@@ -339,7 +339,7 @@ TEST(raft_progress, a_snapshot_that_was_sent_is_probed_behind) {
   EXPECT_FALSE(p.is_paused());
 }
 
-TEST(raft_progress, a_follower_that_has_more_than_its_snapshot_is_probed_behind_that) {
+TEST(raft_progress, probing_resumes_after_the_match_index_if_that_exceeds_the_snapshot) {
   progress p = replicating(5);
   p.become_snapshot(3);
   EXPECT_EQ(p.next(), 6u);
@@ -347,7 +347,7 @@ TEST(raft_progress, a_follower_that_has_more_than_its_snapshot_is_probed_behind_
   EXPECT_EQ(p.next(), 6u);
 }
 
-TEST(raft_progress, an_aborted_snapshot_is_probed_before) {
+TEST(raft_progress, probing_resumes_before_an_aborted_snapshot) {
   progress p = replicating(5);
   p.become_snapshot(20);
   p.abort_snapshot();
@@ -356,12 +356,12 @@ TEST(raft_progress, an_aborted_snapshot_is_probed_before) {
   EXPECT_EQ(p.pending_snapshot(), 0u);
   p.become_replicate();
   p.abort_snapshot();
-  EXPECT_EQ(p.state(), state::replicate) << "it was not being sent any more";
+  EXPECT_EQ(p.state(), state::replicate) << "no snapshot was pending";
 }
 
-// --- Any order of events ---
+// --- any order of events
 
-TEST(raft_progress, no_order_of_events_breaks_what_holds_always) {
+TEST(raft_progress, no_order_of_events_breaks_the_invariants) {
   std::mt19937_64 random(5);
   for (int follower = 0; follower < 200; ++follower) {
     const index_t first_probe = 1 + random() % 30;
@@ -395,9 +395,9 @@ TEST(raft_progress, no_order_of_events_breaks_what_holds_always) {
   }
 }
 
-// --- The term-skipping hint ---
+// --- the term-skipping hint
 
-/// A log whose record i has the epoch at [i - 1]; `base` records are not kept any more.
+/// A log whose record i has the epoch at [i - 1]. The first `base` records are compacted.
 struct epochs {
   std::vector<epoch_t> of;
   index_t base = 0;
@@ -431,7 +431,7 @@ TEST(raft_last_possible_match, records_that_are_not_kept_are_not_asked_for) {
   EXPECT_EQ(log.last_possible_match(2, 9), 2u);
 }
 
-/// `common`, and then records of epochs that are `writer` modulo 3: each epoch has one leader, and so one log.
+/// Extends `common` with epochs that equal `writer` modulo 3, so that each epoch has one leader and one log.
 epochs random_log(std::mt19937_64& random, const std::vector<epoch_t>& common, epoch_t writer) {
   epochs log{common};
   epoch_t epoch = common.empty() ? 1 : common.back();

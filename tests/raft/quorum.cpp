@@ -1,4 +1,4 @@
-#include "lockstep/raft/quorum.hpp"
+#include "lockstep/quorum/majority.hpp"
 
 #include <gtest/gtest.h>
 
@@ -21,7 +21,7 @@ namespace {
 
 constexpr std::nullopt_t unknown = std::nullopt;
 
-/// What is known of nodes 1, 2, 3…
+/// Holds an optional value for each of the nodes 1, 2, 3…
 template <class T>
 struct known {
   std::vector<std::optional<T>> of;
@@ -31,7 +31,7 @@ struct known {
 using acks = known<index_t>;
 using votes = known<bool>;
 
-// --- What the words mean, as naively as they can be said ---
+// --- naive definitions
 
 bool holds(const majority& half, const std::vector<bool>& yes) {
   std::size_t count = 0;
@@ -43,7 +43,7 @@ bool holds(const joint& both, const std::vector<bool>& yes) {
   return holds(both.incoming, yes) && holds(both.outgoing, yes);
 }
 
-/// The greatest of the indexes that anybody has, or 0, which enough voters have.
+/// The greatest acknowledged index that enough voters have, or 0.
 template <class Quorum>
 index_t naive_committed(const Quorum& quorum, const acks& acked) {
   if (quorum == Quorum()) return every_index;
@@ -96,9 +96,9 @@ void for_each_choice(std::size_t count, const std::vector<std::optional<T>>& cho
   }
 }
 
-// --- Tables ---
+// --- tables
 
-TEST(raft_quorum, a_majority_of_nobody_has_committed_everything_and_wins) {
+TEST(raft_quorum, an_empty_majority_has_committed_everything_and_wins) {
   EXPECT_EQ(majority().committed(acks{}), every_index);
   EXPECT_EQ(majority().vote(votes{}), vote_result::won);
   EXPECT_EQ(joint().committed(acks{}), every_index);
@@ -184,7 +184,7 @@ TEST(raft_quorum, more_voters_than_usual_commit_too) {
   EXPECT_EQ(nine.committed(acks{acked}), 50u);
 }
 
-// --- Against the naive definition ---
+// --- against the naive definition
 
 TEST(raft_quorum, every_small_majority_commits_as_defined) {
   for (unsigned size = 0; size <= 5; ++size) {

@@ -1,7 +1,8 @@
-// What must hold in a Raft group whatever happens, asked of its nodes from outside after every step: the rules of
-// figure 3 of the Raft paper, and what each message promises for its sender.
+// The rules of a Raft group, checked from outside the cores after every step: figure 3 of the Raft paper, and the
+// promises that each message makes.
 #pragma once
 
+#include "../support/core_cluster.hpp"
 #include "memory_log.hpp"
 
 #include "lockstep/raft/core.hpp"
@@ -11,25 +12,15 @@
 #include <memory>
 #include <optional>
 #include <set>
-#include <sstream>
-#include <stdexcept>
 #include <string>
 #include <utility>
 #include <vector>
 
 namespace lockstep::raft::test {
 
-struct rule_broken : std::logic_error {
-  using std::logic_error::logic_error;
-};
-
-template <class... Text>
-void require(bool holds, const Text&... text) {
-  if (holds) return;
-  std::ostringstream words;
-  (words << ... << text);
-  throw rule_broken(words.str());
-}
+using core_test::crash_kind;
+using core_test::require;
+using core_test::rule_broken;
 
 using core_type = core<memory_log>;
 
@@ -38,7 +29,7 @@ struct snapshot {
   configuration config;
 };
 
-/// A node: what survives its crashes, and its core while it is up.
+/// A node's durable state, and its core while it is up.
 struct node {
   node_id id = 0;
   core_options options;
@@ -62,7 +53,7 @@ class rules {
   explicit rules(const std::map<node_id, node>& nodes) : nodes_(nodes) {}
 
   std::map<term_t, node_id> leaders;  // of every term so far
-  std::vector<position> committed;    // by index - 1, by whichever node was first
+  std::vector<position> committed;    // at index - 1, as the first node committed it
 
   void started(const node& at, instant clock) {
     seen& last = seen_[at.id] = {};
@@ -70,7 +61,7 @@ class rules {
     if (at.options.lease_drift > 0) last.heard = clock;
   }
 
-  /// After the core has received `of`, and before its effects are performed.
+  /// Call this after the core has received the message, and before its effects are performed.
   void received(const node& at, const message& of, const effects& answer, instant clock) {
     seen& last = seen_[at.id];
     const bool is_of_term = of.term == at.core->term();
@@ -96,12 +87,12 @@ class rules {
     }
   }
 
-  /// `of` goes out, and what had to be durable before is.
+  /// Checks that the state on which an outgoing message depends is durable.
   void sent(const node& from, const message& of) {
     const bool of_next_term = of.pre && (of.type == message_type::vote_request || of.granted);
-    require(of_next_term || of.term == from.hard.term, "node ", from.id, " speaks of a term that is not durable");
+    require(of_next_term || of.term == from.hard.term, "node ", from.id, " sends a term that is not durable");
     switch (of.type) {
-      case message_type::vote_request: return stands(from, of);
+      case message_type::vote_request: return campaigns(from, of);
       case message_type::vote_response:
         if (of.granted) votes(from, of);
         return;
@@ -111,17 +102,17 @@ class rules {
                 " acknowledges what is not durable");
         return;
       case message_type::timeout_now:
-        // A leader that removes itself does not wait for what is not committed.
+        // A leader that removes itself does not wait for uncommitted records.
         require(has_durable(of.to, from.core->members().voters.contains(from.id)
                                        ? from.log.last()
                                        : *from.log.position_at(from.core->commit())),
-                "node ", of.to, " is to lead and lacks records");
+                "node ", of.to, " is asked to lead but lacks records");
         return;
       default: return;
     }
   }
 
-  /// After every input, when its effects have been performed.
+  /// Call this after the effects of every input have been performed.
   void hold(const node& at, instant clock) {
     const core_type& core = *at.core;
     seen& last = seen_[at.id];
@@ -151,7 +142,7 @@ class rules {
     last.acked = at.log.acked();
   }
 
-  /// After a tick.
+  /// Call this after a tick. `led` is whether the node was the leader before it.
   void ticked(const node& at, bool led, instant clock) {
     seen& last = seen_[at.id];
     if (std::exchange(last.quiet, at.core->deadline() == instant::max())) last.leads_since = clock;
@@ -165,17 +156,17 @@ class rules {
       return clock - when < at.options.election_timeout;
     };
     require(last.members.voters.vote(heard) == vote_result::won, "node ", at.id,
-            " leads on without a quorum (dissertation, 6.2)");
+            " keeps leading without a quorum (dissertation, 6.2)");
     const instant waits_since = std::max(last.leads_since, last.disk_waits_since.value_or(clock));
-    require(clock - waits_since < at.options.disk_stall_timeout, "node ", at.id, " leads on without its disk");
+    require(clock - waits_since < at.options.disk_stall_timeout, "node ", at.id, " keeps leading with a stalled disk");
   }
 
-  /// Records were taken back, the first of them `was`; then others were appended.
+  /// Call this after a truncation and the following append. `was` is the first truncated record.
   void truncated(const node& at, const position& was) const {
-    require(at.log.position_at(was.index) != was, "node ", at.id, " takes back what it has in common with its leader");
+    require(at.log.position_at(was.index) != was, "node ", at.id, " truncates a record that matches its leader's");
   }
 
-  /// A leader without leases answers a read that came then.
+  /// Checks the answer of a leader without leases to a read that arrived at `asked`.
   void confirmed(const node& at, instant asked) {
     const seen& last = seen_[at.id];
     const auto answered = [&](node_id id) -> std::optional<bool> {
@@ -186,9 +177,9 @@ class rules {
             " answers a read that no quorum has confirmed (dissertation, 6.4)");
   }
 
-  /// A leader answers a read at once.
+  /// Checks a read that a leader answers at once.
   void served(const node& at, instant now) {
-    require(leaders.rbegin()->first == at.core->term(), "node ", at.id, " serves a read after its reign");
+    require(leaders.rbegin()->first == at.core->term(), "node ", at.id, " serves a read after it was deposed");
     const auto may_elect_another = [&](node_id id) -> std::optional<bool> {
       const auto found = nodes_.find(id);
       if (id == at.id || found == nodes_.end() || !found->second.core) return false;
@@ -209,36 +200,36 @@ class rules {
     std::optional<instant> heard;  // from a leader of its term
     instant leads_since{}, members_since{};
     std::optional<instant> disk_waits_since;
-    bool quiet = false;                   // was, before the last tick
-    std::map<node_id, index_t> matches;   // of a leader, in its term
-    std::map<node_id, instant> contacts;  // of a leader, in its term
+    bool quiet = false;                   // before the last tick
+    std::map<node_id, index_t> matches;   // leader only, in its current term
+    std::map<node_id, instant> contacts;  // leader only, in its current term
   };
 
-  void stands(const node& from, const message& of) {
-    require(!from.refills(), "node ", from.id, " stands for election without what it has acknowledged");
-    require(!from.core->members().witnesses.contains(from.id), "a witness, node ", from.id, ", stands for election");
-    // By the configuration in force or one behind it; and it must have all that it would have to send.
+  void campaigns(const node& from, const message& of) {
+    require(!from.refills(), "node ", from.id, " campaigns while it lacks acknowledged records");
+    require(!from.core->members().witnesses.contains(from.id), "a witness, node ", from.id, ", campaigns");
+    // A candidate must be a voter in the committed configuration or a later one, and must have all payloads.
     bool is_voter = from.core->members_at(from.core->commit()).voters.contains(from.id);
     for (index_t i = from.log.base().index + 1; i <= from.log.last().index; ++i) {
-      require(from.log.kind_of(i) != witness_record, "node ", from.id, " stands for election without payloads");
+      require(from.log.kind_of(i) != witness_record, "node ", from.id, " campaigns without payloads");
       if (i <= from.core->commit() || from.log.kind_of(i) != config_record) continue;
       is_voter = is_voter || decode_configuration(from.log.payload_of(i))->voters.contains(from.id);
     }
-    require(is_voter, "node ", from.id, " stands for election and is no voter");
+    require(is_voter, "node ", from.id, " campaigns but is not a voter");
     if (of.pre) return;
-    require(from.hard.vote == from.id, "node ", from.id, " stands for election without a durable vote for itself");
+    require(from.hard.vote == from.id, "node ", from.id, " campaigns without a durable vote for itself");
     vote_once(from.id, of.term, from.id);
     const auto helps = [&](node_id id) -> std::optional<bool> {
-      return id == from.id || promises_.contains({{of.term, id}, from.id});
+      return id == from.id || pre_votes_.contains({{of.term, id}, from.id});
     };
     require(of.transfer || from.core->members().voters.vote(helps) == vote_result::won, "node ", from.id,
-            " begins a term that nobody wants (dissertation, 9.6)");
+            " begins a term without winning the pre-vote (dissertation, 9.6)");
   }
 
   void votes(const node& from, const message& of) {
-    require(!from.refills(), "node ", from.id, " votes without what it has acknowledged");
+    require(!from.refills(), "node ", from.id, " votes while it lacks acknowledged records");
     if (of.pre) {
-      promises_.insert({{of.term, from.id}, of.to});
+      pre_votes_.insert({{of.term, from.id}, of.to});
     } else {
       require(from.hard == hard_state{of.term, of.to}, "node ", from.id, " grants a vote that is not durable");
       vote_once(from.id, of.term, of.to);
@@ -259,8 +250,8 @@ class rules {
       return id == at.id || (vote != votes_.end() && vote->second == at.id);
     };
     require(seen_[at.id].members.voters.vote(voted) == vote_result::won, "node ", at.id, " leads without a quorum");
-    // Leader completeness: it has all that was committed in earlier terms. (Answers that come late may elect it when a
-    // later one leads, which may have committed records of earlier terms.)
+    // Leader completeness: the leader has every record that was committed in an earlier term. Later commits do not
+    // count, because delayed votes may elect it while a later term already has a leader.
     const auto of_this_term =
         std::partition_point(committed_in_.begin(), committed_in_.end(), [term](term_t each) { return each < term; });
     const auto due = static_cast<index_t>(of_this_term - committed_in_.begin());
@@ -271,9 +262,9 @@ class rules {
   void commits(const node& at) {
     const core_type& core = *at.core;
     const seen& last = seen_[at.id];
-    require(core.commit() >= last.commit, "node ", at.id, " takes back what it has committed");
+    require(core.commit() >= last.commit, "node ", at.id, " lowers its commit index");
     for (index_t i = committed.size() + 1; i <= core.commit(); ++i) {
-      require(i > at.log.base().index, "node ", at.id, " has committed behind a gap");
+      require(i > at.log.base().index, "node ", at.id, " has committed after a gap");
       committed.push_back(*at.log.position_at(i));
       committed_in_.push_back(core.term());
     }
@@ -281,7 +272,7 @@ class rules {
     const position end = *at.log.position_at(core.commit());
     require(end == committed[core.commit() - 1], "two nodes have committed different records");
     if (core.commit() == last.commit) return;
-    // One that has just led may have heard the commit from the leader of a later term.
+    // A leader that was just deposed may have learned the commit index from its successor.
     const bool counted = core.role() == role::leader || (last.role == role::leader && last.term == core.term());
     if (!counted) {
       require(end.index <= at.log.acked().index, "a follower has committed what is not durable");
@@ -305,7 +296,7 @@ class rules {
     }
   }
 
-  // A configuration counts from the moment it is appended (paper, 6).
+  // A configuration takes effect when it is appended (paper, 6).
   void knows_its_members(const node& at) const {
     const core_type& core = *at.core;
     configuration counts = at.snap ? at.snap->config : at.bootstrap;
@@ -321,7 +312,7 @@ class rules {
       counts = *decode_configuration(at.log.payload_of(i));
       if (i <= core.commit()) in_force = counts;
     }
-    require(core.members() == counts, "node ", at.id, " does not go by the last configuration of its log");
+    require(core.members() == counts, "node ", at.id, " does not use the last configuration of its log");
     require(core.members_at(core.commit()) == in_force, "node ", at.id, " forgets the configuration in force");
   }
 
@@ -335,9 +326,9 @@ class rules {
 
   const std::map<node_id, node>& nodes_;
   std::map<node_id, seen> seen_;
-  std::vector<term_t> committed_in_;  // by index - 1: the term that the first one was in
+  std::vector<term_t> committed_in_;  // at index - 1: the term of the first node that committed it
   std::map<std::pair<term_t, node_id>, node_id> votes_;
-  std::set<std::pair<std::pair<term_t, node_id>, node_id>> promises_;  // pre-votes: term, voter, candidate
+  std::set<std::pair<std::pair<term_t, node_id>, node_id>> pre_votes_;  // term, voter, candidate
 };
 
 }  // namespace lockstep::raft::test

@@ -1,5 +1,4 @@
-// Clients of sessions with a network that repeats, delays and reorders what they send, and what they are to be
-// answered.
+// Session clients on a network that repeats, delays and reorders requests, and a model of the expected answers.
 #pragma once
 
 #include "lockstep/raft/session_command.hpp"
@@ -47,7 +46,7 @@ inline answer refused(session_status why) { return {why, ""}; }
 
 constexpr session_limits small{.expiry_ns = 100, .max_sessions = 3, .window = 4, .max_response_bytes = 20};
 
-/// What sessions promise, said again without any thought of speed: nothing is ever erased.
+/// A simple reference model of sessions, which never erases anything.
 class session_model {
  public:
   /// @param machine  applies the command at an index, and answers.
@@ -123,10 +122,10 @@ class session_model {
 
 class session_traffic {
  public:
-  /// @param random  64 bits of chance at each call; the same ones make the same traffic.
+  /// @param random  returns 64 random bits; the same sequence gives the same traffic.
   explicit session_traffic(std::function<std::uint64_t()> random) : random_(std::move(random)) {}
 
-  /// What the log gets next. The text of a command is its session's and its own number, and some filler.
+  /// Returns the log's next entry. A command's text has its session, its sequence number and some filler.
   byte_buffer next() {
     if (chance(20) || clients_.empty()) return encoded(open_session{small});
     if (chance(100)) return encoded(close_session{any(clients_).session});

@@ -1,193 +1,12 @@
+// Sessions apply each command once, expire, and survive snapshots.
 #include "lockstep/raft/sessions.hpp"
 
-#include "session_traffic.hpp"
-#include "support/snapshot_streams.hpp"
+#include "sessions_fixture.hpp"
 
-#include <gtest/gtest.h>
-
-#include <algorithm>
-#include <cstdint>
-#include <map>
-#include <memory>
-#include <optional>
-#include <random>
-#include <set>
-#include <string>
-#include <string_view>
-#include <utility>
-#include <vector>
-
-namespace lockstep::raft {
+namespace lockstep::raft::sessions_test {
 namespace {
 
-using namespace lockstep::test;
-using namespace raft::test;
-
-/// Remembers each command that it applied, and answers how many these were.
-class journal {
- public:
-  void apply(const entry& next, byte_buffer& result) {
-    lines_.emplace_back(as_text(next.payload));
-    times_.push_back(next.time_ns);
-    result.append(as_bytes(std::to_string(lines_.size()) + ":" + lines_.back()));
-  }
-  awaitable<void> snapshot(snapshot_sink& to) {
-    byte_buffer bytes;
-    field_writer fields(bytes);
-    for (const std::string& line : lines_) fields.text(line);
-    for (std::size_t at = 0; at < bytes.size(); at += 16) {
-      co_await to.write(bytes.view().subspan(at, std::min<std::size_t>(16, bytes.size() - at)));
-    }
-  }
-  awaitable<void> restore(snapshot_source& from) {
-    byte_buffer bytes;
-    for (std::size_t count = 1; count != 0;) {
-      const mutable_bytes room(bytes.extend(64), 64);
-      count = co_await from.read(room);
-      bytes.resize(bytes.size() - 64 + count);
-    }
-    lines_.clear();
-    for (field_reader fields(bytes.view()); fields.left() != 0;) {
-      lines_.emplace_back(fields.text());
-      if (!fields.good()) throw std::system_error(errc::malformed);
-    }
-  }
-
-  [[nodiscard]] const std::vector<std::string>& lines() const { return lines_; }
-  [[nodiscard]] const std::vector<std::uint64_t>& times() const { return times_; }
-
- private:
-  std::vector<std::string> lines_;
-  std::vector<std::uint64_t> times_;
-};
-
-/// A replica, and a log that ends at `index`.
-struct replica {
-  journal machine;
-  raft::sessions<journal> sessions{machine};
-  index_t index = 0;
-  std::uint64_t time_ns = 1000;
-
-  answer apply(bytes_view payload) {
-    byte_buffer result;
-    sessions.apply(entry{{1, ++index, 0}, time_ns, payload}, result);
-    return answer::decoded(result.view());
-  }
-  answer apply(const session_request& request) { return apply(encoded(request).view()); }
-
-  session_id open(const session_limits& limits = small) {
-    byte_buffer result;
-    sessions.apply(entry{{1, ++index, 0}, time_ns, encoded(open_session{limits}).view()}, result);
-    const auto response = decode_session_response(result.view());
-    const auto opened = response ? decode_opened_session(*response) : std::nullopt;
-    EXPECT_TRUE(opened);
-    return opened.value_or(0);
-  }
-  answer command(session_id session, std::uint64_t sequence, std::uint64_t acknowledged, std::string_view what) {
-    return apply(session_command{session, sequence, acknowledged, as_bytes(what)});
-  }
-  [[nodiscard]] const std::vector<std::string>& lines() const { return machine.lines(); }
-};
-using lines = std::vector<std::string>;
-
-// --- Bytes ---
-
-std::vector<session_request> one_of_each() {
-  return {open_session{{1, 2, 3, 4}}, session_command{7, 9, 8, as_bytes("payload")}, session_command{1, 1, 0, {}},
-          keep_session_alive{7, ~std::uint64_t{0}}, close_session{~std::uint64_t{0}}};
-}
-
-TEST(raft_session_request, is_decoded_as_it_was_encoded) {
-  for (const session_request& each : one_of_each()) {
-    const byte_buffer bytes = encoded(each);
-    const auto found = decode_session_request(bytes.view());
-    ASSERT_TRUE(found);
-    ASSERT_EQ(found->index(), each.index());
-    EXPECT_TRUE(equal(encoded(*found).view(), bytes.view()));
-  }
-  const byte_buffer bytes = encoded(session_command{7, 9, 8, as_bytes("payload")});
-  const auto found = decode_session_request(bytes.view());
-  ASSERT_TRUE(found && std::holds_alternative<session_command>(*found));
-  const auto& command = std::get<session_command>(*found);
-  EXPECT_EQ(command.session, 7u);
-  EXPECT_EQ(command.sequence, 9u);
-  EXPECT_EQ(command.acknowledged, 8u);
-  EXPECT_EQ(as_text(command.payload), "payload");
-}
-
-TEST(raft_session_request, cut_short_is_none) {
-  for (const session_request& each : one_of_each()) {
-    const byte_buffer bytes = encoded(each);
-    const auto* const command = std::get_if<session_command>(&each);
-    const std::size_t needed = bytes.size() - (command ? command->payload.size() : 0);  // a payload ends anywhere
-    for (std::size_t size = 0; size < needed; ++size) {
-      EXPECT_FALSE(decode_session_request(bytes.view().first(size))) << each.index() << " of " << size;
-    }
-  }
-}
-
-TEST(raft_session_request, with_bytes_behind_it_is_none_unless_a_payload_takes_them) {
-  for (const session_request& each : one_of_each()) {
-    byte_buffer bytes = encoded(each);
-    bytes.append(as_bytes("x"));
-    EXPECT_EQ(decode_session_request(bytes.view()).has_value(), std::holds_alternative<session_command>(each));
-  }
-}
-
-TEST(raft_session_request, with_values_that_make_no_sense_is_none) {
-  const auto with = [](session_request request, std::size_t at, std::uint8_t value) {
-    byte_buffer bytes = encoded(request);
-    bytes.data()[at] = std::byte{value};
-    return decode_session_request(bytes.view());
-  };
-  const session_command command{1, 2, 1, {}};
-  ASSERT_TRUE(with(command, 0, 2));
-  EXPECT_FALSE(with(command, 0, 0));
-  EXPECT_FALSE(with(command, 0, 5));
-  EXPECT_FALSE(with(command, 1, 0)) << "no session";
-  EXPECT_FALSE(with(command, 9, 1)) << "acknowledges itself";
-  EXPECT_FALSE(with(command, 17, 2)) << "acknowledges itself";
-  EXPECT_FALSE(with(keep_session_alive{1, 0}, 1, 0)) << "no session";
-  EXPECT_FALSE(with(close_session{1}, 1, 0)) << "no session";
-  EXPECT_FALSE(with(open_session{{1, 1, 1, 1}}, 9, 0)) << "room for no session";
-  EXPECT_FALSE(with(open_session{{1, 1, 1, 1}}, 13, 0)) << "a window for no command";
-}
-
-TEST(raft_session_request, of_random_bytes_is_none_or_encodes_to_them) {
-  std::mt19937_64 random(1);
-  std::size_t decoded = 0;
-  for (int round = 0; round < 20'000; ++round) {
-    byte_buffer bytes;
-    bytes.resize(random() % 40);
-    for (std::size_t i = 0; i < bytes.size(); ++i) bytes.data()[i] = static_cast<std::byte>(random());
-    if (!bytes.empty() && round % 2 == 0) bytes.data()[0] = static_cast<std::byte>(1 + random() % 4);
-    const auto found = decode_session_request(bytes.view());
-    if (!found) continue;
-    ++decoded;
-    ASSERT_TRUE(equal(encoded(*found).view(), bytes.view()));
-  }
-  EXPECT_GT(decoded, 100u);
-}
-
-TEST(raft_session_response, is_a_known_status_and_has_a_body_only_when_done) {
-  const auto decoded = [](std::string_view bytes) { return decode_session_response(as_bytes(bytes)).has_value(); };
-  EXPECT_FALSE(decoded(""));
-  EXPECT_TRUE(decoded(std::string_view("\0", 1)));
-  EXPECT_TRUE(decoded(std::string_view("\0body", 5)));
-  EXPECT_TRUE(decoded("\4"));
-  EXPECT_FALSE(decoded("\4body"));
-  EXPECT_FALSE(decoded("\5"));
-}
-
-TEST(raft_session_response, names_the_opened_session) {
-  byte_buffer body;
-  field_writer(body).number(std::uint64_t{17});
-  EXPECT_EQ(decode_opened_session({session_status::done, body.view()}), session_id{17});
-  EXPECT_FALSE(decode_opened_session({session_status::malformed, {}}));
-  EXPECT_FALSE(decode_opened_session({session_status::done, body.view().first(7)}));
-}
-
-// --- Once ---
+// --- exactly once
 
 TEST(raft_sessions, a_session_is_named_by_the_index_that_opened_it) {
   replica r;
@@ -241,7 +60,7 @@ TEST(raft_sessions, a_command_that_comes_after_its_client_gave_it_up_is_not_appl
   EXPECT_EQ(r.lines(), lines{"c"});
 }
 
-TEST(raft_sessions, an_acknowledgement_is_not_taken_back) {
+TEST(raft_sessions, an_acknowledgement_never_decreases) {
   replica r;
   const session_id s = r.open();
   r.command(s, 3, 2, "c");
@@ -304,7 +123,7 @@ TEST(raft_sessions, an_empty_answer_is_kept_too) {
   EXPECT_EQ(again.table().size(), 1u);
 }
 
-TEST(raft_sessions, the_answer_goes_behind_what_the_buffer_holds) {
+TEST(raft_sessions, the_answer_is_appended_to_the_buffer) {
   replica r;
   const session_id s = r.open();
   byte_buffer result = copy_of(as_bytes("before"));
@@ -314,9 +133,9 @@ TEST(raft_sessions, the_answer_goes_behind_what_the_buffer_holds) {
   EXPECT_EQ(r.command(s, 1, 0, "a"), done("1:a"));
 }
 
-// --- Sessions that end ---
+// --- sessions that end
 
-TEST(raft_sessions, a_command_of_no_session_is_not_applied) {
+TEST(raft_sessions, a_command_of_an_unknown_session_is_not_applied) {
   replica r;
   EXPECT_EQ(r.command(17, 1, 0, "a"), refused(session_status::unknown_session));
   EXPECT_EQ(r.apply(keep_session_alive{17, 0}), refused(session_status::unknown_session));
@@ -373,7 +192,7 @@ TEST(raft_sessions, log_time_never_goes_back) {
   EXPECT_EQ(r.machine.times(), (std::vector<std::uint64_t>{2000, 2100}));
 }
 
-TEST(raft_sessions, one_session_too_many_costs_the_one_used_longest_ago_even_at_one_time) {
+TEST(raft_sessions, the_least_recently_used_session_is_evicted_even_at_equal_times) {
   replica r;
   const session_id one = r.open();
   const session_id two = r.open();
@@ -409,9 +228,9 @@ TEST(raft_sessions, a_malformed_request_changes_nothing) {
   EXPECT_TRUE(equal(snapshot_of(r.sessions).view(), before.view()));
 }
 
-// --- Snapshots ---
+// --- snapshots
 
-TEST(raft_sessions, what_was_applied_before_a_snapshot_is_not_applied_after_it) {
+TEST(raft_sessions, a_command_applied_before_a_snapshot_is_not_applied_after_it) {
   replica before;
   const session_id s = before.open();
   before.command(s, 1, 0, "a");
@@ -443,7 +262,7 @@ TEST(raft_sessions, the_time_is_in_the_snapshot) {
   EXPECT_EQ(after.sessions.table().time_ns(), 5000u);
 }
 
-TEST(raft_sessions, what_is_applied_while_a_snapshot_is_written_is_not_in_it) {
+TEST(raft_sessions, a_snapshot_excludes_commands_applied_while_it_is_written) {
   replica r;
   const session_id s = r.open();
   for (std::uint64_t i = 1; i <= small.window; ++i) r.command(s, i, 0, "a command like others");
@@ -472,7 +291,7 @@ TEST(raft_sessions, a_snapshot_that_ends_inside_the_table_is_refused) {
   EXPECT_EQ(restore(other.sessions, snapshot.view()), errc::truncated);
 }
 
-TEST(raft_sessions, a_snapshot_whose_table_is_none_is_refused) {
+TEST(raft_sessions, a_snapshot_with_an_invalid_table_is_refused) {
   byte_buffer snapshot;
   field_writer(snapshot).number(std::uint64_t{3});
   snapshot.append(as_bytes("bad"));
@@ -480,7 +299,7 @@ TEST(raft_sessions, a_snapshot_whose_table_is_none_is_refused) {
   EXPECT_EQ(restore(r.sessions, snapshot.view()), errc::malformed);
 }
 
-TEST(raft_session_table, of_changed_or_cut_bytes_is_none_or_encodes_to_them) {
+TEST(raft_session_table, changed_or_truncated_bytes_are_rejected_or_round_trip) {
   replica r;
   const session_id one = r.open();
   const session_id other = r.open();
@@ -515,9 +334,9 @@ TEST(raft_session_table, of_changed_or_cut_bytes_is_none_or_encodes_to_them) {
   EXPECT_GT(refused_ones, bytes.size());
 }
 
-// --- Chance ---
+// --- random traffic
 
-TEST(raft_sessions, of_replicas_agree_with_each_other_and_the_model_whatever_comes) {
+TEST(raft_sessions, replicas_agree_with_each_other_and_the_model_under_random_traffic) {
   std::map<session_status, std::size_t> seen;
   std::size_t repeats = 0;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
@@ -529,7 +348,7 @@ TEST(raft_sessions, of_replicas_agree_with_each_other_and_the_model_whatever_com
       return std::to_string(applied_once.size()) + ":" + applied_once.back();
     });
     replica steady;
-    auto restarting = std::make_unique<replica>();  // from a snapshot, again and again
+    auto restarting = std::make_unique<replica>();  // repeatedly restored from a snapshot
     for (int step = 0; step < 1500; ++step) {
       const byte_buffer payload = clients.next();
       steady.time_ns = restarting->time_ns = clients.time();
@@ -563,4 +382,4 @@ TEST(raft_sessions, of_replicas_agree_with_each_other_and_the_model_whatever_com
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::sessions_test

@@ -6,11 +6,11 @@
 //   ----
 //   expected output, up to an empty line
 //
-// The results must be the same to the byte. `committed` and `vote` ask quorum.hpp; `simple`, `enter-joint` and
-// `leave-joint` change one configuration a file, whose members' progress is shown with it.
+// The results must match byte for byte. `committed` and `vote` test quorum/majority.hpp. `simple`, `enter-joint` and
+// `leave-joint` change one configuration per file, and print it with its members' progress.
+#include "lockstep/quorum/majority.hpp"
 #include "lockstep/raft/confchange.hpp"
 #include "lockstep/raft/progress.hpp"
-#include "lockstep/raft/quorum.hpp"
 
 #include <gtest/gtest.h>
 
@@ -30,10 +30,10 @@
 #include <utility>
 #include <vector>
 
-namespace lockstep::raft {
+namespace lockstep::raft::testdata_test {
 namespace {
 
-// --- The format ---
+// --- the format
 
 struct test_case {
   std::size_t line = 0;
@@ -98,9 +98,9 @@ std::vector<test_case> parse(std::istream& file) {
   return cases;
 }
 
-// --- Quorums ---
+// --- quorums
 
-/// What `committed` and `vote` tell of the voters: the first word is of the first voter that cfg or cfgj names.
+/// The voters' values in `committed` and `vote`, in the order in which cfg and cfgj name the voters.
 std::map<node_id, std::string> words_of_voters(const test_case& of, const std::string& argument) {
   std::vector<std::string> words;
   if (of.arguments.contains(argument)) words = of.arguments.at(argument);
@@ -131,7 +131,7 @@ joint quorum_of(const test_case& of) {
   return result;
 }
 
-/// Each voter's index behind a bar, as long as there are voters with a lower index.
+/// Prints each voter's index after a bar whose length is the number of voters with a lower index.
 std::string chart(const std::map<node_id, std::optional<index_t>>& acked) {
   if (acked.empty()) return "<empty majority quorum>";
   const std::size_t voters = acked.size();
@@ -174,7 +174,7 @@ std::string run_vote(const test_case& of) {
   return "";
 }
 
-// --- Changes ---
+// --- changes
 
 std::vector<change> changes_of(const std::string& input) {
   std::istringstream words(input);
@@ -185,7 +185,7 @@ std::vector<change> changes_of(const std::string& input) {
       case 'v': result.push_back({change_type::add_voter, id, {}}); break;
       case 'l': result.push_back({change_type::add_learner, id, {}}); break;
       case 'r': result.push_back({change_type::remove, id, {}}); break;
-      case 'u': break;  // tells something else of a member: an address, here, which none of these cases has
+      case 'u': break;  // updates a member's address, which these cases do not have
       default: throw std::runtime_error("not a change: " + word);
     }
   }
@@ -257,7 +257,7 @@ class cluster {
   index_t commands_ = 0;  // each stands for a record of the leader's log
 };
 
-// --- Files ---
+// --- files
 
 void run_file(const std::filesystem::path& path) {
   std::ifstream file(path);
@@ -286,4 +286,4 @@ TEST(raft_testdata, every_case_agrees) {
 }
 
 }  // namespace
-}  // namespace lockstep::raft
+}  // namespace lockstep::raft::testdata_test

@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-namespace lockstep::raft::test {
+namespace lockstep::raft::watch_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -35,7 +35,7 @@ struct became {
 struct keys {
   using change = became;
   std::map<std::string, std::string> all;
-  std::map<session_id, std::string> last;  // what each session has put last goes with it
+  std::map<session_id, std::string> last;  // each session's last key, which is deleted when it ends
 
   void apply(const put& wanted, const context& now, publisher<became>& out) {
     all[wanted.key] = wanted.value;
@@ -90,7 +90,7 @@ class raft_watch : public testing::Test {
       co_await client.close();
     });
   }
-  // A watch that notes what it is told: "a=1", "a gone", "gap".
+  // A watch that records its events: "a=1", "a gone", "gap".
   sim::node& watch_from(node_id first, const std::string& topic, std::optional<index_t> after = std::nullopt) {
     return begin([this, first, topic, after](sim::env& on) -> awaitable<void> {
       client_options options;
@@ -99,65 +99,65 @@ class raft_watch : public testing::Test {
       auto watch = client.watch(topic, after);
       for (;;) {
         const watched<became> next = co_await watch.next();
-        EXPECT_GE(next.index, told_index);
-        told_index = next.index;
+        EXPECT_GE(next.index, events_index);
+        events_index = next.index;
         if (!next.change) {
-          told.emplace_back("gap");
+          events.emplace_back("gap");
         } else {
-          told.push_back(next.change->key + (next.change->value ? "=" + next.change->value->substr(0, 9) : " gone"));
+          events.push_back(next.change->key + (next.change->value ? "=" + next.change->value->substr(0, 9) : " gone"));
         }
       }
     });
   }
-  void wait_until_told(std::size_t count) {
-    ASSERT_TRUE(run.in().run_until([&] { return told.size() >= count; }, 60s)) << testing::PrintToString(told);
+  void wait_until_events(std::size_t count) {
+    ASSERT_TRUE(run.in().run_until([&] { return events.size() >= count; }, 60s)) << testing::PrintToString(events);
   }
   sim::node& member(node_id id) { return *run.in().nodes()[id - 1]; }
 
   sim::simulation run{sim::run_options()};
   const cluster of{"keys", {{1, "n1:7000"}, {2, "n2:7000"}, {3, "n3:7000"}}};
-  std::vector<std::string> told;
-  index_t told_index = 0;
+  std::vector<std::string> events;
+  index_t events_index = 0;
   int visitors = 0;
 };
 
-TEST_F(raft_watch, begins_with_a_gap_and_tells_every_change_of_its_topic) {
+TEST_F(raft_watch, begins_with_a_gap_and_returns_every_change_of_its_topic) {
   put_all({{"a", "before"}});
   watch_from(1, "a");
-  wait_until_told(1);
+  wait_until_events(1);
   put_all({{"a", "1"}, {"b", "2"}, {"a", "3"}});
-  wait_until_told(4);
-  EXPECT_THAT(told, ElementsAre("gap", "a=1", "a=3", "a gone")) << "the session that had put it has ended";
+  wait_until_events(4);
+  EXPECT_THAT(events, ElementsAre("gap", "a=1", "a=3", "a gone")) << "the session that had put it has ended";
 }
 
-TEST_F(raft_watch, goes_on_at_another_member_without_a_gap_or_a_change_told_twice) {
+TEST_F(raft_watch, resumes_at_another_member_without_a_gap_or_a_duplicate) {
   watch_from(1, "");
-  wait_until_told(1);
+  wait_until_events(1);
   put_all({{"a", "1"}, {"a", "2"}});
-  wait_until_told(4);
+  wait_until_events(4);
   member(1).crash();
   put_all({{"b", "3"}});
-  wait_until_told(6);
+  wait_until_events(6);
   member(1).start();
   member(2).crash();
   member(3).crash();
   member(2).start();
   member(3).start();
   put_all({{"c", "4"}});
-  wait_until_told(8);
-  EXPECT_THAT(told, ElementsAre("gap", "a=1", "a=2", "a gone", "b=3", "b gone", "c=4", "c gone"));
+  wait_until_events(8);
+  EXPECT_THAT(events, ElementsAre("gap", "a=1", "a=2", "a gone", "b=3", "b gone", "c=4", "c gone"));
 }
 
 TEST_F(raft_watch, leaves_a_member_that_is_cut_off_from_the_others) {
   watch_from(1, "a");
-  wait_until_told(1);
+  wait_until_events(1);
   for (const node_id other : {2U, 3U}) {
     run.in().net().block(member(1), member(other));
     run.in().net().block(member(other), member(1));
   }
   put_all({{"a", "1"}});
-  wait_until_told(3);
-  EXPECT_THAT(told, ElementsAre("gap", "a=1", "a gone"));
+  wait_until_events(3);
+  EXPECT_THAT(events, ElementsAre("gap", "a=1", "a gone"));
 }
 
 class raft_watch_of_short_logs : public raft_watch {
@@ -165,7 +165,7 @@ class raft_watch_of_short_logs : public raft_watch {
   raft_watch_of_short_logs() : raft_watch(2000) {}
 };
 
-TEST_F(raft_watch_of_short_logs, is_told_of_a_gap_when_a_snapshot_stands_for_the_changes) {
+TEST_F(raft_watch_of_short_logs, reports_a_gap_when_a_snapshot_has_replaced_the_changes) {
   std::vector<put> many;
   for (int i = 0; i < 50; ++i) many.push_back({"a", std::string(100, 'v')});
   put_all(many);
@@ -174,11 +174,11 @@ TEST_F(raft_watch_of_short_logs, is_told_of_a_gap_when_a_snapshot_stands_for_the
     member(each).start();
   }
   watch_from(2, "", 1);
-  wait_until_told(1);
-  EXPECT_EQ(told.front(), "gap");
+  wait_until_events(1);
+  EXPECT_EQ(events.front(), "gap");
 }
 
-TEST_F(raft_watch, a_reader_that_stops_misses_changes_and_holds_up_nobody) {
+TEST_F(raft_watch, a_stalled_reader_misses_changes_and_delays_no_other) {
   bool is_slow = true;
   std::vector<bool> gaps;
   begin([&](sim::env& on) -> awaitable<void> {
@@ -196,18 +196,18 @@ TEST_F(raft_watch, a_reader_that_stops_misses_changes_and_holds_up_nobody) {
   });
   ASSERT_TRUE(run.in().run_until([&] { return !gaps.empty(); }, 60s));
   watch_from(1, "");
-  wait_until_told(1);
+  wait_until_events(1);
   std::vector<put> many;
   for (int i = 0; i < 12; ++i) many.push_back({"a", std::string(500'000, 'v')});  // more than is kept
   put_all(many);
-  wait_until_told(14);
-  EXPECT_EQ(std::count(told.begin(), told.end(), "gap"), 1) << "at its begin";
+  wait_until_events(14);
+  EXPECT_EQ(std::count(events.begin(), events.end(), "gap"), 1) << "at its begin";
   is_slow = false;
   ASSERT_TRUE(run.in().run_until([&] { return std::count(gaps.begin(), gaps.end(), true) == 2; }, 60s));
   EXPECT_LT(gaps.size(), 12U);
 }
 
-TEST_F(raft_watch, continues_what_was_read) {
+TEST_F(raft_watch, continues_from_the_index_of_a_read) {
   put_all({{"a", "1"}, {"a", "2"}});
   visit([this](sim::env& on) -> awaitable<void> {
     key_service::client client(on, of);
@@ -230,8 +230,8 @@ TEST_F(raft_watch, continues_what_was_read) {
   });
 }
 
-// One member with a watch in its own process, which hears of what that member applies.
-awaitable<void> watch_alone(sim::env& on, std::vector<std::string>& told) {
+// One member with a local watch of the records that it applies.
+awaitable<void> watch_alone(sim::env& on, std::vector<std::string>& events) {
   using member_type = basic_member<sim::env, key_service::machine>;
   node_options with;
   with.core.id = 1;
@@ -252,17 +252,17 @@ awaitable<void> watch_alone(sim::env& on, std::vector<std::string>& told) {
     done.throw_if_failed();
   }
   const watched<published_change> next = co_await watch.next();
-  told.push_back(next.change ? next.change->topic : "gap");
+  events.push_back(next.change ? next.change->topic : "gap");
   co_await member->close();
   co_await running.join();
 }
 
-TEST(raft_watch_at_a_member, tells_what_that_member_applies) {
+TEST(raft_watch_at_a_member, returns_the_changes_that_the_member_applies) {
   sim::simulation run{sim::run_options()};
-  std::vector<std::string> told;
-  run.add("n1", [&told](sim::env& on) { return watch_alone(on, told); });
-  ASSERT_TRUE(run.in().run_until([&] { return !told.empty(); }, 60s));
-  EXPECT_EQ(told.front(), "a");
+  std::vector<std::string> events;
+  run.add("n1", [&events](sim::env& on) { return watch_alone(on, events); });
+  ASSERT_TRUE(run.in().run_until([&] { return !events.empty(); }, 60s));
+  EXPECT_EQ(events.front(), "a");
 }
 
 struct silent_state {
@@ -292,4 +292,4 @@ TEST(raft_watch_of_a_silent_state, is_refused) {
 }
 
 }  // namespace
-}  // namespace lockstep::raft::test
+}  // namespace lockstep::raft::watch_test

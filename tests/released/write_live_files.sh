@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes what a release's live_node stores, for tests/e2e/live_files.cpp: write_live_files.sh BIN ARCHIVE
+# Writes what a release's live_node stores, for examples/live_files/tests/e2e: write_live_files.sh BIN ARCHIVE
 # The archive has a snapshot, and behind it log records with a small file and with the pieces of a large one.
 set -euo pipefail
 PATH=$(realpath "$1"):$PATH

@@ -34,7 +34,7 @@ TEST(rpc_backoff, limits_double_up_to_the_maximum) {
   }
 }
 
-TEST(rpc_backoff, begins_anew_after_a_reset) {
+TEST(rpc_backoff, starts_over_after_a_reset) {
   backoff wait(100ms, 1s);
   for (int i = 0; i < 10; ++i) (void)wait.next(0);
   EXPECT_GE(wait.next(0), 500ms);

@@ -37,7 +37,7 @@ TEST(rpc_call_table, never_gives_an_id_twice_though_it_reuses_slots) {
   EXPECT_EQ(slots.size(), 1u);
 }
 
-TEST(rpc_call_table, tells_late_answers_from_nonsense) {
+TEST(rpc_call_table, distinguishes_late_answers_from_invalid_ids) {
   call_table<int> table;
   int call = 0;
   const std::uint64_t id = table.insert(call);

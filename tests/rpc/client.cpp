@@ -31,7 +31,7 @@ class rpc_client_test : public testing::Test {
   using env_type = test::manual_time_env;
   using client_type = basic_rpc_client<env_type>;
 
-  // One that tells its name, and counts what it is asked.
+  // A server that replies with its name and counts its requests.
   struct named_server {
     named_server(rpc_client_test& in, std::string called)
         : of(in), name(std::move(called)), held(in.io.get_executor()) {
@@ -60,7 +60,7 @@ class rpc_client_test : public testing::Test {
       serving->on("names", service, few);
       running = test::start(of.io, serving->run());
     }
-    // As a process that is killed.
+    // Stops as a killed process does.
     void end() {
       if (!running || running->done()) return;
       running->cancel();
@@ -130,7 +130,7 @@ TEST_F(rpc_client_test, goes_on_with_the_next_server_and_comes_back) {
   EXPECT_EQ(answer(), "first");
 }
 
-TEST_F(rpc_client_test, waits_for_a_server_until_the_time_is_over_and_says_why) {
+TEST_F(rpc_client_test, waits_for_a_server_until_the_timeout_and_reports_why) {
   client_type client(env, options({"first", "second"}));
   const time_point began = env.now();
   const rpc_status status = call(client, name_method, 3s);
@@ -158,7 +158,7 @@ TEST_F(rpc_client_test, can_give_up_when_each_server_has_failed_once) {
 }
 
 TEST_F(rpc_client_test, may_wait_for_a_connection_without_a_limit) {
-  // It accepts the connection and never says who it is.
+  // This server accepts the connection and never sends its hello.
   std::error_code ec;
   const real::acceptor silent = env.listen(at("silent"), ec);
   ASSERT_FALSE(ec);
@@ -212,7 +212,7 @@ TEST_F(rpc_client_test, waits_while_a_server_is_busy) {
   EXPECT_TRUE(asked.result().ok());
 }
 
-TEST_F(rpc_client_test, prefers_the_server_that_it_is_told) {
+TEST_F(rpc_client_test, connects_to_the_preferred_server) {
   named_server first(*this, "first");
   named_server second(*this, "second");
   client_type client(env, options({"first"}));

@@ -13,7 +13,7 @@ std::string text(const std::array<std::byte, Size>& bytes) {
   return std::string(as_text(bytes));
 }
 
-TEST(rpc_codec, a_request_comes_back_as_it_was) {
+TEST(rpc_codec, a_request_round_trips) {
   rpc_request_message sent;
   sent.method = 7;
   sent.time_left_ms = 1500;
@@ -27,7 +27,7 @@ TEST(rpc_codec, a_request_comes_back_as_it_was) {
   EXPECT_EQ(as_text(received->arguments), "arguments");
 }
 
-TEST(rpc_codec, a_failure_comes_back_as_it_was) {
+TEST(rpc_codec, a_failure_round_trips) {
   for (const rpc_cause cause : {rpc_cause::handler, rpc_cause::unknown_method, rpc_cause::overloaded,
                                 rpc_cause::closing, rpc_cause::interrupted}) {
     const rpc_failure_message sent{cause, 42, {}};
@@ -40,7 +40,7 @@ TEST(rpc_codec, a_failure_comes_back_as_it_was) {
   }
 }
 
-TEST(rpc_codec, credit_comes_back_as_it_was) {
+TEST(rpc_codec, credit_round_trips) {
   const auto bytes = rpc_credit_message{123456}.encode();
   ASSERT_TRUE(rpc_credit_message::decode(bytes));
   EXPECT_EQ(rpc_credit_message::decode(bytes)->bytes, 123456u);
@@ -59,7 +59,7 @@ TEST(rpc_codec, what_is_too_short_is_refused) {
     EXPECT_FALSE(rpc_credit_message::decode(as_bytes(zeros).first(size)));
 }
 
-TEST(rpc_codec, causes_and_reserved_bytes_that_nobody_sends_are_refused) {
+TEST(rpc_codec, invalid_causes_and_reserved_bytes_are_refused) {
   const std::string good = text(rpc_failure_message{}.encode_prefix());
   for (const int cause : {0, 6, 255}) {
     std::string bad = good;

@@ -106,9 +106,9 @@ struct two_nodes {
   }
 };
 
-// The last bytes of a request had been taken by the stream, the connection ended before that was reported, and the
-// caller was told that nothing had been sent.
-TEST(rpc_ends, ACallThatWasCutOffAnywhereSaysTruthfullyWhetherItMayHaveBegun) {
+// The connection can end after the stream took the last bytes of a request, but before the write completes. The caller
+// must then get an unknown outcome.
+TEST(rpc_ends, a_call_cut_off_anywhere_reports_whether_it_may_have_begun) {
   int unknown = 0, surely_not = 0;
   for (int steps = 0;; ++steps) {
     two_nodes both;
@@ -129,9 +129,9 @@ TEST(rpc_ends, ACallThatWasCutOffAnywhereSaysTruthfullyWhetherItMayHaveBegun) {
   EXPECT_GT(surely_not, 0);
 }
 
-// The executor's end destroys coroutine frames in any order: the server's or the link's before those of its
-// connections, which then took themselves off lists that were gone.
-TEST(rpc_ends, AProgramMayEndWithItsExecutorAtAnyStep) {
+// An executor that shuts down destroys coroutine frames in any order. A connection must not touch a server or link that
+// was destroyed before it.
+TEST(rpc_ends, a_program_may_end_with_its_executor_at_any_step) {
   for (int steps = 0;; ++steps) {
     two_nodes both;
     if (!both.take_steps(steps)) break;

@@ -1,4 +1,4 @@
-// What a call may take: time, silence, room; and that who is refused hears the limit.
+// The limits of a call on time, silence and capacity. A refusal names the limit.
 #include "lockstep/rpc/peer.hpp"
 
 #include "manual_time_env.hpp"
@@ -58,7 +58,7 @@ struct limits_test : testing::Test {
     peer.emplace(basic_channel<env_type>(env, test::adopt(io, socket), channels), service, options);
     runs = test::start(io, peer->run());
   }
-  /// Without it the other side is a process that stands still.
+  /// Until this is called, the other side behaves like a stopped process.
   void begin_there() { begin(there, there_runs, std::exchange(sockets.second, -1)); }
 
   void pass(duration time, duration step) {
@@ -93,7 +93,7 @@ struct limits_test : testing::Test {
   std::optional<test::started<void>> there_runs;
 };
 
-TEST_F(limits_test, a_peer_that_stands_still_is_noticed_by_a_stream_that_only_listens) {
+TEST_F(limits_test, a_stream_reader_notices_a_stopped_peer) {
   auto listening = test::start(io, listen_only());
   auto calling = test::start(io, call(hold, ""));
   pass(options.silence_limit - 1s, 500ms);
@@ -105,7 +105,7 @@ TEST_F(limits_test, a_peer_that_stands_still_is_noticed_by_a_stream_that_only_li
   EXPECT_EQ(here_runs->error(), errc::idle_timeout);
 }
 
-TEST_F(limits_test, a_peer_that_has_nothing_to_say_is_asked_and_kept) {
+TEST_F(limits_test, an_idle_peer_is_probed_and_kept) {
   begin_there();
   auto listening = test::start(io, listen_only());
   pass(10min, 1s);
@@ -116,7 +116,7 @@ TEST_F(limits_test, a_peer_that_has_nothing_to_say_is_asked_and_kept) {
   EXPECT_TRUE(listening.result().ok());
 }
 
-TEST_F(limits_test, a_reader_of_a_stream_waits_for_each_item_as_long_as_it_says) {
+TEST_F(limits_test, a_stream_reader_sets_a_timeout_for_each_item) {
   begin_there();
   auto stream = test::run(io, here->open_stream(ticks, {}));
   auto first = test::start(io, stream.next(2s));

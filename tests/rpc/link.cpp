@@ -126,7 +126,7 @@ TEST(rpc_link, connects_shakes_hands_and_runs_its_session) {
   EXPECT_EQ(s.states, (std::vector<link_state>{link_state::connecting, link_state::up}));
 }
 
-TEST(rpc_link, says_why_it_is_down_since_when_and_until_when) {
+TEST(rpc_link, reports_why_it_is_down_since_when_and_until_when) {
   scene s;
   s.begin();
   ASSERT_TRUE(s.is_down_after(1));
@@ -153,7 +153,7 @@ TEST(rpc_link, waits_longer_after_each_failure_up_to_the_maximum) {
   }
 }
 
-TEST(rpc_link, comes_back_when_its_peer_does) {
+TEST(rpc_link, reconnects_when_its_peer_returns) {
   scene s;
   s.begin();
   for (unsigned failures = 1; failures <= 3; ++failures) {
@@ -196,7 +196,7 @@ TEST(rpc_link, a_short_session_does_not_reset_the_wait_and_a_long_one_does) {
   EXPECT_EQ(s.link_under_test->report().failures, 1u);
 }
 
-TEST(rpc_link, a_refusal_is_reported_in_the_refusers_words) {
+TEST(rpc_link, a_refusal_is_reported_with_the_peers_reason) {
   scene s;
   s.listen();
   s.begin();
@@ -218,7 +218,7 @@ awaitable<void> return_at_once(scene& of) {
   co_return;
 }
 
-TEST(rpc_link, a_session_that_fails_is_reported_and_begun_anew) {
+TEST(rpc_link, a_session_that_fails_is_reported_and_restarted) {
   scene s;
   s.listen();
   s.begin(s.options(), [&s](channel_type&) { return throw_at_once(s); });
@@ -229,7 +229,7 @@ TEST(rpc_link, a_session_that_fails_is_reported_and_begun_anew) {
   other = s.accepted();
 }
 
-TEST(rpc_link, a_session_that_returns_closes_its_connection_and_is_begun_anew) {
+TEST(rpc_link, a_session_that_returns_closes_its_connection_and_is_restarted) {
   scene s;
   s.listen();
   s.begin(s.options(), [&s](channel_type&) { return return_at_once(s); });
@@ -265,7 +265,7 @@ TEST(rpc_link, lets_coroutines_wait_until_it_is_up) {
   EXPECT_FALSE(run(s.io, s.link_under_test->wait_until_up(s.env.now()))) << "up already";
 }
 
-TEST(rpc_link, can_be_told_to_try_now) {
+TEST(rpc_link, retry_now_skips_the_wait) {
   scene s;
   s.begin();
   ASSERT_TRUE(s.is_down_after(1));
@@ -290,7 +290,7 @@ TEST(rpc_link, can_be_sent_elsewhere_without_a_wait) {
   EXPECT_EQ(test::error_of([&] { run(s.io, first->receive()); }), asio::error::eof);
 }
 
-// The waits went on growing when the link was sent elsewhere while it waited; the count of failures always did.
+// A redirect during the wait resets the backoff as well as the failure count.
 TEST(rpc_link, sent_elsewhere_the_next_failure_is_the_first) {
   scene s;
   s.begin();
@@ -319,7 +319,7 @@ TEST(rpc_link, aimed_at_one_after_the_other_it_waits_longer_and_longer_all_the_s
   EXPECT_NE(s.accepted(), nullptr);
 }
 
-TEST(rpc_link, closing_ends_the_session_politely) {
+TEST(rpc_link, closing_ends_the_session_gracefully) {
   scene s;
   s.listen();
   s.begin();

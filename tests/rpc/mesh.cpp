@@ -29,9 +29,9 @@ constexpr std::uint8_t word_kind = 20;
 address at(node_id machine) { return {"n" + std::to_string(machine), 5001}; }
 address second_address(node_id machine) { return {"n" + std::to_string(machine), 5002}; }
 
-/// What one machine's process has seen, in all of its lives.
+/// The observations of one machine's process, over all its incarnations.
 struct seen {
-  // Also when the life ends by a crash.
+  // Also runs when the process crashes.
   struct life_mark {
     seen& of;
     life_mark(seen& marked, mesh_type& lives) : of(marked) { of.mesh = &lives; }
@@ -39,7 +39,7 @@ struct seen {
     ~life_mark() { of.mesh = nullptr; }
   };
 
-  mesh_type* mesh = nullptr;  // while it lives
+  mesh_type* mesh = nullptr;  // while the process runs
   server_type* server = nullptr;
   asio::any_io_executor executor;
   std::vector<std::string> words;
@@ -115,12 +115,12 @@ struct cluster {
   }
 
   std::map<node_id, address> members;
-  std::deque<seen> nodes;  // whose lives refer to them
+  std::deque<seen> nodes;  // their processes refer to the members above
   duration handling{0};
   sim::world in{1};
 };
 
-TEST(mesh, MembersConnectEachWithEachAndHearWhatIsPosted) {
+TEST(mesh, all_members_connect_and_receive_posted_frames) {
   cluster c(3);
   for (node_id from = 1; from <= 3; ++from) {
     for (node_id to = 1; to <= 3; ++to) {
@@ -136,7 +136,7 @@ TEST(mesh, MembersConnectEachWithEachAndHearWhatIsPosted) {
   EXPECT_THAT(c.nodes[2].words, IsEmpty());
 }
 
-TEST(mesh, AMemberThatCannotBeReachedIsToldOfOnce) {
+TEST(mesh, an_unreachable_member_is_reported_once) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   c[2].crash();
@@ -151,20 +151,20 @@ TEST(mesh, AMemberThatCannotBeReachedIsToldOfOnce) {
   EXPECT_TRUE(c.say(1, 2, "again"));
 }
 
-TEST(mesh, AMachineThatFellSilentIsNoticedAndReachedAgain) {
+TEST(mesh, a_machine_that_fell_silent_is_noticed_and_reached_again) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   c[2].lose_power(sim::power_cut::seeded(1));
   EXPECT_TRUE(c.in.run_until([&] { return !c.mesh(1).connected(2); }, 4s));
   c[2].start();
-  // Its new process is not refused for long on account of the old one.
+  // The old process does not keep the new one out for long.
   ASSERT_TRUE(c.run_until_connected(2, 1));
   EXPECT_TRUE(c.say(2, 1, "back"));
   c.in.run_for(1s);
   EXPECT_THAT(c.nodes[0].words, ElementsAre("2: back"));
 }
 
-TEST(mesh, AnotherProcessOfAMembersIdIsRefusedAndToldWhy) {
+TEST(mesh, another_process_with_a_members_id_is_refused_with_a_reason) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   c.nodes.resize(3);
@@ -178,7 +178,7 @@ TEST(mesh, AnotherProcessOfAMembersIdIsRefusedAndToldWhy) {
   EXPECT_TRUE(c.mesh(2).connected(1));
 }
 
-TEST(mesh, ANodeThatUsesThisNodesIdIsRefused) {
+TEST(mesh, a_node_that_uses_this_nodes_id_is_refused) {
   cluster c(2);
   c.nodes.resize(3);
   mesh_options twice;
@@ -191,7 +191,7 @@ TEST(mesh, ANodeThatUsesThisNodesIdIsRefused) {
   EXPECT_THAT(c.nodes[2].events, Contains(HasSubstr("carries this node's own id 1")));
 }
 
-TEST(mesh, AnotherClusterIsRefusedByItsName) {
+TEST(mesh, another_cluster_is_refused_by_its_name) {
   cluster c(1);
   c.nodes.resize(2);
   mesh_options stranger;
@@ -203,20 +203,20 @@ TEST(mesh, AnotherClusterIsRefusedByItsName) {
   EXPECT_THAT(c.nodes[0].refused, Contains(HasSubstr("'other'")));
 }
 
-TEST(mesh, FramesReachAnAddressThatIsNoMembers) {
+TEST(mesh, frames_reach_the_address_of_a_non_member) {
   cluster c(2, false);
   c.mesh(1).post(at(2), word_kind, 0, as_bytes("let"));
   c.mesh(1).post(at(2), word_kind, 0, as_bytes("me in"));
   c.in.run_for(1s);
   EXPECT_THAT(c.nodes[1].words, ElementsAre("1: let", "1: me in"));
   EXPECT_FALSE(c.mesh(1).connected(2));
-  // It becomes one: the connection stays.
+  // The connection stays open when the node becomes a member.
   c.mesh(1).set_members({{2, at(2)}});
   EXPECT_TRUE(c.mesh(1).connected(2));
   EXPECT_THAT(c.nodes[0].events, ElementsAre("Connected to node 2 at n2:5001"));
 }
 
-TEST(mesh, AMemberIsReachedUnderAnotherAddressToo) {
+TEST(mesh, a_member_is_reached_under_another_address_too) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   const auto say = [&c](std::string_view word) {
@@ -231,7 +231,7 @@ TEST(mesh, AMemberIsReachedUnderAnotherAddressToo) {
   EXPECT_THAT(c.nodes[1].words, ElementsAre("1: who is there?", "1: a", "1: b", "1: c"));
 }
 
-TEST(mesh, ManyStrangersDoNotKeepOthersFromTheirAnswers) {
+TEST(mesh, many_strangers_do_not_keep_others_from_their_answers) {
   cluster c(2, false);
   c.mesh(1).post(at(2), word_kind, 0, as_bytes("one"));
   c.in.run_for(1s);
@@ -243,7 +243,7 @@ TEST(mesh, ManyStrangersDoNotKeepOthersFromTheirAnswers) {
   EXPECT_THAT(c.nodes[1].words, ElementsAre("1: one", "1: two"));
 }
 
-TEST(mesh, ItKnowsWhichProcessOfANodeIsConnected) {
+TEST(mesh, it_knows_which_process_of_a_node_is_connected) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   const std::uint64_t life = c.mesh(2).life();
@@ -254,7 +254,7 @@ TEST(mesh, ItKnowsWhichProcessOfANodeIsConnected) {
   EXPECT_FALSE(c.mesh(1).connected_process(2, life));
 }
 
-TEST(mesh, AnAddressWhereNobodyListensIsToldOfOnce) {
+TEST(mesh, an_address_without_a_listener_is_reported_once) {
   cluster c(1);
   c.in.add_node("n2");
   for (int round = 0; round < 10; ++round) {
@@ -264,14 +264,14 @@ TEST(mesh, AnAddressWhereNobodyListensIsToldOfOnce) {
   EXPECT_THAT(c.nodes[0].events, ElementsAre(HasSubstr("Failed to connect to n2:5001: ")));
 }
 
-TEST(mesh, ItsOwnAddressIsNoTrouble) {
+TEST(mesh, its_own_address_is_not_reported_as_unreachable) {
   cluster c(1);
   c.mesh(1).post(at(1), word_kind, 0, as_bytes("me?"));
   c.in.run_for(1s);
   EXPECT_THAT(c.nodes[0].events, IsEmpty());
 }
 
-TEST(mesh, WhatComesOverANewConnectionWaitsForWhatCameOverTheOld) {
+TEST(mesh, frames_of_a_new_connection_wait_for_those_of_the_old) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   c.handling = 500ms;
@@ -286,7 +286,7 @@ TEST(mesh, WhatComesOverANewConnectionWaitsForWhatCameOverTheOld) {
   EXPECT_THAT(c.nodes[1].words, ElementsAre("1: slow", "1: quick"));
 }
 
-TEST(mesh, SendWaitsForRoomAndPostDoesNot) {
+TEST(mesh, send_waits_for_room_and_post_does_not) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   c.handling = 1ms;
@@ -309,7 +309,7 @@ TEST(mesh, SendWaitsForRoomAndPostDoesNot) {
   EXPECT_EQ(c.nodes[1].words.size(), posted + 1);
 }
 
-TEST(mesh, ClosingSendsWhatWasPostedAndEndsTheConnections) {
+TEST(mesh, closing_sends_what_was_posted_and_ends_the_connections) {
   cluster c(2);
   ASSERT_TRUE(c.run_until_connected(1, 2));
   ASSERT_TRUE(c.run_until_connected(2, 1));

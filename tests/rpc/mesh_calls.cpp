@@ -87,7 +87,7 @@ TEST_F(mesh_calls_test, an_easy_question_is_answered_before_a_hard_one) {
   EXPECT_EQ(as_text(late.view()), "hard for 1");
 }
 
-TEST_F(mesh_calls_test, an_error_says_why_there_is_no_answer) {
+TEST_F(mesh_calls_test, an_error_reports_why_there_is_no_answer) {
   byte_buffer answer;
   auto stranger = ask(3, "easy", answer);
   EXPECT_EQ(result_of(stranger), std::errc::not_connected);

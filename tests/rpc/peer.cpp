@@ -1,172 +1,12 @@
+// The calls of an rpc peer over the sockets of real::env: results, failures, deadlines and closing.
 #include "lockstep/rpc/peer.hpp"
 
-#include "manual_time_env.hpp"
-#include "run.hpp"
-#include "streams.hpp"
+#include "peer_fixture.hpp"
 
-#include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-
-#include <deque>
-#include <memory>
-#include <string>
-#include <utility>
-#include <vector>
-
-namespace lockstep {
+namespace lockstep::peer_tests {
 namespace {
 
-using manual = test::manual_time_env;
-using peer_type = basic_rpc_peer<manual>;
-using stream_type = basic_rpc_stream<manual>;
-using test::run;
-using test::small_buffer;
-using test::start;
-using namespace std::chrono_literals;
-
-constexpr duration no_timeout{0};
-
-/// What the handlers of a test do and have seen.
-struct handlers {
-  enum method : std::uint32_t { echo = 1, fail, refuse, crash, hold, count, endless, broken_stream, large, order };
-
-  explicit handlers(asio::io_context& io) : held(io.get_executor()) {
-    service.on(echo, [](const rpc_request& in, rpc_reply& out) { return do_echo(in, out); });
-    service.on(fail, [](const rpc_request&, rpc_reply&) { return do_fail(); });
-    service.on(refuse, [](const rpc_request&, rpc_reply& out) { return do_refuse(out); });
-    service.on(crash, [](const rpc_request&, rpc_reply&) { return do_crash(); });
-    service.on(hold, [this](const rpc_request& in, rpc_reply& out) { return do_hold(*this, in, out); });
-    service.on(large, [](const rpc_request&, rpc_reply& out) { return do_large(out); });
-    service.on_stream(count, [](const rpc_request& in, rpc_item_writer& out) { return do_count(in, out); });
-    service.on_stream(endless,
-                      [this](const rpc_request& in, rpc_item_writer& out) { return do_endless(*this, in, out); });
-    service.on_stream(broken_stream, [](const rpc_request&, rpc_item_writer& out) { return do_broken(out); });
-  }
-
-  static awaitable<void> do_echo(const rpc_request& in, rpc_reply& out) {
-    out.body().append(in.arguments);
-    co_return;
-  }
-  static awaitable<void> do_fail() {
-    throw rpc_error(404, "no such key");
-    co_return;
-  }
-  static awaitable<void> do_refuse(rpc_reply& out) {
-    out.fail(307, "node 3 leads");
-    co_return;
-  }
-  static awaitable<void> do_crash() {
-    throw std::runtime_error("out of luck");
-    co_return;
-  }
-  static awaitable<void> do_large(rpc_reply& out) {
-    out.body().resize(100'000);
-    co_return;
-  }
-  /// Waits for the test's word, then echoes.
-  static awaitable<void> do_hold(handlers& of, const rpc_request& in, rpc_reply& out) {
-    ++of.begun;
-    of.deadline = in.deadline;
-    const auto ec = co_await of.held.wait();
-    if (ec) {
-      ++of.cancelled;
-      throw std::system_error(ec);
-    }
-    out.body().append(in.arguments);
-  }
-  static awaitable<void> do_count(const rpc_request& in, rpc_item_writer& out) {
-    const unsigned long end = std::stoul(std::string(as_text(in.arguments)));
-    for (unsigned long i = 0; i < end; ++i) {
-      const std::string item = std::to_string(i);
-      co_await out.write(as_bytes(item));
-    }
-  }
-  static awaitable<void> do_endless(handlers& of, const rpc_request& in, rpc_item_writer& out) {
-    const std::string item(std::stoul(std::string(as_text(in.arguments))), 'x');
-    try {
-      for (;;) {
-        co_await out.write(as_bytes(item));
-        ++of.written;
-      }
-    } catch (const std::system_error&) {
-      ++of.cancelled;
-      throw;
-    }
-  }
-  static awaitable<void> do_broken(rpc_item_writer& out) {
-    co_await out.write(as_bytes("first"));
-    throw rpc_error(5, "the rest is lost");
-  }
-
-  rpc_service service;
-  wait_list held;
-  int begun = 0;
-  int cancelled = 0;
-  int written = 0;
-  time_point deadline{};
-};
-
-channel_options roomy_channel() {
-  channel_options options;
-  options.close_timeout = 1s;
-  return options;
-}
-
-struct two_peers {
-  explicit two_peers(rpc_options options = rpc_options(), const channel_options& channels = roomy_channel(),
-                     int buffer_bytes = 0)
-      : two_peers(options, channels, test::connected_sockets(buffer_bytes)) {}
-  two_peers(const rpc_options& options, const channel_options& channels, std::pair<int, int> sockets)
-      : here(std::make_unique<peer_type>(basic_channel<manual>(env, test::adopt(io, sockets.first), channels),
-                                         here_serves.service, options)),
-        there(std::make_unique<peer_type>(basic_channel<manual>(env, test::adopt(io, sockets.second), channels),
-                                          there_serves.service, options)),
-        here_runs(start(io, here->run())),
-        there_runs(start(io, there->run())) {}
-  two_peers(const two_peers&) = delete;
-  ~two_peers() {
-    here->abort();
-    there->abort();
-    EXPECT_TRUE(test::run_until(io, [this] { return here_runs.done() && there_runs.done(); }));
-  }
-
-  asio::io_context io{1};
-  manual env{io.get_executor()};
-  handlers here_serves{io};
-  handlers there_serves{io};
-  std::unique_ptr<peer_type> here;
-  std::unique_ptr<peer_type> there;
-  test::started<void> here_runs;
-  test::started<void> there_runs;
-};
-
-/// A call with a result of its own.
-struct outcome {
-  rpc_status status;
-  std::string result;
-};
-
-awaitable<outcome> call(peer_type& from, std::uint32_t method, std::string arguments, duration timeout = no_timeout) {
-  outcome got;
-  byte_buffer result;
-  got.status = co_await from.call(method, as_bytes(arguments), result, timeout);
-  got.result = as_text(result.view());
-  co_return got;
-}
-
-awaitable<std::vector<std::string>> read_all(stream_type& from) {
-  std::vector<std::string> items;
-  while (const auto item = co_await from.next()) items.emplace_back(as_text(*item));
-  co_return items;
-}
-
-std::vector<std::string> numbers_below(int end) {
-  std::vector<std::string> numbers;
-  for (int i = 0; i < end; ++i) numbers.push_back(std::to_string(i));
-  return numbers;
-}
-
-// --- Calls ---
+// --- calls
 
 TEST(rpc_peer, a_call_brings_its_result) {
   two_peers p;
@@ -225,7 +65,7 @@ TEST(rpc_peer, a_result_replaces_what_the_buffer_held_and_reuses_its_memory) {
   EXPECT_EQ(result.data(), memory);
 }
 
-// --- Calls that fail ---
+// --- calls that fail
 
 TEST(rpc_peer, a_handlers_error_arrives_with_its_code_and_text) {
   two_peers p;
@@ -239,7 +79,7 @@ TEST(rpc_peer, a_handlers_error_arrives_with_its_code_and_text) {
   EXPECT_EQ(returned.status.text(), "node 3 leads");
 }
 
-TEST(rpc_peer, another_exception_arrives_as_its_words) {
+TEST(rpc_peer, another_exception_arrives_as_its_message) {
   two_peers p;
   const outcome got = run(p.io, call(*p.here, handlers::crash, ""));
   EXPECT_EQ(got.status.code(), errc::remote_failure);
@@ -248,7 +88,7 @@ TEST(rpc_peer, another_exception_arrives_as_its_words) {
   EXPECT_TRUE(run(p.io, call(*p.here, handlers::echo, "still works")).status.ok());
 }
 
-TEST(rpc_peer, a_method_that_nobody_serves_is_named_unknown) {
+TEST(rpc_peer, an_unregistered_method_is_reported_as_unknown) {
   two_peers p;
   EXPECT_EQ(run(p.io, call(*p.here, 999, "")).status.code(), errc::unknown_method);
   EXPECT_EQ(run(p.io, call(*p.here, handlers::count, "1")).status.code(), errc::unknown_method) << "a stream";
@@ -303,7 +143,7 @@ TEST(rpc_peer, requests_beyond_the_limit_are_refused_there) {
   EXPECT_TRUE(run(p.io, call(*p.here, handlers::echo, "room again")).status.ok());
 }
 
-// --- Deadlines ---
+// --- deadlines
 
 TEST(rpc_peer, a_call_without_an_answer_in_time_ends_and_its_handler_is_stopped) {
   two_peers p;
@@ -369,7 +209,7 @@ TEST(rpc_peer, a_call_that_never_left_a_blocked_connection_ends_in_time_and_is_k
   EXPECT_TRUE(test::run_until(io, [&] { return running.done(); }));
 }
 
-// --- Cancellation ---
+// --- cancellation
 
 TEST(rpc_peer, a_cancelled_call_stops_its_handler) {
   two_peers p;
@@ -396,7 +236,7 @@ TEST(rpc_peer, cancelling_run_ends_calls_and_joins_handlers) {
   EXPECT_EQ(p.there_serves.cancelled, 1);
 }
 
-// --- The connection's end ---
+// --- the connection's end
 
 TEST(rpc_peer, the_connections_end_ends_every_call_with_an_unknown_outcome) {
   two_peers p;
@@ -417,7 +257,7 @@ TEST(rpc_peer, the_connections_end_ends_every_call_with_an_unknown_outcome) {
   EXPECT_FALSE(p.here->is_open());
 }
 
-// The caller was told that its arguments were too large, and that nothing of them had been sent.
+// The caller must not conclude that its own arguments were too large and were never sent.
 TEST(rpc_peer, a_frame_too_large_from_the_peer_ends_calls_as_any_end_of_the_connection_does) {
   asio::io_context io(1);
   manual env(io.get_executor());
@@ -454,7 +294,7 @@ TEST(rpc_peer, closing_lets_calls_and_handlers_finish_and_begins_nothing_new) {
   test::poll(p.io);
   EXPECT_FALSE(closing.done());
   EXPECT_FALSE(p.here->is_open());
-  EXPECT_FALSE(p.there->is_open()) << "it was told goodbye";
+  EXPECT_FALSE(p.there->is_open()) << "it received the goodbye";
   for (auto* const side : {p.here.get(), p.there.get()}) {
     const outcome refused = run(p.io, call(*side, handlers::echo, ""));
     EXPECT_EQ(refused.status.code(), errc::closed);
@@ -532,256 +372,5 @@ TEST(rpc_peer, a_destroyed_peer_ends_its_calls) {
   EXPECT_EQ(calling.result().status.code(), errc::closed);
 }
 
-// --- Streams ---
-
-TEST(rpc_stream, brings_all_items_in_order_and_ends) {
-  two_peers p;
-  stream_type stream = run(p.io, p.here->open_stream(handlers::count, as_bytes("10000")));
-  EXPECT_EQ(run(p.io, read_all(stream)), numbers_below(10000));
-  EXPECT_TRUE(stream.status().ok());
-  EXPECT_EQ(p.here->calls_under_way(), 0u);
-  EXPECT_FALSE(run(p.io, stream.next())) << "it stays ended";
-}
-
-TEST(rpc_stream, may_be_empty) {
-  two_peers p;
-  stream_type stream = run(p.io, p.here->open_stream(handlers::count, as_bytes("0")));
-  EXPECT_TRUE(run(p.io, read_all(stream)).empty());
-  EXPECT_TRUE(stream.status().ok());
-}
-
-TEST(rpc_stream, runs_ahead_of_its_reader_no_further_than_the_window) {
-  rpc_options options;
-  options.stream_window_bytes = 10'000;
-  two_peers p(options);
-  stream_type stream = run(p.io, p.here->open_stream(handlers::endless, as_bytes("76")));
-  test::poll(p.io);
-  EXPECT_EQ(p.there_serves.written, 100);
-  for (int i = 0; i < 1000; ++i) {
-    ASSERT_TRUE(run(p.io, stream.next()));
-    test::poll(p.io);
-    ASSERT_LE(p.there_serves.written, i + 1 + 100);
-  }
-  EXPECT_GT(p.there_serves.written, 1000);
-}
-
-TEST(rpc_stream, an_item_larger_than_the_window_comes_alone) {
-  rpc_options options;
-  options.stream_window_bytes = 100;
-  two_peers p(options);
-  stream_type stream = run(p.io, p.here->open_stream(handlers::endless, as_bytes("5000")));
-  for (int i = 0; i < 10; ++i) {
-    test::poll(p.io);
-    EXPECT_LE(p.there_serves.written, i + 1);
-    EXPECT_EQ(run(p.io, stream.next())->size(), 5000u);
-  }
-}
-
-TEST(rpc_stream, an_item_stays_valid_while_more_arrive) {
-  two_peers p;
-  stream_type stream = run(p.io, p.here->open_stream(handlers::count, as_bytes("1000")));
-  const auto first = run(p.io, stream.next());
-  ASSERT_TRUE(first);
-  test::poll(p.io);
-  EXPECT_EQ(as_text(*first), "0");
-}
-
-TEST(rpc_stream, a_handlers_error_comes_after_the_items_before_it) {
-  two_peers p;
-  stream_type stream = run(p.io, p.here->open_stream(handlers::broken_stream, {}));
-  EXPECT_EQ(run(p.io, read_all(stream)), std::vector<std::string>{"first"});
-  EXPECT_EQ(stream.status().code(), errc::remote_failure);
-  EXPECT_EQ(stream.status().remote_code(), 5u);
-  EXPECT_EQ(stream.status().text(), "the rest is lost");
-}
-
-TEST(rpc_stream, a_reader_that_goes_stops_the_handler) {
-  two_peers p;
-  {
-    stream_type stream = run(p.io, p.here->open_stream(handlers::endless, as_bytes("10")));
-    EXPECT_TRUE(run(p.io, stream.next()));
-  }
-  ASSERT_TRUE(test::run_until(p.io, [&] { return p.there_serves.cancelled == 1; }));
-  EXPECT_EQ(p.here->calls_under_way(), 0u);
-  EXPECT_TRUE(run(p.io, call(*p.here, handlers::echo, "still works")).status.ok());
-}
-
-TEST(rpc_stream, ends_at_its_deadline) {
-  two_peers p;
-  stream_type stream = run(p.io, p.here->open_stream(handlers::endless, as_bytes("10"), 100ms));
-  test::poll(p.io);
-  p.env.advance(100ms);
-  test::poll(p.io);
-  EXPECT_GT(run(p.io, read_all(stream)).size(), 0u);
-  EXPECT_EQ(stream.status().code(), errc::timed_out);
-  EXPECT_EQ(p.there_serves.cancelled, 1);
-}
-
-TEST(rpc_stream, a_slow_reader_does_not_hold_up_calls) {
-  rpc_options options;
-  options.stream_window_bytes = 1000;
-  two_peers p(options);
-  stream_type stream = run(p.io, p.here->open_stream(handlers::endless, as_bytes("100")));
-  test::poll(p.io);
-  EXPECT_TRUE(run(p.io, call(*p.here, handlers::echo, "passes by")).status.ok());
-}
-
-// --- Peers that misbehave, and queues that are full ---
-
-/// A peer against frames of the test's choice.
-struct against_frames {
-  explicit against_frames(const channel_options& channels = roomy_channel(), int buffer_bytes = 0)
-      : against_frames(channels, test::connected_sockets(buffer_bytes)) {}
-  against_frames(const channel_options& channels, std::pair<int, int> sockets)
-      : here(basic_channel<manual>(env, test::adopt(io, sockets.first), channels), serves.service),
-        there(env, test::adopt(io, sockets.second), channels),
-        running(start(io, here.run())) {}
-  ~against_frames() {
-    here.abort();
-    there.abort();
-    EXPECT_TRUE(test::run_until(io, [this] { return running.done(); }));
-  }
-
-  void send(rpc_kind kind, std::uint64_t id, const std::string& payload) {
-    ASSERT_TRUE(there.try_send(static_cast<std::uint8_t>(kind), id, as_bytes(payload)));
-    test::poll(io);
-  }
-
-  void request(std::uint64_t id, std::uint32_t method, std::uint32_t credit = 0, const std::string& arguments = "") {
-    rpc_request_message message;
-    message.method = method;
-    message.credit = credit;
-    send(rpc_kind::request, id, std::string(as_text(message.encode_prefix())) + arguments);
-  }
-
-  asio::io_context io{1};
-  manual env{io.get_executor()};
-  handlers serves{io};
-  peer_type here;
-  basic_channel<manual> there;
-  test::started<void> running;
-};
-
-constexpr std::uint64_t id_of(std::uint64_t generation, std::uint64_t slot) { return generation * rpc_slots + slot; }
-
-TEST(rpc_peer, messages_that_nobody_sends_end_the_connection) {
-  const std::vector<std::pair<rpc_kind, std::string>> nonsense = {
-      {rpc_kind::request, "short"},
-      {rpc_kind::reply, "to a call that was never made"},
-      {rpc_kind::failure, std::string(8, '\0')},
-      {rpc_kind::item, "of no stream"},
-      {rpc_kind::end, ""},
-      {rpc_kind::cancel, "with a payload"},
-      {rpc_kind::credit, "?"},
-      {static_cast<rpc_kind>(99), ""},
-  };
-  for (const auto& [kind, payload] : nonsense) {
-    against_frames p;
-    p.send(kind, id_of(1, 0), payload);
-    ASSERT_TRUE(test::run_until(p.io, [&p = p] { return p.running.done(); })) << static_cast<int>(kind);
-    EXPECT_EQ(p.running.error(), errc::malformed) << static_cast<int>(kind);
-  }
-}
-
-TEST(rpc_peer, items_beyond_the_credit_end_the_connection) {
-  against_frames p;
-  stream_type stream = run(p.io, p.here.open_stream(1, {}));
-  const frame_view request = run(p.io, p.there.receive());
-  const std::uint64_t id = request.id;
-  p.send(rpc_kind::item, id, std::string(rpc_options().stream_window_bytes, 'x'));
-  EXPECT_FALSE(p.running.done());
-  p.send(rpc_kind::item, id, "one too many");
-  ASSERT_TRUE(test::run_until(p.io, [&] { return p.running.done(); }));
-  EXPECT_EQ(p.running.error(), errc::malformed);
-}
-
-TEST(rpc_stream, a_cancelled_next_loses_no_item) {
-  against_frames p;
-  stream_type stream = run(p.io, p.here.open_stream(1, {}));
-  const std::uint64_t id = run(p.io, p.there.receive()).id;
-  auto reading = start(p.io, stream.next());
-  test::poll(p.io);
-  reading.cancel();
-  p.send(rpc_kind::item, id, "0");
-  EXPECT_EQ(reading.error(), asio::error::operation_aborted);
-  p.send(rpc_kind::item, id, "1");
-  p.send(rpc_kind::end, id, "");
-  EXPECT_EQ(run(p.io, read_all(stream)), numbers_below(2));
-  EXPECT_TRUE(stream.status().ok());
-}
-
-TEST(rpc_peer, a_request_id_that_is_served_already_ends_the_connection) {
-  against_frames p;
-  p.request(id_of(3, 0), handlers::hold);
-  p.request(id_of(3, 0), handlers::hold);
-  ASSERT_TRUE(test::run_until(p.io, [&] { return p.running.done(); }));
-  EXPECT_EQ(p.running.error(), errc::malformed);
-}
-
-TEST(rpc_peer, a_later_request_in_the_slot_of_another_stops_that) {
-  against_frames p;
-  p.request(id_of(3, 0), handlers::hold);
-  p.request(id_of(4, 0), handlers::echo, 0, "later");
-  ASSERT_TRUE(test::run_until(p.io, [&] { return p.serves.cancelled == 1; }));
-  const frame_view reply = run(p.io, p.there.receive());
-  EXPECT_EQ(reply.id, id_of(4, 0));
-  EXPECT_EQ(as_text(reply.payload), "later");
-}
-
-TEST(rpc_peer, refusals_that_find_the_queue_full_are_sent_when_there_is_room) {
-  channel_options channels = roomy_channel();
-  channels.send_queue_bytes = 1000;
-  against_frames p(channels, small_buffer);
-  constexpr std::size_t requests = 5000;
-  for (std::size_t i = 0; i < requests; ++i) {
-    rpc_request_message message;
-    message.method = 999;
-    const auto prefix = message.encode_prefix();
-    while (!p.there.try_send(static_cast<std::uint8_t>(rpc_kind::request), id_of(1, i), prefix)) test::poll(p.io);
-  }
-  test::poll(p.io);
-  for (std::size_t i = 0; i < requests; ++i) {
-    const frame_view refusal = run(p.io, p.there.receive());
-    ASSERT_EQ(refusal.kind, static_cast<std::uint8_t>(rpc_kind::failure));
-    ASSERT_EQ(refusal.id, id_of(1, i));
-    ASSERT_EQ(rpc_failure_message::decode(refusal.payload)->cause, rpc_cause::unknown_method);
-  }
-}
-
-TEST(rpc_peer, a_cancel_for_a_request_that_is_over_is_ignored) {
-  against_frames p;
-  p.request(id_of(1, 0), handlers::echo, 0, "x");
-  p.send(rpc_kind::cancel, id_of(1, 0), "");
-  p.send(rpc_kind::credit, id_of(1, 0), std::string("\x01\x00\x00\x00", 4));
-  EXPECT_EQ(run(p.io, p.there.receive()).kind, static_cast<std::uint8_t>(rpc_kind::reply));
-  EXPECT_FALSE(p.running.done());
-}
-
-// --- The end of the context ---
-
-awaitable<void> own_and_run(real::env& env, real::stream stream, const rpc_service& service) {
-  rpc_peer owned(channel(env, std::move(stream), channel_options()), service);
-  co_await owned.run();
-}
-
-awaitable<void> own_and_call(real::env& env, real::stream stream, const rpc_service& service) {
-  rpc_peer owned(channel(env, std::move(stream), channel_options()), service);
-  auto running = start(env.get_executor(), owned.run());
-  byte_buffer result;
-  (void)co_await owned.call(handlers::hold, {}, result, std::chrono::hours(1));
-}
-
-TEST(rpc_peer, the_end_of_the_context_leaves_nothing) {
-  auto io = std::make_unique<asio::io_context>(1);
-  auto served = std::make_unique<handlers>(*io);
-  auto env = std::make_unique<real::env>(io->get_executor());
-  auto [ours, theirs] = test::connected_streams(*io);
-  asio::co_spawn(*io, own_and_run(*env, std::move(ours), served->service), asio::detached);
-  asio::co_spawn(*io, own_and_call(*env, std::move(theirs), served->service), asio::detached);
-  ASSERT_TRUE(test::run_until(*io, [&] { return served->begun == 1; }));
-  served.reset();  // what a handler waits for goes before what it serves
-  io.reset();
-}
-
 }  // namespace
-}  // namespace lockstep
+}  // namespace lockstep::peer_tests

@@ -39,7 +39,7 @@ class retrying_client {
     const time_point deadline = saturating_add(env_.now(), timeout);
     byte_buffer result;
     for (;;) {
-      if (++attempts > 100) throw std::runtime_error("it tries again and again, and nobody else runs");
+      if (++attempts > 100) throw std::runtime_error("the retry loop starves the other coroutines");
       const std::error_code down = co_await way_.wait_until_up(deadline);
       if (down) co_return rpc_status(down);
       const std::shared_ptr<peer_type> peer = peer_;
@@ -56,7 +56,7 @@ class retrying_client {
 
  private:
   awaitable<void> session(basic_channel<env_type>& up) {
-    // What a program may do first: log in, say.
+    // A program may do some work first, such as logging in.
     for (int i = 0; slow_to_begin && i < 10; ++i) co_await asio::post(env_.get_executor(), use_awaitable);
     peer_ = std::make_shared<peer_type>(up.share(), nothing_);
     const std::shared_ptr<peer_type> running = peer_;
@@ -119,7 +119,7 @@ struct retry_test : testing::Test {
   std::optional<test::started<void>> client_runs;
 };
 
-TEST_F(retry_test, a_server_that_says_goodbye_does_not_count_as_up) {
+TEST_F(retry_test, a_server_that_sent_goodbye_does_not_count_as_up) {
   auto slow = test::start(io, client->call(hold_method, "", 1min));
   ASSERT_TRUE(test::run_until(io, [&] { return holding == 1; }));
   auto closing = test::start(io, serving->close());
@@ -143,7 +143,7 @@ TEST_F(retry_test, a_server_that_says_goodbye_does_not_count_as_up) {
   EXPECT_TRUE(slow.result().ok());
 }
 
-TEST_F(retry_test, a_caller_that_comes_back_at_once_leaves_the_others_their_turn) {
+TEST_F(retry_test, a_caller_that_retries_at_once_does_not_starve_others) {
   client->slow_to_begin = true;
   const rpc_status status = test::run(io, client->call(echo_method, "x", 1min));
   EXPECT_TRUE(status.ok()) << status.message();

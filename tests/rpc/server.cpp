@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-namespace lockstep {
+namespace lockstep::server_tests {
 namespace {
 
 using test::run;
@@ -21,7 +21,7 @@ using namespace std::chrono_literals;
 
 bool contains(const std::string& text, const std::string& part) { return text.find(part) != std::string::npos; }
 
-/// The real network on manual time, with accepts that fail as the test says.
+/// The real network on manual time, with accepts that fail on demand.
 class failing_env : public test::manual_time_env {
  public:
   class acceptor {
@@ -191,7 +191,7 @@ TEST(rpc_server, serves_each_purpose_with_its_session) {
   EXPECT_TRUE(test::run_until(s.io, [&] { return calling.done() && s.under_test.connections() == 1; }));
 }
 
-TEST(rpc_server, an_unknown_purpose_hears_what_is_served) {
+TEST(rpc_server, the_refusal_of_an_unknown_purpose_lists_the_services) {
   scene s;
   std::string text;
   EXPECT_EQ(s.refused("gossip", text), errc::unknown_method);
@@ -199,7 +199,7 @@ TEST(rpc_server, an_unknown_purpose_hears_what_is_served) {
   EXPECT_TRUE(test::run_until(s.io, [&] { return s.events == kinds{was_refused}; }));
 }
 
-TEST(rpc_server, tells_of_connections_and_why_they_ended) {
+TEST(rpc_server, reports_connections_and_why_they_ended) {
   scene s;
   auto good = s.client("echo");
   ASSERT_TRUE(test::run_until(s.io, [&] { return s.events == kinds{opened}; }));
@@ -212,7 +212,7 @@ TEST(rpc_server, tells_of_connections_and_why_they_ended) {
   EXPECT_FALSE(s.runs->done()) << "the others go on";
 }
 
-TEST(rpc_server, connections_beyond_the_limit_hear_why) {
+TEST(rpc_server, connections_beyond_the_limit_are_refused_with_a_reason) {
   server_options options;
   options.max_connections = 2;
   scene s(options);
@@ -226,7 +226,7 @@ TEST(rpc_server, connections_beyond_the_limit_hear_why) {
   const auto third = s.client("echo");
 }
 
-TEST(rpc_server, keeps_connections_for_a_purpose_and_says_so) {
+TEST(rpc_server, reserves_connections_for_a_purpose_and_explains_refusals) {
   server_options options;
   options.max_connections = 3;
   scene s(options, [](server_type& of) { of.reserve("rpc", 2); });
@@ -290,7 +290,7 @@ TEST(rpc_server, takes_no_descriptor_for_a_refusal_when_hardly_any_is_left) {
   const auto served = s.client("echo");
 }
 
-TEST(rpc_server, listens_where_it_is_told_or_says_why_not) {
+TEST(rpc_server, listens_on_the_given_address_or_reports_the_error) {
   asio::io_context io;
   failing_env env(io.get_executor());
   const server_type first(env, address("127.0.0.1:0"), server_options());
@@ -368,7 +368,7 @@ TEST(rpc_server, closing_lets_handlers_finish_and_ends_frame_sessions) {
   EXPECT_EQ(s.under_test.connections(), 0u);
 }
 
-TEST(rpc_server, closing_refuses_whoever_is_still_shaking_hands) {
+TEST(rpc_server, closing_refuses_connections_in_their_handshake) {
   scene s;
   const real::stream silent = run(s.io, s.env.connect(s.under_test.local_address(), test::patience));
   test::poll(s.io);
@@ -442,4 +442,4 @@ TEST(rpc_server, the_end_of_the_context_leaves_nothing) {
 }
 
 }  // namespace
-}  // namespace lockstep
+}  // namespace lockstep::server_tests

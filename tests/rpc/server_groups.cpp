@@ -1,4 +1,4 @@
-// Several clusters on one port: the handshake says which one is meant.
+// Several clusters share one port. The handshake selects the cluster.
 #include "lockstep/rpc/server.hpp"
 
 #include "lockstep/rpc/client.hpp"
@@ -67,13 +67,13 @@ struct rpc_server_groups : testing::Test {
   std::optional<test::started<void>> running;
 };
 
-TEST_F(rpc_server_groups, are_told_apart_by_cluster_and_purpose) {
+TEST_F(rpc_server_groups, are_selected_by_cluster_and_purpose) {
   EXPECT_EQ(ask("users", "kv", 1), "users");
   EXPECT_EQ(ask("orders", "kv", 7), "orders");
   EXPECT_EQ(ask("users", "other", 2), "another member of users");
 }
 
-TEST_F(rpc_server_groups, say_what_is_not_there) {
+TEST_F(rpc_server_groups, refusals_name_the_missing_cluster_or_purpose) {
   EXPECT_THAT(ask("orders", "other"), HasSubstr("this node serves 'kv', not 'other'"));
   EXPECT_THAT(ask("stock", "kv"), HasSubstr("belongs to cluster 'users', this node to 'stock'"));
   EXPECT_THAT(ask("orders", "kv", 1), HasSubstr("is node 7, not node 1"));

@@ -8,7 +8,7 @@
 namespace lockstep {
 namespace {
 
-TEST(rpc_status, says_that_the_outcome_is_unknown_only_when_it_is) {
+TEST(rpc_status, reports_an_unknown_outcome_only_when_it_is_unknown) {
   for (const errc code : {errc::timed_out, errc::closed}) {
     const std::string words = make_error_code(code).message();
     EXPECT_EQ(rpc_status(code).message(), words);
@@ -17,11 +17,11 @@ TEST(rpc_status, says_that_the_outcome_is_unknown_only_when_it_is) {
   }
 }
 
-TEST(rpc_status, of_a_handlers_error_says_its_words) {
+TEST(rpc_status, carries_the_text_of_a_handlers_error) {
   EXPECT_EQ(rpc_status(errc::remote_failure, 7, "no such key").message(), "no such key");
 }
 
-TEST(rpc_status, that_is_thrown_says_its_message) {
+TEST(rpc_status, is_thrown_with_its_message) {
   EXPECT_NO_THROW(rpc_status().throw_if_failed());
   try {
     rpc_status(errc::timed_out, true).throw_if_failed();

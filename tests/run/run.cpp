@@ -45,7 +45,7 @@ TEST(run, a_server_takes_the_signal_itself) {
   EXPECT_EQ(steps, "closed");
 }
 
-/// What a program that expects a number prints for these arguments.
+/// Returns the output of a program that expects a number, for these arguments.
 std::string complaint_about(std::vector<const char*> words) {
   words.insert(words.begin(), "program");
   testing::internal::CaptureStderr();

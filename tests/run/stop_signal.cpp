@@ -1,6 +1,6 @@
 #include "lockstep/stop_signal.hpp"
 
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/wait_list.hpp"
 
 #include "run.hpp"
 
@@ -69,7 +69,7 @@ TEST_F(stop_signal_test, one_that_came_before_lets_nothing_begin) {
   EXPECT_EQ(steps, "");
 }
 
-TEST_F(stop_signal_test, a_program_may_stop_itself_and_hears_why_its_server_ended) {
+TEST_F(stop_signal_test, a_program_may_stop_itself_and_learns_why_its_server_ended) {
   stop_signal signal(io.get_executor());
   server.fails = true;
   auto serving = test::start(io, signal.serve(server));

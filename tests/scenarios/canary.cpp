@@ -1,8 +1,8 @@
-// A scenario that must fail: a program that says "done" before anything is durable. It shows that failures are found,
+// A scenario that must fail: its program acknowledges a write before it is durable. It shows that failures are found,
 // shrunk and replayed.
 #include "scenarios.hpp"
 
-#include "lockstep/core/endian.hpp"
+#include "lockstep/base/endian.hpp"
 
 namespace lockstep::scenarios {
 namespace canary_scenario {

@@ -1,6 +1,6 @@
 #!/bin/sh
-# A seed's run must not depend on where memory lies: with and without address space layout randomization, the traces of
-# a few seeds of each scenario are the same.
+# A run must not depend on addresses. Checks that a few seeds of each scenario give the same trace with and without
+# address space layout randomization.
 set -u
 sim_run=$1
 seeds=${2:-5}

@@ -1,6 +1,5 @@
 #!/bin/sh
-# The canary must fail, be shrunk to a tenth of its faults or fewer, and fail again in the same words by the command that
-# is printed.
+# The canary must fail and shrink to at most a tenth of its faults. The printed command must replay the same failure.
 set -u
 sim_run=$1
 fail() { # WHAT OUTPUT

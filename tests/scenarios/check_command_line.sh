@@ -1,5 +1,5 @@
 #!/bin/sh
-# sim_run's exit codes, what it says to wrong command lines, and what --json prints.
+# Checks sim_run's exit codes, its usage errors and its --json output.
 set -u
 sim_run=$1
 scratch=$(mktemp -d)

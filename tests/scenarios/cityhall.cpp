@@ -1,146 +1,12 @@
-// CityHall whole: a leader, its replicas, clients that write at the leader and read everywhere; through every fault.
+// All of CityHall under every fault: a leader, replicas, and clients that write at the leader and read everywhere.
 //
-// In some runs an operator puts an older copy of its disk back under the leader. What was acknowledged since is lost
-// then, and a new history goes on from the copy: clients start again with it, and replicas give up what it lacks. In
-// others it is an empty disk: replicas keep what they have, until they are told to take what the leader has.
-#include "scenarios.hpp"
-
-#include "cityhall/leader.hpp"
-#include "cityhall/replica.hpp"
-#include "lockstep/rpc/peer.hpp"
-#include "lockstep/sim/check/convergence.hpp"
-#include "lockstep/sim/check/durability.hpp"
-#include "lockstep/sim/check/linearizability.hpp"
-#include "lockstep/sim/check/read_your_writes.hpp"
-#include "lockstep/sim/durable_view.hpp"
+// In some runs an operator restores the leader's disk from an older copy. Later writes are lost and a new history
+// starts: clients restart, and replicas discard the records that it lacks. In other runs the leader gets an empty disk.
+// Replicas then keep their data until the operator lets them adopt the leader's history.
+#include "cityhall_model.hpp"
 
 namespace lockstep::scenarios {
 namespace cityhall_scenario {
-
-using namespace cityhall;
-using store_type = basic_store<sim::env>;
-using peer_type = basic_rpc_peer<sim::env>;
-using sim::check::value_id;
-
-void must(const sim::check::violation& found) { sim::simulation::require(found); }
-
-value_id value_of(std::string_view text) {
-  value_id number = 0;
-  std::from_chars(text.data(), text.data() + text.size(), number);
-  return number;
-}
-
-// What is known of the city from outside.
-struct city {
-  explicit city(sim::simulation& of) : run(of) {}
-
-  using writes = std::map<std::string, value_id>;
-  struct known_record {
-    position at;
-    writes changes;
-  };
-
-  sim::simulation& run;
-  store_options options;
-  std::size_t keys = 1;
-  std::size_t value_bytes = 1;
-  duration slow = 100ms;               // between the questions of a client, at most
-  std::vector<store_type*> stores;     // by node; null while down
-  std::vector<bool> went_along;        // by node: it was seen in the history that goes on behind the last restore
-  std::vector<std::uint64_t> answers;  // of each client
-  std::vector<position> remembered;    // by each client, also when it starts again
-  value_id values = 0;
-  std::uint64_t conversations = 0;
-  std::vector<known_record> records;  // of the leader's history, from the first
-  sim::check::kv_history history;
-  sim::check::read_your_writes sessions;
-  sim::check::convergence nodes;
-  std::optional<sim::durable_view> leader_disk;
-  std::optional<sim::check::durability_oracle<sim::durable_view>> oracle;
-  std::size_t restores = 0;                 // of the leader's disk
-  bool chaotic = true;                      // until the faults are over
-  bool continues_copy = false;              // no life of the leader began since the last one
-  epoch_t last_epoch = 0;                   // of the leader's disk
-  epoch_t highest_epoch = 0;                // of all of them
-  epoch_t lost_epoch = 0;                   // the highest one of before the last restore
-  epoch_t least_epoch = 0;                  // that the next life must have
-  bool leader_is_foreign = false;           // its history shares nothing with the replicas'
-  bool told_to_replace = false;             // replicas may take any history
-  std::vector<std::uint64_t> kept_entries;  // by node: what it holds and must keep while it was not told
-
-  [[nodiscard]] std::uint64_t now() const { return static_cast<std::uint64_t>(run.in().elapsed().count()); }
-
-  // Of a record that is durable at the leader.
-  void tell(const record& applied) {
-    if (applied.index <= records.size()) return;
-    sim::simulation::require(applied.index == records.size() + 1, "the leader passed over a record");
-    known_record& told = records.emplace_back();
-    told.at = applied.position();
-    if (applied.kind == data_record) {
-      const std::optional<segment_view> segment = segment_view::parse(applied.payload);
-      segment->for_each([&told](const entry& each) {
-        told.changes[std::string(each.key)] = each.op == operation::del ? sim::check::absent : value_of(each.value);
-      });
-    }
-    commit(told);
-  }
-  void commit(const known_record& told) {
-    for (const auto& [key, value] : told.changes) must(sessions.committed(key, told.at.index, value));
-  }
-
-  [[nodiscard]] bool has(const position& at) const {
-    return at.index == 0 || (at.index <= records.size() && records[at.index - 1].at == at);
-  }
-  // Whether what a replica stands at can be compared: after a restore it may stand in the history that was lost.
-  [[nodiscard]] bool knows(const position& at) const { return restores == 0 || has(at); }
-
-  // Nodes that stand at the same record have the same history and the same state.
-  void look() {
-    for (std::size_t i = 0; i < stores.size(); ++i) {
-      if (!stores[i]) continue;
-      const kv_state& state = stores[i]->state();
-      if (leader_is_foreign && !told_to_replace) {
-        sim::simulation::require(i == 0 || state.counts().entries >= kept_entries[i],
-                                 "a replica gave up its data for a leader that shares nothing with it");
-      }
-      if (state.at().index == 0 || !knows(state.at())) continue;
-      if (state.at().epoch > lost_epoch) went_along[i] = true;
-      const byte_buffer bytes = encode_snapshot(state);
-      must(nodes.holds(i + 1, state.at(), now(), xxh3_64(bytes.view())));
-    }
-  }
-
-  // A node has opened its store and stands at `at`.
-  void opened(std::size_t number, const position& at) const {
-    sim::simulation::require(!went_along[number] || at.epoch > lost_epoch || has(at),
-                             "a node has gone back to the history that was lost");
-  }
-
-  // The leader goes on behind what a copy of its disk was told of.
-  void restored(std::vector<known_record> kept) {
-    must(sim::check::check_linearizable(history).broken());
-    ++restores;
-    leader_is_foreign = false;
-    continues_copy = true;
-    last_epoch = 0;
-    lost_epoch = highest_epoch;
-    went_along.assign(stores.size(), false);
-    records = std::move(kept);
-    history = sim::check::kv_history();
-    sessions = sim::check::read_your_writes();
-    for (const known_record& each : records) commit(each);
-    nodes = sim::check::convergence();
-    oracle->forget();
-  }
-};
-
-// While it lives, the city sees the store.
-struct shown {
-  store_type*& place;
-  shown(city& in, std::size_t number, store_type& of) : place(in.stores[number]) { place = &of; }
-  shown(const shown&) = delete;
-  ~shown() { place = nullptr; }
-};
 
 sim::env::acceptor listen(sim::env& on, std::uint16_t port) {
   std::error_code ec;
@@ -152,49 +18,49 @@ sim::env::acceptor listen(sim::env& on, std::uint16_t port) {
 awaitable<void> lead_with(sim::env& on, store_type& store, city& in) {
   sim::env::acceptor clients = listen(on, 7878);
   sim::env::acceptor replicas = listen(on, 7879);
-  // What was durable and not applied when the last life ended.
+  // Add the records that were durable but not applied before the restart.
   typename basic_append_log<sim::env>::read_place place;
   place.next = std::max(index_t{in.records.size()} + 1, store.log().first_index());
   while (place.next <= store.state().at().index) {
-    for (const record each : store.log().read(place, 4096)) in.tell(each);
+    for (const record each : store.log().read(place, 4096)) in.add_record(each);
   }
   if (std::exchange(in.continues_copy, false)) {
     for (const auto& [key, value] : store.state().pairs()) {
       in.history.done(in.history.put(0, key, value_of(value), in.now()), in.now(), 0);
     }
   }
-  store.on_applied = [&in](const record& applied) { in.tell(applied); };
+  store.on_applied = [&in](const record& applied) { in.add_record(applied); };
   basic_leader<sim::env>* leading = nullptr;
   leader_events events;
   events.warning = [&leading](const std::string& text) {
     const bool is_refusing = text.starts_with("changes are refused");
     sim::simulation::require(!is_refusing || !is_well(leading->health()),
-                             "a leader that refuses changes says that it is well");
+                             "a leader that rejects changes reports that it is healthy");
   };
   basic_leader<sim::env> leader(on, store, events);
   leading = &leader;
   do {
-    co_await leader.begin_life("leader:7878");
+    co_await leader.begin_epoch("leader:7878");
     must(in.oracle->must_hold(store.log().last()));
-    sim::simulation::require(leader.epoch() > in.last_epoch, "two lives of the leader have the same epoch");
-    in.last_epoch = leader.epoch();
-    in.highest_epoch = std::max(in.highest_epoch, leader.epoch());
-  } while (leader.epoch() < in.least_epoch);
+    sim::simulation::require(leader.epoch() > in.epochs.last, "two incarnations of the leader have the same epoch");
+    in.epochs.last = leader.epoch();
+    in.epochs.highest = std::max(in.epochs.highest, leader.epoch());
+  } while (leader.epoch() < in.epochs.least);
   co_await leader.run(std::move(clients), std::move(replicas));
 }
 
-awaitable<void> follow_with(sim::env& on, store_type& store, node_id id, bool told_to_replace) {
+awaitable<void> follow_with(sim::env& on, store_type& store, node_id id, bool may_replace) {
   std::optional<sim::env::acceptor> readers;
   readers.emplace(listen(on, 7878));
   replica_options options;
   options.leader = address("leader", 7879);
   options.id = id;
-  options.take_any_history = told_to_replace;
+  options.take_any_history = may_replace;
   basic_replica<sim::env> replica(on, store, options, replica_events());
   co_await replica.run(std::move(readers));
 }
 
-// A node's life: opens its store, serves, closes the store whatever ends it.
+// A node's program: opens its store, serves, and closes the store even after a failure.
 awaitable<void> serve(sim::env& on, city& in, std::size_t number) {
   store_options options = in.options;
   options.start_over = number != 0;
@@ -211,24 +77,24 @@ awaitable<void> serve(sim::env& on, city& in, std::size_t number) {
     if (number == 0)
       co_await lead_with(on, *store, in);
     else
-      co_await follow_with(on, *store, number + 1, in.told_to_replace);
+      co_await follow_with(on, *store, number + 1, in.may_replace);
   } catch (...) {
     failure = std::current_exception();  // rethrown when the store is closed
   }
   try {
     co_await store->close();
   } catch (const std::system_error&) {
-    // What made the node end says why.
+    // The error that ended the node is the root cause.
   }
   if (failure) std::rethrow_exception(failure);
 }
 
-// --- Clients ---------------------------------------------------------------------------------------------------------
+// --- clients
 
 struct session {
   std::uint64_t client = 0;
-  std::uint64_t id = 0;  // of one life of the client: a crash forgets what was seen
-  position seen;         // what its reads of replicas must hold
+  std::uint64_t id = 0;  // per incarnation: a crashed client forgets its reads
+  position seen;         // the minimum position for reads from replicas
 };
 
 awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mine, const std::string& key,
@@ -244,15 +110,15 @@ awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mi
   if (!status.ok()) {
     if (op) in.history.failed(*op, in.now());
     if (status.remote_code() != refused_lost) co_return;
-    // A replica of the lost history takes what lives of earlier epochs write for older than its own.
-    sim::simulation::require(!in.knows(wanted) || wanted.epoch <= in.lost_epoch,
-                             "a replica says that a record is lost which the leader has");
+    // A replica on the lost history treats new records of lower epochs as older than its own.
+    sim::simulation::require(!in.knows(wanted) || wanted.epoch <= in.epochs.lost,
+                             "a replica reports a record as lost although the leader has it");
     mine.id = ++in.conversations;
     mine.seen = position();
     co_return;
   }
   const auto reply = get_reply::decode(result.view());
-  sim::simulation::require(reply.has_value(), "a read was answered by nonsense");
+  sim::simulation::require(reply.has_value(), "a read got a malformed response");
   const value_id value = reply->value ? value_of(*reply->value) : sim::check::absent;
   ++in.answers[mine.client];
   if (op) {
@@ -263,7 +129,7 @@ awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mi
     if (in.knows(wanted)) {
       must(in.sessions.read(mine.id, key, wanted.index, reply->at.index, value, in.now()));
     } else if (in.options.snapshot_every == 0) {
-      // With its log from the beginning a replica can tell.
+      // A replica with an uncompacted log can detect the loss.
       throw sim::requirement_failed("a read that asked for a lost record was answered from a history without it");
     }
   }
@@ -273,7 +139,7 @@ awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mi
 awaitable<void> change_something(sim::env& on, city& in, peer_type& leader, session& mine, const std::string& key) {
   const bool erases = on.random() % 8 == 0;
   const value_id value = ++in.values;
-  const std::string text = std::to_string(value) + std::string(on.random() % in.value_bytes, '.');
+  const std::string text = std::to_string(value) + std::string(on.random() % in.load.value_bytes, '.');
   const auto op = erases ? in.history.erase(mine.id, key, in.now()) : in.history.put(mine.id, key, value, in.now());
   change_request request;
   request.key = key;
@@ -283,9 +149,11 @@ awaitable<void> change_something(sim::env& on, city& in, peer_type& leader, sess
   const rpc_status status = co_await leader.call(erases ? del_method : put_method, bytes.view(), result, 2s);
   if (status.ok()) {
     const auto reply = change_reply::decode(result.view());
-    sim::simulation::require(reply.has_value(), "a change was answered by nonsense");
+    sim::simulation::require(reply.has_value(), "a change got a malformed response");
     in.history.done(op, in.now(), 0);
     must(in.oracle->must_hold(reply->at));
+    sim::simulation::require(in.has(reply->at) && reply->batch == in.records[reply->at.index - 1].batches,
+                             "a change was answered before it was applied");
     mine.seen = in.remembered[mine.client] = reply->at;
     in.sessions.wrote(mine.id, reply->at.index);
     ++in.answers[mine.client];
@@ -297,18 +165,19 @@ awaitable<void> change_something(sim::env& on, city& in, peer_type& leader, sess
 
 awaitable<void> converse(sim::env& on, city& in, peer_type& with, session& mine, bool at_leader, std::uint64_t turns) {
   while (turns-- != 0) {
-    const std::string key = "key" + std::to_string(on.random() % in.keys);
+    const std::string key = "key" + std::to_string(on.random() % in.load.keys);
     const std::uint64_t answered = in.answers[mine.client];
     if (at_leader && on.random() % 3 != 0)
       co_await change_something(on, in, with, mine, key);
     else
       co_await read_something(on, in, with, mine, key, at_leader);
-    if (in.answers[mine.client] == answered) co_return;  // it goes elsewhere
-    co_await pause(on, duration(static_cast<std::int64_t>(on.random() % static_cast<std::uint64_t>(in.slow.count()))));
+    if (in.answers[mine.client] == answered) co_return;  // try another node
+    co_await pause(on,
+                   duration(static_cast<std::int64_t>(on.random() % static_cast<std::uint64_t>(in.load.slow.count()))));
   }
 }
 
-// One connection, to the leader or to a replica, and some questions.
+// Connects to the leader or a replica and sends some requests.
 awaitable<void> visit(sim::env& on, city& in, session& mine) {
   const std::size_t where = on.random() % 3 != 0 ? 0 : on.random() % in.stores.size();
   const std::string host = where == 0 ? "leader" : "replica" + std::to_string(where);
@@ -332,7 +201,7 @@ awaitable<void> visit(sim::env& on, city& in, session& mine) {
   try {
     co_await running.join();
   } catch (const std::system_error&) {
-    // How the connection ended.
+    // The connection was aborted, so an error is expected.
   }
   if (failure) std::rethrow_exception(failure);
 }
@@ -343,16 +212,20 @@ awaitable<void> ask_forever(sim::env& on, city& in, std::uint64_t id) {
   mine.id = ++in.conversations;
   if (on.random() % 2 == 0) mine.seen = in.remembered[id];
   for (;;) {
+    if (in.restores != 0 && on.random() % 4 == 0) {  // as a client that was away since then
+      mine.id = ++in.conversations;
+      mine.seen = in.last_before_restore;
+    }
     try {
       co_await visit(on, in, mine);
     } catch (const std::system_error&) {
-      // Not reached, or cut off: it comes again.
+      // The connection failed; retry.
     }
     co_await pause(on, std::chrono::milliseconds(10 + on.random() % 200));
   }
 }
 
-// --- The scenario ----------------------------------------------------------------------------------------------------
+// --- the scenario
 
 void look_now_and_then(city& in) {
   in.run.in().at(in.run.in().elapsed() + 50ms, [&in] {
@@ -366,9 +239,9 @@ void crash_clients(city& in) {
   for (std::size_t i = in.stores.size(); i < nodes.size(); ++i) nodes[i]->crash();
 }
 
-// An operator who means what the leader has: replicas are started again, and told so.
-void tell_to_replace(city& in) {
-  in.told_to_replace = true;
+// Restarts the replicas with permission to adopt the leader's history.
+void allow_replacing(city& in) {
+  in.may_replace = true;
   const auto& nodes = in.run.in().nodes();
   for (std::size_t i = 1; i < in.stores.size(); ++i) {
     if (!nodes[i]->running()) continue;
@@ -377,11 +250,11 @@ void tell_to_replace(city& in) {
   }
 }
 
-// Puts an empty disk under the leader, as after a mistyped path. Replicas begin anew with what they have.
+// Gives the leader an empty disk, as a mistyped path would. The replicas restart with their data.
 void lose_the_disk(city& in, sim::random_stream& random) {
   sim::world& world = in.run.in();
   const auto lost_at = std::chrono::milliseconds(5'000 + random.below(30'000));
-  const auto told_at = lost_at + std::chrono::milliseconds(2'000 + random.below(8'000));
+  const auto allowed_at = lost_at + std::chrono::milliseconds(2'000 + random.below(8'000));
   world.at(lost_at, [&in, &world] {
     for (std::size_t i = 0; i < in.stores.size(); ++i) world.nodes()[i]->crash();
     crash_clients(in);
@@ -392,10 +265,10 @@ void lose_the_disk(city& in, sim::random_stream& random) {
       if (!each->running()) each->start();
     }
   });
-  world.at(told_at, [&in] { tell_to_replace(in); });
+  world.at(allowed_at, [&in] { allow_replacing(in); });
 }
 
-// Copies the leader's files, and puts the copy back when the leader has gone on for a while.
+// Copies the leader's files and restores the copy some time later.
 void restore_a_copy(city& in, sim::random_stream& random) {
   sim::world& world = in.run.in();
   const auto copied_at = std::chrono::milliseconds(random.below(30'000));
@@ -411,7 +284,7 @@ void restore_a_copy(city& in, sim::random_stream& random) {
       crash_clients(in);
       leader.storage = *copy;
       in.restored(std::move(kept));
-      if (knows_epoch) in.least_epoch = in.highest_epoch + 1;
+      if (knows_epoch) in.epochs.least = in.epochs.highest + 1;
       for (const auto& each : world.nodes()) {
         if (!each->running()) each->start();
       }
@@ -419,7 +292,7 @@ void restore_a_copy(city& in, sim::random_stream& random) {
   });
 }
 
-// Much depends on the order in which a snapshot is installed: some replicas die there.
+// The order of the steps that install a snapshot matters, so some replicas crash during them.
 void die_at_snapshots(city& in, sim::node& replica) {
   const auto random = std::make_shared<sim::random_stream>(in.run.random("snapshots of " + replica.name));
   replica.storage.on_operation([&in, &replica, random](const sim::op& asked) {
@@ -435,7 +308,7 @@ void die_at_snapshots(city& in, sim::node& replica) {
   });
 }
 
-// A node goes on through everything but what its own disk refuses: then it ends, and is started again.
+// A node may stop only because of an error from its own disk.
 void must_be_the_disk(sim::node& ended) {
   sim::simulation::require(ended.failure() != nullptr, ended.name + " ended for no reason");
   try {
@@ -452,15 +325,15 @@ void must_be_the_disk(sim::node& ended) {
 }
 
 [[nodiscard]] bool converged(const city& in, const std::vector<sim::node*>& among) {
-  const auto stands_with_leader = [&in](const sim::node* each) {
+  const auto is_caught_up = [&in](const sim::node* each) {
     const store_type* const store = each->index < in.stores.size() ? in.stores[each->index] : in.stores[0];
     return store && in.stores[0] && store->state().at() == in.stores[0]->state().at();
   };
-  return std::all_of(among.begin(), among.end(), stands_with_leader);
+  return std::all_of(among.begin(), among.end(), is_caught_up);
 }
 
-// Clients are served and replicas catch up, once more.
-void goes_on(city& in, const std::vector<sim::node*>& among, const std::string& when) {
+// Requires that clients are served and replicas catch up.
+void require_progress(city& in, const std::vector<sim::node*>& among, const std::string& when) {
   const std::vector<std::uint64_t> before = in.answers;
   const auto all_served = [&] {
     for (std::size_t i = 0; i < before.size(); ++i) {
@@ -475,20 +348,17 @@ void goes_on(city& in, const std::vector<sim::node*>& among, const std::string& 
   in.look();
 }
 
-void run(sim::simulation& of) {
-  // Outlives the nodes, whose programs use it until they are destroyed.
-  const auto in_owner = std::make_shared<city>(of);
-  city& in = *in_owner;
-  of.keep(in_owner);
-  sim::random_stream random = of.random("city");
+void draw_options(sim::simulation& of, city& in, sim::random_stream& random) {
   in.options.log = drawn_log_options(of.random("log options"));
   in.options.snapshot_every = random.chance(0.3) ? 0 : 10 + random.below(200);
-  in.options.retain_bytes = random.below(2) * (std::uint64_t{16} << 10);
+  in.options.retain_bytes = std::array<std::uint64_t, 3>{0, 1, 16 << 10}[random.below(3)];
   in.options.snapshot_piece_bytes = std::size_t{16} << of.random("pieces").below(10);
-  in.keys = 1 + random.below(6);
-  in.value_bytes = std::size_t{20} << random.below(8);
-  in.slow = std::chrono::milliseconds(20 + random.below(400));
-  const std::size_t replicas = 1 + random.below(3), clients = 1 + random.below(3);
+  in.load.keys = 1 + random.below(6);
+  in.load.value_bytes = std::size_t{20} << random.below(8);
+  in.load.slow = std::chrono::milliseconds(20 + random.below(400));
+}
+
+void add_nodes(sim::simulation& of, city& in, std::size_t replicas, std::size_t clients) {
   in.stores.resize(1 + replicas);
   in.went_along.resize(1 + replicas);
   in.kept_entries.resize(1 + replicas);
@@ -504,6 +374,17 @@ void run(sim::simulation& of) {
   for (std::uint64_t i = 0; i < clients; ++i) {
     of.add("client" + std::to_string(i + 1), [&in, i](sim::env& on) { return ask_forever(on, in, i); });
   }
+}
+
+void run(sim::simulation& of) {
+  // Outlives the nodes, whose programs use it until they are destroyed.
+  const auto in_owner = std::make_shared<city>(of);
+  city& in = *in_owner;
+  of.keep(in_owner);
+  sim::random_stream random = of.random("city");
+  draw_options(of, in, random);
+  const std::size_t replicas = 1 + random.below(3), clients = 1 + random.below(3);
+  add_nodes(of, in, replicas, clients);
   of.on_end = &must_be_the_disk;
   look_now_and_then(in);
   for (std::uint64_t copies = random.chance(0.6) ? 0 : 1 + random.below(2); copies != 0; --copies) {
@@ -516,20 +397,20 @@ void run(sim::simulation& of) {
   faults.lasts = 45s;
   of.chaos(faults);
   in.chaotic = false;
-  // Some replicas stay behind for good; the leader and its clients go on without them.
-  std::vector<sim::node*> survivors, everybody;
+  // Some replicas stay down. The leader and its clients must work without them.
+  std::vector<sim::node*> survivors, all_nodes;
   for (const auto& each : of.in().nodes()) {
     const bool is_replica = each->index != 0 && each->index <= replicas;
-    everybody.push_back(each.get());
+    all_nodes.push_back(each.get());
     if (!is_replica || random.chance(0.5)) survivors.push_back(each.get());
   }
-  in.least_epoch = in.highest_epoch + 1;
-  leader.crash();  // so that replicas follow it, whatever copy it has
-  if (in.restores != 0) tell_to_replace(in);
+  in.epochs.least = in.epochs.highest + 1;
+  of.in().nodes()[0]->crash();  // so that replicas follow the leader, whatever copy it has
+  if (in.restores != 0) allow_replacing(in);
   of.calm(survivors);
-  goes_on(in, survivors, "after the faults, without the nodes that were left behind");
+  require_progress(in, survivors, "after the faults, without the nodes that were kept down");
   of.calm();
-  goes_on(in, everybody, "after all faults");
+  require_progress(in, all_nodes, "after all faults");
   must(in.sessions.finished());
   must(sim::check::check_linearizable(in.history).broken());
 }

@@ -1,5 +1,4 @@
-// What the scenarios over connections share: options as programs may choose them, the faults that they meet, and what
-// may come of those.
+// Shared parts of the network scenarios: random options, faults, and the errors that those faults may cause.
 #pragma once
 
 #include "scenarios.hpp"
@@ -23,7 +22,7 @@ using server_type = basic_server<sim::env>;
 
 constexpr std::uint16_t port = 7000;
 
-/// Remembers the first thing that is wrong: a block between the finder and the program may swallow exceptions.
+/// Stores the first violation. Throwing is not enough, because a block may swallow the exception.
 class findings {
  public:
   explicit findings(sim::simulation& of) : of_(of) {}
@@ -36,8 +35,8 @@ class findings {
   }
   [[nodiscard]] const std::optional<std::string>& first() const noexcept { return first_; }
 
-  /// Whether a fault of one of these families may have had a part in what happened on `on` since `begin`: it had not
-  /// been over for `aftermath` by then.
+  /// Whether a fault of these families may have affected `on` since `begin`. A fault counts until `aftermath` after its
+  /// end.
   [[nodiscard]] bool disturbed(duration begin, duration aftermath, const sim::node* on = nullptr,
                                sim::fault_set families = sim::fault_set::all()) const {
     const duration now = of_.in().elapsed();
@@ -48,8 +47,8 @@ class findings {
     return false;
   }
 
-  /// Whether connections may end so. Anything else is a mistake of somebody's; what names altered bytes is one unless
-  /// the network has altered some.
+  /// Whether a connection may end with this error. Errors that indicate corruption are allowed only if the network has
+  /// altered bytes.
   [[nodiscard]] bool may_end_by(const std::error_code& code) const {
     if (code == asio::error::eof || code == asio::error::connection_reset || code == asio::error::broken_pipe ||
         code == asio::error::timed_out || code == asio::error::connection_refused ||
@@ -69,7 +68,7 @@ class findings {
   std::optional<std::string> first_;
 };
 
-// Runs `task`, which may use what its caller awaits this with, and cancels it after a while.
+// Runs `task`, cancels it after a delay and joins it. The task may therefore refer to the caller's locals.
 inline awaitable<void> cancel_after(sim::env& on, awaitable<void> task, duration after) {
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
@@ -109,7 +108,7 @@ inline sim::fault_plan_options network_faults(duration lasts) {
   return faults;
 }
 
-/// Sizes as programs have them: many small ones, some at the limit.
+/// Draws a realistic size: mostly small, sometimes at the limit.
 inline std::size_t drawn_size(sim::random_stream& random, std::size_t most) {
   const std::uint64_t kind = random.below(100);
   if (kind < 3) return 0;
@@ -129,7 +128,7 @@ inline channel_options drawn_channel_options(sim::random_stream& random, std::si
   options.copy_bytes = std::size_t{16} << random.below(11);
   options.handshake_timeout = std::chrono::milliseconds(random.between(200, 2000));
   options.close_timeout = std::chrono::milliseconds(random.between(50, 2000));
-  // Keepalives come in time for every drawn timeout: they are due after a half more, by a clock that is a tenth slower.
+  // Keepalives beat every drawn timeout, even if they are 50 % late on a clock that is 10 % slow.
   options.idle_timeout = std::chrono::milliseconds(random.between(1200, 2500));
   options.keepalive = std::chrono::milliseconds(random.between(50, 300));
   return options;
@@ -146,7 +145,7 @@ inline link_options drawn_link_options(sim::random_stream& random, std::size_t m
   return options;
 }
 
-/// What a link tells of itself must fit together. Lies beside it.
+/// Checks that a link's reports are consistent. Must live as long as the link.
 class link_watch {
  public:
   /// @param at  which node listens where.
@@ -167,7 +166,7 @@ class link_watch {
     if (report.state == link_state::waiting && report.failures != 0) check_wait(report);
   }
 
-  /// Redirects `link`, which must not wait before it connects then.
+  /// Redirects `link`, which must then connect without a delay.
   void redirect(link_type& link, address where) {
     if (link.report().where != where && link.report().state != link_state::closed) redirected_ = true;
     where_ = where;
@@ -176,7 +175,7 @@ class link_watch {
 
  private:
   void check_wait(const link_report& report) {
-    wrong_.must(report.error && !report.text.empty(), "a link that waits does not say why");
+    wrong_.must(report.error && !report.text.empty(), "a waiting link reports no reason");
     duration limit = options_.backoff_base;
     for (unsigned i = 1; i < report.failures && limit < options_.backoff_max; ++i) limit *= 2;
     limit = std::min(limit, options_.backoff_max);
@@ -194,7 +193,7 @@ class link_watch {
   bool redirected_ = false;
 };
 
-/// A link that is not closed, by whoever sets `closing`, goes on for ever.
+/// Runs a link, which must not end unless `closing` is set.
 inline awaitable<void> run_link(link_type& link, findings& wrong, const bool& closing) {
   co_await link.run();
   wrong.must(closing, "a link ended by itself, after: " + link.report().text);

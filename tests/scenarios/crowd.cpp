@@ -1,4 +1,4 @@
-// A server with a log and more clients than it can take: what it keeps for its files, and for its members.
+// A server with a log and too many clients must keep descriptors for its files and connections for its members.
 #include "connections.hpp"
 
 #include "lockstep/log/append_log.hpp"
@@ -16,7 +16,7 @@ struct crowd_book {
 
   findings wrong;
   std::uint64_t members_answers = 0;
-  std::size_t max_connections = 1024;  ///< then descriptors are the limit
+  std::size_t max_connections = 1024;  ///< at the default, descriptors are the limit
   std::size_t reserved = 0;
 };
 
@@ -30,7 +30,7 @@ awaitable<void> write_down(log_type& log, channel_type& up) {
   }
 }
 
-// What any program does besides: a checkpoint, its configuration.
+// Opens other files, as a program does for a checkpoint or its configuration.
 awaitable<void> open_files(sim::env& on, log_type& log, crowd_book& know) {
   for (;;) {
     std::error_code ec;
@@ -48,7 +48,7 @@ awaitable<void> serve_crowd(sim::env& on, crowd_book& know) {
   log_type& log = *opened.log;
   server_options serving;
   serving.channel.cluster = "scenario";
-  serving.channel.idle_timeout = 4s;  // of machines without power
+  serving.channel.idle_timeout = 4s;  // drops clients that lost power
   serving.max_connections = know.max_connections;
   server_type server(on, address("0.0.0.0", port), serving);
   for (const char* const purpose : {"clients", "members"}) {
@@ -83,7 +83,7 @@ awaitable<void> come_again(sim::env& on, const char* purpose, std::uint64_t& ans
     const auto stays = std::chrono::milliseconds(random.below(3000));
     try {
       co_await ask_once(on, purpose, answers, stays);
-    } catch (const std::system_error&) {  // refused, or the connection broke: it comes again
+    } catch (const std::system_error&) {  // refused or disconnected; retry
     }
     co_await pause(on, std::chrono::milliseconds(random.between(10, 200)));
   }
@@ -129,7 +129,7 @@ void run_crowd(sim::simulation& of) {
 }  // namespace crowd_scenario
 
 sim::scenario crowded_server() {
-  return {"crowd", "more clients than a server takes leave it its files, and room for its members",
+  return {"crowd", "an overloaded server keeps descriptors for its files and room for its members",
           &crowd_scenario::run_crowd};
 }
 

@@ -23,21 +23,21 @@ constexpr const char* cluster_name = "election";
 std::string node_name(node_id id) { return "node " + std::to_string(id); }
 address address_of(node_id id) { return {"n" + std::to_string(id), sim_member::port}; }
 
-// A node as it is seen from outside, in all of its lives.
+// The scenario's view of a node, across restarts.
 struct machine {
-  sim_member* life = nullptr;                   // while it takes part
-  epoch_t told = 0;                             // the latest epoch that it has spoken of
-  std::map<epoch_t, node_id> agreed;            // to whom it has agreed in an epoch
-  std::map<epoch_t, std::set<node_id>> backed;  // who has told it that it agrees
+  sim_member* process = nullptr;                // while it takes part
+  epoch_t announced = 0;                        // the highest epoch in its messages
+  std::map<epoch_t, node_id> agreed;            // the leader that it agreed to, by epoch
+  std::map<epoch_t, std::set<node_id>> backed;  // the nodes that agreed to it, by epoch
   std::map<node_id, duration> confirms;         // when the others have last confirmed that it leads
   std::optional<duration> paused;               // since when
-  duration resumed{0};                          // at last
-  duration stood_still{0};                      // until when, at last, for so long that it must have noticed
+  duration resumed{0};                          // the end of its last pause
+  duration long_pause_end{0};                   // the end of its last pause that was long enough to notice
   bool gone = false;                            // it has left for good
-  epoch_t list_epoch = 0;                       // of the members that this life knows
+  epoch_t list_epoch = 0;                       // of this incarnation's member list
 };
 
-// What is known of the cluster, and what must hold there.
+// The scenario's model of the cluster, and its invariants.
 struct known {
   explicit known(sim::simulation& of) : run(of) {}
 
@@ -48,7 +48,7 @@ struct known {
   std::deque<machine> machines;
   std::set<epoch_t> led;  // with the gate
   bool with_gate = true;
-  bool leaves = false;  // now and then a node does, and joins again
+  bool leaves = false;  // nodes sometimes leave and rejoin
   std::map<node_id, std::uint64_t> priorities;
 
   [[nodiscard]] std::size_t size() const noexcept { return machines.size(); }
@@ -56,11 +56,11 @@ struct known {
   [[nodiscard]] sim::node& node(node_id id) const { return *run.in().nodes()[id - 1]; }
   [[nodiscard]] duration now() const { return run.in().elapsed(); }
 
-  // --- what a node tells ---
+  // --- events of the nodes
 
   void sent(const message& of) {
     machine& from = at(of.from);
-    from.told = std::max(from.told, of.epoch);
+    from.announced = std::max(from.announced, of.epoch);
     const bool claims = of.type == message_type::claim;
     if (!claims && (of.type != message_type::consent || !of.granted)) return;
     const node_id leader = claims ? of.from : of.to;
@@ -87,14 +87,14 @@ struct known {
     const bool by_majority = at(at_node).backed[of.epoch].size() + 1 > size() / 2;
     sim::simulation::require(by_majority, node_name(at_node) + " leads, and a majority has not agreed to it");
   }
-  // Who stood still hears nobody meanwhile.
+  // A node must not count its own pause as a peer's silence.
   void suspected(node_id by, const suspicion& why) {
-    const duration since = now() - at(by).stood_still;
+    const duration since = now() - at(by).long_pause_end;
     sim::simulation::require(why.silence <= since / 10 * 11 + 50ms,
-                             node_name(by) + " stood still, and accuses another node: " + describe(why));
+                             node_name(by) + " counts its own pause against another node: " + describe(why));
   }
 
-  // --- what must hold at any time ---
+  // --- safety
 
   void keep_looking() {
     for (node_id id = 1; id <= size(); ++id) look_at(id);
@@ -108,17 +108,17 @@ struct known {
     } else if (!seen.paused) {
       seen.paused = now();
     } else if (now() - *seen.paused > detector.pause_tolerance + core.heartbeat_interval) {
-      seen.stood_still = now();
+      seen.long_pause_end = now();
     }
-    if (!seen.life || node(id).paused()) return;
-    const auto& elector = *seen.life->elector;
+    if (!seen.process || node(id).paused()) return;
+    const auto& elector = *seen.process->elector;
     const std::string broken = elector.core().broken_rule();
     sim::simulation::require(broken.empty(), node_name(id) + ": " + broken);
-    sim::simulation::require(elector.core().epoch() >= seen.told, node_name(id) + " has forgotten an epoch");
+    sim::simulation::require(elector.core().epoch() >= seen.announced, node_name(id) + " has forgotten an epoch");
     if (with_gate && elector.leads()) leads_with_majority(id);
-    if (seen.life->membership) look_at_list(id, *seen.life->membership);
+    if (seen.process->membership) look_at_list(id, *seen.process->membership);
   }
-  // A clock may be slower by a twentieth, and a node that stood still has to come to itself.
+  // The limit allows for a clock that is 5 % slow, and for a node that has just resumed.
   void leads_with_majority(node_id id) {
     const duration limit = core.election_timeout / 10 * 11 + 100ms;
     if (now() - at(id).resumed < 100ms) return;
@@ -136,14 +136,14 @@ struct known {
     sim::simulation::require(before <= at(id).list_epoch, node_name(id) + " has gone back to an older list");
   }
 
-  // --- what must come to hold ---
+  // --- liveness
 
-  [[nodiscard]] std::string everybody_s_lists() {
+  [[nodiscard]] std::string describe_lists() {
     std::string text;
     for (node_id id = 1; id <= size(); ++id) {
-      const sim_member* const life = at(id).life;
-      if (!life || !life->membership) continue;
-      const membership::core& core = life->membership->core();
+      const sim_member* const process = at(id).process;
+      if (!process || !process->membership) continue;
+      const membership::core& core = process->membership->core();
       text += "; " + node_name(id) + (core.state() == membership::state::joined ? " joined" : " not joined") +
               ", leader " + std::to_string(core.leader()) + " of epoch " + std::to_string(core.epoch()) + ", list " +
               std::to_string(core.list_epoch()) + ":";
@@ -151,41 +151,41 @@ struct known {
     }
     return text;
   }
-  /// What is missing until one of `group` leads it, and all know the same members.
+  /// Returns why `group` has not settled on one leader and one member list, or "" if it has.
   std::string lacking(const std::set<node_id>& group) {
     leadership first;
     std::vector<membership::member> members;
     for (const node_id id : group) {
-      const sim_member* const life = at(id).life;
-      if (!life) return node_name(id) + " is down";
-      const leadership& knows = life->elector->now();
+      const sim_member* const process = at(id).process;
+      if (!process) return node_name(id) + " is down";
+      const leadership& knows = process->elector->now();
       if (knows.leader == 0) return node_name(id) + " knows no leader";
-      if (!group.contains(knows.leader)) return node_name(id) + " follows who is gone";
+      if (!group.contains(knows.leader)) return node_name(id) + " follows a node that is gone";
       if (first.leader == 0) first = knows;
       if (knows.leader != first.leader || knows.epoch != first.epoch) return node_name(id) + " follows another leader";
-      if (!life->membership) continue;
-      if (life->membership->state() != membership::state::joined) return node_name(id) + " has not joined";
-      if (members.empty()) members = life->membership->members();
-      if (life->membership->members() != members) return node_name(id) + " has another list";
+      if (!process->membership) continue;
+      if (process->membership->state() != membership::state::joined) return node_name(id) + " has not joined";
+      if (members.empty()) members = process->membership->members();
+      if (process->membership->members() != members) return node_name(id) + " has another list";
       for (const node_id other : group) {
-        if (!life->membership->core().find(other)) return node_name(id) + " misses " + node_name(other);
+        if (!process->membership->core().find(other)) return node_name(id) + " misses " + node_name(other);
       }
       for (node_id other = 1; other <= size(); ++other) {
-        if (at(other).gone && life->membership->core().find(other)) return node_name(other) + " is still a member";
+        if (at(other).gone && process->membership->core().find(other)) return node_name(other) + " is still a member";
       }
     }
-    return at(first.leader).life->elector->leads() ? "" : node_name(first.leader) + " does not lead";
+    return at(first.leader).process->elector->leads() ? "" : node_name(first.leader) + " does not lead";
   }
   leadership settle(const std::set<node_id>& group, const std::string& when) {
     std::string missing;
     const auto is_settled = [&] { return (missing = lacking(group)).empty(); };
     const bool settled = run.in().run_until(is_settled, 60s);
-    sim::simulation::require(settled, "60 s " + when + ": " + missing + everybody_s_lists());
-    return at(*group.begin()).life->elector->now();
+    sim::simulation::require(settled, "60 s " + when + ": " + missing + describe_lists());
+    return at(*group.begin()).process->elector->now();
   }
   void stays_settled(const std::set<node_id>& group, const std::string& when) {
     (void)settle(group, when);
-    run.in().run_for(10s);  // of what was on its way, and of connections that break late
+    run.in().run_for(10s);  // for messages in flight and connections that break late
     const leadership before = settle(group, when);
     run.in().run_for(core.election_timeout * 4);
     const leadership after = settle(group, when);
@@ -229,10 +229,10 @@ awaitable<void> live(sim::env& on, known& in, node_id id) {
       in.note(id, std::move(text));
     };
   }
-  co_await sim_member::live(on, std::move(options), here.life);
+  co_await sim_member::live(on, std::move(options), here.process);
 }
 
-// Disks fail and fill up; nobody is refused, and nobody breaks the rules of the election.
+// A node may stop on a disk error, but not on a rejection or a protocol violation.
 void may_end(sim::node& ended) {
   if (!ended.failure()) return;
   try {
@@ -268,10 +268,10 @@ awaitable<void> leave(membership::basic_node<sim::env>& goes) { co_await goes.le
 // Now and then a node leaves, is started again, and joins.
 void keep_leaving(known& in, sim::random_stream random) {
   if (!in.leaves) return;
-  const auto who = 1 + random.below(in.size());
-  sim_member* const life = in.at(who).life;
-  if (life && !in.node(who).paused()) {
-    asio::co_spawn(life->env.get_executor(), leave(*life->membership), asio::detached);
+  const auto leaver = 1 + random.below(in.size());
+  sim_member* const process = in.at(leaver).process;
+  if (process && !in.node(leaver).paused()) {
+    asio::co_spawn(process->env.get_executor(), leave(*process->membership), asio::detached);
   }
   const auto next = in.now() + std::chrono::milliseconds(1000 + random.below(9000));
   in.run.in().at(next, [&in, random] { keep_leaving(in, random); });
@@ -285,7 +285,7 @@ std::vector<sim::node*> draw_majority(known& in, sim::random_stream& random, std
   return chosen;
 }
 
-// When nobody else fails, the highest of the others leads, and the old leader follows it as it comes back.
+// If only the leader fails, the highest remaining node takes over. The old leader follows it after its restart.
 void leader_fails(known& in) {
   const node_id before = in.settle(in.all(), "after all faults").leader;
   in.node(before).crash();
@@ -303,27 +303,29 @@ void leader_fails(known& in) {
                            node_name(before) + " came back and displaced the leader");
 }
 
-// It hears that another one leads by now, and its disk does not take that.
-void leader_stands_still(known& in) {
+// A paused leader learns of its successor while its disk is stalled.
+void leader_is_paused(known& in) {
   const node_id before = in.settle(in.all(), "after all have met").leader;
   std::set<node_id> others = in.all();
   others.erase(before);
   if (others.size() <= in.size() / 2) return;
   in.node(before).pause();
-  (void)in.settle(others, "after the leader stood still");
+  (void)in.settle(others, "after the leader was paused");
   in.node(before).disk_time.stalled_until = in.now() + in.core.election_timeout * 3;
   in.node(before).resume();
   in.run.in().run_for(in.core.election_timeout * 3);
-  (void)in.settle(in.all(), "after the leader's disk stood still");
+  (void)in.settle(in.all(), "after the leader's disk stalled");
 }
 
-// Nothing passes between the two, or everything again.
-void part(known& in, const std::set<node_id>& one, const std::set<node_id>& other, bool apart = true) {
+enum class paths_are { blocked, open };
+
+// Blocks or unblocks all paths between two groups.
+void set_paths(known& in, const std::set<node_id>& one, const std::set<node_id>& other, paths_are state) {
   sim::network& net = in.run.in().net();
   for (const node_id a : one) {
     for (const node_id b : other) {
       for (const auto& [from, to] : {std::pair(a, b), std::pair(b, a)}) {
-        if (apart)
+        if (state == paths_are::blocked)
           net.block(in.node(from), in.node(to));
         else
           net.unblock(in.node(from), in.node(to));
@@ -332,7 +334,7 @@ void part(known& in, const std::set<node_id>& one, const std::set<node_id>& othe
   }
 }
 
-// Without the gate each side of a partition has a leader, of the same epoch. One of them gives in.
+// Without the gate, both sides of a partition elect a leader of the same epoch. One must yield when they meet.
 void two_sides_meet(known& in) {
   const node_id before = in.settle(in.all(), "before the partition").leader;
   in.node(before).crash();
@@ -340,16 +342,16 @@ void two_sides_meet(known& in) {
   others.erase(before);
   if (others.size() < 2) return in.node(before).start();
   const std::set<node_id> one{*others.begin()}, rest(std::next(others.begin()), others.end());
-  part(in, one, rest);
+  set_paths(in, one, rest, paths_are::blocked);
   (void)in.settle(one, "alone");
   (void)in.settle(rest, "without the others");
-  part(in, one, rest, false);
+  set_paths(in, one, rest, paths_are::open);
   (void)in.settle(others, "after two sides have met");
   in.node(before).start();
   (void)in.settle(in.all(), "after the partition");
 }
 
-// Who is started knows nobody but the seeds, of which each side has one, and somebody else who joins there.
+// Restarted nodes know only the seeds. Each side has one seed and at least one node that joins it.
 void two_clusters_meet(known& in) {
   if (in.size() < 4) return;
   std::array<std::set<node_id>, 2> sides;
@@ -357,20 +359,20 @@ void two_clusters_meet(known& in) {
     sides[id % 2].insert(id);
     in.node(id).crash();
   }
-  part(in, sides[0], sides[1]);
+  set_paths(in, sides[0], sides[1], paths_are::blocked);
   for (const node_id id : in.all()) in.node(id).start();
   for (const std::set<node_id>& side : sides) (void)in.settle(side, "apart from the others");
-  part(in, sides[0], sides[1], false);
+  set_paths(in, sides[0], sides[1], paths_are::open);
   (void)in.settle(in.all(), "after two clusters have met");
 }
 
 void one_leaves_for_good(known& in, sim::random_stream& random) {
-  const node_id who = 1 + random.below(in.size());
-  sim_member& life = *in.at(who).life;
-  in.at(who).gone = true;
-  asio::co_spawn(life.env.get_executor(), leave(*life.membership), asio::detached);
+  const node_id leaver = 1 + random.below(in.size());
+  sim_member& process = *in.at(leaver).process;
+  in.at(leaver).gone = true;
+  asio::co_spawn(process.env.get_executor(), leave(*process.membership), asio::detached);
   std::set<node_id> others = in.all();
-  others.erase(who);
+  others.erase(leaver);
   (void)in.settle(others, "after a member has left");
 }
 
@@ -395,11 +397,11 @@ void run(sim::simulation& of) {
     of.calm(draw_majority(in, random, survivors));
     (void)in.settle(survivors, "after the faults, of a majority");
   }
-  if (std::exchange(in.leaves, false)) of.in().run_for(5s);  // so that who is leaving has left, and is started again
+  if (std::exchange(in.leaves, false)) of.in().run_for(5s);  // lets a leaving node finish and restart
   of.calm();
   in.stays_settled(in.all(), "after all faults");
   leader_fails(in);
-  if (in.with_gate) leader_stands_still(in);
+  if (in.with_gate) leader_is_paused(in);
   if (!in.with_gate && in.seeds.empty()) two_sides_meet(in);
   if (!in.seeds.empty()) two_clusters_meet(in);
   if (!in.seeds.empty()) one_leaves_for_good(in, random);

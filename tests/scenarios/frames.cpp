@@ -1,192 +1,8 @@
-// Frames over connections that break: what a channel, a link and a server promise of them.
-#include "connections.hpp"
-
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/sim/check/prefix.hpp"
-
-#include <array>
-#include <deque>
-#include <functional>
-#include <map>
-#include <memory>
-#include <span>
+// Checks the guarantees of channels, links and servers for frames over failing connections.
+#include "frames_model.hpp"
 
 namespace lockstep::scenarios {
 namespace frames_scenario {
-
-/// One direction of one connection.
-struct one_way {
-  explicit one_way(std::uint64_t number) : id(number), certain("direction " + std::to_string(number)) {}
-
-  // A frame that its sender may have taken back.
-  struct doubtful_frame {
-    std::uint64_t number = 0;
-    std::uint64_t hash = 0;
-    std::uint64_t behind = 0;  ///< so many certain frames came before it
-    bool withdrawn = false;    ///< for sure
-  };
-
-  const std::uint64_t id;
-  sim::check::delivered_prefix certain;
-  std::uint64_t sent = 0;
-  std::uint64_t delivered = 0;
-  std::uint64_t bytes_under_way = 0;  ///< of certain frames, headers included
-  std::deque<doubtful_frame> doubtful;
-  std::uint64_t last_doubtful = 0;
-  bool received = false;                   ///< by one connection
-  const channel_type* receiver = nullptr;  ///< while that lives
-  bool flushed = false;                    ///< all of it was handed to the stream, and its sender lived to see it
-  duration closing_until{0};  ///< its sender is in close() now, which hands over the rest unless it takes longer
-};
-
-struct client_progress {
-  std::uint64_t to_server = 0;
-  std::uint64_t to_client = 0;
-};
-
-struct frames_book {
-  explicit frames_book(sim::simulation& of) : wrong(of) {}
-
-  findings wrong;
-  std::size_t max_frame_bytes = 0;
-  std::size_t largest_read_buffer = 4096;
-  std::map<std::uint64_t, std::shared_ptr<one_way>> ways;
-  std::uint64_t last_way = 0;
-  std::map<node_id, client_progress> clients;
-  std::uint64_t strangers_refused = 0;
-  std::uint64_t mutes_dropped = 0;
-
-  std::shared_ptr<one_way> open() {
-    const std::uint64_t number = ++last_way;
-    return ways[number] = std::make_shared<one_way>(number);
-  }
-};
-
-/// The kinds of frames.
-enum class sent_as : std::uint8_t { certain = 7, doubtful = 200 };
-
-std::uint64_t hash_of(std::uint8_t kind, std::uint64_t id, bytes_view payload) {
-  return xxh3_64(payload) ^ (id * 0x9e3779b97f4a7c15u) ^ kind;
-}
-
-// A self-checked payload ends with the hash of what stands before it.
-constexpr std::size_t own_check_bytes = 8;
-
-void add_own_check(std::vector<std::byte>& payload) {
-  const bytes_view checked = bytes_view(payload).first(payload.size() - own_check_bytes);
-  store_le<std::uint64_t>(payload.data() + checked.size(), xxh3_64(checked));
-}
-
-bool has_own_check(bytes_view payload) {
-  if (payload.size() < own_check_bytes) return false;
-  const bytes_view checked = payload.first(payload.size() - own_check_bytes);
-  return load_le<std::uint64_t>(payload.data() + checked.size()) == xxh3_64(checked);
-}
-
-/// What the coroutines of one side of a connection share. Lies in exchange()'s frame.
-struct session {
-  session(sim::env& env, channel_type& channel, frames_book& book, node_id client, bool is_server)
-      : on(env),
-        over(channel),
-        know(book),
-        out(book.open()),
-        of(client),
-        at_server(is_server),
-        changed(env.get_executor()) {}
-  session(const session&) = delete;
-  ~session() {
-    if (in) in->receiver = nullptr;
-  }
-
-  sim::env& on;
-  channel_type& over;
-  frames_book& know;
-  const std::shared_ptr<one_way> out;
-  std::shared_ptr<one_way> in;  ///< known from the first frame on
-  const node_id of;             ///< the client's
-  const bool at_server;
-  std::size_t senders = 0;
-  bool stopping = false;
-  bool damaged = false;  ///< a payload whose check is its receiver's own was altered
-  wait_list changed;
-
-  void stop() {
-    stopping = true;
-    changed.notify_all();
-  }
-
-  void check_queue() const {
-    // A frame more than the queue takes may be in it alone, and the rest of one that was taken back.
-    const channel_options& options = over.options();
-    const std::size_t most = options.send_queue_bytes + 2 * (options.max_frame_bytes + frame_header_bytes) + 4096;
-    know.wrong.must(over.queued_bytes() <= most, "a channel has queued " + std::to_string(over.queued_bytes()) +
-                                                     " bytes where at most " + std::to_string(most) + " are allowed");
-    check_under_way();
-  }
-
-  // Bytes are here, in the network, or with a receiver who waits for no more than one frame at the limit. One who
-  // closes drops what arrives.
-  void check_under_way() const {
-    if (!out->receiver || !out->receiver->is_open()) return;
-    constexpr std::size_t most_senders = 6;
-    const channel_options& options = over.options();
-    const std::size_t frame = options.max_frame_bytes + frame_header_bytes;
-    const std::size_t most = options.send_queue_bytes + on.on().in().net().options.buffer_bytes +
-                             know.largest_read_buffer + (most_senders + 1) * frame;
-    know.wrong.must(out->bytes_under_way <= most, std::to_string(out->bytes_under_way) + " bytes are under way where " +
-                                                      std::to_string(most) + " have room");
-  }
-
-  void got(const frame_view& frame) {
-    check_queue();
-    if ((frame.flags & frame_flag::self_checked) != 0 && !has_own_check(frame.payload)) {
-      know.wrong.must(know.wrong.bytes_altered(), "a payload was altered, and not by the network");
-      damaged = true;
-    }
-    if (damaged) return;  // the receiver ends the connection
-    if (frame.payload.size() >= 8) {
-      const auto id = load_le<std::uint64_t>(frame.payload.data());
-      if (!in) {
-        const auto found = know.ways.find(id);
-        know.wrong.must(found != know.ways.end(), "a frame names a direction that never was: " + std::to_string(id));
-        if (found == know.ways.end()) return;
-        know.wrong.must(!found->second->received, "two connections brought frames of direction " + std::to_string(id));
-        in = found->second;
-        in->received = true;
-        in->receiver = &over;
-      }
-      know.wrong.must(in->id == id, "a connection brought frames of direction " + std::to_string(in->id) + " and of " +
-                                        std::to_string(id));
-    }
-    know.wrong.must(in != nullptr, "a short frame came first");
-    if (!in) return;
-    const std::uint64_t hash = hash_of(frame.kind, frame.id, frame.payload);
-    if (frame.kind == static_cast<std::uint8_t>(sent_as::certain)) {
-      know.wrong.must(in->certain.delivered(frame.id, hash));
-      ++in->delivered;
-      in->bytes_under_way -= frame_header_bytes + frame.payload.size();
-    } else {
-      got_doubtful(frame.id, hash);
-    }
-    client_progress& progress = know.clients[of];
-    ++(at_server ? progress.to_server : progress.to_client);
-  }
-
-  void got_doubtful(std::uint64_t number, std::uint64_t hash) {
-    const std::string frame = "doubtful frame " + std::to_string(number) + " of direction " + std::to_string(in->id);
-    while (!in->doubtful.empty() && in->doubtful.front().number < number) in->doubtful.pop_front();
-    if (in->doubtful.empty() || in->doubtful.front().number != number) {
-      return know.wrong.must(false, frame + " was delivered twice, too late, or never sent");
-    }
-    const one_way::doubtful_frame sent = in->doubtful.front();
-    in->doubtful.pop_front();
-    know.wrong.must(sent.hash == hash, frame + " was changed");
-    know.wrong.must(!sent.withdrawn, frame + " was delivered although it had been withdrawn");
-    know.wrong.must(sent.behind == in->delivered, frame + " was sent behind " + std::to_string(sent.behind) +
-                                                      " others and delivered behind " + std::to_string(in->delivered));
-  }
-};
 
 /// One frame in its sender's memory.
 struct drawn_frame {
@@ -217,7 +33,7 @@ struct drawn_frame {
   }
 };
 
-// Its promise to the caller: what it threw or returned says what became of the frame.
+// Sends a frame that may be withdrawn. The result of the send must match the frame's fate.
 awaitable<void> send_doubtful(session& of, drawn_frame& frame, std::optional<time_point> deadline) {
   const std::uint64_t number = ++of.out->last_doubtful;
   const auto kind = static_cast<std::uint8_t>(sent_as::doubtful);
@@ -227,7 +43,8 @@ awaitable<void> send_doubtful(session& of, drawn_frame& frame, std::optional<tim
     co_await of.over.send(kind, number, frame.parts, frame.flags);
     co_return;
   }
-  if (co_await of.over.send_until(*deadline, kind, number, frame.parts, frame.flags)) co_return;
+  const bool queued = co_await of.over.send_until(*deadline, kind, number, frame.parts, frame.flags);
+  if (queued) co_return;
   for (one_way::doubtful_frame& each : out->doubtful) {
     if (each.number == number) each.withdrawn = true;
   }
@@ -261,7 +78,7 @@ awaitable<void> send_certain(session& of, drawn_frame& frame) {
 
 void try_send_certain(session& of, const drawn_frame& frame) {
   const auto kind = static_cast<std::uint8_t>(sent_as::certain);
-  // It arrives later, also when it is written on the spot.
+  // Recording it afterwards is safe: even an immediate write arrives in a later event.
   if (of.over.try_send(kind, of.out->sent + 1, frame.parts, frame.flags)) sending_certain(of, frame);
 }
 
@@ -290,7 +107,7 @@ awaitable<void> send_frames(session& of, std::uint64_t seed) {
     if (random.chance(0.5)) co_await pause(of.on, std::chrono::microseconds(random.below(longest_pause_us)));
     if (random.chance(0.01)) co_await pause(of.on, std::chrono::milliseconds(random.below(3000)));
   }
-  --of.senders;  // one that ends otherwise ends the others too
+  --of.senders;  // a sender that throws cancels the others
   of.changed.notify_all();
 }
 
@@ -331,7 +148,7 @@ awaitable<void> receive_some(session& of, sim::random_stream& random) {
   if (of.damaged) throw std::system_error(errc::bad_checksum);
 }
 
-// How the other side's bytes ended, as far as it is known what was among them.
+// Checks the error that ended the stream against the frames that the peer sent.
 void check_received(const session& of, const std::error_code& code) {
   if (!of.in) return;
   findings& wrong = of.know.wrong;
@@ -378,10 +195,10 @@ awaitable<void> after_the_end(session& of) {
   } catch (const std::system_error& error) {
     received = error.code();
   }
-  // What ended it first is what it goes on to say.
-  of.know.wrong.must(of.know.wrong.may_end_by(sent), "a closed channel says to its sender: " + sent.message());
+  // A closed channel keeps reporting its first error.
+  of.know.wrong.must(of.know.wrong.may_end_by(sent), "send() on a closed channel failed with: " + sent.message());
   of.know.wrong.must(of.know.wrong.may_end_by(received),
-                     "a closed channel says to its receiver: " + received.message());
+                     "receive() on a closed channel failed with: " + received.message());
 }
 
 awaitable<void> wake_after(session& of, duration lasts) {
@@ -389,7 +206,7 @@ awaitable<void> wake_after(session& of, duration lasts) {
   of.stop();
 }
 
-// close() alone hands over what is queued, too.
+// close() must send the queued frames even without a flush().
 awaitable<void> close_politely(session& of, bool flushes) {
   struct closing_mark {
     one_way& of;
@@ -399,7 +216,7 @@ awaitable<void> close_politely(session& of, bool flushes) {
   };
   if (flushes) {
     co_await of.over.flush();
-    // But for a keepalive, all senders having ended.
+    // All senders have ended, so at most a keepalive can be queued.
     of.know.wrong.must(of.over.queued_bytes() <= frame_header_bytes,
                        "flush() leaves " + std::to_string(of.over.queued_bytes()) + " bytes in the queue");
     of.out->flushed = true;
@@ -439,7 +256,8 @@ void check_end(const session& of, const std::error_code& code, duration since) {
 }
 
 /// Both directions of one connection, from its handshake to its end.
-awaitable<void> exchange(sim::env& on, channel_type& over, frames_book& know, node_id client, bool at_server) {
+awaitable<void> exchange(sim::env& on, channel_type& over, frames_book& know, node_id client, side at) {
+  const bool at_server = at == side::server;
   sim::random_stream random(on.random());
   session of(on, over, know, client, at_server);
   const duration lasts = std::chrono::milliseconds(random.below(at_server ? 20'000 : 8'000));
@@ -475,7 +293,7 @@ awaitable<void> serve_frames(sim::env& on, frames_book& know, channel_options op
   server_options serving;
   serving.channel = std::move(options);
   server_type server(on, std::move(acceptor), serving);
-  server.on("frames", [&](channel_type& over) { return exchange(on, over, know, over.peer().node, true); });
+  server.on("frames", [&](channel_type& over) { return exchange(on, over, know, over.peer().node, side::server); });
   task_group tasks(on.get_executor());
   tasks.spawn(server.run());
   sim::random_stream random(on.random());
@@ -495,7 +313,7 @@ awaitable<void> ask_whether_up(sim::env& on, link_type& link, frames_book& know)
     if (ec == errc::closed && link.report().state == link_state::closed) co_return;
     const bool up = link.report().state == link_state::up;
     if (!ec) {
-      know.wrong.must(up, "a link that is down was said to be up");
+      know.wrong.must(up, "a link that is down was reported as up");
     } else {
       know.wrong.must(ec == errc::timed_out && on.now() >= deadline && !link.is_up(),
                       "waiting for a link ended wrong: " + ec.message());
@@ -510,7 +328,7 @@ awaitable<void> keep_link(sim::env& on, frames_book& know, link_options options)
   const node_id self = options.channel.node;
   bool closing = false;
   link_type link(on, address("server", port), std::move(options),
-                 [&on, &know, self](channel_type& over) { return exchange(on, over, know, self, false); });
+                 [&on, &know, self](channel_type& over) { return exchange(on, over, know, self, side::client); });
   task_group tasks(on.get_executor());
   tasks.spawn(run_link(link, know.wrong, closing));
   tasks.spawn(ask_whether_up(on, link, know));
@@ -531,7 +349,7 @@ awaitable<void> reconnect_by_hand(sim::env& on, frames_book& know, channel_optio
       sim::env::stream stream = co_await on.connect(address("server", port), 1s);
       channel_type over(on, std::move(stream), options);
       (void)co_await over.handshake();
-      co_await exchange(on, over, know, options.node, false);
+      co_await exchange(on, over, know, options.node, side::client);
     } catch (const std::system_error& error) {
       know.wrong.must(know.wrong.may_end_by(error.code()), std::string("a connection ended by: ") + error.what());
     }
@@ -573,7 +391,7 @@ awaitable<void> read_to_the_end(sim::env::stream& from, bool& ended) {
   ended = !is_cancelled(ec);
 }
 
-/// Something that connects, says at most half a hello, and waits.
+/// Connects, sends half a hello, and waits.
 awaitable<void> connect_and_be_mute(sim::env& on, frames_book& know) {
   const sim::world& in = on.on().in();
   for (;;) {
@@ -594,14 +412,7 @@ awaitable<void> connect_and_be_mute(sim::env& on, frames_book& know) {
   }
 }
 
-void run_frames(sim::simulation& of) {
-  sim::random_stream random = of.random("frames");
-  frames_book know(of);
-  know.max_frame_bytes = std::size_t{64} << random.below(12);
-  no_program_may_fail(of, know.wrong);
-  const channel_options serving = drawn_channel_options(random, know.max_frame_bytes, 1);
-  know.largest_read_buffer = std::max(know.largest_read_buffer, serving.read_buffer_bytes);
-  of.add("server", [&know, serving](sim::env& on) { return serve_frames(on, know, serving); });
+void add_clients(sim::simulation& of, frames_book& know, sim::random_stream& random) {
   const std::uint64_t clients = random.between(1, 4);
   for (node_id node = 2; node < 2 + clients; ++node) {
     link_options connecting = drawn_link_options(random, know.max_frame_bytes, node, "frames");
@@ -616,6 +427,17 @@ void run_frames(sim::simulation& of) {
              [&know, options = connecting.channel](sim::env& on) { return reconnect_by_hand(on, know, options); });
     }
   }
+}
+
+void run_frames(sim::simulation& of) {
+  sim::random_stream random = of.random("frames");
+  frames_book know(of);
+  know.max_frame_bytes = std::size_t{64} << random.below(12);
+  no_program_may_fail(of, know.wrong);
+  const channel_options serving = drawn_channel_options(random, know.max_frame_bytes, 1);
+  know.largest_read_buffer = std::max(know.largest_read_buffer, serving.read_buffer_bytes);
+  of.add("server", [&know, serving](sim::env& on) { return serve_frames(on, know, serving); });
+  add_clients(of, know, random);
   const bool stranger = random.chance(0.2), mute = random.chance(0.2);
   if (stranger) {
     of.add("stranger", [&know, options = drawn_channel_options(random, know.max_frame_bytes, 99)](sim::env& on) {

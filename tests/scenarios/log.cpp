@@ -1,5 +1,5 @@
-// A log that is appended to, cut, begun anew and compacted while its machine crashes and its disk fails; and the same
-// log on a disk that loses and changes what was written.
+// Appends to, truncates, resets and compacts a log while its machine crashes and its disk fails. A second scenario does
+// the same on a disk that loses and corrupts data.
 #include "log_evidence.hpp"
 #include "scenarios.hpp"
 
@@ -24,9 +24,9 @@ struct rewind {
   std::uint64_t rewinds_before = 0;
 };
 
-// What a scenario knows of the log, through all of its lives.
-struct truth {
-  explicit truth(sim::node& on) : disk(on.storage) { oracle.emplace(disk, directory); }
+// The scenario's model of the log, across restarts.
+struct model {
+  explicit model(sim::node& on) : disk(on.storage) { oracle.emplace(disk, directory); }
 
   sim::durable_view disk;
   std::string directory = "/log";
@@ -37,11 +37,11 @@ struct truth {
 
   const log_type* open = nullptr;
   index_t synced = 0;           // by the log that was open last
-  bool closed = false;          // the log of the life before was, and nothing was lost since
-  bool powered = true;          // since then: the watermark of its last sync is there
-  bool damaged = false;         // the disk does not keep what is written to it
-  bool tells_known = false;     // to open(), what somebody else was told:
-  index_t known_elsewhere = 0;  // the last record that was acknowledged, also when a power loss took it
+  bool closed = false;          // the log was closed cleanly, and nothing was lost since
+  bool powered = true;          // no power loss since then, so the last watermark survives
+  bool damaged = false;         // the disk has lost or corrupted data
+  bool passes_known = false;    // open() gets known_elsewhere as known_durable
+  index_t known_elsewhere = 0;  // the last acknowledged record, even if a power loss took it
   std::optional<rewind> rewinding;
   std::uint64_t acknowledged = 0;  // how often
 
@@ -52,7 +52,7 @@ struct truth {
     history.truncating(std::max(open ? open->synced().index : synced, history.base().index));
   }
 
-  /// Whoever looks first learns that the rewind is done.
+  /// Updates the model if the pending rewind has finished. Any task may be the first to notice.
   void see_rewind(const log_type& log) {
     if (!rewinding || log.rewinds() == rewinding->rewinds_before) return;
     if (rewinding->resets) {
@@ -64,7 +64,7 @@ struct truth {
     rewinding.reset();
   }
 
-  /// Whether to ask the oracle, whose answer takes time for each segment.
+  /// Draws whether to ask the oracle, whose cost grows with the number of segments.
   bool looks(sim::random_stream& random, const log_type& log) const {
     return random.below(8 + log.segment_count()) == 0 && !damaged && !rewinding;
   }
@@ -75,7 +75,7 @@ struct truth {
     known_elsewhere = std::max(known_elsewhere, index);
   }
 
-  /// The copy is given up, as that of a replica which is filled again from another one.
+  /// Discards the log, as a replica does before it is rebuilt from another one.
   void begin_afresh(sim::env& on) {
     std::error_code ec;
     for (const std::string& name : on.list(directory, ec)) on.remove(log_files::join(directory, name), ec);
@@ -88,19 +88,19 @@ struct truth {
   }
 };
 
-// While the log of a life is open.
+// Publishes the log to the model for as long as it is open.
 class open_log {
  public:
-  open_log(truth& know, const log_type& log) : know_(know) { know_.open = &log; }
+  open_log(model& know, const log_type& log) : know_(know) { know_.open = &log; }
   open_log(const open_log&) = delete;
   ~open_log() { know_.synced = std::exchange(know_.open, nullptr)->synced().index; }
 
  private:
-  truth& know_;
+  model& know_;
 };
 
-// By docs/formats.md, and not by the code that the log uses.
-position position_behind(const position& last, epoch_t epoch, bytes_view payload) {
+// Computes the next position from docs/formats.md, independently of the log's code.
+position position_after(const position& last, epoch_t epoch, bytes_view payload) {
   const index_t index = last.index + 1;
   const std::array<std::uint64_t, 5> words{last.chain, payload.size(), index, epoch << 8 | data_record,
                                            xxh3_64(payload)};
@@ -119,15 +119,15 @@ void must_refuse_stale_epoch(log_type& log) {
   must(refused == errc::stale_epoch && log.last() == last, "a record of an older epoch was appended");
 }
 
-void append_one(log_type& log, truth& know, epoch_t epoch, bytes_view payload) {
+void append_one(log_type& log, model& know, epoch_t epoch, bytes_view payload) {
   const position last = log.last();
   const position at = log.append(epoch, payload);
-  know.see_rewind(log);  // appends are taken again when it is done
-  must(at == position_behind(last, epoch, payload), "the position does not name the record and its history");
+  know.see_rewind(log);  // the log accepts appends again once a rewind is done
+  must(at == position_after(last, epoch, payload), "the position does not name the record and its history");
   must(know.history.appended(at, xxh3_64(payload)));
 }
 
-awaitable<void> append_and_wait(sim::env& on, log_type& log, truth& know, std::uint64_t seed) {
+awaitable<void> append_and_wait(sim::env& on, log_type& log, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   std::vector<std::byte> payload;
   epoch_t epoch = log.last().epoch + 1;
@@ -149,7 +149,7 @@ awaitable<void> append_and_wait(sim::env& on, log_type& log, truth& know, std::u
     const position last = log.last();
     try {
       co_await log.durable(last.index);
-      // What is taken back meanwhile promises nothing any more.
+      // A record that is being truncated is no longer guaranteed.
       const auto& rewinding = know.rewinding;
       if ((!rewinding || (!rewinding->resets && last.index <= rewinding->to.index)) &&
           log.position_at(last.index) == last) {
@@ -164,13 +164,13 @@ awaitable<void> append_and_wait(sim::env& on, log_type& log, truth& know, std::u
   }
 }
 
-// Whether a full disk refused to take records back: then the log goes on with all of them.
-awaitable<bool> was_refused(log_type& log, truth& know, awaitable<void> change) {
+// Returns whether a full disk prevented the truncation or reset. The log must then keep all its records.
+awaitable<bool> was_refused(log_type& log, model& know, awaitable<void> change) {
   try {
     co_await std::move(change);
   } catch (const std::system_error& error) {
     if (!is_disk_full(error.code()) || log.failure()) throw;
-    must(know.rewinding->rewinds_before == log.rewinds(), "a refused change has taken records back");
+    must(know.rewinding->rewinds_before == log.rewinds(), "a refused change has truncated records");
     know.rewinding.reset();
     know.promised(log.acked().index);
     co_return true;
@@ -178,17 +178,17 @@ awaitable<bool> was_refused(log_type& log, truth& know, awaitable<void> change) 
   co_return false;
 }
 
-awaitable<void> cut(log_type& log, truth& know, index_t keep) {
+awaitable<void> cut(log_type& log, model& know, index_t keep) {
   know.history.truncating(keep);
   know.known_elsewhere = std::min(know.known_elsewhere, keep);
   know.rewinding = rewind{position{0, keep, 0}, false, log.rewinds()};
   const bool refused = co_await was_refused(log, know, log.truncate_suffix(keep));
   if (refused) co_return;
   know.see_rewind(log);
-  know.rewinding.reset();  // nothing stood behind `keep`
+  know.rewinding.reset();  // in case there were no records after `keep`
 }
 
-awaitable<void> begin_anew(log_type& log, truth& know, position start) {
+awaitable<void> reset_log(log_type& log, model& know, position start) {
   know.known_elsewhere = std::min(know.known_elsewhere, start.index);
   know.rewinding = rewind{start, true, log.rewinds()};
   const bool refused = co_await was_refused(log, know, log.reset(start));
@@ -196,7 +196,7 @@ awaitable<void> begin_anew(log_type& log, truth& know, position start) {
   know.see_rewind(log);
 }
 
-awaitable<void> compact(log_type& log, truth& know, index_t upto, std::uint64_t max_bytes) {
+awaitable<void> compact(log_type& log, model& know, index_t upto, std::uint64_t max_bytes) {
   know.history.compacting(upto + 1);
   index_t first = 0;
   if (max_bytes == 0) {
@@ -209,7 +209,7 @@ awaitable<void> compact(log_type& log, truth& know, index_t upto, std::uint64_t 
   must(first <= upto + 1, "compaction dropped records that were to be kept");
 }
 
-awaitable<void> sync_all(log_type& log, truth& know) {
+awaitable<void> sync_all(log_type& log, model& know) {
   const position last = log.last();
   co_await log.sync();
   must(log.synced().index >= last.index, "sync() left records unsynced");
@@ -217,7 +217,7 @@ awaitable<void> sync_all(log_type& log, truth& know) {
   if (!know.damaged) must(know.oracle->must_hold(last));
 }
 
-awaitable<void> change_ends(sim::env& on, log_type& log, truth& know, std::uint64_t seed) {
+awaitable<void> change_ends(sim::env& on, log_type& log, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
     co_await pause(on, std::chrono::milliseconds(random.below(300)));
@@ -226,7 +226,7 @@ awaitable<void> change_ends(sim::env& on, log_type& log, truth& know, std::uint6
     if (which == 0) {
       const index_t index = last / 2 + random.below(last + 10);
       const epoch_t epoch = log.last().epoch + random.below(2);
-      co_await begin_anew(log, know, position{epoch, index, random()});
+      co_await reset_log(log, know, position{epoch, index, random()});
     } else if (which <= 3) {
       co_await cut(log, know, base + random.below(last - base + 1));
     } else if (which <= 6) {
@@ -238,7 +238,7 @@ awaitable<void> change_ends(sim::env& on, log_type& log, truth& know, std::uint6
   }
 }
 
-// Verifies the records as those that follow `last`, which is the last of them then. Calls visit(const record&).
+// Verifies that the records follow `last`, advances `last`, and calls visit(const record&) for each.
 template <class Visit>
 void verify(const record_batch& batch, position& last, Visit visit) {
   record next;
@@ -254,12 +254,12 @@ void verify(const record_batch& batch, position& last, Visit visit) {
   }
 }
 
-// Reads on from wherever it is, and sees what was appended, each record behind the one before.
-awaitable<void> read_on(sim::env& on, log_type& log, truth& know, std::uint64_t seed) {
+// Reads with a cursor and checks that each record follows the previous one.
+awaitable<void> read_on(sim::env& on, log_type& log, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   bool damage_found = false;
   for (;;) {
-    // Behind the damage, when there is some.
+    // Start after the damage, if there is any.
     const position begin = damage_found ? log.last() : log.base();
     const std::uint64_t rewinds = log.rewinds();
     const visibility seen = random.chance(0.7) ? visibility::durable : visibility::staged;
@@ -268,7 +268,7 @@ awaitable<void> read_on(sim::env& on, log_type& log, truth& know, std::uint64_t 
     try {
       while (!random.chance(0.003)) {
         const record_batch batch = co_await reader.next(4096);
-        // What stands before the first record that it returns may be taken back under a cursor.
+        // A cursor does not notice a truncation before it has returned its first record.
         if (last == begin && log.rewinds() != rewinds) break;
         verify(batch, last, [](const record&) {});
         if (seen == visibility::staged) continue;
@@ -283,8 +283,8 @@ awaitable<void> read_on(sim::env& on, log_type& log, truth& know, std::uint64_t 
   }
 }
 
-// Damage is told. What only somebody else's knowledge can prove may be lost without a word: the last writes.
-void must_notice_damage(const truth& know, const log_options& options, const evidence& before,
+// open() must report damage. It may silently lose only the last writes, whose durability nothing on the disk proves.
+void must_notice_damage(const model& know, const log_options& options, const evidence& before,
                         const recovery_report& report) {
   must(!before.sealed_segment_is_short, "a sealed segment has lost its end, and open() did not notice (C1)");
   const index_t known = std::max(before.watermark, options.known_durable);
@@ -298,7 +298,7 @@ void must_notice_damage(const truth& know, const log_options& options, const evi
        "open() cut off more than can have been in flight (C4)");
 }
 
-// All that the log holds, verified; nothing when damage was found.
+// Reads and verifies the whole log. Returns nothing if it finds damage.
 std::optional<std::vector<sim::check::logged_record>> read_all(log_type& log, bool damaged) {
   std::vector<sim::check::logged_record> found;
   const auto keep = [&found](const record& each) { found.push_back({each.position(), xxh3_64(each.payload)}); };
@@ -314,15 +314,15 @@ std::optional<std::vector<sim::check::logged_record>> read_all(log_type& log, bo
   return found;
 }
 
-void must_have_excuse(truth& know, const log_options& options, const recovery_report& report) {
+void must_have_excuse(model& know, const log_options& options, const recovery_report& report) {
   const bool lost_with_power =
       report.rule == corruption::known_durable && options.known_durable > know.history.last_acknowledged();
   must(know.damaged || lost_with_power, "the log is corrupt: " + report.reason);
   know.known_elsewhere = know.history.last_acknowledged();
 }
 
-// @return false when the copy is to be given up.
-bool is_as_promised(log_type& log, truth& know, const evidence& before, const recovery_report& report) {
+// Checks the recovered log. Returns false if it must be discarded.
+bool is_as_promised(log_type& log, model& know, const evidence& before, const recovery_report& report) {
   const bool resetting = know.rewinding && know.rewinding->resets;
   if (resetting && log.base() == know.rewinding->to && log.last() == log.base()) {
     know.history.reset(log.base());
@@ -344,14 +344,14 @@ bool is_as_promised(log_type& log, truth& know, const evidence& before, const re
   return true;
 }
 
-struct life_is_over {};
+struct planned_stop {};
 
 awaitable<void> end_after(sim::env& on, duration how_long) {
   co_await pause(on, how_long);
-  throw life_is_over();
+  throw planned_stop();
 }
 
-awaitable<void> use(sim::env& on, log_type& log, truth& know) {
+awaitable<void> use(sim::env& on, log_type& log, model& know) {
   task_group tasks(on.get_executor());
   sim::random_stream random(on.random());
   tasks.spawn(append_and_wait(on, log, know, random()));
@@ -360,18 +360,18 @@ awaitable<void> use(sim::env& on, log_type& log, truth& know) {
   if (random.chance(0.3)) tasks.spawn(end_after(on, std::chrono::milliseconds(random.below(1000))));
   try {
     co_await tasks.join();
-  } catch (const life_is_over&) {
-    // As it was meant to.
+  } catch (const planned_stop&) {
+    // This is the planned stop.
   }
 }
 
-awaitable<void> close(log_type& log, truth& know) {
+awaitable<void> close(log_type& log, model& know) {
   try {
     co_await log.close();
     know.closed = !log.failure();
     know.powered = true;
   } catch (const std::system_error&) {
-    // The failed log's own words; what made the tasks end says why.
+    // The error that ended the tasks is the root cause.
   }
 }
 
@@ -380,9 +380,9 @@ bool ends_with_a_record(const sim::disk& disk, const std::string& directory, con
   return log.last() != log.base() && !disk.exists(log_files::join(directory, next));
 }
 
-awaitable<void> program(sim::env& on, truth& know) {
+awaitable<void> program(sim::env& on, model& know) {
   log_options options = know.options;
-  if (know.tells_known) options.known_durable = know.known_elsewhere;
+  if (know.passes_known) options.known_durable = know.known_elsewhere;
   evidence before;
   if (know.damaged) before = evidence_in(on.on().storage, know.directory);
   const sim::disk& disk = on.on().storage;
@@ -390,7 +390,7 @@ awaitable<void> program(sim::env& on, truth& know) {
   const auto opened = co_await log_type::open(on, know.directory, options);
   if (opened.log && know.closed && know.powered && !know.damaged &&
       ends_with_a_record(disk, know.directory, *opened.log)) {
-    must(disk.operations(sim::op_kind::rename) == renames, "a start after a clean stop has written files anew");
+    must(disk.operations(sim::op_kind::rename) == renames, "a start after a clean stop has rewritten files");
   }
   bool given_up = !opened.log && know.damaged;
   if (!opened.log) must_have_excuse(know, options, opened.report);
@@ -406,41 +406,15 @@ awaitable<void> program(sim::env& on, truth& know) {
     }
     must(!is_disk_full(log.failure()) || (know.rewinding && know.rewinding->resets) || know.damaged,
          "a full disk has failed the log, not the append (P4)");
-    must(log.failure() != errc::directory_lost || know.damaged, "a log misses its directory, which is there (D4)");
+    must(log.failure() != errc::directory_lost || know.damaged,
+         "a log reports its directory as lost although it exists (D4)");
     co_await close(log, know);
     if (failure) std::rethrow_exception(failure);
   }
   if (given_up) know.begin_afresh(on);
 }
 
-void run_log(sim::simulation& of, bool with_damage) {
-  sim::node& one = of.in().add_node("one");
-  const auto know_owner = std::make_shared<truth>(one);
-  truth& know = *know_owner;
-  of.keep(know_owner);
-  sim::random_stream random = of.random("policy");
-  know.options = drawn_log_options(of.random("log options"));
-  know.options.max_payload_bytes = 4096;
-  know.options.max_unsynced_bytes = std::uint64_t{4096} << random.below(6);
-  if (random.chance(0.4)) know.options.sync = random.chance(0.6) ? sync_policy::interval : sync_policy::never;
-  know.options.sync_interval = std::chrono::milliseconds(1 + random.below(300));
-  know.tells_known = random.chance(0.5);
-  of.on_end = [&know](sim::node& ended) {
-    try {
-      if (ended.failure()) std::rethrow_exception(ended.failure());
-    } catch (const std::system_error& error) {
-      // What the disk said ends a life, and not the scenario.
-      const bool is_the_logs = error.code().category() == make_error_code(errc::corrupt).category();
-      const bool damage_told = (error.code() == errc::corrupt || error.code() == errc::directory_lost) && know.damaged;
-      if (is_the_logs && error.code() != errc::log_failed && !damage_told) throw;
-    }
-  };
-  of.on_fault = [&know](const sim::fault_event& fault, sim::node&) {
-    if (fault.family == sim::fault_family::power_loss) know.power_lost();
-    if (sim::damages(fault.family)) know.damaged = true;
-  };
-  if (with_damage) of.allow_damage({&one}, 1);
-  of.run(one, [&know](sim::env& on) { return program(on, know); });
+sim::fault_plan_options storage_faults() {
   sim::fault_plan_options faults;
   faults.lasts = 10s;
   faults.families = sim::fault_set()
@@ -455,7 +429,41 @@ void run_log(sim::simulation& of, bool with_damage) {
                         .with(sim::fault_family::misdirected);
   faults.often = 6;
   faults.longest = 1s;
-  of.chaos(faults);
+  return faults;
+}
+
+enum class damage { none, allowed };
+
+void run_log(sim::simulation& of, damage to_disk) {
+  sim::node& one = of.in().add_node("one");
+  const auto know_owner = std::make_shared<model>(one);
+  model& know = *know_owner;
+  of.keep(know_owner);
+  sim::random_stream random = of.random("policy");
+  know.options = drawn_log_options(of.random("log options"));
+  know.options.max_payload_bytes = 4096;
+  know.options.max_unsynced_bytes = std::uint64_t{4096} << random.below(6);
+  if (random.chance(0.4)) know.options.sync = random.chance(0.6) ? sync_policy::interval : sync_policy::never;
+  know.options.sync_interval = std::chrono::milliseconds(1 + random.below(300));
+  know.passes_known = random.chance(0.5);
+  of.on_end = [&know](sim::node& ended) {
+    try {
+      if (ended.failure()) std::rethrow_exception(ended.failure());
+    } catch (const std::system_error& error) {
+      // A disk error stops the node but does not fail the scenario.
+      const bool is_the_logs = error.code().category() == make_error_code(errc::corrupt).category();
+      const bool damage_reported =
+          (error.code() == errc::corrupt || error.code() == errc::directory_lost) && know.damaged;
+      if (is_the_logs && error.code() != errc::log_failed && !damage_reported) throw;
+    }
+  };
+  of.on_fault = [&know](const sim::fault_event& fault, sim::node&) {
+    if (fault.family == sim::fault_family::power_loss) know.power_lost();
+    if (sim::damages(fault.family)) know.damaged = true;
+  };
+  if (to_disk == damage::allowed) of.allow_damage({&one}, 1);
+  of.run(one, [&know](sim::env& on) { return program(on, know); });
+  of.chaos(storage_faults());
   of.calm();
   const std::uint64_t before = know.acknowledged;
   must(of.in().run_until([&] { return know.acknowledged > before + 10; }, 20s),
@@ -465,13 +473,13 @@ void run_log(sim::simulation& of, bool with_damage) {
 }  // namespace log_scenario
 
 sim::scenario appending_log() {
-  return {"log", "a log is appended to, cut and compacted through crashes and failing disks",
-          [](sim::simulation& of) { log_scenario::run_log(of, false); }};
+  return {"log", "a log is appended to, truncated and compacted through crashes and failing disks",
+          [](sim::simulation& of) { log_scenario::run_log(of, log_scenario::damage::none); }};
 }
 
 sim::scenario damaged_log() {
-  return {"log_damage", "the same log on a disk that loses and changes what was written",
-          [](sim::simulation& of) { log_scenario::run_log(of, true); }};
+  return {"log_damage", "the same log on a disk that loses and corrupts data",
+          [](sim::simulation& of) { log_scenario::run_log(of, log_scenario::damage::allowed); }};
 }
 
 }  // namespace lockstep::scenarios

@@ -1,5 +1,5 @@
-// A log whose directory is removed, replaced or emptied while it is open: it says so soon, and acknowledges nothing
-// that the next open() would not find.
+// A log's directory is removed, replaced or emptied while it is open. The log must fail soon, and must not acknowledge
+// records that the next open() would not find.
 #include "scenarios.hpp"
 
 #include "lockstep/log/append_log.hpp"
@@ -11,7 +11,7 @@ namespace log_directory_scenario {
 
 using log_type = basic_append_log<sim::env>;
 
-// What somebody does to the directory.
+// An operator's mistake with the directory.
 enum class slip : std::uint8_t {
   removed,
   removed_with_parent,
@@ -24,7 +24,7 @@ enum class slip : std::uint8_t {
 };
 constexpr std::uint64_t slips = 8;
 
-struct truth {
+struct model {
   const std::string directory = "/data/log";
   log_options options;
   const log_type* open = nullptr;
@@ -36,7 +36,7 @@ struct truth {
 
 duration world_time(const sim::env& on) { return on.on().in().elapsed(); }
 
-awaitable<void> write(sim::env& on, log_type& log, truth& know) {
+awaitable<void> write(sim::env& on, log_type& log, model& know) {
   sim::random_stream random(on.random());
   std::vector<std::byte> payload;
   for (;;) {
@@ -53,14 +53,14 @@ awaitable<void> write(sim::env& on, log_type& log, truth& know) {
       sim::simulation::require(text.find(know.directory) != std::string::npos, "no directory is named: " + text);
       co_return;
     }
-    // The log looks before it acknowledges, unless it has looked within the last 10 ms.
+    // The log checks its directory before it acknowledges, unless it did so within the last 10 ms.
     sim::simulation::require(!know.lost_at || world_time(on) <= *know.lost_at + 11ms,
                              "a record was acknowledged that is in no directory (D4)");
     if (random.chance(0.7)) co_await pause(on, std::chrono::microseconds(random.below(30'000)));
   }
 }
 
-awaitable<void> program(sim::env& on, truth& know) {
+awaitable<void> program(sim::env& on, model& know) {
   const auto opened = co_await log_type::open(on, know.directory, know.options);
   sim::simulation::require(opened.log != nullptr, "an empty log is corrupt");
   log_type& log = *opened.log;
@@ -73,11 +73,11 @@ awaitable<void> program(sim::env& on, truth& know) {
   know.open = nullptr;
   try {
     co_await log.close();
-  } catch (const std::system_error&) {  // what was staged is lost
+  } catch (const std::system_error&) {  // the staged records are lost
   }
 }
 
-void slip_with(sim::disk& disk, const truth& know, slip what) {
+void slip_with(sim::disk& disk, const model& know, slip what) {
   std::vector<std::pair<std::string, std::vector<std::byte>>> files;
   for (const std::string& each : disk.files()) files.emplace_back(each, *disk.bytes(each));
   const auto is_segment = [](const auto& file) { return file.first.ends_with(log_files::segment_suffix); };
@@ -102,8 +102,8 @@ void slip_with(sim::disk& disk, const truth& know, slip what) {
 void run(sim::simulation& of) {
   sim::node& one = of.in().add_node("one");
   one.storage.make_directory("/data");
-  const auto owner = std::make_shared<truth>();
-  truth& know = *owner;
+  const auto owner = std::make_shared<model>();
+  model& know = *owner;
   of.keep(owner);
   sim::random_stream random = of.random("policy");
   know.options = drawn_log_options(of.random("log options"));
@@ -113,7 +113,7 @@ void run(sim::simulation& of) {
   const auto is_writing = [&know] { return know.open && know.open->acked().index != 0; };
   sim::simulation::require(of.in().run_until(is_writing, 10s), "the log did not open");
   of.in().run_for(std::chrono::microseconds(random.below(3'000'000)));
-  sim::simulation::require(!know.noticed_at, "a log misses its directory, which is there");
+  sim::simulation::require(!know.noticed_at, "a log reports its directory as lost although it exists");
 
   const std::uint64_t which = random.below(slips);
   slip_with(one.storage, know, static_cast<slip>(which));

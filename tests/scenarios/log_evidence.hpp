@@ -1,4 +1,4 @@
-// What the bytes of a damaged log directory say to whoever looks before open() does.
+// Inspects a damaged log directory before open() does.
 #pragma once
 
 #include "lockstep/log/directory.hpp"
@@ -13,11 +13,11 @@
 
 namespace lockstep::scenarios {
 
-/// What open() must notice of a directory, found without recovery's own judgement.
+/// Facts that open() must notice, collected independently of recovery.
 struct evidence {
   index_t watermark = 0;
-  bool sealed_segment_is_short = false;  ///< shorter than its successor says
-  /// Where the last byte that is not zero ends, by the segment's file. Not of recycled ones, which hold older records.
+  bool sealed_segment_is_short = false;  ///< shorter than its successor's header records
+  /// The end of the nonzero bytes of each segment file. Recycled files are left out, since they hold older records.
   std::map<std::string, std::uint64_t> ends;
 };
 
@@ -33,7 +33,7 @@ inline evidence evidence_in(const sim::disk& disk, const std::string& directory)
     if (first == 0) continue;
     const auto header =
         segment_header::decode(bytes_view(bytes).first(std::min(bytes.size(), log_format::segment_header_used)));
-    // A recycled file may still have the header of its older life.
+    // A recycled file may still have its previous header.
     if (header && header->first_index() == first) {
       if (header->has(log_format::predecessor_sealed) && bytes_before && *bytes_before < header->predecessor_bytes) {
         found.sealed_segment_is_short = true;

@@ -1,9 +1,9 @@
-// sim_run: runs the scenarios under the simulator, and measures how strong it is. `sim_run --help`.
+// sim_run: runs the scenarios in the simulator, and measures how many mutants they kill. See `sim_run --help`.
 #include "mutant_table.hpp"
 #include "report.hpp"
 #include "scenarios.hpp"
 
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/mutant.hpp"
 #include "lockstep/sim/guard.hpp"
 
 #include <CLI/CLI.hpp>
@@ -17,21 +17,21 @@ namespace {
 constexpr int ok = 0, failed = 1, usage = 2;
 
 constexpr const char* examples = R"(Examples:
-  # which scenarios there are
+  # list the scenarios
   sim_run --list
   # 10,000 seeds of the log, or until one fails
   sim_run --scenario log --seeds 10000
   # the same without power losses, for another program to read
   sim_run --scenario log --seeds 10000 --without power_loss --json
-  # whether every seed is the same run the second time
+  # check determinism by running every seed twice
   sim_run --scenario all --seeds 100 --twice 100
-  # what a failure looks like, with a picture of it in traces/
+  # show a failure, and draw it in traces/
   sim_run --scenario canary --trace traces
   # one seed with two of its faults
   sim_run --scenario log --from 19 --seeds 1 --only 57,32
   # with a deliberate bug
   sim_run --scenario log --mutant log-skip-flush-sync
-  # which deliberate bugs are found, how fast and by which faults, and what each family of faults is good for
+  # measure which deliberate bugs are found, how fast, and which fault families they need
   sim_run --mutants --ablate
 
 )";
@@ -39,8 +39,8 @@ constexpr const char* examples = R"(Examples:
 constexpr const char* exit_codes = R"(
 Exit codes:
   0  no seed failed; with --mutants: every mutant was killed
-  1  one did: the last line on standard output is the command that replays it; or one was another run the second time;
-     with --mutants: one survived
+  1  a seed failed (the last line on standard output replays it), or its second run differed;
+     with --mutants: a mutant survived
   2  the command line is wrong)";
 
 class examples_first : public CLI::Formatter {
@@ -50,7 +50,7 @@ class examples_first : public CLI::Formatter {
   }
 };
 
-/// What --scenario and others do not know.
+/// An invalid value on the command line.
 struct usage_error : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
@@ -94,7 +94,7 @@ std::vector<std::uint32_t> fault_numbers(const std::string& text) {
     std::uint32_t number = 0;
     const auto [stopped, error] = std::from_chars(at, end, number);
     if (error != std::errc() || (stopped != end && *stopped != ',')) {
-      throw usage_error("--only: '" + text + "' is not a list of fault numbers as 3,7,9, nor none");
+      throw usage_error("--only: '" + text + "' must be a list of fault numbers such as 3,7,9, or none");
     }
     numbers.push_back(number);
     if (stopped == end) return numbers;
@@ -102,7 +102,7 @@ std::vector<std::uint32_t> fault_numbers(const std::string& text) {
   }
 }
 
-// For CLI11: what is wrong with a number, or nothing.
+// A CLI11 validator: returns an error message, or "" for a valid number.
 std::string positive_number(const std::string& text) {
   const bool digits = !text.empty() && text.find_first_not_of("0123456789") == text.npos;
   return digits && text.find_first_not_of('0') != text.npos ? "" : "'" + text + "' is not a number above 0";
@@ -132,7 +132,7 @@ sim::exploration explore(const sim::scenario& of, const request& asked) {
   return sim::explore(of, options);
 }
 
-// The failing seed's, or that of the first seed.
+// Writes the traces of the failing seed, or of the first seed if none failed.
 void trace(const sim::scenario& of, const request& asked, const sim::exploration& found) {
   if (asked.trace_directory.empty()) return;
   if (found.failure) return write_traces(asked.trace_directory, of.name, found.failure->small);
@@ -146,14 +146,14 @@ void trace(const sim::scenario& of, const request& asked, const sim::exploration
 
 void say_what_differs(const std::string& scenario, const sim::exploration& found, std::ostream& to) {
   for (const std::uint64_t seed : found.different) {
-    to << scenario << ": seed " << seed << " was another run the second time; something in it is not deterministic\n";
+    to << scenario << ": seed " << seed << " ran differently the second time; the scenario is not deterministic\n";
   }
 }
 
 int run(const std::string& program, const request& asked) {
   const std::vector<sim::scenario> scenarios = chosen_scenarios(asked.scenario);
   nlohmann::ordered_json objects = nlohmann::ordered_json::array();
-  // With --json, standard output is for it alone.
+  // With --json, standard output carries only the JSON object.
   std::ostream& words = asked.json ? std::cerr : std::cout;
   int result = ok;
   std::string replay;
@@ -209,66 +209,87 @@ int list() {
   return ok;
 }
 
+struct command_line {
+  request asked;
+  std::vector<std::string> without;
+  std::string only;
+  bool lists = false, tries_mutants = false, ablates = false, markdown = false;
+};
+
+void add_options(CLI::App& app, command_line& given) {
+  app.formatter(std::make_shared<examples_first>());
+  app.footer(exit_codes);
+  app.add_flag("--list", given.lists, "List the scenarios");
+  app.add_option("--scenario", given.asked.scenario, "The scenario to run; all: every scenario except the canary")
+      ->type_name("NAME");
+  app.add_option("--seeds", given.asked.seeds, "The number of seeds")
+      ->type_name("N")
+      ->check(positive_number)
+      ->capture_default_str();
+  app.add_option("--from", given.asked.from, "The first seed")->type_name("S")->capture_default_str();
+  app.add_option("--jobs", given.asked.jobs, "Threads; default: one per processor")
+      ->type_name("J")
+      ->check(positive_number);
+  app.add_option("--mutant", given.asked.mutant, "Run with this deliberate bug")->type_name("NAME");
+  app.add_option("--without", given.without, "Switch a fault family off; may be given more than once")
+      ->type_name("FAULT_FAMILY")
+      ->allow_extra_args(false);
+  app.add_option("--only", given.only, "Inject only these faults of a seed, or none")->type_name("3,7,9");
+  app.add_flag("--keep-going", given.asked.keep_going, "Run all seeds, even after a failure");
+  app.add_option("--twice", given.asked.twice, "Run this percentage of the seeds twice, and fail if the runs differ")
+      ->type_name("PERCENT")
+      ->check(CLI::Range(0.0, 100.0).description(""))
+      ->capture_default_str();
+  app.add_option("--trace", given.asked.trace_directory,
+                 "Write the failing seed's timeline, or the first seed's, as JSON lines and as SVG")
+      ->type_name("DIR");
+  app.add_flag("--json", given.asked.json,
+               "Print one JSON object on standard output, and everything else on standard error");
+  app.add_flag("--mutants", given.tries_mutants,
+               "Report the seeds and faults that kill each mutant, trying up to --seeds (2000) per scenario; "
+               "--mutant selects one mutant or block");
+  app.add_flag("--ablate", given.ablates,
+               "With --mutants: also list the mutants that survive without each fault family")
+      ->needs("--mutants");
+  app.add_flag("--markdown", given.markdown, "With --mutants: print the tables as Markdown")
+      ->needs("--mutants")
+      ->excludes("--json");
+}
+
+int dispatch(const std::string& program, const CLI::App& app, command_line& given) {
+  for (const std::string& each : given.without) given.asked.without.push_back(chosen_family(each));
+  if (app.count("--only") != 0) given.asked.only = fault_numbers(given.only);
+  if (given.lists) return list();
+  if (given.tries_mutants) {
+    mutant_options options;
+    if (app.count("--seeds") != 0) options.seeds = given.asked.seeds;
+    options.jobs = given.asked.jobs;
+    options.without = given.asked.without;
+    const auto is_of_block = [&](const lockstep::mutant_info& each) { return each.block == given.asked.mutant; };
+    if (std::none_of(lockstep::mutants.begin(), lockstep::mutants.end(), is_of_block))
+      (void)chosen_mutant(given.asked.mutant);
+    options.only = given.asked.mutant;
+    options.shrinks_all = given.asked.json || given.ablates;
+    const table_format format = given.asked.json ? table_format::json
+                                : given.markdown ? table_format::markdown
+                                                 : table_format::text;
+    return make_mutant_table(options, format, given.ablates);
+  }
+  if (given.asked.scenario.empty()) throw usage_error("nothing to do: give --scenario NAME, --mutants or --list");
+  return run(program, given.asked);
+}
+
 }  // namespace
 }  // namespace lockstep::scenarios
 
 int main(int argc, char** argv) {
   using namespace lockstep::scenarios;
-  request asked;
-  std::vector<std::string> without;
-  std::string only;
-  bool lists = false, tries_mutants = false, ablates = false, markdown = false;
+  command_line given;
   CLI::App app("Runs programs built from lockstep's blocks under the deterministic simulator.", "sim_run");
-  app.formatter(std::make_shared<examples_first>());
-  app.footer(exit_codes);
-  app.add_flag("--list", lists, "List the scenarios");
-  app.add_option("--scenario", asked.scenario, "Which one to run; all: every one but the canary")->type_name("NAME");
-  app.add_option("--seeds", asked.seeds, "How many")->type_name("N")->check(positive_number)->capture_default_str();
-  app.add_option("--from", asked.from, "The first seed")->type_name("S")->capture_default_str();
-  app.add_option("--jobs", asked.jobs, "Threads; default: one a processor")->type_name("J")->check(positive_number);
-  app.add_option("--mutant", asked.mutant, "Run with this deliberate bug")->type_name("NAME");
-  app.add_option("--without", without, "Switch a fault family off; may be given more than once")
-      ->type_name("FAULT_FAMILY")
-      ->allow_extra_args(false);
-  app.add_option("--only", only, "Let only these of a seed's faults happen, or none")->type_name("3,7,9");
-  app.add_flag("--keep-going", asked.keep_going, "Run all seeds, also behind one that fails");
-  app.add_option("--twice", asked.twice, "Run so many per cent of the seeds twice; fail when one was another run then")
-      ->type_name("PERCENT")
-      ->check(CLI::Range(0.0, 100.0).description(""))
-      ->capture_default_str();
-  app.add_option("--trace", asked.trace_directory,
-                 "Write the failing seed's timeline, or the first seed's, as JSON lines and as SVG")
-      ->type_name("DIR");
-  app.add_flag("--json", asked.json, "Print one JSON object on standard output, and everything else on standard error");
-  app.add_flag("--mutants", tries_mutants,
-               "Try every mutant, or --mutant's, which may name a block: how many --seeds (2000) of each scenario kill "
-               "it, and which faults");
-  app.add_flag("--ablate", ablates, "With --mutants: also switch each fault family off; which ones survive then?")
-      ->needs("--mutants");
-  app.add_flag("--markdown", markdown, "With --mutants: print a table for documents")
-      ->needs("--mutants")
-      ->excludes("--json");
+  add_options(app, given);
   try {
     app.parse(argc, argv);
-    for (const std::string& each : without) asked.without.push_back(chosen_family(each));
-    if (app.count("--only") != 0) asked.only = fault_numbers(only);
-    if (lists) return list();
-    if (tries_mutants) {
-      mutant_options options;
-      if (app.count("--seeds") != 0) options.seeds = asked.seeds;
-      options.jobs = asked.jobs;
-      options.without = asked.without;
-      const auto is_of_block = [&](const lockstep::mutant_info& each) { return each.block == asked.mutant; };
-      if (std::none_of(lockstep::mutants.begin(), lockstep::mutants.end(), is_of_block))
-        (void)chosen_mutant(asked.mutant);
-      options.only = asked.mutant;
-      const table_format format = asked.json ? table_format::json
-                                  : markdown ? table_format::markdown
-                                             : table_format::text;
-      return make_mutant_table(options, format, ablates);
-    }
-    if (asked.scenario.empty()) throw usage_error("nothing to do: give --scenario NAME, --mutants or --list");
-    return run(argv[0], asked);
+    return dispatch(argv[0], app, given);
   } catch (const CLI::CallForHelp&) {
     std::cout << app.help();
     return ok;

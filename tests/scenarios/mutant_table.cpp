@@ -21,25 +21,31 @@ using json = nlohmann::ordered_json;
 
 constexpr unsigned longest_run_s = 60;  // real seconds; a run that takes longer hangs
 
-// The scenarios that a block's mistakes should show in, the nearest first.
-std::vector<sim::scenario> scenarios_for(std::string_view block) {
+// The scenarios that are most likely to expose a bug in `block`.
+std::vector<std::string> likely_scenarios(std::string_view block) {
   std::vector<std::string> order;
   if (block == "log") order = {"log", "log_damage", "log_directory", "catchup", "cityhall"};
   if (block == "frame") order = {"frames", "rpc", "catchup", "cityhall"};
   if (block == "rpc") order = {"rpc", "crowd", "frames", "catchup", "cityhall"};
   if (block == "catchup") order = {"catchup", "cityhall"};
   if (block == "cityhall") order = {"cityhall"};
-  if (block == "raft") order = {"raft_core", "raft"};
+  if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
   if (block == "sequencer") order = {"sequencer_core", "sequencer"};
   if (block == "election") order = {"election_core", "election"};
+  if (block == "client") order = {"service_clients"};
   if (block == "membership") order = {"election"};
   if (block == "sessions" || block == "kv") order = {"raft_sessions", "raft"};
   if (block == "hard-state" || block == "snapshots") order = {"raft_files", "raft"};
+  return order;
+}
+
+// All scenarios, starting with the likely ones.
+std::vector<sim::scenario> scenarios_for(std::string_view block) {
   std::vector<sim::scenario> chosen, rest;
   for (sim::scenario& each : all()) {
     if (each.name != "canary") rest.push_back(std::move(each));
   }
-  for (const std::string& name : order) {
+  for (const std::string& name : likely_scenarios(block)) {
     const auto found = std::find_if(rest.begin(), rest.end(), [&](const auto& each) { return each.name == name; });
     if (found == rest.end()) continue;
     chosen.push_back(std::move(*found));
@@ -49,7 +55,7 @@ std::vector<sim::scenario> scenarios_for(std::string_view block) {
   return chosen;
 }
 
-// A scenario that counts how often the mutant made a difference, and whose hanging runs end the process.
+// Wraps a scenario to count how often the mutant is reached, and to kill the process if a run hangs.
 sim::scenario watched(sim::scenario of, std::atomic<std::uint64_t>& reached) {
   auto run = std::move(of.run);
   of.run = [run = std::move(run), &reached](sim::simulation& in) {
@@ -77,11 +83,18 @@ class hunt {
     row.bug = bug_.bug;
     for (std::size_t range = 0; range < options_.ranges; ++range) {
       ++row.tries;
-      const auto found = first_kill(1 + range * 1'000'000);
-      // Who survives one range's seeds and is never reached survives the others' too.
+      const std::uint64_t first_seed = 1 + range * 1'000'000;
+      for (place& each : scenarios_) {
+        each.done = 0;
+        each.spent = {};
+      }
+      auto found = first_kill(first_seed, std::span(scenarios_).first(likely_scenarios(bug_.block).size()));
+      if (!found) found = first_kill(first_seed, scenarios_);
+      // A mutant that one whole range never reached will survive the other ranges too.
       if (!found && reached_ == 0) break;
       if (found) row.kills.push_back(*found);
     }
+    if (!shrinks_) shrink_typical(row);
     row.reached = reached_;
     return row;
   }
@@ -95,17 +108,22 @@ class hunt {
     std::chrono::steady_clock::duration spent{};
   };
 
-  // A few seeds of each scenario first. Then each gets as much time as the others: one that takes long for a seed must
-  // not keep a quick one from finding it.
-  std::optional<kill> first_kill(std::uint64_t first_seed) {
-    for (place& each : scenarios_) {
-      each.done = 0;
-      each.spent = {};
+  void shrink_typical(mutant_row& row) {
+    shrinks_ = true;
+    for (kill& each : row.kills) {
+      if (&each != row.typical()) continue;
+      for (place& where : scenarios_) {
+        if (where.of.name == each.scenario) each = kill_between(where, each.first_seed, each.seed, 1).value_or(each);
+      }
     }
+  }
+
+  // Runs a few seeds of each scenario, and then gives each equal time, so that a slow one cannot starve a fast one.
+  std::optional<kill> first_kill(std::uint64_t first_seed, std::span<place> among) {
     for (;;) {
       place* next = nullptr;
-      for (place& each : scenarios_) {
-        // Where a few seeds have not come by the mistake, more are tried only as long as nobody has.
+      for (place& each : among) {
+        // Skip a scenario that has not reached the mutant if another one has.
         const bool is_elsewhere = each.done != 0 && each.reached == 0 && reached_ != 0;
         if (each.fails_anyway || is_elsewhere || each.done == options_.seeds) continue;
         if (!next || (each.done == 0 && next->done != 0) || (next->done != 0 && each.spent < next->spent)) next = &each;
@@ -126,6 +144,7 @@ class hunt {
     options.jobs = options_.jobs;
     options.without = families(options_.without);
     options.run_twice = 0;
+    options.shrink = shrinks_;
     options.limits.runs = 300;
     options.limits.time = std::chrono::seconds(5);
     options.on_thread = [id = bug_.id] { activate_mutant(id); };
@@ -149,7 +168,7 @@ class hunt {
     return result;
   }
 
-  // Then it says nothing about the mutant.
+  // A seed that also fails without the mutant does not count as a kill.
   [[nodiscard]] bool fails_without_mutant(const sim::scenario& of, const sim::shrunk_failure& failure) const {
     sim::run_options options;
     options.seed = failure.small.seed;
@@ -163,6 +182,7 @@ class hunt {
 
   const mutant_info& bug_;
   const mutant_options& options_;
+  bool shrinks_ = options_.shrinks_all;
   std::atomic<std::uint64_t> reached_ = 0;
   std::vector<place> scenarios_;
 };
@@ -223,7 +243,7 @@ std::string how_it_died(int status) {
   return strsignal(WTERMSIG(status));
 }
 
-// What `find` makes in a process of its own, whose end is no harm.
+// Runs `find` in a child process, so that a crash or a hang does not end sim_run.
 template <class Find>
 mutant_row in_a_child(const mutant_info& bug, Find find) {
   int ends[2];
@@ -281,8 +301,8 @@ std::size_t number_killed(const std::vector<mutant_row>& rows) {
       std::count_if(rows.begin(), rows.end(), [](const auto& each) { return each.killed(); }));
 }
 
-// What so many of a hundred mutants are killed within; null: more than were tried. Those that end the process are left
-// out, since the seeds that it took went with it.
+// The number of seeds that kills `percent` of the mutants; empty if that is more than were tried. Mutants that crash
+// the process are left out, because their seed count is lost.
 std::optional<std::uint64_t> seeds_of_percentile(const std::vector<mutant_row>& rows, std::size_t percent) {
   std::vector<std::uint64_t> seeds;
   for (const mutant_row& each : rows) {

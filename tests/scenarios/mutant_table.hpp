@@ -1,9 +1,9 @@
-// How strong the simulator is: which deliberate bugs (core/mutant.hpp) it finds, how fast, and by which faults.
+// Measures which mutants (mutant.hpp) the scenarios kill, with how many seeds, and with which faults.
 #pragma once
 
 #include "report.hpp"
 
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/mutant.hpp"
 
 #include <optional>
 #include <string>
@@ -16,7 +16,7 @@ struct kill {
   std::string scenario;
   std::uint64_t first_seed = 0;
   std::uint64_t seed = 0;
-  std::vector<std::uint32_t> only;  ///< the faults that it takes
+  std::vector<std::uint32_t> only;  ///< the needed faults
   std::size_t planned = 0;
   std::vector<std::string> families;  ///< of these faults; empty: it fails without a fault
   std::string failure;
@@ -30,12 +30,12 @@ struct mutant_row {
   std::string block;
   std::string bug;
   std::size_t tries = 0;      ///< ranges of seeds
-  std::vector<kill> kills;    ///< from different seeds; fewer than were tried when some did not find it
+  std::vector<kill> kills;    ///< one for each range that killed it
   std::uint64_t reached = 0;  ///< how often its hooks made a difference; 0: no run could have found it
-  std::string died;           ///< how the process ended with it, if it did: that finds it too
+  std::string died;           ///< how the process died, if it did; that counts as a kill
 
   [[nodiscard]] bool killed() const noexcept { return !kills.empty() || !died.empty(); }
-  /// A range without a kill counts as more than any; null when that is the median.
+  /// A range without a kill ranks highest. Empty if such a range is the median.
   [[nodiscard]] std::optional<std::uint64_t> median_seeds() const;
   /// The kill with the median number of seeds, or with the most.
   [[nodiscard]] const kill* typical() const;
@@ -48,22 +48,22 @@ struct mutant_options {
   std::size_t jobs = 0;
   std::string only;  ///< one mutant, or those of one block; empty: all
   std::vector<sim::fault_family> without;
-  std::size_t ranges = 3;  ///< how many different seeds are begun with
+  bool shrinks_all = true;  ///< false: find the necessary faults only for the kill that the table shows
+  std::size_t ranges = 3;   ///< the number of independent ranges of seeds
 };
 
-/// Runs every mutant, each in a process of its own, since some of them end it.
+/// Runs each mutant in its own process, because some of them crash it.
 std::vector<mutant_row> run_mutants(const mutant_options& options);
 
-/// A family, and the mutants that nothing kills any more when it is switched off.
+/// The effect of switching off one fault family.
 struct ablation {
   std::string family;
-  std::size_t helps = 0;               ///< to kill so many
+  std::size_t helps = 0;               ///< the number of mutants that it helps to kill
   std::vector<std::string> survivors;  ///< without it
 };
 
-/// Runs those mutants again that `rows` were killed with the help of a family, without that family: five times the
-/// seeds that it took before, at least 100 and at most `options.seeds`. (A kill that does not take a family is the same
-/// run when the family is off.)
+/// For each family, reruns the mutants that needed it with the family off. Uses five times the seeds of the original
+/// kill, at least 100 and at most `options.seeds`. A kill that does not need the family is unaffected and is not rerun.
 std::vector<ablation> ablate(const std::vector<mutant_row>& rows, const mutant_options& options);
 
 std::string as_text(const std::vector<mutant_row>& rows);

@@ -1,19 +1,19 @@
-// What each way to choose a leader promises when the network is cut in two, shown side by side: four groups of three
-// nodes, whose leaders are cut off from the other two for a while, and on every node somebody who goes on talking.
-//   bully         the bully algorithm by itself: whoever is the highest that can be reached leads
+// Compares four ways to choose a leader under a partition. Each group has three nodes that keep submitting messages,
+// and its leader is cut off from the other two for a while.
+//   bully         the bully algorithm alone: the highest reachable node leads
 //   bully_gate    the same with the majority gate
 //   bully_quorum  the same with the majority gate, and a sequencer with quorum_acks
 //   raft
-// The first two must lose what was acknowledged, the second only what its old leader took before it stepped down; the
-// others nothing. The notes in a seed's timeline tell how much it was: docs/sequencer.md has them.
+// The first two must lose acknowledged messages; the second loses only those that its old leader accepted before it
+// stepped down. The others must lose none. The timeline's notes give the counts, which docs/sequencer.md shows.
 #include "scenarios.hpp"
 
-#include "lockstep/core/fields.hpp"
+#include "lockstep/base/fields.hpp"
 #include "lockstep/election/elector.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/server.hpp"
-#include "lockstep/sequencer/sequencer.hpp"
+#include "lockstep/sequencer/node.hpp"
 
 #include <array>
 #include <deque>
@@ -35,20 +35,24 @@ constexpr auto answer_limit = 300ms;
 
 enum class way : std::uint8_t { bully, bully_gate, bully_quorum, raft };
 
-// A group as it is seen from outside.
+// The scenario's view of a group.
 struct group {
   std::string name;
   way chosen = way::bully;
-  std::map<node_id, std::vector<std::string>> orders;  // what each node has delivered, as it stands
-  std::vector<std::pair<std::string, index_t>> told;   // what was acknowledged, and under which number
-  std::map<node_id, std::size_t> told_by;              // how much of that by each node
-  std::set<std::string, std::less<>> saved;            // by programs, of what left the order
+  std::map<node_id, std::vector<std::string>> orders;  // the messages that each node has delivered
+  std::vector<std::pair<std::string, index_t>> acked;  // the messages and their numbers
+  std::map<node_id, std::size_t> acked_by;             // their count, by node
+  std::set<std::string, std::less<>> saved;            // truncated messages that a program saved
   std::map<node_id, bool> leads;
   bool talks = true;
+  std::vector<sim::node*> machines;  // by id - 1
+  node_id cut_off = 0;               // the leader when the partition began
+  std::size_t acked_before = 0;      // when the partition began
+  std::size_t conflicts = 0;         // contradictions() when the partition ended
 
-  void tell(node_id by, const std::string& text, index_t index) {
-    told.emplace_back(text, index);
-    ++told_by[by];
+  void acknowledge(node_id by, const std::string& text, index_t index) {
+    acked.emplace_back(text, index);
+    ++acked_by[by];
   }
   [[nodiscard]] std::string host(node_id id) const { return name + std::to_string(id); }
   [[nodiscard]] address where(node_id id) const { return {host(id), port}; }
@@ -60,7 +64,7 @@ struct group {
     return std::all_of(orders.begin(), orders.end(),
                        [this](const auto& each) { return each.second == orders.begin()->second; });
   }
-  // Under how many numbers two nodes have delivered different messages.
+  // Counts the numbers under which two nodes delivered different messages.
   [[nodiscard]] std::size_t contradictions() const {
     std::map<index_t, std::set<std::string>> all;
     for (const auto& [id, order] : orders) {
@@ -69,23 +73,23 @@ struct group {
     return static_cast<std::size_t>(
         std::count_if(all.begin(), all.end(), [](const auto& each) { return each.second.size() > 1; }));
   }
-  // How much of that nobody has saved.
+  // Counts the acknowledged messages that are neither in the order nor saved.
   [[nodiscard]] std::size_t gone() const {
     const std::vector<std::string>& order = orders.begin()->second;
-    return static_cast<std::size_t>(std::count_if(told.begin(), told.end(), [&](const auto& each) {
+    return static_cast<std::size_t>(std::count_if(acked.begin(), acked.end(), [&](const auto& each) {
       return std::find(order.begin(), order.end(), each.first) == order.end() && !saved.contains(each.first);
     }));
   }
-  // How much of what was acknowledged is not in the order under its number.
+  // Counts the acknowledged messages that are not in the order under their number.
   [[nodiscard]] std::size_t lost() const {
     const std::vector<std::string>& order = orders.begin()->second;
-    return static_cast<std::size_t>(std::count_if(told.begin(), told.end(), [&order](const auto& each) {
+    return static_cast<std::size_t>(std::count_if(acked.begin(), acked.end(), [&order](const auto& each) {
       return each.second > order.size() || order[each.second - 1] != each.first;
     }));
   }
 };
 
-// --- Groups that choose the highest node ------------------------------------------------------------------------
+// --- groups that choose the highest node
 
 using sequencer_node = sequencer::basic_node<sim::env>;
 using elector_type = election::basic_elector<sim::env>;
@@ -126,7 +130,7 @@ awaitable<void> follow_election(group& in, elector_type& elector, sequencer_node
   }
 }
 
-// One message after the other, each until it is ordered.
+// Submits one message at a time, and retries it until it is ordered.
 awaitable<void> talk_to_sequencer(sim::env& on, group& in, sequencer_node& node, node_id id) {
   sequencer::submission of;
   of.sender = 100 + id;
@@ -137,7 +141,7 @@ awaitable<void> talk_to_sequencer(sim::env& on, group& in, sequencer_node& node,
       if (in.talks) {
         const sequencer::outcome done = co_await node.submit(of, answer_limit);
         is_ordered = done.ordered();
-        if (is_ordered) in.tell(id, text, done.index);
+        if (is_ordered) in.acknowledge(id, text, done.index);
       }
       co_await pause(on, 50ms);
     }
@@ -195,7 +199,7 @@ awaitable<void> live_by_bully(sim::env& on, group& in, node_id id) {
   if (failure) std::rethrow_exception(failure);
 }
 
-// --- The group that runs Raft -----------------------------------------------------------------------------------
+// --- the group that runs Raft
 
 // Its numbers count commands, not records.
 struct raft_order {
@@ -207,19 +211,19 @@ struct raft_order {
     order.emplace_back(as_text(next.payload));
     field_writer(result).number(std::uint64_t{order.size()});
   }
-  awaitable<void> snapshot(raft::snapshot_sink&) { co_return; }  // none is taken of so little
+  awaitable<void> snapshot(raft::snapshot_sink&) { co_return; }  // the log stays too short for one
   awaitable<void> restore(raft::snapshot_source&) { co_return; }
 };
 using raft_node = raft::basic_node<sim::env, raft_order>;
 
-// What is not answered is given up: only the leader is asked, and nobody says anything twice.
+// Proposes only at the leader, and never retries.
 awaitable<void> talk_to_raft(sim::env& on, group& in, raft_node& node, node_id id) {
   for (std::uint64_t n = 1;; ++n) {
     in.leads[id] = node.core().role() == raft::role::leader;
     if (in.talks && in.leads[id]) {
       const std::string text = std::to_string(id) + "/" + std::to_string(n);
       const raft::outcome done = co_await node.propose(as_bytes(text), answer_limit);
-      if (done.ok()) in.tell(id, text, field_reader(done.result.view()).number<std::uint64_t>());
+      if (done.ok()) in.acknowledge(id, text, field_reader(done.result.view()).number<std::uint64_t>());
     }
     co_await pause(on, 50ms);
   }
@@ -247,13 +251,69 @@ awaitable<void> live_by_raft(sim::env& on, group& in, node_id id) {
   co_await running.join();
 }
 
-// --- The scenario -----------------------------------------------------------------------------------------------
+// --- the scenario
 
 void note(sim::simulation& of, const group& in, const std::string& text) {
   sim::timeline_entry entry;
   entry.kind = "note";
   entry.text = in.name + ": " + text;
   of.in().note(std::move(entry));
+}
+
+void isolate_leaders(sim::simulation& of, std::array<group, 4>& groups) {
+  for (group& in : groups) {
+    const bool begins = of.in().run_until([&] { return in.leaders() == 1 && in.acked.size() > 20; }, 30s);
+    of.require(begins, in.name + " has no leader after 30 s");
+    const auto leader = std::find_if(in.leads.begin(), in.leads.end(), [](const auto& each) { return each.second; });
+    in.cut_off = leader->first;
+  }
+  for (group& in : groups) {
+    in.acked_before = in.acked.size();
+    note(of, in, in.host(in.cut_off) + " leads, and is cut off from now on");
+    of.in().net().isolate(*in.machines[in.cut_off - 1]);
+  }
+}
+
+void run_partitioned(sim::simulation& of, std::array<group, 4>& groups) {
+  of.in().run_for(3s);  // an election timeout of 1 s is over
+  const auto acked_alone = [&](group& in) { return in.acked_by[in.cut_off]; };
+  std::map<const group*, std::size_t> first_acked_alone;
+  for (group& in : groups) first_acked_alone[&in] = acked_alone(in);
+  of.in().run_for(12s);
+  for (group& in : groups) {
+    const bool goes_on = acked_alone(in) != first_acked_alone.at(&in);
+    of.require(goes_on == (in.chosen == way::bully),
+               in.name + ": an isolated leader must keep acknowledging with plain bully, and only there");
+  }
+}
+
+void heal(sim::simulation& of, std::array<group, 4>& groups) {
+  for (group& in : groups) {
+    in.talks = false;
+    in.conflicts = in.contradictions();
+    note(of, in,
+         std::to_string(in.leaders()) + " nodes lead; " + std::to_string(in.acked.size() - in.acked_before) +
+             " messages were acknowledged since, and " + std::to_string(in.conflicts) +
+             " numbers stand for different messages");
+    of.require(in.acked.size() > in.acked_before + 20, in.name + " does not go on without its leader");
+    of.in().net().rejoin(*in.machines[in.cut_off - 1]);
+  }
+  of.in().run_for(answer_limit + 100ms);  // lets the pending requests finish
+  for (const group& in : groups) {
+    const bool agreed = of.in().run_until([&] { return in.is_agreed(); }, 60s);
+    of.require(agreed, "the nodes of " + in.name + " do not agree 60 s after the partition");
+    note(of, in, "all agree again; " + std::to_string(in.lost()) + " acknowledged messages are lost");
+  }
+}
+
+void check_losses(sim::simulation& of, std::array<group, 4>& groups) {
+  for (const group& in : groups) {
+    of.require(in.gone() == 0, in.name + " dropped acknowledged messages before a program could save them");
+    const bool is_safe = in.chosen == way::bully_quorum || in.chosen == way::raft;
+    const bool is_right = (in.conflicts == 0) == is_safe && (in.lost() == 0) == is_safe;
+    of.require(is_right, in.name + (is_safe ? " has lost what it had acknowledged, or had two orders"
+                                            : " is safe under a partition, which it does not promise"));
+  }
 }
 
 void run(sim::simulation& of) {
@@ -263,13 +323,12 @@ void run(sim::simulation& of) {
                                                          {"bully_gate", way::bully_gate},
                                                          {"bully_quorum", way::bully_quorum},
                                                          {"raft", way::raft}}};
-  std::map<const group*, std::vector<sim::node*>> machines;
   for (std::size_t i = 0; i != groups->size(); ++i) {
     group& in = (*groups)[i];
     in.name = ways[i].first;
     in.chosen = ways[i].second;
     for (node_id id = 1; id <= group_size; ++id) {
-      machines[&in].push_back(&of.add(in.host(id), [&in, id](sim::env& on) {
+      in.machines.push_back(&of.add(in.host(id), [&in, id](sim::env& on) {
         return in.chosen == way::raft ? live_by_raft(on, in, id) : live_by_bully(on, in, id);
       }));
     }
@@ -278,62 +337,10 @@ void run(sim::simulation& of) {
     sim::simulation::require(false, ended.name + " has ended: " + ended.failure_text());
   };
 
-  // Whoever leads is cut off from the others, and back again.
-  std::map<const group*, sim::node*> cut_off;
-  std::map<const group*, node_id> cut_off_id;
-  const auto with_others = [&](const group& in, auto change) {
-    sim::node* const alone = cut_off.at(&in);
-    for (sim::node* const other : machines.at(&in)) {
-      if (other != alone) change(*alone, *other), change(*other, *alone);
-    }
-  };
-  for (const group& in : *groups) {
-    const bool begins = of.in().run_until([&] { return in.leaders() == 1 && in.told.size() > 20; }, 30s);
-    of.require(begins, in.name + " has no leader after 30 s");
-    const auto leader = std::find_if(in.leads.begin(), in.leads.end(), [](const auto& each) { return each.second; });
-    cut_off_id[&in] = leader->first;
-    cut_off[&in] = machines.at(&in)[leader->first - 1];
-  }
-  std::map<const group*, std::size_t> before;
-  for (const group& in : *groups) {
-    before[&in] = in.told.size();
-    note(of, in, cut_off.at(&in)->name + " leads, and is cut off from now on");
-    with_others(in, [&](auto& from, auto& to) { of.in().net().block(from, to); });
-  }
-  of.in().run_for(3s);  // an election timeout of 1 s is over
-  const auto told_alone = [&](group& in) { return in.told_by[cut_off_id.at(&in)]; };
-  std::map<const group*, std::size_t> first_told_alone;
-  for (group& in : *groups) first_told_alone[&in] = told_alone(in);
-  of.in().run_for(12s);
-  for (group& in : *groups) {
-    const bool goes_on = told_alone(in) != first_told_alone.at(&in);
-    of.require(goes_on == (in.chosen == way::bully), in.name + ": who was cut off goes on to acknowledge, or not");
-  }
-  std::map<const group*, std::size_t> contradictions;
-  for (group& in : *groups) {
-    in.talks = false;
-    contradictions[&in] = in.contradictions();
-    note(of, in,
-         std::to_string(in.leaders()) + " nodes lead; " + std::to_string(in.told.size() - before.at(&in)) +
-             " messages were acknowledged since, and " + std::to_string(contradictions.at(&in)) +
-             " numbers stand for different messages");
-    of.require(in.told.size() > before.at(&in) + 20, in.name + " does not go on without its leader");
-    with_others(in, [&](auto& from, auto& to) { of.in().net().unblock(from, to); });
-  }
-  of.in().run_for(answer_limit + 100ms);  // what was under way is answered
-  for (const group& in : *groups) {
-    const bool agreed = of.in().run_until([&] { return in.is_agreed(); }, 60s);
-    of.require(agreed, "the nodes of " + in.name + " do not agree 60 s after the partition");
-    note(of, in, "all agree again; " + std::to_string(in.lost()) + " acknowledged messages are lost");
-  }
-  for (const group& in : *groups) {
-    of.require(in.gone() == 0,
-               in.name + " has let go of messages that it had acknowledged, and nobody could save them");
-    const bool is_safe = in.chosen == way::bully_quorum || in.chosen == way::raft;
-    const bool is_right = (contradictions.at(&in) == 0) == is_safe && (in.lost() == 0) == is_safe;
-    of.require(is_right, in.name + (is_safe ? " has lost what it had acknowledged, or had two orders"
-                                            : " is safe under a partition, which it does not promise"));
-  }
+  isolate_leaders(of, *groups);
+  run_partitioned(of, *groups);
+  heal(of, *groups);
+  check_losses(of, *groups);
 }
 
 }  // namespace partition_scenario

@@ -1,8 +1,7 @@
-// What a Raft node keeps beside its log: term and vote, and snapshots that are taken and received, while its machine
-// crashes and its disk fails.
+// Writes a Raft node's term and vote, and takes and receives snapshots, while its machine crashes and its disk fails.
 #include "scenarios.hpp"
 
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
@@ -25,7 +24,7 @@ configuration members_at(index_t index) {
   return config;
 }
 
-/// Another one, of another length, at each index.
+/// Returns a state whose content and length depend on the index.
 std::vector<std::byte> state_at(index_t index) {
   sim::random_stream random(index);
   std::vector<std::byte> state(random.below(6000));
@@ -33,7 +32,7 @@ std::vector<std::byte> state_at(index_t index) {
   return state;
 }
 
-/// A snapshot as another node has it, whose blocks may be of another size. By docs/formats.md.
+/// Another node's snapshot, possibly with a different block size. It is built from docs/formats.md.
 struct announced {
   snapshot_id id;
   byte_buffer file;
@@ -59,20 +58,20 @@ struct announced {
   }
 };
 
-// What the scenario knows of the node, through all of its lives.
-struct truth {
+// The scenario's model of the node, across restarts.
+struct model {
   std::string directory = "/node";
   std::uint64_t directories = 1;
   snapshot_options options;
   std::uint64_t taken_every_ms = 1, received_every_ms = 1;  // at most
-  bool damaged = false;                                     // the disk does not keep what is written to it
+  bool damaged = false;                                     // the disk has lost or corrupted data
 
   bool is_ours = false;  // the directory has our identity
   hard_state acknowledged;
   std::optional<hard_state> attempted;
 
-  index_t newest = 0;   // of the snapshots that are durable
-  index_t highest = 0;  // of those that were begun
+  index_t newest = 0;   // the index of the newest durable snapshot
+  index_t highest = 0;  // the highest index of a started snapshot
   std::shared_ptr<const announced> arriving;
   std::uint64_t promises = 0;  // made so far
 
@@ -82,7 +81,7 @@ struct truth {
   }
   index_t begin_one(sim::random_stream& random) { return highest += 1 + random.below(3); }
 
-  /// The node is given up.
+  /// Abandons the directory and starts with an empty one.
   void begin_afresh() {
     directory = "/node" + std::to_string(++directories);
     is_ours = false;
@@ -111,9 +110,9 @@ void must_hold_its_state(const store_type& store, index_t index) {
   must(equal(bytes_view(found).first(got), bytes_view(expected)), "a snapshot holds another state");
 }
 
-// --- Opening ----------------------------------------------------------------------------------------------------
+// --- opening
 
-awaitable<void> must_refuse_others(sim::env& on, truth& know) {
+awaitable<void> must_refuse_others(sim::env& on, model& know) {
   node_identity other = us();
   if (on.random() % 2 == 0)
     other.node = 4;
@@ -130,7 +129,7 @@ awaitable<void> must_refuse_others(sim::env& on, truth& know) {
        "a node was given another's vote");
 }
 
-awaitable<std::unique_ptr<hard_state_type>> open_hard_state(sim::env& on, truth& know) {
+awaitable<std::unique_ptr<hard_state_type>> open_hard_state(sim::env& on, model& know) {
   if (know.is_ours && on.random() % 5 == 0) co_await must_refuse_others(on, know);
   auto file = co_await hard_state_type::open(on, know.directory, us());
   const hard_state& found = file->state();
@@ -141,7 +140,7 @@ awaitable<std::unique_ptr<hard_state_type>> open_hard_state(sim::env& on, truth&
   co_return file;
 }
 
-awaitable<std::unique_ptr<store_type>> open_snapshots(sim::env& on, truth& know) {
+awaitable<std::unique_ptr<store_type>> open_snapshots(sim::env& on, model& know) {
   auto store = co_await store_type::open(on, know.directory + "/snapshots", know.options);
   const std::optional<snapshot_info> newest = store->newest();
   const index_t found = newest ? newest->id.at.index : 0;
@@ -154,21 +153,21 @@ awaitable<std::unique_ptr<store_type>> open_snapshots(sim::env& on, truth& know)
   co_return store;
 }
 
-// --- At work ----------------------------------------------------------------------------------------------------
+// --- at work
 
-awaitable<void> vote_once(hard_state_type& file, truth& know, sim::random_stream& random) {
+awaitable<void> vote_once(hard_state_type& file, model& know, sim::random_stream& random) {
   hard_state next = file.state();
   if (next.vote != 0 || random.chance(0.5)) next = {next.term + 1 + random.below(2), 0};
   if (random.chance(0.5)) next.vote = 1 + random.below(3);
   know.attempted = next;
   co_await file.write(next);
-  must(file.state() == next, "what was written is not what is so");
+  must(file.state() == next, "state() differs from the state that was written");
   know.acknowledged = next;
   know.attempted.reset();
   ++know.promises;
 }
 
-awaitable<void> vote(sim::env& on, hard_state_type& file, truth& know, std::uint64_t seed) {
+awaitable<void> vote(sim::env& on, hard_state_type& file, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
     co_await vote_once(file, know, random);
@@ -176,7 +175,7 @@ awaitable<void> vote(sim::env& on, hard_state_type& file, truth& know, std::uint
   }
 }
 
-awaitable<void> take_one(store_type& store, truth& know, sim::random_stream& random) {
+awaitable<void> take_one(store_type& store, model& know, sim::random_stream& random) {
   const index_t index = know.begin_one(random);
   const std::vector<std::byte> state = state_at(index);
   const auto writer = store.begin(position_of(index), members_at(index));
@@ -203,7 +202,7 @@ awaitable<void> take_one(store_type& store, truth& know, sim::random_stream& ran
   know.finished(index);
 }
 
-awaitable<void> take(sim::env& on, store_type& store, truth& know, std::uint64_t seed) {
+awaitable<void> take(sim::env& on, store_type& store, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
     co_await pause(on, std::chrono::milliseconds(random.below(know.taken_every_ms)));
@@ -213,7 +212,7 @@ awaitable<void> take(sim::env& on, store_type& store, truth& know, std::uint64_t
 }
 
 /// @return whether all of it has arrived.
-awaitable<bool> bring(sim::env& on, store_type::receiver& to, const announced& from, const truth& know,
+awaitable<bool> bring(sim::env& on, store_type::receiver& to, const announced& from, const model& know,
                       sim::random_stream& random) {
   bool is_wrong = false;
   while (!to.complete()) {
@@ -229,16 +228,16 @@ awaitable<bool> bring(sim::env& on, store_type::receiver& to, const announced& f
       co_await to.write(to.offset(), chunk);
     } catch (const std::system_error& error) {
       if (error.code() != errc::corrupt) throw;
-      must(is_wrong || know.damaged, "what belongs to a snapshot was refused");
+      must(is_wrong || know.damaged, "a valid chunk of a snapshot was rejected");
       is_wrong = false;
     }
     if (random.chance(0.3)) co_await pause(on, std::chrono::milliseconds(random.below(20)));
   }
-  must(!is_wrong, "what does not belong to a snapshot was taken");
+  must(!is_wrong, "a corrupt chunk of a snapshot was accepted");
   co_return true;
 }
 
-awaitable<void> receive(sim::env& on, store_type& store, truth& know, std::uint64_t seed) {
+awaitable<void> receive(sim::env& on, store_type& store, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
     co_await pause(on, std::chrono::milliseconds(random.below(know.received_every_ms)));
@@ -249,7 +248,8 @@ awaitable<void> receive(sim::env& on, store_type& store, truth& know, std::uint6
     }
     const std::shared_ptr<const announced> from = know.arriving;
     const auto receiver = co_await store.receive(from->id);
-    if (co_await bring(on, *receiver, *from, know, random)) {
+    const bool complete = co_await bring(on, *receiver, *from, know, random);
+    if (complete) {
       const snapshot_info info = co_await receiver->finish();
       must(info.id == from->id, "another snapshot has arrived than was announced");
       know.finished(from->id.at.index);
@@ -258,14 +258,14 @@ awaitable<void> receive(sim::env& on, store_type& store, truth& know, std::uint6
   }
 }
 
-struct life_is_over {};
+struct planned_stop {};
 
 awaitable<void> end_after(sim::env& on, duration how_long) {
   co_await pause(on, how_long);
-  throw life_is_over();
+  throw planned_stop();
 }
 
-awaitable<void> use(sim::env& on, hard_state_type& file, store_type& store, truth& know) {
+awaitable<void> use(sim::env& on, hard_state_type& file, store_type& store, model& know) {
   task_group tasks(on.get_executor());
   sim::random_stream random(on.random());
   tasks.spawn(vote(on, file, know, random()));
@@ -274,15 +274,15 @@ awaitable<void> use(sim::env& on, hard_state_type& file, store_type& store, trut
   if (random.chance(0.3)) tasks.spawn(end_after(on, std::chrono::milliseconds(random.below(1000))));
   try {
     co_await tasks.join();
-  } catch (const life_is_over&) {
-    // As it was meant to.
+  } catch (const planned_stop&) {
+    // This is the planned stop.
   }
 }
 
-awaitable<void> program(sim::env& on, truth& know) {
+awaitable<void> program(sim::env& on, model& know) {
   try {
     const auto file = co_await open_hard_state(on, know);
-    // Before the directory is synced for other reasons.
+    // Vote before anything else syncs the directory.
     sim::random_stream random(on.random());
     if (random.chance(0.5)) co_await vote_once(*file, know, random);
     if (random.chance(0.3)) co_await pause(on, std::chrono::milliseconds(random.below(300)));
@@ -296,8 +296,8 @@ awaitable<void> program(sim::env& on, truth& know) {
 
 void run(sim::simulation& of) {
   sim::node& one = of.in().add_node("one");
-  const auto know_owner = std::make_shared<truth>();
-  truth& know = *know_owner;
+  const auto know_owner = std::make_shared<model>();
+  model& know = *know_owner;
   of.keep(know_owner);
   sim::random_stream random = of.random("options");
   know.options.block_bytes = static_cast<std::uint32_t>(100 + random.below(1000));
@@ -310,7 +310,7 @@ void run(sim::simulation& of) {
     try {
       if (ended.failure()) std::rethrow_exception(ended.failure());
     } catch (const std::system_error& error) {
-      // What the disk said ends a life, and not the scenario.
+      // A disk error stops the node but does not fail the scenario.
       const bool is_ours = error.code().category() == make_error_code(errc::corrupt).category();
       if (is_ours && error.code() != errc::log_failed) throw;
     }

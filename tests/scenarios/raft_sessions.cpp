@@ -1,9 +1,9 @@
-// Two replicas of a key-value machine with sessions: one is steady, the other is begun anew, again and again, from
-// snapshots that were written while it went on. They must answer as tests/raft/session_traffic.hpp says.
+// Two replicas of a key-value machine with sessions. One runs steadily. The other is repeatedly restored from snapshots
+// that were written while it applied commands. Both must respond as the model in tests/raft/session_traffic.hpp does.
 #include "scenarios.hpp"
 
 #include "../raft/session_traffic.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/raft/sessions.hpp"
 #include "raft_replication/kv.hpp"
 
@@ -23,7 +23,7 @@ std::string text_of(const kv::result& result) {
   return std::string(as_text(bytes.view()));
 }
 
-/// Where a command's text is written. Every other key has a value that takes a snapshot several pieces.
+/// The key and value for a command. Every second key gets a value that spans several pieces of a snapshot.
 struct written_text {
   std::string key;
   std::string value;
@@ -35,7 +35,7 @@ struct written_text {
   }
 };
 
-/// Answers each command with what it writes over.
+/// Answers each command with the value that it overwrites.
 struct overwriting {
   kv::machine keys;
 
@@ -56,7 +56,7 @@ struct overwriting {
   awaitable<void> restore(snapshot_source& from) { return keys.restore(from); }
 };
 
-/// The same, said again.
+/// An independent model of `overwriting`.
 struct expected_texts {
   struct item {
     std::string value;
@@ -92,7 +92,7 @@ struct logged_request {
   answer answered;
 };
 
-/// As slow as a disk.
+/// A sink that delays each write, as a disk would.
 class slow_sink final : public snapshot_sink {
  public:
   slow_sink(sim::env& on, duration slow) : on_(on), slow_(slow) {}
@@ -151,7 +151,7 @@ struct group {
   void must_answer(replica& by, index_t index) {
     const logged_request& asked = log[index - 1];
     must(by.apply(index, asked.time_ns, asked.payload.view()) == asked.answered,
-         "entry " + std::to_string(index) + " is answered as it should not be");
+         "entry " + std::to_string(index) + " got the wrong response");
   }
 };
 
@@ -200,7 +200,7 @@ void run(sim::simulation& of) {
   };
   replicas.start([&in = *in](sim::env& on) { return live(on, in); });
   must(of.in().run_until([&] { return ended; }, 60s), "a snapshot does not end");
-  must(in->restarts >= 3, "no replica was begun anew");
+  must(in->restarts >= 3, "the replica was restored fewer than three times");
 }
 
 }  // namespace raft_sessions_scenario

@@ -14,7 +14,7 @@ namespace raft_slips {
 
 using namespace raft;
 
-// Remembers what it has applied, also beyond the node's end.
+// Records the applied commands in a list that outlives the node.
 struct journal {
   std::shared_ptr<std::vector<std::string>> applied = std::make_shared<std::vector<std::string>>();
 
@@ -31,7 +31,7 @@ struct place {
   std::shared_ptr<std::vector<std::string>> applied;
 };
 
-// That a node runs there.
+// Clears the pointer to a node when its program ends.
 struct shown {
   explicit shown(place& in) : at(in) {}
   shown(const shown&) = delete;
@@ -50,7 +50,8 @@ struct slip {
 
   [[nodiscard]] sim::node& machine(std::size_t i) const { return *run.in().nodes()[i]; }
   void until(const std::string& what, const std::function<bool()>& holds) const {
-    sim::simulation::require(run.in().run_until(holds, 120s), "after an operator's slip it did not happen: " + what);
+    sim::simulation::require(run.in().run_until(holds, 120s),
+                             "after an operator's mistake, timed out waiting until: " + what);
   }
   void works(std::uint64_t more) {
     const std::uint64_t before = acknowledged;
@@ -116,7 +117,7 @@ awaitable<void> live(sim::env& on, slip& in, std::size_t i) {
   try {
     co_await node->close();
   } catch (const std::system_error&) {
-    // What made the node end says why.
+    // The error that ended the node is the root cause.
   }
   if (failure) std::rethrow_exception(failure);
 }
@@ -150,7 +151,7 @@ void another_group_is_added(slip& in) {
   sim::simulation::require(both_lead() && in.places[1].node->core().term() == before,
                            "a node stopped leading its own group, because another one has added it");
   sim::simulation::require(!in.places[0].node->status().refused.empty() && !in.places[1].node->status().refused.empty(),
-                           "a node of another group was refused, and not everybody says why");
+                           "a node of another group was refused, and one side reports no reason");
 }
 
 // Two machines are restored from a backup; the third has what was acknowledged since.
@@ -199,13 +200,13 @@ void a_disk_is_full(slip& in) {
   in.command_bytes = 4000;
   in.works(50);
   const std::uint64_t lives = in.machine(full).lives();
-  in.until("the node says that its disk is full",
+  in.until("the node reports that its disk is full",
            [&] { return in.places[full].node && !in.places[full].node->status().trouble.empty(); });
   in.works(10);
   sim::simulation::require(in.machine(full).lives() == lives, "a full disk has ended a node");
   disk.set_capacity(std::uint64_t{1} << 40);
   const std::uint64_t wanted = in.acknowledged;
-  in.until("the node has caught up, and says that it is well", [&] {
+  in.until("the node has caught up, and reports no trouble", [&] {
     const place& at = in.places[full];
     return at.node && at.applied->size() >= wanted && at.node->status().trouble.empty();
   });

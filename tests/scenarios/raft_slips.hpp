@@ -1,13 +1,13 @@
-// What operators do to a Raft group by mistake. A part of the `raft` scenario.
+// Operator mistakes in a Raft group. This is part of the `raft` scenario.
 #pragma once
 
 #include "scenarios.hpp"
 
 namespace lockstep::scenarios {
 
-/// One slip, by the seed: a node of another group is added; the disks of a majority are put back from older copies; a
-/// disk is full. Nothing that a node has applied may be lost by it, nothing else may be stopped, and who cannot work
-/// says so.
+/// Makes one mistake, chosen by the seed: adds a node of another group, restores a majority from older backups, or
+/// fills a disk. No node may lose applied commands, unaffected nodes must keep working, and an affected node must
+/// report the problem.
 void run_raft_slip(sim::simulation& of);
 
 }  // namespace lockstep::scenarios

@@ -25,7 +25,7 @@ double virtual_seconds_per_second(const sim::exploration& of) {
   return per(std::chrono::duration<double>(of.virtual_time).count(), of.seconds);
 }
 
-// As a shell takes it.
+// Quotes a word for a shell.
 std::string quoted(const std::string& word) {
   if (!word.empty() &&
       word.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+./=,:@%") == word.npos) {

@@ -1,4 +1,4 @@
-// What sim_run was asked, and what it says about it.
+// sim_run's options and reports.
 #pragma once
 
 #include "lockstep/sim/explore.hpp"
@@ -14,7 +14,7 @@
 
 namespace lockstep::scenarios {
 
-/// Which seeds of what to run, and with what left out.
+/// The scenario, the seeds and the faults to run.
 struct request {
   std::string scenario;
   std::uint64_t seeds = 1000;
@@ -34,24 +34,24 @@ std::vector<std::string> names(const sim::fault_set& families);
 /// "a, b and c"
 std::string listed(const std::vector<std::string>& words);
 
-/// What a shell takes to run the shrunk failure of `scenario` again; `program` is how this one was called.
+/// The shell command that replays a shrunk failure. `program` is argv[0].
 std::string replay_command(const std::string& program, const request& asked, const std::string& scenario,
                            const sim::shrunk_failure& failure);
 
-/// A line on how the exploration of `scenario` went.
+/// A one-line summary of an exploration.
 std::string summary(const std::string& scenario, const sim::exploration& found);
 
-/// The same for programs.
+/// The summary as JSON.
 nlohmann::ordered_json to_json(const std::string& scenario, const request& asked, const sim::exploration& found);
 
-/// One object for the objects of all scenarios, which are in it as "scenarios".
+/// Adds up the summaries of several scenarios, and lists them under "scenarios".
 nlohmann::ordered_json together(const nlohmann::ordered_json& objects);
 
 /// DIRECTORY/SCENARIO-SEED.jsonl and .svg. @throws std::runtime_error
 void write_traces(const std::string& directory, const std::string& scenario, const sim::run_result& run);
 
-/// Tells how far it is on standard error: on a terminal by a line that is rewritten, else by one every 10 seconds.
-/// Any thread may call it.
+/// Shows progress on standard error: one rewritten line on a terminal, otherwise a new line every 10 seconds.
+/// Thread-safe.
 class progress_line {
  public:
   progress_line();

@@ -1,7 +1,7 @@
-// Calls over connections that break: what a peer, a link and a server promise of them.
+// Checks the guarantees of peers, links and servers for calls over failing connections.
 #include "connections.hpp"
 
-#include "lockstep/core/endian.hpp"
+#include "lockstep/base/endian.hpp"
 
 #include <functional>
 #include <map>
@@ -18,16 +18,16 @@ constexpr std::uint32_t slow = 2;
 constexpr std::uint32_t failing = 3;
 constexpr std::uint32_t count = 4;
 constexpr std::uint32_t items = 5;
-constexpr std::uint32_t nobodys = 99;
+constexpr std::uint32_t unregistered = 99;
 }  // namespace method
 
-/// What a caller asks for; the whole of it is drawn by the caller, so that both sides know the right answer.
+/// A request's arguments. The caller draws all of them, so both sides know the correct response.
 struct asked {
-  std::uint64_t number = 0;  ///< of the request, through all lives
+  std::uint64_t number = 0;  ///< unique across restarts
   std::uint64_t caller = 0;
   std::uint32_t wait_us = 0;  ///< that the handler takes
   std::uint32_t items = 0;    ///< of a stream
-  std::uint8_t fails = 0;     ///< after them; or with a result that exceeds a frame
+  std::uint8_t fails = 0;     ///< selects how the handler fails
 
   static constexpr std::size_t bytes = 25;
 
@@ -56,13 +56,13 @@ struct calls_book {
   findings wrong;
   std::uint64_t last_request = 0;
   std::map<std::uint64_t, unsigned> applied;        ///< by the counting handler, by request
-  std::set<std::uint64_t> surely_not_applied;       ///< their callers were told so
+  std::set<std::uint64_t> surely_not_applied;       ///< according to the status that their callers got
   std::map<std::uint64_t, std::uint64_t> answered;  ///< by caller
 
   void check_applied() {
     for (const std::uint64_t each : surely_not_applied) {
       wrong.must(!applied.contains(each),
-                 "request " + std::to_string(each) + " was applied although its caller was told otherwise");
+                 "request " + std::to_string(each) + " was applied although its status ruled that out");
     }
     for (const auto& [each, times] : applied) {
       wrong.must(times == 1, "request " + std::to_string(each) + " was applied " + std::to_string(times) + " times");
@@ -70,7 +70,7 @@ struct calls_book {
   }
 };
 
-// --- Handlers ---
+// --- handlers
 
 awaitable<void> echo(const rpc_request& in, rpc_reply& out) {
   out.body().append(in.arguments);
@@ -120,9 +120,9 @@ awaitable<void> stream_items(sim::env& on, const rpc_request& in, rpc_item_write
   if (what.fails != 0) throw rpc_error(what.fails, "stream " + std::to_string(what.number) + " fails");
 }
 
-// --- Callers ---
+// --- callers
 
-/// One call's arguments in its caller's memory, and what may come of it.
+/// The randomly drawn method, arguments and timeout of one call.
 struct drawn_call {
   std::uint32_t method = 0;
   asked what;
@@ -137,7 +137,7 @@ struct drawn_call {
              : kind < 55 ? method::failing
              : kind < 80 ? method::count
              : kind < 98 ? method::items
-                         : method::nobodys;
+                         : method::unregistered;
     what.number = ++know.last_request;
     what.caller = caller;
     what.wait_us = static_cast<std::uint32_t>(random.below(random.chance(0.1) ? 500'000 : 10'000));
@@ -158,7 +158,7 @@ struct drawn_call {
   }
 };
 
-/// A connection's end, as its callers know it. Lies in the session's frame.
+/// The state that the callers on one connection share. It lives in the session's frame.
 struct call_site {
   call_site(sim::env& env, peer_type& with, calls_book& book, std::uint64_t self, std::size_t largest)
       : on(env), peer(with), know(book), caller(self), max_frame_bytes(largest) {}
@@ -174,14 +174,14 @@ struct call_site {
     if (of.timeout.count() == 0) return;
     // Drift makes the node's clock tick in coarser steps than the world's.
     const duration took = on.now() - begin;
-    const bool stood_still =
+    const bool was_paused =
         know.wrong.disturbed(begin_in_world, 0s, &on.on(), sim::fault_set().with(sim::fault_family::pause));
-    know.wrong.must(took <= of.timeout + 1ms || stood_still, of.name() + " took " + std::to_string(took.count()) +
-                                                                 " ns with a timeout of " +
-                                                                 std::to_string(of.timeout.count()) + " ns");
+    know.wrong.must(took <= of.timeout + 1ms || was_paused, of.name() + " took " + std::to_string(took.count()) +
+                                                                " ns with a timeout of " +
+                                                                std::to_string(of.timeout.count()) + " ns");
   }
 
-  // Only what the table in status.hpp allows.
+  // Allows only the outcomes in the table of status.hpp.
   void check_status(const drawn_call& of, const rpc_status& status) const {
     const std::error_code& code = status.code();
     const bool expected = status.ok() || code == errc::remote_failure || code == errc::unknown_method ||
@@ -190,9 +190,9 @@ struct call_site {
     know.wrong.must(expected, of.name() + " ended by: " + status.message());
     know.wrong.must(!status.outcome_unknown() || code == errc::closed || code == errc::timed_out,
                     of.name() + " has an unknown outcome by: " + status.message());
-    know.wrong.must((code == errc::unknown_method) == (of.method == method::nobodys) ||
+    know.wrong.must((code == errc::unknown_method) == (of.method == method::unregistered) ||
                         !(status.ok() || code == errc::unknown_method),
-                    of.name() + " is known or not: " + status.message());
+                    of.name() + " has the wrong status for its method: " + status.message());
     know.wrong.must(code != errc::timed_out || of.timeout.count() != 0, of.name() + " timed out without a timeout");
     know.wrong.must(code != errc::frame_too_large || of.arguments.size() + 64 > max_frame_bytes,
                     of.name() + " was found too large");
@@ -205,7 +205,7 @@ struct call_site {
     const std::uint32_t number = named ? static_cast<std::uint32_t>(of.what.number) : 0;
     const bool right = of.method == method::failing && status.remote_code() == number &&
                        (of.what.fails % 4 == 3 || status.text() == words);
-    know.wrong.must(right, of.name() + " failed with another one's words: " + status.message());
+    know.wrong.must(right, of.name() + " failed with the wrong error: " + status.message());
   }
 
   void check_counted(const drawn_call& of, const rpc_status& status) const {
@@ -232,7 +232,7 @@ awaitable<void> call(call_site& of, drawn_call& drawn) {
   if (!status.ok()) co_return;
   const bool right = result.size() == drawn.arguments.size() &&
                      std::equal(drawn.arguments.begin(), drawn.arguments.end(), result.data());
-  of.know.wrong.must(right && drawn.method != method::failing, drawn.name() + " got another one's answer");
+  of.know.wrong.must(right && drawn.method != method::failing, drawn.name() + " got another call's response");
   ++of.know.answered[of.caller];
 }
 
@@ -305,7 +305,7 @@ awaitable<void> close_after(call_site& of, duration lasts, bool gracefully) {
   }
 }
 
-/// What a seed's nodes have in common.
+/// The settings that all nodes of a run share.
 struct calls_setup {
   bool both_ways = false;             ///< servers call their clients, too
   bool two_servers = false;           ///< clients go from one to the other
@@ -314,7 +314,7 @@ struct calls_setup {
   [[nodiscard]] bool limited() const noexcept { return max_connections != 100; }
 };
 
-// Their ids, and what they are as callers of a client's methods.
+// The servers' node ids, and the caller id of a server that calls a client.
 constexpr node_id first_server = 1, second_server = 9;
 constexpr std::uint64_t called_by_server(node_id client) { return 1000 + client; }
 
@@ -339,7 +339,7 @@ awaitable<void> make_calls(sim::env& on, channel_type& over, calls_book& know, s
     know.wrong.must(know.wrong.may_end_by(error.code()) || is_cancelled(error.code()),
                     std::string("a peer's run ended by: ") + error.what());
   }
-  // Every call ends with the connection; who waits for something else is told.
+  // Every call ends with the connection. Callers that wait for something else are cancelled below.
   know.wrong.must(peer.calls_under_way() == 0 && peer.requests_under_way() == 0,
                   "calls have outlived their connection");
   closing.cancel();
@@ -395,7 +395,7 @@ awaitable<void> go_from_server_to_server(sim::env& on, link_type& link, link_wat
   }
 }
 
-// For ever; where there is not room for all, until it leaves its place to the others.
+// Makes calls forever. If the server limits its connections, disconnects after a while to make room for others.
 awaitable<void> call_for_a_while(sim::env& on, calls_book& know, link_options options, rpc_options with,
                                  calls_setup setup) {
   rpc_service service;
@@ -425,7 +425,7 @@ awaitable<void> keep_calling(sim::env& on, calls_book& know, link_options option
                              calls_setup setup) {
   for (;;) {
     co_await call_for_a_while(on, know, options, with, setup);
-    co_await pause(on, 2500ms);  // whoever waits tries in that time
+    co_await pause(on, 2500ms);  // lets the waiting clients connect
   }
 }
 

@@ -1,8 +1,8 @@
-// The scenarios that sim_run knows. docs/simulation.md says how to write one.
+// The scenarios of sim_run. docs/simulation.md explains how to write one.
 #pragma once
 
 #include "lockstep/log/options.hpp"
-#include "lockstep/sim/explore.hpp"
+#include "lockstep/sim.hpp"
 
 #include <vector>
 
@@ -22,6 +22,7 @@ sim::scenario raft_cores();       // raft_core.cpp
 sim::scenario raft_sessions();    // raft_sessions.cpp
 sim::scenario raft_files();       // raft_files.cpp
 sim::scenario raft_group();       // raft.cpp
+sim::scenario raft_snapshots();   // raft_snapshots.cpp
 sim::scenario service_clients();  // service_clients.cpp
 sim::scenario election_cores();   // election_core.cpp
 sim::scenario elections();        // election.cpp
@@ -31,17 +32,18 @@ sim::scenario partitions();       // partition.cpp
 sim::scenario canary();           // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),  damaged_log(), lost_directory(),  framed_messages(), remote_calls(),
-          crowded_server(), catch_up(),    city_hall(),       raft_cores(),      raft_sessions(),
-          raft_files(),     raft_group(),  service_clients(), sequencer_cores(), one_order(),
-          election_cores(), elections(),   partitions(),      canary()};
+  return {appending_log(),  damaged_log(),    lost_directory(), framed_messages(), remote_calls(),
+          crowded_server(), catch_up(),       city_hall(),      raft_cores(),      raft_sessions(),
+          raft_files(),     raft_group(),     raft_snapshots(), service_clients(), sequencer_cores(),
+          one_order(),      election_cores(), elections(),      partitions(),      canary()};
 }
 
 /// Waits on the node's own clock.
 inline awaitable<void> pause(sim::env& on, duration how_long) {
   sim::env::timer timer(on);
   timer.expires_after(how_long);
-  if (co_await timer.wait()) throw std::system_error(asio::error::operation_aborted);
+  const std::error_code cancelled = co_await timer.wait();
+  if (cancelled) throw std::system_error(asio::error::operation_aborted);
 }
 
 /// Small segments, so that short runs roll, recycle and compact them.

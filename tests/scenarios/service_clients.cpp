@@ -1,6 +1,6 @@
-// A replicated service and its clients, which find the leader, open sessions and repeat commands by themselves: each
-// deposit counts once, whatever crashes, and a client that has to doubt one says so. Others watch the deposits: they
-// are told of each one, once and in order, or of a gap.
+// A replicated service whose clients find the leader, open sessions and retry commands on their own. Each deposit
+// counts once despite crashes, and a client reports an unknown outcome. Watchers receive each deposit once and in
+// order, or a gap.
 #include "scenarios.hpp"
 
 #include "lockstep/raft/service.hpp"
@@ -24,20 +24,21 @@ struct deposits {};  // how many there were
 struct deposited {
   std::uint64_t account = 0;
   std::uint64_t balance = 0;
-  std::uint64_t number = 0;  // of all deposits
+  std::uint64_t number = 0;  // counts the deposits into all accounts
+  raft::log_time time{};
   friend bool operator==(const deposited&, const deposited&) = default;
 };
 
 struct bank {
   using change = deposited;
   std::map<std::uint64_t, std::uint64_t> accounts;
-  std::map<raft::session_id, std::uint64_t> customers;  // who has used which account last
+  std::map<raft::session_id, std::uint64_t> customers;  // the last account of each session
   std::uint64_t count = 0;
 
   std::uint64_t apply(const deposit& made, const raft::context& now, raft::publisher<deposited>& out) {
     customers[now.session] = made.account;
     const std::uint64_t balance = ++accounts[made.account];
-    out.publish({made.account, balance, ++count}, std::to_string(made.account));
+    out.publish({made.account, balance, ++count, now.time}, std::to_string(made.account));
     return balance;
   }
   std::uint64_t read(const deposits&) const { return count; }
@@ -49,11 +50,11 @@ struct bank {
 };
 using banking = raft::service<bank, deposit, balance, deposits>;
 
-// What is known of an account from outside. It is left when a deposit is doubtful, so that all of them are known.
+// The scenario's model of an account. A client abandons it after an unknown outcome, so the counts stay exact.
 struct account {
   std::uint64_t number = 0;
   std::uint64_t made = 0;      // deposits, also those under way
-  std::uint64_t answered = 0;  // of these
+  std::uint64_t answered = 0;  // deposits that were acknowledged
 };
 
 struct known {
@@ -63,8 +64,8 @@ struct known {
   raft::session_limits session;
   duration patience = 5s;
   std::uint64_t accounts = 0;
-  std::vector<std::uint64_t> answers;          // of each client, and what each watcher was told
-  std::map<std::uint64_t, deposited> watched;  // by number: all watchers are told the same
+  std::vector<std::uint64_t> answers;          // the responses of each client and the events of each watcher
+  std::map<std::uint64_t, deposited> watched;  // by number; all watchers must agree
 };
 
 struct customer {
@@ -116,7 +117,8 @@ struct customer {
       const bool is_refused = error.code() == errc::not_leader ||
                               error.code() == errc::remote_failure ||  // a full disk
                               error.code() == errc::overloaded;
-      if (!is_doubtful && !is_refused) throw std::runtime_error(std::string("a client was told: ") + error.what());
+      if (!is_doubtful && !is_refused)
+        throw std::runtime_error(std::string("a client got an unexpected error: ") + error.what());
       if (deposits && is_refused) --with->made;
       if (deposits && is_doubtful && mine == with) open_account();
     }
@@ -145,7 +147,7 @@ awaitable<void> visit(sim::env& on, known& in, std::uint64_t number) {
   }
 }
 
-// One who watches all deposits, or those into one account.
+// Watches all deposits, or those into one account.
 struct watcher {
   watcher(sim::env& on, known& in, std::uint64_t which, const raft::client_options& options)
       : env(on),
@@ -155,8 +157,8 @@ struct watcher {
         client(on, in.of, options),
         watch(client.watch(account == 0 ? "" : std::to_string(account))) {}
 
-  // What a gap hides, the state has.
-  awaitable<void> read_anew() {
+  // Reads the current state to recover from a gap.
+  awaitable<void> read_state() {
     balance one;
     one.account = account;
     const deposits all;
@@ -175,17 +177,17 @@ struct watcher {
     }
   }
 
-  void take(index_t index, const deposited& told) {
+  void take(index_t index, const deposited& received) {
     if (account == 0) ++group.answers[number];
-    const auto [known, is_new] = group.watched.emplace(told.number, told);
-    sim::simulation::require(is_new || known->second == told, "two watchers were told of different deposits");
-    const std::uint64_t now = account == 0 ? told.number : told.balance;
+    const auto [known, is_new] = group.watched.emplace(received.number, received);
+    sim::simulation::require(is_new || known->second == received, "two watchers received different deposits");
+    const std::uint64_t now = account == 0 ? received.number : received.balance;
     if (last && index <= at) {  // it was in the state that was read
-      sim::simulation::require(now <= *last, "a watch told of a deposit that a later state does not have");
+      sim::simulation::require(now <= *last, "a watch reported a deposit that a later state does not have");
       return;
     }
-    sim::simulation::require(!last || now == *last + 1, "a watch told of deposit " + std::to_string(now) + " after " +
-                                                            std::to_string(last.value_or(0)) + ", and of no gap");
+    sim::simulation::require(!last || now == *last + 1, "a watch reported deposit " + std::to_string(now) + " after " +
+                                                            std::to_string(last.value_or(0)) + ", without a gap");
     last = now;
     at = index;
   }
@@ -203,15 +205,15 @@ struct watcher {
     for (;;) {
       if (must_read) {
         last.reset();
-        co_await read_anew();
+        co_await read_state();
         must_read = false;
       }
       const raft::watched<deposited> next = co_await this->next();
-      sim::simulation::require(next.index >= told_up_to, "a watch went back");
-      told_up_to = next.index;
+      sim::simulation::require(next.index >= received_up_to, "a watch went back");
+      received_up_to = next.index;
       must_read = !next.change;
       if (next.change) take(next.index, *next.change);
-      if (account != 0) ++group.answers[number];  // nobody may use it any more
+      if (account != 0) ++group.answers[number];  // count gaps too: the account may be abandoned
     }
   }
 
@@ -222,9 +224,9 @@ struct watcher {
   banking::client<sim::env> client;
   raft::detail::typed_watch<sim::env, deposited> watch;
   bool must_read = false;
-  std::optional<std::uint64_t> last;  // deposit that it knows of; nothing: it has missed some
+  std::optional<std::uint64_t> last;  // the latest known deposit; empty after a gap
   index_t at = 0;                     // the record of that, or of the state that was read
-  index_t told_up_to = 0;
+  index_t received_up_to = 0;
 };
 
 awaitable<void> look_on(sim::env& on, known& in, std::uint64_t number) {
@@ -237,7 +239,7 @@ awaitable<void> look_on(sim::env& on, known& in, std::uint64_t number) {
       task_group watching(on.get_executor());
       watching.spawn(self.run());
       co_await pause(on, std::chrono::milliseconds(on.random() % longest_ms));
-      watching.cancel();  // and it loses nothing by that
+      watching.cancel();  // cancelling must lose no change
       co_await watching.join();
       if (interruptions == 0) break;
     }
@@ -251,6 +253,13 @@ void served_again(sim::simulation& of, known& in, const std::string& when) {
                       [](std::uint64_t then, std::uint64_t now) { return now >= then + 5; });
   };
   sim::simulation::require(of.in().run_until(all_served, 60s), "a client was not served for 60 s " + when);
+}
+
+// Leases depend on this. The factor leaves room for monotonic clocks that drift.
+void require_log_time_ignores_wall_clocks(sim::simulation& of, const known& in) {
+  if (in.watched.empty()) return;
+  const duration logged = in.watched.rbegin()->second.time - in.watched.begin()->second.time;
+  sim::simulation::require(logged <= 2 * of.in().elapsed(), "log time has jumped ahead");
 }
 
 void run(sim::simulation& of) {
@@ -288,6 +297,7 @@ void run(sim::simulation& of) {
   of.chaos(faults);
   of.calm();
   served_again(of, in, "after all faults");
+  require_log_time_ignores_wall_clocks(of, in);
 }
 
 }  // namespace service_clients_scenario

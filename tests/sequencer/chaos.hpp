@@ -1,4 +1,4 @@
-// Sequencers' groups of pure cores through whatever chance brings; then everything must come to work again.
+// Runs a group of sequencer cores through random faults, and then checks that it recovers.
 #pragma once
 
 #include "cluster.hpp"
@@ -14,7 +14,7 @@ class chaos {
   chaos(std::uint64_t seed, bool quorum)
       : random_(seed),
         quorum_(quorum),
-        trouble_(one_of<std::uint64_t>({2, 10, 30})),
+        fault_rate_(one_of<std::uint64_t>({2, 10, 30})),
         group_(draw_size(), draw_options()) {
     group_.most_records = 1 + below(5);
     group_.catches_up_at_once = false;
@@ -48,7 +48,7 @@ class chaos {
   node_id any() { return 1 + below(group_.nodes.size()); }
 
   void step() {
-    if (below(1000) < trouble_) return go_wrong();
+    if (below(1000) < fault_rate_) return inject_fault();
     const node_id id = any();
     switch (below(10)) {
       case 0: return pass_time(id);
@@ -69,7 +69,7 @@ class chaos {
     if (below(20) == 0) group_.catch_up(id);
     if (below(50) == 0 && !group_.up(id)) start(id);
   }
-  // Any order, and some are lost, and some come twice.
+  // Messages are reordered, lost and duplicated.
   void deliver() {
     if (group_.wire.empty()) return;
     const std::size_t which = below(2) == 0 ? 0 : below(group_.wire.size());
@@ -80,7 +80,7 @@ class chaos {
       group_.deliver(which);
     }
   }
-  // A client waits for nothing, repeats itself, and goes to another node whenever it likes.
+  // A client pipelines its messages, repeats them, and switches nodes at random.
   void say(node_id at) {
     const sender_id sender = 1 + below(4);
     std::uint64_t& newest = newest_[sender];
@@ -103,10 +103,10 @@ class chaos {
     return known;
   }
 
-  void go_wrong() {
+  void inject_fault() {
     const node_id id = any();
     switch (below(13)) {
-      case 12: return nobody_leads(id);
+      case 12: return report_no_leader(id);
       case 11: return lead_again(id);
       case 10: return meet_again(id);
       case 9: return appoint_again(id);
@@ -116,9 +116,11 @@ class chaos {
         if (group_.up(id)) (void)group_.appoint(id);
         return;
       case 2: return group_.isolate(id);
-      case 3: group_.cut.insert({id, any()}); return;
+      case 3: return group_.cut_off(id, any());
       case 4: return group_.heal();
-      case 5: return group_.up(id) ? group_.crash(id, below(2) == 0) : start(id);
+      case 5:
+        return group_.up(id) ? group_.crash(id, below(2) == 0 ? crash_kind::power_loss : crash_kind::process)
+                             : start(id);
       case 6:
         if (group_.up(id) && group_.epoch != 0 && below(2) == 0) return announce(id);
         return;
@@ -126,12 +128,12 @@ class chaos {
         if (quorum_ && group_.up(id) && group_[id].role() != role::retired) group_.compact(id);
     }
   }
-  void nobody_leads(node_id id) {
+  void report_no_leader(node_id id) {
     if (!group_.up(id)) return;
     (void)group_.follow(id, 0, group_[id].epoch());
-    require(group_[id].role() != role::leader, "node ", id, " leads although nobody does");
+    require(group_[id].role() != role::leader, "node ", id, " keeps leading after the election reported no leader");
   }
-  // By an election that does not know that the node has started again since.
+  // Models an election that has not noticed the node's restart.
   void appoint_again(node_id id) {
     const epoch_t before = group_.appointed(id);
     if (before != 0 && group_.up(id)) (void)group_.appoint(id, before);
@@ -140,7 +142,7 @@ class chaos {
     group_.start(id);
     if (below(2) == 0) appoint_again(id);
   }
-  // A leader forgets its first message, which another node may have, and its election has not noticed that it was down.
+  // A leader crashes and loses its first message, which another node may have. The election does not notice.
   void lead_again(node_id id) {
     if (!group_.up(id)) return;
     (void)group_.appoint(id);
@@ -159,7 +161,7 @@ class chaos {
       if (below(4) == 0) group_.sync(id);
     }
   }
-  // A leader goes on alone while another one leads the others, and as they meet again a third one takes over.
+  // An isolated leader continues while a second one leads the others. A third takes over as the partition heals.
   void meet_again(node_id alone) {
     const node_id next = any(), last = any();
     if (!group_.up(alone) || next == alone || !group_.up(next)) return;
@@ -169,27 +171,27 @@ class chaos {
     for (std::uint64_t more = below(10); more != 0; --more) say(alone);
     (void)group_.appoint(next);
     for (std::uint64_t more = below(30); more != 0; --more) {
-      group_.pass(10ms);
+      group_.tick_all(10ms);
       group_.settle();
       if (below(3) == 0) say(next);
     }
     group_.heal();
-    group_.pass(50ms);
+    group_.tick_all(50ms);
     for (std::uint64_t few = below(10); few != 0; --few) deliver();
     if (group_.up(last)) (void)group_.appoint(last);
   }
-  // Nothing fails that has not failed already.
+  // Runs for a while without new faults.
   void quiet_time(node_id leader) {
     if (group_.up(leader)) (void)group_.appoint(leader);
     for (std::uint64_t ticks = below(60); ticks != 0; --ticks) {
       const node_id id = any();
       if (group_.up(id)) say(id);
-      group_.pass(10ms);
+      group_.tick_all(10ms);
       if (below(4) != 0) group_.settle();
       group_.catch_up(id);
     }
   }
-  // Its own election tells it of a leader, perhaps late.
+  // The node's election reports a leader, possibly a stale one.
   void announce(node_id id) {
     for (const auto& [other, of] : group_.nodes) {
       if (other != id && of.core && of.core->role() == role::leader) {
@@ -210,16 +212,16 @@ class chaos {
     (void)group_.appoint(leader);
     require(group_.run_until([&] { return group_[leader].role() == role::leader; }), "node ", leader,
             " cannot take over");
-    require(group_.run_until([&] { return everybody_has_everything(leader); }), "nobody goes on after the takeover");
+    require(group_.run_until([&] { return all_caught_up(leader); }), "the group stalls after the takeover");
     for (sender_id sender = 1; sender <= 4; ++sender) say_the_rest(leader, sender);
-    require(group_.run_until([&] { return everybody_has_everything(leader); }), "somebody does not catch up");
+    require(group_.run_until([&] { return all_caught_up(leader); }), "a node does not catch up");
     for (const auto& [id, of] : group_.nodes) {
       require(of.program == group_.nodes.at(leader).program, "node ", id, " has another order");
       require(of.log.last() == group_.nodes.at(leader).log.last(), "node ", id, " has another chain");
       require(of.core->senders() == group_[leader].senders(), "node ", id, " knows other senders");
     }
   }
-  // Without quorum_acks what was answered can be lost: the sender must go back to what is there.
+  // Without quorum_acks, answered messages can be lost. The sender then resumes after the last surviving one.
   void say_the_rest(node_id leader, sender_id sender) {
     const std::uint64_t there = static_cast<std::uint64_t>(
         std::count_if(group_.nodes.at(leader).program.begin(), group_.nodes.at(leader).program.end(),
@@ -237,7 +239,7 @@ class chaos {
       require(ordered, "a message is never ordered");
     }
   }
-  bool everybody_has_everything(node_id leader) {
+  bool all_caught_up(node_id leader) {
     for (const auto& [id, of] : group_.nodes) {
       if (of.core->role() == role::retired || of.core->delivered() != group_.last(leader)) return false;
     }
@@ -246,7 +248,7 @@ class chaos {
 
   std::mt19937_64 random_;
   const bool quorum_;
-  const std::uint64_t trouble_;  // of 1000 steps
+  const std::uint64_t fault_rate_;  // per 1000 steps
   cluster group_;
   std::map<sender_id, std::uint64_t> newest_, settled_;
 };

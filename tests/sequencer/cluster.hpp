@@ -1,8 +1,9 @@
-// A sequencer's group of pure cores for tests: logs in memory, a network and disks that do what the test says or what
-// chance brings, leaders as the test appoints them, and the sequencer's promises checked after every step.
+// A group of sequencer cores for tests, with logs in memory and one queue for all messages. The test appoints the
+// leaders and controls the network and the disks. The sequencer's guarantees are checked after every step.
 #pragma once
 
 #include "../raft/memory_log.hpp"
+#include "../support/core_cluster.hpp"
 #include "lockstep/sequencer/core.hpp"
 
 #include <deque>
@@ -11,8 +12,6 @@
 #include <memory>
 #include <optional>
 #include <set>
-#include <sstream>
-#include <stdexcept>
 #include <string>
 #include <tuple>
 #include <utility>
@@ -20,19 +19,10 @@
 
 namespace lockstep::sequencer::test {
 
+using core_test::crash_kind;
+using core_test::require;
+using core_test::rule_broken;
 using raft::test::memory_log;
-
-struct rule_broken : std::logic_error {
-  using std::logic_error::logic_error;
-};
-
-template <class... Text>
-void require(bool holds, const Text&... text) {
-  if (holds) return;
-  std::ostringstream words;
-  (words << ... << text);
-  throw rule_broken(words.str());
-}
 
 using core_type = core<memory_log>;
 
@@ -45,15 +35,15 @@ struct delivered_message {
   friend bool operator==(const delivered_message&, const delivered_message&) = default;
 };
 
-/// A node: what survives its crashes, and its core while it is up.
+/// A node's durable state, and its core while it is up.
 struct node {
   node_id id = 0;
   core_options options;
   memory_log log;
   hard_state hard;
-  index_t kept = 0;  // the program's state as of here is on its disk
+  index_t kept = 0;  // the application's state is durable up to here
   std::optional<sender_table> kept_senders;
-  std::vector<delivered_message> program;  // all that was delivered
+  std::vector<delivered_message> program;  // the delivered messages
   std::unique_ptr<core_type> core;
   std::map<std::pair<sender_id, std::uint64_t>, answer> answers;
 };
@@ -63,23 +53,20 @@ struct packet {
   std::string payload;
 };
 
-class cluster {
+class cluster : public core_test::core_cluster<node, message, effects> {
  public:
-  instant now = std::chrono::seconds(1);
-  std::map<node_id, node> nodes;
-  std::deque<packet> wire;                    // in the order in which they were sent
-  std::set<std::pair<node_id, node_id>> cut;  // directed
-  std::set<node_id> slow_disks;               // settle() does not wait for these
-  std::size_t most_records = 5;               // in one message
-  std::vector<delivered_message> order;       // with quorum_acks: of everybody who has delivered
+  std::deque<packet> wire;               // in the order in which they were sent
+  std::size_t most_records = 5;          // in one message
+  std::vector<delivered_message> order;  // with quorum_acks: the order that all nodes must deliver
   std::map<std::pair<sender_id, std::uint64_t>, std::string> said;
   epoch_t epoch = 0;  // of the last leader that was appointed
   bool catches_up_at_once = true;
-  std::map<node_id, node_id> to_catch_up;  // who, from whom
+  std::map<node_id, node_id> to_catch_up;  // node to source
   std::map<node_id, int> taken_back;
 
-  /// Nodes 1 to `count`, all up.
+  /// Starts nodes 1 to `count`.
   explicit cluster(node_id count, core_options like = {}) : quorum_(like.quorum_acks) {
+    now = std::chrono::seconds(1);
     for (node_id id = 1; id <= count; ++id) like.members.insert(id);
     for (node_id id = 1; id <= count; ++id) {
       node& made = nodes[id];
@@ -89,11 +76,6 @@ class cluster {
       start(id);
     }
   }
-  cluster(const cluster&) = delete;
-
-  core_type& operator[](node_id id) { return *nodes.at(id).core; }
-  [[nodiscard]] bool up(node_id id) const { return nodes.at(id).core != nullptr; }
-  [[nodiscard]] index_t last(node_id id) const { return nodes.at(id).log.last().index; }
 
   void start(node_id id) {
     node& of = nodes.at(id);
@@ -104,21 +86,14 @@ class cluster {
       each.index = i;
       each.kind = of.log.kind_of(i);
       each.payload = of.log.payload_of(i);
-      require(of.core->replay(each), "the log has what is no message");
+      require(of.core->replay(each), "a record in the log is not a message");
     }
-  }
-  void crash(node_id id, bool power = true) {
-    node& of = nodes.at(id);
-    of.core.reset();
-    if (power) of.log.lose_power();
-    to_catch_up.erase(id);
-    std::erase_if(wire, [id](const packet& each) { return each.carried.from == id || each.carried.to == id; });
   }
   void restart(node_id id) {
     crash(id);
     start(id);
   }
-  /// The program's state is on its disk, and the log without what that stands for.
+  /// Saves the application's state, and removes the records that it covers.
   void compact(node_id id) {
     node& of = nodes.at(id);
     of.kept = of.core->delivered();
@@ -126,7 +101,7 @@ class cluster {
     if (of.kept > of.log.base().index) of.log.compact(of.kept + 1);
   }
 
-  // --- roles, as an election would give them ---
+  // --- roles, as an election would give them
 
   std::error_code appoint(node_id id, epoch_t to) {
     std::error_code ec;
@@ -136,13 +111,13 @@ class cluster {
     perform(id, of);
     return ec;
   }
-  /// The epoch that it was last chosen for; 0: none.
+  /// The epoch for which the node was last appointed, or 0.
   [[nodiscard]] epoch_t appointed(node_id id) const {
     const auto found = appointed_.find(id);
     return found == appointed_.end() ? 0 : found->second;
   }
   std::error_code appoint(node_id id) { return appoint(id, epoch + 1); }
-  /// This node leads, and everybody who can be reached has what it has.
+  /// Makes this node the leader, and lets all reachable nodes catch up.
   void elect(node_id id) {
     require(!appoint(id), "node ", id, " may not lead");
     const bool leads = run_until([&] { return (*this)[id].role() == role::leader; });
@@ -155,25 +130,25 @@ class cluster {
     return ec;
   }
 
-  // --- what is said ---
+  // --- submissions
 
   void submit(node_id at, sender_id sender, std::uint64_t n, std::string text, std::uint64_t since = 0) {
     const auto [known, is_new] = said.try_emplace({sender, n}, std::move(text));
     perform(at, (*this)[at].submit({sender, n, since, as_bytes(known->second)}, now));
   }
-  /// What was answered at this node last; nothing when nothing was.
+  /// The last answer to this message at this node, if any.
   [[nodiscard]] std::optional<answer> answered(node_id at, sender_id sender, std::uint64_t n) const {
     const auto& answers = nodes.at(at).answers;
     const auto found = answers.find({sender, n});
     return found == answers.end() ? std::nullopt : std::optional(found->second);
   }
   [[nodiscard]] std::vector<std::string> texts(node_id id) const {
-    std::vector<std::string> all;
-    for (const delivered_message& each : nodes.at(id).program) all.push_back(each.text);
-    return all;
+    std::vector<std::string> result;
+    for (const delivered_message& each : nodes.at(id).program) result.push_back(each.text);
+    return result;
   }
 
-  // --- the world ---
+  // --- the network
 
   [[nodiscard]] message made(message_type type, node_id from, node_id to) const {
     message of;
@@ -183,7 +158,7 @@ class cluster {
     of.epoch = nodes.at(from).hard.epoch;
     return of;
   }
-  /// What `leader` has behind `at`, up to `last`.
+  /// Builds a message with the leader's records in (at, last].
   [[nodiscard]] message records(node_id leader, node_id to, index_t at, index_t last, index_t bound = 0) const {
     message of = made(message_type::records, leader, to);
     const memory_log& log = nodes.at(leader).log;
@@ -193,72 +168,29 @@ class cluster {
     if (last > at) of.records = log.batch(at + 1, last - at);
     return of;
   }
-  /// The first message of this type that is under way, which then is not any more.
+  /// Removes and returns the first message of this type between these nodes.
   std::optional<message> take(message_type type, node_id from, node_id to) {
-    for (auto at = wire.begin(); at != wire.end(); ++at) {
-      if (at->carried.type != type || at->carried.from != from || at->carried.to != to) continue;
-      const message taken = at->carried;
-      wire.erase(at);
-      return taken;
-    }
-    return std::nullopt;
+    const auto taken = core_test::take_first(wire, [&](const packet& each) {
+      return each.carried.type == type && each.carried.from == from && each.carried.to == to;
+    });
+    return taken ? std::optional(taken->carried) : std::nullopt;
   }
   bool deliver(std::size_t which = 0) {
     if (which >= wire.size()) return false;
-    packet arrived = std::move(wire[which]);
-    wire.erase(wire.begin() + static_cast<std::ptrdiff_t>(which));
-    receive(arrived);
+    receive(core_test::take_at(wire, which));
     return true;
   }
   void receive(const packet& of) {
-    if (!up(of.carried.to) || cut.contains({of.carried.from, of.carried.to})) return;
+    if (!reaches(of.carried.from, of.carried.to)) return;
+    if (observer) observer->on_receive(of.carried);
     message arrived = of.carried;
     arrived.payload = as_bytes(of.payload);
     perform(arrived.to, (*this)[arrived.to].receive(arrived, now));
   }
   void receive(const message& of) { receive(packet{of, std::string(as_text(of.payload))}); }
-  void sync(node_id id) {
-    node& of = nodes.at(id);
-    of.log.sync(of.log.last().index);
-    if (of.core) perform(id, of.core->persisted(now));
-  }
-  void isolate(node_id id) {
-    for (const auto& [other, unused] : nodes) {
-      if (other != id) cut.insert({id, other}), cut.insert({other, id});
-    }
-  }
-  void heal() { cut.clear(); }
-  /// Everything that is under way arrives and becomes durable, until nothing is.
-  void settle() {
-    int arrived = 0;
-    for (bool any = true; any;) {
-      any = false;
-      for (; deliver(); any = true) require(++arrived < 1'000'000, "messages beget messages for ever");
-      for (auto& [id, of] : nodes) {
-        if (!of.core || slow_disks.contains(id) || of.log.acked() == of.log.last()) continue;
-        sync(id);
-        any = true;
-      }
-    }
-  }
-  void tick(node_id id) { perform(id, (*this)[id].tick(now)); }
-  void pass(instant by) {
-    now += by;
-    for (auto& [id, of] : nodes) {
-      if (of.core) tick(id);
-    }
-  }
-  /// Lets time pass, with everything working that is not cut off.
-  bool run_until(const std::function<bool()>& condition, instant limit = std::chrono::seconds(60)) {
-    for (const instant end = now + limit; !condition(); settle()) {
-      if (now >= end) return false;
-      pass(std::chrono::milliseconds(10));
-    }
-    return true;
-  }
   [[nodiscard]] std::uint64_t wall() const { return 1'000'000'000'000u + static_cast<std::uint64_t>(now.count()); }
 
-  /// A node has the log of another one by other means than the sequencer's.
+  /// Copies the source's log to a node that has asked for catch-up.
   void catch_up(node_id id) {
     const auto found = to_catch_up.find(id);
     if (found == to_catch_up.end() || !up(found->second)) return;
@@ -280,22 +212,35 @@ class cluster {
     const index_t durable = from.log.acked().index;
     if (durable > common) require(of.log.append(from.log.batch(common + 1, durable - common)), "catch-up fails");
     of.log.sync(of.log.last().index);
-    begin_again(id);
+    replace_core(id);
   }
 
-  /// After every input.
-  void perform(node_id id, const effects& of) {
+ private:
+  bool settle_once() override {
+    int arrived = 0;
+    while (deliver()) require(++arrived < 1'000'000, "the messages never stop");
+    bool any = arrived != 0;
+    for (const auto& [id, unused] : nodes) any = sync_if_needed(id) || any;
+    return any;
+  }
+
+  void on_crash(node_id id, crash_kind) override {
+    to_catch_up.erase(id);
+    std::erase_if(wire, [id](const packet& each) { return each.carried.from == id || each.carried.to == id; });
+  }
+
+  void drive(node_id id, const effects& of) override {
     node& at = nodes.at(id);
     const effects doing = of;
     std::vector<packet> sent;
     for (const message& each : doing.send) sent.push_back({each, std::string(as_text(each.payload))});
     require(doing.broken.empty(), "node ", id, ": ", doing.broken);
     if (doing.truncate) {
-      require(!quorum_ || *doing.truncate >= at.program.size(), "node ", id, " takes back what it has delivered");
+      require(!quorum_ || *doing.truncate >= at.program.size(), "node ", id, " truncates delivered messages");
       at.log.truncate(*doing.truncate);
     }
     for (const record_batch& each : doing.append) {
-      require(at.log.append(each), "node ", id, " is to append what does not continue its log");
+      require(at.log.append(each), "node ", id, " appends records that do not continue its log");
     }
     if (doing.append_own) append_own(at, *doing.append_own);
     if (doing.persist) {
@@ -303,9 +248,7 @@ class cluster {
               " goes back to an older epoch");
       at.hard = *doing.persist;
     }
-    for (packet& each : sent) {
-      leave(at, each);
-    }
+    for (packet& each : sent) post(at, each);
     if (doing.deliver) deliver_to_program(at, *doing.deliver);
     for (const answer& each : doing.answers) {
       at.answers[{each.sender, each.n}] = each;
@@ -313,19 +256,18 @@ class cluster {
     }
     if (doing.catch_up != 0) {
       to_catch_up[id] = doing.catch_up;
-      require(at.core->role() == role::retired, "node ", id, " goes on while it catches up");
+      require(at.core->role() == role::retired, "node ", id, " asks for catch-up without retiring");
       if (catches_up_at_once) return catch_up(id);
     }
     if (doing.taken_back) {
       ++taken_back[id];
       at.kept = 0;
       at.kept_senders.reset();
-      return begin_again(id);
+      return replace_core(id);
     }
     check(at);
   }
 
- private:
   void append_own(node& at, const entry& of) {
     std::vector<std::byte> bytes(entry_head_bytes + of.payload.size());
     const auto head = encode_head(of);
@@ -334,9 +276,9 @@ class cluster {
     at.log.append(at.core->epoch(), data_record, bytes);
   }
 
-  void leave(node& at, packet& of) {
+  void post(node& at, packet& of) {
     message& made = of.carried;
-    require(made.from == at.id && made.epoch == at.hard.epoch, "node ", at.id, " speaks of what is not durable");
+    require(made.from == at.id && made.epoch == at.hard.epoch, "node ", at.id, " sends an epoch that is not durable");
     if (made.type == message_type::records) {
       require(at.log.position_at(made.at.index) == made.at, "node ", at.id, " sends a position that it does not have");
       if (made.index > made.at.index) {
@@ -351,7 +293,8 @@ class cluster {
     if (made.type == message_type::takeover_answer) {
       require(made.at == at.log.acked(), "node ", at.id, " answers with what is not durable");
     }
-    if (!cut.contains({made.from, made.to}) && up(made.to)) wire.push_back(std::move(of));
+    if (observer) observer->on_send(made);
+    if (reaches(made.from, made.to)) wire.push_back(std::move(of));
   }
 
   void deliver_to_program(node& at, index_t end) {
@@ -370,7 +313,7 @@ class cluster {
       const entry of = *decode_entry(at.log.payload_of(index));
       delivered_message next{*at.log.position_at(index), of.sender, of.n, std::string(as_text(of.payload))};
       require(said.contains({of.sender, of.n}) && said.at({of.sender, of.n}) == next.text, "node ", at.id,
-              " delivers what nobody has said");
+              " delivers a message that was never submitted");
       std::uint64_t before = 0;
       for (const delivered_message& each : at.program) {
         if (each.sender != of.sender) continue;
@@ -397,24 +340,23 @@ class cluster {
   }
 
   void check(node& at) {
-    const std::string broken = at.core->broken_rule();
-    require(broken.empty(), "node ", at.id, ": ", broken);
+    check_invariants(at.id);
     if (at.core->role() == role::retired) return;
-    require(at.core->hard() == at.hard, "node ", at.id, " has not said what must be durable");
-    require(at.core->delivered() == at.program.size(), "node ", at.id, " delivers other than it says");
+    require(at.core->hard() == at.hard, "node ", at.id, " has changed its hard state without persisting it");
+    require(at.core->delivered() == at.program.size(), "node ", at.id, " reports a wrong delivered index");
     if (at.core->role() == role::leader) {
       const auto [known, is_new] = leaders_.try_emplace(at.core->epoch(), at.id);
       require(known->second == at.id, "two leaders of epoch ", at.core->epoch());
       if (!is_new || !quorum_) return;
-      // What a later leader has had delivered it need not know: it cannot deliver anything any more.
+      // It may lack messages that a later leader delivered, because it can no longer deliver anything.
       std::size_t before = order.size();
       while (before != 0 && delivered_in_[before - 1] >= at.core->epoch()) --before;
       require(at.log.last().index >= before, "the leader of epoch ", at.core->epoch(), " lacks messages");
     }
   }
 
-  // A new core, in the same role.
-  void begin_again(node_id id) {
+  // Creates a new core and gives it the same role.
+  void replace_core(node_id id) {
     start(id);
     const auto found = appointed_.find(id);
     if (found == appointed_.end() || nodes.at(id).hard.leader != id || nodes.at(id).hard.epoch != found->second) return;
@@ -423,7 +365,7 @@ class cluster {
   }
 
   const bool quorum_;
-  std::vector<epoch_t> delivered_in_;  // of each of `order`, by whoever was first
+  std::vector<epoch_t> delivered_in_;  // for each message of `order`: the epoch of its first delivery
   std::map<node_id, epoch_t> appointed_;
   std::map<epoch_t, node_id> leaders_;
 };
@@ -434,7 +376,7 @@ inline core_options without_quorum() {
   return of;
 }
 
-/// Messages `from` to `to` of `sender`, one after the other.
+/// Submits the sender's messages `from` to `to`, and settles after each.
 inline void say(cluster& c, node_id at, sender_id sender, std::uint64_t from, std::uint64_t to) {
   for (std::uint64_t n = from; n <= to; ++n) {
     c.submit(at, sender, n, std::to_string(sender) + "/" + std::to_string(n));

@@ -76,7 +76,7 @@ void expect_same(const message& a, const message& b) {
   EXPECT_EQ(a.records.last(), b.records.last());
 }
 
-TEST(sequencer_codec, gives_back_every_message) {
+TEST(sequencer_codec, every_message_round_trips) {
   for (const message& each : one_of_each()) {
     SCOPED_TRACE("type " + std::to_string(static_cast<int>(each.type)));
     const byte_vector bytes = encoded(each);
@@ -86,7 +86,7 @@ TEST(sequencer_codec, gives_back_every_message) {
   }
 }
 
-TEST(sequencer_codec, refuses_what_is_cut_short_or_too_long) {
+TEST(sequencer_codec, refuses_truncated_and_overlong_messages) {
   for (const message& each : one_of_each()) {
     SCOPED_TRACE("type " + std::to_string(static_cast<int>(each.type)));
     byte_vector bytes = encoded(each);
@@ -102,7 +102,7 @@ TEST(sequencer_codec, refuses_what_is_cut_short_or_too_long) {
   }
 }
 
-TEST(sequencer_codec, refuses_what_no_node_says) {
+TEST(sequencer_codec, refuses_malformed_messages) {
   const auto refuses = [](std::size_t word, std::uint64_t value, message_type type) {
     byte_vector bytes = encoded(one_of_each()[static_cast<std::size_t>(type) - 1]);
     store_le(bytes.data() + 8 * word, value);
@@ -113,8 +113,8 @@ TEST(sequencer_codec, refuses_what_no_node_says) {
   EXPECT_TRUE(refuses(0, 9 | 6 << 8, message_type::submitted)) << "unknown status";
   EXPECT_TRUE(refuses(0, 6 | 1 << 16, message_type::ack)) << "an ack wants none";
   EXPECT_TRUE(refuses(0, 3 | 1 << 17, message_type::records));
-  EXPECT_TRUE(refuses(1, 0, message_type::ack)) << "from nobody";
-  EXPECT_TRUE(refuses(2, 0, message_type::ack)) << "to nobody";
+  EXPECT_TRUE(refuses(1, 0, message_type::ack)) << "from node 0";
+  EXPECT_TRUE(refuses(2, 0, message_type::ack)) << "to node 0";
   EXPECT_TRUE(refuses(3, max_epoch + 1, message_type::ack));
   EXPECT_TRUE(refuses(4, 1000, message_type::fetch)) << "a record of a later epoch than its node";
   EXPECT_TRUE(refuses(5, 0, message_type::fetch)) << "a position before the first record that is not the first";

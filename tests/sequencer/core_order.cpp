@@ -8,7 +8,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Node 1 leads, has numbered `count` messages of sender 7, and nothing of it has arrived anywhere.
+// Lets node 1 lead and number `count` messages of sender 7, without delivering its records.
 void number_alone(cluster& c, std::uint64_t count) {
   c.elect(1);
   c.slow_disks = {1};
@@ -39,7 +39,7 @@ TEST(sequencer_order, messages_of_several_nodes_at_once_have_one_order) {
   EXPECT_EQ(c.texts(3), c.texts(2));
 }
 
-TEST(sequencer_order, what_comes_too_early_is_held_back_and_delivered_in_order) {
+TEST(sequencer_order, early_records_are_held_back_and_delivered_in_order) {
   cluster c(3);
   number_alone(c, 4);
   c.receive(c.records(1, 2, 2, 4, 4));
@@ -55,7 +55,7 @@ TEST(sequencer_order, what_comes_too_early_is_held_back_and_delivered_in_order) 
   EXPECT_EQ(c.texts(2), (std::vector<std::string>{"7/1", "7/2", "7/3", "7/4"}));
 }
 
-TEST(sequencer_order, what_is_held_back_is_bounded_by_bytes) {
+TEST(sequencer_order, the_holdback_is_bounded_by_bytes) {
   core_options few_bytes;
   few_bytes.holdback_bytes = 150;  // two records
   cluster c(3, few_bytes);
@@ -66,7 +66,7 @@ TEST(sequencer_order, what_is_held_back_is_bounded_by_bytes) {
   EXPECT_EQ(c.last(2), 3u) << "those that are next are kept";
 }
 
-TEST(sequencer_order, what_was_held_back_and_does_not_follow_is_not_appended) {
+TEST(sequencer_order, held_records_that_do_not_continue_the_log_are_not_appended) {
   cluster c(3);
   number_alone(c, 2);
   memory_log other;
@@ -135,7 +135,7 @@ TEST(sequencer_order, a_lost_request_is_made_again) {
   EXPECT_TRUE(c.take(message_type::fetch, 2, 1));
 }
 
-TEST(sequencer_order, the_next_heartbeat_shows_what_was_lost_last) {
+TEST(sequencer_order, the_next_heartbeat_reveals_a_lost_tail) {
   cluster c(3);
   number_alone(c, 3);
   c.slow_disks.clear();
@@ -149,7 +149,7 @@ TEST(sequencer_order, a_long_gap_is_filled_message_by_message_without_waiting) {
   ASSERT_TRUE(c.run_until([&] { return c.last(2) == 60; }, core_options{}.heartbeat_interval + 50ms));
 }
 
-TEST(sequencer_order, records_that_come_again_change_nothing) {
+TEST(sequencer_order, duplicate_records_change_nothing) {
   cluster c(3);
   c.elect(1);
   say(c, 1, 7, 1, 4);
@@ -161,7 +161,7 @@ TEST(sequencer_order, records_that_come_again_change_nothing) {
   EXPECT_EQ(c.nodes.at(2).log.acked(), before);
 }
 
-TEST(sequencer_order, what_is_no_message_is_not_appended) {
+TEST(sequencer_order, a_record_that_is_not_a_message_is_not_appended) {
   cluster c(3);
   c.elect(1);
   for (const record_kind kind : {data_record, epoch_record}) {
@@ -176,9 +176,9 @@ TEST(sequencer_order, what_is_no_message_is_not_appended) {
   }
 }
 
-// --- exactly once -----------------------------------------------------------------------------------------------
+// --- exactly once
 
-TEST(sequencer_once, who_submits_again_gets_the_same_number) {
+TEST(sequencer_once, a_resubmitted_message_gets_the_same_number) {
   cluster c(3);
   c.elect(1);
   say(c, 2, 7, 1, 2);
@@ -191,7 +191,7 @@ TEST(sequencer_once, who_submits_again_gets_the_same_number) {
   EXPECT_EQ(c.last(1), 2u);
 }
 
-TEST(sequencer_once, what_is_not_delivered_yet_is_not_numbered_again_and_whoever_asked_last_is_answered) {
+TEST(sequencer_once, a_pending_message_is_not_numbered_again_and_the_last_submitter_is_answered) {
   cluster c(3);
   number_alone(c, 1);
   c.submit(2, 7, 1, "");
@@ -215,7 +215,7 @@ TEST(sequencer_once, a_new_leader_knows_what_the_old_one_has_numbered) {
   EXPECT_EQ(c.answered(3, 7, 4)->index, 4u);
 }
 
-TEST(sequencer_once, a_new_leader_knows_also_what_it_has_not_delivered_yet) {
+TEST(sequencer_once, a_new_leader_also_recognizes_undelivered_messages) {
   cluster c(3);
   c.elect(1);
   c.isolate(3);
@@ -256,12 +256,12 @@ TEST(sequencer_once, senders_expire_by_log_time_alike_on_every_node) {
   const std::uint64_t begun = c.wall();
   c.submit(1, 7, 1, "7/1", begun);
   c.settle();
-  c.pass(20s);  // nobody says anything, and no log time passes
+  c.tick_all(20s);  // log time does not advance without messages
   c.settle();
   c.submit(1, 7, 2, "7/2", begun);
   c.settle();
   ASSERT_EQ(c.answered(1, 7, 2)->index, 2u);
-  c.pass(20s);
+  c.tick_all(20s);
   c.settle();
   c.submit(1, 8, 1, "8/1", c.wall());
   c.settle();
@@ -273,7 +273,7 @@ TEST(sequencer_once, senders_expire_by_log_time_alike_on_every_node) {
   EXPECT_EQ(c.answered(1, 7, 3)->status, submit_status::unknown_sender);
   c.restart(2);
   c.run_until([&] { return c[2].delivered() == 3; });
-  EXPECT_EQ(c[1].senders(), c[2].senders()) << "made anew of the log";
+  EXPECT_EQ(c[1].senders(), c[2].senders()) << "rebuilt from the log";
 }
 
 TEST(sequencer_once, log_time_goes_on_from_the_last_message_under_a_leader_whose_clock_is_behind) {
@@ -288,14 +288,14 @@ TEST(sequencer_once, log_time_goes_on_from_the_last_message_under_a_leader_whose
   const auto time_of = [&c](index_t index) { return decode_entry(c.nodes.at(2).log.payload_of(index))->time_ns; };
   say(c, 2, 7, 2, 2);
   EXPECT_GE(time_of(2), before);
-  c.pass(2s);
+  c.tick_all(2s);
   c.settle();
   say(c, 2, 7, 3, 3);
-  EXPECT_GE(time_of(3), time_of(2) + 2'000'000'000) << "it does not stand until that clock is as far";
+  EXPECT_GE(time_of(3), time_of(2) + 2'000'000'000) << "log time does not wait for the slow clock";
   EXPECT_LT(time_of(3), time_of(2) + 3'000'000'000);
 }
 
-TEST(sequencer_once, too_much_that_is_not_delivered_is_refused) {
+TEST(sequencer_once, submissions_are_refused_when_too_much_is_undelivered) {
   core_options few_bytes;
   few_bytes.max_undelivered_bytes = 2 * log_format::record_bytes(entry_head_bytes + 3);
   cluster c(3, few_bytes);
@@ -309,7 +309,7 @@ TEST(sequencer_once, too_much_that_is_not_delivered_is_refused) {
   EXPECT_EQ(c.answered(1, 7, 3)->index, 3u) << "one is always taken";
 }
 
-TEST(sequencer_once, who_knows_no_leader_says_so_and_so_does_who_does_not_lead) {
+TEST(sequencer_once, a_node_answers_not_leader_if_it_knows_no_leader_or_is_wrongly_taken_for_one) {
   cluster c(3);
   c.submit(2, 7, 1, "a");
   EXPECT_EQ(c.answered(2, 7, 1)->status, submit_status::not_leader);
@@ -321,7 +321,7 @@ TEST(sequencer_once, who_knows_no_leader_says_so_and_so_does_who_does_not_lead) 
   EXPECT_EQ(c.answered(2, 7, 1)->status, submit_status::not_leader);
 }
 
-// --- durable ----------------------------------------------------------------------------------------------------
+// --- durable
 
 TEST(sequencer_durable, delivered_means_durable_here) {
   cluster c(3);
@@ -368,7 +368,7 @@ TEST(sequencer_durable, a_leader_counts_its_own_disk_when_it_has_the_message) {
   EXPECT_EQ(c[2].delivered(), 1u);
 }
 
-TEST(sequencer_durable, without_quorum_acks_the_leader_s_disk_is_enough_and_nobody_is_ahead_of_it) {
+TEST(sequencer_durable, without_quorum_acks_the_leader_s_disk_is_enough_and_no_node_is_ahead_of_it) {
   cluster c(3, without_quorum());
   c.elect(1);
   c.slow_disks = {1};
@@ -383,7 +383,7 @@ TEST(sequencer_durable, without_quorum_acks_the_leader_s_disk_is_enough_and_nobo
   EXPECT_EQ(c[2].delivered(), 1u);
 }
 
-TEST(sequencer_durable, a_lost_acknowledgement_is_made_up_for_by_the_next_heartbeat) {
+TEST(sequencer_durable, the_next_heartbeat_repeats_a_lost_acknowledgement) {
   cluster c(3);
   c.elect(1);
   c.crash(3);
@@ -401,7 +401,7 @@ TEST(sequencer_durable, acknowledgements_count_for_members_only_and_never_beyond
   number_alone(c, 1);
   c.sync(1);
   message ack = c.made(message_type::ack, 2, 1);
-  ack.index = 100;  // nobody who follows this leader says that
+  ack.index = 100;  // a correct follower never sends this
   c.receive(ack);
   ack.index = 1;
   ack.from = 9;

@@ -1,5 +1,6 @@
-// What becomes of the order when its leader does: fencing, takeover, and records of older epochs.
+// Changes of the leader: fencing and takeover.
 #include "cluster.hpp"
+#include "given_log.hpp"
 
 #include <gtest/gtest.h>
 
@@ -8,27 +9,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// A node that is down has a log from elsewhere: messages of `sender`, one of each of these epochs, all durable.
-void give(cluster& c, node_id id, sender_id sender, std::initializer_list<epoch_t> epochs, hard_state hard) {
-  node& to = c.nodes.at(id);
-  to.core.reset();
-  std::uint64_t n = 0;
-  for (const epoch_t epoch : epochs) {
-    ++n;
-    const auto [text, is_new] = c.said.try_emplace({sender, n}, std::to_string(sender) + "/" + std::to_string(n));
-    std::vector<std::byte> bytes(entry_head_bytes + text->second.size());
-    const auto head = encode_head({sender, n, n, {}});
-    std::copy(head.begin(), head.end(), bytes.begin());
-    std::copy_n(as_bytes(text->second).begin(), text->second.size(), bytes.begin() + entry_head_bytes);
-    to.log.append(epoch, data_record, bytes);
-  }
-  to.log.sync(to.log.last().index);
-  to.hard = hard;
-  c.epoch = std::max(c.epoch, hard.epoch);
-  c.start(id);
-}
-
-TEST(sequencer_takeover, numbers_go_on_across_a_failover) {
+TEST(sequencer_takeover, numbering_continues_across_a_failover) {
   cluster c(3);
   c.elect(3);
   say(c, 1, 7, 1, 5);
@@ -56,7 +37,7 @@ TEST(sequencer_takeover, an_old_leader_comes_back_as_a_follower_and_gets_what_it
   EXPECT_EQ(c.texts(3), c.texts(1));
 }
 
-TEST(sequencer_takeover, when_all_were_down_numbers_go_on_where_they_ended) {
+TEST(sequencer_takeover, numbering_continues_after_all_nodes_restart) {
   for (const bool quorum : {true, false}) {
     core_options like;
     like.quorum_acks = quorum;
@@ -72,7 +53,7 @@ TEST(sequencer_takeover, when_all_were_down_numbers_go_on_where_they_ended) {
   }
 }
 
-TEST(sequencer_takeover, what_an_old_leader_sends_is_refused_and_it_learns_that_it_is_over) {
+TEST(sequencer_takeover, a_stale_leader_is_refused_and_learns_that_it_is_deposed) {
   cluster c(3);
   c.elect(1);
   c.submit(1, 7, 1, "late");
@@ -100,7 +81,7 @@ TEST(sequencer_takeover, a_refused_leader_follows) {
   EXPECT_EQ(c[1].epoch(), 2u);
 }
 
-TEST(sequencer_takeover, a_leader_that_is_cut_off_soon_speaks_for_the_order_no_more) {
+TEST(sequencer_takeover, an_isolated_leader_soon_stops_answering_for_the_order) {
   cluster c(3);
   c.elect(1);
   say(c, 1, 7, 1, 1);
@@ -109,8 +90,8 @@ TEST(sequencer_takeover, a_leader_that_is_cut_off_soon_speaks_for_the_order_no_m
   say(c, 2, 7, 2, 2);
   c.submit(1, 7, 3, "7/3");
   EXPECT_EQ(c.answered(1, 7, 3)->status, submit_status::out_of_turn);
-  EXPECT_EQ(c.answered(1, 7, 3)->index, 1u) << "who knows of message 2 sees that this one does not";
-  c.pass(core_options{}.takeover_limit + 1ms);
+  EXPECT_EQ(c.answered(1, 7, 3)->index, 1u) << "a client that knows of message 2 can see that this leader is stale";
+  c.tick_all(core_options{}.takeover_limit + 1ms);
   for (const auto& [sender, n] : {std::pair(7, 3), std::pair(8, 1), std::pair(8, 2)}) {
     c.submit(1, static_cast<sender_id>(sender), static_cast<std::uint64_t>(n), "");
     EXPECT_EQ(c.answered(1, static_cast<sender_id>(sender), static_cast<std::uint64_t>(n))->status,
@@ -120,7 +101,7 @@ TEST(sequencer_takeover, a_leader_that_is_cut_off_soon_speaks_for_the_order_no_m
   EXPECT_EQ(c.answered(1, 7, 1)->status, submit_status::ordered) << "what it has delivered stays";
 }
 
-TEST(sequencer_takeover, what_an_old_leader_does_not_know_is_believed_by_nobody_who_knows_a_later_one) {
+TEST(sequencer_takeover, a_stale_leader_s_rejection_is_ignored_in_a_later_epoch) {
   cluster c(3);
   c.elect(1);
   c.isolate(1);
@@ -140,7 +121,7 @@ TEST(sequencer_takeover, what_an_old_leader_does_not_know_is_believed_by_nobody_
   EXPECT_EQ(c.answered(3, 7, 2)->status, submit_status::not_leader);
 }
 
-TEST(sequencer_takeover, nobody_forgets_which_leader_it_has_promised_to_follow) {
+TEST(sequencer_takeover, a_node_remembers_which_leader_it_promised_to_follow) {
   cluster c(3);
   c.elect(1);
   c.submit(1, 7, 1, "late");
@@ -172,7 +153,7 @@ TEST(sequencer_takeover, one_epoch_has_one_leader_for_each_follower) {
   EXPECT_EQ(c[1].role(), role::leader);
 }
 
-TEST(sequencer_takeover, nobody_leads_an_epoch_twice) {
+TEST(sequencer_takeover, a_node_never_leads_an_epoch_twice) {
   cluster c(3);
   c.elect(1);
   c.submit(1, 7, 1, "lost");
@@ -182,7 +163,7 @@ TEST(sequencer_takeover, nobody_leads_an_epoch_twice) {
   EXPECT_FALSE(c.appoint(1, 2));
 }
 
-TEST(sequencer_takeover, who_hears_that_nobody_leads_does_not_either) {
+TEST(sequencer_takeover, a_leader_steps_down_when_the_election_reports_no_leader) {
   core_options alone;
   alone.quorum_acks = false;
   cluster c(3, alone);
@@ -201,7 +182,7 @@ TEST(sequencer_takeover, who_hears_that_nobody_leads_does_not_either) {
   EXPECT_EQ(c.answered(1, 7, 2)->index, 2u);
 }
 
-TEST(sequencer_takeover, nothing_is_numbered_before_it_ends) {
+TEST(sequencer_takeover, nothing_is_numbered_during_a_takeover) {
   cluster c(3);
   ASSERT_FALSE(c.appoint(1));
   c.submit(1, 7, 1, "a");
@@ -258,10 +239,10 @@ TEST(sequencer_takeover, the_order_of_the_latest_epoch_counts_and_not_the_longes
   EXPECT_EQ(c.texts(1), (std::vector<std::string>{"8/1", "8/2"}));
 }
 
-// Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", figure 8, which here no epoch of a
-// record decides: a leader that adopts an old record and has a majority hold it can acknowledge it, as everybody who
-// holds it has accepted its epoch.
-TEST(sequencer_takeover, what_a_later_epoch_has_adopted_outlives_records_of_an_epoch_between) {
+// This is figure 8 of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm". Here the record's
+// own epoch does not matter. A leader may acknowledge an adopted old record once a majority holds it, because each of
+// those nodes has accepted the leader's epoch.
+TEST(sequencer_takeover, records_adopted_by_a_later_epoch_outlive_those_of_an_epoch_in_between) {
   cluster c(5);
   give(c, 1, 7, {1, 2}, {2, 1, 2});
   give(c, 2, 7, {1, 2}, {2, 1, 2});
@@ -280,7 +261,7 @@ TEST(sequencer_takeover, what_a_later_epoch_has_adopted_outlives_records_of_an_e
   EXPECT_TRUE(c.run_until([&] { return c[4].delivered() == 2; }));
 }
 
-TEST(sequencer_takeover, a_new_leader_takes_back_its_own_records_of_an_older_epoch) {
+TEST(sequencer_takeover, a_new_leader_truncates_its_own_records_of_an_older_epoch) {
   cluster c(3);
   give(c, 1, 7, {1, 1, 1, 1, 1}, {1, 1, 1});
   give(c, 2, 7, {1, 1, 3}, {3, 2, 3});
@@ -290,7 +271,7 @@ TEST(sequencer_takeover, a_new_leader_takes_back_its_own_records_of_an_older_epo
   EXPECT_EQ(c[1].delivered(), 3u);
 }
 
-TEST(sequencer_takeover, it_begins_anew_when_whoever_has_the_order_is_gone) {
+TEST(sequencer_takeover, a_takeover_restarts_when_its_source_fails) {
   cluster c(5);
   give(c, 2, 7, {1, 1, 1}, {1, 2, 1});
   give(c, 3, 7, {1, 1}, {1, 2, 1});
@@ -304,14 +285,14 @@ TEST(sequencer_takeover, it_begins_anew_when_whoever_has_the_order_is_gone) {
   EXPECT_EQ(c.texts(1).size(), 2u) << "a majority without it has not delivered more";
 }
 
-TEST(sequencer_takeover, its_questions_are_asked_again_when_they_are_lost) {
+TEST(sequencer_takeover, lost_takeover_requests_are_repeated) {
   cluster c(3);
   ASSERT_FALSE(c.appoint(1));
   c.wire.clear();
   EXPECT_TRUE(c.run_until([&] { return c[1].role() == role::leader; }, 1s));
 }
 
-TEST(sequencer_takeover, a_leader_leads_only_when_what_it_begins_with_is_durable) {
+TEST(sequencer_takeover, a_leader_leads_only_when_its_initial_order_is_durable) {
   cluster c(3);
   give(c, 2, 7, {1, 1}, {1, 2, 1});
   c.crash(3);
@@ -322,182 +303,6 @@ TEST(sequencer_takeover, a_leader_leads_only_when_what_it_begins_with_is_durable
   EXPECT_EQ(c[1].role(), role::taking_over);
   c.sync(1);
   EXPECT_EQ(c[1].role(), role::leader);
-}
-
-// --- followers --------------------------------------------------------------------------------------------------
-
-TEST(sequencer_tails, a_follower_takes_back_what_the_new_leader_does_not_have) {
-  cluster c(3);
-  c.elect(1);
-  say(c, 1, 7, 1, 3);
-  c.isolate(1);
-  say(c, 1, 7, 4, 8);
-  ASSERT_EQ(c.last(1), 8u);
-  c.elect(2);
-  c.submit(2, 8, 1, "8/1");
-  c.settle();
-  c.heal();
-  EXPECT_TRUE(c.run_until([&] { return c[1].delivered() == 4; }));
-  EXPECT_EQ(c.texts(1), c.texts(2));
-  EXPECT_EQ(c.nodes.at(1).log.last(), c.nodes.at(2).log.last());
-}
-
-TEST(sequencer_tails, the_common_point_is_found_by_bisection) {
-  cluster c(3, without_quorum());
-  c.elect(1);
-  c.crash(3);
-  say(c, 1, 7, 1, 70);
-  c.isolate(1);
-  say(c, 1, 7, 71, 500);
-  ASSERT_FALSE(c.appoint(2));
-  ASSERT_TRUE(c.run_until([&] { return c[2].role() == role::leader; }));
-  c.isolate(2);
-  say(c, 2, 8, 1, 600);
-  c.crash(1);
-  c.start(1);
-  c.heal();
-  c.pass(core_options{}.heartbeat_interval);
-  int fetches = 0;
-  while (c.last(1) != 70u) {
-    ASSERT_LT(fetches, 12);
-    const std::size_t before = c.wire.size();
-    if (before == 0) c.pass(20ms);
-    if (!c.wire.empty() && c.wire.front().carried.type == message_type::fetch) ++fetches;
-    c.deliver();
-  }
-  EXPECT_TRUE(c.run_until([&] { return c.texts(1) == c.texts(2); }));
-}
-
-TEST(sequencer_tails, without_quorum_acks_what_was_delivered_can_be_taken_back) {
-  cluster c(3, without_quorum());
-  c.elect(1);
-  say(c, 1, 7, 1, 2);
-  c.isolate(1);
-  say(c, 1, 7, 3, 4);
-  ASSERT_EQ(c.answered(1, 7, 4)->index, 4u) << "acknowledged, and lost";
-  c.elect(2);
-  say(c, 2, 8, 1, 1);
-  c.heal();
-  EXPECT_TRUE(c.run_until([&] { return c.texts(1) == c.texts(2); }));
-  EXPECT_EQ(c.taken_back[1], 1);
-  EXPECT_EQ(c.taken_back[3], 0);
-  EXPECT_EQ(c.texts(1), (std::vector<std::string>{"7/1", "7/2", "8/1"}));
-}
-
-TEST(sequencer_tails, what_an_old_leader_has_let_deliver_says_nothing_of_the_new_one_s_records) {
-  cluster c(3, without_quorum());
-  c.elect(1);
-  c.isolate(1);
-  say(c, 1, 7, 1, 5);
-  c.heal();
-  c.receive(c.records(1, 3, 5, 5, 5));
-  c.crash(1);
-  ASSERT_FALSE(c.appoint(2));
-  ASSERT_TRUE(c.run_until([&] { return c[2].role() == role::leader; }));
-  c.slow_disks = {2};
-  say(c, 2, 8, 1, 1);
-  ASSERT_EQ(c.nodes.at(3).log.acked().index, 1u);
-  EXPECT_EQ(c[3].delivered(), 0u);
-}
-
-TEST(sequencer_tails, an_epoch_is_accepted_when_all_that_it_began_with_is_durable) {
-  cluster c(3);
-  c.elect(1);
-  c.isolate(3);
-  say(c, 1, 7, 1, 4);
-  c.heal();
-  c.slow_disks = {3};
-  c.elect(2);
-  c.run_until([&] { return c.last(3) == 4; });
-  EXPECT_EQ(c.nodes.at(3).hard, (hard_state{2, 2, 1}));
-  c.sync(3);
-  EXPECT_EQ(c.nodes.at(3).hard, (hard_state{2, 2, 2}));
-}
-
-TEST(sequencer_tails, an_epoch_is_not_accepted_with_records_of_an_older_one_behind_its_start) {
-  cluster c(3);
-  give(c, 1, 7, {1, 1}, {1, 3, 1});
-  give(c, 2, 7, {1, 1}, {1, 3, 1});
-  give(c, 3, 7, {1, 1, 1, 1}, {1, 3, 1});
-  c.isolate(3);
-  c.elect(1);
-  c.heal();
-  ASSERT_TRUE(c.run_until([&] { return c.nodes.at(3).hard.accepted == 2; }, 1s));
-  EXPECT_EQ(c.last(3), 2u) << "a later takeover would take them for epoch 2's";
-}
-
-TEST(sequencer_tails, who_is_far_behind_is_told_to_catch_up) {
-  core_options near;
-  near.most_behind = 10;
-  cluster c(3, near);
-  c.catches_up_at_once = false;
-  c.elect(1);
-  c.isolate(3);
-  say(c, 1, 7, 1, 11);
-  c.heal();
-  ASSERT_TRUE(c.run_until([&] { return c.to_catch_up.contains(3); }));
-  EXPECT_EQ(c.to_catch_up[3], 1u);
-  EXPECT_EQ(c[3].role(), role::retired);
-  EXPECT_EQ(c[3].deadline(), instant::max());
-  EXPECT_EQ(c.appoint(3), errc::closed);
-  EXPECT_EQ(c.follow(3, 1, 9), errc::closed);
-  c.submit(3, 8, 1, "8/1");
-  EXPECT_EQ(c.answered(3, 8, 1)->status, submit_status::not_leader);
-  c.catch_up(3);
-  EXPECT_TRUE(c.run_until([&] { return c[3].delivered() == 11; }));
-}
-
-TEST(sequencer_tails, who_needs_what_is_not_kept_is_told_to_catch_up) {
-  cluster c(3);
-  c.catches_up_at_once = false;
-  c.elect(1);
-  c.isolate(3);
-  say(c, 1, 7, 1, 9);
-  c.compact(1);
-  say(c, 1, 7, 10, 11);
-  c.heal();
-  ASSERT_TRUE(c.run_until([&] { return c.to_catch_up.contains(3); }));
-  c.catch_up(3);
-  say(c, 3, 7, 12, 12);
-  EXPECT_TRUE(c.run_until([&] { return c[3].delivered() == 12; }));
-  EXPECT_EQ(c[3].senders(), c[1].senders());
-}
-
-TEST(sequencer_tails, a_new_leader_that_is_far_behind_catches_up_first_and_then_leads) {
-  core_options near;
-  near.most_behind = 10;
-  cluster c(3, near);
-  c.elect(1);
-  c.isolate(3);
-  say(c, 1, 7, 1, 30);
-  c.heal();
-  c.crash(1);
-  c.elect(3);
-  EXPECT_EQ(c[3].epoch(), 2u);
-  EXPECT_EQ(c.texts(3).size(), 30u);
-}
-
-TEST(sequencer_tails, a_node_stops_when_its_leader_has_not_what_was_delivered) {
-  cluster c(3);
-  c.elect(1);
-  say(c, 1, 7, 1, 2);
-  message liar = c.made(message_type::records, 1, 3);
-  liar.at = {1, 2, 12345};
-  std::string broken;
-  EXPECT_THROW(c.receive(liar), rule_broken);
-  EXPECT_EQ(c[3].role(), role::retired);
-  EXPECT_EQ(c.last(3), 2u);
-}
-
-TEST(sequencer_tails, records_from_a_later_epoch_than_is_known_bind_a_node_to_that_epoch) {
-  cluster c(3);
-  give(c, 3, 7, {1, 4}, {1, 1, 1});  // by catch-up
-  EXPECT_EQ(c[3].epoch(), 4u);
-  EXPECT_EQ(c[3].leader(), 0u);
-  EXPECT_EQ(c.appoint(3, 4), errc::stale_epoch);
-  EXPECT_EQ(c.follow(3, 1, 3), errc::stale_epoch);
-  EXPECT_FALSE(c.follow(3, 1, 4));
-  EXPECT_EQ(c.follow(3, 2, 4), errc::stale_epoch);
 }
 
 }  // namespace

@@ -26,7 +26,7 @@ TEST(sequencer_entry, is_read_as_it_was_written) {
   EXPECT_EQ(as_text(read->payload), "text");
 }
 
-TEST(sequencer_entry, what_is_too_short_or_has_no_number_is_none) {
+TEST(sequencer_entry, an_entry_that_is_too_short_or_has_no_number_is_refused) {
   const auto bytes = encoded({7, 3, 1, {}});
   for (std::size_t size = 0; size < bytes.size(); ++size) EXPECT_FALSE(decode_entry({bytes.data(), size}));
   EXPECT_TRUE(decode_entry(bytes));

@@ -25,8 +25,8 @@ using testing::ElementsAre;
 struct group {
   struct machine final : receiver {
     std::vector<std::string> texts;
-    std::vector<std::string> said;  // by this member, in all its lives
-    std::vector<node_id> leaders;   // as the elections ended
+    std::vector<std::string> said;  // by this member, in all its incarnations
+    std::vector<node_id> leaders;   // the results of the elections
     member_type* self = nullptr;    // while it takes part
     sim::env* env = nullptr;
 
@@ -37,7 +37,7 @@ struct group {
 
   std::map<node_id, machine> machines;
   std::function<void(member_options&)> change;
-  sim::world in{1};  // last: its end needs the rest
+  sim::world in{1};  // last, because its destructor uses the other members
 
   explicit group(std::set<node_id> started = {1, 2, 3}, std::function<void(member_options&)> changes = {})
       : change(std::move(changes)) {
@@ -123,7 +123,7 @@ std::vector<std::string> of_member(const std::vector<std::string>& texts, node_i
   return found;
 }
 
-TEST(sequencer_member, what_is_said_is_in_the_order_once_though_a_member_is_killed_and_another_is_cut_off) {
+TEST(sequencer_member, each_message_is_ordered_once_though_a_member_is_killed_and_another_is_cut_off) {
   group g;
   ASSERT_TRUE(g.follow(3, {1, 2, 3}));
   std::vector<group::said> all;
@@ -254,15 +254,21 @@ TEST(sequencer_member, say_ends_when_the_member_is_closed) {
 }
 
 TEST(sequencer_member, closes_all_its_parts_whenever_the_caller_is_cancelled) {
-  for (int events = 1; events != 20; ++events) {  // the first begins it
+  for (int events = 0; events != 20; ++events) {
     group g({1});
     group::machine& here = g.machines[1];
     ASSERT_TRUE(g.run_until([&] { return here.self != nullptr; }));
     asio::cancellation_signal stop;
     bool is_cut_short = false;
-    asio::co_spawn(here.env->get_executor(), here.self->close(),
+    bool has_begun = false;
+    const auto close = [&] {
+      has_begun = true;
+      return here.self->close();
+    };
+    asio::co_spawn(here.env->get_executor(), close,
                    asio::bind_cancellation_slot(
                        stop.slot(), [&](std::exception_ptr failure) { is_cut_short = failure != nullptr; }));
+    ASSERT_TRUE(g.run_until([&] { return has_begun; }));
     int passed = 0;
     (void)g.run_until([&] { return passed++ == events; });
     stop.emit(asio::cancellation_type::terminal);

@@ -7,7 +7,7 @@ namespace {
 
 using texts = std::vector<std::string>;
 
-TEST(sequencer_node, everybody_delivers_what_anybody_says_in_one_order) {
+TEST(sequencer_node, all_nodes_deliver_all_messages_in_one_order) {
   group all(1);
   all.lead(3, 1);
   EXPECT_EQ(all.say(3, 7, 1, "of the leader"), 1u);
@@ -26,7 +26,7 @@ TEST(sequencer_node, everybody_delivers_what_anybody_says_in_one_order) {
   EXPECT_EQ(all[1].status().leader, 3u);
 }
 
-TEST(sequencer_node, goes_on_with_the_next_number_under_another_leader) {
+TEST(sequencer_node, continues_with_the_next_number_under_another_leader) {
   group all(2);
   all.lead(3, 1);
   for (std::uint64_t n = 1; n <= 5; ++n) EXPECT_EQ(all.say(1, 7, n, std::to_string(n)), n);
@@ -68,7 +68,7 @@ TEST(sequencer_node, a_closed_node_starts_with_all_that_it_had_delivered) {
   EXPECT_EQ(all.say(1, 7, 11, "11"), 11u);
 }
 
-TEST(sequencer_node, tells_of_messages_that_come_before_their_turn) {
+TEST(sequencer_node, reports_messages_that_arrive_early) {
   group all(5, 3);
   all.lead(3, 1);
   EXPECT_EQ(all.say(3, 7, 1, "1"), 1u);
@@ -85,7 +85,7 @@ TEST(sequencer_node, tells_of_messages_that_come_before_their_turn) {
   EXPECT_FALSE(late.saw("from buffer 2"));
 }
 
-TEST(sequencer_node, records_that_come_damaged_are_lost_and_end_nobody) {
+TEST(sequencer_node, records_that_come_damaged_are_dropped_and_stop_no_node) {
   group all(13, 3);
   all.lead(3, 1);
   std::vector<std::byte> rotten;
@@ -109,14 +109,14 @@ TEST(sequencer_node, records_that_come_damaged_are_lost_and_end_nobody) {
   EXPECT_EQ(all.say(1, 7, 4, "4"), 4u);
 }
 
-TEST(sequencer_node, no_record_is_sent_again_to_who_misses_nothing) {
+TEST(sequencer_node, no_record_is_sent_again_to_a_follower_that_misses_nothing) {
   node_options options;
   options.core.heartbeat_interval = 1ms;
   group all(14, 3, options);
   all.lead(3, 1);
   std::map<index_t, int> times;
   listener& leader = *all.members[3].heard;
-  // Heartbeats wait until something else is to be said.
+  // Heartbeats wait until there is another message to send.
   leader.has_no_room = [](const message& of) {
     return of.to == 1 && of.type == message_type::records && of.records.empty();
   };
@@ -137,7 +137,7 @@ TEST(sequencer_node, no_record_is_sent_again_to_who_misses_nothing) {
   for (const auto& [index, count] : times) EXPECT_EQ(count, 1) << "record " << index;
 }
 
-TEST(sequencer_node, catches_up_when_it_lies_far_behind) {
+TEST(sequencer_node, catches_up_when_it_is_far_behind) {
   node_options options;
   options.core.most_behind = 20;
   group all(6, 3, options);
@@ -151,7 +151,7 @@ TEST(sequencer_node, catches_up_when_it_lies_far_behind) {
   EXPECT_EQ(all.texts(1), all.texts(3));
 }
 
-TEST(sequencer_node, what_the_election_says_late_does_not_undo_what_it_has_said_last) {
+TEST(sequencer_node, a_stale_election_result_does_not_undo_the_latest_one) {
   node_options options;
   options.core.most_behind = 20;
   group all(15, 3, options);
@@ -169,7 +169,7 @@ TEST(sequencer_node, what_the_election_says_late_does_not_undo_what_it_has_said_
   EXPECT_EQ(all[3].core().leader(), 3u);
 }
 
-TEST(sequencer_node, tells_of_a_leader_that_it_can_refuse_only_later) {
+TEST(sequencer_node, reports_a_leader_that_it_can_refuse_only_later) {
   group all(16, 3);
   all.lead(2, 5);
   ASSERT_EQ(all.say(2, 7, 1, "1"), 1u);
@@ -181,7 +181,7 @@ TEST(sequencer_node, tells_of_a_leader_that_it_can_refuse_only_later) {
   EXPECT_TRUE(all.world.run_until([&] { return all.members[2].heard->saw("refuses 2 in 5"); }, 1s));
 }
 
-TEST(sequencer_node, without_quorum_acks_takes_back_what_the_next_leader_does_not_know) {
+TEST(sequencer_node, without_quorum_acks_truncates_what_the_next_leader_does_not_know) {
   node_options options;
   options.core.quorum_acks = false;
   group all(7, 3, options);
@@ -200,7 +200,7 @@ TEST(sequencer_node, without_quorum_acks_takes_back_what_the_next_leader_does_no
   EXPECT_EQ(all.say(3, 7, 2, "again"), 3u);
 }
 
-// Also those that this life of the program was never given: somebody was told that they are ordered.
+// This includes messages that this incarnation never delivered: their sender may have an acknowledgement.
 TEST(sequencer_node, messages_that_leave_the_order_can_be_read_before_the_log_drops_them) {
   node_options options;
   options.core.quorum_acks = false;
@@ -249,7 +249,7 @@ TEST(sequencer_node, a_checkpoint_that_finds_no_room_is_written_later_and_ends_n
   EXPECT_TRUE(disk.bytes("/data/checkpoint", sim::view::durable));
 }
 
-TEST(sequencer_node, a_checkpoint_of_messages_that_were_taken_back_counts_no_more) {
+TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
   node_options options;
   options.core.quorum_acks = false;
   group all(19, 3, options);
@@ -277,7 +277,7 @@ TEST(sequencer_node, a_checkpoint_of_messages_that_were_taken_back_counts_no_mor
 awaitable<void> close_and_destroy(std::unique_ptr<node_type>& node) {
   co_await node->close();
   node.reset();
-  // What is in its memory then is nothing that it has left there.
+  // Its memory is overwritten, so that a later use shows.
   const std::vector<std::byte> other(sizeof(node_type));
   EXPECT_FALSE(node);
 }
@@ -296,7 +296,7 @@ awaitable<void> close_twice_at_once(sim::env& on) {
   co_await both.join();
 }
 
-TEST(sequencer_node, whoever_closes_it_first_may_destroy_it) {
+TEST(sequencer_node, the_first_caller_of_close_may_destroy_it) {
   sim::schedule_options in_order;  // so that the second one has begun when the first one ends
   in_order.random_ties = false;
   in_order.inline_dispatch = 0;
@@ -375,12 +375,14 @@ TEST(sequencer_node, refuses_what_cannot_be_ordered) {
   EXPECT_THROW((void)all[1].try_submit(of), std::system_error);
 }
 
-awaitable<void> submit_and_note(node_type& at, submission of, std::optional<submit_status>& told) {
-  const outcome done = co_await at.submit(of, 500ms);
-  told = done.status;
+/// Notes the statuses in the order in which the calls begin.
+awaitable<void> submit_and_note(node_type& node, submission of, std::deque<std::optional<submit_status>>& statuses) {
+  std::optional<submit_status>& mine = statuses.emplace_back();
+  const outcome done = co_await node.submit(of, 500ms);
+  mine = done.status;
 }
 
-TEST(sequencer_node, a_refusal_answers_one_of_those_who_wait_for_the_same_message) {
+TEST(sequencer_node, a_refusal_answers_one_of_the_calls_that_wait_for_the_same_message) {
   group all(17, 3);
   all.lead(2, 1);
   ASSERT_EQ(all.say(1, 7, 1, "1"), 1u);
@@ -391,16 +393,16 @@ TEST(sequencer_node, a_refusal_answers_one_of_those_who_wait_for_the_same_messag
   submission of;
   of.sender = 7;
   of.n = 3;
-  std::optional<submit_status> first, second;
+  std::deque<std::optional<submit_status>> statuses;
   all.run_on(1, [&](node_type& node) -> awaitable<void> {
     task_group both(all.members[1].env->get_executor());
-    both.spawn(submit_and_note(node, of, first));
-    both.spawn(submit_and_note(node, of, second));
+    both.spawn(submit_and_note(node, of, statuses));
+    both.spawn(submit_and_note(node, of, statuses));
     co_await both.join();
   });
   EXPECT_EQ(refusals, 2);
-  EXPECT_EQ(first, submit_status::out_of_turn);
-  EXPECT_EQ(second, std::nullopt) << "nobody knows what became of it";
+  EXPECT_EQ(statuses.at(0), submit_status::out_of_turn);
+  EXPECT_EQ(statuses.at(1), std::nullopt) << "its outcome is unknown";
 }
 
 TEST(sequencer_node, try_submit_waits_for_nothing_and_each_message_is_answered) {
@@ -434,7 +436,7 @@ TEST(sequencer_node, what_the_program_throws_ends_the_node) {
   EXPECT_NE(all.members[1].failure.find("no paper"), std::string::npos);
 }
 
-// Whatever it is doing: a number of events after the start, of which each is tried.
+// Tries each number of events after the start.
 TEST(sequencer_node, can_be_closed_at_any_time_and_starts_again) {
   for (int events = 0; events < 600; events += 7) {
     SCOPED_TRACE("closed after " + std::to_string(events) + " events");

@@ -1,7 +1,7 @@
-// Sequencer nodes whole, with logs and connections, in a simulated world. Who leads is what the test says.
+// Complete sequencer nodes, with logs and connections, in a simulated world. The test chooses the leader.
 #pragma once
 
-#include "lockstep/sequencer/sequencer.hpp"
+#include "lockstep/sequencer/node.hpp"
 
 #include "wires.hpp"
 
@@ -26,7 +26,7 @@ namespace lockstep::sequencer::test {
 
 using namespace std::chrono_literals;
 
-/// Remembers what it was given, and what happened.
+/// Records the deliveries and the events.
 struct listener : program {
   std::vector<std::string> texts;
   position last;
@@ -90,12 +90,12 @@ struct group {
     std::shared_ptr<listener> heard = std::make_shared<listener>();
     node_type* node = nullptr;  // while it is up
     sim::env* env = nullptr;
-    bool remembers = false;  // what it was given, from one life to the next
+    bool remembers = false;  // keeps its deliveries across a restart
     std::string failure;
   };
   std::map<node_id, member> members;
   node_options like;
-  sim::world world;  // last: its end needs the rest
+  sim::world world;  // last, because its destructor uses the other members
 
   explicit group(std::uint64_t seed, std::size_t size = 3, node_options options = node_options())
       : like(std::move(options)), world(seed) {
@@ -162,14 +162,14 @@ struct group {
     asio::co_spawn(members.at(id).env->get_executor(), noted((*this)[id], std::move(what), done), asio::detached);
     EXPECT_TRUE(world.run_until([&] { return *done; }, 60s));
   }
-  /// Nothing gets from this node to the others any more, nor from them to it; until join_again().
+  /// Isolates this node in both directions, until join_again().
   void cut_off(node_id id) {
     with_others(id, [&](auto& from, auto& to) { world.net().block(from, to); });
   }
   void join_again(node_id id) {
     with_others(id, [&](auto& from, auto& to) { world.net().unblock(from, to); });
   }
-  /// Both ways between this node's machine and each of the others.
+  /// Visits both directions between this node's machine and each of the others.
   template <class Act>
   void with_others(node_id id, Act act) {
     for (const auto& [other, is] : members) {
@@ -178,7 +178,7 @@ struct group {
       act(machine(other), machine(id));
     }
   }
-  /// This node leads, and everybody who is up knows it.
+  /// Makes this node the leader of all running nodes.
   void lead(node_id id, epoch_t epoch) {
     EXPECT_FALSE((*this)[id].lead(epoch));
     const auto knows = [&](const auto& each) {

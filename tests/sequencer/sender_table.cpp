@@ -45,7 +45,7 @@ TEST(sequencer_senders, the_numbers_of_a_window_are_remembered) {
   }
 }
 
-TEST(sequencer_senders, what_is_numbered_and_not_delivered_is_pending) {
+TEST(sequencer_senders, a_numbered_message_is_pending_until_it_is_delivered) {
   table of;
   of.say(7, 1);
   of.number(7, 2);
@@ -64,7 +64,7 @@ TEST(sequencer_senders, what_is_numbered_and_not_delivered_is_pending) {
   EXPECT_EQ(of.is(8, 1), what::next);
 }
 
-TEST(sequencer_senders, who_is_silent_for_longer_than_allowed_is_forgotten_and_not_ordered_twice) {
+TEST(sequencer_senders, an_expired_sender_is_forgotten_and_not_ordered_twice) {
   sender_limits short_lived;
   short_lived.expiry_ns = 10;
   table of(short_lived);
@@ -74,11 +74,11 @@ TEST(sequencer_senders, who_is_silent_for_longer_than_allowed_is_forgotten_and_n
   of.say(8, 2, 111);
   EXPECT_EQ(of.is(7, 2, 100), what::unknown);
   EXPECT_EQ(of.is(7, 1, 99), what::unknown) << "it may have been ordered and forgotten";
-  EXPECT_EQ(of.is(7, 1, 100), what::next) << "it was not: who was forgotten has not spoken since";
+  EXPECT_EQ(of.is(7, 1, 100), what::next) << "no forgotten sender has been active since this one began";
   EXPECT_EQ(of.size(), 1u);
 }
 
-TEST(sequencer_senders, who_begins_before_log_time_jumps_is_not_taken_for_one_who_was_forgotten) {
+TEST(sequencer_senders, a_sender_that_begins_before_log_time_jumps_is_not_mistaken_for_a_forgotten_one) {
   sender_limits short_lived;
   short_lived.expiry_ns = 10;
   table of(short_lived);
@@ -96,14 +96,15 @@ TEST(sequencer_senders, who_begins_before_log_time_jumps_is_not_taken_for_one_wh
   EXPECT_EQ(read->check(7, 1, since - 1).is, what::unknown);
 }
 
-TEST(sequencer_senders, time_rises_with_each_message) {  // so that what comes later is told from what was there
+TEST(sequencer_senders,
+     time_rises_with_each_message) {  // so that later messages can be distinguished from earlier ones
   table of;
   of.say(7, 1, 100);
   of.say(7, 2, 50);
   EXPECT_EQ(of.time_ns(), 101u);
 }
 
-TEST(sequencer_senders, one_too_many_takes_the_place_of_who_is_silent_for_longest) {
+TEST(sequencer_senders, a_full_table_evicts_the_least_recently_active_sender) {
   sender_limits two;
   two.max_senders = 2;
   table of(two);
@@ -111,7 +112,7 @@ TEST(sequencer_senders, one_too_many_takes_the_place_of_who_is_silent_for_longes
   of.say(8, 1);
   of.say(7, 2);
   const std::uint64_t since = of.time_ns();
-  EXPECT_EQ(of.is(9, 1), what::next) << "nobody is refused";
+  EXPECT_EQ(of.is(9, 1), what::next) << "a full table refuses no sender";
   of.say(9, 1);
   EXPECT_EQ(of.size(), 2u);
   EXPECT_EQ(of.is(7, 3), what::next);
@@ -120,7 +121,7 @@ TEST(sequencer_senders, one_too_many_takes_the_place_of_who_is_silent_for_longes
   EXPECT_EQ(of.is(10, 1, since), what::next);
 }
 
-TEST(sequencer_senders, what_is_pending_changes_nothing_of_what_others_remember) {
+TEST(sequencer_senders, pending_messages_do_not_change_the_replicated_state) {
   sender_limits short_lived;
   short_lived.expiry_ns = 10;
   table leader(short_lived);
@@ -132,7 +133,7 @@ TEST(sequencer_senders, what_is_pending_changes_nothing_of_what_others_remember)
   both(7, 1, 100);
   both(9, 1, 100);
   leader.number(7, 2);
-  both(8, 1, 120);  // 7 expires while its next message is under way
+  both(8, 1, 120);  // 7 expires while its next message is in flight
   EXPECT_TRUE(leader == follower);
   EXPECT_EQ(follower.size(), 1u);
   EXPECT_EQ(leader.is(7, 1), what::forgotten);

@@ -40,14 +40,14 @@ TEST(sequencer_session, numbers_messages_and_sends_each_once_while_answers_come)
   ASSERT_TRUE(done);
   EXPECT_EQ(done->n, 2u);
   EXPECT_EQ(done->index, 11u);
-  EXPECT_FALSE(mine.heard(answered(2, submit_status::ordered, 11), 1ms)) << "told once";
+  EXPECT_FALSE(mine.heard(answered(2, submit_status::ordered, 11), 1ms)) << "a result is reported once";
   EXPECT_EQ(mine.pending(), 1u);
-  EXPECT_TRUE(mine.heard(answered(1, submit_status::forgotten), 1ms)) << "ordered, under a number nobody remembers";
+  EXPECT_TRUE(mine.heard(answered(1, submit_status::forgotten), 1ms)) << "ordered, but its number is forgotten";
   EXPECT_EQ(mine.pending(), 0u);
   EXPECT_EQ(mine.deadline(), instant::max());
 }
 
-TEST(sequencer_session, asks_ever_less_often_while_there_is_too_much) {
+TEST(sequencer_session, backs_off_while_the_nodes_are_overloaded) {
   session mine(7, 0);
   (void)mine.say({});
   instant now{};
@@ -63,10 +63,10 @@ TEST(sequencer_session, asks_ever_less_often_while_there_is_too_much) {
   (void)mine.say({});
   ASSERT_EQ(sent(mine, now), numbers{2});
   (void)mine.heard(answered(2, submit_status::not_leader), now);
-  EXPECT_EQ(mine.deadline() - now, 50ms) << "it begins anew";
+  EXPECT_EQ(mine.deadline() - now, 50ms) << "the backoff is reset";
 }
 
-TEST(sequencer_session, has_fewer_messages_under_way_when_answers_are_late_and_more_when_they_come) {
+TEST(sequencer_session, shrinks_its_window_when_answers_are_late_and_grows_it_when_they_arrive) {
   session_options options;
   options.most_in_flight = 8;
   session mine(7, 0, options);
@@ -84,7 +84,7 @@ TEST(sequencer_session, has_fewer_messages_under_way_when_answers_are_late_and_m
   EXPECT_EQ(sent(mine, 4s).size(), 8u) << "and a new connection says nothing of load";
 }
 
-TEST(sequencer_session, sends_again_what_is_not_answered_and_at_once_after_a_new_connection) {
+TEST(sequencer_session, resends_unanswered_messages_and_does_so_at_once_after_reconnecting) {
   session mine(7, 0);
   for (int i = 0; i < 3; ++i) (void)mine.say({});
   EXPECT_EQ(sent(mine, 0ms), (numbers{1, 2, 3}));
@@ -105,7 +105,7 @@ TEST(sequencer_session, waits_a_little_after_a_refusal_and_then_sends_all_in_ord
   EXPECT_EQ(sent(mine, 60ms), (numbers{1, 2, 3}));
 }
 
-TEST(sequencer_session, has_no_more_under_way_than_it_may) {
+TEST(sequencer_session, never_exceeds_its_window) {
   session_options options;
   options.most_in_flight = 2;
   session mine(7, 0, options);
@@ -115,7 +115,7 @@ TEST(sequencer_session, has_no_more_under_way_than_it_may) {
   EXPECT_EQ(sent(mine, 0ms), numbers{3});
 }
 
-TEST(sequencer_session, forgotten_by_the_nodes_goes_on_as_another_sender_with_what_is_certainly_not_ordered) {
+TEST(sequencer_session, continues_as_a_new_sender_with_the_unordered_messages_after_it_expires) {
   session mine(7, 0);
   (void)mine.say(as_bytes("lost"));
   EXPECT_EQ(sent(mine, 0ms), numbers{1});
@@ -147,7 +147,8 @@ TEST(sequencer_session, goes_on_when_a_later_message_came_before_the_first_one) 
   EXPECT_EQ(sent(mine, 50ms), (numbers{1, 2}));
 }
 
-// Its first message is ordered as number 5, and the second one is refused at these times by who has this order.
+// The session's first message is ordered as number 5. A node whose order ends at `known` refuses the second one at
+// these times.
 session refused_at(std::initializer_list<instant> times, submit_status status, index_t known) {
   session mine(7, 0);
   (void)mine.say({});
@@ -162,13 +163,13 @@ session refused_at(std::initializer_list<instant> times, submit_status status, i
   return mine;
 }
 
-TEST(sequencer_session, ends_when_it_is_not_in_an_order_that_reaches_as_far_as_it_knows) {
+TEST(sequencer_session, ends_when_an_up_to_date_node_rejects_it) {
   for (const submit_status status : {submit_status::out_of_turn, submit_status::unknown_sender}) {
     EXPECT_TRUE(refused_at({1s}, status, 5).has_ended());
   }
 }
 
-TEST(sequencer_session, ends_for_a_shorter_order_only_when_nobody_knows_more_for_long) {
+TEST(sequencer_session, ends_for_a_shorter_order_only_after_the_doubt_period) {
   for (const submit_status status : {submit_status::out_of_turn, submit_status::unknown_sender}) {
     EXPECT_FALSE(refused_at({1s, 2s, 3s, 3900ms}, status, 4).has_ended()) << "a leader that was cut off says that";
     EXPECT_TRUE(refused_at({1s, 2s, 3s, 4s}, status, 4).has_ended());

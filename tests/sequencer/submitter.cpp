@@ -26,7 +26,7 @@ struct fake_order final : order_route {
   bool loses_answers = false;
   bool has_leader = true;
   std::string refused;
-  std::error_code broken;  // the connection is
+  std::error_code broken;  // the connection's error
 
   awaitable<outcome> submit(submission of, duration) override {
     if (broken) throw std::system_error(broken);
@@ -96,7 +96,7 @@ TEST_F(sequencer_submitter, submits_again_what_was_not_answered_and_it_is_ordere
   EXPECT_EQ(mine.pending(), 0u);
 }
 
-TEST_F(sequencer_submitter, goes_on_over_the_next_route_when_one_breaks) {
+TEST_F(sequencer_submitter, continues_over_the_next_route_when_one_breaks) {
   order.broken = errc::closed;
   const auto first = run_over(order);
   say("one");
@@ -131,7 +131,7 @@ TEST_F(sequencer_submitter, does_not_know_what_became_of_a_message_whose_answer_
   pass(0s);
   order.loses_answers = false;
   order.newest.clear();
-  pass(2s);  // "two" is submitted again, and nobody knows the sender any more
+  pass(2s);  // "two" is submitted again, and the nodes have forgotten the sender
   pass(2s);
   EXPECT_EQ(fate_of("two"), what::unknown);
   EXPECT_THAT(order.texts, ElementsAre("one", "two"));
@@ -165,7 +165,7 @@ TEST_F(sequencer_submitter, a_message_can_be_withdrawn_until_a_node_is_given_it)
   EXPECT_FALSE(fates.contains("one"));
 }
 
-TEST_F(sequencer_submitter, tells_of_everything_when_it_is_closed) {
+TEST_F(sequencer_submitter, reports_every_pending_message_when_it_is_closed) {
   order.loses_answers = true;
   const auto run = run_over(order);
   say("sent");

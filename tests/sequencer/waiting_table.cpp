@@ -62,7 +62,7 @@ TEST(sequencer_waiting_table, finds_each_by_what_it_waits_for_and_all_by_age_and
   EXPECT_EQ(count(table, 1, 7), 0u);
 }
 
-// However many wait, few are looked at for one answer.
+// An answer visits few waiters, however many there are.
 TEST(sequencer_waiting_table, an_answer_searches_no_more_when_more_wait) {
   std::deque<waiter> waiters;
   waiting_table<waiter> table;

@@ -3,7 +3,7 @@
 
 #include "lockstep/rpc/link.hpp"
 #include "lockstep/rpc/server.hpp"
-#include "lockstep/sequencer/sequencer.hpp"
+#include "lockstep/sequencer/node.hpp"
 #include "lockstep/sim.hpp"
 
 #include <deque>
@@ -49,7 +49,7 @@ class wires {
     return to->second->try_send(1, 0, bytes.parts());
   }
 
-  /// Before run(): who else may connect.
+  /// Serves another kind of connection. Call it before run().
   void on_purpose(std::string purpose, std::function<awaitable<void>(channel_type&)> session) {
     others_.emplace_back(std::move(purpose), std::move(session));
   }

@@ -32,7 +32,7 @@ TEST(check_commit_order, accepts_reads_of_their_states) {
   EXPECT_EQ(check_commit_order(history), std::nullopt);
 }
 
-TEST(check_commit_order, accepts_reads_that_tell_no_state) {
+TEST(check_commit_order, accepts_reads_that_report_no_state) {
   kv_history history = two_puts();
   history.read(history.get(3, "x", 15), absent, 16);
   history.read(history.get(3, "x", 17), 1, 35);
@@ -117,10 +117,10 @@ TEST(check_commit_order, catches_a_value_before_it_was_written) {
   EXPECT_THAT(check_commit_order(history), Optional(HasSubstr("needs client 2's put 2")));
 }
 
-TEST(check_commit_order, catches_values_that_nobody_wrote_or_that_had_no_effect) {
+TEST(check_commit_order, catches_values_that_were_never_written_or_had_no_effect) {
   kv_history invented = two_puts();
   invented.read(invented.get(3, "x", 50), 9, 60);
-  EXPECT_THAT(check_commit_order(invented), Optional(HasSubstr("returned what nobody wrote")));
+  EXPECT_THAT(check_commit_order(invented), Optional(HasSubstr("returned a value that was never written")));
   kv_history failed = two_puts();
   failed.failed(failed.put(4, "x", 9, 10), 20);
   failed.read(failed.get(3, "x", 50), 9, 60);
@@ -136,7 +136,7 @@ TEST(check_commit_order, catches_values_that_do_not_tell_writes_apart) {
   EXPECT_THAT(check_commit_order(twice), Optional(HasSubstr("writes the same value as client 2's put 2")));
   kv_history nothing;
   nothing.put(3, "x", absent, 50);
-  EXPECT_THAT(check_commit_order(nothing), Optional(HasSubstr("stands for no value")));
+  EXPECT_THAT(check_commit_order(nothing), Optional(HasSubstr("reserved for an absent value")));
 }
 
 TEST(check_commit_order, a_swap_finds_what_it_expects_right_before_it) {
@@ -151,15 +151,16 @@ TEST(check_commit_order, a_swap_finds_what_it_expects_right_before_it) {
 }
 
 TEST(check_commit_order, a_swap_fails_only_if_it_finds_something_else) {
-  kv_history told = two_puts();
-  told.swapped(told.compare_swap(3, "x", 2, 3, 50), false, 60, 2);
-  EXPECT_THAT(check_commit_order(told), Optional(HasSubstr("is wrong: the last write by then is client 2's put 2")));
-  kv_history untold = two_puts();
-  untold.swapped(untold.compare_swap(3, "x", 2, 3, 50), false, 60);
-  EXPECT_THAT(check_commit_order(untold), Optional(HasSubstr("should have swapped")));
+  kv_history reported = two_puts();
+  reported.swapped(reported.compare_swap(3, "x", 2, 3, 50), false, 60, 2);
+  EXPECT_THAT(check_commit_order(reported),
+              Optional(HasSubstr("is wrong: the last write by then is client 2's put 2")));
+  kv_history unreported = two_puts();
+  unreported.swapped(unreported.compare_swap(3, "x", 2, 3, 50), false, 60);
+  EXPECT_THAT(check_commit_order(unreported), Optional(HasSubstr("should have swapped")));
 }
 
-TEST(check_commit_order, an_unknown_write_stands_where_the_system_says) {
+TEST(check_commit_order, an_unknown_write_is_placed_at_its_reported_commit) {
   kv_history history = two_puts();
   history.committed(history.put(4, "x", 7, 50), 3);
   history.read(history.get(3, "x", 60), 2, 70, 2);
@@ -169,7 +170,7 @@ TEST(check_commit_order, an_unknown_write_stands_where_the_system_says) {
   EXPECT_THAT(check_commit_order(history), Optional(HasSubstr("is stale")));
 }
 
-TEST(check_commit_order, an_unknown_write_stands_where_reads_saw_it) {
+TEST(check_commit_order, an_unknown_write_is_placed_where_reads_saw_it) {
   kv_history history = two_puts();
   history.put(4, "x", 7, 50);
   history.put(4, "x", 8, 50);
@@ -180,7 +181,7 @@ TEST(check_commit_order, an_unknown_write_stands_where_reads_saw_it) {
   EXPECT_THAT(check_commit_order(history), Optional(HasSubstr("is wrong: the last write by then is client 4's put 7")));
 }
 
-TEST(check_commit_order, unknown_swaps_stand_right_before_who_found_their_values) {
+TEST(check_commit_order, unknown_swaps_are_placed_just_before_their_observers) {
   kv_history history = two_puts();
   history.compare_swap(4, "x", 8, 9, 50);
   history.compare_swap(4, "x", 2, 8, 50);
@@ -188,11 +189,11 @@ TEST(check_commit_order, unknown_swaps_stand_right_before_who_found_their_values
   EXPECT_EQ(check_commit_order(history), std::nullopt);
 }
 
-TEST(check_commit_order, refuses_the_value_of_an_unknown_write_that_stands_nowhere) {
+TEST(check_commit_order, rejects_the_value_of_an_unknown_write_without_a_position) {
   kv_history history = two_puts();
   history.put(4, "x", 7, 50);
   history.read(history.get(3, "x", 60), 7, 70);
-  EXPECT_THAT(check_commit_order(history), Optional(HasSubstr("whose commit was never told")));
+  EXPECT_THAT(check_commit_order(history), Optional(HasSubstr("whose commit was never reported")));
 }
 
 TEST(check_commit_order, accepts_every_run_of_a_map) {
@@ -203,12 +204,12 @@ TEST(check_commit_order, accepts_every_run_of_a_map) {
                                           .operations = 200,
                                           .one_in_times_out = 10,
                                           .reads_tell_states = seed % 2 == 0});
-    EXPECT_EQ(check_commit_order(told(operations)), std::nullopt) << "seed " << seed;
+    EXPECT_EQ(check_commit_order(history_of(operations)), std::nullopt) << "seed " << seed;
   }
 }
 
-TEST(check_commit_order, need_not_be_told_the_commits_of_unknown_writes_that_reads_saw) {
-  std::size_t untold = 0;
+TEST(check_commit_order, infers_the_commits_of_unknown_writes_that_reads_saw) {
+  std::size_t unreported = 0;
   for (std::uint64_t seed = 0; seed < 400; ++seed) {
     auto operations = run_of_a_map({.seed = seed, .clients = 5, .keys = 3, .operations = 200, .one_in_times_out = 10});
     for (kv_operation& each : operations) {
@@ -218,14 +219,14 @@ TEST(check_commit_order, need_not_be_told_the_commits_of_unknown_writes_that_rea
       });
       if (!seen) continue;
       each.commit = 0;
-      ++untold;
+      ++unreported;
     }
-    EXPECT_EQ(check_commit_order(told(operations)), std::nullopt) << "seed " << seed;
+    EXPECT_EQ(check_commit_order(history_of(operations)), std::nullopt) << "seed " << seed;
   }
-  EXPECT_GT(untold, 300U);
+  EXPECT_GT(unreported, 300U);
 }
 
-/// Whether some order of the writes, and some choice of the unknown ones, is a witness.
+/// Whether any order of the writes, with any subset of the unknown ones, is a witness.
 bool has_witness(const std::vector<kv_operation>& operations) {
   std::vector<std::size_t> writes;
   for (std::size_t i = 0; i < operations.size(); ++i) {
@@ -245,7 +246,7 @@ bool has_witness(const std::vector<kv_operation>& operations) {
     do {
       std::vector<kv_operation> with_commits = operations;
       for (std::size_t i = 0; i < order.size(); ++i) with_commits[order[i]].commit = i + 1;
-      if (!check_commit_order(told(with_commits))) return true;
+      if (!check_commit_order(history_of(with_commits))) return true;
     } while (std::next_permutation(order.begin(), order.end()));
   }
   return false;
@@ -265,7 +266,7 @@ TEST(check_commit_order, a_history_has_a_witness_exactly_if_it_can_be_ordered) {
   EXPECT_GT(impossible, 800);
 }
 
-TEST(check_commit_order, accepts_only_what_can_be_ordered_when_reads_tell_states) {
+TEST(check_commit_order, accepts_only_linearizable_histories_when_reads_report_states) {
   splitmix64 random(4);
   int accepted = 0;
   int refused = 0;
@@ -275,7 +276,7 @@ TEST(check_commit_order, accepts_only_what_can_be_ordered_when_reads_tell_states
     kv_operation& wrong = operations[random.below(6)];
     if (wrong.is_done() && random.one_in(2)) wrong.commit = random.below(5);
     if (wrong.action == kv_action::get && wrong.is_done() && random.one_in(2)) wrong.value = random.below(4);
-    if (check_commit_order(told(operations))) {
+    if (check_commit_order(history_of(operations))) {
       ++refused;
     } else {
       ++accepted;

@@ -58,8 +58,8 @@ TEST(check_convergence, catches_a_node_that_ends_in_another_state) {
   EXPECT_THAT(replicas.converged(1), Optional(HasSubstr("with state 0000000000000006, but the leader, node 1")));
 }
 
-TEST(check_convergence, wants_to_know_where_the_leader_ends) {
-  EXPECT_THAT(convergence().converged(4), Optional(HasSubstr("node 4, did not tell where it ends")));
+TEST(check_convergence, requires_the_leaders_final_position) {
+  EXPECT_THAT(convergence().converged(4), Optional(HasSubstr("node 4, did not report its final position")));
 }
 
 }  // namespace

@@ -80,7 +80,7 @@ TEST_F(check_durability, follows_the_log_as_it_grows) {
   }
 }
 
-TEST_F(check_durability, says_where_the_durable_records_end) {
+TEST_F(check_durability, reports_where_the_durable_records_end) {
   segment.add("one").add("two").add("three");
   const position last = segment.last;
   segment_file torn = segment;
@@ -91,7 +91,7 @@ TEST_F(check_durability, says_where_the_durable_records_end) {
   EXPECT_EQ(oracle.must_hold(last), std::nullopt) << "the rest became durable";
 }
 
-TEST_F(check_durability, zeros_behind_the_records_are_no_records) {
+TEST_F(check_durability, trailing_zeros_are_not_records) {
   segment.add("one");
   const position one = segment.last;
   segment.zeros(100'000);
@@ -190,7 +190,7 @@ TEST_F(check_durability, a_watermark_ahead_of_the_records_is_corrupt) {
   EXPECT_THAT(oracle.must_hold(segment.last), Optional(HasSubstr("the watermark says that 3 was durable")));
 }
 
-TEST_F(check_durability, a_compacted_log_holds_what_lies_below_its_base) {
+TEST_F(check_durability, records_below_the_base_count_as_held) {
   segment.add_many(10);
   segment_file second(segment.successor());
   second.add_many(10);

@@ -1,7 +1,7 @@
-// Histories of maps for the tests of their checkers: made from a run of a real map, or at random.
+// Key-value histories for testing the checkers, generated from a real map or at random.
 #pragma once
 
-#include "lockstep/core/random.hpp"
+#include "lockstep/base/random.hpp"
 #include "lockstep/sim/check/kv_history.hpp"
 
 #include <algorithm>
@@ -36,7 +36,7 @@ struct run_options {
 };
 
 /// Puts operations into a history, all at once, in order of their invocation.
-inline kv_history told(std::vector<kv_operation> operations) {
+inline kv_history history_of(std::vector<kv_operation> operations) {
   std::stable_sort(operations.begin(), operations.end(),
                    [](const kv_operation& a, const kv_operation& b) { return a.invoked < b.invoked; });
   kv_history history;
@@ -75,7 +75,7 @@ inline void draw_action(kv_operation& op, splitmix64& random, value_id& values) 
   if (op.action == kv_action::put || op.action == kv_action::compare_swap) op.value = ++values;
 }
 
-/// What clients see of a map that applies each operation at one moment while it is under way.
+/// The history of a map that applies each operation atomically, between its invocation and its return.
 inline std::vector<kv_operation> run_of_a_map(const run_options& options) {
   splitmix64 random(options.seed);
   std::vector<kv_operation> all;
@@ -88,7 +88,7 @@ inline std::vector<kv_operation> run_of_a_map(const run_options& options) {
     moment& clock = clocks[op.client];
     op.key = random.below(options.keys);
     draw_action(op, random, values);
-    // Often what was written lately, so that many succeed.
+    // Often expect a recent value, so that many swaps succeed.
     if (op.action == kv_action::compare_swap) op.expected = values - random.below(std::min<value_id>(values, 4));
     op.invoked = clock + random.below(20);
     moment effect = op.invoked + 1 + random.below(20);
@@ -124,7 +124,7 @@ inline std::vector<kv_operation> run_of_a_map(const run_options& options) {
   return all;
 }
 
-/// A few operations on one key with answers out of thin air.
+/// A few operations on one key, with random responses.
 inline std::vector<kv_operation> random_operations(splitmix64& random, std::size_t most, bool with_unknown) {
   std::vector<kv_operation> all(2 + random.below(most - 1));
   const std::uint64_t span = 2 + random.below(20);
@@ -153,7 +153,7 @@ inline std::vector<kv_operation> random_operations(splitmix64& random, std::size
   return all;
 }
 
-/// Whether the operations, at most some 7, can be ordered: tries all orders of all choices of the unknown ones.
+/// Whether up to about 7 operations are linearizable. Tries every order and every subset of the unknown ones.
 inline bool can_be_ordered(const std::vector<kv_operation>& all) {
   for (std::size_t choice = 0; choice < (std::size_t{1} << all.size()); ++choice) {
     std::vector<const kv_operation*> order;

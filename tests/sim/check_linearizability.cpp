@@ -136,14 +136,14 @@ TEST(check_linearizability, tries_another_unknown_write_where_the_first_is_neede
   history.put(1, "x", 1, 10);
   history.put(2, "x", 2, 11);
   history.compare_swap(3, "x", 1, 5, 12);
-  history.swapped(history.compare_swap(4, "x", absent, 6, 20), false, 30);  // sees put 2, for put 1
+  history.swapped(history.compare_swap(4, "x", absent, 6, 20), false, 30);  // must see put 2, because
   history.done(history.put(4, "x", 3, 40), 50);
-  history.read(history.get(4, "x", 60), 5, 70);  // is left for the swap before this
+  history.read(history.get(4, "x", 60), 5, 70);  // the previous swap needs put 1
   EXPECT_EQ(judged(history), std::nullopt);
 }
 
 TEST(check_linearizability, gives_up_when_its_budget_is_spent) {
-  const kv_history history = told(run_of_a_map({.keys = 1}));
+  const kv_history history = history_of(run_of_a_map({.keys = 1}));
   const linearizability_result result = check_linearizable(history, {.max_steps_per_key = 10});
   EXPECT_EQ(result.verdict, linearizability::gave_up);
   EXPECT_EQ(result.broken(), std::nullopt);
@@ -159,7 +159,7 @@ TEST(check_linearizability, a_violation_of_one_key_beats_giving_up_on_another) {
   wrong.invoked = 99;
   wrong.returned = 100;
   operations.push_back(wrong);
-  const linearizability_result result = check_linearizable(told(operations), {.max_steps_per_key = 10});
+  const linearizability_result result = check_linearizable(history_of(operations), {.max_steps_per_key = 10});
   EXPECT_EQ(result.verdict, linearizability::violated);
   EXPECT_THAT(result.message, StartsWith("key 'k1'"));
 }
@@ -175,7 +175,7 @@ TEST(check_linearizability, agrees_with_trying_all_orders) {
     }
     const bool expected = can_be_ordered(operations);
     ++(expected ? possible : impossible);
-    const linearizability_result result = check_linearizable(told(operations));
+    const linearizability_result result = check_linearizable(history_of(operations));
     ASSERT_EQ(result.verdict, expected ? linearizability::ok : linearizability::violated) << "history " << i << "\n"
                                                                                           << result.message;
   }
@@ -195,7 +195,8 @@ TEST(check_linearizability, agrees_with_trying_all_orders_on_runs_with_one_wrong
     if (wrong.action == kv_action::compare_swap && wrong.is_done()) wrong.swapped = !wrong.swapped;
     const bool expected = can_be_ordered(operations);
     ++(expected ? possible : impossible);
-    ASSERT_EQ(check_linearizable(told(operations)).verdict, expected ? linearizability::ok : linearizability::violated)
+    ASSERT_EQ(check_linearizable(history_of(operations)).verdict,
+              expected ? linearizability::ok : linearizability::violated)
         << "seed " << i;
   }
   EXPECT_GT(possible, 1'000);
@@ -205,14 +206,14 @@ TEST(check_linearizability, agrees_with_trying_all_orders_on_runs_with_one_wrong
 TEST(check_linearizability, accepts_every_run_of_a_map) {
   for (std::uint64_t seed = 0; seed < 200; ++seed) {
     const auto operations = run_of_a_map({.seed = seed, .clients = 5, .keys = 2, .one_in_times_out = 12});
-    EXPECT_EQ(check_linearizable(told(operations)).verdict, linearizability::ok) << "seed " << seed;
+    EXPECT_EQ(check_linearizable(history_of(operations)).verdict, linearizability::ok) << "seed " << seed;
   }
 }
 
 TEST(check_linearizability, ten_thousand_operations_take_few_steps) {
   for (const std::size_t keys : {std::size_t{1}, std::size_t{50}}) {
     const auto operations = run_of_a_map({.keys = keys, .operations = 10'000, .one_in_times_out = 500});
-    const linearizability_result result = check_linearizable(told(operations));
+    const linearizability_result result = check_linearizable(history_of(operations));
     EXPECT_EQ(result.verdict, linearizability::ok) << result.message;
     EXPECT_LT(result.steps, 60'000U) << keys << " keys";
   }
@@ -224,20 +225,20 @@ TEST(check_linearizability, a_wrong_answer_among_thousands_is_shown_in_a_few_lin
     std::size_t at = 7'000;
     while (operations[at].action != kv_action::get || !operations[at].is_done()) ++at;
     operations[at].value = 5;  // written long before
-    const linearizability_result result = check_linearizable(told(operations));
+    const linearizability_result result = check_linearizable(history_of(operations));
     ASSERT_EQ(result.verdict, linearizability::violated);
     EXPECT_THAT(result.message, HasSubstr(keys == 1 ? "contradict each other" : "whatever the others did"));
     EXPECT_LT(std::count(result.message.begin(), result.message.end(), '\n'), 12) << result.message;
   }
 }
 
-TEST(check_linearizability, says_the_same_each_time) {
+TEST(check_linearizability, is_deterministic) {
   auto operations = run_of_a_map({.keys = 2, .operations = 300, .one_in_times_out = 30});
   for (kv_operation& each : operations) {
     if (each.action == kv_action::get && each.invoked > 300) each.value = 1;
   }
-  const linearizability_result first = check_linearizable(told(operations));
-  const linearizability_result second = check_linearizable(told(operations));
+  const linearizability_result first = check_linearizable(history_of(operations));
+  const linearizability_result second = check_linearizable(history_of(operations));
   EXPECT_EQ(first.verdict, linearizability::violated);
   EXPECT_EQ(first.message, second.message);
   EXPECT_EQ(first.steps, second.steps);

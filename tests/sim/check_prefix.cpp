@@ -38,7 +38,7 @@ TEST(check_log_history, accepts_every_end_between_the_last_acknowledged_and_the_
   }
 }
 
-TEST(check_log_history, goes_on_behind_what_was_recovered) {
+TEST(check_log_history, continues_after_the_recovered_records) {
   log_history history = history_of(5, 3);
   EXPECT_EQ(history.recovered({}, records(1, 4)), std::nullopt);
   EXPECT_EQ(history.appended({2, 5, 7}, 8), std::nullopt);
@@ -121,16 +121,16 @@ TEST(check_log_history, lets_a_compacted_log_begin_later) {
   EXPECT_EQ(history.recovered(record_at(2).position, records(3, 5)), std::nullopt);
 }
 
-TEST(check_log_history, catches_a_log_that_begins_too_late_too_early_or_behind_something_else) {
+TEST(check_log_history, catches_a_base_that_is_too_late_too_early_or_different) {
   log_history history = history_of(5, 5);
   history.compacting(3);
-  EXPECT_THAT(history.recovered(record_at(3).position, records(4, 5)), Optional(HasSubstr("nothing behind record 2")));
-  EXPECT_THAT(history.recovered({1, 2, 0}, records(3, 5)), Optional(HasSubstr("begins behind record 2 (epoch 1")));
+  EXPECT_THAT(history.recovered(record_at(3).position, records(4, 5)), Optional(HasSubstr("nothing after record 2")));
+  EXPECT_THAT(history.recovered({1, 2, 0}, records(3, 5)), Optional(HasSubstr("begins after record 2 (epoch 1")));
   EXPECT_EQ(history.recovered(record_at(2).position, records(3, 5)), std::nullopt);
   EXPECT_THAT(history.recovered({}, records(1, 5)), Optional(HasSubstr("before the history's base")));
 }
 
-TEST(check_log_history, begins_anew_after_a_reset) {
+TEST(check_log_history, starts_over_after_a_reset) {
   log_history history = history_of(5, 5);
   history.reset({3, 40, 4});
   EXPECT_EQ(history.appended({3, 41, 5}, 6), std::nullopt);
@@ -140,8 +140,8 @@ TEST(check_log_history, begins_anew_after_a_reset) {
 
 TEST(check_log_history, catches_wrong_numbers_as_they_are_given) {
   log_history history = history_of(5, 3);
-  EXPECT_THAT(history.appended({1, 7, 0}, 0), Optional(HasSubstr("appended record 7 behind record 5")));
-  EXPECT_THAT(history.appended({0, 6, 0}, 0), Optional(HasSubstr("of epoch 0 behind one of epoch 1")));
+  EXPECT_THAT(history.appended({1, 7, 0}, 0), Optional(HasSubstr("appended record 7 after record 5")));
+  EXPECT_THAT(history.appended({0, 6, 0}, 0), Optional(HasSubstr("of epoch 0 after one of epoch 1")));
   EXPECT_THAT(history.acknowledged(6), Optional(HasSubstr("acknowledged record 6, but the last one appended is 5")));
 }
 

@@ -29,7 +29,7 @@ TEST(check_read_your_writes, accepts_stale_reads_that_their_sessions_allow) {
   EXPECT_EQ(reads.finished(), std::nullopt);
 }
 
-TEST(check_read_your_writes, commits_may_be_told_after_the_reads) {
+TEST(check_read_your_writes, commits_may_be_reported_after_the_reads) {
   read_your_writes reads;
   EXPECT_EQ(reads.read(1, "x", 3, 3, 1, 20), std::nullopt);
   EXPECT_EQ(reads.committed("x", 3, 1), std::nullopt);
@@ -81,7 +81,7 @@ TEST(check_read_your_writes, catches_values_that_go_back_in_time) {
 
 TEST(check_read_your_writes, wants_commits_in_order) {
   read_your_writes reads = three_versions();
-  EXPECT_THAT(reads.committed("x", 8, 4), Optional(HasSubstr("at index 8 behind index 8")));
+  EXPECT_THAT(reads.committed("x", 8, 4), Optional(HasSubstr("at index 8 after index 8")));
 }
 
 }  // namespace

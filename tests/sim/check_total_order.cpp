@@ -69,7 +69,7 @@ TEST_F(check_total_order, agreement_wants_every_node_to_deliver_what_one_did) {
                                                     "(sequence 2), which node 1 delivered at time")));
 }
 
-TEST_F(check_total_order, agreement_forgives_who_is_down_at_the_end) {
+TEST_F(check_total_order, agreement_excuses_nodes_that_are_down_at_the_end) {
   deliver_all(1);
   deliver_all(2);
   order.crashed(3);
@@ -91,7 +91,7 @@ TEST_F(check_total_order, integrity_refuses_a_message_twice) {
   EXPECT_THAT(deliver(1, 2, 1, 1), Optional(HasSubstr("but it is sequence 1 already")));
 }
 
-TEST_F(check_total_order, integrity_refuses_deliveries_of_who_is_down) {
+TEST_F(check_total_order, integrity_rejects_deliveries_by_a_node_that_is_down) {
   order.crashed(1);
   EXPECT_THAT(deliver(1, 1, 1, 1), Optional(HasSubstr("while it was down")));
 }
@@ -116,7 +116,7 @@ TEST_F(check_total_order, messages_of_one_sender_stay_in_order) {
   EXPECT_THAT(deliver(1, 2, 1, 1), Optional(HasSubstr("after its later message 2")));
 }
 
-TEST_F(check_total_order, a_restarted_node_delivers_again_behind_its_durable_position) {
+TEST_F(check_total_order, a_restarted_node_delivers_again_after_its_durable_position) {
   deliver_all(1);
   order.crashed(1);
   EXPECT_EQ(order.restarted(1, 4), std::nullopt);
@@ -134,10 +134,10 @@ TEST_F(check_total_order, a_restarted_node_delivers_the_same_again) {
   EXPECT_THAT(deliver(1, 5, 2, 3), Optional(StartsWith("total order: ")));
 }
 
-TEST_F(check_total_order, nobody_restarts_behind_what_it_never_delivered) {
+TEST_F(check_total_order, a_node_cannot_restart_beyond_its_last_delivery) {
   EXPECT_EQ(deliver(1, 1, 1, 1), std::nullopt);
   order.crashed(1);
-  EXPECT_THAT(order.restarted(1, 2), Optional(HasSubstr("restarted behind sequence 2, but it had delivered only up")));
+  EXPECT_THAT(order.restarted(1, 2), Optional(HasSubstr("restarted after sequence 2, but it had delivered only up")));
 }
 
 TEST_F(check_total_order, a_snapshot_replaces_deliveries) {
@@ -146,7 +146,7 @@ TEST_F(check_total_order, a_snapshot_replaces_deliveries) {
   EXPECT_EQ(order.installed(3, 4), std::nullopt);
   deliver_all(3, 5);
   EXPECT_EQ(order.finished(), std::nullopt);
-  EXPECT_THAT(order.installed(3, 7), Optional(HasSubstr("but nobody delivered more than 6")));
+  EXPECT_THAT(order.installed(3, 7), Optional(HasSubstr("but no node delivered more than 6")));
 }
 
 TEST_F(check_total_order, numbers_of_a_sender_rise) {

@@ -17,7 +17,7 @@ awaitable<void> sleeps(env& on, duration how_long, std::vector<duration>& woke) 
   woke.push_back(on.on().in().elapsed());
 }
 
-TEST(sim_env, TimeJumpsToTheNextTimer) {
+TEST(sim_env, time_jumps_to_the_next_timer) {
   world in(1);
   std::vector<duration> woke;
   in.add_node("a").start([&](env& on) { return sleeps(on, 3h, woke); });
@@ -69,7 +69,7 @@ awaitable<void> asks(env& on, std::uint64_t& answered, std::vector<std::string>&
   }
 }
 
-TEST(sim_env, AChannelGoesOnAfterEachSideWasKilled) {
+TEST(sim_env, a_channel_goes_on_after_each_side_was_killed) {
   world in(7);
   std::uint64_t heard = 0, answered = 0;
   std::vector<std::string> failures;
@@ -99,7 +99,7 @@ awaitable<void> appends(env& on, std::uint64_t& acked) {
   }
 }
 
-TEST(sim_env, AnAcknowledgedRecordSurvivesPowerLosses) {
+TEST(sim_env, an_acknowledged_record_survives_power_losses) {
   world in(3);
   std::uint64_t acked = 0;
   node& one = in.add_node("one");

@@ -17,7 +17,7 @@ awaitable<void> waits(env& on, duration how_long) {
   (void)co_await timer.wait();
 }
 
-// Promises to keep a count that it does not sync in time: a power loss shows it.
+// Acknowledges a count before syncing it, which a power loss exposes.
 awaitable<void> careless(env& on, std::uint64_t& promised) {
   std::error_code ec;
   env::file file = on.open("/count", open_mode::create, ec);
@@ -51,7 +51,7 @@ void count_carelessly(simulation& run) {
 
 scenario careless_counter() { return {"careless", "loses its count when the power fails", &count_carelessly}; }
 
-// Fails for the seeds from 7 on, and in other words for each.
+// Fails for seeds 7 and above, with a different message for each.
 scenario fails_from_seed_7() {
   return {"from_7", "", [](simulation& run) {
             run.add("a", [](env& on) { return waits(on, 1h); });
@@ -87,7 +87,7 @@ scenario program_ends_by(const std::exception_ptr& why) {
           }};
 }
 
-TEST(sim_explore, WhatAProgramThrowsIsAFailure) {
+TEST(sim_explore, what_a_program_throws_is_a_failure) {
   run_options options;
   options.keep_timeline = true;
   const auto result = run_seed(program_ends_by(std::make_exception_ptr(std::logic_error("1 is not 2"))), options);
@@ -97,12 +97,12 @@ TEST(sim_explore, WhatAProgramThrowsIsAFailure) {
   }));
 }
 
-TEST(sim_explore, AProgramThatThrowsASystemErrorIsStartedAgain) {
+TEST(sim_explore, a_program_that_throws_a_system_error_is_started_again) {
   const auto why = std::make_exception_ptr(std::system_error(std::make_error_code(std::errc::io_error)));
   EXPECT_EQ(run_seed(program_ends_by(why), run_options()).failure, std::nullopt);
 }
 
-TEST(sim_explore, AFailureIsShrunkToTheFaultThatItTakes) {
+TEST(sim_explore, a_failure_is_shrunk_to_the_fault_that_it_takes) {
   const exploration found = explore(careless_counter(), few(100, 2));
   ASSERT_TRUE(found.failure);
   const shrunk_failure& failure = *found.failure;
@@ -113,7 +113,7 @@ TEST(sim_explore, AFailureIsShrunkToTheFaultThatItTakes) {
   EXPECT_EQ(failure_class(*failure.small.failure), failure_class(*failure.full.failure));
 }
 
-TEST(sim_explore, AShrunkFailureReplaysAsTheSameRun) {
+TEST(sim_explore, a_shrunk_failure_replays_as_the_same_run) {
   const exploration found = explore(careless_counter(), few(100, 2));
   ASSERT_TRUE(found.failure);
   const run_result again = run_again(careless_counter(), *found.failure);
@@ -129,19 +129,19 @@ TEST(sim_explore, AShrunkFailureReplaysAsTheSameRun) {
   EXPECT_EQ(second.failure->small.trace_hash, found.failure->small.trace_hash);
 }
 
-TEST(sim_explore, WithoutShrinkingAFailureKeepsTheFaultsBeforeIt) {
+TEST(sim_explore, without_shrinking_a_failure_keeps_the_faults_before_it) {
   explore_options options = few(100, 1);
   options.shrink = false;
   const exploration found = explore(careless_counter(), options);
   ASSERT_TRUE(found.failure);
   EXPECT_EQ(found.failure->runs, 0u);
-  // What was planned for later changes nothing.
+  // Faults planned for after the failure change nothing.
   EXPECT_LT(found.failure->only.size(), found.failure->full.plan.size());
   EXPECT_EQ(found.failure->small.failure, found.failure->full.failure);
   EXPECT_EQ(found.failure->small.trace_hash, found.failure->full.trace_hash);
 }
 
-TEST(sim_explore, AFailureForAnotherReasonIsNotTheSameFailure) {
+TEST(sim_explore, a_failure_for_another_reason_is_not_the_same_failure) {
   // Fails in one way with a pause or a crash, and in another way always.
   const scenario of{"two", "", [](simulation& run) {
                       node& a = run.add("a", [](env& on) { return waits(on, 1h); });
@@ -163,7 +163,7 @@ TEST(sim_explore, AFailureForAnotherReasonIsNotTheSameFailure) {
   }
 }
 
-TEST(sim_explore, ShrinkingStopsAtItsLimits) {
+TEST(sim_explore, shrinking_stops_at_its_limits) {
   explore_options options = few(100, 1);
   options.limits.runs = 1;
   const exploration found = explore(careless_counter(), options);
@@ -172,7 +172,7 @@ TEST(sim_explore, ShrinkingStopsAtItsLimits) {
   EXPECT_TRUE(found.failure->small.failure);
 }
 
-TEST(sim_explore, TheClassOfAFailureLeavesOutWhatDiffersFromRunToRun) {
+TEST(sim_explore, the_class_of_a_failure_leaves_out_what_differs_from_run_to_run) {
   EXPECT_EQ(failure_class("kept 12 of 13"), failure_class("kept 7 of 120"));
   EXPECT_EQ(failure_class("chain 0x3fa9 is wrong"), failure_class("chain 0x77 is wrong"));
   EXPECT_NE(failure_class("kept 12 of 13"), failure_class("lost 12 of 13"));
@@ -180,7 +180,7 @@ TEST(sim_explore, TheClassOfAFailureLeavesOutWhatDiffersFromRunToRun) {
   EXPECT_EQ(failure_class("a, b"), "a, b");
 }
 
-TEST(sim_explore, NoRunDiffersTheSecondTime) {
+TEST(sim_explore, no_run_differs_the_second_time) {
   explore_options options = few(60, 2);
   options.run_twice = 1;
   options.stop_at_failure = false;
@@ -189,7 +189,7 @@ TEST(sim_explore, NoRunDiffersTheSecondTime) {
   EXPECT_THAT(found.different, ElementsAre());
 }
 
-TEST(sim_explore, ARunThatDiffersTheSecondTimeIsTold) {
+TEST(sim_explore, a_run_that_differs_the_second_time_is_reported) {
   std::uint64_t runs = 0;
   explore_options options = few(3, 1);
   options.run_twice = 1;
@@ -197,7 +197,7 @@ TEST(sim_explore, ARunThatDiffersTheSecondTimeIsTold) {
   EXPECT_THAT(found.different, ElementsAre(1, 2, 3));
 }
 
-TEST(sim_explore, OneThreadAndTwoFindTheSame) {
+TEST(sim_explore, one_thread_and_two_find_the_same) {
   for (const bool stop : {false, true}) {
     explore_options one = few(60, 1), two = few(60, 2);
     one.stop_at_failure = two.stop_at_failure = stop;
@@ -211,7 +211,7 @@ TEST(sim_explore, OneThreadAndTwoFindTheSame) {
   }
 }
 
-TEST(sim_explore, StopsAtTheLowestFailingSeed) {
+TEST(sim_explore, stops_at_the_lowest_failing_seed) {
   for (const std::size_t jobs : {1u, 2u, 5u}) {
     const exploration found = explore(fails_from_seed_7(), few(1000, jobs));
     EXPECT_EQ(found.first_failing_seed, 7u);
@@ -222,7 +222,7 @@ TEST(sim_explore, StopsAtTheLowestFailingSeed) {
   }
 }
 
-TEST(sim_explore, GoesOnBehindAFailureWhenAsked) {
+TEST(sim_explore, continues_after_a_failure_when_asked) {
   explore_options options = few(20, 2);
   options.stop_at_failure = false;
   const exploration found = explore(fails_from_seed_7(), options);
@@ -231,7 +231,7 @@ TEST(sim_explore, GoesOnBehindAFailureWhenAsked) {
   EXPECT_EQ(found.first_failing_seed, 7u);
 }
 
-TEST(sim_explore, CallsItsHookOnEachThread) {
+TEST(sim_explore, calls_its_hook_on_each_thread) {
   std::mutex mutex;
   std::vector<std::thread::id> threads;
   explore_options options = few(20, 3);
@@ -244,7 +244,7 @@ TEST(sim_explore, CallsItsHookOnEachThread) {
   EXPECT_THAT(threads, ::testing::Contains(std::this_thread::get_id()));
 }
 
-TEST(sim_explore, WhateverLeavesAScenarioIsItsFailure) {
+TEST(sim_explore, any_exception_fails_the_scenario) {
   const auto failure_of = [](std::function<void(simulation&)> run) {
     return run_seed({"throws", "", std::move(run)}, {}).failure.value_or("none");
   };
@@ -252,10 +252,10 @@ TEST(sim_explore, WhateverLeavesAScenarioIsItsFailure) {
   EXPECT_EQ(failure_of([](simulation&) { throw requirement_failed("not so"); }), "not so");
   EXPECT_THAT(failure_of([](simulation&) { throw std::system_error(asio::error::eof, "reading"); }),
               HasSubstr("reading: "));
-  EXPECT_EQ(failure_of([](simulation&) { throw 7; }), "an exception that is no std::exception");
+  EXPECT_EQ(failure_of([](simulation&) { throw 7; }), "an exception that is not a std::exception");
 }
 
-TEST(sim_explore, TheFamiliesThatAreSwitchedOffDoNotMoveTheOthers) {
+TEST(sim_explore, the_families_that_are_switched_off_do_not_move_the_others) {
   const auto of = careless_counter();
   run_options all, some;
   all.seed = some.seed = 1;
@@ -272,7 +272,7 @@ TEST(sim_explore, TheFamiliesThatAreSwitchedOffDoNotMoveTheOthers) {
   EXPECT_EQ(run_seed(of, all).trace_hash, without.trace_hash);
 }
 
-TEST(sim_explore, AnExplanationSaysWhatFailedWhenAndHowFewFaultsItTakes) {
+TEST(sim_explore, an_explanation_names_the_failure_its_time_and_its_faults) {
   const exploration found = explore(careless_counter(), few(100, 2));
   ASSERT_TRUE(found.failure);
   const std::string text = explain(*found.failure);
@@ -289,7 +289,7 @@ TEST(sim_explore, AnExplanationSaysWhatFailedWhenAndHowFewFaultsItTakes) {
                               detail::trace_time(needed->at) + ", for "));
 }
 
-TEST(sim_explore, AnExplanationCanLeaveTheMessagesOut) {
+TEST(sim_explore, an_explanation_can_leave_the_messages_out) {
   const auto talks = [](simulation& run) {
     run.add("server", [](env& on) -> awaitable<void> {
       std::error_code ec;

@@ -22,7 +22,7 @@ std::vector<std::byte> page(std::size_t number) {
   return std::vector<std::byte>(page_size, static_cast<std::byte>(number + 1));
 }
 
-// Writes the first pages again and again, of a file that is whole from the beginning. The others stay as they are.
+// Keeps rewriting the first pages of an existing file, and leaves the others alone.
 awaitable<void> writes(env& on) {
   std::error_code ec;
   env::file file = on.open("/file", open_mode::read_write, ec);
@@ -46,8 +46,8 @@ bool is_whole(const node& of) {
 }
 
 struct damaged_run {
-  std::set<std::string> told;     // of which nodes
-  std::set<std::string> damaged;  // the nodes whose file is not what was written
+  std::set<std::string> reported;  // the nodes that on_fault reported
+  std::set<std::string> damaged;   // the nodes whose file is not what was written
   std::vector<fault_event> plan;
 };
 
@@ -71,7 +71,7 @@ damaged_run run_with_damage(std::uint64_t seed, fault_set families, std::size_t 
   run.allow_damage(may_be_damaged, most);
   damaged_run seen;
   run.on_fault = [&seen](const fault_event& fault, node& target) {
-    if (damages(fault.family)) seen.told.insert(target.name);
+    if (damages(fault.family)) seen.reported.insert(target.name);
   };
   fault_plan_options faults;
   faults.lasts = 5s;
@@ -93,7 +93,7 @@ std::vector<std::uint32_t> numbers_without_damage(const std::vector<fault_event>
   return numbers;
 }
 
-TEST(sim_faults, EachFamilyHasAName) {
+TEST(sim_faults, each_family_has_a_name) {
   for (std::size_t i = 0; i < fault_families; ++i) {
     const auto family = static_cast<fault_family>(i);
     EXPECT_FALSE(to_string(family).empty());
@@ -101,15 +101,15 @@ TEST(sim_faults, EachFamilyHasAName) {
   }
 }
 
-TEST(sim_faults, DamageStaysOnTheAllowedDisksAndBelowTheNumber) {
+TEST(sim_faults, damage_stays_on_the_allowed_disks_and_below_the_number) {
   for (const fault_family family : {fault_family::bit_rot, fault_family::misdirected}) {
     std::set<std::string> ever;
     std::size_t most_at_once = 0;
     for (std::uint64_t seed = 1; seed <= 60; ++seed) {
       const damaged_run seen = run_with_damage(seed, fault_set().with(family), 2);
-      EXPECT_LE(seen.told.size(), 2u) << "seed " << seed;
-      // Whoever was damaged was told of.
-      for (const std::string& each : seen.damaged) EXPECT_TRUE(seen.told.contains(each)) << "seed " << seed;
+      EXPECT_LE(seen.reported.size(), 2u) << "seed " << seed;
+      // on_fault reported every damaged node.
+      for (const std::string& each : seen.damaged) EXPECT_TRUE(seen.reported.contains(each)) << "seed " << seed;
       ever.insert(seen.damaged.begin(), seen.damaged.end());
       most_at_once = std::max(most_at_once, seen.damaged.size());
     }
@@ -118,7 +118,7 @@ TEST(sim_faults, DamageStaysOnTheAllowedDisksAndBelowTheNumber) {
   }
 }
 
-TEST(sim_faults, NothingIsDamagedUnlessItIsAllowed) {
+TEST(sim_faults, nothing_is_damaged_unless_it_is_allowed) {
   const fault_set both = fault_set().with(fault_family::bit_rot).with(fault_family::misdirected);
   for (std::uint64_t seed = 1; seed <= 20; ++seed) {
     const damaged_run seen = run_with_damage(seed, both, 0);
@@ -127,7 +127,7 @@ TEST(sim_faults, NothingIsDamagedUnlessItIsAllowed) {
   }
 }
 
-TEST(sim_faults, AllowedDamageDoesNotMoveTheOtherFaults) {
+TEST(sim_faults, allowed_damage_does_not_move_the_other_faults) {
   bool differed = false;
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {
     const std::vector<fault_event> without = run_with_damage(seed, fault_set::all(), 0).plan;

@@ -13,11 +13,11 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// What a program may call by mistake.
+// A function that a program may call by mistake.
 struct real_call {
   const char* name;
   const char* refusal;
-  bool (*works)();  // calls it. @return whether it did what it is for
+  bool (*works)();  // calls it and returns whether it worked
 };
 
 constexpr timespec short_time{0, 1};
@@ -84,13 +84,13 @@ void run_node_that(bool (*calls_it)()) {
 
 class guarded : public testing::TestWithParam<real_call> {};
 
-TEST_P(guarded, WorksOutsideOfRuns) {
+TEST_P(guarded, works_outside_of_runs) {
   EXPECT_TRUE(GetParam().works());
   run_node_that([] { return true; });
   EXPECT_TRUE(GetParam().works());
 }
 
-TEST_P(guarded, EndsTheProgramInsideOfARun) { EXPECT_DEATH(run_node_that(GetParam().works), GetParam().refusal); }
+TEST_P(guarded, ends_the_program_inside_of_a_run) { EXPECT_DEATH(run_node_that(GetParam().works), GetParam().refusal); }
 
 INSTANTIATE_TEST_SUITE_P(calls, guarded, testing::ValuesIn(real_calls),
                          [](const auto& of) { return std::string(of.param.name); });
@@ -100,17 +100,17 @@ bool reads_clock() {
   return true;
 }
 
-TEST(sim_guard, NamesSeedNodeAndVirtualTime) {
+TEST(sim_guard, names_seed_node_and_virtual_time) {
   EXPECT_DEATH(run_node_that(&reads_clock), "seed 7.*node 'careless' at 1.500000 s of virtual time");
 }
 
-TEST(sim_guard, NamesTheWorldWhenNoProgramRuns) {
+TEST(sim_guard, names_the_world_when_no_program_runs) {
   world in(7);
   in.at(2s, [] { reads_clock(); });
   EXPECT_DEATH(in.run_for(10s), "by the world at 2.000000 s");
 }
 
-TEST(sim_guard, CoversStepsConditionsAndStarts) {
+TEST(sim_guard, covers_steps_conditions_and_starts) {
   world in(7);
   in.at(2s, [] { reads_clock(); });
   EXPECT_DEATH(in.step(), "by the world");
@@ -123,7 +123,7 @@ TEST(sim_guard, CoversStepsConditionsAndStarts) {
   EXPECT_DEATH(starts.start(program), "by the world");
 }
 
-TEST(sim_guard, CoversTheEndOfALife) {
+TEST(sim_guard, covers_the_destruction_of_a_process) {
   struct reads_clock_at_end {
     reads_clock_at_end() = default;
     reads_clock_at_end(const reads_clock_at_end&) = delete;
@@ -148,7 +148,7 @@ TEST(sim_guard, CoversTheEndOfALife) {
 }
 
 // Asio's timer asks the real clock.
-TEST(sim_guard, EndsProgramsThatUseAsiosTimers) {
+TEST(sim_guard, ends_programs_that_use_asios_timers) {
   const auto run = [] {
     world in(7);
     in.add_node("careless").start([](env& on) -> awaitable<void> {
@@ -161,14 +161,14 @@ TEST(sim_guard, EndsProgramsThatUseAsiosTimers) {
   EXPECT_DEATH(run(), "was called inside a simulated run");
 }
 
-TEST(sim_guard, IsOffAgainWhenARunEndsByAnException) {
+TEST(sim_guard, is_off_again_when_a_run_ends_by_an_exception) {
   world in(7);
   in.at(1s, [] { throw std::runtime_error("stop"); });
   EXPECT_THROW(in.run_for(10s), std::runtime_error);
   EXPECT_TRUE(reads_clock());
 }
 
-TEST(sim_guard, IsOffOnOtherThreadsMeanwhile) {
+TEST(sim_guard, is_off_on_other_threads_meanwhile) {
   bool read = false;
   world in(7);
   std::atomic<bool> inside = false, done = false;

@@ -1,145 +1,12 @@
+// The simulated network: data transfer under partitions, resets, crashes and limits.
 #include "lockstep/sim/network.hpp"
 
-#include "lockstep/sim/env.hpp"
+#include "network_fixture.hpp"
 
-#include <gtest/gtest.h>
-
-#include <optional>
-#include <string>
-#include <vector>
-
-// What is found with the simulated network is worth as much as its likeness to TCP: each promise of its header has a
-// test here.
-
-namespace lockstep::sim {
+namespace lockstep::sim::network_tests {
 namespace {
 
-using namespace std::chrono_literals;
-
-const address server_at("b", 7000);
-
-/// One end of a connection, in its program's frame.
-struct side {
-  env::stream* stream = nullptr;  ///< while there is one
-  bool reads = true;
-  std::size_t most_at_once = 4096;
-  std::string got;
-  std::optional<std::error_code> ended;  ///< reading
-  duration ended_at{0};
-  std::optional<std::error_code> failed;  ///< connecting
-  std::size_t accepted = 0;
-
-  std::size_t write(const std::string& text, std::error_code& ec) {
-    const bytes_view view = as_bytes(text);
-    return stream->write_now({&view, 1}, ec);
-  }
-  std::error_code write(const std::string& text) {
-    std::error_code ec;
-    const std::size_t taken = write(text, ec);
-    EXPECT_EQ(taken, ec ? 0u : text.size());
-    return ec;
-  }
-};
-
-awaitable<void> sleep(env& on, duration how_long) {
-  env::timer timer(on);
-  timer.expires_after(how_long);
-  (void)co_await timer.wait();
-}
-
-awaitable<void> read_all(env& on, env::stream stream, side& self) {
-  struct named {
-    side& in;
-    named(side& of, env::stream& open) : in(of) { in.stream = &open; }
-    named(const named&) = delete;
-    ~named() { in.stream = nullptr; }
-  };
-  const named mark(self, stream);
-  std::vector<char> room(4096);
-  while (!self.ended) {
-    if (!self.reads) {
-      co_await sleep(on, 1ms);
-      continue;
-    }
-    std::error_code ec;
-    const std::size_t bytes = co_await stream.async_read_some(asio::buffer(room.data(), self.most_at_once),
-                                                              asio::redirect_error(use_awaitable, ec));
-    self.got.append(room.data(), bytes);
-    if (ec) {
-      self.ended = ec;
-      self.ended_at = on.on().in().elapsed();
-    }
-  }
-  co_await sleep(on, 24h);  // it stays open
-}
-
-awaitable<void> listens(env& on, side& self) {
-  std::error_code ec;
-  env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
-  if (ec) throw std::system_error(ec);
-  env::stream accepted = co_await acceptor.accept();
-  ++self.accepted;
-  co_await read_all(on, std::move(accepted), self);
-}
-
-awaitable<void> only_listens(env& on) {
-  std::error_code ec;
-  const env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
-  co_await sleep(on, 24h);
-}
-
-awaitable<void> connects(env& on, side& self, duration timeout) {
-  std::optional<env::stream> connected;
-  try {
-    env::stream opened = co_await on.connect(server_at, timeout);
-    connected.emplace(std::move(opened));
-  } catch (const std::system_error& error) {
-    self.failed = error.code();
-  }
-  if (connected) co_await read_all(on, std::move(*connected), self);
-  co_await sleep(on, 24h);
-}
-
-struct network_test : testing::Test {
-  side client, server;  // outlive the world, whose programs use them
-  world in{1};
-  node& a = in.add_node("a");
-  node& b = in.add_node("b");
-
-  network_test() {
-    in.net().options.latency = 1ms;
-    in.net().options.jitter = 1ms;
-    in.net().options.give_up = 10s;
-  }
-
-  void start_server() {
-    b.start([this](env& on) { return listens(on, server); });
-  }
-  void start_client(duration timeout = 5s) {
-    a.start([this, timeout](env& on) { return connects(on, client, timeout); });
-  }
-  void start_both_10ms_apart() {
-    in.net().options.latency = 10ms;
-    in.net().options.jitter = 0ms;
-    start_server();
-    start_client();
-  }
-  void connect() {
-    start_server();
-    start_client();
-    ASSERT_TRUE(in.run_until([&] { return client.stream && server.stream; }, 10s));
-  }
-  // The server is another process on the same machine now, and listens.
-  void restart_server() {
-    server = side();
-    start_server();
-  }
-  bool within(duration limit, const std::optional<std::error_code>& of, std::error_code expected) {
-    return in.run_until([&] { return of.has_value(); }, limit) && *of == expected;
-  }
-};
-
-TEST_F(network_test, BytesArriveInOrderAndOnce) {
+TEST_F(network_test, bytes_arrive_in_order_and_once) {
   in.net().options.partial = 0.7;
   in.net().options.buffer_bytes = 100;
   connect();
@@ -157,7 +24,7 @@ TEST_F(network_test, BytesArriveInOrderAndOnce) {
   EXPECT_EQ(server.got, sent);
 }
 
-TEST_F(network_test, ABlockedPathHoldsBytesUpUntilItHeals) {
+TEST_F(network_test, a_blocked_path_holds_bytes_up_until_it_heals) {
   connect();
   in.net().block(a, b);
   ASSERT_FALSE(client.write("held"));
@@ -169,7 +36,36 @@ TEST_F(network_test, ABlockedPathHoldsBytesUpUntilItHeals) {
   EXPECT_FALSE(client.ended);
 }
 
-TEST_F(network_test, BytesInFlightWhenAPathIsBlockedArriveWhenItHeals) {
+TEST_F(network_test, an_isolated_machine_neither_sends_nor_receives_until_it_rejoins) {
+  const node& c = in.add_node("c");
+  connect();
+  in.net().isolate(a);
+  EXPECT_TRUE(in.net().blocked(c, a));
+  EXPECT_FALSE(in.net().blocked(b, c));
+  EXPECT_FALSE(in.net().blocked(a, a));
+  ASSERT_FALSE(client.write("out"));
+  ASSERT_FALSE(server.write("in"));
+  in.run_for(2s);
+  EXPECT_EQ(server.got + client.got, "");
+  in.net().rejoin(a);
+  in.run_for(2s);
+  EXPECT_EQ(server.got, "out");
+  EXPECT_EQ(client.got, "in");
+}
+
+TEST_F(network_test, rejoin_undoes_only_its_own_isolation) {
+  in.net().isolate(a);
+  in.net().isolate(b);
+  const node& later = in.add_node("later");
+  in.net().rejoin(a);
+  in.net().rejoin(a);
+  EXPECT_TRUE(in.net().blocked(a, b));
+  EXPECT_FALSE(in.net().blocked(a, later));
+  in.net().rejoin(b);
+  EXPECT_FALSE(in.net().blocked(a, b));
+}
+
+TEST_F(network_test, bytes_in_flight_when_a_path_is_blocked_arrive_when_it_heals) {
   connect();
   ASSERT_FALSE(client.write("held"));
   in.net().block(a, b);
@@ -180,7 +76,7 @@ TEST_F(network_test, BytesInFlightWhenAPathIsBlockedArriveWhenItHeals) {
   EXPECT_EQ(server.got, "held");
 }
 
-TEST_F(network_test, ASenderThatIsHeldUpTimesOutAndItsPeerIsResetWhenItSends) {
+TEST_F(network_test, a_sender_that_is_held_up_times_out_and_its_peer_is_reset_when_it_sends) {
   connect();
   in.net().block(a, b);
   in.net().block(b, a);
@@ -197,7 +93,7 @@ TEST_F(network_test, ASenderThatIsHeldUpTimesOutAndItsPeerIsResetWhenItSends) {
   EXPECT_TRUE(within(1s, server.ended, asio::error::connection_reset));
 }
 
-TEST_F(network_test, ANewPartitionDoesNotGiveASenderMoreTime) {
+TEST_F(network_test, a_new_partition_does_not_give_a_sender_more_time) {
   connect();
   const duration begin = in.elapsed();
   b.pause();
@@ -205,14 +101,14 @@ TEST_F(network_test, ANewPartitionDoesNotGiveASenderMoreTime) {
   ASSERT_FALSE(client.write("lost"));
   for (int i = 0; i < 8; ++i) {
     in.run_for(1s);
-    in.net().unblock(a, b);  // the machine stands still, path or no path
+    in.net().unblock(a, b);  // the machine is still paused
     in.net().block(a, b);
   }
   ASSERT_TRUE(within(20s, client.ended, asio::error::timed_out));
   EXPECT_LE(client.ended_at - begin, 11s);
 }
 
-TEST_F(network_test, ASenderWhoseAnswersAreKeptBackTimesOut) {
+TEST_F(network_test, a_sender_whose_acks_are_dropped_times_out) {
   connect();
   in.net().block(b, a);
   ASSERT_FALSE(client.write("heard"));
@@ -221,7 +117,7 @@ TEST_F(network_test, ASenderWhoseAnswersAreKeptBackTimesOut) {
   EXPECT_TRUE(within(10s, client.ended, asio::error::timed_out));
 }
 
-TEST_F(network_test, AHealedPathBringsTheAnswers) {
+TEST_F(network_test, a_healed_path_delivers_the_acks) {
   connect();
   in.net().block(b, a);
   ASSERT_FALSE(client.write("heard"));
@@ -231,7 +127,7 @@ TEST_F(network_test, AHealedPathBringsTheAnswers) {
   EXPECT_FALSE(client.ended);
 }
 
-TEST_F(network_test, RoomIsKeptBackWithTheAnswers) {
+TEST_F(network_test, dropped_acks_keep_the_send_buffer_full) {
   in.net().options.buffer_bytes = 1000;
   connect();
   in.net().block(b, a);
@@ -245,7 +141,7 @@ TEST_F(network_test, RoomIsKeptBackWithTheAnswers) {
   EXPECT_FALSE(client.write("y"));
 }
 
-TEST_F(network_test, AOneWayPartitionLetsTheOtherWayThrough) {
+TEST_F(network_test, a_one_way_partition_lets_the_other_way_through) {
   connect();
   in.net().block(a, b);
   ASSERT_FALSE(server.write("down"));
@@ -255,7 +151,7 @@ TEST_F(network_test, AOneWayPartitionLetsTheOtherWayThrough) {
   EXPECT_EQ(server.got, "");
 }
 
-TEST_F(network_test, AResetLosesWhatIsInFlight) {
+TEST_F(network_test, a_reset_loses_what_is_in_flight) {
   connect();
   ASSERT_FALSE(client.write("lost"));
   EXPECT_EQ(in.net().reset(a, b), 1u);
@@ -265,7 +161,7 @@ TEST_F(network_test, AResetLosesWhatIsInFlight) {
   EXPECT_EQ(client.write("more"), asio::error::connection_reset);
 }
 
-TEST_F(network_test, AMachineWithoutPowerSaysNothingAndResetsWhenItIsUpAgain) {
+TEST_F(network_test, a_machine_without_power_is_silent_and_resets_after_its_restart) {
   connect();
   b.lose_power(power_cut::seeded(1));
   in.run_for(60s);
@@ -278,7 +174,7 @@ TEST_F(network_test, AMachineWithoutPowerSaysNothingAndResetsWhenItIsUpAgain) {
   EXPECT_EQ(server.got, "");
 }
 
-TEST_F(network_test, BytesThatFlewToAMachineWithoutPowerAreSentAgainUntilItResets) {
+TEST_F(network_test, bytes_in_flight_to_a_machine_without_power_are_sent_again_until_it_resets) {
   connect();
   ASSERT_FALSE(client.write("lost"));
   b.lose_power(power_cut::seeded(1));
@@ -288,14 +184,14 @@ TEST_F(network_test, BytesThatFlewToAMachineWithoutPowerAreSentAgainUntilItReset
   EXPECT_TRUE(within(3s, client.ended, asio::error::connection_reset));
 }
 
-TEST_F(network_test, BytesThatFlewToAMachineThatStaysDownTimeOut) {
+TEST_F(network_test, bytes_in_flight_to_a_machine_that_stays_down_time_out) {
   connect();
   ASSERT_FALSE(client.write("lost"));
   b.lose_power(power_cut::seeded(1));
   EXPECT_TRUE(within(12s, client.ended, asio::error::timed_out));
 }
 
-TEST_F(network_test, AMachineWithoutPowerSendsNothingThatWasLeftToIt) {
+TEST_F(network_test, a_power_loss_drops_unsent_bytes) {
   connect();
   in.net().block(a, b);
   ASSERT_FALSE(client.write("held"));
@@ -307,7 +203,7 @@ TEST_F(network_test, AMachineWithoutPowerSendsNothingThatWasLeftToIt) {
   EXPECT_FALSE(server.ended);
 }
 
-TEST_F(network_test, WhatACrashedProcessHadSentArrivesAndThenTheEnd) {
+TEST_F(network_test, what_a_crashed_process_had_sent_arrives_and_then_the_end) {
   connect();
   in.net().block(a, b);
   ASSERT_FALSE(client.write("last words"));
@@ -317,7 +213,7 @@ TEST_F(network_test, WhatACrashedProcessHadSentArrivesAndThenTheEnd) {
   EXPECT_EQ(server.got, "last words");
 }
 
-TEST_F(network_test, AProcessThatCrashesBeforeItHasReadAllResets) {
+TEST_F(network_test, a_process_that_crashes_before_it_has_read_all_resets) {
   connect();
   server.reads = false;
   in.run_for(10ms);
@@ -329,7 +225,7 @@ TEST_F(network_test, AProcessThatCrashesBeforeItHasReadAllResets) {
   EXPECT_TRUE(within(1s, client.ended, asio::error::connection_reset));
 }
 
-TEST_F(network_test, BytesThatFlewToACrashedProcessAreAnsweredByAReset) {
+TEST_F(network_test, bytes_in_flight_to_a_crashed_process_are_answered_by_a_reset) {
   connect();
   ASSERT_FALSE(client.write("lost"));
   b.crash();
@@ -338,7 +234,7 @@ TEST_F(network_test, BytesThatFlewToACrashedProcessAreAnsweredByAReset) {
   EXPECT_EQ(client.write("more"), asio::error::broken_pipe);
 }
 
-TEST_F(network_test, AnEndedSideStillReads) {
+TEST_F(network_test, an_ended_side_still_reads) {
   connect();
   std::error_code ec;
   client.stream->shutdown_send(ec);
@@ -349,7 +245,7 @@ TEST_F(network_test, AnEndedSideStillReads) {
   EXPECT_EQ(client.write("more"), asio::error::broken_pipe);
 }
 
-TEST_F(network_test, WritingToAClosedEndIsAnsweredByAReset) {
+TEST_F(network_test, writing_to_a_closed_end_is_answered_by_a_reset) {
   connect();
   server.stream->close();
   ASSERT_TRUE(within(1s, client.ended, asio::error::eof));
@@ -358,9 +254,8 @@ TEST_F(network_test, WritingToAClosedEndIsAnsweredByAReset) {
   EXPECT_EQ(client.write("more"), asio::error::broken_pipe);
 }
 
-// The answer takes a second; the bytes that the server has not read make its close() a reset, on a path that is quick
-// again by then.
-TEST_F(network_test, AResetComesBehindWhatWasSentBeforeIt) {
+// The response takes a second. The server closes with unread bytes, which sends a reset when the path is fast again.
+TEST_F(network_test, a_reset_arrives_after_earlier_bytes) {
   in.net().options.lost_by_resets = 0;
   connect();
   server.reads = false;
@@ -377,7 +272,7 @@ TEST_F(network_test, AResetComesBehindWhatWasSentBeforeIt) {
   EXPECT_EQ(client.got, "an answer");
 }
 
-TEST_F(network_test, WhatFlewBeforeAResetMayBeMissing) {
+TEST_F(network_test, bytes_sent_before_a_reset_may_be_lost) {
   in.net().options.lost_by_resets = 1;
   connect();
   server.reads = false;
@@ -392,7 +287,7 @@ TEST_F(network_test, WhatFlewBeforeAResetMayBeMissing) {
   EXPECT_EQ(client.got, "delivered");
 }
 
-TEST_F(network_test, AResetIsLostOnABlockedPath) {
+TEST_F(network_test, a_reset_is_lost_on_a_blocked_path) {
   connect();
   server.reads = false;
   ASSERT_FALSE(client.write("first"));
@@ -409,7 +304,7 @@ TEST_F(network_test, AResetIsLostOnABlockedPath) {
   EXPECT_TRUE(within(1s, client.ended, asio::error::connection_reset));
 }
 
-TEST_F(network_test, BytesWhoseResetWasLostAreSentAgain) {
+TEST_F(network_test, bytes_whose_reset_was_lost_are_sent_again) {
   connect();
   in.net().block(b, a);
   server.stream->close();
@@ -420,7 +315,7 @@ TEST_F(network_test, BytesWhoseResetWasLostAreSentAgain) {
   EXPECT_TRUE(client.write("more"));
 }
 
-TEST_F(network_test, ACorruptingPathAltersBytesAndNeitherTheirNumberNorTheirOrder) {
+TEST_F(network_test, a_corrupting_path_alters_bytes_and_neither_their_number_nor_their_order) {
   connect();
   in.net().corrupt(a, b, 0.5);
   std::string sent;
@@ -444,135 +339,7 @@ TEST_F(network_test, ACorruptingPathAltersBytesAndNeitherTheirNumberNorTheirOrde
   EXPECT_FALSE(server.ended);
 }
 
-TEST_F(network_test, NobodyListensIsToldApartFromNobodyAnswers) {
-  b.start([](env& on) { return sleep(on, 24h); });
-  start_client();
-  EXPECT_TRUE(within(1s, client.failed, asio::error::connection_refused));
-}
-
-TEST_F(network_test, AConnectToAMachineWithoutPowerTimesOut) {
-  b.lose_power(power_cut::seeded(1));
-  start_client();
-  EXPECT_TRUE(within(6s, client.failed, errc::timed_out));
-}
-
-TEST_F(network_test, AConnectWhoseAnswerIsKeptBackTimesOut) {
-  start_server();
-  in.net().block(b, a);
-  start_client();
-  EXPECT_TRUE(within(6s, client.failed, errc::timed_out));
-  EXPECT_EQ(server.accepted, 0u);
-}
-
-TEST_F(network_test, AConnectWhoseAnswerIsLostOnceSucceedsLater) {
-  start_server();
-  in.net().block(b, a);
-  start_client();
-  in.run_for(2s);
-  EXPECT_FALSE(client.stream);
-  in.net().unblock(b, a);
-  EXPECT_TRUE(in.run_until([&] { return client.stream && server.accepted == 1; }, 2s));
-}
-
-TEST_F(network_test, AServerAcceptsHalfARoundTripAfterItsClientHasConnected) {
-  start_both_10ms_apart();
-  in.run_for(19ms);
-  EXPECT_FALSE(client.stream);
-  in.run_for(2ms);
-  EXPECT_TRUE(client.stream);
-  in.run_for(8ms);
-  EXPECT_EQ(server.accepted, 0u);
-  in.run_for(2ms);
-  EXPECT_EQ(server.accepted, 1u);
-}
-
-TEST_F(network_test, AServerAcceptsLaterWhenItsClientsAnswerIsLost) {
-  start_both_10ms_apart();
-  in.run_for(21ms);
-  ASSERT_TRUE(client.stream);
-  in.net().block(a, b);
-  ASSERT_FALSE(client.write("held"));
-  in.run_for(5s);
-  EXPECT_EQ(server.accepted, 0u);
-  in.net().unblock(a, b);
-  ASSERT_TRUE(in.run_until([&] { return server.accepted == 1; }, 2s));
-  in.run_for(2s);
-  EXPECT_EQ(server.got, "held");
-  EXPECT_FALSE(client.ended);
-}
-
-TEST_F(network_test, AServerThatNeverHearsItsClientsAnswerForgetsIt) {
-  start_both_10ms_apart();
-  in.run_for(21ms);
-  ASSERT_TRUE(client.stream);
-  in.net().block(a, b);
-  in.run_for(20s);
-  in.net().unblock(a, b);
-  ASSERT_FALSE(client.ended);
-  ASSERT_FALSE(client.write("hello?"));
-  EXPECT_TRUE(within(3s, client.ended, asio::error::connection_reset));
-  EXPECT_EQ(server.accepted, 0u);
-}
-
-TEST_F(network_test, AClientThatConnectedToAnEndingServerIsReset) {
-  start_both_10ms_apart();
-  in.run_for(21ms);
-  ASSERT_TRUE(client.stream);
-  b.crash();
-  EXPECT_TRUE(within(1s, client.ended, asio::error::connection_reset));
-}
-
-awaitable<void> listens_later(env& on, side& self, duration after) {
-  std::error_code ec;
-  env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
-  co_await sleep(on, after);
-  for (;;) {
-    env::stream accepted = co_await acceptor.accept();
-    ++self.accepted;
-  }
-}
-
-awaitable<void> connects_often(env& on, std::vector<side>& all) {
-  for (side& each : all) asio::co_spawn(on.get_executor(), connects(on, each, 5s), asio::detached);
-  co_await sleep(on, 24h);
-}
-
-TEST_F(network_test, AFullBacklogTakesNoMore) {
-  in.net().options.backlog = 2;
-  b.start(only_listens);
-  std::vector<side> first(2), later(2);
-  a.start([&](env& on) { return connects_often(on, first); });
-  in.run_for(1s);
-  EXPECT_TRUE(first[0].stream && first[1].stream);
-  node& c = in.add_node("c");
-  c.start([&](env& on) { return connects_often(on, later); });
-  in.run_for(6s);
-  EXPECT_EQ(later[0].failed, make_error_code(errc::timed_out));
-  EXPECT_EQ(later[1].failed, make_error_code(errc::timed_out));
-  EXPECT_EQ(in.net().open_connections(), 2u);
-  a.crash();  // before `first` and `later` go
-  c.crash();
-}
-
-// The third message finds no place; whoever sent it knows nothing of that.
-TEST_F(network_test, AConnectionThatFindsTheBacklogFullWaitsForRoom) {
-  in.net().options.backlog = 1;
-  in.net().options.latency = 10ms;
-  in.net().options.jitter = 0ms;
-  b.start([this](env& on) { return listens_later(on, server, 2s); });
-  std::vector<side> clients(3);
-  a.start([&](env& on) { return connects_often(on, clients); });
-  in.run_for(21ms);
-  for (side& each : clients) ASSERT_TRUE(each.stream);
-  for (side& each : clients) EXPECT_FALSE(each.write("hello"));
-  in.run_for(1s);
-  EXPECT_EQ(server.accepted, 0u);
-  in.run_for(10s);
-  EXPECT_EQ(server.accepted, 3u);
-  a.crash();  // before `clients` go
-}
-
-TEST_F(network_test, ASlowReaderStopsItsWriter) {
+TEST_F(network_test, a_slow_reader_stops_its_writer) {
   in.net().options.buffer_bytes = 1000;
   connect();
   server.reads = false;
@@ -591,7 +358,7 @@ TEST_F(network_test, ASlowReaderStopsItsWriter) {
   EXPECT_FALSE(client.write("more"));
 }
 
-TEST_F(network_test, ReadsAndWritesMayTakeParts) {
+TEST_F(network_test, reads_and_writes_may_take_parts) {
   connect();
   in.net().options.partial = 1;
   std::error_code ec;
@@ -600,7 +367,7 @@ TEST_F(network_test, ReadsAndWritesMayTakeParts) {
   EXPECT_TRUE(partial);
 }
 
-TEST_F(network_test, APausedMachineGoesOnInOrder) {
+TEST_F(network_test, a_paused_machine_goes_on_in_order) {
   connect();
   b.pause();
   for (const char* const each : {"one ", "two ", "three"}) {
@@ -613,7 +380,7 @@ TEST_F(network_test, APausedMachineGoesOnInOrder) {
   EXPECT_EQ(server.got, "one two three");
 }
 
-TEST_F(network_test, ANarrowPathCarriesItsRateAndMoreWhenItWidens) {
+TEST_F(network_test, a_narrow_path_carries_its_rate_and_more_when_it_widens) {
   in.net().options.buffer_bytes = 100'000;
   connect();
   in.net().limit_bandwidth(a, b, 10'000);
@@ -627,169 +394,5 @@ TEST_F(network_test, ANarrowPathCarriesItsRateAndMoreWhenItWidens) {
   EXPECT_EQ(server.got.size(), 60'000u);
 }
 
-awaitable<void> connects_until(env& on, asio::cancellation_signal& stop, side& self) {
-  asio::co_spawn(on.get_executor(), connects(on, self, 5s), asio::bind_cancellation_slot(stop.slot(), asio::detached));
-  co_await sleep(on, 24h);
-}
-
-TEST_F(network_test, ACancelledConnectLeavesNothing) {
-  start_server();
-  asio::cancellation_signal stop;
-  a.start([&](env& on) { return connects_until(on, stop, client); });
-  in.run_for(1ms);  // it is on its way
-  in.at(in.elapsed(), [&] { stop.emit(asio::cancellation_type::terminal); });
-  in.run_for(1s);
-  EXPECT_TRUE(client.failed && is_cancelled(*client.failed));
-  EXPECT_FALSE(client.stream);
-  EXPECT_EQ(server.accepted, 0u);
-  EXPECT_EQ(in.net().open_connections(), 0u);
-  a.crash();
-}
-
-awaitable<void> connects_and_sleeps(env& on, side& self, int& woke) {
-  asio::co_spawn(on.get_executor(), connects(on, self, 20ms), asio::detached);
-  co_await sleep(on, 1s);  // paused meanwhile
-  for (int i = 0; i < 100; ++i) {
-    co_await sleep(on, 1ms);
-    ++woke;
-  }
-  co_await sleep(on, 24h);
-}
-
-// The attempt's own timer was cancelled a second time after it had happened, by then somebody else's event.
-TEST_F(network_test, ASuccessAndTheExpiryOfAConnectInOneInstantHarmNothing) {
-  int woke = 0;
-  start_server();
-  a.start([&](env& on) { return connects_and_sleeps(on, client, woke); });
-  in.run_for(1ms);
-  a.pause();
-  in.run_for(100ms);
-  a.resume();
-  in.run_for(3s);
-  EXPECT_EQ(woke, 100);
-  a.crash();
-}
-
-TEST_F(network_test, AnAttemptToConnectOutlivesItsProcess) {
-  start_server();
-  for (int i = 0; i < 50; ++i) {
-    start_client();
-    in.run_for(std::chrono::microseconds(i * 100));
-    a.crash();
-    in.run_for(10ms);
-  }
-  in.run_for(10s);
-  b.crash();
-  in.run_for(10s);
-  EXPECT_EQ(in.net().open_connections(), 0u);
-}
-
-awaitable<void> reads_once(env::stream& from, std::optional<std::error_code>& ended, std::string& got) {
-  std::vector<char> room(100);
-  std::error_code ec;
-  const std::size_t bytes = co_await from.async_read_some(asio::buffer(room), asio::redirect_error(use_awaitable, ec));
-  got.append(room.data(), bytes);
-  ended = ec;
-}
-
-awaitable<void> moves_and_destroys(env& on, std::optional<std::error_code>& first,
-                                   std::optional<std::error_code>& second, std::string& got) {
-  env::stream opened = co_await on.connect(server_at, 5s);
-  asio::co_spawn(on.get_executor(), reads_once(opened, first, got), asio::detached);
-  co_await sleep(on, 10ms);
-  std::optional<env::stream> moved(std::move(opened));
-  const std::string text = "hello";
-  const bytes_view view = as_bytes(text);
-  std::error_code ec;
-  (void)moved->write_now({&view, 1}, ec);
-  co_await sleep(on, 100ms);
-  asio::co_spawn(on.get_executor(), reads_once(*moved, second, got), asio::detached);
-  co_await sleep(on, 10ms);
-  moved.reset();
-  co_await sleep(on, 24h);
-}
-
-awaitable<void> answers(env& on) {
-  std::error_code ec;
-  env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
-  env::stream accepted = co_await acceptor.accept();
-  std::vector<char> room(100);
-  for (;;) {
-    const std::size_t bytes = co_await accepted.async_read_some(asio::buffer(room), use_awaitable);
-    (void)co_await accepted.async_write_some(asio::buffer(room.data(), bytes), use_awaitable);
-  }
-}
-
-TEST_F(network_test, AReadGoesOnWhenItsStreamMovesAndEndsWhenItIsDestroyed) {
-  std::optional<std::error_code> first, second;
-  std::string got;
-  b.start(answers);
-  a.start([&](env& on) { return moves_and_destroys(on, first, second, got); });
-  in.run_for(1s);
-  EXPECT_EQ(got, "hello");
-  EXPECT_TRUE(first && !*first);
-  EXPECT_TRUE(second && is_cancelled(*second));
-}
-
-awaitable<void> accepts_into(env::acceptor& from, side& self) {
-  try {
-    env::stream accepted = co_await from.accept();
-    ++self.accepted;
-  } catch (const std::system_error& error) {
-    self.failed = error.code();
-  }
-}
-
-awaitable<void> drops_acceptor(env& on, side& self, duration after) {
-  std::error_code ec;
-  std::optional<env::acceptor> acceptor(on.listen(address("0.0.0.0", server_at.port), ec));
-  asio::co_spawn(on.get_executor(), accepts_into(*acceptor, self), asio::detached);
-  co_await sleep(on, after);
-  acceptor.reset();
-  co_await sleep(on, 24h);
-}
-
-TEST_F(network_test, AnAcceptorMayBeDestroyedWhileItAccepts) {
-  b.start([&](env& on) { return drops_acceptor(on, server, 10ms); });
-  in.run_for(1s);
-  EXPECT_TRUE(server.failed && is_cancelled(*server.failed));
-}
-
-// Both things happen while the machine stands still, and are found in one instant.
-TEST_F(network_test, AnAcceptorMayBeDestroyedInTheInstantOfAConnection) {
-  for (std::uint64_t seed = 1; seed < 50; ++seed) {
-    side connecting, accepting;
-    world other(seed);
-    node& from = other.add_node("a");
-    node& to = other.add_node("b");
-    to.start([&](env& on) { return drops_acceptor(on, accepting, 300us); });
-    from.start([&](env& on) { return connects(on, connecting, 1s); });
-    other.run_for(10s);
-    EXPECT_TRUE(accepting.accepted == 1 || accepting.failed);
-  }
-}
-
-TEST_F(network_test, ThousandsOfKillsLeaveNothing) {
-  random_stream random(3);
-  for (int i = 0; i < 2000; ++i) {
-    server = client = side();
-    start_server();
-    start_client();
-    in.run_for(std::chrono::microseconds(random.below(20'000)));
-    if (client.stream) (void)client.write("something");
-    in.run_for(std::chrono::microseconds(random.below(5000)));
-    node& killed = random.chance(0.5) ? a : b;
-    if (random.chance(0.5)) {
-      killed.crash();
-    } else {
-      killed.lose_power(power_cut::seeded(1));
-    }
-  }
-  a.crash();
-  b.crash();
-  in.run_for(60s);
-  EXPECT_EQ(in.net().open_connections(), 0u);
-}
-
 }  // namespace
-}  // namespace lockstep::sim
+}  // namespace lockstep::sim::network_tests

@@ -38,7 +38,7 @@ struct counted {
   std::uint64_t during = 0;
 };
 
-// What a node counts while one of its coroutines syncs for 100 ms.
+// Counts on a node while one of its coroutines syncs for 100 ms.
 counted count_during_a_sync(sync_on where) {
   world in(1);
   node& slow = in.add_node("slow");
@@ -60,19 +60,19 @@ counted count_during_a_sync(sync_on where) {
   return result;
 }
 
-TEST(simulation, ASyncOnADiskThreadLeavesTheOthersTheirTime) {
+TEST(simulation, a_sync_on_a_disk_thread_does_not_block_other_coroutines) {
   const counted seen = count_during_a_sync(sync_on::disk_thread);
   EXPECT_GE(seen.before, 4u);
   EXPECT_GE(seen.during, 9u);
 }
 
-TEST(simulation, ASyncOnTheCallersThreadHoldsUpTheWholeProcess) {
+TEST(simulation, a_sync_on_the_callers_thread_holds_up_the_whole_process) {
   const counted seen = count_during_a_sync(sync_on::caller);
   EXPECT_GE(seen.before, 4u);
   EXPECT_EQ(seen.during, 0u);
 }
 
-TEST(simulation, AProcessThatDiesInASyncIsGone) {
+TEST(simulation, a_process_that_dies_in_a_sync_is_gone) {
   for (const bool power : {false, true}) {
     world in(1);
     node& slow = in.add_node("slow");
@@ -125,9 +125,9 @@ awaitable<void> tells(env& on) {
   }
 }
 
-// What was held back while the process was in a sync, and what was held back while it was paused, came in the wrong
-// order when both ended at once: a connection's bytes were mixed up.
-TEST(simulation, WhatAPausedAndBlockedProcessIsSentKeepsItsOrder) {
+// Events held during a sync and events held during a pause must keep their order when both end at once. Otherwise a
+// connection's bytes are reordered.
+TEST(simulation, what_a_paused_and_blocked_process_is_sent_keeps_its_order) {
   for (std::uint64_t seed = 1; seed <= 20; ++seed) {
     world in(seed);
     std::vector<std::uint64_t> heard;
@@ -160,7 +160,7 @@ run_options seeded(std::uint64_t seed) {
   return options;
 }
 
-TEST(simulation, SurvivorsGoOnAndTheOthersStayAsTheyAre) {
+TEST(simulation, survivors_go_on_and_the_others_stay_as_they_are) {
   std::vector<std::uint64_t> alive_anyway(3);
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     simulation run(seeded(seed));
@@ -181,7 +181,7 @@ TEST(simulation, SurvivorsGoOnAndTheOthersStayAsTheyAre) {
       const bool counts_on = counts_of[left] > before[left];
       const bool is_up = nodes[left]->running() && !nodes[left]->paused();
       EXPECT_EQ(counts_on, is_up) << "seed " << seed;
-      // Who is up is cut off.
+      // A node that is still up must be isolated.
       EXPECT_EQ(is_up, run.in().net().blocked(*nodes[left], *nodes[0])) << "seed " << seed;
       EXPECT_EQ(is_up, run.in().net().blocked(*nodes[0], *nodes[left])) << "seed " << seed;
       down += is_up ? 0 : 1;

@@ -58,7 +58,7 @@ std::size_t count(const std::string& in, std::string_view what) {
   return found;
 }
 
-TEST(sim_trace, TextStandsInColumnsInTheOrderOfTime) {
+TEST(sim_trace, text_is_in_columns_sorted_by_time) {
   const std::vector<timeline_entry> timeline = {note(12s, "server", "is full"), message(2s, "a", "server", 2s + 1500us),
                                                 note(3s, "", "nothing")};
   EXPECT_EQ(text_of(timeline),
@@ -67,25 +67,25 @@ TEST(sim_trace, TextStandsInColumnsInTheOrderOfTime) {
             "12.000000 s  server  is full\n");
 }
 
-TEST(sim_trace, TextKeepsTheLastLinesAndSaysHowManyItLeavesOut) {
+TEST(sim_trace, text_keeps_the_last_lines_and_says_how_many_it_leaves_out) {
   EXPECT_EQ(text_of({note(1s, "a", "one"), note(2s, "a", "two"), note(3s, "a", "three")}, 1),
             "(2 earlier lines are left out)\n3.000000 s  a  three\n");
 }
 
-TEST(sim_trace, JsonHasAnObjectALine) {
+TEST(sim_trace, json_has_one_object_per_line) {
   EXPECT_EQ(
       json_of({note(1s, "a", "x"), message(1500ns, "a", "b", 2700ns)}),
       "{\"at_ns\":1500,\"node\":\"a\",\"kind\":\"message\",\"text\":\"44 bytes\",\"to\":\"b\",\"until_ns\":2700}\n"
       "{\"at_ns\":1000000000,\"node\":\"a\",\"kind\":\"note\",\"text\":\"x\"}\n");
 }
 
-TEST(sim_trace, JsonEscapesWhatItMust) {
+TEST(sim_trace, json_escapes_what_it_must) {
   EXPECT_THAT(json_of({note(1s, "a", "\"q\" \\ \n\t\x01 \x7f")}),
               HasSubstr("\\\"q\\\" \\\\ \\u000a\\u0009\\u0001 \x7f\""));
   EXPECT_THAT(json_of({note(1s, "a", "größer €  \xf0\x9f\x98\x80")}), HasSubstr("größer €  \xf0\x9f\x98\x80"));
 }
 
-TEST(sim_trace, WhatIsNotUtf8IsReplaced) {
+TEST(sim_trace, what_is_not_utf8_is_replaced) {
   const std::string_view replacement = detail::replacement_character;
   for (const std::string bad : {"\xff", "\xc0\x80", "\xed\xa0\x80", "\xf5\x80\x80\x80", "\xe2\x82", "\x80"}) {
     EXPECT_THAT(json_of({note(1s, "a", bad + "!")}), HasSubstr(std::string(replacement) + "!\"}"));
@@ -94,12 +94,12 @@ TEST(sim_trace, WhatIsNotUtf8IsReplaced) {
   }
 }
 
-TEST(sim_trace, XmlEscapesMarkupAndReplacesControlCharacters) {
+TEST(sim_trace, xml_escapes_markup_and_replaces_control_characters) {
   EXPECT_EQ(detail::xml_escaped("<a b=\"c\">&\n"), "&lt;a b=&quot;c&quot;&gt;&amp; ");
   EXPECT_EQ(detail::xml_escaped("\x01"), detail::replacement_character);
 }
 
-TEST(sim_trace, ThePictureHasNodesArrowsAndNotes) {
+TEST(sim_trace, the_picture_has_nodes_arrows_and_notes) {
   const std::string svg = svg_of({message(1s, "a", "b", 1s + 1ms), note(2s, "b", "x < y")}, {"a", "b"});
   EXPECT_THAT(svg, HasSubstr("font-weight=\"bold\">a</text>"));
   EXPECT_THAT(svg, HasSubstr("font-weight=\"bold\">b</text>"));
@@ -108,7 +108,7 @@ TEST(sim_trace, ThePictureHasNodesArrowsAndNotes) {
   EXPECT_THAT(svg, HasSubstr("… 999 ms …"));  // nothing happens meanwhile
 }
 
-TEST(sim_trace, ThePictureKeepsTheLastMessagesAndSaysWhatItLeavesOut) {
+TEST(sim_trace, the_picture_keeps_the_last_messages_and_says_what_it_leaves_out) {
   std::vector<timeline_entry> timeline = {note(1ms, "a", "early")};
   for (int i = 1; i <= 10; ++i) timeline.push_back(message(i * 1s, "a", "b", i * 1s + 1ms));
   svg_trace_options options;
@@ -119,7 +119,7 @@ TEST(sim_trace, ThePictureKeepsTheLastMessagesAndSaysWhatItLeavesOut) {
   EXPECT_THAT(svg, Not(HasSubstr("early")));
 }
 
-TEST(sim_trace, TallPicturesRepeatTheNames) {
+TEST(sim_trace, tall_pictures_repeat_the_names) {
   std::vector<timeline_entry> timeline;
   for (int i = 1; i <= 200; ++i) timeline.push_back(note(i * 1ms, "a", "tick"));
   EXPECT_GT(count(svg_of(timeline, {"a"}), "font-weight=\"bold\">a</text>"), 1u);
@@ -131,7 +131,7 @@ awaitable<void> idle(env& on) {
   (void)co_await timer.wait();
 }
 
-TEST(sim_trace, CrashesAndPausesOfARunAreMarked) {
+TEST(sim_trace, crashes_and_pauses_of_a_run_are_marked) {
   world in(1);
   in.keep_timeline = true;
   node& a = in.add_node("a");

@@ -5,18 +5,20 @@
 #include <asio/co_spawn.hpp>
 #include <asio/io_context.hpp>
 
+#include <algorithm>
 #include <cstddef>
 #include <exception>
+#include <limits>
 #include <utility>
 
-#include "lockstep/core/asio_compat.hpp"
+#include "lockstep/async/asio_compat.hpp"
 
 namespace lockstep::test {
 
 /// Allocations by any thread since the program began.
 std::size_t allocations() noexcept;
 
-/// How many there were since it was made.
+/// Counts the allocations since its construction.
 class allocation_count {
  public:
   [[nodiscard]] std::size_t operator()() const noexcept { return allocations() - before_; }
@@ -24,6 +26,22 @@ class allocation_count {
  private:
   std::size_t before_ = allocations();
 };
+
+inline constexpr std::size_t max_rounds = 12;
+
+/// Awaits `round()` until it allocates nothing, at most max_rounds times. @return the lowest count of a round.
+/// A path that allocates does so in every round. A timer, such as the log's check of its directory, allocates in a few
+/// only: its task takes blocks out of Asio's cache, which is then filled again.
+template <class Round>
+awaitable<std::size_t> fewest_allocations(Round round) {
+  std::size_t fewest = std::numeric_limits<std::size_t>::max();
+  for (std::size_t i = 0; i < max_rounds && fewest != 0; ++i) {
+    const allocation_count allocated;
+    co_await round();
+    fewest = std::min(fewest, allocated());
+  }
+  co_return fewest;
+}
 
 /// Runs `io` until `counting` has ended, as programs do: in one call of run(). Each call begins without the memory that
 /// Asio keeps for the next operations, and frees it at its end, so that a loop over run_one() allocates at every turn.

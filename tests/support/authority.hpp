@@ -10,7 +10,7 @@
 
 namespace lockstep::test {
 
-/// Signs certificates. Their files are gone at its end.
+/// Signs certificates. The destructor removes their files.
 class authority {
  public:
   explicit authority(const std::string& name = "authority") {
@@ -26,7 +26,7 @@ class authority {
             " -CAcreateserial -out " + path(name + ".pem"));
   }
 
-  /// For a program that has the name.
+  /// Signs a certificate for `name`, and returns the flags that use it.
   [[nodiscard]] std::vector<std::string> flags(const std::string& name) {
     sign(name);
     return {"--tls-cert", path(name + ".pem"), "--tls-key", path(name + ".key"), "--tls-ca", path("ca.pem")};

@@ -1,4 +1,4 @@
-// faulty_env: an environment whose network and timers are the real ones and whose files lie on a faulty_disk.
+// faulty_env: an environment with the real network and timers, whose files are on a faulty_disk.
 //
 // The env is the program's process; the disk outlives it. To crash and come back: destroy the blocks, the env and
 // the io_context, take an image of the disk, and build them again on the image (see faulty_disk.hpp).
@@ -10,7 +10,7 @@
 
 #include "faulty_disk.hpp"
 
-#include "lockstep/core/detail/held_handler.hpp"
+#include "lockstep/async/detail/held_handler.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/sim/detail/disk_handles.hpp"
@@ -31,8 +31,8 @@ namespace lockstep::test {
 
 namespace detail {
 
-/// A sync on its way: begun, perhaps held, ended, and then its coroutine resumed. Whoever holds the last reference
-/// without having run it destroys the coroutine.
+/// A sync in progress: it begins, may be held, ends, and resumes its coroutine. If the last reference is dropped before
+/// that, the coroutine is destroyed.
 class sync_job : public std::enable_shared_from_this<sync_job> {
  public:
   using state = faulty_disk::state;
@@ -56,7 +56,7 @@ class sync_job : public std::enable_shared_from_this<sync_job> {
   }
 
  private:
-  // `begin` returns an error of a write before, or begins the sync.
+  // `begin` starts the sync, or returns the error of the preceding write.
   template <class Begin>
   void run(Begin& begin) {
     if (const std::error_code ec = begin(sync_)) return resume(ec);
@@ -165,7 +165,7 @@ class faulty_env {
   }
   file_lock lock(const std::string& path, std::error_code& ec);
 
-  // --- for tests ---
+  // --- for tests
 
   /// The process id that locks of this env show; another one for each env of a disk.
   [[nodiscard]] long pid() const noexcept { return pid_; }

@@ -1,13 +1,13 @@
 // Shows when a coroutine's frame is destroyed.
 #pragma once
 
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/wait_list.hpp"
 
 #include <system_error>
 
 namespace lockstep::test {
 
-/// Counts when the coroutine frame in which it lies is destroyed.
+/// Counts the destruction of the coroutine frame that contains it.
 class frame_mark {
  public:
   explicit frame_mark(int& destroyed) : destroyed_(destroyed) {}

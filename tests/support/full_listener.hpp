@@ -10,7 +10,7 @@
 
 namespace lockstep::test {
 
-/// A listener that nobody accepts from and whose queue is full: connecting to it neither succeeds nor fails.
+/// A listener that never accepts and whose queue is full. Connecting to it neither succeeds nor fails.
 class full_listener {
  public:
   explicit full_listener(const asio::generic::stream_protocol::endpoint& at)

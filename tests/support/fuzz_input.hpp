@@ -1,7 +1,7 @@
 // Reads a fuzzer's input as numbers and byte strings; at its end everything reads as zero and empty.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
+#include "lockstep/base/bytes.hpp"
 
 #include <algorithm>
 #include <cstddef>

@@ -1,7 +1,7 @@
-// manual_time_env: the real network with a clock that stands still until the test moves it.
+// manual_time_env: the real network with a clock that only the test advances.
 #pragma once
 
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/wait_list.hpp"
 #include "lockstep/env/real.hpp"
 
 #include <list>
@@ -54,7 +54,7 @@ class manual_time_env : public real::env {
     }
   }
 
-  /// How many timers somebody waits for.
+  /// The number of timers with a pending wait.
   [[nodiscard]] std::size_t armed_timers() const noexcept {
     std::size_t count = 0;
     for (const timer* const each : clock_->timers) count += each->waiting_.empty() ? 0 : 1;

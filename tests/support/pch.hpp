@@ -1,6 +1,9 @@
-// Precompiled for the test executables: what nearly every test needs and nobody here changes. A test still includes
-// what it uses, its own header first; the header checks prove that headers do not lean on this file.
+// Precompiled for the test executables. A test still includes what it uses, its own header first. The checks in
+// tests/headers prove that no header depends on this file.
 #pragma once
+
+#include "lockstep.hpp"
+#include "lockstep/sim.hpp"
 
 #include <algorithm>
 #include <array>
@@ -30,4 +33,5 @@
 
 #include <asio.hpp>
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -2,7 +2,7 @@
 // with a name and not a stuck build.
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
+#include "lockstep/async/asio_compat.hpp"
 
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
@@ -125,7 +125,7 @@ started<T> start(asio::io_context& io, awaitable<T> task) {
 }
 
 /// Runs `io` until `task` has ended. @return its value, or its exception rethrown.
-/// When the deadline passes, the task is cancelled and the test fails by an exception that says so; a task that does
+/// When the deadline passes, the task is cancelled and the test fails with a timeout exception; a task that does
 /// not even end by cancellation ends the process, since its frame cannot be destroyed safely.
 template <class T>
 T run(asio::io_context& io, awaitable<T> task, std::chrono::nanoseconds limit = patience) {

@@ -1,5 +1,5 @@
-// A member of a cluster on a simulated machine: a mesh, the server that it hears over, an elector, and when nodes join
-// and leave, the membership. As a program has them.
+// A cluster member on a simulated machine, assembled as in a program: a mesh, its server, an elector and, if nodes join
+// and leave, a membership node.
 #pragma once
 
 #include "lockstep/election/elector.hpp"
@@ -21,12 +21,12 @@ struct member_options {
 
   mesh_options mesh;
   election::elector_options elector;
-  std::map<node_id, address> members;                  ///< whom the mesh connects to at first
-  std::optional<membership::node_options> membership;  ///< nothing: they stay the same
+  std::map<node_id, address> members;                  ///< the mesh's initial members
+  std::optional<membership::node_options> membership;  ///< empty: the members are fixed
   std::function<void(const mesh_event&)> on_mesh_event;
 };
 
-/// One life of its process.
+/// One incarnation of the member's process.
 class sim_member {
  public:
   static constexpr std::uint16_t port = 5001;
@@ -37,7 +37,7 @@ class sim_member {
     if (seen_at_) *seen_at_ = nullptr;
   }
 
-  /// What a simulated node runs. @param seen_at  points here while the process takes part.
+  /// The simulated node's main coroutine. @param seen_at  points here while the process takes part.
   static awaitable<void> live(sim::env& on, member_options options, sim_member*& seen_at) {
     sim_member self(on, std::move(options));
     co_await self.open();
@@ -55,10 +55,12 @@ class sim_member {
       failure = std::current_exception();
     }
     co_await self.close();
+    co_await self.closers_.join();  // a test may be inside close() too
     if (failure) std::rethrow_exception(failure);
   }
 
   awaitable<void> close() {
+    const gate::holder inside(closers_);
     if (membership) co_await membership->close();
     co_await elector->close();
     co_await server->close();
@@ -68,7 +70,7 @@ class sim_member {
   sim::env& env;
 
  private:
-  // Whoever has left stops.
+  // A node stops once it has left.
   awaitable<void> belong() {
     co_await membership->run();
     co_await close();
@@ -88,6 +90,7 @@ class sim_member {
 
   member_options options_;
   sim_member** seen_at_ = nullptr;
+  gate closers_{env.get_executor()};
 
  public:
   basic_mesh<sim::env> mesh;

@@ -1,8 +1,8 @@
 // Snapshots of state machines in memory.
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/bytes.hpp"
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/bytes.hpp"
 #include "lockstep/raft/state_machine.hpp"
 
 #include <asio/io_context.hpp>
@@ -17,7 +17,7 @@
 
 namespace lockstep::test {
 
-/// Keeps what is written. `meanwhile` runs in each write, as whatever else the node does while a snapshot is written.
+/// Stores the written bytes. `meanwhile` runs in each write, in place of the node's concurrent work.
 class memory_sink final : public raft::snapshot_sink {
  public:
   explicit memory_sink(std::function<void()> meanwhile = {}) : meanwhile_(std::move(meanwhile)) {}
@@ -51,7 +51,7 @@ class memory_source final : public raft::snapshot_source {
   std::size_t piece_;
 };
 
-/// Runs what waits for nothing but memory. Its exception is rethrown.
+/// Runs a coroutine that does no I/O, and rethrows its exception.
 inline void run_in_memory(awaitable<void> task) {
   asio::io_context io;
   std::exception_ptr failure;

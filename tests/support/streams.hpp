@@ -1,4 +1,4 @@
-// Connected streams for tests: pairs of sockets, and streams that are less or more than an environment's.
+// Connected streams for tests: socket pairs, a minimal Asio stream, and a stream that records its writes.
 #pragma once
 
 #include "lockstep/env/real.hpp"
@@ -61,7 +61,7 @@ class raw_peer {
     if (fd_ >= 0) ::close(std::exchange(fd_, -1));
   }
 
-  /// What has arrived, up to `most` bytes; empty when nothing has, or at the end.
+  /// Returns up to `most` received bytes; empty if none have arrived or the stream has ended.
   [[nodiscard]] std::string receive(std::size_t most = 1 << 20) const {
     std::string bytes(most, '\0');
     const ssize_t count = ::recv(fd_, bytes.data(), bytes.size(), MSG_DONTWAIT);
@@ -83,7 +83,7 @@ inline std::pair<real::stream, raw_peer> stream_and_raw_peer(asio::io_context& i
   return {adopt(io, ours), raw_peer(theirs)};
 }
 
-/// Only what Asio asks of a stream, as a TLS stream offers it: no write_now, no names, no shutdown of its own.
+/// A minimal Asio stream, like a TLS stream: it has no write_now, no addresses and no shutdown.
 class plain_stream {
  public:
   using lowest_layer_type = real::stream::lowest_layer_type;
@@ -107,7 +107,7 @@ class plain_stream {
   real::stream over_;
 };
 
-/// What an observed_stream was asked to write.
+/// The writes that an observed_stream has recorded.
 struct observed_writes {
   struct write {
     std::vector<const std::byte*> pieces;

@@ -1,5 +1,5 @@
-// How far a test steps that would look at every byte: a sanitizer's build takes ten times as long for each, and the
-// release build has looked at them all.
+// The step of tests that visit every byte. Sanitizer builds are ten times slower and skip bytes; the release build
+// visits all of them.
 #pragma once
 
 namespace lockstep::test {

@@ -1,4 +1,4 @@
-// A directory for one test's files, gone at its end.
+// A temporary directory for one test's files.
 #pragma once
 
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 
 namespace lockstep::test {
 
-/// Lies under TMPDIR (or /tmp). The destructor removes it with everything in it.
+/// Is created under TMPDIR, or the system's default. The destructor removes it with its contents.
 class temporary_directory {
  public:
   temporary_directory() : path_((std::filesystem::temp_directory_path() / "lockstep-XXXXXX").string()) {

@@ -1,4 +1,4 @@
-// Another working directory while it lives.
+// Changes the working directory for a scope.
 #pragma once
 
 #include <filesystem>

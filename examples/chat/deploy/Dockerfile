@@ -16,7 +16,7 @@ RUN cmake -S /source -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DLOCKSTEP_ST
 FROM scratch
 COPY --from=build /image/bin /bin
 COPY examples/chat/deploy/configs /configs
-# A volume that is mounted at /data begins with its owner.
+# A volume that is mounted at /data inherits this owner.
 COPY --from=build --chown=10001:10001 /image/data /data
 USER 10001:10001
 VOLUME /data

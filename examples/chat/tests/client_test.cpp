@@ -25,15 +25,15 @@ struct recorder final : client_events {
   std::vector<index_t> numbers;
   node_status seen;
 
-  void became(std::uint64_t which, const outcome& of) override {
+  void on_outcome(std::uint64_t which, const outcome& of) override {
     EXPECT_TRUE(outcomes.emplace(which, of).second) << "told once";
   }
   void heard(const event& what) override {
-    if (const auto* const less = std::get_if<taken_back>(&what)) {
+    if (const auto* const less = std::get_if<truncated>(&what)) {
       return texts.push_back("only up to " + std::to_string(less->keep));
     }
-    texts.emplace_back(std::get<said>(what).what.text);
-    numbers.push_back(std::get<said>(what).at.index);
+    texts.emplace_back(std::get<ordered_message>(what).content.text);
+    numbers.push_back(std::get<ordered_message>(what).at.index);
   }
   void cluster(const node_status& of) override { seen = of; }
 };
@@ -70,7 +70,7 @@ struct chat_client : testing::Test {
   std::vector<test::started<void>> running;
 };
 
-TEST_F(chat_client, what_is_said_is_heard_by_all_in_one_order) {
+TEST_F(chat_client, all_clients_receive_the_messages_in_one_order) {
   recorder& first = recorders.emplace_back();
   recorder& second = recorders.emplace_back();
   client& a = start(101, first);
@@ -87,7 +87,7 @@ TEST_F(chat_client, what_is_said_is_heard_by_all_in_one_order) {
   }
 }
 
-TEST_F(chat_client, goes_on_with_another_node_and_is_in_the_order_once_though_an_answer_was_lost) {
+TEST_F(chat_client, fails_over_and_orders_a_message_once_although_its_answer_was_lost) {
   recorder& events = recorders.emplace_back();
   client& me = start(101, events);
   (void)me.say("one");
@@ -104,7 +104,7 @@ TEST_F(chat_client, goes_on_with_another_node_and_is_in_the_order_once_though_an
   EXPECT_EQ(events.seen.node, 2u);
 }
 
-TEST_F(chat_client, tells_of_a_message_that_no_node_took_and_says_it_no_more) {
+TEST_F(chat_client, reports_and_drops_a_message_that_no_node_accepted) {
   order.trouble = "no leader";
   recorder& events = recorders.emplace_back();
   client& me = start(101, events, [](client_options& options) { options.patience = 50ms; });
@@ -132,14 +132,16 @@ TEST_F(chat_client, forgotten_after_a_long_silence_begins_again) {
   EXPECT_EQ(order.senders.size(), 2u);
 }
 
-TEST_F(chat_client, hears_what_was_said_before_when_it_wants_to) {
+TEST_F(chat_client, receives_earlier_messages_on_request) {
   for (const char* const each : {"one", "two", "three"}) order.all.push_back({7, each});
   recorder& events = recorders.emplace_back();
   client& me = start(101, events, [](client_options& options) { options.history = 2; });
   wait_for([&] { return events.texts.size() == 2; });
   EXPECT_THAT(events.texts, ElementsAre("two", "three"));
   std::vector<std::string> before;
-  const std::function<void(const said&)> add = [&](const said& each) { before.emplace_back(each.what.text); };
+  const std::function<void(const ordered_message&)> add = [&](const ordered_message& each) {
+    before.emplace_back(each.content.text);
+  };
   EXPECT_EQ(test::run(io, me.history(100, add)), 0u);
   EXPECT_THAT(before, ElementsAre("one", "two", "three"));
   before.clear();
@@ -147,7 +149,7 @@ TEST_F(chat_client, hears_what_was_said_before_when_it_wants_to) {
   EXPECT_THAT(before, ElementsAre("three"));
 }
 
-TEST_F(chat_client, is_patient_with_what_waits_behind_many_others_while_they_move_on) {
+TEST_F(chat_client, a_queued_message_does_not_expire_while_earlier_ones_are_ordered) {
   order.answers_after = 1ms;
   recorder& events = recorders.emplace_back();
   client& me = start(101, events, [](client_options& options) {
@@ -161,7 +163,7 @@ TEST_F(chat_client, is_patient_with_what_waits_behind_many_others_while_they_mov
   EXPECT_EQ(order.all.size(), count);
 }
 
-TEST_F(chat_client, a_text_that_is_refused_is_not_said_again_and_does_not_hold_up_the_others) {
+TEST_F(chat_client, a_refused_text_is_not_retried_and_does_not_block_the_others) {
   order.refused = "bad";
   recorder& events = recorders.emplace_back();
   client& me = start(101, events);
@@ -173,7 +175,7 @@ TEST_F(chat_client, a_text_that_is_refused_is_not_said_again_and_does_not_hold_u
   EXPECT_EQ(events.outcomes.at(3).is, fate::ordered);
 }
 
-TEST_F(chat_client, tells_where_the_order_of_the_next_node_is_another_one) {
+TEST_F(chat_client, reports_where_the_order_of_the_next_node_differs) {
   for (const char* const each : {"one", "two", "three"}) order.all.push_back({7, each});
   for (const char* const each : {"one", "TWO"}) other_order.all.push_back({7, each});
   order.nodes.erase(2);
@@ -202,7 +204,9 @@ TEST_F(chat_client, at_a_node_that_lags_hears_nothing_twice_and_gets_the_history
   wait_for([&] { return events.seen.node == 3; });
   test::run(io, me.wait_until_connected());
   std::vector<std::string> before;
-  const std::function<void(const said&)> add = [&](const said& each) { before.emplace_back(each.what.text); };
+  const std::function<void(const ordered_message&)> add = [&](const ordered_message& each) {
+    before.emplace_back(each.content.text);
+  };
   EXPECT_EQ(test::run(io, me.history(100, add)), 2u);
   EXPECT_THAT(before, ElementsAre("one"));
   for (const char* const each : {"two", "three", "four"}) other_order.all.push_back({7, each});

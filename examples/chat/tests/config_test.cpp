@@ -58,7 +58,7 @@ TEST(chat_config, times_directory_and_level_may_be_left_out) {
   EXPECT_EQ(read.log_level, spdlog::level::info);
 }
 
-TEST(chat_config, what_is_wrong_is_named_with_its_line) {
+TEST(chat_config, an_error_names_its_line) {
   EXPECT_THAT(why_refused(with(whole, "port:", "prot:")),
               StartsWith("a.yml:3: unknown key 'prot'; there are node_id, "));
   EXPECT_EQ(why_refused(with(whole, "port: 5002\n", "")), "a.yml:1: the key 'port' is missing");
@@ -101,7 +101,7 @@ TEST(chat_config, a_directory_is_named_as_in_a_shell) {
 }
 
 TEST(chat_config, slips_of_an_editor_are_named_and_not_only_what_the_parser_makes_of_them) {
-  EXPECT_THAT(why_refused(with(whole, "port: 5002", "\tport: 5002")), StartsWith("a.yml:3: a tab stands before"));
+  EXPECT_THAT(why_refused(with(whole, "port: 5002", "\tport: 5002")), StartsWith("a.yml:3: a tab indents the line"));
   EXPECT_EQ(why_refused(with(whole, "port: 5002", "port:5002")), "a.yml:3: a space is missing after 'port:'");
   EXPECT_THAT(why_refused(with(whole, "port: 5002", "port:\u00a05002")), StartsWith("a.yml:3: "));
   EXPECT_THAT(why_refused("```yaml\n" + whole + "```\n"), StartsWith("a.yml:1: this is a mark of Markdown"));

@@ -42,7 +42,7 @@ TEST(chat_doorkeeper, many_clients_leave_room_for_nodes) {
   EXPECT_FALSE(serving.channel.admit(from("a:5", client_purpose)));
 }
 
-TEST(chat_doorkeeper, whom_the_server_does_not_want_takes_no_place) {
+TEST(chat_doorkeeper, a_refused_client_takes_no_place) {
   server_options serving;
   serving.channel.admit = [](const peer_info& peer) -> std::optional<refusal> {
     if (peer.address == "a:1") return refusal(errc::wrong_node, "no");
@@ -54,7 +54,7 @@ TEST(chat_doorkeeper, whom_the_server_does_not_want_takes_no_place) {
   EXPECT_EQ(door.clients(), 0u);
 }
 
-TEST(chat_narrator, what_a_peer_says_does_nothing_to_a_terminal) {
+TEST(chat_narrator, text_from_a_peer_is_escaped) {
   std::ostringstream shown;
   loggers log(77);
   for (const auto& each : {log.node, log.membership}) {

@@ -1,10 +1,10 @@
-// Nodes of a chat without their difficulties: one order in memory, and real connections.
+// Fake chat nodes, which share one order in memory and use real connections.
 #pragma once
 
 #include "chat/protocol.hpp"
 
-#include <lockstep/core/task_group.hpp>
-#include <lockstep/core/wait_list.hpp>
+#include <lockstep/async/task_group.hpp>
+#include <lockstep/async/wait_list.hpp>
 #include <lockstep/env/real.hpp>
 #include <lockstep/rpc/server.hpp>
 
@@ -29,13 +29,13 @@ struct fake_order {
   std::map<std::pair<sequencer::sender_id, std::uint64_t>, index_t> numbers;
   std::map<node_id, std::string> nodes;
   std::vector<sequencer::sender_id> senders;  // in the order in which they came
-  bool forgets_senders = false;               // each one that is known now
+  bool forgets_senders = false;               // forgets all senders that it knows now
   std::string trouble;
-  std::string refused;  // a text that nodes do not take
+  std::string refused;  // a text that the nodes reject
   duration answers_after{};
   wait_list news;
 
-  /// Of a message, or before the first one.
+  /// The position of a message; number 0 is before the first.
   [[nodiscard]] position at(index_t number) const {
     position found;
     found.epoch = number == 0 ? 0 : 1;
@@ -68,7 +68,7 @@ struct fake_order {
         senders.push_back(of.sender);
         forgets_senders = false;
       }
-      const line said_now = *decode_line(of.payload);
+      const chat::message said_now = *decode_message(of.payload);
       all.push_back({said_now.client, std::string(said_now.text)});
       news.notify_all();
     }
@@ -100,9 +100,9 @@ class fake_node {
   [[nodiscard]] address where() const { return server_->local_address(); }
   [[nodiscard]] std::size_t connections() const { return server_->connections(); }
 
-  bool loses_answers = false;  // what is submitted is ordered, and nobody is told
+  bool loses_answers = false;  // messages are ordered but not answered
 
-  /// As if it had been killed.
+  /// Stops the node as if it were killed.
   awaitable<void> die() {
     running_.cancel();
     co_await running_.join();
@@ -129,7 +129,7 @@ class fake_node {
 
   awaitable<void> submit(const rpc_request& in, rpc_reply& out) {
     const sequencer::submission asked = *decode_submission(in.arguments);
-    if (decode_line(asked.payload)->text == order_.refused)
+    if (decode_message(asked.payload)->text == order_.refused)
       co_return out.fail(refused_too_long, "too long for this node");
     if (order_.answers_after.count() != 0) {
       real::timer later(env_);
@@ -144,7 +144,7 @@ class fake_node {
   awaitable<void> tell_all(bytes_view arguments, rpc_item_writer& out) {
     index_t next = decode_listen_request(arguments)->from;
     if (next == 0) next = order_.all.size() + 1;
-    std::optional<std::string> told;  // the trouble
+    std::optional<std::string> told;  // the last trouble reported
     for (;;) {
       byte_buffer item;
       if (told != order_.trouble) {
@@ -152,10 +152,10 @@ class fake_node {
         encode_event(item, status());
       }
       for (; next <= order_.all.size(); ++next) {
-        said more;
+        ordered_message more;
         more.at = order_.at(next);
-        more.what.client = order_.all[next - 1].client;
-        more.what.text = order_.all[next - 1].text;
+        more.content.client = order_.all[next - 1].client;
+        more.content.text = order_.all[next - 1].text;
         encode_event(item, more);
       }
       if (item.size() != 0) {

@@ -31,7 +31,7 @@ TEST(chat_load, percentiles_are_latencies_that_were_measured) {
   EXPECT_EQ(summarize(one).most, 7ms);
 }
 
-TEST(chat_load, a_message_says_which_one_it_is_at_every_size) {
+TEST(chat_load, a_message_carries_its_number_at_every_size) {
   EXPECT_EQ(load_text(17, 0), "Load test message 17");
   EXPECT_EQ(load_text(17, 100).size(), 100u);
   EXPECT_EQ(parse_load_text(load_text(17, 0)), std::optional<std::uint64_t>(17));
@@ -52,7 +52,7 @@ struct chat_load_at_a_node : testing::Test {
     made.patience = 1s;
     return made;
   }
-  /// What it ends with.
+  /// Returns the error that ends the load.
   examples::exit_error ended(test::started<void> running) {
     EXPECT_TRUE(test::run_until(io, [&] { return running.done(); }));
     try {
@@ -69,7 +69,7 @@ struct chat_load_at_a_node : testing::Test {
   fake_node node{env, order, 1};
 };
 
-TEST_F(chat_load_at_a_node, ends_when_there_are_no_answers_any_more_and_says_to_how_many) {
+TEST_F(chat_load_at_a_node, ends_when_answers_stop_and_reports_how_many_are_missing) {
   load all(env, options());
   const auto running = test::start(io, all.run());
   ASSERT_TRUE(test::run_until(io, [&] { return order.all.size() > 100; }));

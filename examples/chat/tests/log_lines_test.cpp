@@ -18,7 +18,7 @@ TEST(chat_log_lines, a_line_is_as_in_the_demo_guide) {
   loggers(3).failure->debug("Sent heartbeat to 2 peers");
   log.failure->trace("not shown");
   const std::string lines = testing::internal::GetCapturedStderr();
-  examples::init_logging("chat_test", spdlog::level::info);  // others' format again
+  examples::init_logging("chat_test", spdlog::level::info);  // restores the default format
   const std::string time = "[0-9]{4}-[0-9]{2}-[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2}";
   EXPECT_THAT(lines, testing::MatchesRegex(time + " - failure.2 - WARNING - Leader timeout!\n" + time +
                                            " - node.2 - INFO - Became LEADER for term 2\n" + time +

@@ -25,7 +25,7 @@ introduction second_node() {
   return of;
 }
 
-TEST(chat_neighbours, who_is_set_up_alike_is_not_spoken_of) {
+TEST(chat_neighbours, equal_setups_have_no_differences) {
   const introduction other = second_node();
   EXPECT_THAT(differences(1, other.with, other, now + 2 * second), IsEmpty());
   setup by_name = other.with;

@@ -20,21 +20,21 @@ node_status some_status() {
 
 TEST(chat_protocol, an_item_holds_several_events) {
   byte_buffer item;
-  encode_event(item, taken_back{4});
+  encode_event(item, truncated{4});
   encode_event(item, some_status());
-  encode_event(item, said{{2, 5, 9}, 77, {101, "Hello"}});
+  encode_event(item, ordered_message{{2, 5, 9}, 77, {101, "Hello"}});
   const auto events = decode_events(item.view());
   ASSERT_TRUE(events);
   ASSERT_EQ(events->size(), 3u);
-  EXPECT_EQ(std::get<taken_back>(events->at(0)).keep, 4u);
+  EXPECT_EQ(std::get<truncated>(events->at(0)).keep, 4u);
   const node_status& status = std::get<node_status>(events->at(1));
   EXPECT_EQ(status.last, some_status().last);
   EXPECT_EQ(status.members.at(1).where, "c:3");
   EXPECT_EQ(status.clients, some_status().clients);
-  const said& last = std::get<said>(events->at(2));
+  const ordered_message& last = std::get<ordered_message>(events->at(2));
   EXPECT_EQ(last.at, (position{2, 5, 9}));
-  EXPECT_EQ(last.what.client, 101u);
-  EXPECT_EQ(last.what.text, "Hello");
+  EXPECT_EQ(last.content.client, 101u);
+  EXPECT_EQ(last.content.text, "Hello");
 }
 
 TEST(chat_protocol, bytes_that_end_too_early_are_refused) {

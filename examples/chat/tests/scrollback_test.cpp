@@ -17,10 +17,10 @@ struct chat_scrollback : testing::Test {
   chat_scrollback() { examples::use_utf8(); }
 
   void hear(index_t number, std::uint64_t client, std::string_view text) {
-    said more;
+    ordered_message more;
     more.at.index = number;
-    more.what.client = client;
-    more.what.text = text;
+    more.content.client = client;
+    more.content.text = text;
     shown.heard(more);
   }
   [[nodiscard]] std::vector<std::string> rows(std::size_t width = 80, std::size_t count = 10) const {
@@ -38,7 +38,7 @@ TEST_F(chat_scrollback, an_own_message_is_pending_below_everything_until_it_has_
   hear(6, 103, "Hi");
   EXPECT_THAT(rows(), ElementsAre("[seq=5] node_102: Good morning", "[seq=6] node_103: Hi", "… Hello"));
   EXPECT_EQ(shown.pending(), 1u);
-  shown.became(1, {outcome::fate::ordered, 8});
+  shown.on_outcome(1, {outcome::fate::ordered, 8});
   EXPECT_EQ(shown.pending(), 1u) << "not heard yet";
   hear(7, 102, "Earlier");
   EXPECT_EQ(rows().back(), "✓ seq=8 Hello");
@@ -52,15 +52,15 @@ TEST_F(chat_scrollback, a_message_that_is_heard_before_its_answer_is_there_once)
   shown.say(1, "Hello");
   hear(1, 9999, "Hello");
   hear(2, 102, "Hi");
-  shown.became(1, {outcome::fate::ordered, 1});
+  shown.on_outcome(1, {outcome::fate::ordered, 1});
   EXPECT_THAT(rows(), ElementsAre("✓ seq=1 Hello", "[seq=2] node_102: Hi"));
   EXPECT_EQ(shown.pending(), 0u);
 }
 
-TEST_F(chat_scrollback, what_was_not_delivered_stays_until_it_is_taken_to_be_said_again) {
+TEST_F(chat_scrollback, an_undelivered_message_stays_until_it_is_retried) {
   for (std::uint64_t each = 1; each <= 3; ++each) shown.say(each, "text " + std::to_string(each));
-  shown.became(1, {outcome::fate::not_ordered, 0});
-  shown.became(2, {outcome::fate::unknown, 0});
+  shown.on_outcome(1, {outcome::fate::not_ordered, 0});
+  shown.on_outcome(2, {outcome::fate::unknown, 0});
   EXPECT_THAT(rows(), ElementsAre("✗ not delivered, /retry: text 1",
                                   "✗ perhaps not delivered, /retry may repeat it: text 2", "… text 3"));
   EXPECT_EQ(shown.failed(), 2u);
@@ -69,19 +69,19 @@ TEST_F(chat_scrollback, what_was_not_delivered_stays_until_it_is_taken_to_be_sai
   EXPECT_THAT(rows(), ElementsAre("… text 3"));
 }
 
-TEST_F(chat_scrollback, messages_that_were_taken_back_go) {
+TEST_F(chat_scrollback, truncated_messages_are_removed) {
   for (index_t each = 1; each <= 3; ++each) hear(each, 102, "a");
-  shown.heard(taken_back{1});
+  shown.heard(truncated{1});
   EXPECT_THAT(rows(), ElementsAre("[seq=1] node_102: a", "what came after seq=1 is not in the order any more"));
 }
 
-TEST_F(chat_scrollback, own_messages_that_were_taken_back_stay_to_be_said_again) {
+TEST_F(chat_scrollback, own_truncated_messages_stay_for_a_retry) {
   for (std::uint64_t each = 1; each <= 3; ++each) {
     shown.say(each, "text " + std::to_string(each));
-    shown.became(each, {outcome::fate::ordered, each});
+    shown.on_outcome(each, {outcome::fate::ordered, each});
   }
   for (index_t each = 1; each <= 2; ++each) hear(each, 9999, "text " + std::to_string(each));
-  shown.heard(taken_back{1});
+  shown.heard(truncated{1});
   hear(2, 102, "Hi");
   hear(3, 102, "Somebody else");
   EXPECT_THAT(rows(), ElementsAre("✓ seq=1 text 1", "what came after seq=1 is not in the order any more",
@@ -95,18 +95,18 @@ TEST_F(chat_scrollback, own_messages_that_were_taken_back_stay_to_be_said_again)
 TEST_F(chat_scrollback, an_answer_that_comes_before_the_news_of_its_place_is_right) {
   hear(1, 102, "Old");
   shown.say(1, "Hello");
-  shown.became(1, {outcome::fate::ordered, 1});
+  shown.on_outcome(1, {outcome::fate::ordered, 1});
   EXPECT_THAT(rows(), ElementsAre("[seq=1] node_102: Old", "✓ seq=1 Hello"));
-  shown.heard(taken_back{0});
+  shown.heard(truncated{0});
   hear(1, 9999, "Hello");
   EXPECT_THAT(rows(), ElementsAre("what came after seq=0 is not in the order any more", "✓ seq=1 Hello"));
   EXPECT_EQ(shown.failed() + shown.pending(), 0u);
 }
 
-TEST_F(chat_scrollback, a_place_that_is_given_to_somebody_else_is_lost) {
+TEST_F(chat_scrollback, a_message_is_lost_when_another_one_gets_its_number) {
   shown.say(1, "Hello");
-  shown.became(1, {outcome::fate::ordered, 1});
-  hear(1, 102, "Hi");  // of a node that has not heard of the other order
+  shown.on_outcome(1, {outcome::fate::ordered, 1});
+  hear(1, 102, "Hi");  // from a node that still has the old order
   EXPECT_THAT(rows(), ElementsAre("[seq=1] node_102: Hi", "✗ not in the order any more, /retry: Hello"));
 }
 

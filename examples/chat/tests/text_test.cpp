@@ -76,7 +76,7 @@ TEST_F(chat_line_editor, edits_whole_characters) {
   EXPECT_EQ(line.text(), "");
 }
 
-TEST_F(chat_line_editor, shows_lines_of_before_and_comes_back_to_the_unfinished_one) {
+TEST_F(chat_line_editor, recalls_earlier_lines_and_returns_to_the_unfinished_one) {
   line_editor line;
   for (const char* const each : {"one", "two", "two", ""}) {
     line.insert(each);

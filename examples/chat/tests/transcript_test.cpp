@@ -35,8 +35,8 @@ class chat_transcript : public testing::Test {
     return (directory_ / name).string();
   }
 
-  static record after(const position& before, const std::string& text) {
-    record made;
+  static stored_message after(const position& before, const std::string& text) {
+    stored_message made;
     made.at = {before.epoch + (before.index % 3 == 0 ? 1 : 0), before.index + 1, 0};
     made.time_ns = 1'729'514'098'000'000'007 + before.index;
     made.client = 9999;
@@ -47,7 +47,7 @@ class chat_transcript : public testing::Test {
     return made;
   }
 
-  /// Continues the file with these.
+  /// Appends messages to the file.
   void write(const std::vector<std::string>& texts, const std::string& name = "node_1_messages.jsonl") const {
     transcript to(path(name));
     for (const std::string& text : texts) to.append(after(to.last(), text));
@@ -74,7 +74,7 @@ class chat_transcript : public testing::Test {
   std::filesystem::path directory_;
 };
 
-TEST_F(chat_transcript, a_message_is_a_line_that_people_can_read) {
+TEST_F(chat_transcript, a_message_is_a_human_readable_line) {
   write({"Hello from \"node 1\"!\n"});
   EXPECT_THAT(content(),
               testing::StartsWith(R"({"seq":1,"term":1,"time":"2024-10-21T12:34:58.000000007Z","client":9999,)"
@@ -83,7 +83,7 @@ TEST_F(chat_transcript, a_message_is_a_line_that_people_can_read) {
 }
 
 TEST_F(chat_transcript, what_was_written_is_read_again) {
-  const record one = after(position(), "✓ \\ \t");
+  const stored_message one = after(position(), "✓ \\ \t");
   std::string json;
   append_json(json, one);
   json.pop_back();
@@ -93,7 +93,7 @@ TEST_F(chat_transcript, what_was_written_is_read_again) {
 
 TEST_F(chat_transcript, what_a_terminal_would_obey_or_hide_is_escaped) {
   const std::string text = "é ✓ \x7f \u009b31m \u202egnp.exe \u2066 \u200b \U000e0041";
-  const record one = after(position(), text);
+  const stored_message one = after(position(), text);
   std::string json;
   append_json(json, one);
   EXPECT_THAT(json, HasSubstr(R"("text":"é ✓ \u007f \u009b31m \u202egnp.exe \u2066 \u200b \udb40\udc41",)"));
@@ -113,7 +113,7 @@ TEST_F(chat_transcript, it_knows_where_it_has_other_messages) {
   EXPECT_FALSE(one.has_other(others[3])) << "it does not reach so far";
 }
 
-TEST_F(chat_transcript, it_goes_on_where_it_ended) {
+TEST_F(chat_transcript, it_continues_where_it_ended) {
   write({"a", "b"});
   write({"c"});
   const transcript again(path());
@@ -122,7 +122,7 @@ TEST_F(chat_transcript, it_goes_on_where_it_ended) {
   EXPECT_EQ(texts(), (std::vector<std::string>{"a", "b", "c"}));
 }
 
-TEST_F(chat_transcript, a_line_that_was_edited_is_dropped_with_those_behind_it) {
+TEST_F(chat_transcript, an_edited_line_is_dropped_with_all_after_it) {
   write({"price 101", "price 102", "price 103"});
   std::string all = content();
   put(all.replace(all.find("price 102"), 9, "price 902"));
@@ -132,7 +132,7 @@ TEST_F(chat_transcript, a_line_that_was_edited_is_dropped_with_those_behind_it) 
   EXPECT_EQ(texts(), std::vector<std::string>{"price 101"});
 }
 
-TEST_F(chat_transcript, what_others_do_to_the_file_is_noticed_and_a_new_one_begun) {
+TEST_F(chat_transcript, an_outside_change_is_noticed_and_starts_a_new_file) {
   write({"a", "b"});
   transcript of(path());
   std::error_code failed;
@@ -198,13 +198,13 @@ TEST_F(chat_transcript, it_can_be_set_aside) {
   EXPECT_EQ(texts("node_1_messages.jsonl.2"), std::vector<std::string>{"c"});
 }
 
-TEST_F(chat_transcript, messages_that_leave_the_order_are_saved_behind_those_before) {
-  const record one = after(position(), "a");
-  const record two = after(one.at, "b");
-  save_records(path("left"), {one});
-  save_records(path("left"), {two});
+TEST_F(chat_transcript, messages_that_leave_the_order_are_appended_to_those_saved_before) {
+  const stored_message one = after(position(), "a");
+  const stored_message two = after(one.at, "b");
+  save_messages(path("left"), {one});
+  save_messages(path("left"), {two});
   EXPECT_EQ(texts("left"), (std::vector<std::string>{"a", "b"}));
-  EXPECT_THROW(save_records(path("none/left"), {one}), std::system_error);
+  EXPECT_THROW(save_messages(path("none/left"), {one}), std::system_error);
 }
 
 TEST_F(chat_transcript, a_torn_end_is_dropped_wherever_it_is_torn) {
@@ -231,21 +231,21 @@ TEST_F(chat_transcript, what_follows_a_gap_or_zeros_is_dropped) {
   EXPECT_EQ(transcript(path()).last().index, 1u);
 }
 
-TEST_F(chat_transcript, messages_can_be_taken_back) {
+TEST_F(chat_transcript, messages_can_be_truncated) {
   write({"a", "b", "c"});
   transcript of(path());
   of.append(after(of.last(), "d"));
-  of.take_back(1);
+  of.truncate(1);
   EXPECT_EQ(of.last().index, 1u);
   of.append(after(of.last(), "other"));
   EXPECT_FALSE(of.flush());
   EXPECT_EQ(texts(), (std::vector<std::string>{"a", "other"}));
-  of.take_back(0);
+  of.truncate(0);
   EXPECT_EQ(of.last(), position());
   EXPECT_EQ(content(), "");
 }
 
-// --- chat_log verify ----------------------------------------------------------------------------------------------
+// --- chat_log verify
 
 TEST_F(chat_transcript, equal_files_agree) {
   write({"a", "b"}, "1");
@@ -262,7 +262,7 @@ TEST_F(chat_transcript, what_an_editor_or_a_running_node_leaves_at_the_end_is_me
   put(all + "\n", "1");
   EXPECT_THAT(verify_files({path("1")}).text, HasSubstr("; an empty line at the end\nOK: 2 messages"));
   put(all.substr(0, all.size() - 5), "1");
-  EXPECT_THAT(verify_files({path("1")}).text, HasSubstr("; the last line, 2, is not whole\nOK: 1 messages"));
+  EXPECT_THAT(verify_files({path("1")}).text, HasSubstr("; the last line, 2, is incomplete\nOK: 1 messages"));
 }
 
 TEST_F(chat_transcript, one_that_is_behind_agrees) {
@@ -288,7 +288,7 @@ TEST_F(chat_transcript, a_changed_word_is_found_though_all_files_have_it) {
   put(all, "2");
   const verification done = verify_files({path("1"), path("2")});
   EXPECT_FALSE(done.agree);
-  EXPECT_THAT(done.text, HasSubstr("seq=2 was changed, or what is before it"));
+  EXPECT_THAT(done.text, HasSubstr("seq=2 was changed, or an earlier message was"));
 }
 
 TEST_F(chat_transcript, a_file_that_cannot_be_read_is_named) {

@@ -16,7 +16,7 @@ std::string refused(std::string_view line) {
   return "";
 }
 
-TEST(chat_typed, everything_is_said_that_does_not_begin_with_a_slash) {
+TEST(chat_typed, a_line_without_a_leading_slash_is_a_message) {
   EXPECT_EQ(parse_typed(" Hello / there ").text, " Hello / there ");
   EXPECT_EQ(parse_typed("from Windows\r").text, "from Windows");
   EXPECT_EQ(parse_typed("//quit").text, "/quit");
@@ -35,7 +35,7 @@ TEST(chat_typed, commands) {
   EXPECT_EQ(refused("/history many"), "/history takes a number, not 'many'");
   EXPECT_EQ(refused("/history -1"), "/history takes a number, not '-1'");
   EXPECT_EQ(refused("/history 0"), "/history 0 shows nothing: how many messages?");
-  EXPECT_EQ(refused("/frob x"), "unknown command '/frob x'; /help lists them, //text says /text");
+  EXPECT_EQ(refused("/frob x"), "unknown command '/frob x'; /help lists them, //text sends /text");
   EXPECT_NE(refused("/quit now"), "");
 }
 

@@ -1,4 +1,4 @@
-// How a store opens, and keeps its state and its snapshots. See cityhall/store.hpp.
+// Opening a store, applying records and writing snapshots. See cityhall/store.hpp.
 #pragma once
 
 #include "cityhall/store.hpp"
@@ -7,7 +7,7 @@ namespace lockstep::cityhall {
 
 namespace detail {
 
-/// What to do about damage: this program repairs nothing by guessing.
+/// Advice for the operator. The program never repairs damage by guessing.
 inline constexpr const char* damage_advice =
     "; nothing was changed. A replica: move its directory away and start it again, it gets everything from the leader. "
     "A leader: start it on a copy of a replica's directory, or on a backup";
@@ -19,13 +19,13 @@ inline std::string describe_damage(const recovery_report& report) {
   return text + ": " + report.reason;
 }
 
-/// With the directories above it, each of them for good (D2); also when it was there: what made it may have died
-/// before.
+/// Creates the directory and its parents, and makes each durable (D2). Syncs an existing directory too, because the
+/// process that created it may have crashed before the sync.
 template <environment Env>
 awaitable<void> create_directories(Env& env, std::string directory) {
   std::error_code ec;
   env.create_directory(directory, ec);
-  const std::string parent = log_files::parent(directory);
+  const std::string parent = file_paths::parent(directory);
   if (ec == std::errc::no_such_file_or_directory && parent != directory) {
     co_await create_directories(env, parent);
     env.create_directory(directory, ec);
@@ -54,7 +54,7 @@ awaitable<std::unique_ptr<basic_store<Env>>> basic_store<Env>::open(Env& env, st
   auto store = std::make_unique<basic_store>(env, directory, options);
   co_await detail::create_directories(env, directory);
   std::error_code ec;
-  store->lock_ = env.lock(directory + "/LOCK", ec);
+  store->lock_ = env.lock(file_paths::join(directory, file_paths::lock), ec);
   if (ec == errc::log_locked) throw store_locked(directory, store->lock_.holder_pid());
   if (ec) throw std::system_error(ec, "cannot lock data directory " + directory);
 
@@ -73,12 +73,12 @@ awaitable<std::unique_ptr<basic_store<Env>>> basic_store<Env>::open(Env& env, st
   co_return store;
 }
 
-/// After a crash between a snapshot's installation and the log's reset.
+/// Resets the log if a crash came between the installation of a snapshot and that reset.
 template <environment Env>
 awaitable<void> basic_store<Env>::finish_installation() {
   const auto mapped = snapshots_.map();
   const auto seen = mapped ? peek_snapshot_summary(mapped->bytes()) : std::nullopt;
-  if (!seen || seen->at.index <= log_->last().index || mutated(mutant::forget_interrupted_installation)) co_return;
+  if (!seen || seen->at.index <= log_->last().index) co_return;
   if (!read_snapshot_summary(mapped->bytes())) {
     throw store_corrupt(snapshots_.path() + " is damaged" + detail::damage_advice);
   }
@@ -104,12 +104,12 @@ void basic_store<Env>::load_snapshot() {
   }
 }
 
-/// From the snapshot and the log, after records were taken back or replaced by a snapshot.
-/// @return false when the log begins behind the snapshot's record, or another one.
+/// Reloads the state from the snapshot, at the start and after the log was truncated or reset.
+/// @return false if the log neither continues the snapshot nor begins with the first record.
 template <environment Env>
 bool basic_store<Env>::rebuild() {
   rewinds_ = log_->rewinds();
-  changing_ = false;
+  rewind_pending_ = false;
   load_snapshot();
   const bool continues = log_->position_at(state_.at().index) == state_.at();
   if (!continues) {
@@ -118,18 +118,17 @@ bool basic_store<Env>::rebuild() {
   }
   place_ = typename basic_append_log<Env>::read_place();
   place_.next = state_.at().index + 1;
-  if (state_.at().index > log_->base().index && mutated(mutant::apply_snapshot_record_again)) --place_.next;
   snapshot_applied_bytes_ = applied_bytes_;
   applied_.notify_all();
   return continues || log_->base().index == 0;
 }
 
-/// The snapshot first: whatever is killed in between starts over again.
+/// Drops all data. The snapshot is removed first, so that a node that crashes in between starts over again.
 template <environment Env>
 awaitable<void> basic_store<Env>::start_over() {
   if (!options_.start_over) {
-    throw store_corrupt("the log in " + directory_ + " begins behind index " + std::to_string(log_->base().index) +
-                        ", and no snapshot stands for what came before" + detail::damage_advice);
+    throw store_corrupt("the log in " + directory_ + " begins after index " + std::to_string(log_->base().index) +
+                        ", and no snapshot covers the earlier records" + detail::damage_advice);
   }
   const std::error_code ec = co_await snapshots_.remove();
   if (ec) throw std::system_error(ec, "cannot remove " + snapshots_.path());
@@ -142,10 +141,10 @@ void basic_store<Env>::apply_new() {
     if (frozen_) frozen_->before_change(key, value);
   };
   for (;;) {
-    const record_batch batch = log_->read(place_, std::size_t{1} << 20);
-    if (batch.empty()) return;
-    applied_bytes_ += batch.bytes().size();
-    for (const record each : batch) {
+    const record_batch records = log_->read(place_, std::size_t{1} << 20);
+    if (records.empty()) return;
+    applied_bytes_ += records.bytes().size();
+    for (const record each : records) {
       const apply_verdict verdict = state_.apply(each, keep_old);
       if (verdict != apply_verdict::ok) {
         throw store_corrupt("record " + std::to_string(each.index) + " in " + directory_ + ": " + explain(verdict));
@@ -156,13 +155,17 @@ void basic_store<Env>::apply_new() {
   }
 }
 
-/// Writes a snapshot whenever one is due. One that fails ends nothing: the log has all that it would hold.
+/// Writes a snapshot whenever one is due. A failure is not fatal, because the log still has all records.
 template <environment Env>
 awaitable<void> basic_store<Env>::keep_snapshots() {
-  while (!stopped_) {
+  while (!is_closed()) {
     if (!snapshot_is_due()) {
-      wait_list& change = storing_ ? stored_ : grown_;
-      const std::error_code ec = co_await change.wait();
+      std::error_code ec;
+      if (is_writing_snapshot()) {
+        ec = co_await snapshot_gate_.wait_until_empty();
+      } else {
+        ec = co_await snapshot_due_.wait();  // woken by apply_all() and close()
+      }
       if (is_cancelled(ec)) throw std::system_error(ec);
       continue;
     }
@@ -170,30 +173,28 @@ awaitable<void> basic_store<Env>::keep_snapshots() {
     if (is_cancelled(ec)) continue;
     if (ec != std::exchange(snapshot_failure_, ec) && on_snapshot_failure) on_snapshot_failure();
     if (!ec) continue;
-    if (mutated(mutant::end_with_failed_snapshot)) throw std::system_error(ec, snapshots_.path());
     retry_.expires_after(options_.snapshot_retry_after);
-    if (!stopped_) (void)co_await retry_.wait();
+    if (!is_closed()) (void)co_await retry_.wait();
   }
 }
 
-/// @return why there is no new one; operation_aborted when the state was given up, or the store closes.
+/// @return the file system's error; operation_aborted if the snapshot was discarded or the store is closing.
 template <environment Env>
 awaitable<std::error_code> basic_store<Env>::replace_snapshot() {
   retention limits;
   limits.max_bytes = options_.retain_bytes;
   const position at = state_.at();
-  const std::uint64_t given_up = given_up_;
+  const std::uint64_t discards = discards_;
   const std::uint64_t applied_bytes = applied_bytes_;
-  if (mutated(mutant::compact_before_snapshot)) (void)co_await log_->apply_retention(limits, at.index);
   {
-    const storing_mark mark(*this);
+    const snapshot_lock locked(*this);
     const history_id history = kin().history;
     frozen_.emplace(state_);
-    const auto wanted = [this, given_up] { return given_up == given_up_ && !stopped_; };
+    const auto wanted = [this, discards] { return discards == discards_ && !is_closed(); };
     std::error_code ec = co_await snapshots_.write(state_, *frozen_, wanted);
     if (ec) co_return ec;
     try {
-      co_await remember_history(history);  // its first record may go with the log
+      co_await remember_history(history);  // compaction may drop its first record
     } catch (const std::system_error& error) {
       ec = error.code();
     }
@@ -202,6 +203,7 @@ awaitable<std::error_code> basic_store<Env>::replace_snapshot() {
       snapshots_.remove_leftovers();
       co_return ec;
     }
+    // Not publish_file(): discard_snapshot_after() must see the new snapshot_ while the directory is being synced.
     ec = snapshots_.publish();
     if (ec) co_return ec;
     snapshot_ = at;
@@ -209,18 +211,17 @@ awaitable<std::error_code> basic_store<Env>::replace_snapshot() {
     ec = co_await snapshots_.sync();
     if (ec) co_return ec;
   }
-  if (given_up != given_up_) co_return asio::error::operation_aborted;
-  const index_t replaceable = mutated(mutant::compact_beyond_snapshot) ? log_->last().index : at.index;
-  (void)co_await log_->apply_retention(limits, replaceable);
+  if (discards != discards_) co_return asio::error::operation_aborted;
+  (void)co_await log_->apply_retention(limits, at.index);
   co_return std::error_code();
 }
 
 template <environment Env>
 awaitable<std::string> basic_store<Env>::set_aside() {
-  const std::error_code held = co_await holding(log_->last());
+  const std::error_code held = co_await wait_applied(log_->last());
   if (held) throw std::system_error(held, directory_);
-  while (storing_) (void)co_await stored_.wait_uncancellable();
-  const storing_mark mark(*this);
+  co_await snapshot_gate_.join();
+  const snapshot_lock locked(*this);
   const std::string to =
       directory_ + "/set-aside-" + std::to_string(state_.at().epoch) + "-" + std::to_string(state_.at().index);
   co_await detail::create_directories(env_, to);
@@ -246,17 +247,17 @@ awaitable<void> basic_store<Env>::remember_history(history_id of) {
 
 template <environment Env>
 std::optional<snapshot_image> basic_store<Env>::latest() {
-  // A newer one may have taken the name already while its directory is being synced: what the bytes say counts. They
-  // were verified when they were read or written; the replica verifies what it gets.
+  // The position comes from the file, since a newer snapshot may have been renamed into place and not be synced yet.
+  // The bytes were verified when they were read or written, and the replica verifies them again.
   const auto kept = snapshot_.index != 0 ? snapshots_.map() : nullptr;
   const auto summary = kept ? peek_snapshot_summary(kept->bytes()) : std::nullopt;
   snapshot_image image;
   if (summary) {
-    image.upto = mutated(mutant::announce_snapshot_at_applied_position) ? state_.at() : summary->at;
+    image.upto = summary->at;
     image.bytes = kept->bytes();
     image.owner = kept;
   } else {
-    // The log still begins at the beginning: what is applied is as durable.
+    // The log still begins with the first record, so the applied state is as durable as a snapshot.
     if (state_.at().index == 0) return std::nullopt;
     const auto encoded = std::make_shared<byte_buffer>(encode_snapshot(state_));
     image.upto = state_.at();

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include <gtest/gtest.h>
-#include <lockstep/core/errors.hpp>
+#include <lockstep/base/errors.hpp>
 
 namespace lockstep::examples {
 namespace {
@@ -88,7 +88,7 @@ struct town {
   }
 };
 
-TEST(program, HelpShowsExamplesFirst) {
+TEST(program, help_shows_examples_first) {
   const outcome help = town().run({"--help"});
   EXPECT_EQ(help.code, 0);
   EXPECT_EQ(help.err, "");
@@ -103,7 +103,7 @@ TEST(program, HelpShowsExamplesFirst) {
   EXPECT_NE(help.out.find("\n  3   cannot connect, or there is no leader\n"), std::string::npos);
 }
 
-TEST(program, EveryCommandHasItsOwnHelpWithExamplesFirst) {
+TEST(program, every_command_has_its_own_help_with_examples_first) {
   const outcome leader = town().run({"leader", "--help"});
   EXPECT_TRUE(leader.out.starts_with("Examples:\n  # on any port\n  town leader --port 0\n")) << leader.out;
   EXPECT_NE(leader.out.find("Usage: town leader"), std::string::npos) << leader.out;
@@ -114,7 +114,7 @@ TEST(program, EveryCommandHasItsOwnHelpWithExamplesFirst) {
   EXPECT_NE(status.out.find("Usage: town replica status"), std::string::npos) << status.out;
 }
 
-TEST(program, HelpOfACommandListsTheOptionsOfThoseAbove) {
+TEST(program, help_of_a_command_lists_the_options_of_those_above) {
   const std::string put = town().run({"client", "put", "--help"}).out;
   const auto client = put.find("\nOptions of town client:\n");
   const auto root = put.find("\nOptions of town:\n");
@@ -125,7 +125,7 @@ TEST(program, HelpOfACommandListsTheOptionsOfThoseAbove) {
   EXPECT_EQ(town().run({"--help"}).out.find("Options of"), std::string::npos);
 }
 
-TEST(add_choice, ShowsItsWordsAndTakesTheOldSpellingsToo) {
+TEST(add_choice, shows_its_words_and_takes_the_old_spellings_too) {
   enum class sync { always, interval, never };
   sync chosen = sync::interval;
   program p("solo", "One thing.", {{"do it", "solo"}}, [] { return exit_code::ok; });
@@ -146,7 +146,7 @@ TEST(add_choice, ShowsItsWordsAndTakesTheOldSpellingsToo) {
   EXPECT_NE(wrong.err.find("--sync: 'often': expected one of always,interval,never"), std::string::npos) << wrong.err;
 }
 
-TEST(program, PrintsItsVersion) {
+TEST(program, prints_its_version) {
   const outcome version = town().run({"--version"});
   EXPECT_EQ(version.code, 0);
   EXPECT_TRUE(version.out.starts_with("town ")) << version.out;
@@ -154,7 +154,7 @@ TEST(program, PrintsItsVersion) {
   EXPECT_EQ(version.out.back(), '\n');
 }
 
-TEST(program, RunsTheLastCommandNamed) {
+TEST(program, runs_the_last_command_named) {
   town t;
   EXPECT_EQ(t.run({"replica", "--leader", "[::1]:9"}).code, 0);
   EXPECT_EQ(t.did, "replica");
@@ -166,7 +166,7 @@ TEST(program, RunsTheLastCommandNamed) {
   EXPECT_EQ(nested.format, output_format::json);
 }
 
-TEST(program, OptionsOfAParentMayStandBeforeOrAfterTheCommand) {
+TEST(program, options_of_a_parent_are_accepted_before_or_after_the_command) {
   for (const std::vector<const char*>& arguments :
        {std::vector<const char*>{"--log-level", "debug", "client", "--addr", "h:1", "put", "k", "v"},
         std::vector<const char*>{"client", "put", "--addr", "h:1", "k", "v", "--log-level=debug"}}) {
@@ -178,7 +178,7 @@ TEST(program, OptionsOfAParentMayStandBeforeOrAfterTheCommand) {
   }
 }
 
-TEST(program, KeysAndValuesMayBeSpeltLikeCommandsOrBeEmptyOrOdd) {
+TEST(program, keys_and_values_may_be_spelt_like_commands_or_be_empty_or_odd) {
   const std::vector<std::pair<const char*, const char*>> pairs{
       {"leader", "status"}, {"get", "put"}, {"with space", ""}, {"", "x"},
       {"[a,b]", "{}"},      {"-5", "a=b"},  {"%%", "\xff\n"}};
@@ -200,7 +200,7 @@ TEST(program, KeysAndValuesMayBeSpeltLikeCommandsOrBeEmptyOrOdd) {
   EXPECT_EQ(dashes.value, "-v");
 }
 
-TEST(program, ReadsTypedOptions) {
+TEST(program, reads_typed_options) {
   town t;
   EXPECT_EQ(t.run({"leader", "--port", "0", "--segment-size", "64MiB"}).code, 0);
   EXPECT_EQ(t.port, 0);
@@ -209,7 +209,7 @@ TEST(program, ReadsTypedOptions) {
   EXPECT_EQ(t.timeout, 1500ms);
 }
 
-TEST(program, UsageErrorsExit2AndNameOptionTextAndHelp) {
+TEST(program, usage_errors_exit_2_and_name_option_text_and_help) {
   const auto error_of = [](std::vector<const char*> arguments) {
     town t;
     const outcome result = t.run(std::move(arguments));
@@ -252,7 +252,7 @@ TEST(program, UsageErrorsExit2AndNameOptionTextAndHelp) {
   EXPECT_NE(error_of({"leader", "--port", "1", "--port", "2"}).find("--port"), std::string::npos);
 }
 
-TEST(program, RunsWithoutACommandWhenItHasNone) {
+TEST(program, runs_without_a_command_when_it_has_none) {
   bool ran = false;
   program p("solo", "One thing.", {{"do it", "solo"}}, [&] {
     ran = true;
@@ -273,12 +273,12 @@ outcome main_that_throws(const std::function<void()>& thrower) {
   });
 }
 
-TEST(run_main, ReturnsTheCodeOfTheBody) {
+TEST(run_main, returns_the_code_of_the_body) {
   const char* argv[] = {"town"};
   EXPECT_EQ(run_main(1, argv, [] { return exit_code::negative; }), 1);
 }
 
-TEST(run_main, PrintsErrorsAndMapsThem) {
+TEST(run_main, prints_errors_and_maps_them) {
   const outcome exits = main_that_throws([] { throw exit_error(exit_code::corruption, "segment 3 is corrupt"); });
   EXPECT_EQ(exits.code, 7);
   EXPECT_EQ(exits.err, "town: error: segment 3 is corrupt\n");
@@ -297,7 +297,7 @@ TEST(run_main, PrintsErrorsAndMapsThem) {
   EXPECT_EQ(usage.code, 2);
 }
 
-TEST(run_main, SaysOnceWhatAPeerIsNot) {
+TEST(run_main, describes_a_wrong_peer_only_once) {
   const outcome refused = main_that_throws(
       [] { throw std::system_error(errc::not_lockstep, "127.0.0.1:80 does not speak the lockstep protocol"); });
   EXPECT_EQ(refused.code, 3);
@@ -319,19 +319,19 @@ TEST(run_main, SaysOnceWhatAPeerIsNot) {
   ::_exit(found == "data" ? code : 1);
 }
 
-TEST(run_main, PrintsIntoNoOtherFileWhenStandardOutputIsClosed) {
+TEST(run_main, prints_into_no_other_file_when_standard_output_is_closed) {
   const std::string path = testing::TempDir() + "lockstep-closed-" + std::to_string(::getpid());
   EXPECT_EXIT(print_without_standard_output(path.c_str()), testing::ExitedWithCode(70), "");
   ::unlink(path.c_str());
 }
 
-TEST(run_main, IsQuietWhenThereIsNothingToSay) {
+TEST(run_main, prints_nothing_for_an_empty_message) {
   const outcome quiet = main_that_throws([] { throw exit_error(exit_code::negative, ""); });
   EXPECT_EQ(quiet.code, 1);
   EXPECT_EQ(quiet.err, "");
 }
 
-TEST(run_main, DoesNotHideWhatIsNotAnException) {
+TEST(run_main, does_not_hide_what_is_not_an_exception) {
   EXPECT_DEATH(main_that_throws([] { throw 42; }), "");
 }
 

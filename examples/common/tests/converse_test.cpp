@@ -45,7 +45,7 @@ class echo_server {
   std::thread thread_;
 };
 
-TEST(converse, WithoutPatienceThereIsNoLimit) {
+TEST(converse, without_patience_there_is_no_limit) {
   const echo_server at;
   const contact with{at.where(), "", "test", duration(0)};
   std::string heard;
@@ -68,7 +68,7 @@ exit_error failure_to_reach(const contact& with) {
   return {exit_code::ok, "reached"};
 }
 
-TEST(converse, SaysWhyThereIsNoConnection) {
+TEST(converse, reports_why_there_is_no_connection) {
   const exit_error nobody = failure_to_reach({address::unix_socket("/no/such/place"), "", "test", duration(0)});
   EXPECT_EQ(nobody.code(), exit_code::unreachable);
   EXPECT_STREQ(nobody.what(), "cannot connect to unix:/no/such/place: no such file or directory");

@@ -44,7 +44,7 @@ class in_a_folder : public testing::Test {
   std::string folder_;
 };
 
-TEST_F(in_a_folder, APathMayBeginWithTheHomeDirectory) {
+TEST_F(in_a_folder, a_path_may_begin_with_the_home_directory) {
   ::setenv("HOME", "/home/ann", 1);
   EXPECT_EQ(parse_path("~/chatlogs"), "/home/ann/chatlogs");
   EXPECT_EQ(parse_path("$HOME/chatlogs"), "/home/ann/chatlogs");
@@ -59,12 +59,12 @@ TEST_F(in_a_folder, APathMayBeginWithTheHomeDirectory) {
   }
 }
 
-TEST_F(in_a_folder, APathThatExistsAsWrittenMeansItself) {
+TEST_F(in_a_folder, a_path_that_exists_as_written_means_itself) {
   fs::create_directories("~/chatlogs");
   EXPECT_EQ(parse_path("~/chatlogs"), "~/chatlogs") << "an earlier version made it, and it has data";
 }
 
-TEST_F(in_a_folder, IsNewUntilItHoldsMoreThanLocks) {
+TEST_F(in_a_folder, is_new_until_it_holds_more_than_locks) {
   data_directory opened = open_data_directory("a/b/c");
   EXPECT_EQ(opened.path, fs::canonical("a/b/c"));
   EXPECT_TRUE(opened.is_new);
@@ -76,7 +76,7 @@ TEST_F(in_a_folder, IsNewUntilItHoldsMoreThanLocks) {
   EXPECT_EQ(opened.path, fs::canonical("a/b/c"));
 }
 
-TEST_F(in_a_folder, SaysWhatIsInTheWay) {
+TEST_F(in_a_folder, names_the_obstacle) {
   std::ofstream("file") << "x";
   EXPECT_EQ(refusal([] { (void)open_data_directory("file"); }),
             "data directory " + folder_ + "/file: " + folder_ + "/file is not a directory");
@@ -84,7 +84,7 @@ TEST_F(in_a_folder, SaysWhatIsInTheWay) {
             "data directory " + folder_ + "/file/sub/x: " + folder_ + "/file is not a directory");
 }
 
-TEST_F(in_a_folder, TellsMissingFromForbidden) {
+TEST_F(in_a_folder, tells_missing_from_forbidden) {
   std::ofstream("file") << "x";
   EXPECT_EQ(refusal([] { check_readable_directory("none"); }), "there is no directory none");
   EXPECT_EQ(refusal([] { check_readable_directory("file"); }), "file is not a directory");

@@ -26,7 +26,7 @@
 namespace lockstep::examples {
 namespace {
 
-// --- where nobody can type --------------------------------------------------------------------------------------
+// --- without input
 
 [[noreturn]] void exit_with_input(const char* path, int flags) {
   ::close(STDIN_FILENO);
@@ -34,7 +34,7 @@ namespace {
   ::_exit(has_standard_input() ? 1 : 0);
 }
 
-TEST(has_standard_input, IsFalseWhereServicesAndNohupLeaveIt) {
+TEST(has_standard_input, is_false_where_services_and_nohup_leave_it) {
   const auto no = testing::ExitedWithCode(0);
   EXPECT_EXIT(exit_with_input(nullptr, 0), no, "");
   EXPECT_EXIT(exit_with_input("/dev/null", O_RDONLY), no, "");
@@ -43,7 +43,7 @@ TEST(has_standard_input, IsFalseWhereServicesAndNohupLeaveIt) {
   EXPECT_EXIT(exit_with_input("/etc/passwd", O_RDONLY), testing::ExitedWithCode(1), "") << "a script";
 }
 
-// --- jobs of a shell --------------------------------------------------------------------------------------------
+// --- jobs of a shell
 
 constexpr int patience_ms = 30'000;
 
@@ -68,7 +68,7 @@ awaitable<void> repeat_lines(asio::any_io_executor executor, int answers) {
   while (const std::optional<std::string> line = co_await input.next()) say(answers, "<" + *line + ">");
 }
 
-/// What runs below the shell: it repeats the lines that it reads, and what it is asked meanwhile.
+/// The shell's job. It echoes the lines that it reads and the questions that it gets.
 [[noreturn]] void run_job(int questions, int answers) {
   std::thread([=] {
     for (char c = 0;;) {  // SIGCONT interrupts it
@@ -125,7 +125,7 @@ class job_control {
     ::tcsetpgrp(STDIN_FILENO, ::getpgrp());
   }
 
-  /// The job runs, and leaves the terminal to the shell: its mode, and what is typed.
+  /// Checks that the job runs and leaves the terminal's mode and input to the shell.
   void expect_is_away() const {
     type("ls\r");
     char line[10];
@@ -162,7 +162,7 @@ class job_control {
   ::_exit(0);
 }
 
-TEST(line_input, InTheBackgroundTheJobRunsAndLeavesTheTerminalAlone) {
+TEST(line_input, in_the_background_the_job_runs_and_leaves_the_terminal_alone) {
   const auto act = [](job_control& shell) {
     shell.start(false);
     shell.await_answer("started");
@@ -175,7 +175,7 @@ TEST(line_input, InTheBackgroundTheJobRunsAndLeavesTheTerminalAlone) {
   EXPECT_EXIT(in_a_session(act), testing::ExitedWithCode(0), "");
 }
 
-TEST(line_input, AfterCtrlZTheJobRunsInTheBackgroundAndComesBackWithItsLine) {
+TEST(line_input, after_ctrl_z_the_job_runs_in_the_background_and_comes_back_with_its_line) {
   const auto act = [](job_control& shell) {
     shell.start(true);
     shell.await_screen("job> ");
@@ -192,7 +192,7 @@ TEST(line_input, AfterCtrlZTheJobRunsInTheBackgroundAndComesBackWithItsLine) {
   EXPECT_EXIT(in_a_session(act), testing::ExitedWithCode(0), "");
 }
 
-TEST(line_input, TabsJoinersAndPastesReachTheLineAndNoPasteIsACommand) {
+TEST(line_input, tabs_joiners_and_pastes_reach_the_line_and_no_paste_is_a_command) {
   const auto act = [](job_control& shell) {
     shell.start(true);
     shell.await_screen("job> ");

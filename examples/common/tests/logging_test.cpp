@@ -13,7 +13,7 @@
 namespace lockstep::examples {
 namespace {
 
-TEST(parse_log_level, KnowsItsNames) {
+TEST(parse_log_level, knows_its_names) {
   EXPECT_EQ(parse_log_level("trace"), spdlog::level::trace);
   EXPECT_EQ(parse_log_level("warn"), spdlog::level::warn);
   EXPECT_EQ(parse_log_level("error"), spdlog::level::err);
@@ -28,7 +28,7 @@ TEST(parse_log_level, KnowsItsNames) {
   }
 }
 
-TEST(logging, WritesStampedLinesWithTheirComponentToStandardErrorOnly) {
+TEST(logging, writes_stamped_lines_with_their_component_to_standard_error_only) {
   testing::internal::CaptureStdout();
   testing::internal::CaptureStderr();
   init_logging("cityhall", spdlog::level::info);
@@ -42,7 +42,7 @@ TEST(logging, WritesStampedLinesWithTheirComponentToStandardErrorOnly) {
   EXPECT_TRUE(std::regex_match(err, lines)) << err;
 }
 
-TEST(logging, ChangesTheLevelOfLoggersMadeBefore) {
+TEST(logging, changes_the_level_of_loggers_made_before) {
   const auto logger = component_logger("early");
   init_logging("cityhall", spdlog::level::debug);
   EXPECT_EQ(logger->level(), spdlog::level::debug);
@@ -64,7 +64,7 @@ class environment_variable {
   std::optional<std::string> old_;
 };
 
-TEST(terminal, ColourNeedsATerminalAndNoNoColor) {
+TEST(terminal, colour_needs_a_terminal_and_no_no_color) {
   const int pty = ::posix_openpt(O_RDWR | O_NOCTTY);
   ASSERT_GE(pty, 0);
   const environment_variable term("TERM", "xterm");

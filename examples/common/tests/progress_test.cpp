@@ -24,14 +24,14 @@ progress_view view_of(std::uint64_t done, std::uint64_t total, double per_second
   return view;
 }
 
-TEST(format_progress_bar, ShowsPercentBarRateAndTimeLeft) {
+TEST(format_progress_bar, shows_percent_bar_rate_and_time_left) {
   progress_view view = view_of(50 * mib, 200 * mib, 10.0 * mib);
   view.left = 15s;
   EXPECT_EQ(format_progress_bar("restoring", progress_unit::bytes, view, 80),
             "restoring  25% [#####...............] 50.0 MiB / 200.0 MiB  10.0 MiB/s  ETA 0:15");
 }
 
-TEST(format_progress_bar, NeverExceedsTheWidthAndGivesUpTheBarFirst) {
+TEST(format_progress_bar, never_exceeds_the_width_and_gives_up_the_bar_first) {
   progress_view view = view_of(1234, 99999, 250);
   view.left = 7000s;
   for (std::size_t width = 0; width <= 200; ++width) {
@@ -41,13 +41,13 @@ TEST(format_progress_bar, NeverExceedsTheWidthAndGivesUpTheBarFirst) {
             "catching up   1% 1234 / 99999  250 records/s  ETA 1:56:40");
 }
 
-TEST(format_progress_bar, LeavesOutWhatIsNotKnown) {
+TEST(format_progress_bar, leaves_out_what_is_not_known) {
   EXPECT_EQ(format_progress_bar("catching up", progress_unit::records, view_of(7, 0), 80), "catching up  7");
   EXPECT_EQ(format_progress_bar("catching up", progress_unit::records, view_of(0, 10), 40),
             "catching up   0% [..............] 0 / 10");
 }
 
-TEST(format_progress_bar, Says100OnlyWhenAllIsDone) {
+TEST(format_progress_bar, shows_100_only_when_all_is_done) {
   const auto percent_of = [](std::uint64_t done, std::uint64_t total) {
     return format_progress_bar("x", progress_unit::records, view_of(done, total), 6);
   };
@@ -56,7 +56,7 @@ TEST(format_progress_bar, Says100OnlyWhenAllIsDone) {
   EXPECT_EQ(percent_of(20000, 10000), "x 100%") << "the total was an estimate";
 }
 
-TEST(format_progress_log, ReadsAsASentence) {
+TEST(format_progress_log, reads_as_a_sentence) {
   progress_view view = view_of(42, 100, 3.25);
   view.left = 18s;
   EXPECT_EQ(format_progress_log("catching up", progress_unit::records, view),
@@ -66,7 +66,7 @@ TEST(format_progress_log, ReadsAsASentence) {
 
 const progress_meter::time_point start{};
 
-TEST(progress_meter, MeasuresTheRateAndTheTimeLeft) {
+TEST(progress_meter, measures_the_rate_and_the_time_left) {
   progress_meter meter(0, 1000, start);
   EXPECT_EQ(meter.view().per_second, 0);
   EXPECT_FALSE(meter.view().left);
@@ -75,14 +75,14 @@ TEST(progress_meter, MeasuresTheRateAndTheTimeLeft) {
   EXPECT_EQ(meter.view().left, 9s);
 }
 
-TEST(progress_meter, DoesNotCountWhatWasThereBefore) {
+TEST(progress_meter, does_not_count_what_was_there_before) {
   progress_meter meter(900, 1000, start);
   meter.update(910, 1000, start + 1s);
   EXPECT_DOUBLE_EQ(meter.view().per_second, 10);
   EXPECT_EQ(meter.view().left, 9s);
 }
 
-TEST(progress_meter, FollowsAChangeOfSpeedWithinSeconds) {
+TEST(progress_meter, follows_a_change_of_speed_within_seconds) {
   progress_meter meter(0, 1'000'000, start);
   std::uint64_t done = 0;
   for (int s = 1; s <= 10; ++s) meter.update(done += 1000, 1'000'000, start + std::chrono::seconds(s));
@@ -91,7 +91,7 @@ TEST(progress_meter, FollowsAChangeOfSpeedWithinSeconds) {
   EXPECT_LT(meter.view().per_second, 20);
 }
 
-TEST(progress_meter, ShowsNoTimeLeftWhenNothingMoves) {
+TEST(progress_meter, shows_no_time_left_when_nothing_moves) {
   progress_meter meter(0, 1000, start);
   meter.update(0, 1000, start + 10s);
   EXPECT_FALSE(meter.view().left);
@@ -125,7 +125,7 @@ progress_options hundred_records(std::vector<std::string>* log = nullptr) {
   return options;
 }
 
-TEST(progress, RedrawsAtMostTenTimesASecondAndErasesItself) {
+TEST(progress, redraws_at_most_ten_times_a_second_and_erases_itself) {
   const screen terminal;
   status_line line(terminal.fd(), true);
   std::vector<std::string> log;
@@ -148,7 +148,7 @@ TEST(progress, RedrawsAtMostTenTimesASecondAndErasesItself) {
   EXPECT_TRUE(log.empty());
 }
 
-TEST(progress, LetsLogLinesPassAboveIt) {
+TEST(progress, lets_log_lines_pass_above_it) {
   const screen terminal;
   status_line line(terminal.fd(), true);
   progress bar(hundred_records(), line, start);
@@ -162,7 +162,7 @@ TEST(progress, LetsLogLinesPassAboveIt) {
   EXPECT_EQ(terminal.take(), "caught up\n");
 }
 
-TEST(progress, DrawsNothingOffATerminalButLogsNowAndThen) {
+TEST(progress, draws_nothing_off_a_terminal_but_logs_now_and_then) {
   const screen file;
   status_line line(file.fd(), false);
   std::vector<std::string> log;
@@ -178,7 +178,7 @@ TEST(progress, DrawsNothingOffATerminalButLogsNowAndThen) {
   EXPECT_EQ(file.take(), "");
 }
 
-TEST(progress, FollowsATotalThatGrows) {
+TEST(progress, follows_a_total_that_grows) {
   const screen terminal;
   status_line line(terminal.fd(), true);
   progress bar(hundred_records(), line, start);

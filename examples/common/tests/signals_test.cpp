@@ -8,7 +8,7 @@
 namespace lockstep::examples {
 namespace {
 
-TEST(ignore_broken_pipes, TurnsSigpipeIntoAnError) {
+TEST(ignore_broken_pipes, turns_sigpipe_into_an_error) {
   ignore_broken_pipes();
   int ends[2];
   ASSERT_EQ(::pipe(ends), 0);

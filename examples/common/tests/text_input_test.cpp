@@ -38,7 +38,7 @@ std::vector<std::string> lines_of(std::string_view bytes, std::size_t size) {
 
 const std::vector<std::string> script{"PUT city \"Zürich\"", "GET 🦀"};
 
-TEST(line_splitter, GivesTheSameLinesHoweverAScriptWasSaved) {
+TEST(line_splitter, gives_the_same_lines_however_a_script_was_saved) {
   const std::string plain = "PUT city \"Zürich\"\nGET 🦀";
   const std::u16string wide = u"PUT city \"Zürich\"\r\nGET 🦀\r\n";
   for (const std::string& saved : {plain, plain + "\n", "\xef\xbb\xbf" + plain, "PUT city \"Zürich\"\r\nGET 🦀\r\n"s,
@@ -51,7 +51,7 @@ TEST(line_splitter, GivesTheSameLinesHoweverAScriptWasSaved) {
   }
 }
 
-TEST(line_splitter, KeepsWhatIsText) {
+TEST(line_splitter, keeps_what_is_text) {
   EXPECT_EQ(lines_of("a\0b\n\xe9t\xe9\n50%\r100%\nx\n"s, 1000),
             (std::vector<std::string>{"a\0b"s, "\xe9t\xe9", "50%\r100%", "x"}))
       << "a zero byte, an old code page, and a progress bar";
@@ -59,7 +59,7 @@ TEST(line_splitter, KeepsWhatIsText) {
   EXPECT_EQ(lines_of("", 1), std::vector<std::string>());
 }
 
-TEST(line_splitter, GivesALineAtOnce) {
+TEST(line_splitter, gives_a_line_at_once) {
   line_splitter splitter;
   splitter.add("x\n");
   EXPECT_EQ(splitter.take(), "x");
@@ -69,7 +69,7 @@ TEST(line_splitter, GivesALineAtOnce) {
   EXPECT_EQ(splitter.take(), "y");
 }
 
-TEST(clean_text, IsUtf8WithPlainSpacesAndLineEnds) {
+TEST(clean_text, is_utf8_with_plain_spaces_and_line_ends) {
   EXPECT_EQ(clean_text("\xef\xbb\xbfport:\u00a05001\r\nhost: é\r"), "port: 5001\nhost: é\n");
   EXPECT_EQ(clean_text(utf16(u"port: 5001\r\nhost: 🦀", false, true)), "port: 5001\nhost: 🦀");
   EXPECT_EQ(clean_text("# caf\xe9\nport: 1"), "# caf\xe9\nport: 1") << "a comment in an old code page does no harm";
@@ -84,12 +84,12 @@ std::string refusal(const std::string& bytes) {
   return "accepted";
 }
 
-TEST(clean_text, NamesWhatIsNoText) {
+TEST(clean_text, names_what_is_no_text) {
   EXPECT_EQ(refusal("a\nb\0c"s), "line 2 has a zero byte: it is no text");
   EXPECT_EQ(refusal("\xff\xfe\0\0a\0\0\0"s), "it is UTF-32: save it as UTF-8");
 }
 
-TEST(read_text, NamesTheFileAndTheCause) {
+TEST(read_text, names_the_file_and_the_cause) {
   const auto why = [](const std::string& path) {
     try {
       return read_text(path, 10);
@@ -103,7 +103,7 @@ TEST(read_text, NamesTheFileAndTheCause) {
   std::ofstream(path) << "12345\r\n";
   EXPECT_EQ(why(path), "12345\n");
   std::ofstream(path) << "12345678901";
-  EXPECT_EQ(why(path), path + " has more than 10 B, the most that is taken");
+  EXPECT_EQ(why(path), path + " has more than 10 B, which is the limit");
   std::ofstream(path) << "a\0b"s;
   EXPECT_EQ(why(path), path + ": line 1 has a zero byte: it is no text");
   std::remove(path.c_str());

@@ -113,7 +113,7 @@ struct store {
   }
 };
 
-TEST_F(value_files, AValueIsTypedOrComesFromAFileOrFromStandardInput) {
+TEST_F(value_files, a_value_is_typed_or_comes_from_a_file_or_from_standard_input) {
   store s;
   EXPECT_EQ(s.run({"put", "k", "typed"}), 0);
   EXPECT_EQ(s.value, "typed");
@@ -129,7 +129,7 @@ TEST_F(value_files, AValueIsTypedOrComesFromAFileOrFromStandardInput) {
   }
 }
 
-TEST_F(value_files, AValueIsRequiredOnce) {
+TEST_F(value_files, a_value_is_required_once) {
   store s;
   EXPECT_EQ(s.run({"put", "k"}), 2);
   EXPECT_EQ(s.err, "store: error: value is required, or --file\nRun 'store put --help' for examples.\n");
@@ -141,7 +141,7 @@ TEST_F(value_files, AValueIsRequiredOnce) {
   EXPECT_EQ(s.did, "");
 }
 
-TEST_F(value_files, ALimitIsNamedWhenItIsExceeded) {
+TEST_F(value_files, a_limit_is_named_when_it_is_exceeded) {
   store s;
   EXPECT_EQ(s.run({"put", "k", "--file", make("full", std::string(1000, 'x'))}), 0) << s.err;
   EXPECT_EQ(s.value.size(), 1000U);
@@ -152,7 +152,7 @@ TEST_F(value_files, ALimitIsNamedWhenItIsExceeded) {
   EXPECT_EQ(s.did, "");
 }
 
-TEST_F(value_files, AFileThatCannotBeReadIsNamedWithItsReason) {
+TEST_F(value_files, a_file_that_cannot_be_read_is_named_with_its_reason) {
   store s;
   EXPECT_EQ(s.run({"put", "k", "--file", path("none")}), 2);
   EXPECT_NE(s.err.find("--file: cannot read " + path("none") + ": No such file"), std::string::npos) << s.err;
@@ -160,7 +160,7 @@ TEST_F(value_files, AFileThatCannotBeReadIsNamedWithItsReason) {
   EXPECT_NE(s.err.find("Is a directory"), std::string::npos) << s.err;
 }
 
-TEST(arguments, AreStoredAsTyped) {
+TEST(arguments, are_stored_as_typed) {
   store s;
   for (const char* odd :
        {"++", "[7]", "[a,b]", "[]", "[1,[2]]", "]", "[x] ", "a,b", "-5", "%%", "{}", "", "put", "@f"}) {
@@ -180,7 +180,7 @@ TEST(arguments, AreStoredAsTyped) {
   }
 }
 
-TEST(arguments, ThatLookLikeOptionsAreNeverDroppedInSilence) {
+TEST(arguments, that_look_like_options_are_never_dropped_in_silence) {
   store s;
   for (const char* value : {"-x", "-.5", "--fast", "-h", "--help", "--version", "--log-level=info"}) {
     EXPECT_EQ(s.run({"put", "k", value}), 2) << value << s.out;
@@ -190,7 +190,7 @@ TEST(arguments, ThatLookLikeOptionsAreNeverDroppedInSilence) {
   EXPECT_EQ(s.run({"cas", "k", "old", "-h"}), 2) << s.out;
 }
 
-TEST(arguments, HelpIsGivenWhereNoValueIsMissing) {
+TEST(arguments, help_is_given_where_no_value_is_missing) {
   store s;
   for (const std::vector<std::string>& asking : std::vector<std::vector<std::string>>{
            {"put", "--help"}, {"put", "-h"}, {"put", "k", "v", "--help"}, {"scan", "a", "-h"}, {"--help"}}) {
@@ -200,7 +200,7 @@ TEST(arguments, HelpIsGivenWhereNoValueIsMissing) {
   EXPECT_EQ(s.run({"put", "k", "--file", "f", "--help"}), 0) << s.err;
 }
 
-TEST(arguments, NumbersAreDecimalAndNotNegativeWhereNoneCanBe) {
+TEST(arguments, numbers_are_decimal_and_not_negative_where_none_can_be) {
   store s;
   EXPECT_EQ(s.run({"scan", "--limit", "010"}), 0) << s.err;
   EXPECT_EQ(s.limit, 10U);
@@ -221,13 +221,13 @@ std::string printed(std::string_view value, const std::string& file, bool raw) {
   return GetCapturedStdout();
 }
 
-TEST(write_value, GivesAPipeTheBytes) {
+TEST(write_value, gives_a_pipe_the_bytes) {
   EXPECT_EQ(printed(every_byte, "", false), every_byte + "\n");
   EXPECT_EQ(printed(every_byte, "", true), every_byte);
   EXPECT_EQ(printed(every_byte, "-", false), every_byte);
 }
 
-TEST(write_value, EscapesForATerminalOnly) {
+TEST(write_value, escapes_for_a_terminal_only) {
   int master = 0;
   int terminal = 0;
   ASSERT_EQ(::openpty(&master, &terminal, nullptr, nullptr, nullptr), 0);
@@ -246,7 +246,7 @@ TEST(write_value, EscapesForATerminalOnly) {
   ::close(master);
 }
 
-TEST_F(value_files, AFileGetsTheExactBytesAndKeepsItsModeAndItsLinks) {
+TEST_F(value_files, a_file_gets_the_exact_bytes_and_keeps_its_mode_and_its_links) {
   write_value(every_byte, path("new"));
   EXPECT_EQ(read(path("new")), every_byte);
   const std::string old = make("old", "old");
@@ -261,7 +261,7 @@ TEST_F(value_files, AFileGetsTheExactBytesAndKeepsItsModeAndItsLinks) {
   EXPECT_EQ(std::distance(std::filesystem::directory_iterator(directory_), {}), 3) << "no temporary file stays";
 }
 
-TEST_F(value_files, AFileThatCannotBeWrittenIsNamed) {
+TEST_F(value_files, a_file_that_cannot_be_written_is_named) {
   for (const std::string& where : {path("none/x"), directory_}) {
     try {
       write_value("x", where);
@@ -270,7 +270,7 @@ TEST_F(value_files, AFileThatCannotBeWrittenIsNamed) {
       EXPECT_TRUE(std::string(error.what()).starts_with("cannot write to " + where + ": ")) << error.what();
     }
   }
-  write_value("x", "/dev/null");  // and a device stays what it is
+  write_value("x", "/dev/null");  // a device is not replaced
   EXPECT_TRUE(std::filesystem::is_character_file("/dev/null"));
 }
 

@@ -22,7 +22,7 @@ std::string rejection(Parse parse, std::string_view text) {
 
 bool contains(const std::string& text, std::string_view part) { return text.find(part) != std::string::npos; }
 
-TEST(parse_duration, ReadsEveryUnit) {
+TEST(parse_duration, reads_every_unit) {
   EXPECT_EQ(parse_duration("7ns"), 7ns);
   EXPECT_EQ(parse_duration("7us"), 7us);
   EXPECT_EQ(parse_duration("800ms"), 800ms);
@@ -34,13 +34,13 @@ TEST(parse_duration, ReadsEveryUnit) {
   EXPECT_EQ(parse_duration("0s"), 0s);
 }
 
-TEST(parse_duration, ReadsDecimals) {
+TEST(parse_duration, reads_decimals) {
   EXPECT_EQ(parse_duration("1.5s"), 1500ms);
   EXPECT_EQ(parse_duration("0.001s"), 1ms);
   EXPECT_EQ(parse_duration("2.25h"), 135min);
 }
 
-TEST(parse_duration, RejectsAndQuotesTheText) {
+TEST(parse_duration, rejects_and_quotes_the_text) {
   for (const std::string_view text :
        {"", "s", "5", "-1s", "1.s", "1.2345s", "1parsec", "1s2", "1 s s", ".5s", "1e3s"}) {
     EXPECT_TRUE(rejection(parse_duration, text).starts_with("'" + std::string(text) + "': expected"))
@@ -51,7 +51,7 @@ TEST(parse_duration, RejectsAndQuotesTheText) {
   EXPECT_EQ(parse_duration("9223372036s"), 9223372036s);
 }
 
-TEST(parse_size, CountsIn1024sUnlessTheUnitIsDecimal) {
+TEST(parse_size, counts_in_1024s_unless_the_unit_is_decimal) {
   EXPECT_EQ(parse_size("0"), 0U);
   EXPECT_EQ(parse_size("512"), 512U);
   EXPECT_EQ(parse_size("512B"), 512U);
@@ -65,7 +65,7 @@ TEST(parse_size, CountsIn1024sUnlessTheUnitIsDecimal) {
   EXPECT_EQ(parse_size("0.1k"), 102U);
 }
 
-TEST(parse_size, RejectsAndQuotesTheText) {
+TEST(parse_size, rejects_and_quotes_the_text) {
   for (const std::string_view text : {"", "MiB", "-1", "1XiB", "1.k", "0x10", "1,5k"}) {
     EXPECT_TRUE(rejection(parse_size, text).starts_with("'" + std::string(text) + "': expected"))
         << rejection(parse_size, text);
@@ -75,7 +75,7 @@ TEST(parse_size, RejectsAndQuotesTheText) {
   EXPECT_EQ(rejection(parse_size, "16777216T"), "'16777216T': too large");
 }
 
-TEST(parse_port, AcceptsZeroTo65535) {
+TEST(parse_port, accepts_zero_to_65535) {
   EXPECT_EQ(parse_port("0"), 0);
   EXPECT_EQ(parse_port("65535"), 65535);
   for (const std::string_view text : {"", "65536", "-1", "80a", " 80", "99999999999999999999"}) {
@@ -83,14 +83,14 @@ TEST(parse_port, AcceptsZeroTo65535) {
   }
 }
 
-TEST(parse_address, ReadsNamesAndBothIpVersions) {
+TEST(parse_address, reads_names_and_both_ip_versions) {
   EXPECT_EQ(parse_address("127.0.0.1:7878"), address("127.0.0.1", 7878));
   EXPECT_EQ(parse_address("[::1]:7878"), address("::1", 7878));
   EXPECT_EQ(parse_address("leader.example:0"), address("leader.example", 0));
   EXPECT_EQ(parse_address("unix:/tmp/socket"), address::unix_socket("/tmp/socket"));
 }
 
-TEST(parse_address, SaysWhatIsWrongWithTheText) {
+TEST(parse_address, names_the_mistake_in_the_text) {
   const auto why = [](std::string_view text) { return rejection(parse_address, text); };
   EXPECT_EQ(why("localhost"),
             "'localhost': the port is missing; expected HOST:PORT, as in localhost:PORT or [::1]:PORT");
@@ -111,7 +111,7 @@ TEST(parse_address, SaysWhatIsWrongWithTheText) {
   EXPECT_TRUE(contains(why("unix:"), "the socket's path is missing"));
 }
 
-TEST(parse_addresses, TakesSpacesAroundTheCommas) {
+TEST(parse_addresses, takes_spaces_around_the_commas) {
   const std::vector<address> both{address("a", 1), address("::1", 2)};
   for (const char* text : {"a:1,[::1]:2", "a:1, [::1]:2", " a:1 ,\t[::1]:2 ", "a:1,\u00a0[::1]:2"}) {
     EXPECT_EQ(parse_addresses(text), both) << text;
@@ -119,7 +119,7 @@ TEST(parse_addresses, TakesSpacesAroundTheCommas) {
   EXPECT_TRUE(contains(rejection(parse_addresses, "a:1,,b:2"), "'a:1,,b:2': an address is missing"));
 }
 
-TEST(parse_host, TakesBracketsAndNoPort) {
+TEST(parse_host, takes_brackets_and_no_port) {
   EXPECT_EQ(parse_host("[::1]"), "::1");
   EXPECT_EQ(parse_host("::1"), "::1");
   EXPECT_EQ(parse_host("0.0.0.0"), "0.0.0.0");
@@ -129,7 +129,7 @@ TEST(parse_host, TakesBracketsAndNoPort) {
   }
 }
 
-TEST(parse_number, IsDecimalWithLeadingZeros) {
+TEST(parse_number, is_decimal_with_leading_zeros) {
   const auto port = [](std::string_view text) { return parse_number(text, 1, 65535); };
   EXPECT_EQ(port("05001"), 5001U);
   EXPECT_EQ(port("05008"), 5008U);
@@ -140,7 +140,7 @@ TEST(parse_number, IsDecimalWithLeadingZeros) {
   }
 }
 
-TEST(spell_size, IsReadBackExactly) {
+TEST(spell_size, is_read_back_exactly) {
   EXPECT_EQ(spell_size(64U << 20U), "64MiB");
   EXPECT_EQ(spell_size(0), "0");
   EXPECT_EQ(spell_size(1000), "1000");
@@ -150,7 +150,7 @@ TEST(spell_size, IsReadBackExactly) {
   }
 }
 
-TEST(format_duration, ChoosesAUnitThatReadsWell) {
+TEST(format_duration, chooses_a_unit_that_reads_well) {
   EXPECT_EQ(format_duration(0s), "0s");
   EXPECT_EQ(format_duration(999ns), "999ns");
   EXPECT_EQ(format_duration(1500us), "1.5ms");
@@ -162,14 +162,14 @@ TEST(format_duration, ChoosesAUnitThatReadsWell) {
   EXPECT_EQ(format_duration(-2s), "-2s");
 }
 
-TEST(format_duration, IsReadBack) {
+TEST(format_duration, is_read_back) {
   for (const std::chrono::nanoseconds d :
        std::initializer_list<std::chrono::nanoseconds>{1ns, 1500ns, 10ms, 1234ms, 61s, 3h, 24h, 25h}) {
     EXPECT_EQ(parse_duration(format_duration(d)), d) << format_duration(d);
   }
 }
 
-TEST(format_size, ChoosesABinaryUnit) {
+TEST(format_size, chooses_a_binary_unit) {
   EXPECT_EQ(format_size(0), "0 B");
   EXPECT_EQ(format_size(1023), "1023 B");
   EXPECT_EQ(format_size(1024), "1.0 KiB");

@@ -151,7 +151,7 @@ memory_disk::inode_ptr memory_disk::make(const std::string& path, item_kind kind
   return names_[path] = made;
 }
 
-/// @return the item and all below it, by what their paths add to `path`.
+/// @return the item and all below it, keyed by their paths relative to `path`.
 memory_disk::names memory_disk::cut_out(const std::string& path) {
   names tree;
   for (auto each = names_.lower_bound(path); each != names_.end() && each->first.starts_with(path);) {

@@ -20,7 +20,7 @@ class memory_disk {
   [[nodiscard]] folder& users() const { return *users_; }
   [[nodiscard]] folder& state() const { return *state_; }
 
-  /// Names go back to the last sync or stay, and so does each file's content.
+  /// Randomly rolls the names, and each file's content, back to the last sync or keeps them.
   void lose_power(sim::random_stream& random);
 
   std::function<std::int64_t()> now_ns;

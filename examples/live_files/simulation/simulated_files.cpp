@@ -7,7 +7,7 @@
 #include "live_files/simulation/memory_disk.hpp"
 #include "live_files/simulation/user.hpp"
 
-#include <lockstep/core/program_arguments.hpp>
+#include <lockstep/base/program_arguments.hpp>
 #include <lockstep/sim.hpp>
 
 #include <iostream>
@@ -171,7 +171,7 @@ class scenario {
       // The history's copy is not synced at once, and needs room. If it is lost, users can destroy all the others.
       const bool is_excused = ledger_.given_up.contains(hash) && ledger_.not_stored.contains(hash);
       if (committed.contains(hash) && !is_excused) run_.require(is_stored(hash), text + " is not in the history");
-      // A committed text leaves the folders only by a user's hand, as long as no disk has gone back in time.
+      // Unless a power loss has rolled a disk back, only a user can remove a committed text from the folders.
       run_.require(was_destroyed || !ledger_.cut_off.empty(), text + " has left the folders, and no user removed it");
     }
   }

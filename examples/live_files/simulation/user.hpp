@@ -42,7 +42,7 @@ struct ledger {
 
 class user {
  public:
-  /// @param tell  stands for inotify.
+  /// @param tell  takes the place of inotify.
   user(folder& in, ledger& notes, sim::random_stream random, std::function<void(const std::string&, hint)> tell)
       : folder_(in), ledger_(notes), random_(random), tell_(std::move(tell)) {}
 
@@ -65,7 +65,7 @@ class user {
     return "";
   }
 
-  /// In place, or by replacing the file. Large texts share their first block.
+  /// Saves in place or by replacing the file. Large texts share their first block.
   std::string save(const std::string& path) try {
     const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
     const std::string text = std::string(random_.chance(0.08) ? block_bytes : 0, 'x') + name;

@@ -32,7 +32,7 @@ class live_folder : public testing::Test {
     return text.str();
   }
   [[nodiscard]] std::string at(const std::string& path) const { return root + "/" + path; }
-  /// Puts a file with `text` there. What lay there is at `staged` afterwards.
+  /// Places a file with `text`. The replaced item is at `staged` afterwards.
   placement place(const std::string& path, const std::string& text, const std::optional<known_item>& expected) {
     item as;
     as.mode = 0640;

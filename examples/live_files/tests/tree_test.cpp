@@ -74,7 +74,7 @@ TEST(live_tree, the_first_edit_keeps_the_name_and_the_second_is_kept_beside_it) 
   EXPECT_THAT(paths_in(of.changed), ElementsAre(second.path));
   EXPECT_EQ(of.all.find("a.txt")->hash, file("first").hash);
   EXPECT_EQ(of.all.find(second.path)->hash, file("second").hash);
-  // Its author did not hear of it.
+  // The author missed the answer and retries.
   EXPECT_EQ(of.put(2, "a.txt", base, file("second")).path, second.path);
   EXPECT_EQ(of.paths().size(), 2U);
 }

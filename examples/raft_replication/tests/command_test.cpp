@@ -29,7 +29,7 @@ TEST(raft_replication_command, words_end_at_spaces_outside_quotes) {
   EXPECT_EQ(split_words(R"("\"\\\x00\xfF" '\x' \)"), (words{std::string("\"\\\0\xff", 4), "\\x", "\\"}));
 }
 
-TEST(raft_replication_command, a_word_without_quotes_around_it_stands_for_itself) {
+TEST(raft_replication_command, an_unquoted_word_is_taken_literally) {
   EXPECT_EQ(split_words(R"(PUT user {"name":"Ann"})"), (words{"PUT", "user", R"({"name":"Ann"})"}));
   EXPECT_EQ(split_words(R"(PUT path C:\data)"), (words{"PUT", "path", R"(C:\data)"}));
   EXPECT_EQ(split_words("PUT word it's"), (words{"PUT", "word", "it's"}));
@@ -40,14 +40,14 @@ TEST(raft_replication_command, a_word_without_quotes_around_it_stands_for_itself
 TEST(raft_replication_command, a_value_that_needs_other_quotes_is_refused_with_the_right_spelling) {
   EXPECT_NE(why_refused(R"(PUT copy "{"name":"Ann"}")").find(R"('{"a": "b c"}')"), std::string::npos);
   EXPECT_EQ(why_refused("put greeting hello world"),
-            R"(usage: PUT <key> <value>; quote what has spaces: PUT greeting "hello world")");
+            R"(usage: PUT <key> <value>; quote words that contain spaces: PUT greeting "hello world")");
   EXPECT_EQ(split_words("put\xc2\xa0"
                         "city Nairobi"),
             (words{"put", "city", "Nairobi"}))
       << "a no-break space";
 }
 
-TEST(raft_replication_command, what_is_printed_can_be_typed_back) {
+TEST(raft_replication_command, a_printed_word_parses_to_the_same_bytes) {
   for (const std::string& value :
        {std::string(), std::string("Nairobi"), std::string(R"({"name":"Ann"})"), std::string(R"({"name": "Ann Lee"})"),
         std::string(R"(C:\data)"), std::string(R"(C:\my data\)"), std::string("\"quoted\""), std::string("'single'"),
@@ -93,17 +93,16 @@ TEST(raft_replication_command, commands_are_read_in_any_case) {
   EXPECT_EQ(parse_command({"transfer", "2"}).node, 2U);
 }
 
-TEST(raft_replication_command, what_is_no_command_is_refused_and_told_why) {
+TEST(raft_replication_command, an_invalid_command_is_refused_with_the_reason) {
   EXPECT_EQ(why_refused("frob"), "unknown command 'frob'; HELP lists them");
   EXPECT_EQ(why_refused("put a"), "usage: PUT <key> <value>");
-  EXPECT_EQ(why_refused("del a b"), "usage: DEL <key>; quote what has spaces");
+  EXPECT_EQ(why_refused("del a b"), "usage: DEL <key>; quote words that contain spaces");
   EXPECT_EQ(why_refused("status now"), "usage: STATUS");
   EXPECT_EQ(why_refused("put '' b"), "a key cannot be empty");
   EXPECT_EQ(why_refused("get " + std::string(70'000, 'k')), "a key has at most 64 KiB");
   EXPECT_EQ(why_refused("cas --absent k"), "usage: CAS <key> <old> <new>");
   for (const char* const id : {"0", "x", "-1", "1x", "99999999999999999999"}) {
-    EXPECT_EQ(why_refused(std::string("remove ") + id),
-              "'" + std::string(id) + "': expected the number of a node, from 1 on");
+    EXPECT_EQ(why_refused(std::string("remove ") + id), "'" + std::string(id) + "': expected a node id, 1 or greater");
   }
   EXPECT_NE(why_refused("add 4 nowhere").find("nowhere"), std::string::npos);
   EXPECT_NE(why_refused("add 4 h:0").find("'h:0'"), std::string::npos);
@@ -117,7 +116,7 @@ TEST(raft_replication_command, help_names_every_command) {
   }
 }
 
-TEST(raft_replication_command, requests_and_replies_survive_their_bytes) {
+TEST(raft_replication_command, requests_and_replies_round_trip) {
   for (const char* const line : {"put k v", "get --stale k", "del k", "cas k a b", "cas --absent k b", "status",
                                  "members", "add 4 h:1", "promote 4", "remove 4", "transfer 4", "snapshot"}) {
     const request asked = parse_command(split_words(line));
@@ -138,7 +137,7 @@ TEST(raft_replication_command, requests_and_replies_survive_their_bytes) {
   for (std::size_t cut = 0; cut < bytes.size(); ++cut) EXPECT_FALSE(decode_reply(bytes.view().first(cut))) << cut;
 }
 
-TEST(raft_replication_command, the_shell_s_own_commands_are_no_requests) {
+TEST(raft_replication_command, commands_of_the_shell_are_not_requests) {
   for (const char* const line : {"help", "exit", "unwatch k", "keys"}) {
     byte_buffer bytes;
     encode(bytes, parse_command(split_words(line)));
@@ -146,7 +145,7 @@ TEST(raft_replication_command, the_shell_s_own_commands_are_no_requests) {
   }
 }
 
-TEST(raft_replication_command, answers_read_as_the_document_says) {
+TEST(raft_replication_command, answers_are_printed_as_documented) {
   const request get = parse_command({"get", "city"});
   reply answer;
   answer.value = "Nairobi";

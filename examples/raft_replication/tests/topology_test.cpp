@@ -29,11 +29,11 @@ TEST(raft_replication_topology, lists_of_peers_are_read_as_one) {
 }
 
 TEST(raft_replication_topology, a_node_or_an_address_twice_is_refused_and_both_are_named) {
-  EXPECT_EQ(why_refused([] { (void)parse_peers({"1=a:1,1=b:2"}); }), "node 1 is there twice: a:1 and b:2");
+  EXPECT_EQ(why_refused([] { (void)parse_peers({"1=a:1,1=b:2"}); }), "node 1 is listed twice: a:1 and b:2");
   EXPECT_EQ(why_refused([] { (void)parse_peers({"1=a:1", "2=a:1"}); }), "nodes 1 and 2 have the same address a:1");
 }
 
-TEST(raft_replication_topology, what_is_no_peer_is_refused) {
+TEST(raft_replication_topology, a_malformed_peer_is_refused) {
   for (const char* const text : {"", "a:1", "=a:1", "0=a:1", "x=a:1", "1=a:1,", "1=a", "1="}) {
     EXPECT_THROW((void)parse_peers({text}), std::invalid_argument) << text;
   }
@@ -46,7 +46,7 @@ TEST(raft_replication_topology, a_member_has_a_port_that_the_others_know) {
   EXPECT_EQ(why_refused([] { (void)parse_peers({"1=a:1,2=a:0"}); }), why);
 }
 
-TEST(raft_replication_topology, this_node_must_stand_among_the_peers_where_it_listens) {
+TEST(raft_replication_topology, this_node_must_be_among_the_peers_with_its_listen_address) {
   const peers all{{1, "a:1"}, {2, "b:2"}, {3, "c:3"}};
   EXPECT_NO_THROW(check_peers(all, 2, address("b", 2)));
   EXPECT_EQ(why_refused([&] { check_peers(all, 4, address("b", 2)); }),
@@ -75,7 +75,7 @@ TEST(raft_replication_topology, all_have_moved_when_no_address_is_left) {
   const peers three{{1, "a:1"}, {2, "b:2"}, {3, "c:3"}};
   EXPECT_TRUE(have_all_moved({{1, "x:1"}, {2, "x:2"}, {3, "x:3"}}, three));
   EXPECT_FALSE(have_all_moved({{1, "x:1"}, {2, "x:2"}, {3, "c:3"}}, three)) << "node 3 is found by the others";
-  EXPECT_FALSE(have_all_moved({{1, "x:1"}, {2, "x:2"}}, three)) << "nobody says where node 3 is";
+  EXPECT_FALSE(have_all_moved({{1, "x:1"}, {2, "x:2"}}, three)) << "node 3 has no new address";
   EXPECT_FALSE(have_all_moved(three, three));
   EXPECT_FALSE(have_all_moved({}, three));
   EXPECT_NO_THROW(check_peers({{1, "a:1"}, {2, "b:2"}}, 1, address("a", 1), false))

@@ -1,29 +1,27 @@
-// The decisions of catch-up, pure: what a source answers to a follower's position, where two histories part, how far a
-// follower lags, and the messages that carry this. The drivers are catchup/source.hpp and catchup/follower.hpp.
+// The messages and pure decisions of catch-up: the answer to a subscription, the search for a divergence, and the
+// follower's lag. The drivers are catchup/source.hpp and catchup/follower.hpp.
 //
 //   follower                           source
 //   subscribe(have, base, mode)  -->   decides by the chain at have.index:
-//                                <--   accepted, heartbeat          what follows is in the source's history
+//                                <--   accepted, heartbeat          `have` is in the source's history
 //   probe_reply                 <-->   probe                        ... search for the last common position
-//                                                                   (a follower that has compacted what is asked for
-//                                                                   subscribes anew)
-//                                <--   diverged(common)             the follower repairs and subscribes anew
-//                                <--   snapshot, chunks, end        what follows is not kept; subscribes anew
-//                                <--   diverged({})                 nothing kept is common, and the source has all of
-//                                                                   its records but no snapshot: begin from nothing
-//   ack(durable)                <-->   records, heartbeats          push: whenever there are any
-//   fetch(limit, wait)           -->   records or a heartbeat       pull: one answer a fetch
-//                                <--   failed(why)                  at any time, and then the end
+//                                                                   (a follower that has compacted the probed record
+//                                                                   subscribes again)
+//                                <--   diverged(common)             the follower repairs its log and subscribes again
+//                                <--   snapshot, chunks, end        the records are compacted; it subscribes again
+//                                <--   diverged({})                 nothing is common, and the source has all of its
+//                                                                   records but no snapshot: start with an empty log
+//   ack(durable)                <-->   records, heartbeats          push: as soon as there are any
+//   fetch(limit, wait)           -->   records or a heartbeat       pull: one answer for each fetch
+//                                <--   failed(why)                  at any time; ends the session
 //
-// A heartbeat that answers a fetch names a last record that the follower has; one that names a later record is followed
-// by records. Records that do not continue the follower's log by its chain are refused by the follower, so that the
-// worst that a wrong answer can do is to end the connection.
+// A heartbeat answers a fetch if the follower has the last record that it names. Otherwise records follow it.
+// The follower rejects records that do not continue its chain, so a wrong answer can at worst end the connection.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <algorithm>
 #include <array>
@@ -53,7 +51,7 @@ enum class message : std::uint8_t {
   failed = 24,
 };
 
-/// push: the source sends whenever there is something. pull: it answers each fetch, at the latest after its wait.
+/// push: the source sends records as they appear. pull: it answers each fetch, at the latest after the fetch's wait.
 enum class mode : std::uint64_t { push = 0, pull = 1 };
 
 /// A message of N words. Reading checks the size only; the frame's checksum covers the bytes.
@@ -76,9 +74,9 @@ struct words {
 
 struct subscribe_message {
   position have;     ///< the follower's last durable record
-  index_t base = 0;  ///< the index before the first record that the follower keeps: what it can answer probes for
+  index_t base = 0;  ///< the follower's base; it can answer probes from this index on
   catchup::mode mode = mode::push;
-  std::uint64_t max_frame_bytes = 0;  ///< the largest frame that the follower takes
+  std::uint64_t max_frame_bytes = 0;  ///< the largest frame that the follower accepts
 
   [[nodiscard]] auto encode() const noexcept {
     return words<6>{{have.epoch, have.index, have.chain, base, static_cast<std::uint64_t>(mode), max_frame_bytes}}
@@ -94,7 +92,7 @@ struct subscribe_message {
   }
 };
 
-/// ack, accepted, probe_reply: one position. snapshot_end: the snapshot's.
+/// The payload of ack, accepted, probe_reply and snapshot_end.
 struct position_message {
   lockstep::position position;
 
@@ -121,7 +119,7 @@ struct probe_message {
 
 struct fetch_message {
   std::uint64_t max_bytes = 0;
-  std::uint64_t wait_ns = 0;  ///< long poll: how long the source may hold its answer back while it has no records
+  std::uint64_t wait_ns = 0;  ///< long poll: how long the source may wait for records before it answers
 
   [[nodiscard]] auto encode() const noexcept { return words<2>{{max_bytes, wait_ns}}.encode(); }
   static std::optional<fetch_message> decode(bytes_view bytes) noexcept {
@@ -131,11 +129,11 @@ struct fetch_message {
   }
 };
 
-/// The histories agree up to `common` and the source has no record of the follower's behind it. {}: nothing that both
-/// keep is common, and the source's log holds its whole history.
+/// The histories agree up to `common`, and the source has none of the follower's later records.
+/// An empty `common` means that the logs share no record, and that the source's log holds its whole history.
 struct diverged_message {
   position common;
-  epoch_t source_epoch = 0;  ///< of the source's last record: a source of an older life must not cut a follower back
+  epoch_t source_epoch = 0;  ///< the source's last epoch; a stale source must not truncate a follower
 
   [[nodiscard]] auto encode() const noexcept {
     return words<4>{{common.epoch, common.index, common.chain, source_epoch}}.encode();
@@ -147,12 +145,12 @@ struct diverged_message {
   }
 };
 
-/// Announces a snapshot of `size` bytes that stands for all records up to `upto`.
+/// Announces a snapshot of `size` bytes that replaces all records up to `upto`.
 struct snapshot_message {
   position upto;
   std::uint64_t size = 0;
-  index_t differs_from = 0;  ///< an index from which on the follower's records are known not to be the source's;
-                             ///< 0: the follower only lies too far back
+  /// The follower's records are known to differ from this index on. 0 if the follower is only too far behind.
+  index_t differs_from = 0;
   epoch_t source_epoch = 0;  ///< as in diverged_message
 
   [[nodiscard]] auto encode() const noexcept {
@@ -182,7 +180,7 @@ struct heartbeat_message {
   }
 };
 
-/// Why the source ends: for the follower's operator.
+/// Reports why the source ends the session, for the follower's operator.
 struct failed_message {
   std::uint64_t code = 0;  ///< a lockstep::errc; 0 when it was an error of another kind
   index_t at = 0;          ///< the record that would have been next; 0 when there was none
@@ -206,7 +204,6 @@ class divergence_search {
   [[nodiscard]] std::optional<index_t> next_probe() const noexcept {
     const index_t agreed_end = agreed_ ? *agreed_ + 1 : lowest_;
     if (agreed_end >= differs_from_) return std::nullopt;
-    if (agreed_ && agreed_end + 1 == differs_from_ && mutated(mutant::search_stops_early)) return std::nullopt;
     return agreed_end + (differs_from_ - agreed_end) / 2;
   }
 
@@ -219,7 +216,7 @@ class divergence_search {
     }
   }
 
-  /// After the end: the last common index; nothing when they differ at `lowest` already.
+  /// The result of the search: the last common index, or nothing if the histories differ at `lowest`.
   [[nodiscard]] const std::optional<index_t>& common() const noexcept { return agreed_; }
 
   /// The lowest index that is known to differ; beyond `highest` while none is.
@@ -231,11 +228,11 @@ class divergence_search {
   index_t differs_from_;
 };
 
-/// What a source answers to a subscription.
+/// A source's answer to a subscription.
 enum class answer {
-  accept,             ///< continue behind the follower's position
-  search,             ///< the histories may have parted: compare positions from lowest to highest
-  snapshot_required,  ///< the records behind the follower's position are not kept any more, or nothing kept is common
+  accept,             ///< continue after the follower's position
+  search,             ///< the histories may have diverged: compare positions from lowest to highest
+  snapshot_required,  ///< the records that the follower needs are compacted, or the logs share no record
 };
 
 struct decision {
@@ -254,13 +251,10 @@ inline decision decide(const subscribe_message& subscription, const position& ba
   const index_t have = subscription.have.index;
   const bool both_have = own && have >= base.index && have <= last.index;
   if (both_have && *own == subscription.have) return result;
-  if (both_have && own->epoch == subscription.have.epoch && mutated(mutant::compare_chains_never)) return result;
-  if (both_have && mutated(mutant::ignore_divergence)) return result;
-  if (have > last.index && mutated(mutant::skip_divergence_search)) return result;
   result.lowest = std::max(subscription.base, base.index);
   result.highest = std::min(have, last.index);
   if (result.lowest > result.highest) {
-    // Either the source has compacted what follows `have`, or it ends before all that the follower keeps.
+    // The source has compacted the records after `have`, or its log ends before the follower's base.
     result.answer = answer::snapshot_required;
     if (have > last.index) result.differs_from = last.index + 1;
   } else if (!both_have) {
@@ -275,8 +269,8 @@ inline decision decide(const subscribe_message& subscription, const position& ba
   return result;
 }
 
-/// How far a follower lags behind its source, by the source's own clock: right when nothing is written, and never
-/// negative, however the two machines' clocks differ or jump.
+/// Measures a follower's lag by the source's clock. The lag is correct while the source is idle, and is never negative,
+/// even if the two machines' clocks differ or jump.
 class lag_tracker {
  public:
   using time = std::chrono::nanoseconds;
@@ -287,12 +281,12 @@ class lag_tracker {
     if (heard_ && clock > clock_) passed_ += std::min(clock - clock_, time::max() - passed_);
     heard_ = true;
     clock_ = clock;
-    while (count_ != 0 && samples_[count_ - 1].last > source_last) --count_;  // the source took records back
+    while (count_ != 0 && samples_[count_ - 1].last > source_last) --count_;  // the source truncated its log
     source_last_ = source_last;
     if (source_last > have_ && (count_ == 0 || samples_[count_ - 1].last < source_last)) remember(source_last);
   }
 
-  /// The follower has made everything up to `index` durable.
+  /// Notes that the follower's records up to `index` are durable.
   void has(index_t index) noexcept {
     have_ = index;
     std::size_t had = 0;
@@ -301,13 +295,11 @@ class lag_tracker {
   }
 
   /// How many records of the source are not durable here, as of its last heartbeat.
-  [[nodiscard]] std::uint64_t records() const noexcept {
-    return source_last_ > have_ || mutated(mutant::negative_lag) ? source_last_ - have_ : 0;
-  }
+  [[nodiscard]] std::uint64_t records() const noexcept { return source_last_ > have_ ? source_last_ - have_ : 0; }
 
-  /// For how long the source has had the oldest record that is not durable here: not longer than it had, and shorter by
-  /// at most the time between two heartbeats. When more than most_samples heartbeats named records that are missing,
-  /// some are forgotten, and what is shown can be shorter by a 30th of the greatest lag.
+  /// Returns how long the source has had the oldest record that is not durable here. The result is never too high, and
+  /// too low by at most one heartbeat interval. If more than most_samples heartbeats named missing records, some are
+  /// dropped, and the result can be too low by 1/30 of the greatest lag.
   [[nodiscard]] time behind_for() const noexcept { return count_ == 0 ? time(0) : passed_ - samples_[0].when; }
 
   [[nodiscard]] index_t source_last() const noexcept { return source_last_; }
@@ -317,7 +309,7 @@ class lag_tracker {
  private:
   struct sample {
     index_t last = 0;
-    time when{0};  // of the source's clock, as passed_ counts it
+    time when{0};  // the value of passed_ at the heartbeat
   };
 
   void remember(index_t last) noexcept {
@@ -325,7 +317,7 @@ class lag_tracker {
     samples_[count_++] = {last, passed_};
   }
 
-  // The sample whose neighbours lie closest together; never the oldest.
+  // Drops the sample whose neighbours are closest in time, but never the oldest.
   void forget_one() noexcept {
     std::size_t least = 1;
     const auto gap = [this](std::size_t i) { return samples_[i + 1].when - samples_[i - 1].when; };
@@ -347,7 +339,7 @@ class lag_tracker {
   bool heard_ = false;
   time clock_{0};
   time passed_{0};
-  // Heartbeats that named records which are not durable here yet: rising in both fields.
+  // Heartbeats that named records which are not yet durable here, ascending in both fields.
   std::array<sample, most_samples> samples_{};
   std::size_t count_ = 0;
 };

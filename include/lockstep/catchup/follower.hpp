@@ -4,20 +4,25 @@
 //   // for each connection (see rpc/link.hpp), after its handshake:
 //   co_await follower.run(channel);
 //
-// The records go into this node's log, as the same bytes; a program applies them by reading its log with a cursor, so
-// that state and apply are one commit.
+// The follower appends the source's bytes to this node's log. A program applies the records by reading that log with a
+// cursor, so the log is the only thing to commit.
 //
-// Promises. Each record is verified and appended once and in order, whenever the connection or either process ends;
-// what was acknowledged to the source is as durable here as the log's sync policy says. Records that the source's
-// history is known not to hold are never mixed with it: the follower stops, or saves them aside and cuts them off, and
-// says so. A source whose life is older than what this log holds is refused before anything is changed, and so is
-// whatever does not continue this log.
-// What it does not promise. It does not choose the source, and it does not know whether the source is the right one
-// beyond its epoch: one that lies about its history can make a follower that saves and truncates do so. The log is the
-// follower's: nobody else appends to it, cuts it or resets it while run() is under way. A snapshot for a follower that
-// lies too far back replaces its whole log: whether the dropped records were the source's can't be known any more.
-// Between a snapshot's end and the log's reset a crash leaves both: the program compares them at start. A snapshot that
-// is cut short begins anew.
+// Guarantees:
+// - Each record is verified and appended once and in order, no matter when the connection or either process ends.
+// - A record that was acknowledged to the source is as durable here as the log's sync policy promises.
+// - Diverged records are never mixed with the source's history. The follower reports them, and either stops, or saves
+//   and truncates them.
+// - A source whose epoch is older than this log's is rejected before anything changes. So are records that do not
+//   continue this log.
+//
+// Limits:
+// - The follower does not choose the source, and checks only its epoch. Under repair::save_and_truncate, a source that
+//   misreports its history can make the follower truncate its log.
+// - While run() is active, no other code may append to the log, truncate it or reset it.
+// - A snapshot replaces the whole log of a follower that is too far behind. The dropped records can no longer be
+//   compared with the source's.
+// - A crash between a snapshot's end and the log's reset leaves both. The program must compare them when it starts.
+// - An interrupted snapshot restarts from its beginning.
 #pragma once
 
 #include "lockstep/catchup/detail/follower_session.hpp"
@@ -28,8 +33,8 @@
 
 namespace lockstep {
 
-/// Follows one source at a time. The log, the environment and the events outlive it.
-/// run() has ended before the destructor, unless the executor never runs again.
+/// Follows one source at a time. The log, the environment and the events must outlive it.
+/// run() must end before the destructor, unless the executor never runs again.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_follower {
@@ -39,22 +44,21 @@ class basic_follower {
   basic_follower(const basic_follower&) = delete;
   basic_follower& operator=(const basic_follower&) = delete;
 
-  /// Follows the source on a channel that has completed its handshake, until the channel ends. One at a time.
-  /// @param connection  outlives this call, which is the only one that receives from it.
-  /// @throws system_error: what the channel or the log said (asio::error::eof when the source closed; log_failed, and
-  ///   no_space_on_device, which leaves the log readable); diverged; stale_epoch (the source's life is older than this
-  ///   log's); snapshot_required (the source no
-  ///   longer keeps what is missing here, or nothing kept is common, and it has no snapshot); malformed or
-  ///   corrupt (the source sent what does not continue this log); record_too_large (for this log's options);
-  ///   remote_failure (the source ended by an error of its own, see the text).
-  ///   After any of them, run() may be called again with a new channel.
-  /// Cancellation: what was received is kept; a cut or reset of the log that has begun is finished before this returns.
-  ///   The channel may then be closed.
-  awaitable<void> run(basic_channel<Env>& connection) {
-    assert(!progress_->running && "one run at a time");
-    detail::follower_session<Env> following(parts_, progress_, connection);
-    co_await following.run();
-  }
+  /// Follows the source until the channel ends. Calls must not overlap. After any error, run() may be called again with
+  /// a new channel.
+  /// @param connection  has completed its handshake and outlives this call. No other code may receive from it.
+  /// @throws system_error:
+  ///   - the channel's error, such as asio::error::eof when the source closes;
+  ///   - the log's error: log_failed, record_too_large, or no_space_on_device, which leaves the log readable;
+  ///   - diverged: this log has records that the source does not, and repair is not allowed;
+  ///   - stale_epoch: the source's epoch is older than this log's;
+  ///   - snapshot_required: the source has no snapshot, and has compacted the missing records or shares none;
+  ///   - malformed or corrupt: the source sent data that does not continue this log;
+  ///   - remote_failure: the source failed; the text has its error.
+  ///
+  /// Cancellation: received records are kept. A truncation or reset that has begun is finished first. The channel may
+  /// then be closed.
+  awaitable<void> run(basic_channel<Env>& connection);
 
   [[nodiscard]] follower_state state() const {
     follower_state result;
@@ -71,6 +75,13 @@ class basic_follower {
   const detail::follower_parts<Env> parts_;
   const std::shared_ptr<detail::follower_progress> progress_;
 };
+
+template <environment Env>
+awaitable<void> basic_follower<Env>::run(basic_channel<Env>& connection) {
+  assert(!progress_->running && "one run at a time");
+  detail::follower_session<Env> following(parts_, progress_, connection);
+  co_await following.run();
+}
 
 using catchup_follower = basic_follower<real::env>;
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp

@@ -1,68 +1,74 @@
-// How a follower follows, what it tells its program, and what it knows about itself.
+// A follower's options, events and state.
 #pragma once
 
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/catchup/core.hpp"
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/errors.hpp"
 #include "lockstep/env/env.hpp"
 
 #include <string>
 
 namespace lockstep {
 
-/// What a follower does with records of its own that the source does not have.
+/// Selects what a follower does with records that the source does not have.
 enum class repair {
-  stop,               ///< run() throws errc::diverged and nothing is changed
-  save_and_truncate,  ///< they are written to a file in the log's directory and cut off (all of them, when nothing that
-                      ///< both keep is common: the log begins anew then); then catch-up goes on
+  stop,  ///< run() throws errc::diverged and nothing is changed
+  /// Saves them to a file in the log's directory, truncates them and continues. If the logs share no record, that
+  /// applies to all records, and the log is reset.
+  save_and_truncate,
 };
 
 struct follower_options {
   follower_options() {}
 
   catchup::mode mode = catchup::mode::push;
-  duration poll_interval = std::chrono::seconds(1);      ///< pull: between a fetch that found nothing and the next
-  duration long_poll{0};                                 ///< pull: how long the source may wait for records (at most
-                                                         ///< an hour); replaces poll_interval when not 0
-  std::size_t max_batch_bytes = std::size_t{256} << 10;  ///< pull: of one fetch
+  duration poll_interval = std::chrono::seconds(1);  ///< pull: the pause after a fetch that found nothing
+  /// In pull mode, the source may wait this long for records (at most an hour). Replaces poll_interval unless it is 0.
+  duration long_poll{0};
+  std::size_t max_batch_bytes = std::size_t{256} << 10;  ///< pull: the limit for one fetch
   repair on_divergence = repair::stop;
 };
 
-/// What a follower tells its program. All calls are on the environment's executor; views are valid during the call.
-/// What a call throws ends run().
+/// A follower's callbacks. They run on the environment's executor, and views are valid during the call.
+/// An exception from a callback ends run().
 class follower_events {
  public:
   virtual ~follower_events() = default;
 
-  /// The source continues behind `have`; `source_last` is its last record now.
+  /// The source continues after `have`. Its last record is `source_last`.
   virtual void subscribed(const position& have, index_t source_last) { (void)have, (void)source_last; }
-  /// Records first..last arrived, were verified and staged; they are not durable yet. A batch that is refused in its
-  /// middle is not told of.
+  /// Records first..last were verified and staged, but are not yet durable. Not called for a partly rejected batch.
   virtual void received(index_t first, index_t last, std::size_t bytes) { (void)first, (void)last, (void)bytes; }
-  /// Everything that the source had at its last heartbeat is durable here. Told when it becomes so.
+  /// A fetch is about to be sent (pull).
+  virtual void fetch_begun() {}
+  /// A heartbeat has named the source's last record. In pull mode it also answers a fetch that found nothing.
+  virtual void heartbeat_heard(index_t source_last) { (void)source_last; }
+  /// Called when all records that the source had at its last heartbeat have become durable here.
   virtual void caught_up(const position& at) { (void)at; }
-  /// Nothing that this log and the source's keep is common: the source is empty, or another one. Asked before anything
-  /// is saved or changed when follower_options::on_divergence allows repairs: following gives up all of this log, and
-  /// with it what the program made of records that it has compacted.
-  /// @param source_last  the source's last record as far as it is known, else 0.
+  /// Asks whether to follow a source that shares no record with this log, because it is empty or unrelated. Following
+  /// it discards this whole log, and the state that the program derived from compacted records.
+  /// Called before anything is saved or changed, and only if follower_options::on_divergence allows repairs.
+  /// `source_last` is the source's last record as far as it is known, otherwise 0.
   /// @return stop: run() throws errc::diverged, and nothing is changed.
   virtual repair nothing_common(index_t first_lost, index_t last_lost, index_t source_last) {
     (void)first_lost, (void)last_lost, (void)source_last;
     return repair::save_and_truncate;
   }
-  /// This log and the source's agree up to `common`; the records first_lost..last_lost of this log are not the
-  /// source's. When nothing that both keep is common, `common` is {} and all of this log is lost: a snapshot will
-  /// replace it, or, when none begins, the source's records from the first on. What the program made of this log's
-  /// compacted records is not the source's either then. first_lost is last_lost + 1 if this log holds no record.
-  /// They are cut off when this returns: what was derived from them goes first, and for good (D3).
-  /// @param saved_to  the file that they were written to, as one segment of a log; empty when the follower stops or
-  ///   there was no record.
+  /// The logs agree up to `common`, and the source does not have this log's records first_lost..last_lost. Unless the
+  /// follower stops, they are truncated when this returns: durably remove the state derived from them first (D3).
+  ///
+  /// If the logs share no record, `common` is {} and this whole log is lost, with the state derived from its compacted
+  /// records. A snapshot replaces it or, if none begins, the source's records from the first on. If this log is empty,
+  /// first_lost is last_lost + 1.
+  ///
+  /// `saved_to` names the file that holds the lost records as one segment. It is empty if the follower stops or no
+  /// record is lost.
   virtual awaitable<void> diverged(position common, index_t first_lost, index_t last_lost, std::string saved_to) {
     (void)common, (void)first_lost, (void)last_lost, (void)saved_to;
     co_return;
   }
-  /// The source sends a snapshot of `size` bytes in place of records up to `upto`. A program that takes none throws.
-  /// A snapshot that was begun and not ended is void; the next one begins anew.
+  /// The source sends a snapshot of `size` bytes in place of the records up to `upto`. Throw to reject it.
+  /// Discard an earlier snapshot that did not end.
   virtual awaitable<void> snapshot_begin(position upto, std::uint64_t size) {
     (void)upto, (void)size;
     throw std::system_error(errc::snapshot_required, "this follower takes no snapshots");
@@ -72,18 +78,18 @@ class follower_events {
     (void)bytes;
     co_return;
   }
-  /// The snapshot is complete: make it durable before returning. Afterwards the log is reset behind it.
+  /// The snapshot is complete: make it durable before returning. The log is then reset to its position.
   virtual awaitable<void> snapshot_end() { co_return; }
 };
 
-/// What a follower knows about itself.
+/// The result of basic_follower::state().
 struct follower_state {
-  bool connected = false;  ///< run() is under way and the source accepted
+  bool connected = false;  ///< run() is active and the source has accepted the subscription
   bool caught_up = false;
-  std::uint64_t lag_records = 0;  ///< by the source's last heartbeat
-  duration lag_time{0};           ///< for how long, by the source's clock, it has had records that are not durable here
+  std::uint64_t lag_records = 0;  ///< as of the source's last heartbeat
+  duration lag_time{0};           ///< the age of the oldest record that is not durable here, by the source's clock
   index_t source_last = 0;
-  wall_time last_contact{};  ///< of this node's clock; the epoch when there never was any
+  wall_time last_contact{};  ///< by this node's clock; zero before the first contact
 };
 
 }  // namespace lockstep

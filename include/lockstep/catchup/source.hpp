@@ -4,15 +4,22 @@
 //   // for each accepted and handshaken connection:
 //   co_await source.serve(channel);
 //
-// Promises. A follower gets exactly the records behind the position that it presented, in order, as the bytes that lie
-// in this log; a follower whose history is not this log's is told the last common position; one that retention has
-// passed by is sent the latest snapshot, announced as such; one with which nothing kept is common gets the snapshot
-// too, or, where there is none and this log keeps every record, is told to begin from nothing. Nothing is skipped
-// silently. Whatever a follower sends, this log is not changed, and other followers are served on. What it does not
-// promise. It does not wait for followers: retention and acknowledgement quorums are the program's business
-// (followers() says who has what). It believes what a follower says it has made durable. It does not verify what it
-// ships; the follower does. A snapshot that is cut short is sent anew from its beginning. A follower that does not read
-// holds memory (one batch and the channel's queue) until the channel's idle_timeout or the program ends it.
+// Guarantees:
+// - A follower receives exactly the records after the position that it presented, in order and with this log's bytes.
+//   Nothing is skipped silently.
+// - A follower whose history has diverged receives the last common position.
+// - A follower that needs compacted records receives the latest snapshot, announced as such.
+// - So does a follower that shares no record with this log. If there is no snapshot and this log holds its whole
+//   history, that follower starts again with an empty log.
+// - Nothing that a follower sends changes this log or stops other followers.
+//
+// Limits:
+// - The source does not wait for followers. The program decides on retention and quorums, using followers().
+// - It trusts a follower's acknowledgements.
+// - It does not verify the records that it ships; the follower does.
+// - An interrupted snapshot restarts from its beginning.
+// - A follower that does not read holds one batch and the channel's queue in memory, until the channel's idle_timeout
+//   or until the program disconnects it.
 #pragma once
 
 #include "lockstep/catchup/detail/source_session.hpp"
@@ -26,46 +33,50 @@
 
 namespace lockstep {
 
-/// Serves any number of followers. The log, the environment and the snapshot provider outlive it.
-/// Every serve() has ended before the destructor, unless the executor never runs again.
+/// Serves any number of followers. The log, the environment and the snapshot provider must outlive it.
+/// Every serve() must end before the destructor, unless the executor never runs again.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_source {
  public:
   basic_source(Env& env, basic_append_log<Env>& log, source_options options = {},
                snapshot_provider* snapshots = nullptr)
-      : followers_(std::make_shared<std::list<follower_status>>()), shared_{env, log, options, snapshots} {}
+      : followers_(std::make_shared<std::list<follower_status>>()), parts_{env, log, options, snapshots} {}
   basic_source(const basic_source&) = delete;
   basic_source& operator=(const basic_source&) = delete;
 
-  /// Serves one follower on a channel that has completed its handshake; ends with the channel.
-  /// @param connection  outlives this call, which is the only one that receives from it.
-  /// @throws system_error: what the channel or the log said (closed, log_failed, corrupt); malformed (what arrived is
-  ///   nothing that a follower says); snapshot_required (the log can't serve the follower, nor can a snapshot);
-  ///   diverged (the log was rewound behind what was shipped: the follower learns how far when it comes back);
-  ///   frame_too_large (a record that no frame between the two can hold). The follower is told, where it can be.
-  ///   A follower that closes its end is no error. The program then closes the channel.
+  /// Serves one follower until the channel ends, and returns normally if the follower closes it. An error is also sent
+  /// to the follower if possible. The program then closes the channel.
+  /// @param connection  has completed its handshake and outlives this call. No other code may receive from it.
+  /// @throws system_error:
+  ///   - the channel's or the log's error (closed, log_failed, corrupt);
+  ///   - malformed: the follower violated the protocol;
+  ///   - snapshot_required: neither the log nor a snapshot can serve the follower;
+  ///   - diverged: shipped records were truncated here; the follower learns which when it reconnects;
+  ///   - frame_too_large: a record exceeds one side's frame limit.
+  ///
   /// Cancellation: ends the service; the channel may then be closed.
-  awaitable<void> serve(basic_channel<Env>& connection) {
-    detail::source_session<Env> serving(shared_, followers_, connection);
-    std::exception_ptr failure;
-    try {
-      co_await serving.run();
-    } catch (const std::system_error& error) {
-      if (error.code() == asio::error::eof) co_return;
-      failure = std::current_exception();
-      serving.tell(error.code());
-    }
-    if (failure) std::rethrow_exception(failure);
-  }
+  awaitable<void> serve(basic_channel<Env>& connection);
 
   /// The followers connected now, in the order of their connections.
   [[nodiscard]] const std::list<follower_status>& followers() const noexcept { return *followers_; }
 
  private:
   const std::shared_ptr<std::list<follower_status>> followers_;
-  const detail::source_parts<Env> shared_;
+  const detail::source_parts<Env> parts_;
 };
+
+template <environment Env>
+awaitable<void> basic_source<Env>::serve(basic_channel<Env>& connection) {
+  detail::source_session<Env> serving(parts_, followers_, connection);
+  try {
+    co_await serving.run();
+  } catch (const std::system_error& error) {
+    if (error.code() == asio::error::eof) co_return;
+    serving.report_failure(error.code());
+    throw;
+  }
+}
 
 using catchup_source = basic_source<real::env>;
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp

@@ -1,48 +1,55 @@
-// What a source may do, whom it serves, and where it finds its snapshots.
+// A source's options, its snapshot provider and the status of its followers.
 #pragma once
 
 #include "lockstep/catchup/core.hpp"
 #include "lockstep/log/append_log.hpp"
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 
 namespace lockstep {
 
+struct follower_status;
+
 struct source_options {
   source_options() {}
 
-  visibility ship = visibility::durable;                 ///< staged ships records that a crash of this node may lose
-  std::size_t max_batch_bytes = std::size_t{256} << 10;  ///< of one records frame; a larger record goes alone, and must
-                                                         ///< fit into both sides' channel_options::max_frame_bytes
+  visibility ship = visibility::durable;  ///< staged ships records that a crash of this node may lose
+  /// Limits one frame of records. A larger record is sent alone, and must fit both sides'
+  /// channel_options::max_frame_bytes.
+  std::size_t max_batch_bytes = std::size_t{256} << 10;
   duration heartbeat_interval = std::chrono::milliseconds(500);  ///< at least 1 ms
+  std::size_t max_fetch_records = 0;  ///< pull: limits the answer to one fetch; 0: only the bytes are limited
+  /// Called when a follower has subscribed or acknowledged more. Must not throw.
+  std::function<void(const follower_status&)> on_ack;
 };
 
-/// A snapshot as it is streamed: bytes that stand for all records up to `upto`.
+/// The bytes of a snapshot that replaces all records up to `upto`.
 struct snapshot_image {
   snapshot_image() {}
 
-  position upto;     ///< of a record of the source's log, or its base
+  position upto;     ///< a record in the source's log, or its base
   bytes_view bytes;  ///< valid as long as `owner` lives
   std::shared_ptr<const void> owner;
 };
 
-/// Where a source finds the snapshot for followers that its log can't serve any more.
+/// Supplies the snapshot for followers that the log can no longer serve.
 class snapshot_provider {
  public:
   virtual ~snapshot_provider() = default;
-  /// The latest durable snapshot; nothing when there is none. One that the log can't continue (it lies before the log's
-  /// base, or is of another history) is as good as none.
+  /// Returns the latest durable snapshot, if any. The source ignores a snapshot that its log does not continue: one
+  /// from before the log's base, or from another history.
   virtual std::optional<snapshot_image> latest() = 0;
 };
 
-/// What a source knows of one connected follower.
+/// The source's view of one connected follower.
 struct follower_status {
   node_id node = 0;
   std::string address;
   catchup::mode mode = catchup::mode::push;
-  position acked;           ///< everything up to here is durable at the follower, as it says
+  position acked;           ///< the last record that the follower has reported as durable
   bool subscribed = false;  ///< records are being shipped
 };
 

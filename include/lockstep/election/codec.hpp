@@ -1,5 +1,5 @@
-// The election's messages to bytes and back, without I/O. Each is the payload of one frame; who sends it and to whom is
-// known from the connection. Little-endian:
+// Encodes and decodes the election's messages, without I/O. Each is the payload of one frame. The connection identifies
+// the sender and the receiver. Little-endian:
 //
 //      0      1         2       10         18      26       34
 //     +------+---------+-------+----------+-------+--------+
@@ -7,52 +7,51 @@
 //     |  u8  | u8      |  u64  |   u64    |  u64  |  u64   |
 //     +------+---------+-------+----------+-------+--------+
 //
-// election/core.hpp says what each type has; the rest is zero.
+// election/core.hpp lists the fields that each type uses. The others are zero.
 #pragma once
 
-#include "lockstep/core/fields.hpp"
+#include "lockstep/base/fields.hpp"
 #include "lockstep/election/core.hpp"
 
 #include <optional>
 
 namespace lockstep::election {
 
-/// Appends `of` to `to`.
-void encode_message(byte_buffer& to, const message& of);
+/// Appends the encoded message to `to`.
+void encode_message(byte_buffer& to, const message& value);
 
-/// @param from, to  the ends of the connection that it came over.
-/// @return nothing for bytes that encode_message() does not make.
+/// Decodes a message that arrived on the connection between `from` and `to`. Returns nothing if it is malformed.
 std::optional<message> decode_message(bytes_view bytes, node_id from, node_id to) noexcept;
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
-inline void encode_message(byte_buffer& to, const message& of) {
+inline void encode_message(byte_buffer& to, const message& value) {
   field_writer(to)
-      .number(static_cast<std::uint8_t>(of.type))
-      .number(static_cast<std::uint8_t>(of.granted ? 1 : 0))
-      .number(of.epoch)
-      .number(of.priority)
-      .number(of.round)
-      .number(of.leader);
+      .number(static_cast<std::uint8_t>(value.type))
+      .number(static_cast<std::uint8_t>(value.granted ? 1 : 0))
+      .number(value.epoch)
+      .number(value.priority)
+      .number(value.round)
+      .number(value.leader);
 }
 
 inline std::optional<message> decode_message(bytes_view bytes, node_id from, node_id to) noexcept {
   field_reader fields(bytes);
   const auto type = fields.number<std::uint8_t>();
   const auto granted = fields.number<std::uint8_t>();
-  message of;
-  of.from = from;
-  of.to = to;
-  of.epoch = fields.number<std::uint64_t>();
-  of.priority = fields.number<std::uint64_t>();
-  of.round = fields.number<std::uint64_t>();
-  of.leader = fields.number<std::uint64_t>();
+  message value;
+  value.from = from;
+  value.to = to;
+  value.epoch = fields.number<std::uint64_t>();
+  value.priority = fields.number<std::uint64_t>();
+  value.round = fields.number<std::uint64_t>();
+  value.leader = fields.number<std::uint64_t>();
   const bool is_known = type >= static_cast<std::uint8_t>(message_type::probe) &&
                         type <= static_cast<std::uint8_t>(message_type::heartbeat_reply);
-  if (!fields.complete() || !is_known || granted > 1 || of.epoch > max_epoch) return std::nullopt;
-  of.type = static_cast<message_type>(type);
-  of.granted = granted == 1;
-  return of;
+  if (!fields.complete() || !is_known || granted > 1 || value.epoch > max_epoch) return std::nullopt;
+  value.type = static_cast<message_type>(type);
+  value.granted = granted == 1;
+  return value;
 }
 
 }  // namespace lockstep::election

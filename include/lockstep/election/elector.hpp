@@ -1,5 +1,5 @@
-// elector: a member's part in the election of a leader. Runs the core (election/core.hpp, which has the promises) with
-// a failure detector over a mesh.
+// elector: a member's part in electing a leader. Runs the election core with a failure detector over a mesh.
+// election/core.hpp has the guarantees.
 //
 //   lockstep::mesh mesh(env, mesh_options);
 //   election::elector_options options;
@@ -11,24 +11,24 @@
 //   for (election::leadership known;;) {
 //     if (co_await elector->changed(known)) break;           // closed
 //     if (known.role == election::role::leader) lead(known.epoch);
-//     else follow(known.leader, known.epoch);              // 0: nobody
+//     else follow(known.leader, known.epoch);                // leader 0: there is none
 //   }
 //
-// The epoch is durable before anybody is told of it. A member at whose address nobody listens any more has failed, so
-// that the end of a process is noticed sooner than by its silence. A node that stood still accuses nobody: see
-// election/failure_detector.hpp.
+// An epoch is durable before any other node learns of it. A member whose address refuses connections counts as failed,
+// so a dead process is noticed before its heartbeats time out. A node that was paused itself suspects no other node:
+// see election/failure_detector.hpp.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/wait_list.hpp"
+#include "lockstep/driver/driver.hpp"
 #include "lockstep/election/codec.hpp"
 #include "lockstep/election/core.hpp"
 #include "lockstep/election/failure_detector.hpp"
-#include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/rpc/mesh.hpp"
+#include "lockstep/storage/node_directory.hpp"
+#include "lockstep/storage/state_file.hpp"
 
 #include <algorithm>
-#include <deque>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -41,64 +41,66 @@ struct elector_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   elector_options() {}
 
-  core_options core;      ///< times and priority; the id is the mesh's, and without a seed one is drawn
-  std::string directory;  ///< of its own; made when missing; its parent exists
-  /// Who votes, and may lead. A node that is not among them follows. With the majority gate the same on every node.
-  raft::majority members;
-  epoch_t known_epoch = 0;  ///< the latest that this node has seen elsewhere, in a log perhaps
-  /// Whom to suspect: the policy. `heartbeat_interval` is the core's.
+  core_options core;      ///< times and priority; the id comes from the mesh; seed 0 draws a random one
+  std::string directory;  ///< for the elector alone; created if missing; its parent must exist
+  /// The nodes that vote and may lead. Other nodes follow. With the majority gate, every node needs the same set.
+  quorums::majority members;
+  epoch_t known_epoch = 0;  ///< the latest epoch that this node has seen elsewhere, for example in a log
+  /// When to suspect the leader. `heartbeat_interval` is taken from `core`.
   detector_options detector;
 
-  // For logs. They must not throw, nor call the elector.
+  // Hooks for logging. They must not throw or call the elector.
   std::function<void(const event& what, const std::string& why)> on_event;
   std::function<void(node_id leader, const suspicion& why)> on_suspicion;
   std::function<void(const message& of)> on_received;
   std::function<void(const message& of)> on_sent;
 };
 
-/// Who leads, as far as a node knows.
+/// A node's view of the leadership.
 struct leadership {
   election::role role = election::role::joining;
   node_id leader = 0;  ///< 0: none is known
-  epoch_t epoch = 0;   ///< the node's; the leader's, when there is one
+  epoch_t epoch = 0;   ///< the node's epoch, which is the leader's if there is one
 
   friend bool operator==(const leadership&, const leadership&) = default;
 };
 
-/// What a node keeps: beside the core's state, a number that tells it from another node that uses its id.
+/// An elector's durable state.
 struct stored_state {
   hard_state hard;
-  std::uint64_t life = 0;  ///< drawn when the directory was made
+  std::uint64_t life = 0;  ///< random, drawn with the directory: distinguishes two nodes that use the same id
 
   friend bool operator==(const stored_state&, const stored_state&) = default;
 };
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
-class basic_elector {
+class basic_elector : lockstep::detail::core_host<effects> {
  public:
   using mesh_type = basic_mesh<Env>;
 
-  /// Opens the directory, or makes it, and gives the mesh its life.
-  /// @param mesh  has no connection yet, and has not said hello(); it is closed before the elector is destroyed.
-  /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), log_locked (the text names the
-  ///   holder's pid), corrupt (nothing was changed), or what the file system said.
+  /// Opens or creates the directory, and passes stored_state::life to the mesh.
+  /// @param mesh  has no connection yet, and its hello() was not called. Close it before the elector is destroyed.
+  /// @throws system_error: wrong_cluster, wrong_node (the directory belongs to another node), log_locked (the text
+  /// names
+  ///   the holder's pid), corrupt (nothing was changed), or the file system's error.
   static awaitable<std::unique_ptr<basic_elector>> open(Env& env, elector_options options, mesh_type& mesh);
   basic_elector(const basic_elector&) = delete;
   basic_elector& operator=(const basic_elector&) = delete;
+  virtual ~basic_elector() = default;
 
-  /// Takes part until close(). Once.
-  /// @throws what the disk said; diverged: two nodes lead one epoch in spite of the majority gate.
+  /// Takes part until close(). Call it once.
+  /// @throws system_error: the disk's error; diverged: two nodes lead one epoch in spite of the majority gate.
   /// Cancellation: as close(), and throws operation_aborted.
   awaitable<void> run();
 
-  /// Nodes have joined or left. See the core for when that is safe with the majority gate.
-  void set_members(raft::majority members);
+  /// Changes the voters. core::change_members() explains when that is safe with the majority gate.
+  void set_members(quorums::majority members);
 
-  /// Somebody has led `epoch`, who may be gone. See the core.
+  /// Reports that `epoch` has had a leader, which may be gone. See core::hear_of_epoch().
   void hear_of_epoch(epoch_t epoch);
 
-  /// Waits until the leadership is another one than `known`, and puts it there. @return nothing; closed.
+  /// Waits until the leadership differs from `known`, and stores it there. @return no error; closed.
   /// Cancellation: operation_aborted is returned.
   awaitable<std::error_code> changed(leadership& known);
 
@@ -114,18 +116,28 @@ class basic_elector {
   [[nodiscard]] const election::core& core() const noexcept { return *core_; }
 
  private:
-  using file_type = raft::basic_hard_state_file<Env, stored_state>;
-  using input = std::function<const effects&(election::core&, instant)>;
-  static constexpr std::size_t most_inputs = 4096;
+  using file_type = node_storage::basic_state_file<Env, stored_state>;
+  static constexpr std::size_t max_waiting_messages = 4096;
 
   basic_elector(Env& env, elector_options options, mesh_type& mesh);
-  void put(input next);
-  void hear(node_id from, const frame_view& frame);
-  void hear_of_connection(const mesh_event& event);
-  awaitable<void> take_part();
-  awaitable<void> tick();
-  awaitable<void> perform(const effects& doing);
-  void know(election::role role, node_id leader, epoch_t epoch);
+  // Steps in a later turn of the event loop, so that no hook runs inside a call from the mesh or the membership.
+  template <class Input>
+  void post(Input input) {
+    driver_.post_later([this, kept = std::move(input)] { driver_.step(kept); });
+  }
+  void on_frame(node_id from, const frame_view& frame);
+  void on_connection(const mesh_event& event);
+
+  [[nodiscard]] instant deadline() const override { return std::min(core_->deadline(), detector_.deadline()); }
+  const effects& tick() override;
+  [[nodiscard]] bool must_persist(const effects& decided) const override {
+    return decided.persist && decided.broken.empty();
+  }
+  awaitable<void> persist(const effects& decided) override;
+  void perform(const effects& decided) override;
+  void on_stop() override { leadership_changed_.notify_all(); }
+
+  void publish(election::role role, node_id leader, epoch_t epoch);
   void send(const message& of);
   void watch_leader();
   static detector_options expecting(detector_options options, instant heartbeat_interval) {
@@ -141,13 +153,10 @@ class basic_elector {
   std::unique_ptr<file_type> file_;
   std::optional<election::core> core_;
   failure_detector detector_;
-  std::deque<input> inputs_;  // each waits until what the one before has decided is done
-  typename Env::timer timer_;
-  wait_list news_;
-  leadership now_;       // of what is durable
-  node_id watched_ = 0;  // by the detector
-  bool running_ = false;
-  bool closing_ = false;
+  node_id watched_ = 0;  // the leader that the detector watches
+  leadership now_;       // never ahead of the durable state
+  wait_list leadership_changed_;
+  lockstep::detail::driver<Env, effects> driver_;
 };
 
 using elector = basic_elector<real::env>;
@@ -159,7 +168,7 @@ extern template class basic_elector<real::env>;
 
 /// "LOCKELE1"; the words are epoch, agreed, life.
 template <>
-struct lockstep::raft::stored_hard_state<lockstep::election::stored_state> {
+struct lockstep::node_storage::state_layout<lockstep::election::stored_state> {
   using state = lockstep::election::stored_state;
   static constexpr std::uint64_t magic = 0x31454c45'4b434f4c;
   using words = std::array<std::uint64_t, 3>;
@@ -173,7 +182,7 @@ struct lockstep::raft::stored_hard_state<lockstep::election::stored_state> {
   }
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace lockstep::election {
 
@@ -183,8 +192,10 @@ basic_elector<Env>::basic_elector(Env& env, elector_options options, mesh_type& 
       options_(std::move(options)),
       mesh_(mesh),
       detector_(expecting(options_.detector, options_.core.heartbeat_interval), clock()),
-      timer_(env),
-      news_(env.get_executor()) {}
+      leadership_changed_(env.get_executor()),
+      driver_(env, *this) {
+  driver_.pause();  // until run()
+}
 
 template <environment Env>
 auto basic_elector<Env>::open(Env& env, elector_options options, mesh_type& mesh)
@@ -192,10 +203,10 @@ auto basic_elector<Env>::open(Env& env, elector_options options, mesh_type& mesh
   options.directory = absolute_path(env, std::move(options.directory));
   std::unique_ptr<basic_elector> made(new basic_elector(env, std::move(options), mesh));
   basic_elector& self = *made;
-  raft::node_identity identity;
+  node_storage::node_identity identity;
   identity.cluster = mesh.cluster();
   identity.node = mesh.id();
-  self.lock_ = raft::lock_node_directory(env, self.options_.directory);
+  self.lock_ = node_storage::lock_node_directory(env, self.options_.directory);
   self.file_ = co_await file_type::open(env, self.options_.directory, identity);
   stored_state stored = self.file_->state();
   if (stored.hard.epoch < self.options_.known_epoch) stored.hard = {self.options_.known_epoch, 0};
@@ -206,136 +217,90 @@ auto basic_elector<Env>::open(Env& env, elector_options options, mesh_type& mesh
   core_options core = self.options_.core;
   core.id = mesh.id();
   if (core.seed == 0) core.seed = env.random();
-  if (mutated(mutant::forget_agreement)) stored.hard.agreed = 0;
   self.core_.emplace(core, self.options_.members, stored.hard, self.clock());
   self.now_.epoch = stored.hard.epoch;
   mesh.on(mesh_kind::election, [&self](node_id from, const frame_view& frame) -> awaitable<void> {
-    self.hear(from, frame);
+    self.on_frame(from, frame);
     co_return;
   });
-  mesh.on_event([&self](const mesh_event& event) { self.hear_of_connection(event); });
+  mesh.on_event([&self](const mesh_event& event) { self.on_connection(event); });
   co_return made;
 }
 
-// --- inputs -----------------------------------------------------------------------------------------------------
+// --- inputs
 
 template <environment Env>
-void basic_elector<Env>::put(input next) {
-  if (closing_) return;
-  inputs_.push_back(std::move(next));
-  timer_.cancel();
-}
-
-template <environment Env>
-void basic_elector<Env>::hear(node_id from, const frame_view& frame) {
-  const std::optional<message> heard = decode_message(frame.payload, from, mesh_.id());
-  if (!heard) throw std::system_error(errc::malformed, "an election message of node " + std::to_string(from));
-  if (heard->type == message_type::heartbeat)
+void basic_elector<Env>::on_frame(node_id from, const frame_view& frame) {
+  const std::optional<message> received = decode_message(frame.payload, from, mesh_.id());
+  if (!received) throw std::system_error(errc::malformed, "an election message of node " + std::to_string(from));
+  if (received->type == message_type::heartbeat)
     detector_.beat(from, clock());
   else
     detector_.contact(from, clock());
-  if (options_.on_received) options_.on_received(*heard);
-  if (inputs_.size() >= most_inputs) return;  // as if it was lost
-  put([of = *heard](election::core& core, instant now) -> const effects& { return core.receive(of, now); });
+  if (options_.on_received) options_.on_received(*received);
+  if (driver_.posted() >= max_waiting_messages) return;  // counts as lost
+  post([this, of = *received]() -> const effects& { return core_->receive(of, clock()); });
 }
 
-// Where nobody listens any more, the process has ended. Any other trouble may be the network's, and of one way only:
-// there the failure detector judges.
+// A refused connection means that the process has ended. Any other error may be the network's, perhaps in one direction
+// only, so it is left to the failure detector.
 template <environment Env>
-void basic_elector<Env>::hear_of_connection(const mesh_event& event) {
-  const bool is_there = event.is == mesh_event::what::connected;
-  if (event.node == 0 || (!is_there && event.error != asio::error::connection_refused)) return;
-  put([id = event.node, is_there](election::core& core, instant now) -> const effects& {
-    return is_there ? core.connected(id, now) : core.disconnected(id, now);
+void basic_elector<Env>::on_connection(const mesh_event& event) {
+  const bool is_up = event.is == mesh_event::what::connected;
+  if (event.node == 0 || (!is_up && event.error != asio::error::connection_refused)) return;
+  post([this, id = event.node, is_up]() -> const effects& {
+    return is_up ? core_->connected(id, clock()) : core_->disconnected(id, clock());
   });
 }
 
 template <environment Env>
-void basic_elector<Env>::set_members(raft::majority members) {
-  if (!core_->members().empty() && mutated(mutant::elect_without_new_members)) return;
-  put([of = std::move(members)](election::core& core, instant now) -> const effects& {
-    return core.change_members(of, now);
-  });
+void basic_elector<Env>::set_members(quorums::majority members) {
+  post([this, voters = std::move(members)]() -> const effects& { return core_->change_members(voters, clock()); });
 }
 
 template <environment Env>
 void basic_elector<Env>::hear_of_epoch(epoch_t epoch) {
-  put([epoch](election::core& core, instant now) -> const effects& { return core.hear_of_epoch(epoch, now); });
-}
-
-// --- what runs --------------------------------------------------------------------------------------------------
-
-template <environment Env>
-awaitable<void> basic_elector<Env>::run() {
-  if (closing_) co_return;
-  running_ = true;
-  std::exception_ptr ended;
-  try {
-    co_await take_part();
-  } catch (...) {
-    ended = std::current_exception();
-  }
-  running_ = false;
-  closing_ = true;
-  news_.notify_all();
-  if (ended) std::rethrow_exception(ended);
+  post([this, epoch]() -> const effects& { return core_->hear_of_epoch(epoch, clock()); });
 }
 
 template <environment Env>
-awaitable<void> basic_elector<Env>::take_part() {
-  while (!closing_) {
-    const instant due = std::min(core_->deadline(), detector_.deadline());
-    if (!inputs_.empty()) {
-      const input next = std::move(inputs_.front());
-      inputs_.pop_front();
-      co_await perform(next(*core_, clock()));
-    } else if (due <= clock()) {
-      co_await tick();
-    } else {
-      timer_.expires_at(time_point(due));
-      (void)co_await timer_.wait();
-    }
-  }
-}
-
-template <environment Env>
-awaitable<void> basic_elector<Env>::tick() {
+const effects& basic_elector<Env>::tick() {
   detector_.tick(clock());
-  if (const auto why = detector_.suspects(watched_)) {
-    if (options_.on_suspicion) options_.on_suspicion(watched_, *why);
-    co_await perform(core_->suspect(watched_, describe(*why), clock()));
-  }
-  if (core_->deadline() <= clock()) co_await perform(core_->tick(clock()));
+  const auto why = detector_.suspects(watched_);
+  if (!why) return core_->tick(clock());
+  if (options_.on_suspicion) options_.on_suspicion(watched_, *why);
+  return core_->suspect(watched_, describe(*why), clock());
+}
+
+// --- effects
+
+template <environment Env>
+awaitable<void> basic_elector<Env>::persist(const effects& decided) {
+  // The old leadership is in doubt already, however long the disk takes.
+  publish(role::joining, 0, now_.epoch);
+  stored_state next = file_->state();
+  next.hard = *decided.persist;
+  return file_->write(next);
 }
 
 template <environment Env>
-awaitable<void> basic_elector<Env>::perform(const effects& doing) {
-  if (!doing.broken.empty()) throw std::system_error(errc::diverged, doing.broken);
-  if (doing.persist) {
-    // Whom this node leads or follows is in doubt already, however long the disk takes.
-    if (!mutated(mutant::lead_while_disk_stalls)) know(role::joining, 0, now_.epoch);
-    if (mutated(mutant::tell_epoch_before_durable)) {
-      for (const message& each : doing.send) send(each);
-    }
-    stored_state next = file_->state();
-    next.hard = *doing.persist;
-    co_await file_->write(next);
-  }
-  for (const message& each : doing.send) send(each);
+void basic_elector<Env>::perform(const effects& decided) {
+  if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
+  for (const message& each : decided.send) send(each);
   assert(core_->broken_rule().empty());
   watch_leader();
-  know(core_->role(), core_->leader(), core_->epoch());
-  if (!options_.on_event) co_return;
-  for (const event& each : doing.events) options_.on_event(each, core_->last_change());
+  publish(core_->role(), core_->leader(), core_->epoch());
+  if (!options_.on_event) return;
+  for (const event& each : decided.events) options_.on_event(each, core_->last_change());
 }
 
 template <environment Env>
-void basic_elector<Env>::know(election::role role, node_id leader, epoch_t epoch) {
+void basic_elector<Env>::publish(election::role role, node_id leader, epoch_t epoch) {
   leadership next;
   next.role = role;
   next.leader = leader;
   next.epoch = epoch;
-  if (std::exchange(now_, next) != next) news_.notify_all();
+  if (std::exchange(now_, next) != next) leadership_changed_.notify_all();
 }
 
 template <environment Env>
@@ -355,21 +320,28 @@ void basic_elector<Env>::watch_leader() {
   watched_ = leader;
 }
 
+// --- running and closing
+
+template <environment Env>
+awaitable<void> basic_elector<Env>::run() {
+  driver_.resume();
+  co_await driver_.run();
+  const asio::cancellation_state caller = co_await this_coro::cancellation_state;
+  if (caller.cancelled() != asio::cancellation_type::none) throw std::system_error(asio::error::operation_aborted);
+}
+
 template <environment Env>
 awaitable<std::error_code> basic_elector<Env>::changed(leadership& known) {
-  while (!closing_ && known == now_) {
-    if (const std::error_code ec = co_await news_.wait()) co_return ec;
-  }
+  const auto has_changed = [&] { return known != now_ || driver_.stopped(); };
+  const std::error_code ec = co_await leadership_changed_.wait_until(has_changed);
+  if (ec) co_return ec;
   known = now_;
-  co_return closing_ ? errc::closed : std::error_code();
+  co_return driver_.stopped() ? errc::closed : std::error_code();
 }
 
 template <environment Env>
 awaitable<void> basic_elector<Env>::close() {
-  closing_ = true;
-  timer_.cancel();
-  news_.notify_all();
-  while (running_) (void)co_await news_.wait_uncancellable();
+  return driver_.close();
 }
 
 }  // namespace lockstep::election

@@ -1,4 +1,4 @@
-// How many files and connections the process may still open.
+// Queries and raises the process's limit on open files and connections.
 #pragma once
 
 #include <fcntl.h>
@@ -10,16 +10,17 @@
 
 namespace lockstep::real {
 
-/// What `ulimit -n` says: files, sockets and the like that the process may have open together.
+/// Returns how many descriptors the process may have open at once (`ulimit -n`).
 inline std::size_t descriptor_limit() noexcept {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return INT_MAX;
   return static_cast<std::size_t>(std::min<rlim_t>(limit.rlim_cur, INT_MAX));
 }
 
-/// Raises the limit to what the system's administrator allows (`ulimit -Hn`), for a program that serves a thousand
-/// clients: the usual 1,024 are for programs that use select(), which lockstep does not. For main(); programs that this
-/// one starts inherit it. @return the limit from now on.
+/// Raises the soft limit to the hard limit (`ulimit -Hn`). Call it from main() in a program that serves a thousand
+/// clients or more. The usual limit of 1,024 protects select(), which lockstep does not use. Child processes inherit
+/// the new limit.
+/// @return the new limit.
 inline std::size_t raise_descriptor_limit() noexcept {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < limit.rlim_max) {
@@ -29,8 +30,8 @@ inline std::size_t raise_descriptor_limit() noexcept {
   return descriptor_limit();
 }
 
-/// Whether `count` more can be opened now. Costs `count` short system calls, and more only near the limit: the system
-/// gives out the lowest free number, so that the highest ones are free until then.
+/// Returns whether `count` more descriptors can be opened now. It takes `count` short system calls, and more only near
+/// the limit, because the system hands out the lowest free number and the search starts at the highest.
 inline bool descriptors_left(std::size_t count) noexcept {
   for (auto number = static_cast<int>(descriptor_limit()); number > 0 && count > 0;) {
     if (::fcntl(--number, F_GETFD) == -1) --count;

@@ -1,6 +1,5 @@
-// descriptor: owns a file's descriptor. A few of them are kept in reserve while a directory is locked, so that a
-// program whose connections use up all that it may have can still write: its log needs one more for a moment at each
-// new segment.
+// descriptor: owns a file descriptor. While a directory is locked, the process keeps a few descriptors in reserve. A
+// log briefly needs one for each new segment, and can then still write when connections have used up all others.
 #pragma once
 
 #include <fcntl.h>
@@ -23,7 +22,7 @@ class descriptor_reserve {
     return *instance;
   }
 
-  /// Keeps `count` more from now on, as far as there are free ones; release() ends that.
+  /// Reserves `count` more descriptors, as far as free ones exist, until release().
   void keep(std::size_t count) {
     const std::lock_guard lock(mutex_);
     wanted_ += count;
@@ -42,7 +41,7 @@ class descriptor_reserve {
     missing_ = kept_.size() < wanted_;
   }
 
-  /// As open(2), with a descriptor of the reserve when no other is free.
+  /// Like open(2), but uses a reserved descriptor if no other is free.
   int open(const char* path, int flags, mode_t mode = 0) noexcept {
     for (;;) {
       const int fd = ::open(path, flags, mode);
@@ -50,7 +49,7 @@ class descriptor_reserve {
     }
   }
 
-  /// As close(2), but a descriptor that the reserve lacks goes there, without becoming free in between.
+  /// Like close(2), but if the reserve is short, the descriptor joins it without becoming free in between.
   void close(int fd) noexcept {
     if (!missing_ || !refill(fd)) ::close(fd);
   }
@@ -87,7 +86,7 @@ class descriptor_reserve {
   std::mutex mutex_;
   std::vector<int> kept_;
   std::size_t wanted_ = 0;
-  int idle_ = -1;  // what the kept ones are duplicates of
+  int idle_ = -1;  // the reserved descriptors are duplicates of this one
   std::atomic<bool> missing_ = false;
 };
 
@@ -106,7 +105,7 @@ class descriptor {
   }
   ~descriptor() { reset(); }
 
-  /// As open(2), closed on exec.
+  /// Like open(2), with O_CLOEXEC.
   static descriptor open(const char* path, int flags, mode_t mode = 0) noexcept {
     return descriptor(descriptor_reserve::of_process().open(path, flags | O_CLOEXEC, mode));
   }

@@ -11,7 +11,7 @@ namespace lockstep::real {
 
 /// Runs jobs in FIFO order on a fixed number of threads, started by the first job.
 /// A job is an intrusive node in its submitter's storage, so submitting allocates nothing.
-/// Thread safety: submit from any thread. The destructor runs what was submitted and joins.
+/// Thread safety: any thread may submit. The destructor runs the remaining jobs and joins the threads.
 class disk_threads {
  public:
   struct job {
@@ -19,43 +19,14 @@ class disk_threads {
     job* next = nullptr;
   };
 
-  explicit disk_threads(std::size_t count) : count_(count == 0 ? 1 : count) {}
+  explicit disk_threads(std::size_t count);
   disk_threads(const disk_threads&) = delete;
   disk_threads& operator=(const disk_threads&) = delete;
-  ~disk_threads() {
-    {
-      const std::lock_guard lock(mutex_);
-      stopping_ = true;
-    }
-    wake_.notify_all();
-    for (std::thread& each : threads_) each.join();
-  }
-
-  void submit(job* added) {
-    added->next = nullptr;
-    {
-      const std::lock_guard lock(mutex_);
-      (tail_ ? tail_->next : head_) = added;
-      tail_ = added;
-      while (threads_.size() < count_) threads_.emplace_back([this] { work(); });
-    }
-    wake_.notify_one();
-  }
+  ~disk_threads();
+  void submit(job* added);
 
  private:
-  void work() {
-    std::unique_lock lock(mutex_);
-    for (;;) {
-      wake_.wait(lock, [this] { return head_ || stopping_; });
-      if (!head_) return;
-      job* const taken = head_;
-      head_ = taken->next;
-      if (!head_) tail_ = nullptr;
-      lock.unlock();
-      taken->run(taken);
-      lock.lock();
-    }
-  }
+  void work();
 
   const std::size_t count_;
   std::mutex mutex_;
@@ -67,3 +38,7 @@ class disk_threads {
 };
 
 }  // namespace lockstep::real
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/env/detail/disk_threads_impl.hpp"
+#endif

@@ -1,7 +1,7 @@
-// What encrypts the connections of real::env, when env_options::encryption is set. lockstep/tls.hpp implements it.
+// The interface through which real::env encrypts connections (env_options::encryption). lockstep/tls.hpp implements it.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <asio/basic_stream_socket.hpp>
 #include <asio/buffer.hpp>
@@ -19,23 +19,23 @@ namespace detail {
 using generic_socket = asio::basic_stream_socket<asio::generic::stream_protocol>;
 }
 
-/// An encrypted connection. It shakes hands when it is first used. One read and one write may be under way; they
-/// complete on the socket's executor, and keep the object until then.
+/// An encrypted connection. Its first use starts the handshake. One read and one write may be pending at a time. They
+/// complete on the socket's executor and keep the object alive until then.
 class encrypted_socket {
  public:
   using completion = std::function<void(std::error_code, std::size_t)>;
 
   virtual ~encrypted_socket() = default;
-  /// Completes when both sides know each other.
+  /// Completes when both sides are authenticated.
   virtual void shake_hands(completion done) = 0;
-  /// The buffer stays until it completes. The end of the connection is asio::error::eof.
+  /// The buffer must stay valid until completion. The end of the connection is reported as asio::error::eof.
   virtual void read_some(asio::mutable_buffer into, completion done) = 0;
   virtual void write_some(asio::const_buffer from, completion done) = 0;
 
   [[nodiscard]] virtual detail::generic_socket& socket() noexcept = 0;
-  /// The name that the peer has proved to have; empty before the handshake.
+  /// Returns the peer's authenticated name; empty before the handshake.
   [[nodiscard]] virtual std::string certified_name() const = 0;
-  /// Whether the peer has proved to be that node.
+  /// Returns whether the peer is authenticated as node `id`.
   [[nodiscard]] virtual bool is_certified(node_id id) const = 0;
 };
 
@@ -44,7 +44,7 @@ class encryption {
   enum class side : std::uint8_t { client, server };
 
   virtual ~encryption() = default;
-  /// For a new connection. Does not wait.
+  /// Wraps a new connection. Does not block.
   virtual std::shared_ptr<encrypted_socket> begin(detail::generic_socket over, side as) = 0;
 };
 

@@ -1,8 +1,10 @@
-// timed_waits: coroutines that wait for news, each until a deadline of its own. single_flight: one works, others wait.
+// timed_waits: a wait list with a deadline for each wait. single_flight: one coroutine works while the others wait.
 #pragma once
 
-#include "lockstep/core/errors.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/env/env.hpp"
+#include "lockstep/env/real.hpp"
 
 #include <list>
 #include <memory>
@@ -10,25 +12,17 @@
 
 namespace lockstep {
 
-/// A wait_list whose waits end by themselves. Each wait has a timer: for slow paths.
+/// A wait_list whose waits can time out. Each wait has its own timer, so keep it off hot paths.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class timed_waits {
  public:
-  /// @param env  outlives this.
+  /// @param env  must outlive this object.
   explicit timed_waits(Env& env) : env_(env) {}
   timed_waits(const timed_waits&) = delete;
 
-  /// @return nothing when it was notified; timed_out at `deadline`; operation_aborted when cancelled.
-  awaitable<std::error_code> wait(time_point deadline) {
-    typename Env::timer timer(env_);
-    timer.expires_at(deadline);
-    const place self(waiting_, timer);
-    const std::error_code ended = co_await timer.wait();
-    const auto caller = co_await this_coro::cancellation_state;
-    if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
-    co_return ended ? std::error_code() : make_error_code(errc::timed_out);
-  }
+  /// @return no error if notified; timed_out at `deadline`; operation_aborted if cancelled.
+  awaitable<std::error_code> wait(time_point deadline);
 
   void notify_all() {
     for (typename Env::timer* const each : *waiting_) each->cancel();
@@ -37,7 +31,7 @@ class timed_waits {
  private:
   using list = std::list<typename Env::timer*>;
 
-  // Lies in the frame of the wait, which the end of the executor may destroy after this.
+  // Shares the list, because an executor that shuts down may destroy the waiting frame after this object.
   struct place {
     place(std::shared_ptr<list> in, typename Env::timer& timer)
         : of(std::move(in)), at(of->insert(of->end(), &timer)) {}
@@ -51,7 +45,11 @@ class timed_waits {
   const std::shared_ptr<list> waiting_ = std::make_shared<list>();
 };
 
-/// Work that one coroutine does for all that need it, while the others wait for its end.
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class timed_waits<real::env>;
+#endif
+
+/// Lets one coroutine do a piece of work for all that need it, while the others wait for it to finish.
 ///
 /// @code
 ///   if (search_.is_under_way()) co_return co_await search_.wait(deadline);
@@ -62,35 +60,44 @@ class timed_waits {
 template <environment Env>
 class single_flight {
  public:
-  /// @param env  outlives this.
-  explicit single_flight(Env& env) : ended_(env) {}
+  /// @param env  must outlive this object.
+  explicit single_flight(Env& env) : ended_(env), working_(env.get_executor()) {}
   single_flight(const single_flight&) = delete;
-  ~single_flight() { *home_ = nullptr; }
 
-  [[nodiscard]] bool is_under_way() const noexcept { return under_way_; }
-  /// Until the end of what is under way, however it ends. As timed_waits::wait().
+  [[nodiscard]] bool is_under_way() const noexcept { return !working_.empty(); }
+  /// Waits until the current work succeeds or fails. Returns the same codes as timed_waits::wait().
   awaitable<std::error_code> wait(time_point deadline) { return ended_.wait(deadline); }
 
-  /// The work is under way for as long as this lives. Nothing else is.
+  /// Marks the work as under way for its lifetime. Only one turn may exist at a time.
   class turn {
    public:
-    explicit turn(single_flight& of) : of_(of.home_) { of.under_way_ = true; }
+    explicit turn(single_flight& of) : of_(of), inside_(of.working_) {}
     turn(const turn&) = delete;
     ~turn() {
-      if (!*of_) return;
-      (*of_)->under_way_ = false;
-      (*of_)->ended_.notify_all();
+      if (!inside_.owner_is_gone()) of_.ended_.notify_all();
     }
 
    private:
-    const std::shared_ptr<single_flight*> of_;
+    single_flight& of_;
+    const gate::holder inside_;
   };
 
  private:
-  // Null when this is gone: the end of the executor may destroy a turn later.
-  const std::shared_ptr<single_flight*> home_ = std::make_shared<single_flight*>(this);
-  bool under_way_ = false;
   timed_waits<Env> ended_;
+  gate working_;
 };
+
+// --- implementation
+
+template <environment Env>
+awaitable<std::error_code> timed_waits<Env>::wait(time_point deadline) {
+  typename Env::timer timer(env_);
+  timer.expires_at(deadline);
+  const place self(waiting_, timer);
+  const std::error_code ended = co_await timer.wait();
+  const auto caller = co_await this_coro::cancellation_state;
+  if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
+  co_return ended ? std::error_code() : make_error_code(errc::timed_out);
+}
 
 }  // namespace lockstep

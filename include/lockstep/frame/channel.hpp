@@ -1,7 +1,7 @@
 // channel: whole frames, in order, over any stream.
 //
-// Many coroutines send, one receives. Frames that are sent in one turn of the loop leave in one write; frames that one
-// read brought are delivered together, as views into the read buffer. Every queue is bounded.
+// Many coroutines may send; one receives. Frames sent in one turn of the event loop go out in one write. The frames of
+// one read are delivered together, as views into the read buffer. Every queue is bounded.
 //
 // @code
 //   lockstep::channel_options options;
@@ -13,14 +13,15 @@
 //   co_await channel.close();
 // @endcode
 //
-// The bytes are drawn in frame/format.hpp (frames) and frame/hello.hpp (handshake).
+// frame/format.hpp describes the frames, and frame/hello.hpp the handshake.
 //
-// What it does not promise: that a frame which left has arrived, or that its receiver acted on it (there are no
-// acknowledgements: rpc/ has answers, catchup/ has acked positions); that frames survive the connection; secrecy or
-// protection from attackers (put it over a TLS stream); fairness between its senders beyond the order of their calls.
+// Limits:
+// - There are no acknowledgements. A sent frame may not have arrived or been acted on, and frames are lost with the
+//   connection. rpc/ adds replies, and catchup/ adds acknowledged positions.
+// - There is no encryption or authentication. Use a TLS stream for those.
+// - Senders are served in the order of their calls, with no other fairness.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/frame/codec.hpp"
@@ -36,16 +37,17 @@ namespace lockstep {
 
 /// A connection that carries frames. See above, and channel_options.
 ///
-/// Receiving and sending end separately: when the peer has ended its sending, frames can still be sent.
-/// What is thrown is std::system_error, its text names the peer. Codes, besides the stream's own:
-///   closed             close() or abort() was called here
-///   frame_too_large    above max_frame_bytes, here or in an arriving header (nothing was allocated for it); the text
-///                      has both numbers
-///   bad_checksum, malformed   arriving bytes are no frames; the channel is closed
-///   idle_timeout       see channel_options; the channel is closed
-///   asio::error::eof   the peer ended its sending between frames
-///   truncated          ... inside a frame
-/// Destroying it is abort(). Operations under way then end with errc::closed and touch nothing of it.
+/// The two directions end separately: this side can still send after the peer has shut down its sending.
+/// Operations throw std::system_error with a text that names the peer. The codes, besides the stream's own, are:
+/// - closed: close() or abort() was called on this side.
+/// - frame_too_large: an outgoing frame or an incoming header exceeds max_frame_bytes. Nothing was allocated for it,
+///   and the text has both sizes.
+/// - bad_checksum, malformed: the incoming bytes are not a valid frame. The channel is closed.
+/// - idle_timeout: see channel_options. The channel is closed.
+/// - asio::error::eof: the peer shut down its sending between frames.
+/// - truncated: the peer shut down its sending inside a frame.
+///
+/// The destructor calls abort(). Pending operations then fail with errc::closed and do not touch the channel.
 /// Thread safety: none; use it on its stream's executor. One receive at a time, any number of sends beside it.
 /// @tparam Stream  an environment's stream, or any Asio AsyncReadStream and AsyncWriteStream with lowest_layer().
 template <class Env, class Stream = typename Env::stream>
@@ -54,9 +56,8 @@ class basic_channel {
   using environment_type = Env;
   using stream_type = Stream;
 
-  /// @param env  must outlive the channel and its last operation.
-  basic_channel(Env& env, Stream stream, channel_options options)
-      : state_(std::make_shared<state>(env, std::move(stream), std::move(options))) {}
+  /// `env` must outlive the channel and its last operation.
+  basic_channel(Env& env, Stream stream, channel_options options);
   basic_channel(basic_channel&& other) noexcept = default;
   basic_channel& operator=(basic_channel&& other) noexcept {
     if (this != &other) {
@@ -65,44 +66,43 @@ class basic_channel {
     }
     return *this;
   }
-  ~basic_channel() { abort(); }
+  ~basic_channel();
 
-  /// A second handle on the same connection, for a block that lives inside this one's scope. Whichever is destroyed
-  /// first aborts for both.
+  /// Returns a second handle to the same connection, for a block within this handle's scope. Destroying either handle
+  /// aborts the connection.
   [[nodiscard]] basic_channel share() const { return basic_channel(state_); }
 
-  /// Exchanges hellos: versions and clusters must match, the node ids must differ, and both sides must admit each
-  /// other. The same call for the side that connected and the side that accepted; before any send or receive.
-  /// @throws system_error whose text says what the other side has: not_lockstep, wrong_version, wrong_cluster,
-  ///   wrong_node, timed_out (handshake_timeout), or the cause of the other side's refusal. The refused peer is told.
+  /// Exchanges hellos. Versions and clusters must match, the node ids must differ, and both sides must admit each
+  /// other. The connecting and the accepting side both call it before any send or receive. A refused peer receives the
+  /// reason.
+  /// @throws system_error with not_lockstep, wrong_version, wrong_cluster, wrong_node, timed_out (handshake_timeout),
+  ///   or the cause of the peer's refusal. The text includes the peer's values.
   /// Cancellation and errors: the channel is closed.
   awaitable<peer_info> handshake();
 
-  /// Sends one frame. Payloads up to copy_bytes are copied, and the call suspends only while the queue is full;
-  /// longer ones are handed to the stream from where they are, and the call suspends until that is done.
-  /// Either way the payload is the caller's again when the call completes.
-  /// @param kind  not 0.
-  /// @param flags  frame_flag::self_checked and frame_flag::user_mask.
-  /// Errors: a completed send may still be lost with the connection; the next operation says so.
-  /// Cancellation: the frame is withdrawn, or sent whole from a copy when a part of it has left; the channel is
-  ///   unharmed.
+  /// Sends one frame. A payload of up to copy_bytes is copied, and the call suspends only while the queue is full. A
+  /// longer one is written from the caller's memory, and the call suspends until the stream has taken it. Either way
+  /// the caller may reuse the payload when the call completes.
+  /// `kind` must not be 0. `flags` may contain frame_flag::self_checked and the bits of frame_flag::user_mask.
+  /// Errors: a completed send may still be lost with the connection; the next operation reports the error.
+  /// Cancellation: the frame is withdrawn or, if it was partly written, finished from a copy. The channel stays usable.
   awaitable<void> send(std::uint8_t kind, std::uint64_t id, bytes_view payload, std::uint8_t flags = frame_flag::none);
 
-  /// The same for a payload in several parts; `parts` itself must stay too.
+  /// Sends a payload in several parts. The span `parts` must also stay valid until completion.
   awaitable<void> send(std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                        std::uint8_t flags = frame_flag::none);
 
-  /// As send(), but gives up at `deadline`.
-  /// @return false when the frame was withdrawn and nothing of it was sent; true when it was sent, or will be sent
-  ///   whole from a copy since a part of it had left.
-  /// @param begun  when this throws, set to whether a part of the frame had left: then all of it may have arrived.
+  /// Like send(), but gives up at `deadline`. If it throws, `*begun` indicates whether a part of the frame was written,
+  /// in which case the whole frame may have arrived.
+  /// @return false if the frame was withdrawn before any of it was written; true if it was sent, or was partly written
+  ///   and will be finished from a copy.
   awaitable<bool> send_until(time_point deadline, std::uint8_t kind, std::uint64_t id,
                              std::span<const bytes_view> parts, std::uint8_t flags = frame_flag::none,
                              bool* begun = nullptr);
 
-  /// Sends one frame if that needs no suspension: the cheapest way to send. The payload is copied, whatever its size.
-  /// @return false when the queue is full, a frame is waiting, or no frame of this size can be sent any more (send()
-  ///   says why).
+  /// Sends one frame without suspending, which is the cheapest way to send. The payload is copied, whatever its size.
+  /// @return false if the queue is full, another frame is waiting, or a frame of this size can no longer be sent
+  ///   (send() throws the reason).
   bool try_send(std::uint8_t kind, std::uint64_t id, bytes_view payload, std::uint8_t flags = frame_flag::none);
   bool try_send(std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                 std::uint8_t flags = frame_flag::none);
@@ -111,55 +111,52 @@ class basic_channel {
   /// Cancellation: stops the waiting only.
   awaitable<void> flush();
 
-  /// The next frame. Its payload is valid until the next receive, receive_batch or try_receive.
+  /// Returns the next frame. Its payload is valid until the next receive, receive_batch or try_receive.
   /// Cancellation: nothing is lost; receive again.
   awaitable<frame_view> receive();
 
-  /// All whole frames that have arrived, at least one and at most 512; waits for one if there is none.
+  /// Returns the complete frames that have arrived, at most 512. Waits for one if there is none.
   /// The span and the payloads are valid until the next receive, receive_batch or try_receive.
   /// Cancellation: nothing is lost; receive again.
   awaitable<std::span<const frame_view>> receive_batch();
 
-  /// Gives each frame to `use` as it arrives, from the handler of the read that brought it, until `use` returns false
-  /// or the channel ends: the cheapest way to receive, since no coroutine is resumed. What `use` sends, or whoever it
-  /// resumes, leaves in one write when the frames that one read brought have been used.
+  /// Passes each frame to `use` directly from the read handler, until `use` returns false or the channel ends. This is
+  /// the cheapest way to receive, since it resumes no coroutine. Frames sent by `use`, or by coroutines that it
+  /// resumes, go out in one write after all frames of that read are delivered.
   /// @param use  `bool(const frame_view&)`; the payload is valid during the call. It must not throw; it may destroy the
   ///   channel.
-  /// @throws what the channel ended with. Cancellation: nothing is lost; receive again.
+  /// @throws system_error that ended the channel.
+  /// Cancellation: nothing is lost; receive again.
   template <class Use>
   awaitable<void> deliver(Use& use);
 
-  /// The next frame if it has arrived already. @return false when receive() would wait or throw.
+  /// Takes the next frame if it has already arrived. @return false if receive() would wait or throw.
   bool try_receive(frame_view& frame) { return state_->take_frame(frame) == state::arrival::frame; }
 
-  /// Sends what was queued, ends sending, waits until the peer has done the same (close_timeout bounds both), closes,
-  /// and returns when nothing of the channel is under way any more. New sends and receives end with errc::closed at
-  /// once, as does a receive that waits; arriving frames are discarded, and those received before stay valid until the
-  /// channel is destroyed. Call it as often as you like.
+  /// Closes gracefully: sends the queued frames, shuts down sending, and waits for the peer to do the same, all within
+  /// close_timeout. Returns when no operation is pending. New operations and a waiting receive fail at once with
+  /// errc::closed. Incoming frames are discarded; frames received earlier stay valid until the channel is destroyed.
+  /// Idempotent.
   /// Cancellation: closes at once, and completes normally.
   awaitable<void> close();
 
-  /// Closes at once; nothing more is sent. Operations under way end with errc::closed.
-  void abort() noexcept {
-    if (state_) state_->fail(errc::closed);
-  }
+  /// Closes at once and sends nothing more. Pending operations fail with errc::closed.
+  void abort() noexcept;
 
-  /// The same with another reason, which operations under way end with.
-  void abort(errc why) noexcept {
-    if (state_) state_->fail(why);
-  }
+  /// Like abort(), but pending operations fail with `why`.
+  void abort(errc why) noexcept;
 
   [[nodiscard]] bool is_open() const noexcept { return !state_->closed() && !state_->closing; }
 
-  /// For protocols with a farewell: from now on nothing new is begun over this connection, by their own rules. A link
-  /// does not count as up any more; the channel itself goes on.
+  /// Marks the connection as draining, for protocols with a goodbye message. The channel keeps working, but its users
+  /// should start nothing new on it, and a link no longer counts as up.
   void retire() noexcept { state_->retired = true; }
   [[nodiscard]] bool is_retired() const noexcept { return state_->retired; }
 
-  /// Changes whenever bytes have arrived, or a blocked stream has taken some of many: proof that the peer lives.
+  /// Returns a counter that shows the peer is alive. It rises when bytes arrive or a blocked stream makes progress.
   [[nodiscard]] std::uint64_t signs_of_life() const noexcept { return state_->signs_of_life(); }
 
-  /// What the peer said in its handshake; before, only its address.
+  /// Returns the peer's identity from the handshake. Before the handshake, only the address is set.
   [[nodiscard]] const peer_info& peer() const noexcept { return state_->peer; }
 
   /// Bytes that were copied and not handed to the stream yet.
@@ -172,7 +169,7 @@ class basic_channel {
  private:
   using state = detail::channel_state<Env, Stream>;
 
-  explicit basic_channel(std::shared_ptr<state> shared) noexcept : state_(std::move(shared)) {}
+  explicit basic_channel(std::shared_ptr<state> shared) noexcept;
 
   static std::size_t size_of(std::span<const bytes_view> parts) noexcept {
     std::size_t bytes = 0;
@@ -190,7 +187,29 @@ using channel = basic_channel<real::env>;
 extern template class basic_channel<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
+
+template <class Env, class Stream>
+basic_channel<Env, Stream>::basic_channel(Env& env, Stream stream, channel_options options)
+    : state_(std::make_shared<state>(env, std::move(stream), std::move(options))) {}
+
+template <class Env, class Stream>
+basic_channel<Env, Stream>::~basic_channel() {
+  abort();
+}
+
+template <class Env, class Stream>
+void basic_channel<Env, Stream>::abort() noexcept {
+  if (state_) state_->fail(errc::closed);
+}
+
+template <class Env, class Stream>
+void basic_channel<Env, Stream>::abort(errc why) noexcept {
+  if (state_) state_->fail(why);
+}
+
+template <class Env, class Stream>
+basic_channel<Env, Stream>::basic_channel(std::shared_ptr<state> shared) noexcept : state_(std::move(shared)) {}
 
 namespace detail {
 
@@ -209,13 +228,13 @@ class abort_unless_kept {
   State* state_;
 };
 
-/// Hands over what is queued, ends sending and waits for the peer's end; gives up at close_timeout or when cancelled.
+/// Flushes the queue, shuts down sending and waits for end of file. Gives up at close_timeout or when cancelled.
 template <class State>
-awaitable<void> end_politely(State& self) {
+awaitable<void> close_gracefully(State& self) {
   self.set_limit(saturating_add(self.env.now(), self.options.close_timeout), errc::closed);
   self.release_receiver(errc::closed);
   typename State::waiting_frame mark(self);
-  if (self.submit(mark) && !mutated(mutant::close_drops_queue)) {
+  if (self.submit(mark)) {
     parked waiter;
     co_await waiter.wait(self.executor, mark.sender);
     if (is_cancelled(waiter.result())) co_return;
@@ -255,7 +274,8 @@ awaitable<void> basic_channel<Env, Stream>::send(std::uint8_t kind, std::uint64_
   return send_frame({kind, flags, id}, {}, parts);
 }
 
-// `parts`, or when there are none, `payload`. One coroutine whether it waits or not: a second one would cost each send.
+// Sends `parts`, or `payload` if `parts` is empty. One coroutine handles both the fast and the waiting case, because a
+// second frame would slow down every send.
 template <class Env, class Stream>
 awaitable<void> basic_channel<Env, Stream>::send_frame(frame_header header, bytes_view payload,
                                                        std::span<const bytes_view> parts) {
@@ -303,7 +323,7 @@ awaitable<bool> basic_channel<Env, Stream>::send_until(time_point deadline, std:
 template <class Env, class Stream>
 bool basic_channel<Env, Stream>::try_send(std::uint8_t kind, std::uint64_t id, bytes_view payload, std::uint8_t flags) {
   assert(kind != frame_kind::keepalive);
-  // Not by way of the other: adding up sizes that were just written costs as much as the checksum.
+  // This does not call the other overload: summing sizes that were just stored costs as much as the checksum.
   const std::span<const bytes_view> parts(&payload, 1);
   const std::size_t bytes = payload.size();
   return !state_->reason_for_sender(bytes) && state_->try_copy({kind, flags, id}, parts, bytes, bytes);
@@ -321,7 +341,7 @@ template <class Env, class Stream>
 awaitable<void> basic_channel<Env, Stream>::flush() {
   if (const auto reason = state_->reason_for_sender(0)) state_->throw_error(reason);
   typename state::waiting_frame mark(*state_);
-  if (mark.self->submit(mark) && !mutated(mutant::flush_returns_early)) {
+  if (mark.self->submit(mark)) {
     detail::parked waiter;
     co_await waiter.wait(mark.self->executor, mark.sender);
     if (waiter.result()) mark.self->throw_error(waiter.result());
@@ -334,13 +354,12 @@ awaitable<frame_view> basic_channel<Env, Stream>::receive() {
   for (;;) {
     frame_view frame;
     const auto arrived = state_->take_frame(frame);
-    if (arrived == state::arrival::frame && mutated(mutant::read_ahead_into_delivered_frame)) state_->start_read();
     if (arrived == state::arrival::frame) co_return frame;
     if (arrived == state::arrival::failure) state_->throw_error(state_->reason_for_receiver());
     state_->start_read();
     detail::parked waiter;
     co_await waiter.wait(state_->executor, state_->receiver);
-    // Only a failing channel, which may be gone by now, and cancellation resume with an error.
+    // An error means cancellation or a failed channel, which may already be destroyed.
     if (waiter.result()) throw std::system_error(waiter.result(), "receive");
   }
 }
@@ -357,7 +376,7 @@ awaitable<std::span<const frame_view>> basic_channel<Env, Stream>::receive_batch
       if (arrived != state::arrival::frame) break;
       batch.push_back(frame);
     }
-    // What came before a failure is delivered; the next receive meets the failure again.
+    // Frames that arrived before a failure are delivered. The next receive reports the failure.
     if (!batch.empty()) co_return std::span<const frame_view>(batch);
     if (arrived == state::arrival::failure) state_->throw_error(state_->reason_for_receiver());
     state_->start_read();
@@ -394,12 +413,12 @@ awaitable<void> basic_channel<Env, Stream>::deliver(Use& use) {
 template <class Env, class Stream>
 awaitable<void> basic_channel<Env, Stream>::close() {
   const std::shared_ptr<state> self = state_;
-  // Cancellation stops the politeness, not the joins: waits report it by their results instead of throwing.
+  // Cancellation cuts the graceful shutdown short, but not the joins. Waits return it as a result instead of throwing.
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
   if (!self->closed() && !self->closing) {
     self->closing = true;
-    co_await detail::end_politely(*self);
+    co_await detail::close_gracefully(*self);
     self->fail(errc::closed);
   }
   while (!self->closed() || self->busy()) (void)co_await self->ended.wait_uncancellable();

@@ -1,13 +1,12 @@
-// Frames to bytes and back, without I/O: the encoder of headers, and a decoder that takes bytes in any chunks.
+// Encodes frame headers, and decodes frames from bytes that arrive in arbitrary chunks. No I/O.
 //
-// The format is drawn in frame/format.hpp.
+// frame/format.hpp describes the format.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/frame/format.hpp"
 
 #include <algorithm>
@@ -17,14 +16,14 @@
 
 namespace lockstep {
 
-/// What a frame says beside its payload.
+/// The fields of a frame other than its payload.
 struct frame_header {
   std::uint8_t kind = 0;
   std::uint8_t flags = frame_flag::none;
   std::uint64_t id = 0;
 };
 
-/// A received frame. The payload is a view into the read buffer; who hands it out says for how long it is valid.
+/// A received frame. The payload points into the read buffer; the function that returns it documents its lifetime.
 struct frame_view {
   std::uint8_t kind = 0;
   std::uint8_t flags = frame_flag::none;
@@ -34,44 +33,45 @@ struct frame_view {
 
 enum class verdict : std::uint8_t { ok, need_more, corrupt };
 
-/// What decode_frame() makes of the bytes it was shown.
+/// The result of decode_frame().
 struct decoded_frame {
   verdict is = verdict::need_more;
   errc reason{};          ///< when corrupt: frame_too_large, malformed or bad_checksum
-  std::size_t bytes = 0;  ///< ok: how many the frame takes; need_more: how many must be there to know more
+  std::size_t bytes = 0;  ///< ok: the frame's size; need_more: the input size needed to continue
   frame_view frame;       ///< when ok
 };
 
 /// Writes the 24 bytes of a header to `to`.
-/// @param payload_hash  XXH3-64 of the payload; ignored for self-checked frames.
+/// `payload_hash` is the XXH3-64 of the payload; it is ignored for self-checked frames.
 void encode_frame_header(std::byte* to, const frame_header& header, std::size_t payload_bytes,
                          std::uint64_t payload_hash) noexcept;
 
-/// Looks at the frame that begins at `input`, which may hold less than one frame, or more.
-/// A payload longer than `max_payload_bytes` is corrupt as soon as its length is there. Reads nothing outside `input`.
-/// @return the frame's payload is a view into `input`.
+/// Decodes the frame at the start of `input`, which may hold less or more than one frame. A length above
+/// `max_payload_bytes` is corrupt as soon as the length field is present. Reads nothing outside `input`.
+/// The returned payload is a view into `input`.
 decoded_frame decode_frame(bytes_view input, std::size_t max_payload_bytes) noexcept;
 
-/// The read buffer and the frames in it. Fill prepare() from the stream, say commit(), take frames with next():
+/// A read buffer that yields frames. Read from the stream into prepare(), call commit(), and take frames with next():
 /// @code
 ///   const mutable_bytes room = decoder.prepare();
 ///   decoder.commit(read(room));
 ///   for (frame_view frame; decoder.next(frame) == verdict::ok;) use(frame);
 /// @endcode
-/// A corrupt verdict is final: the boundaries of what follows are unknown.
-/// Memory: `buffer_bytes`, and while a longer frame arrives, the size of that frame (never above the limit). A frame's
-/// memory is asked for when its header has arrived and its length was found within the limit.
+/// A corrupt verdict is final, because the following frame boundaries are unknown.
+/// Memory: `buffer_bytes`, or the size of a longer frame while it arrives. That memory is allocated only after the
+/// frame's header has arrived and its length is within the limit.
 /// Thread safety: none.
 class frame_decoder {
  public:
   frame_decoder(std::size_t max_payload_bytes, std::size_t buffer_bytes)
       : max_payload_(max_payload_bytes), buffer_bytes_(std::max(buffer_bytes, std::size_t{4096})) {}
 
-  /// Room for more bytes: never empty, and enough for the frame that is being received.
-  /// Ends the validity of views handed out before. @pre next() found need_more in what is unread.
+  /// Returns space for more bytes, which is never empty and fits the rest of the current frame. Invalidates earlier
+  /// views.
+  /// @pre next() returned need_more for the unread bytes.
   [[nodiscard]] mutable_bytes prepare();
 
-  /// `count` bytes were written to the front of prepare()'s room.
+  /// Records that `count` bytes were written to the start of prepare()'s space.
   void commit(std::size_t count) noexcept {
     if (discarding_) return;
     assert(count <= buffer_.size() - end_);
@@ -79,23 +79,22 @@ class frame_decoder {
   }
 
   /// Takes the next frame, in order; its payload is valid until prepare(), or until this decoder is destroyed.
-  /// @return ok, and then `frame` is set; corrupt, see reason().
+  /// @return ok if `frame` is set; need_more; or corrupt, see reason().
   verdict next(frame_view& frame) noexcept;
 
-  /// After a corrupt verdict.
+  /// Returns the cause of a corrupt verdict.
   [[nodiscard]] errc reason() const noexcept { return reason_; }
 
-  /// Bytes that arrived and were not taken yet: not zero at the stream's end means that it ended inside a frame.
+  /// Returns the bytes not yet consumed. If any remain at the end of the stream, it ended inside a frame.
   [[nodiscard]] bytes_view unread() const noexcept { return {buffer_.data() + begin_, end_ - begin_}; }
 
-  /// Takes `count` unread bytes that are no frame (a handshake's).
+  /// Consumes `count` unread bytes that are not a frame, such as a hello.
   void skip(std::size_t count) noexcept {
     assert(count <= end_ - begin_);
     begin_ += count;
   }
 
-  /// Takes everything that is unread and everything that is still to come, whatever it is. Views handed out before stay
-  /// valid until this decoder is destroyed.
+  /// Discards all unread and future bytes. Earlier views stay valid until this decoder is destroyed.
   void discard() noexcept {
     begin_ = end_;
     discarding_ = true;
@@ -104,8 +103,8 @@ class frame_decoder {
   [[nodiscard]] std::size_t max_payload_bytes() const noexcept { return max_payload_; }
 
  private:
-  // After so many preparations in a row that needed no more than buffer_bytes_, a larger buffer is given back.
-  static constexpr unsigned patience = 256;
+  // A grown buffer shrinks after this many consecutive calls of prepare() that needed at most buffer_bytes_.
+  static constexpr unsigned shrink_after = 256;
   static constexpr std::size_t most_discarded_at_once = std::size_t{16} << 10;
 
   void reallocate(std::size_t capacity);
@@ -117,13 +116,13 @@ class frame_decoder {
   std::size_t begin_ = 0;
   std::size_t end_ = 0;
   std::size_t wanted_ = frame_header_bytes;  // bytes of the frame at begin_, as far as known
-  unsigned calm_ = 0;
+  unsigned small_reads_ = 0;
   bool discarding_ = false;
   byte_buffer discarded_;
   errc reason_{};
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
@@ -157,18 +156,16 @@ struct header_words {
   }
 };
 
-/// @return whether `input` begins with a whole and good frame, and then sets `frame`.
+/// If `input` starts with a complete and valid frame, sets `frame` and returns true.
 inline bool take_whole_frame(bytes_view input, std::size_t max_payload_bytes, frame_view& frame) noexcept {
   if (input.size() < frame_header_bytes) return false;
   const header_words words(input.data());
   const std::size_t length = words.length();
-  if (length > max_payload_bytes && !mutated(mutant::skip_frame_size_limit)) return false;
+  if (length > max_payload_bytes) return false;
   if (input.size() - frame_header_bytes < length || !words.well_formed()) return false;
   const bytes_view payload(input.data() + frame_header_bytes, length);
   const std::uint64_t payload_hash = words.self_checked() ? 0 : xxh3_64(payload);
-  if (load_le<std::uint64_t>(input.data() + 16) != words.check(payload_hash) && !mutated(mutant::skip_frame_checksum)) {
-    return false;
-  }
+  if (load_le<std::uint64_t>(input.data() + 16) != words.check(payload_hash)) return false;
   frame = {words.kind(), words.flags(), words.id, payload};
   return true;
 }
@@ -199,7 +196,7 @@ inline decoded_frame decode_frame(bytes_view input, std::size_t max_payload_byte
   result.bytes = frame_header_bytes;
   if (input.size() < sizeof(std::uint32_t)) return result;
   const std::size_t length = load_le<std::uint32_t>(input.data());
-  if (length > max_payload_bytes && !mutated(mutant::skip_frame_size_limit)) return corrupt(errc::frame_too_large);
+  if (length > max_payload_bytes) return corrupt(errc::frame_too_large);
   if (input.size() < frame_header_bytes) return result;
   if (!detail::header_words(input.data()).well_formed()) return corrupt(errc::malformed);
   result.bytes = frame_header_bytes + length;
@@ -213,16 +210,15 @@ inline mutable_bytes frame_decoder::prepare() {
   }
   if (begin_ == end_) begin_ = end_ = 0;
   if (wanted_ > buffer_bytes_) {
-    calm_ = 0;
+    small_reads_ = 0;
     if (wanted_ > buffer_.size()) reallocate(wanted_);
   } else if (buffer_.size() < buffer_bytes_ ||
-             (buffer_.size() > buffer_bytes_ && end_ - begin_ < buffer_bytes_ && ++calm_ > patience)) {
+             (buffer_.size() > buffer_bytes_ && end_ - begin_ < buffer_bytes_ && ++small_reads_ > shrink_after)) {
     reallocate(buffer_bytes_);
   }
-  // Moving the rest of a frame to the front costs less than a read into little room.
+  // Moving a partial frame to the front is cheaper than a short read.
   if (begin_ != 0 && (begin_ + wanted_ > buffer_.size() || buffer_.size() - end_ < buffer_.size() / 2)) {
-    const std::size_t lost = end_ != begin_ && mutated(mutant::partial_frame_loses_last_byte) ? 1 : 0;
-    std::memmove(buffer_.data(), buffer_.data() + begin_, end_ - begin_ - lost);
+    std::memmove(buffer_.data(), buffer_.data() + begin_, end_ - begin_);
     end_ -= begin_;
     begin_ = 0;
   }
@@ -232,12 +228,11 @@ inline mutable_bytes frame_decoder::prepare() {
 inline verdict frame_decoder::next(frame_view& frame) noexcept {
   if (!detail::take_whole_frame(unread(), max_payload_, frame)) return examine();
   begin_ += frame_header_bytes + frame.payload.size();
-  if (begin_ != end_ && mutated(mutant::drop_frames_read_together)) begin_ = end_;
   wanted_ = frame_header_bytes;
   return verdict::ok;
 }
 
-// Why there is no frame.
+// Finds out why no frame could be taken.
 inline verdict frame_decoder::examine() noexcept {
   const decoded_frame found = decode_frame(unread(), max_payload_);
   assert(found.is != verdict::ok);
@@ -253,7 +248,7 @@ inline void frame_decoder::reallocate(std::size_t capacity) {
   buffer_ = std::move(other);
   end_ -= begin_;
   begin_ = 0;
-  calm_ = 0;
+  small_reads_ = 0;
 }
 
 }  // namespace lockstep

@@ -7,7 +7,7 @@
 //     +--------+------+-------+----------+---------+---------+---------------
 //
 //   length    bytes of the payload, without this header
-//   kind      what the payload means; 0 is the channel's own (keepalive), the rest belongs to its user
+//   kind      the payload's type; 0 is the channel's keepalive, the others belong to the user
 //   flags     the low four bits are the frame layer's, unknown ones are refused; the high four belong to the user
 //   id        stream or request id
 //   check     XXH3-64 over 24 bytes: header bytes [0, 16), then the payload's own XXH3-64 as u64;
@@ -16,10 +16,10 @@
 // Hashing the payload by itself first lets a sender hash it before it knows the id, and lets records that carry their
 // own checks (a shipped log) be verified once, where they are used, by setting `frame_flag::self_checked`.
 //
-// What it does not promise: the check finds accidents, not attackers; nothing here is authenticated or encrypted.
+// Limits: the check detects accidents, not attackers. Frames are neither authenticated nor encrypted.
 #pragma once
 
-#include "lockstep/core/language.hpp"
+#include "lockstep/base/language.hpp"
 
 #include <cstddef>
 #include <cstdint>
@@ -38,7 +38,7 @@ inline constexpr std::uint8_t user_mask = 0xf0;
 }  // namespace frame_flag
 
 namespace frame_kind {
-/// Says that the sender is alive, has no payload and is never delivered. Every other kind is the user's.
+/// Shows that the sender is alive. It has no payload and is never delivered. All other kinds belong to the user.
 inline constexpr std::uint8_t keepalive = 0;
 }  // namespace frame_kind
 

@@ -1,8 +1,8 @@
-// The handshake's message, to bytes and back, without I/O.
+// Encodes and decodes the handshake message. No I/O.
 //
-// Each side sends an offer, reads the other's, and answers it with an acceptance or a refusal; frames may follow an
-// acceptance once the other side's has arrived too. The first twelve bytes are the same in every protocol version, so
-// that any two versions can tell each other who they are. Little-endian:
+// Each side sends an offer, reads the peer's, and answers with an acceptance or a refusal. A side may send frames once
+// both have accepted. The first twelve bytes have the same layout in every protocol version, so any two versions can
+// recognise each other. Integers are little-endian:
 //
 //      0          8         10      12     13      14         16     24         32
 //     +----------+---------+-------+------+-------+----------+------+----------+---------+---------+--------+-------+
@@ -10,18 +10,18 @@
 //     | 8 chars  |   u16   |  u16  |  u8  |  u8   |  u16, 0  | u64  |   u64    |  text   |  text   |  text  |  u64  |
 //     +----------+---------+-------+------+-------+----------+------+----------+---------+---------+--------+-------+
 //
-//   bytes     of the whole message, check included; at most 512
+//   bytes     the size of the whole message, check included; at most 512
 //   step      1 offer, 2 acceptance, 3 refusal
-//   cause     of a refusal, see wire_cause(); 0 otherwise
+//   cause     a refusal's cause, see wire_cause(); 0 otherwise
 //   text      u8 length, then that many bytes
 //   check     XXH3-64 of everything before it
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/frame/codec.hpp"
 
 #include <algorithm>
@@ -44,35 +44,35 @@ struct hello {
 
   step_t step = step_t::offer;
   std::uint16_t version = protocol_version;
-  node_id node = 0;            ///< 0: a client that is no member
-  std::uint64_t features = 0;  ///< one bit each, given meaning by the program
+  node_id node = 0;            ///< 0: a client that is not a member
+  std::uint64_t features = 0;  ///< bits that the program defines
   std::string cluster;
-  std::string purpose;  ///< what the sender opened the connection for; empty: accepts
-  errc cause{};         ///< of a refusal
-  std::string reason;   ///< of a refusal, for people
+  std::string purpose;  ///< the requested service; empty on the accepting side
+  errc cause{};         ///< set in a refusal
+  std::string reason;   ///< set in a refusal; human-readable
 };
 
 struct decoded_hello {
   verdict is = verdict::need_more;
   errc reason{};          ///< when corrupt: not_lockstep, wrong_version, malformed or bad_checksum
-  std::size_t bytes = 0;  ///< ok: what it takes
+  std::size_t bytes = 0;  ///< when ok: the message's size
   hello message;          ///< when ok; when wrong_version, its version
 };
 
-/// Appends `message` to `to`. Texts longer than their limits are cut.
+/// Appends `message` to `to`. Texts longer than their limits are truncated.
 void encode_hello(byte_buffer& to, const hello& message);
 
-/// Looks at the hello that begins at `input`. Not lockstep is said as soon as a byte of the name differs.
+/// Decodes the hello at the start of `input`. Reports not_lockstep as soon as one byte of the magic differs.
 decoded_hello decode_hello(bytes_view input);
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
 inline constexpr std::string_view hello_magic = "lockstep";
 inline constexpr std::size_t hello_fixed_bytes = 32;
 
-/// The number that stands for `cause` on the wire; enumerators may be renumbered, these may not.
+/// Returns the wire number of `cause`. These numbers are fixed, even if the enumerators change.
 inline std::uint8_t wire_cause(errc cause) noexcept {
   switch (cause) {
     case errc::wrong_version: return 1;
@@ -103,7 +103,7 @@ inline void append_text(byte_buffer& to, std::string_view text, std::size_t limi
   to.append(as_bytes(text));
 }
 
-/// Takes a text off the front of `from`. @return false when it is cut short or longer than `limit`.
+/// Consumes a text from the front of `from`. @return false if it is truncated or longer than `limit`.
 inline bool take_text(bytes_view& from, std::size_t limit, std::string& to) {
   if (from.empty()) return false;
   const std::size_t size = load_le<std::uint8_t>(from.data());
@@ -141,41 +141,31 @@ inline decoded_hello decode_hello(bytes_view input) {
   const auto corrupt = [&result](errc reason) {
     result.is = verdict::corrupt;
     result.reason = reason;
+    return result;
   };
   const std::size_t named = std::min(input.size(), detail::hello_magic.size());
-  if (!equal(input.first(named), as_bytes(detail::hello_magic).first(named))) {
-    corrupt(errc::not_lockstep);
-    return result;
-  }
+  if (!equal(input.first(named), as_bytes(detail::hello_magic).first(named))) return corrupt(errc::not_lockstep);
   constexpr std::size_t same_in_every_version = 12;
   if (input.size() < same_in_every_version) return result;
 
   hello& message = result.message;
   message.version = load_le<std::uint16_t>(input.data() + 8);
   const std::size_t bytes = load_le<std::uint16_t>(input.data() + 10);
-  if (message.version != protocol_version) {
-    corrupt(errc::wrong_version);
-    return result;
-  }
+  if (message.version != protocol_version) return corrupt(errc::wrong_version);
   if (bytes < detail::hello_fixed_bytes + 3 + sizeof(std::uint64_t) || bytes > max_hello_bytes) {
-    corrupt(errc::malformed);
-    return result;
+    return corrupt(errc::malformed);
   }
   if (input.size() < bytes) return result;
 
   const bytes_view checked = input.first(bytes - sizeof(std::uint64_t));
-  if (load_le<std::uint64_t>(checked.data() + checked.size()) != xxh3_64(checked)) {
-    corrupt(errc::bad_checksum);
-    return result;
-  }
+  if (load_le<std::uint64_t>(checked.data() + checked.size()) != xxh3_64(checked)) return corrupt(errc::bad_checksum);
   const auto step = load_le<std::uint8_t>(input.data() + 12);
   bytes_view texts = checked.subspan(detail::hello_fixed_bytes);
   if (step < 1 || step > 3 || load_le<std::uint16_t>(input.data() + 14) != 0 ||
       !detail::take_text(texts, max_cluster_bytes, message.cluster) ||
       !detail::take_text(texts, max_purpose_bytes, message.purpose) ||
       !detail::take_text(texts, max_reason_bytes, message.reason) || !texts.empty()) {
-    corrupt(errc::malformed);
-    return result;
+    return corrupt(errc::malformed);
   }
   message.step = static_cast<hello::step_t>(step);
   if (message.step == hello::step_t::refusal) {

@@ -1,11 +1,10 @@
-// What a channel asks of its stream, answered for an environment's stream and for any other Asio stream (a bare
-// socket, a TLS stream over one).
+// Adapts a stream for a channel: an environment's stream, or any other Asio stream, such as a socket or a TLS stream.
 //
-// An environment's stream (env/env.hpp) says these things itself. Of the others only async_read_some,
-// async_write_some and lowest_layer() are needed; what they lack is left out.
+// An environment's stream (env/env.hpp) provides all these operations. Other streams need only async_read_some,
+// async_write_some and lowest_layer(); the channel does without the rest.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
+#include "lockstep/base/bytes.hpp"
 
 #include <concepts>
 #include <span>
@@ -15,7 +14,7 @@
 
 namespace lockstep {
 
-/// A stream that takes what it can at once, without suspending: what makes one syscall a batch.
+/// A stream with a non-blocking gather write, which sends a batch of frames in one system call.
 template <class S>
 concept writes_now = requires(S& stream, std::span<const bytes_view> gather, std::error_code& ec) {
   { stream.write_now(gather, ec) } -> std::same_as<std::size_t>;
@@ -23,14 +22,14 @@ concept writes_now = requires(S& stream, std::span<const bytes_view> gather, std
 
 namespace detail {
 
-/// What writes_now says of a type, of this stream: encrypted, it cannot.
+/// Returns whether write_now() works on this particular stream. It does not on an encrypted one.
 template <class S>
 bool can_write_now(const S& stream) {
   if constexpr (requires { stream.is_encrypted(); }) return writes_now<S> && !stream.is_encrypted();
   return writes_now<S>;
 }
 
-/// Ends this side's sending. A stream that can't say so is left as it is: its peer sees the end at close().
+/// Shuts down sending. If the stream cannot do that, its peer sees end of file only at close().
 template <class S>
 void shutdown_send(S& stream, std::error_code& ec) {
   if constexpr (requires { stream.shutdown_send(ec); }) {
@@ -40,7 +39,7 @@ void shutdown_send(S& stream, std::error_code& ec) {
   }
 }
 
-/// Ends both sides; pending operations complete with an error.
+/// Closes both directions. Pending operations complete with an error.
 template <class S>
 void close_stream(S& stream) {
   std::error_code ignored;
@@ -51,7 +50,7 @@ void close_stream(S& stream) {
   }
 }
 
-/// For texts about the peer.
+/// Returns the peer's address for messages.
 template <class S>
 std::string remote_address(const S& stream) {
   if constexpr (requires {

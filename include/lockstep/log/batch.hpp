@@ -1,4 +1,4 @@
-// record_batch: consecutive records as they lie in memory, on disk and on the wire. Pure.
+// record_batch: consecutive records, in the encoding that memory, disk and wire share. Pure.
 #pragma once
 
 #include "lockstep/log/codec.hpp"
@@ -9,9 +9,9 @@
 
 namespace lockstep {
 
-/// Consecutive encoded records and what keeps them in memory. Copying shares, and copies no record.
-/// The bytes stay valid as long as one copy of the batch lives. Iterating trusts the headers, which were checked when
-/// the batch was made; payloads are verified by whoever receives them (log_codec::decode_record).
+/// Consecutive encoded records. Copies of a batch share the bytes, which stay valid as long as one copy lives.
+/// Iteration trusts the headers, which were checked when the batch was made. A receiver verifies the payloads with
+/// log_codec::decode_record().
 class record_batch {
  public:
   class iterator {
@@ -59,12 +59,12 @@ class record_batch {
   [[nodiscard]] index_t last() const noexcept { return last_; }
   [[nodiscard]] std::size_t count() const noexcept { return empty() ? 0 : last_ - first_ + 1; }
 
-  /// The same records without those before `first`, which are `bytes` long.
+  /// Returns the records from `first` on. The records before it are `bytes` long.
   [[nodiscard]] record_batch without_front(std::size_t bytes, index_t first) const {
     return {bytes_.subspan(bytes), first, last_, owner_};
   }
 
-  /// The same records without those behind `last`, the first one's index or a later one.
+  /// Returns the records up to `last`, which must be at least first().
   [[nodiscard]] record_batch up_to(index_t last) const {
     if (last >= last_) return *this;
     iterator end = begin();
@@ -74,7 +74,7 @@ class record_batch {
         first_, last, owner_};
   }
 
-  /// The same records in memory of their own.
+  /// Copies the records into new memory.
   [[nodiscard]] record_batch copy() const {
     const auto bytes = std::make_shared<std::vector<std::byte>>(bytes_.begin(), bytes_.end());
     return {*bytes, first_, last_, bytes};
@@ -90,17 +90,16 @@ class record_batch {
   std::shared_ptr<const void> owner_;
 };
 
-/// Where a walk over sound headers ended.
+/// The result of walk_records().
 struct record_walk {
-  std::size_t bytes = 0;    ///< of the records walked over
+  std::size_t bytes = 0;    ///< the size of the records that were covered
   index_t next = 0;         ///< the index that follows them
-  std::uint64_t chain = 0;  ///< of the last of them
-  bool sound = true;        ///< false: a header that does not fit stands there
+  std::uint64_t chain = 0;  ///< the last record's chain
+  bool sound = true;        ///< false if the walk stopped at an invalid header
 };
 
-/// Walks over the records at the front of `bytes` while they fit into `max_bytes` and their index is below `end`.
-/// At least one record is walked over, even when it is larger than `max_bytes`, unless bytes or `end` forbid it.
-/// @param first  the index that the first record must have.
+/// Walks over the records at the front of `bytes`, which must begin with index `first`, while they fit into `max_bytes`
+/// and their index is below `end`. The first record may exceed `max_bytes`.
 inline record_walk walk_records(bytes_view bytes, index_t first, index_t end, std::size_t max_bytes) noexcept {
   record_walk walk;
   walk.next = first;

@@ -1,11 +1,10 @@
 // Encoding and decoding of records, segment headers and watermarks: pure, no I/O.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/log/format.hpp"
 
 #include <array>
@@ -16,7 +15,7 @@
 
 namespace lockstep {
 
-/// One record as it lies in a buffer. `payload` is valid as long as the buffer is.
+/// A view of one record in a buffer. `payload` is valid as long as the buffer is.
 struct record {
   index_t index = 0;
   epoch_t epoch = 0;
@@ -27,7 +26,7 @@ struct record {
   [[nodiscard]] lockstep::position position() const noexcept { return {epoch, index, chain}; }
 };
 
-/// A record's header after its check was verified. The payload and the chain are not verified by it.
+/// A record header whose check is verified. The check does not cover the payload or the chain.
 struct record_header {
   std::uint32_t length = 0;
   index_t index = 0;
@@ -61,22 +60,20 @@ inline std::uint32_t header_check(std::uint64_t length, index_t index, std::uint
 
 inline std::uint64_t chain(std::uint64_t previous, std::uint64_t length, index_t index, std::uint64_t epoch_and_kind,
                            std::uint64_t payload_hash) noexcept {
-  if (mutated(mutant::chain_forgets_history)) previous = 0;
   const std::array<std::uint64_t, 5> words{previous, length, index, epoch_and_kind, payload_hash};
   return hash_words(words);
 }
 
 /// Encodes the record that follows `previous` into `to`, which has record_bytes(payload size) of room.
-/// @param payload  copied; its parts are concatenated. Their total is at most max_payload_bytes.
+/// The parts of `payload` are concatenated, to at most max_payload_bytes. A constant `Parts` saves the loops.
 /// @return the new record's position.
-/// A number of parts that is known when compiling saves the loops over them.
 template <std::size_t Parts>
 position encode_parts(std::byte* to, const position& previous, epoch_t epoch, record_kind kind,
                       std::span<const bytes_view, Parts> payload) noexcept {
   std::byte* const body = to + log_format::record_header_bytes;
   std::size_t length = 0;
   for (const bytes_view part : payload) length += part.size();
-  // The padding lies in the last word, which the payload, or the header, covers again.
+  // The padding is in the last word. The payload or the header then overwrites the rest of that word.
   store_le(to + log_format::record_bytes(length) - sizeof(std::uint64_t), std::uint64_t{0});
   std::byte* at = body;
   for (const bytes_view part : payload) {
@@ -86,7 +83,7 @@ position encode_parts(std::byte* to, const position& previous, epoch_t epoch, re
 
   const index_t index = previous.index + 1;
   const std::uint64_t epoch_and_kind = epoch << 8 | kind;
-  // Hashing the source, not the fresh copy: reading what was just written with wider stores stalls.
+  // Hashes the source, because reading the copy right after its wide stores would stall the processor.
   const std::uint64_t payload_hash = payload.size() == 1 ? xxh3_64(payload.front()) : xxh3_64({body, length});
   const std::uint64_t next_chain = chain(previous.chain, length, index, epoch_and_kind, payload_hash);
   store_le(to, static_cast<std::uint32_t>(length));
@@ -103,7 +100,7 @@ inline position encode_record(std::byte* to, const position& previous, epoch_t e
 }
 
 /// @param bytes  at least record_header_bytes long.
-/// @return nothing when the check does not match or no record can look like this.
+/// @return nothing if the check does not match, or if the index or the length is impossible.
 inline std::optional<record_header> decode_header(const std::byte* bytes) noexcept {
   record_header header;
   header.length = load_le<std::uint32_t>(bytes);
@@ -117,13 +114,13 @@ inline std::optional<record_header> decode_header(const std::byte* bytes) noexce
   return header;
 }
 
-/// Why bytes are not the record that should follow.
+/// The result of decode_record().
 enum class record_verdict {
   ok,
   incomplete,   ///< the bytes end before the record does
-  bad_header,   ///< the header's check does not match: nothing of it can be trusted
-  wrong_index,  ///< a sound header of another record
-  stale_epoch,  ///< a sound header whose epoch is lower than its predecessor's
+  bad_header,   ///< the header's check does not match, so no field can be trusted
+  wrong_index,  ///< the header is valid, but has another index
+  stale_epoch,  ///< the header is valid, but its epoch is lower than the predecessor's
   bad_chain,    ///< payload, predecessor or chain changed
   bad_padding,  ///< the padding is not zero
 };
@@ -139,8 +136,7 @@ inline record_verdict decode_record(bytes_view bytes, const position& previous, 
   const std::size_t total = header->total_bytes();
   if (bytes.size() < total) return record_verdict::incomplete;
   const bytes_view payload = bytes.subspan(log_format::record_header_bytes, header->length);
-  if (header->chain != chain(previous.chain, header->length, header->index, header->epoch_and_kind, xxh3_64(payload)) &&
-      !mutated(mutant::skip_record_checksum)) {
+  if (header->chain != chain(previous.chain, header->length, header->index, header->epoch_and_kind, xxh3_64(payload))) {
     return record_verdict::bad_chain;
   }
   for (std::size_t at = log_format::record_header_bytes + header->length; at < total; ++at) {
@@ -168,7 +164,7 @@ struct segment_header {
   [[nodiscard]] index_t first_index() const noexcept { return base.index + 1; }
   [[nodiscard]] bool has(std::uint32_t flag) const noexcept { return (flags & flag) != 0; }
 
-  /// @param page  segment_header_bytes long; the part behind the used bytes is set to zero.
+  /// @param page  segment_header_bytes long. The unused part is set to zero.
   void encode(mutable_bytes page) const noexcept {
     assert(page.size() == log_format::segment_header_bytes);
     std::memset(page.data(), 0, page.size());
@@ -186,7 +182,7 @@ struct segment_header {
     store_le(to + 72, xxh3_64({to, 72}));
   }
 
-  /// @return nothing when `page` is shorter than the used bytes, of another format or version, or changed.
+  /// @return nothing if `page` is too short, is damaged, or has another format or version.
   static std::optional<segment_header> decode(bytes_view page) noexcept {
     if (page.size() < log_format::segment_header_used) return std::nullopt;
     const std::byte* const from = page.data();
@@ -220,7 +216,7 @@ inline void encode_watermark(std::byte* to, const position& synced) noexcept {
   store_le(to + 32, xxh3_64({to, 32}));
 }
 
-/// @return nothing when the bytes are missing, torn or changed: then nothing is known synced.
+/// @return nothing if the bytes are missing, torn or damaged. Then no record is known to be synced.
 inline std::optional<position> decode_watermark(bytes_view bytes) noexcept {
   if (bytes.size() < log_format::watermark_bytes ||
       load_le<std::uint64_t>(bytes.data()) != log_format::watermark_magic ||

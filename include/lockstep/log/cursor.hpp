@@ -1,14 +1,13 @@
-// cursor: reads a log in order and waits for what is not there yet.
+// cursor: reads a log in order and waits for new records.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
 #include "lockstep/log/append_log.hpp"
 
 namespace lockstep {
 
-/// A reader of one log. Reads what is in memory from memory and older records from mapped segments, without copying.
-/// Any number of cursors read one log; a cursor keeps nothing back from compaction.
-/// Thread safety: none, as the log. The log outlives the cursor.
+/// Reads recent records from memory and older ones from mapped segments, without copying.
+/// A log may have any number of cursors, and must outlive them. A cursor does not delay compaction.
+/// Thread safety: none.
 template <environment Env>
 class basic_cursor {
  public:
@@ -21,50 +20,56 @@ class basic_cursor {
   /// The index that the next batch begins with.
   [[nodiscard]] index_t next_index() const noexcept { return place_.next; }
 
-  /// The next records; waits until there is at least one.
-  /// @param max_bytes  of encoded records; a batch holds at least one record.
+  /// Returns the next records. Waits until there is at least one.
+  /// @param max_bytes  limits the encoded size, except for the first record.
   /// @return records that stay valid as long as the batch (or a copy of it) lives.
-  /// @throws system_error: compacted (continue from a snapshot), diverged (the log was cut or reset below what this
-  ///   cursor already returned, or, when it returned nothing yet, below where it begins), corrupt, log_failed or closed
-  ///   (nothing more will come), operation_aborted.
+  /// @throws system_error: compacted (continue from a snapshot), diverged (a truncation or reset removed a record that
+  ///   this cursor has returned or, if it has returned none, the record before its start), corrupt, log_failed or
+  ///   closed (no more records will come), operation_aborted.
   /// Cancellation: nothing was read.
-  awaitable<record_batch> next(std::size_t max_bytes) {
-    for (;;) {
-      record_batch batch = try_next(max_bytes);
-      if (!batch.empty()) co_return batch;
-      const std::error_code ec = co_await log_->readable(place_.next, seen_);
-      if (ec) throw std::system_error(ec, log_->failure_text());
-    }
-  }
+  awaitable<record_batch> next(std::size_t max_bytes);
 
-  /// As next(), but returns an empty batch instead of waiting.
+  /// Like next(), but returns an empty batch instead of waiting.
   record_batch try_next(std::size_t max_bytes) {
-    if (rewinds_ != log_->rewinds() && !mutated(mutant::cursor_ignores_rewind)) follow_rewind();
+    if (rewinds_ != log_->rewinds()) follow_rewind();
     return log_->read(place_, max_bytes, seen_);
   }
 
  private:
-  // Records were taken back: go on only if what was returned last is still in the log.
-  void follow_rewind() {
-    if (place_.chain != 0) {
-      if (place_.next - 1 < log_->base().index) throw std::system_error(errc::compacted, log_->directory());
-      const std::optional<position> last = log_->position_at(place_.next - 1);
-      if (!last || last->chain != place_.chain) throw std::system_error(errc::diverged, log_->directory());
-    } else if (place_.next > log_->last().index + 1) {
-      throw std::system_error(errc::diverged, log_->directory());
-    }
-    typename basic_append_log<Env>::read_place fresh;
-    fresh.next = place_.next;
-    fresh.chain = place_.chain;
-    place_ = fresh;
-    rewinds_ = log_->rewinds();
-  }
+  // After a truncation or reset, the cursor continues only if its last record is still in the log.
+  void follow_rewind();
 
   basic_append_log<Env>* log_;
   typename basic_append_log<Env>::read_place place_;
   visibility seen_;
   std::uint64_t rewinds_;
 };
+
+template <environment Env>
+awaitable<record_batch> basic_cursor<Env>::next(std::size_t max_bytes) {
+  for (;;) {
+    record_batch batch = try_next(max_bytes);
+    if (!batch.empty()) co_return batch;
+    const std::error_code ec = co_await log_->readable(place_.next, seen_);
+    if (ec) throw std::system_error(ec, log_->failure_text());
+  }
+}
+
+template <environment Env>
+void basic_cursor<Env>::follow_rewind() {
+  if (place_.chain != 0) {
+    if (place_.next - 1 < log_->base().index) throw std::system_error(errc::compacted, log_->directory());
+    const std::optional<position> last = log_->position_at(place_.next - 1);
+    if (!last || last->chain != place_.chain) throw std::system_error(errc::diverged, log_->directory());
+  } else if (place_.next > log_->last().index + 1) {
+    throw std::system_error(errc::diverged, log_->directory());
+  }
+  typename basic_append_log<Env>::read_place fresh;
+  fresh.next = place_.next;
+  fresh.chain = place_.chain;
+  place_ = fresh;
+  rewinds_ = log_->rewinds();
+}
 
 using cursor = basic_cursor<real::env>;
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp

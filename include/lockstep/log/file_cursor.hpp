@@ -1,4 +1,4 @@
-// file_cursor: reads a log that another process writes, and waits for what is not there yet.
+// file_cursor: reads a log that another process writes, and waits for new records.
 //
 //   lockstep::file_cursor reader(env, "/var/lib/me/log", 1);
 //   for (;;) {
@@ -6,11 +6,10 @@
 //     for (const record each : batch) use(each);
 //   }
 //
-// It takes no lock, changes no file and scans nothing twice: for workers beside a node, and for following a log as
+// It takes no lock, changes no file and scans nothing twice. Use it for workers beside a node, or to follow a log as
 // `tail -f` does. In the writer's own process a cursor (log/cursor.hpp) is cheaper.
 //
-// What it does not promise: to see records that no sync has covered; with sync_policy::never that is a segment at a
-// time.
+// Limit: it sees only synced records. Under sync_policy::never they appear one segment at a time.
 #pragma once
 
 #include "lockstep/env/real.hpp"
@@ -31,16 +30,16 @@ namespace lockstep {
 struct file_cursor_options {
   file_cursor_options() {}
 
-  /// While nothing new comes, the files are looked at again and again, at last after a pause of this length.
+  /// The cursor polls for new records. The pause between polls doubles up to this length.
   duration longest_pause = std::chrono::milliseconds(20);
 };
 
-/// See the top of this file. Verifies each record that it returns.
+/// Reads a log from its files, and verifies each record that it returns.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_file_cursor {
  public:
-  /// @param next  the first index to read; may lie behind the log's end. @param env  outlives the cursor.
+  /// `next` is the first index to read, and may be beyond the log's end. `env` must outlive the cursor.
   basic_file_cursor(Env& env, std::string directory, index_t next, file_cursor_options options = file_cursor_options())
       : env_(env), directory_(absolute_path(env, std::move(directory))), options_(options), next_(next) {}
   basic_file_cursor(const basic_file_cursor&) = delete;
@@ -48,36 +47,25 @@ class basic_file_cursor {
   /// The index that the next batch begins with.
   [[nodiscard]] index_t next_index() const noexcept { return next_; }
 
-  /// The next durable records; waits until there is at least one.
-  /// @param max_bytes  of encoded records; a batch holds at least one record.
-  /// @return records in memory of their own, valid as long as the batch (or a copy of it) lives.
-  /// @throws system_error: compacted (the log begins behind what is asked for), diverged (records that this cursor has
-  ///   returned were taken back), corrupt, or what the file system said; no_such_file_or_directory when there is no
-  ///   log.
+  /// Returns the next durable records. Waits until there is at least one.
+  /// @param max_bytes  limits the encoded size, except for the first record.
+  /// @return a copy of the records, valid as long as the batch (or a copy of it) lives.
+  /// @throws system_error: compacted (the log begins after the next index), diverged (records that this cursor has
+  ///   returned were truncated), corrupt, or the file system's error (no_such_file_or_directory if there is no log).
   /// Cancellation: operation_aborted; nothing was read.
-  awaitable<record_batch> next(std::size_t max_bytes) {
-    typename Env::timer timer(env_);
-    duration pause = std::chrono::milliseconds(1);
-    for (;;) {
-      record_batch batch = try_next(max_bytes);
-      if (!batch.empty()) co_return batch;
-      timer.expires_after(pause);
-      if (const std::error_code ec = co_await timer.wait()) throw std::system_error(ec, "file_cursor");
-      pause = std::min(2 * pause, options_.longest_pause);
-    }
-  }
+  awaitable<record_batch> next(std::size_t max_bytes);
 
-  /// As next(), but returns an empty batch instead of waiting.
+  /// Like next(), but returns an empty batch instead of waiting.
   record_batch try_next(std::size_t max_bytes);
 
  private:
   using file = typename Env::file;
 
-  [[nodiscard]] std::string path(std::string_view name) const { return log_files::join(directory_, name); }
+  [[nodiscard]] std::string path(std::string_view name) const { return file_paths::join(directory_, name); }
   [[noreturn]] void fail(errc why, const std::string& what) const {
     throw std::system_error(why, "log " + directory_ + ": " + what);
   }
-  void look_for_more();
+  void read_watermark();
   void locate();
   bool open_segment(index_t first);
   bool go_to_next_segment();
@@ -89,8 +77,8 @@ class basic_file_cursor {
   const file_cursor_options options_;
   index_t next_;
   bool has_returned_ = false;
-  index_t durable_ = 0;  // as the writer has said last
-  // Where next_ stands, once that was found.
+  index_t durable_ = 0;  // from the latest watermark
+  // The location of next_, set by locate().
   file segment_;
   std::uint64_t offset_ = 0;
   position before_;
@@ -101,19 +89,32 @@ using file_cursor = basic_file_cursor<real::env>;
 extern template class basic_file_cursor<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
+
+template <environment Env>
+awaitable<record_batch> basic_file_cursor<Env>::next(std::size_t max_bytes) {
+  typename Env::timer timer(env_);
+  duration pause = std::chrono::milliseconds(1);
+  for (;;) {
+    record_batch batch = try_next(max_bytes);
+    if (!batch.empty()) co_return batch;
+    timer.expires_after(pause);
+    if (const std::error_code ec = co_await timer.wait()) throw std::system_error(ec, "file_cursor");
+    pause = std::min(2 * pause, options_.longest_pause);
+  }
+}
 
 template <environment Env>
 record_batch basic_file_cursor<Env>::try_next(std::size_t max_bytes) {
-  if (next_ > durable_) look_for_more();
+  if (next_ > durable_) read_watermark();
   if (next_ > durable_) return {};
   if (!segment_.is_open()) locate();
   record_batch batch = read(max_bytes, durable_ + 1);
   for (int tries = 0; batch.empty() && tries < 3; ++tries) {
-    // The segment has ended. Or the writer has compacted, cut or replaced it meanwhile: then it is looked for anew.
+    // The segment has ended, or the writer has compacted, truncated or replaced it.
     if (!go_to_next_segment()) {
       segment_ = file();
-      look_for_more();
+      read_watermark();
       if (next_ > durable_) return {};
       locate();
     }
@@ -123,9 +124,9 @@ record_batch basic_file_cursor<Env>::try_next(std::size_t max_bytes) {
   return batch;
 }
 
-/// The watermark is written in place, and may be read half written: then it is read again the next time.
+/// The watermark is written in place, so a read may be torn. The next poll then reads it again.
 template <environment Env>
-void basic_file_cursor<Env>::look_for_more() {
+void basic_file_cursor<Env>::read_watermark() {
   std::error_code ec;
   const file watermark = env_.open(path(log_files::watermark), open_mode::read, ec);
   std::array<std::byte, log_format::watermark_bytes> bytes;
@@ -136,7 +137,7 @@ void basic_file_cursor<Env>::look_for_more() {
   durable_ = found->index;
   if (!has_returned_) return;
   const bool is_gone = durable_ < before_.index || (durable_ == before_.index && *found != before_);
-  if (is_gone) fail(errc::diverged, "record " + std::to_string(before_.index) + " was taken back");
+  if (is_gone) fail(errc::diverged, "record " + std::to_string(before_.index) + " was truncated");
 }
 
 /// Finds the segment that has next_, and the record's place in it.
@@ -150,14 +151,14 @@ void basic_file_cursor<Env>::locate() {
   if (after == found.segments.begin()) {
     fail(errc::compacted, "record " + std::to_string(next_) + " is no longer kept");
   }
-  if (!open_segment(std::prev(after)->named_index)) return;  // gone just now: it is looked for again
+  if (!open_segment(std::prev(after)->named_index)) return;  // just removed; the caller retries
   skip_to(next_);
   const bool is_there = before_.index + 1 == next_;
   if (has_returned_ && is_there && before_ != known)
     fail(errc::diverged, "record " + std::to_string(known.index) + " was replaced");
 }
 
-/// @return false when it is not there any more.
+/// @return false if the file is gone or has no valid header yet.
 template <environment Env>
 bool basic_file_cursor<Env>::open_segment(index_t first) {
   const std::string name = path(log_files::segment_name(first));
@@ -193,14 +194,14 @@ void basic_file_cursor<Env>::skip_to(index_t wanted) {
   has_returned_ = had_returned;
 }
 
-/// Records from next_ on, below `end`. Empty: none stands here.
+/// Returns the records from next_ on and below `end`, or an empty batch if the segment has none.
 template <environment Env>
 record_batch basic_file_cursor<Env>::read(std::size_t max_bytes, index_t end) {
   if (!segment_.is_open() || before_.index + 1 != next_) return {};
   const auto bytes = std::make_shared<std::vector<std::byte>>(std::max<std::size_t>(max_bytes, 4096));
   std::error_code ec;
   std::size_t count = segment_.pread(offset_, *bytes, ec);
-  // One that is larger than that is read alone.
+  // A record that is larger than the buffer is read alone.
   const bool has_header = !ec && count >= log_format::record_header_bytes;
   if (const auto header = has_header ? log_codec::decode_header(bytes->data()) : std::nullopt;
       header && header->index == next_ && header->total_bytes() > bytes->size()) {

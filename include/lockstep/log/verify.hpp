@@ -6,16 +6,18 @@
 //   const log_comparison compared = compare_logs(env, "/var/lib/me/log", "/var/lib/other/log");
 //   if (compared.relation == log_relation::diverged) show(compared.first_differing);
 //
-// append_log::open() reads the unsealed tail and the headers of the rest. verify_log() reads every record: each payload
-// is hashed and chained from its segment's header on, each segment must end with the position that the next one begins
-// behind, and the watermark must name a record of this history.
+// append_log::open() reads only the unsealed tail and the other segments' headers. verify_log() reads every record. It
+// hashes each payload and checks the chain from the segment's header on. Each segment must end with its successor's
+// base, and the watermark must name a record of this history.
 //
-// A writer may run meanwhile. What it appends, seals, compacts, recycles or takes back under the reader looks like
-// damage for a moment; so damage counts only when a second reading finds the same, and a tail is torn only when a
-// second reading gets no further.
+// A writer may run meanwhile. When it appends, seals, compacts, recycles or truncates, the files can look damaged for a
+// moment. So damage counts only if a second reading finds the same, and a tail is torn only if a second reading gets no
+// further.
 //
-// What it does not promise. It says nothing of records appended after it began. It detects accidents, not attackers who
-// rewrite checksums. Files are mapped: a read error of the disk arrives as SIGBUS.
+// Limits:
+// - Records that are appended after the start may not be verified.
+// - Checksums detect accidents, not an attacker that rewrites them.
+// - Files are mapped, so a read error of the disk raises SIGBUS.
 #pragma once
 
 #include "lockstep/log/detail/segment_reader.hpp"
@@ -41,35 +43,34 @@ struct verify_options {
 
   verify_depth depth = verify_depth::all;
   index_t known_durable = 0;  ///< as in log_options
-  /// More than one asks of the environment that files may be opened on any thread, one at a time: real::env.
+  /// With more than one, the environment must allow any thread to open files, one at a time. real::env does.
   std::size_t threads = 1;
-  /// Told of bytes read so far and in all, now and then; on any of the threads, one at a time.
+  /// Called periodically with the bytes read so far and the total. Calls come from any thread, but never overlap.
   std::function<void(std::uint64_t done, std::uint64_t total)> progress;
 };
 
-/// What verify_log() found.
+/// The result of verify_log().
 struct verified_log {
   verified_log() {}
 
-  log_directory directory;  ///< as it was read, with the scans of the segments that were read
+  log_directory directory;  ///< includes the scans of the segments that were read
   recovery_report report;
   position base;                  ///< before the first record that is kept
-  std::optional<position> first;  ///< of the first record; nothing when there is no good one
-  std::uint64_t records = 0;      ///< up to report.last_good; of segments that were not read, as their headers say
-  std::uint64_t bytes = 0;        ///< of the segments' headers and these records
-  bool being_written = false;     ///< a writer was seen at work: more records stand behind report.last_good by now
+  std::optional<position> first;  ///< the first record, if there is a good one
+  std::uint64_t records = 0;      ///< up to report.last_good; unread segments are counted by their headers
+  std::uint64_t bytes = 0;        ///< the size of these records and the segments' headers
+  bool being_written = false;     ///< a writer is active, so more records follow report.last_good by now
 };
 
-/// Reads and judges the log in `path`. A reset() that a crash cut short (directory.reset_intent) makes the log as it
-/// will be when it is opened: empty behind the intent, whatever else is there. Blocks while it reads. Thread safety: as
-/// `env`.
+/// Reads and verifies the log in `path`. If a crash interrupted reset() (directory.reset_intent), the result is the
+/// empty log that open() will produce. Blocks while it reads. It is as thread-safe as `env`.
 /// @throws system_error naming what can't be read; resource_unavailable_try_again when the files keep changing so that
 ///   no two readings agree.
 template <environment Env>
 verified_log verify_log(Env& env, const std::string& path, const verify_options& options = {});
 
-/// Reads a log that verify_log() found, at any place and without a lock.
-/// What is compacted away or taken back meanwhile is missed with errc no_such_file_or_directory: verify and read again.
+/// Gives random access, without a lock, to a log that verify_log() has read.
+/// If a writer has removed a segment since, reading fails with no_such_file_or_directory: verify and read again.
 /// Thread safety: none. `env` outlives it.
 template <environment Env>
 class basic_log_reader {
@@ -83,9 +84,9 @@ class basic_log_reader {
   [[nodiscard]] const position& base() const noexcept { return log_.base; }
   [[nodiscard]] const position& last() const noexcept { return log_.report.last_good; }
 
-  /// The position at `index`, or base(); nothing when it is not kept or not there. Trusts record headers, whose chains
-  /// are proven by for_each() or verify_log() only. The log is not corrupt.
-  /// @throws system_error: corrupt when headers on the way are not sound.
+  /// Returns the position at `index`, or nothing if `index` is before base() or after last(). The log must not be
+  /// corrupt. Trusts the record headers: only for_each() and verify_log() check their chains.
+  /// @throws system_error: corrupt if a header on the way is invalid.
   std::optional<position> position_at(index_t index);
 
   /// Calls `visit(const record&)` in order from the record at `from`, or from the first one, until it returns false.
@@ -104,16 +105,16 @@ class basic_log_reader {
   Env& env_;
   std::string path_;
   verified_log log_;
-  std::map<std::size_t, std::unique_ptr<reader>> readers_;  // of position_at(), by number in directory.segments
+  std::map<std::size_t, std::unique_ptr<reader>> readers_;  // position_at()'s cache, by segment number
 };
 
-/// How the second log stands to the first.
+/// The relation between two logs.
 enum class log_relation {
   equal,             ///< the same last position, and so the same history
   first_continues,   ///< the second ends first; all of it is in the first
   second_continues,  ///< the first ends first; all of it is in the second
-  diverged,          ///< they differ at `first_differing` and everywhere behind it
-  nothing_shared,    ///< one ends before the other begins to keep records
+  diverged,          ///< they differ from `first_differing` on
+  nothing_shared,    ///< one ends before the other's base
   not_compared,      ///< one of them is corrupt
 };
 
@@ -129,25 +130,26 @@ struct log_comparison {
 
   log_relation relation = log_relation::not_compared;
   std::optional<position> last_common;         ///< nothing when they differ at the first index that both know
-  index_t first_differing = 0;                 ///< diverged: behind last_common, else the first index that both know
-  std::optional<stored_record> next_in_first;  ///< behind last_common, where there is one
+  index_t first_differing = 0;                 ///< diverged: follows last_common, or is the first index that both know
+  std::optional<stored_record> next_in_first;  ///< the record after last_common, if any
   std::optional<stored_record> next_in_second;
   verified_log first;
   verified_log second;
 };
 
-/// Compares two logs by their chains: bisects over the positions that segments begin behind, then over the records in
-/// between, and verifies the records around the place that it found. Equal histories may be kept from different indexes
-/// on and lie in different segments.
-/// @param options  depth `tail` trusts the sealed segments' headers elsewhere; depth `all` verifies both logs first.
-/// Errors, blocking and thread safety: as verify_log().
+/// Compares two logs by their chains. Bisects over the segments' bases, then over the records in between, and verifies
+/// the records around the result. Equal histories may have different bases and segment boundaries.
+/// With verify_depth::tail it trusts the headers of the other sealed segments; with `all` it verifies both logs first.
+/// It fails and blocks as verify_log() does, and is as thread-safe.
 template <environment Env>
 log_comparison compare_logs(Env& env, const std::string& first, const std::string& second,
                             const verify_options& options = {});
 
 }  // namespace lockstep
 
-#include "lockstep/log/detail/verify_impl.hpp"
+#include "lockstep/log/detail/comparison.hpp"
+#include "lockstep/log/detail/log_reader.hpp"
+#include "lockstep/log/detail/verification.hpp"
 
 #include "lockstep/env/real.hpp"
 

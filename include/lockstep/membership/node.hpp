@@ -1,5 +1,5 @@
-// node: a member of a cluster that nodes join and leave while it runs. Runs the core (membership/core.hpp, which has
-// the promises) over a mesh, tells the mesh whom to connect to, and the election who votes.
+// node: a member of a cluster that nodes join and leave while it runs. Runs the membership core over a mesh, gives the
+// mesh the addresses to connect to, and gives the elector its voters. membership/core.hpp has the guarantees.
 //
 //   membership::node_options options;
 //   options.where = {"10.0.0.2", 5001};                     // where the others reach this node
@@ -8,16 +8,16 @@
 //   ... a server that serves the mesh ...
 //   group.spawn(elector->run());
 //   group.spawn(node.run());
-//   const bool is_member = co_await node.joined();           // named before it is tested: g++ 12 needs it
-//   co_await node.leave();                                   // for good; who only stops stays a member
+//   const std::error_code refused = co_await node.joined();
+//   co_await node.leave();                                   // for good; a node that only stops stays a member
 //
-// With the majority gate the election's members are those that elector_options names, and stay: a list that changes
-// without agreement is no base for a majority. Then this one says where to find them, and who else follows.
+// With the majority gate the voters stay those of elector_options, because a list that changes without consensus cannot
+// define a majority. The membership then supplies only their addresses and the nodes that follow without a vote.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/task_group.hpp"
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/async/wait_list.hpp"
+#include "lockstep/driver/driver.hpp"
 #include "lockstep/election/elector.hpp"
 #include "lockstep/membership/codec.hpp"
 #include "lockstep/membership/core.hpp"
@@ -38,27 +38,26 @@ struct node_options {
   node_options() {}
 
   address where;               ///< where the other nodes reach this one
-  std::vector<address> seeds;  ///< may name this node too; nobody else: it begins a cluster
+  std::vector<address> seeds;  ///< may include this node; without another seed it founds a cluster
   core_options core;           ///< times; all else is filled in
 
-  /// Who may be a member; empty: everybody. The same on every node. Whoever else wants to join is refused and told so,
-  /// and takes no place in anybody's memory. It must not throw.
+  /// Decides which nodes may join; empty: all. Use the same rule on every node. A rejected node gets a refusal, and no
+  /// member stores anything about it. It must not throw.
   std::function<bool(const member& who)> admits;
-  /// A node that comes back to its address without the data that it had takes its old place, when its old process is
-  /// not connected; otherwise it is refused. Not for nodes that others count on to remember, as with the majority gate
-  /// and quorum acks.
+  /// Lets a node that lost its data rejoin at its old address, if its old process is not connected. Otherwise such a
+  /// node is refused. Leave it off where other nodes rely on that data, as with the majority gate and quorum acks.
   bool replaces_lost = false;
 
-  // They must not throw, nor call the node.
-  /// The list has changed; this node is on it, also while it has not joined.
+  // These hooks must not throw or call the node.
+  /// Called when the list changes. This node is on the list even before it has joined.
   std::function<void(const std::vector<member>& now)> on_members;
   std::function<void(const message& of)> on_received;
   std::function<void(const message& of)> on_sent;
 };
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
-class basic_node {
+class basic_node : lockstep::detail::core_host<effects> {
  public:
   using mesh_type = basic_mesh<Env>;
   using elector_type = election::basic_elector<Env>;
@@ -67,22 +66,24 @@ class basic_node {
   basic_node(Env& env, node_options options, mesh_type& mesh, elector_type& elector);
   basic_node(const basic_node&) = delete;
   basic_node& operator=(const basic_node&) = delete;
+  virtual ~basic_node() = default;
 
-  /// Joins, and takes part until close(), or until this node has left. Once.
-  /// @throws system_error when this node is refused, whose text says by whom and why: wrong_cluster; wrong_node:
+  /// Joins, and takes part until close(), or until this node has left. Call it once.
+  /// @throws system_error when this node is refused; the text names the member and the reason: wrong_cluster;
+  /// wrong_node:
   ///   another node uses its id, or it is not admitted; see why_refused().
   /// Cancellation: the node stops taking part, and this returns.
   awaitable<void> run();
 
-  /// Waits until this node is a member. @return nothing; closed: it will not be, and run() says why.
+  /// Waits until this node is a member. @return no error; closed: it will not be, and run() throws the reason.
   /// Cancellation: operation_aborted is returned.
   awaitable<std::error_code> joined();
 
-  /// Leaves for good, and waits until the others know, or do not answer for long: see core_options::leave_rounds.
+  /// Leaves for good, and waits until the others confirm it or core_options::leave_rounds have passed.
   /// Cancellation: stops the waiting only.
   awaitable<void> leave();
 
-  /// On the leader: that member is gone for good, and its id is free. @return nothing; not_leader; wrong_node.
+  /// On the leader: removes a member for good and frees its id. @return no error; not_leader; wrong_node; closed.
   std::error_code remove(node_id id);
 
   /// Stops taking part; this node stays a member. Idempotent. Cancellation: not honoured.
@@ -90,35 +91,29 @@ class basic_node {
 
   [[nodiscard]] const std::vector<member>& members() const noexcept { return core_.members(); }
   [[nodiscard]] membership::state state() const noexcept { return core_.state(); }
-  /// By another member; nothing: it was not, or its connections were.
+  /// Another member's refusal. Empty if there was none, or if the handshake was refused.
   [[nodiscard]] const std::optional<refused_join>& why_refused() const noexcept { return why_refused_; }
   [[nodiscard]] const membership::core& core() const noexcept { return core_; }
 
  private:
   static core_options filled_in(Env& env, const node_options& options, const mesh_type& mesh);
-  void hear(const frame_view& frame);
-  void hear_of_connection(const mesh_event& event);
-  void perform(const effects& doing);
-  void tell_members();
-  void refuse(errc why, std::string text);
-  void wake();
-  awaitable<void> tick();
+  void on_frame(const frame_view& frame);
+  void on_connection(const mesh_event& event);
   awaitable<void> follow_election();
-  [[nodiscard]] instant now() const { return env_.now().time_since_epoch(); }
 
-  Env& env_;
+  [[nodiscard]] instant deadline() const override { return core_.deadline(); }
+  const effects& tick() override { return core_.tick(driver_.now()); }
+  void perform(const effects& decided) override;
+  void publish_members();
+  void fail_refused(errc why, std::string text);
+
   const node_options options_;
   mesh_type& mesh_;
   elector_type& elector_;
   membership::core core_;
-  task_group tasks_;
-  typename Env::timer timer_;
-  wait_list news_;
-  std::optional<std::system_error> refused_;
   std::optional<refused_join> why_refused_;
-  epoch_t told_epoch_ = 0;  // the elector was, of a later one than its own
-  bool running_ = false;
-  bool closing_ = false;
+  epoch_t reported_epoch_ = 0;                     // the latest epoch that was passed to the elector
+  lockstep::detail::driver<Env, effects> driver_;  // never busy between calls: this core persists nothing
 };
 
 using node = basic_node<real::env>;
@@ -126,23 +121,20 @@ using node = basic_node<real::env>;
 extern template class basic_node<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <environment Env>
 basic_node<Env>::basic_node(Env& env, node_options options, mesh_type& mesh, elector_type& elector)
-    : env_(env),
-      options_(std::move(options)),
+    : options_(std::move(options)),
       mesh_(mesh),
       elector_(elector),
-      core_(filled_in(env, options_, mesh), now()),
-      tasks_(env.get_executor()),
-      timer_(env),
-      news_(env.get_executor()) {
+      core_(filled_in(env, options_, mesh), env.now().time_since_epoch()),
+      driver_(env, *this) {
   mesh.on(mesh_kind::membership, [this](node_id, const frame_view& frame) -> awaitable<void> {
-    hear(frame);
+    on_frame(frame);
     co_return;
   });
-  mesh.on_event([this](const mesh_event& event) { hear_of_connection(event); });
+  mesh.on_event([this](const mesh_event& event) { on_connection(event); });
 }
 
 template <environment Env>
@@ -160,52 +152,52 @@ core_options basic_node<Env>::filled_in(Env& env, const node_options& options, c
 }
 
 template <environment Env>
-void basic_node<Env>::hear(const frame_view& frame) {
-  const std::optional<message> heard = decode_message(frame.payload);
-  if (!heard) throw std::system_error(errc::malformed, "a membership message");
-  if (closing_) return;
-  if (options_.on_received) options_.on_received(*heard);
-  perform(core_.receive(*heard, now()));
+void basic_node<Env>::on_frame(const frame_view& frame) {
+  const std::optional<message> received = decode_message(frame.payload);
+  if (!received) throw std::system_error(errc::malformed, "a membership message");
+  if (driver_.stopped()) return;
+  if (options_.on_received) options_.on_received(*received);
+  driver_.step([&]() -> const effects& { return core_.receive(*received, driver_.now()); });
 }
 
-// Whoever is refused as a connection cannot ask.
+// A node whose handshake is refused cannot even ask to join.
 template <environment Env>
-void basic_node<Env>::hear_of_connection(const mesh_event& event) {
+void basic_node<Env>::on_connection(const mesh_event& event) {
   if (core_.state() != membership::state::joining || event.is != mesh_event::what::unreachable) return;
-  if (event.error == errc::wrong_cluster) refuse(errc::wrong_cluster, event.text);
-  if (event.error == errc::wrong_node) refuse(errc::wrong_node, event.text);
+  if (event.error == errc::wrong_cluster) fail_refused(errc::wrong_cluster, event.text);
+  if (event.error == errc::wrong_node) fail_refused(errc::wrong_node, event.text);
 }
 
 template <environment Env>
-void basic_node<Env>::perform(const effects& doing) {
+void basic_node<Env>::perform(const effects& decided) {
   assert(core_.broken_rule().empty());
-  if (doing.members_changed || doing.joined || doing.left) tell_members();
-  // A leader may have told its list, and have left or failed before anybody heard it lead.
-  if (core_.epoch() > std::max(elector_.epoch(), told_epoch_)) {
-    told_epoch_ = core_.epoch();
-    elector_.hear_of_epoch(told_epoch_);
+  if (decided.members_changed || decided.joined || decided.left) publish_members();
+  // A leader may have sent its list, and have left or failed before any elector learned of its epoch.
+  if (core_.epoch() > std::max(elector_.epoch(), reported_epoch_)) {
+    reported_epoch_ = core_.epoch();
+    elector_.hear_of_epoch(reported_epoch_);
   }
-  for (const message& each : doing.send) {
+  for (const message& each : decided.send) {
     byte_buffer bytes;
     encode_message(bytes, each);
     mesh_.post(each.to, static_cast<std::uint8_t>(mesh_kind::membership), 0, bytes.view());
     if (options_.on_sent) options_.on_sent(each);
   }
-  if (doing.refused) {
-    why_refused_ = doing.refused;
-    const auto& [why, by] = *doing.refused;
-    refuse(why == refusal::wrong_cluster ? errc::wrong_cluster : errc::wrong_node,
-           "node " + std::to_string(by.id) + " at " + by.where.to_string() + " refused node " +
-               std::to_string(mesh_.id()) + ": " + std::string(to_string(why)));
+  if (decided.refused) {
+    why_refused_ = decided.refused;
+    const auto& [why, by] = *decided.refused;
+    fail_refused(why == refusal::wrong_cluster ? errc::wrong_cluster : errc::wrong_node,
+                 "node " + std::to_string(by.id) + " at " + by.where.to_string() + " refused node " +
+                     std::to_string(mesh_.id()) + ": " + std::string(to_string(why)));
   }
-  wake();
+  if (core_.state() == membership::state::left) driver_.stop();
 }
 
 template <environment Env>
-void basic_node<Env>::tell_members() {
+void basic_node<Env>::publish_members() {
   const bool is_member = core_.state() == membership::state::joined || core_.state() == membership::state::leaving;
   std::map<node_id, address> where;
-  raft::majority voters;
+  quorums::majority voters;
   for (const member& each : core_.members()) {
     where[each.id] = each.where;
     if (is_member) voters.insert(each.id);
@@ -216,91 +208,52 @@ void basic_node<Env>::tell_members() {
 }
 
 template <environment Env>
-void basic_node<Env>::refuse(errc why, std::string text) {
+void basic_node<Env>::fail_refused(errc why, std::string text) {
   const std::error_code error = why;
   const std::string ending = ": " + error.message();  // system_error adds it
   if (text.ends_with(ending)) text.resize(text.size() - ending.size());
-  if (!refused_) refused_.emplace(error, text);
-  closing_ = true;
-  wake();
-}
-
-template <environment Env>
-void basic_node<Env>::wake() {
-  timer_.cancel();
-  news_.notify_all();
+  driver_.fail(std::make_exception_ptr(std::system_error(error, text)));
 }
 
 template <environment Env>
 awaitable<void> basic_node<Env>::run() {
-  if (closing_) co_return;
-  running_ = true;
-  tasks_.spawn(tick());
-  tasks_.spawn(follow_election());
-  std::exception_ptr ended;
-  try {
-    co_await tasks_.join_passing_cancellation();
-  } catch (...) {
-    ended = std::current_exception();
-  }
-  running_ = false;
-  closing_ = true;
-  news_.notify_all();
-  if (refused_) throw *refused_;
-  if (ended) std::rethrow_exception(ended);
-}
-
-template <environment Env>
-awaitable<void> basic_node<Env>::tick() {
-  while (!closing_ && core_.state() != membership::state::left) {
-    if (core_.deadline() <= now()) {
-      perform(core_.tick(now()));
-    } else {
-      timer_.expires_at(time_point(core_.deadline()));
-      (void)co_await timer_.wait();
-    }
-  }
-  tasks_.cancel();
+  driver_.spawn(follow_election());
+  co_await driver_.run();
 }
 
 template <environment Env>
 awaitable<void> basic_node<Env>::follow_election() {
-  for (election::leadership known;;) {
-    perform(core_.lead_by(known.leader, known.epoch, now()));
-    if (known.leader != 0 && mutated(mutant::follow_first_leader)) co_return;
-    if (const std::error_code ec = co_await elector_.changed(known)) co_return;
+  for (election::leadership known; !driver_.stopped();) {
+    driver_.step([&]() -> const effects& { return core_.lead_by(known.leader, known.epoch, driver_.now()); });
+    const std::error_code closed = co_await elector_.changed(known);
+    if (closed) co_return;
   }
 }
 
 template <environment Env>
 awaitable<std::error_code> basic_node<Env>::joined() {
-  while (!closing_ && core_.state() == membership::state::joining) {
-    if (const std::error_code ec = co_await news_.wait()) co_return ec;
-  }
-  co_return closing_ ? errc::closed : std::error_code();
+  return driver_.wait_until([this] { return core_.state() != membership::state::joining; });
 }
 
 template <environment Env>
 awaitable<void> basic_node<Env>::leave() {
-  if (closing_) co_return;
-  perform(core_.leave(now()));
-  while (!closing_ && core_.state() != membership::state::left) {
-    if (const std::error_code ec = co_await news_.wait()) co_return;
-  }
+  if (driver_.stopped()) co_return;
+  driver_.step([this]() -> const effects& { return core_.leave(driver_.now()); });
+  const auto has_left = [this] { return core_.state() == membership::state::left; };
+  (void)co_await driver_.wait_until(has_left);
 }
 
 template <environment Env>
 std::error_code basic_node<Env>::remove(node_id id) {
+  if (driver_.stopped()) return errc::closed;
   std::error_code ec;
-  perform(core_.remove(id, now(), ec));
+  driver_.step([&]() -> const effects& { return core_.remove(id, driver_.now(), ec); });
   return ec;
 }
 
 template <environment Env>
 awaitable<void> basic_node<Env>::close() {
-  closing_ = true;
-  wake();
-  while (running_) (void)co_await news_.wait_uncancellable();
+  return driver_.close();
 }
 
 }  // namespace lockstep::membership

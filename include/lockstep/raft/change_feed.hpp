@@ -1,25 +1,24 @@
-// change_feed: the newest changes of a state machine, for those who watch it. Pure.
+// change_feed: keeps a state machine's newest changes for its watches. Pure.
 //
-// A state machine that has one publishes to it while it applies:
+// The state machine publishes to its feed in apply():
 //
 //   struct prices {
 //     void apply(const raft::entry& next, byte_buffer& result) {
 //       ...
-//       feed.publish("gold", "1741.20");                 // a topic, and what the machine's clients understand
+//       feed.publish("gold", "1741.20");                 // a topic, and a body in the machine's own format
 //     }
-//     raft::change_feed& changes() noexcept { return feed; }   // by this the node and the member find it
+//     raft::change_feed& changes() noexcept { return feed; }   // the node and the member call this
 //     raft::change_feed feed;
 //   };
 //
-// raft/member.hpp serves it to clients, and `client.watch()` reads it there. What is published belongs to the log's
-// record that is applied: the changes of one record are kept, delivered and dropped together.
+// raft/member.hpp serves the feed to `client.watch()`. A change belongs to the log record that is being applied; the
+// changes of one record are kept, delivered and dropped together.
 //
-// The feed is no part of the state. It keeps a bounded number of bytes, and begins anew behind an installed snapshot.
-// A reader that asks for what is no longer kept is told so.
+// The feed is not part of the state. It keeps a bounded number of bytes, and installing a snapshot empties it. A reader
+// that asks for dropped changes gets a gap.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <algorithm>
 #include <concepts>
@@ -35,13 +34,13 @@
 
 namespace lockstep::raft {
 
-/// Something that a state machine has published.
+/// A change that a state machine has published.
 struct published_change {
   std::string topic;
   std::string body;  ///< bytes
 };
 
-/// All changes of one record; none: a gap, see change_reader::read().
+/// All changes of one record. An empty batch is a gap; see change_reader::read().
 struct change_batch {
   index_t index = 0;
   std::vector<published_change> changes;
@@ -55,25 +54,25 @@ class change_feed {
  public:
   static constexpr std::size_t default_kept_bytes = std::size_t{4} << 20;
 
-  /// The changes of one record are dropped when they are larger than this: they have to fit into a frame.
+  /// A record's changes are dropped if they exceed this many bytes, because they must fit into a frame.
   static constexpr std::size_t longest_batch = std::size_t{8} << 20;
 
   change_feed() = default;
   change_feed(const change_feed&) = delete;
   change_feed& operator=(const change_feed&) = delete;
 
-  /// For a state machine, in its apply(): an empty topic is one that only readers of all topics see.
+  /// The state machine calls this in apply(). Only readers of all topics see a change with an empty topic.
   void publish(std::string_view topic, std::string_view body) {
     pending_bytes_ += topic.size() + body.size() + sizeof(published_change);
     pending_.push_back({std::string(topic), std::string(body)});
   }
 
-  /// For the node. The record at `index` was applied: what was published since the last one belongs to it.
+  /// The node calls this after each record. The changes published since the last call belong to `index`.
   void applied(index_t index);
-  /// For the node. A snapshot has replaced the state by that after `index`.
+  /// The node calls this after restoring the snapshot at `index`.
   void restored(index_t index);
 
-  /// How much is kept. The newest batch stays, whatever its size.
+  /// Sets how many bytes are kept. The newest batch is kept whatever its size.
   void keep(std::size_t bytes) {
     most_bytes_ = bytes;
     drop_oldest();
@@ -101,28 +100,27 @@ class change_feed {
   }
   void wake(std::string_view topic, index_t before);
 
-  std::vector<published_change> pending_;  // by the record that is being applied
+  std::vector<published_change> pending_;  // published by the record that is being applied
   std::size_t pending_bytes_ = 0;
-  std::deque<kept_batch> kept_;  // by index
-  std::size_t bytes_ = 0;        // of them
+  std::deque<kept_batch> kept_;  // sorted by index
+  std::size_t bytes_ = 0;        // the size of kept_
   std::size_t most_bytes_ = default_kept_bytes;
   index_t last_ = 0;
   index_t complete_after_ = 0;
-  // The end of an executor may destroy readers after the feed.
+  // Shared, because an executor that shuts down may destroy readers after the feed.
   const std::shared_ptr<readers> readers_ = std::make_shared<readers>();
 };
 
-/// Reads a feed from some index on, at its own pace. It costs the feed nothing to be read slowly.
+/// Reads a feed from a given index at its own pace. A slow reader costs the feed nothing.
 class change_reader {
  public:
-  /// @param of     outlives the last call of read().
-  /// @param topic  what it reads; empty: all topics.
-  /// @param after  it continues behind this record.
-  /// @param news   called, by the feed, when there is something to read again after read() has found nothing. It must
-  ///   not use the feed.
-  change_reader(change_feed& of, std::string topic, index_t after, std::function<void()> news)
+  /// @param of     must outlive the last call of read().
+  /// @param topic  empty: all topics.
+  /// @param after  reading begins after this record.
+  /// @param on_readable  called when a change arrives after read() has returned null. It must not use the feed.
+  change_reader(change_feed& of, std::string topic, index_t after, std::function<void()> on_readable)
       : of_(of),
-        news_(std::move(news)),
+        on_readable_(std::move(on_readable)),
         after_(after),
         readers_(of.readers_),
         place_(of.readers_->emplace(std::move(topic), this)) {}
@@ -130,8 +128,8 @@ class change_reader {
   change_reader& operator=(const change_reader&) = delete;
   ~change_reader() { readers_->erase(place_); }
 
-  /// The changes of the next record that has some for this reader: take those which it wants(). A gap: changes up to
-  /// its index may be missing, and those after it follow; the state has them all.
+  /// Returns the next batch that has a change for this reader; filter it with wants(). A gap means that changes up to
+  /// its index may be missing; the state reflects them, and later changes follow.
   /// @return null when everything was read.
   std::shared_ptr<const change_batch> read();
 
@@ -148,9 +146,9 @@ class change_reader {
   }
 
   change_feed& of_;
-  const std::function<void()> news_;
+  const std::function<void()> on_readable_;
   index_t after_;
-  bool is_waiting_ = false;  // it has read all there was: after_ does not count
+  bool is_waiting_ = false;  // it has read everything, and after_ is stale
   const std::shared_ptr<change_feed::readers> readers_;
   const change_feed::readers::iterator place_;
 };
@@ -161,7 +159,7 @@ concept publishing_machine = requires(M& machine) {
   { machine.changes() } -> std::same_as<change_feed&>;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 inline void change_feed::applied(index_t index) {
   if (pending_.empty()) {
@@ -194,7 +192,7 @@ inline void change_feed::restored(index_t index) {
   for (const auto& [topic, each] : *readers_) {
     if (!std::exchange(each->is_waiting_, false)) continue;
     each->after_ = last_;
-    each->news_();
+    each->on_readable_();
   }
   last_ = index;
   complete_after_ = index;
@@ -205,7 +203,7 @@ inline void change_feed::wake(std::string_view topic, index_t before) {
     change_reader& reader = *each->second;
     if (!std::exchange(reader.is_waiting_, false)) continue;
     reader.after_ = before;
-    reader.news_();
+    reader.on_readable_();
   }
 }
 
@@ -214,7 +212,7 @@ inline std::shared_ptr<const change_batch> change_reader::read() {
   const index_t complete_after = of_.complete_after_;
   // A reader beyond the end has read another history, which was lost with the disks of a majority.
   const bool is_foreign = after_ > of_.last_;
-  if ((after_ < complete_after && !mutated(mutant::hide_watch_gap)) || is_foreign) {
+  if (after_ < complete_after || is_foreign) {
     after_ = is_foreign ? of_.last_ : complete_after;
     return std::make_shared<const change_batch>(change_batch{after_, {}});
   }

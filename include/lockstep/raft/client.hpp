@@ -1,5 +1,5 @@
-// client: a client of a Raft group. It finds the leader, opens and keeps a session, numbers its commands and repeats
-// them, so that each is applied once, whoever leads and whatever breaks.
+// client: a client of a Raft group. It finds the leader, keeps a session, and numbers and retries its commands, so that
+// each is applied exactly once despite leader changes and lost connections.
 //
 // @code
 //   raft::client_options options;
@@ -10,13 +10,12 @@
 //   if (done.ok()) use(done.result.view());
 // @endcode
 //
-// Some members are enough: those tell of the others. What serves it is raft/member.hpp.
+// The client needs only some of the addresses; it learns the others from the members. raft/member.hpp is the server.
 //
-// What it does not promise: to know whether a command was applied when its time is over
-// (group_answer::outcome_unknown).
+// Limits. After a timeout the client may not know whether its command was applied (group_answer::outcome_unknown).
 #pragma once
 
-#include "lockstep/core/values.hpp"
+#include "lockstep/base/values.hpp"
 #include "lockstep/raft/command_session.hpp"
 #include "lockstep/raft/detail/known_members.hpp"
 #include "lockstep/raft/group_calls.hpp"
@@ -41,7 +40,7 @@ struct client_options {
   std::string cluster;           ///< the group's name
   std::string purpose = client_purpose;
   session_limits session;
-  /// Sizes and times of the connection; `where`, cluster and purpose are filled in.
+  /// The connection's limits and timeouts. Its `where`, cluster and purpose are filled in.
   rpc_client_options connection;
 };
 
@@ -55,18 +54,18 @@ inline rpc_client_options connection_options(client_options from) {
   return made;
 }
 
-/// Asks the members that it knows who leads.
+/// Finds the leader by asking the known members.
 template <environment Env>
 class client_route final : public basic_leader_route<Env> {
  public:
   client_route(Env& env, client_options options)
       : basic_leader_route<Env>(env),
         given_(options.members),
-        line_(env, connection_options(std::move(options))),
+        rpc_(env, connection_options(std::move(options))),
         search_(env),
         pause_(least_pause, longest_pause) {}
 
-  [[nodiscard]] basic_rpc_client<Env>& line() noexcept { return line_; }
+  [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
 
   awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
@@ -76,60 +75,62 @@ class client_route final : public basic_leader_route<Env> {
   static constexpr duration longest_pause = std::chrono::milliseconds(200);
   static constexpr duration view_limit = std::chrono::milliseconds(500);
 
-  awaitable<void> look();
+  awaitable<void> locate_leader();
   static std::optional<address> leader_of(const group_view& group) {
     const auto found = group.members.find(group.leader);
     return found == group.members.end() ? std::nullopt : address::parse(found->second);
   }
 
   const std::vector<address> given_;
-  basic_rpc_client<Env> line_;
+  basic_rpc_client<Env> rpc_;
   single_flight<Env> search_;
-  bool was_sent_on_ = false;  // from one member to another, since the last answer
+  bool was_redirected_ = false;  // since the last successful answer
   backoff pause_;
 };
 
 }  // namespace detail
 
 /// See the top of this file. Destroying it leaves its session to expire; close() ends it.
-/// Thread safety: none; everything on the environment's executor.
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_client {
  public:
-  /// @param env  outlives the executor's last turn. @throws invalid_argument: no member was given.
-  basic_client(Env& env, client_options options)
-      : state_(std::make_shared<state>(env, std::move(options))), tasks_(env.get_executor()) {}
+  /// @param env  must exist for as long as its executor runs.
+  /// @throws invalid_argument: no member was given.
+  basic_client(Env& env, client_options options);
   basic_client(const basic_client&) = delete;
   basic_client& operator=(const basic_client&) = delete;
 
-  /// Has `command` applied, once. Any number may be under way; they are applied in any order.
-  /// @param command  stays until this completes. @param limit  how long to try.
+  /// Applies `command` exactly once. Any number of calls may overlap; their commands are applied in any order.
+  /// @param command  must stay valid until this completes.
+  /// @param limit  how long to retry.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
   awaitable<group_answer> apply(bytes_view command, duration limit = duration::max());
 
-  /// Asks the state machine of some member, when that has applied all that was committed before: linearizable.
+  /// A linearizable read. Any member may answer, once it has applied everything that was committed before.
   awaitable<group_answer> read(bytes_view query, duration limit = duration::max());
 
-  /// Who belongs to the group, and who leads, as some member sees it.
+  /// Returns the members and the leader, as one member sees them.
   /// @throws system_error: no member answered in time.
   awaitable<group_view> group(duration limit);
-  /// Adds, promotes or removes a member, or tells its new address. Asked for twice is as good as once.
+  /// Adds, promotes or removes a member, or changes its address. Idempotent.
   awaitable<group_answer> change(raft::change one, duration limit);
-  /// Lets `to` lead. Done when that was begun.
+  /// Transfers leadership to `to`. Completes when the transfer has begun.
   awaitable<group_answer> transfer(node_id to, duration limit);
 
-  /// The changes that the state machine publishes, from some member (raft/watch.hpp). Nothing is sent before the first
-  /// next(). Watches share a connection of their own.
+  /// Watches the changes that the state machine publishes (raft/watch.hpp). Nothing is sent before the first next().
+  /// All watches share one separate connection.
   /// @param topic  empty: all changes.
-  /// @param after  those behind this record: an index that a watch has told, or the answer of a read(). Nothing: those
-  ///   from the first next() on, which returns a gap that says so.
+  /// @param after  resumes after this record: an index from a watch or a read(). Without it, the watch starts at the
+  ///   first next(), which returns a gap with the starting index.
   [[nodiscard]] basic_watch<Env> watch(std::string topic = {}, std::optional<index_t> after = std::nullopt);
 
   /// The session in which commands are applied; 0: there is none yet.
   [[nodiscard]] session_id session() const noexcept { return state_->commands.id(); }
 
-  /// Ends the session, so that the group forgets it now and not when it expires, and the connections. Waits for that
-  /// two seconds at most. No command is under way. Watches end as `closed`.
+  /// Ends the session without waiting for it to expire, which takes at most two seconds, and closes the connections.
+  /// Watches end as `closed`.
+  /// @pre no command is in flight.
   awaitable<void> close();
 
  private:
@@ -142,7 +143,7 @@ class basic_client {
     basic_command_session<Env> commands;
     std::shared_ptr<basic_rpc_client<Env>> watching;  // null until there is a watch
   };
-  static awaitable<void> keep_session(std::shared_ptr<state> self) { co_await self->commands.keep_alive(); }
+  static awaitable<void> keep_session(std::shared_ptr<state> self);
 
   const std::shared_ptr<state> state_;
   task_group tasks_;
@@ -150,12 +151,16 @@ class basic_client {
 };
 
 using client = basic_client<real::env>;
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_client<real::env>;
+extern template class basic_leader_route<real::env>;
+#endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
-/// What a call of a group's member says about the request.
+/// Translates the outcome of an rpc call into a group_answer.
 inline group_answer answer_of(const rpc_status& status, bytes_view result) {
   group_answer answer;
   if (status.ok()) {
@@ -167,7 +172,7 @@ inline group_answer answer_of(const rpc_status& status, bytes_view result) {
   }
   answer.text = status.text();
   if (status.code() != errc::remote_failure) {
-    // Also unknown_method and what else says that this member serves no clients: another one may.
+    // This includes unknown_method: if this member serves no clients, another one may.
     answer.error = status.outcome_unknown() ? errc::timed_out : errc::not_leader;
     answer.outcome_unknown = status.outcome_unknown();
     if (status.code() == errc::frame_too_large) answer.error = status.code();
@@ -189,11 +194,11 @@ inline group_answer answer_of(const rpc_status& status, bytes_view result) {
 template <environment Env>
 awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   byte_buffer result;
-  const rpc_status status = co_await line_.call(method, arguments, result, limit);
+  const rpc_status status = co_await rpc_.call(method, arguments, result, limit);
   group_answer answer = answer_of(status, result.view());
   if (answer.ok()) {
     pause_.reset();
-    was_sent_on_ = false;
+    was_redirected_ = false;
   }
   co_return answer;
 }
@@ -206,31 +211,40 @@ awaitable<bool> client_route<Env>::find_leader(time_point deadline) {
     co_return true;
   }
   const typename single_flight<Env>::turn mine(search_);
-  co_await look();
+  co_await locate_leader();
   co_return true;
 }
 
 template <environment Env>
-awaitable<void> client_route<Env>::look() {
+awaitable<void> client_route<Env>::locate_leader() {
   byte_buffer result;
-  const address asked = line_.where();
-  const rpc_status status = co_await line_.call(find_leader_method, {}, result, view_limit, rpc_repeat::always);
+  const address asked = rpc_.where();
+  const rpc_status status = co_await rpc_.call(find_leader_method, {}, result, view_limit, rpc_repeat::always);
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
-  if (group) line_.set_servers(known_members(given_, *group));
+  if (group) rpc_.set_servers(known_members(given_, *group));
   const std::optional<address> leader = group ? leader_of(*group) : std::nullopt;
   if (leader && *leader != asked) {
-    line_.prefer(*leader);
-    if (!std::exchange(was_sent_on_, true)) co_return;
-  } else if (!leader && line_.where() == asked) {
-    line_.go_on();
+    rpc_.prefer(*leader);
+    if (!std::exchange(was_redirected_, true)) co_return;
+  } else if (!leader && rpc_.where() == asked) {
+    rpc_.go_on();
   }
-  // Whoever is named may not lead yet, or no longer.
+  // Back off: the reported leader may be not ready yet, or already deposed.
   typename Env::timer pause(this->env());
   pause.expires_after(pause_.next(this->env().random()));
   if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled, "raft client");
 }
 
 }  // namespace detail
+
+template <environment Env>
+basic_client<Env>::basic_client(Env& env, client_options options)
+    : state_(std::make_shared<state>(env, std::move(options))), tasks_(env.get_executor()) {}
+
+template <environment Env>
+awaitable<void> basic_client<Env>::keep_session(std::shared_ptr<state> self) {
+  co_await self->commands.keep_alive();
+}
 
 template <environment Env>
 awaitable<group_answer> basic_client<Env>::apply(bytes_view command, duration limit) {
@@ -243,7 +257,7 @@ template <environment Env>
 awaitable<group_answer> basic_client<Env>::read(bytes_view query, duration limit) {
   const std::shared_ptr<state> self = state_;
   group_answer answer = co_await self->route.ask(read_method, query, saturating_add(self->env.now(), limit));
-  // Nothing could have been changed.
+  // A read changes nothing.
   answer.outcome_unknown = false;
   co_return answer;
 }
@@ -252,10 +266,10 @@ template <environment Env>
 awaitable<group_view> basic_client<Env>::group(duration limit) {
   const std::shared_ptr<state> self = state_;
   byte_buffer result;
-  const rpc_status status = co_await self->route.line().call(find_leader_method, {}, result, limit, rpc_repeat::always);
+  const rpc_status status = co_await self->route.rpc().call(find_leader_method, {}, result, limit, rpc_repeat::always);
   status.throw_if_failed();
   std::optional<group_view> seen = read_value<group_view>(result.view());
-  if (!seen) throw std::system_error(errc::malformed, "what a member says of its group");
+  if (!seen) throw std::system_error(errc::malformed, "cannot decode a member's view of its group");
   co_return std::move(*seen);
 }
 
@@ -288,7 +302,7 @@ awaitable<void> basic_client<Env>::close() {
   const std::shared_ptr<state> self = state_;
   tasks_.cancel();
   co_await self->commands.end(saturating_add(self->env.now(), std::chrono::seconds(2)));
-  co_await self->route.line().close();
+  co_await self->route.rpc().close();
   if (self->watching) co_await self->watching->close();
 }
 

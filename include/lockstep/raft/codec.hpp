@@ -1,7 +1,7 @@
-// Raft's messages and the snapshot stream to bytes and back, without I/O. Each is one frame.
+// Encodes and decodes Raft's messages and the snapshot stream, without I/O. Each message is one frame.
 //
-// The kind of a message's frame is its message_type. The payload is u64 words, little-endian; of the fields in the
-// first row each type has those in its own row, in this order:
+// The frame's kind is the message_type. The payload consists of little-endian u64 words: the fields marked in the
+// type's row, in this order:
 //
 //   kind                   from, to, term | at (epoch, index, chain) | commit | index | round | flags | check | records
 //    1 vote_request              x                    x                                           x
@@ -14,35 +14,34 @@
 //    8 read_response             x                                                x       x
 //    9 timeout_now               x
 //
-//   flags     1 pre, 2 transfer, 4 granted, 8 rejected, 16 quiet, 32 lost; a type has those only that it names
-//   (raft/message.hpp) check     XXH3-64 of the words before it: the frame is self-checked, so that records, which
-//   carry their own
-//             checks, are not hashed twice
+//   flags     1 pre, 2 transfer, 4 granted, 8 rejected, 16 quiet, 32 lost; raft/message.hpp lists those of each type
+//   check     XXH3-64 of the words before it. The frame is self-checked, so that records, which carry their own checks,
+//             are not hashed twice
 //   records   encoded log records, whole
 //
 // A snapshot is streamed as its file's bytes (raft/snapshot_format.hpp). It is named by its checksum:
 //
 //   kind                   from       payload
 //   10 snapshot_offer      leader     from, to, term, at | bytes | checksum | configuration, up to the end
-//   32 snapshot_accepted   follower   checksum | offset: chunks are wanted from there on
+//   32 snapshot_accepted   follower   checksum | offset at which the chunks should begin
 //   33 snapshot_chunk      leader     checksum | offset | check of these two | bytes of the file; self-checked
 //   34 snapshot_done       follower   checksum: verified and durable
-//   35 snapshot_refused    both       checksum | code, a lockstep::errc or 0 | text for people
+//   35 snapshot_refused    both       checksum | code, a lockstep::errc or 0 | human-readable text
 //
-// Which group a member belongs to, the others are told before anything else, and again when that changes:
+// A member announces its group before any other message, and again when the group changes:
 //
-//   36 group_notice        both       group | code | removed | text for people
+//   36 group_notice        both       group | code | removed | human-readable text
 //
 //   code      0, or why the sender ends the connection, a lockstep::errc
-//   removed   0, or the committed configuration, by its index, in which the receiver is no member
+//   removed   0, or the index of a committed configuration that excludes the receiver
 //
-// Only nodes that say in their handshake that they know groups are sent it: see process_features().
+// The notice is sent only to nodes whose handshake indicates support for groups; see process_features().
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/frame/codec.hpp"
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/group_id.hpp"
@@ -60,25 +59,25 @@
 
 namespace lockstep::raft {
 
-/// Kinds of the snapshot stream's frames beside message_type::snapshot_offer.
+/// The frame kinds of the snapshot stream, other than message_type::snapshot_offer.
 enum class snapshot_frame : std::uint8_t { accepted = 32, chunk = 33, done = 34, refused = 35 };
 
-/// Whether a frame is of the snapshot stream, its offer among them.
+/// Whether a frame belongs to the snapshot stream, including the offer.
 constexpr bool is_of_snapshots(std::uint8_t kind) noexcept {
   return kind == static_cast<std::uint8_t>(message_type::snapshot_offer) ||
          (kind >= static_cast<std::uint8_t>(snapshot_frame::accepted) &&
           kind <= static_cast<std::uint8_t>(snapshot_frame::refused));
 }
 
-/// What a process says its features are in a handshake: a number that tells it from the node's other processes, and
-/// that it knows groups. Older programs draw all 64 bits.
+/// The `features` of a handshake: a mark that the process supports groups, and a random number that identifies this
+/// incarnation of the node. In older releases all 64 bits are random.
 constexpr std::uint64_t process_features(std::uint64_t random) noexcept {
   constexpr std::uint64_t knows_groups = 0x47524f55;  // "GROU"
   return knows_groups << 32 | (random & 0xffffffff);
 }
 constexpr bool knows_groups(std::uint64_t features) noexcept { return features >> 32 == process_features(0) >> 32; }
 
-/// Words in an array of their own, so that a sender can gather them with what follows.
+/// A small array of encoded words, which a sender gathers with the bytes that follow.
 class encoded_words {
  public:
   [[nodiscard]] bytes_view view() const noexcept { return {bytes_.data(), size_}; }
@@ -100,13 +99,13 @@ constexpr std::uint8_t frame_flags_of(message_type type) noexcept {
   return type == message_type::append ? frame_flag::self_checked : frame_flag::none;
 }
 
-/// The payload of `of`, except that records follow it: {encode_message(of).view(), of.records.bytes()}.
+/// Encodes `of` without its records. The whole payload is `{encode_message(of).view(), of.records.bytes()}`.
 /// @param of  any type but snapshot_offer.
 encoded_words encode_message(const message& of) noexcept;
 
-/// @param owner  what keeps the payload in memory; the message's records share it.
-/// @return nothing for a payload that encode_message() and sound records do not make, and for other kinds of frames.
-///   Of the records the headers are verified, and that their indexes follow `at`.
+/// @param owner  keeps the payload in memory; the message's records share it.
+/// @return nothing for a malformed payload or another kind of frame. Verifies the records' headers, and that their
+///   indexes follow `at`.
 std::optional<message> decode_message(const frame_view& from, std::shared_ptr<const void> owner = {});
 
 /// A leader's snapshot, as it is offered to a follower.
@@ -117,7 +116,7 @@ struct snapshot_offer {
   std::uint64_t checksum = 0;  ///< of the file
 };
 
-/// Appends the payload of `offer`, whose configuration is sound, to `to`.
+/// Appends the payload of `offer` to `to`. Its configuration must be valid.
 void encode_snapshot_offer(byte_buffer& to, const snapshot_offer& offer);
 std::optional<snapshot_offer> decode_snapshot_offer(const frame_view& from);
 
@@ -134,7 +133,7 @@ struct snapshot_chunk {
 
   std::uint64_t checksum = 0;
   std::uint64_t offset = 0;
-  bytes_view bytes;  ///< not encoded by encode(): a part of its own; decoded, a view into the frame
+  bytes_view bytes;  ///< sent after the result of encode(); decode() returns a view into the frame
 
   [[nodiscard]] encoded_words encode() const noexcept;
   static std::optional<snapshot_chunk> decode(const frame_view& from) noexcept;
@@ -150,7 +149,7 @@ struct snapshot_done {
 struct snapshot_refused {
   std::uint64_t checksum = 0;
   std::uint64_t code = 0;  ///< a lockstep::errc; 0 when it was an error of another kind
-  std::string_view why;    ///< not encoded by encode(): a part of its own; decoded, a view into the frame
+  std::string_view why;    ///< sent after the result of encode(); decode() returns a view into the frame
 
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(checksum).add(code); }
   static std::optional<snapshot_refused> decode(const frame_view& from) noexcept;
@@ -160,26 +159,26 @@ struct group_notice {
   static constexpr std::uint8_t kind = 36;
 
   group_id group = 0;
-  std::uint64_t code = 0;  ///< a lockstep::errc: this node ends the connection because of it; 0: it does not
-  index_t removed = 0;     ///< the committed configuration in which the receiver is no member; 0: it may be one
-  std::string_view why;    ///< not encoded by encode(): a part of its own; decoded, a view into the frame
+  std::uint64_t code = 0;  ///< the lockstep::errc for which the sender closes the connection, or 0
+  index_t removed = 0;     ///< the index of a committed configuration that excludes the receiver, or 0
+  std::string_view why;    ///< sent after the result of encode(); decode() returns a view into the frame
 
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(group).add(code).add(removed); }
   static std::optional<group_notice> decode(const frame_view& from) noexcept;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
-/// Which fields a type has, beside from, to and term.
+/// The fields of a message type, besides from, to and term.
 struct message_fields {
   bool at = false;
   bool commit = false;
   bool index = false;
   bool round = false;
-  std::uint64_t flags = 0;  ///< that it may set; 0: it has none
-  bool records = false;     ///< and a check before them
+  std::uint64_t flags = 0;  ///< the flags that it may set; 0: it has no flags word
+  bool records = false;     ///< records, preceded by a check
 };
 
 inline constexpr std::uint64_t pre_flag = 1;
@@ -251,7 +250,7 @@ inline bool take_check(const std::byte* begin, bytes_view& from) noexcept {
   return take_word(from, check) && check == xxh3_64(checked);
 }
 
-/// Takes a message but its records off the front of `from`; nothing when no node says this.
+/// Takes a message, without its records, off the front of `from`. Returns nothing if it is invalid.
 inline std::optional<message> take_fields(message_type type, const message_fields& has, bytes_view& from) noexcept {
   const std::byte* const begin = from.data();
   message of;

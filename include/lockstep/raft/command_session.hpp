@@ -1,8 +1,7 @@
-// command_session: numbers the commands of one client, so that each is applied once, however often it had to be sent
-// (Ongaro's dissertation, section 6.3). The group's side of it is raft/sessions.hpp.
+// command_session: numbers a client's commands, so that each is applied once even if it is retried (Ongaro's
+// dissertation, section 6.3). raft/sessions.hpp is the group's side.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/raft/detail/command_window.hpp"
 #include "lockstep/raft/group_calls.hpp"
@@ -16,36 +15,37 @@
 
 namespace lockstep::raft {
 
-/// Opens a session when it is first needed, and a new one when the group has forgotten it. Any number of commands may
-/// be under way; beyond the session's window they wait for their turn. Thread safety: none; everything on the
-/// environment's executor.
+/// Opens a session on first use, and a new one if the group has dropped it. Any number of commands may overlap; those
+/// beyond the session's window wait.
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_command_session {
  public:
-  /// @param env, to  outlive this.
+  /// @param env, to  must outlive this.
   basic_command_session(Env& env, basic_leader_route<Env>& to, session_limits limits)
       : env_(env), route_(to), limits_(limits), window_(env, limits.window), opening_(env) {}
   basic_command_session(const basic_command_session&) = delete;
 
-  /// Has `command` applied once. @param command  stays until this completes.
+  /// Applies `command` exactly once. @param command  must stay valid until this completes.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
   awaitable<group_answer> apply(bytes_view command, time_point deadline);
 
-  /// Uses the session now and then, so that it does not expire while its client has nothing to say. Until cancelled.
+  /// Keeps an idle session from expiring. Runs until it is cancelled.
   awaitable<void> keep_alive();
 
-  /// Tells the group that the session has ended, if there is one. No command is under way.
+  /// Closes the session, if there is one. @pre no command is in flight.
   awaitable<void> end(time_point deadline);
 
-  /// 0: none was opened yet, or it was lost.
+  /// The current session; 0 if none was opened yet, or it was lost.
   [[nodiscard]] session_id id() const noexcept { return session_; }
-  /// Commands that wait until others have ended.
+  /// The number of commands that wait for room in the window.
   [[nodiscard]] std::size_t queued() const noexcept { return window_.queued(); }
 
  private:
-  awaitable<group_answer> have_session(time_point deadline);
+  awaitable<group_answer> ensure_session(time_point deadline);
   awaitable<group_answer> open(time_point deadline);
   awaitable<group_answer> send(const session_request& what, time_point deadline);
+  [[nodiscard]] group_answer window_full(std::size_t queued_before) const;
   void forget(session_id gone) {
     if (session_ == gone) session_ = 0;
   }
@@ -59,7 +59,7 @@ class basic_command_session {
   single_flight<Env> opening_;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <environment Env>
 awaitable<group_answer> basic_command_session<Env>::send(const session_request& what, time_point deadline) {
@@ -69,7 +69,7 @@ awaitable<group_answer> basic_command_session<Env>::send(const session_request& 
   group_answer answer = co_await route_.ask(propose_method, request.view(), deadline);
   if (answer.ok() && !decode_session_response(answer.result.view())) {
     answer.error = errc::malformed;
-    answer.text = "the leader's answer is none of a group with sessions";
+    answer.text = "the leader's answer is not a session response";
   }
   co_return answer;
 }
@@ -81,7 +81,7 @@ awaitable<group_answer> basic_command_session<Env>::open(time_point deadline) {
   const session_request request = wanted;
   group_answer answer = co_await send(request, deadline);
   if (!answer.ok()) {
-    // A session that nobody knows of expires: nothing has happened to the command.
+    // The command was not sent. If a session was opened after all, it will expire.
     if (answer.outcome_unknown) answer.error = errc::not_leader;
     answer.outcome_unknown = false;
     co_return answer;
@@ -95,21 +95,30 @@ awaitable<group_answer> basic_command_session<Env>::open(time_point deadline) {
   co_return answer;
 }
 
-/// The session that there is, or a new one, which one of those who need it opens for all.
+/// Opens a session unless there is one. Concurrent callers share one attempt.
 template <environment Env>
-awaitable<group_answer> basic_command_session<Env>::have_session(time_point deadline) {
-  group_answer there;
+awaitable<group_answer> basic_command_session<Env>::ensure_session(time_point deadline) {
+  group_answer ready;
   while (session_ == 0 && opening_.is_under_way()) {
     const std::error_code ended = co_await opening_.wait(deadline);
     if (is_cancelled(ended)) throw std::system_error(ended, "raft session");
     if (!ended) continue;
-    there.error = errc::not_leader;
-    co_return there;
+    ready.error = errc::not_leader;
+    co_return ready;
   }
-  if (session_ != 0) co_return there;
+  if (session_ != 0) co_return ready;
   const typename single_flight<Env>::turn mine(opening_);
-  there = co_await open(deadline);
-  co_return there;
+  ready = co_await open(deadline);
+  co_return ready;
+}
+
+template <environment Env>
+group_answer basic_command_session<Env>::window_full(std::size_t queued_before) const {
+  group_answer busy;
+  busy.error = errc::overloaded;
+  busy.text = std::to_string(window_.size()) + " commands of this client are under way, its limit, and " +
+              std::to_string(queued_before) + " waited before this one; nothing was changed";
+  return busy;
 }
 
 template <environment Env>
@@ -117,16 +126,10 @@ awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, ti
   const std::size_t before = window_.queued();
   const std::uint64_t number = co_await window_.enter(deadline);
   const typename detail::command_window<Env>::number mine(window_, number);
-  if (mine.value() == 0) {
-    group_answer busy;
-    busy.error = errc::overloaded;
-    busy.text = std::to_string(window_.size()) + " commands of this client are under way, its limit, and " +
-                std::to_string(before) + " waited before this one; nothing was changed";
-    co_return busy;
-  }
+  if (mine.value() == 0) co_return window_full(before);
   for (;;) {
-    group_answer there = co_await have_session(deadline);
-    if (!there.ok()) co_return there;
+    group_answer ready = co_await ensure_session(deadline);
+    if (!ready.ok()) co_return ready;
     session_command sent;
     sent.session = session_;
     sent.sequence = mine.value();
@@ -144,8 +147,8 @@ awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, ti
     }
     const bool is_gone = response.status == session_status::unknown_session;
     if (is_gone) forget(sent.session);
-    // Sent again in another session, it could be applied twice.
-    if (is_gone && (!answer.was_doubtful || mutated(mutant::repeat_in_new_session))) {
+    // Retry in a new session only if no earlier attempt can have been applied.
+    if (is_gone && !answer.was_doubtful) {
       if (env_.now() < deadline) continue;
       answer.error = errc::not_leader;
       answer.text = "the group forgets sessions before they can be used; nothing was changed";
@@ -187,7 +190,7 @@ awaitable<void> basic_command_session<Env>::end(time_point deadline) {
   close_session over;
   over.session = std::exchange(session_, 0);
   const session_request request = over;
-  (void)co_await send(request, deadline);  // otherwise it expires
+  (void)co_await send(request, deadline);  // if this fails, the session expires
 }
 
 }  // namespace lockstep::raft

@@ -1,26 +1,26 @@
-// commit_file: the last record that a node has applied, and so knew to be committed, and the log time then, for its
-// next start.
+// commit_file: remembers across restarts the last record that a node applied, and so knew to be committed, with its log
+// time.
 //
 //   basic_commit_file<Env> file(env, "/var/lib/me/committed");
-//   ... file.last() ...                      // what the process before has noted
-//   file.note(applied, log_time);            // before anybody is told of it
+//   ... file.last() ...                      // noted by the previous process
+//   file.note(applied, log_time);            // before a client sees the result
 //
 //    0        8       16      24      32         40
 //   +--------+-------+-------+-------+----------+-------+
-//   | magic  | index | epoch | chain | log time | check |   u64 each, little-endian; check: XXH3-64 of what is before
-//   it
+//   | magic  | index | epoch | chain | log time | check |   u64 each, little-endian; check: XXH3-64 of the bytes before
 //   +--------+-------+-------+-------+----------+-------+
 //
 // Version 1 has no log time.
-// It is written and never synced, which costs no more than a system call: what was noted survives the end of the
-// process in whatever way. A power loss may leave an older position, or none, which is as true.
+//
+// note() does not sync, so it costs one system call and survives any crash of the process. A power loss may leave an
+// older position or none, which is still correct.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/env/env.hpp"
 
 #include <array>
@@ -57,7 +57,7 @@ inline std::array<std::byte, bytes> encode(const noted& what) noexcept {
   return to;
 }
 
-/// @return the beginning of every history for bytes that encode() does not make: then nothing is known.
+/// @return position 0 if the bytes are invalid: no record is then known to be committed.
 inline noted decode(bytes_view from) noexcept {
   noted what;
   if (from.size() < bytes_1) return what;
@@ -75,11 +75,11 @@ inline noted decode(bytes_view from) noexcept {
 
 }  // namespace commit_format
 
-/// Thread safety: none; everything on the environment's executor.
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_commit_file {
  public:
-  /// Opens the file, or makes it. @throws system_error: what the file system said.
+  /// Opens or creates the file. @throws system_error: the file system's error.
   basic_commit_file(Env& env, std::string path) : path_(std::move(path)) {
     std::error_code ec;
     file_ = env.open(path_, open_mode::create, ec);
@@ -88,14 +88,14 @@ class basic_commit_file {
     if (!ec) got = file_.pread(0, found, ec);
     if (ec) throw std::system_error(ec, "cannot open " + path_);
     last_ = commit_format::decode(bytes_view(found).first(got));
-    if (got != found.size()) note(last_.at, last_.log_time);  // takes the space that it needs while somebody looks
+    if (got != found.size()) note(last_.at, last_.log_time);  // allocate the space now, at startup
   }
 
   [[nodiscard]] const position& last() const noexcept { return last_.at; }
   [[nodiscard]] std::uint64_t log_time() const noexcept { return last_.log_time; }
 
-  /// Without room on the disk, what was noted before stays, or nothing does.
-  /// @throws system_error: what the file system said.
+  /// Records `at`. On a full disk the file keeps its earlier position, or none.
+  /// @throws system_error: the file system's error.
   void note(const position& at, std::uint64_t log_time) {
     const commit_format::noted next{at, log_time};
     const auto encoded = commit_format::encode(next);
@@ -106,7 +106,7 @@ class basic_commit_file {
     last_ = next;
   }
 
-  /// For whoever cannot do without what was noted. @return what the file system said.
+  /// Makes the noted position durable. @return the file system's error.
   awaitable<std::error_code> sync(sync_on where = sync_on::disk_thread) { return file_.datasync(where); }
 
  private:

@@ -2,10 +2,10 @@
 //
 //   simple_change   at most one voter differs, so that each old majority shares a node with each new one
 //   enter_joint     any number: the old voters stay as the outgoing half, and decide together with the new ones
-//   leave_joint     the outgoing half goes, and those demoted from it become learners
+//   leave_joint     the outgoing half is dropped, and its demoted voters become learners
 //
-// (Ongaro, "Consensus: Bridging Theory and Practice", sections 4.1 and 4.3. The leader applies one change after the
-// other: the next one only when the last one is committed.)
+// See Ongaro, "Consensus: Bridging Theory and Practice", sections 4.1 and 4.3. The leader begins a change only after
+// the previous one is committed.
 //
 // A list of changes as bytes, little-endian:
 //
@@ -16,11 +16,11 @@
 //     +---------+-----+-------+---------+     +------+--------+------+---------+
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
+#include "lockstep/quorum/id_set.hpp"
 #include "lockstep/raft/config.hpp"
-#include "lockstep/raft/id_set.hpp"
 
 #include <cassert>
 #include <cstddef>
@@ -36,8 +36,8 @@ namespace lockstep::raft {
 
 enum class change_type : std::uint8_t { add_voter = 1, add_learner = 2, add_witness = 3, remove = 4 };
 
-/// What becomes of one node. Adding a member again in another role promotes or demotes it; adding it again in its own
-/// role can tell its new address; removing a node that is no member does nothing.
+/// A change of one node. Adding a member in another role promotes or demotes it; adding it in its current role can
+/// change its address. Removing a node that is not a member does nothing.
 struct change {
   change_type type = change_type::add_voter;
   node_id node = 0;     ///< 0: the change is ignored
@@ -52,12 +52,12 @@ using changes_view = std::span<const change>;
 enum class transition : std::uint8_t {
   simple = 0,
   joint_auto_leave = 1,  ///< the leader leaves the joint configuration as soon as it is committed
-  joint_explicit = 2,    ///< the joint configuration stays until somebody asks to leave it
+  joint_explicit = 2,    ///< the joint configuration stays until leave_joint() is requested
 };
 
 struct change_list {
   transition how = transition::simple;
-  std::vector<change> changes;  ///< in the order in which they are applied; the last one of a node counts
+  std::vector<change> changes;  ///< applied in order; the last change of a node wins
 
   friend bool operator==(const change_list&, const change_list&) = default;
 };
@@ -70,37 +70,36 @@ enum class change_error : std::uint8_t {
   no_voters_left,      ///< the change would remove every voter
   too_many_voters,     ///< more than one voter would differ; only a joint change can do that
   witness_has_no_log,  ///< a witness would become a voter or a learner; remove it first, then add it with an empty log
-  witnesses_suffice,   ///< a majority could consist of witnesses, and nobody would have the payloads
+  witnesses_suffice,   ///< a majority could consist of witnesses, so no node would have the payloads
   too_many_members,    ///< see max_set_size
   address_too_long,    ///< see max_address_bytes
-  votes_already,       ///< a new member is to be added, and the node is a voter
-  not_a_member,        ///< a member is to be promoted, and the node is none
-  not_caught_up,       ///< a member is to be promoted that lacks committed records, or is not connected
+  votes_already,       ///< the node to add is already a voter
+  not_a_member,        ///< the node to promote is not a member
+  not_caught_up,       ///< the node to promote lacks committed records, or is not connected
 };
 
-/// `error` as a sentence.
+/// Returns `error` as a sentence.
 std::string_view describe(change_error error) noexcept;
 
 struct change_result {
   change_error error = change_error::none;
-  configuration config;  ///< when there is no error
+  configuration config;  ///< valid if there is no error
 
   explicit operator bool() const noexcept { return error == change_error::none; }
 };
 
-/// The three operations. The invariants of `now` hold, and so do those of the configuration that is returned.
+/// The three operations. `now` must satisfy the invariants, and the result does too.
 change_result simple_change(const configuration& now, changes_view changes);
 change_result enter_joint(const configuration& now, changes_view changes, bool auto_leave);
 change_result leave_joint(const configuration& now);
 
-/// Applies `list` as it says.
+/// Applies `list` with the transition that it names.
 change_result apply(const configuration& now, const change_list& list);
 
-/// What tells a member's new address and leaves its role. @pre now.is_member(who)
+/// Returns the change that gives a member a new address and keeps its role. @pre now.is_member(who)
 change moved_to(const configuration& now, node_id who, std::string address);
 
-/// How `changes` can take effect on `now`, which is not joint: simple when that is enough, joint_auto_leave when
-/// several voters differ.
+/// Returns joint_auto_leave if `changes` affect several voters, and simple otherwise. @pre `now` is not joint.
 transition needed_transition(const configuration& now, changes_view changes);
 
 inline constexpr std::size_t max_changes = 1024;
@@ -111,7 +110,7 @@ void encode_changes(byte_buffer& to, const change_list& list);
 /// @return nothing when `from` is not exactly what encode_changes() appends for some list.
 std::optional<change_list> decode_changes(bytes_view from);
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
@@ -124,7 +123,7 @@ class changing {
  public:
   explicit changing(const configuration& now) : before_(now), after_(now) {}
 
-  /// The present voters decide on until the joint configuration is left.
+  /// The current voters keep voting until the joint configuration is left.
   void keep_outgoing(bool auto_leave) {
     after_.voters.outgoing = before_.voters.incoming;
     after_.auto_leave = auto_leave;
@@ -159,7 +158,7 @@ class changing {
  private:
   void make(const change& wanted) {
     const node_id id = wanted.node;
-    take_out(id);  // of every role first, so that no order of changes and no repetition leaves it in two
+    clear_roles(id);  // first, so that no sequence of changes leaves it in two roles
     switch (wanted.type) {
       case change_type::add_voter:
         needs_payloads(id);
@@ -180,11 +179,11 @@ class changing {
     if (!wanted.address.empty()) after_.addresses[id] = wanted.address;
   }
 
-  void take_out(node_id id) {
+  void clear_roles(node_id id) {
     after_.voters.incoming.erase(id);
     after_.learners.erase(id);
     after_.learners_next.erase(id);
-    // A witness of the outgoing half is one for as long as that half decides.
+    // A witness of the outgoing half stays a witness while that half votes.
     const bool still_witness = before_.witnesses.contains(id) && after_.voters.outgoing.contains(id);
     if (!still_witness) after_.witnesses.erase(id);
   }
@@ -193,7 +192,7 @@ class changing {
     if (before_.witnesses.contains(id)) fail(change_error::witness_has_no_log);
   }
 
-  /// The first failure is the one that is told.
+  /// Only the first failure is reported.
   void fail(change_error error) noexcept {
     if (error_ == change_error::none) error_ = error;
   }
@@ -203,7 +202,7 @@ class changing {
   change_error error_ = change_error::none;
 };
 
-/// How many voters come, go, or begin to be witnesses.
+/// Counts the voters that are added, removed or turned into witnesses.
 inline std::size_t voters_that_differ(const configuration& before, const configuration& after) {
   const auto role = [](const configuration& of, node_id id) {
     return std::pair(of.voters.incoming.contains(id), of.witnesses.contains(id));

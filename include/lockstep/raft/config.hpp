@@ -1,4 +1,4 @@
-// configuration: who the members are and what each of them does, and its bytes in log records and snapshots.
+// configuration: a group's members and their roles, and their encoding in log records and snapshots.
 //
 // Little-endian. A configuration has one encoding only, so that equal ones can be compared by their bytes:
 //
@@ -14,11 +14,11 @@
 //   addresses                 up to the end, ascending by node: node u64, length u8 (not 0), that many bytes
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
-#include "lockstep/raft/id_set.hpp"
-#include "lockstep/raft/quorum.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
+#include "lockstep/quorum/id_set.hpp"
+#include "lockstep/quorum/majority.hpp"
 
 #include <array>
 #include <cassert>
@@ -32,18 +32,18 @@
 
 namespace lockstep::raft {
 
-/// The most nodes in each of a configuration's sets.
+/// The maximum number of nodes in each of a configuration's sets.
 inline constexpr std::size_t max_set_size = 255;
 inline constexpr std::size_t max_address_bytes = 255;
 
-/// Plain data: broken_invariant() says what a sound one obeys.
+/// Plain data; broken_invariant() validates it.
 struct configuration {
   joint voters;             ///< an outgoing half exists while the configuration is joint
   id_set learners;          ///< get the log, and have no vote
   id_set learners_next;     ///< outgoing voters that become learners when the joint configuration is left
-  id_set witnesses;         ///< voters that store no payloads, and so never lead; of both halves
+  id_set witnesses;         ///< voters of either half that store no payloads, and so never lead
   bool auto_leave = false;  ///< the leader leaves the joint configuration by itself, as soon as it is committed
-  std::map<node_id, std::string> addresses;  ///< of members; one whose address nobody told has none
+  std::map<node_id, std::string> addresses;  ///< the members' addresses, where known
 
   [[nodiscard]] bool is_joint() const noexcept { return !voters.outgoing.empty(); }
   [[nodiscard]] bool is_member(node_id id) const noexcept { return voters.contains(id) || learners.contains(id); }
@@ -58,11 +58,11 @@ struct configuration {
   friend bool operator==(const configuration&, const configuration&) = default;
 };
 
-/// What is wrong with `config`, as a sentence; nothing when every invariant holds. They hold for the empty
-/// configuration, that of a node which has not heard of its cluster yet.
+/// Describes the invariant that `config` violates, if any. The empty configuration is valid: a node has it until it
+/// learns of its cluster.
 std::optional<std::string_view> broken_invariant(const configuration& config);
 
-/// "1=10.0.0.1:7101, 2=10.0.0.2:7101": the members whose addresses are known.
+/// Lists the members whose addresses are known: "1=10.0.0.1:7101, 2=10.0.0.2:7101".
 inline std::string list_of(const configuration& config) {
   std::string all;
   for (const auto& [id, address] : config.addresses) {
@@ -81,19 +81,19 @@ void encode_configuration(byte_buffer& to, const configuration& config);
 /// @return nothing when `from` is not exactly what encode_configuration() appends for some configuration.
 std::optional<configuration> decode_configuration(bytes_view from);
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
 inline constexpr std::uint8_t configuration_version = 1;
 inline constexpr std::size_t configuration_fixed_bytes = 8;
 
-/// In the order of their encoding.
+/// Returns the sets in the order of their encoding.
 inline std::array<const id_set*, 5> sets_of(const configuration& config) noexcept {
   return {&config.voters.incoming, &config.voters.outgoing, &config.learners, &config.learners_next, &config.witnesses};
 }
 
-/// Whether some quorum has no voter that stores payloads: what it commits could be read from nobody.
+/// Whether a quorum can consist of witnesses only. No node would have the payloads that it commits.
 inline bool witnesses_suffice(const configuration& config) noexcept {
   const auto suffice = [&](const majority& half) { return half.common_with(config.witnesses) >= half.quorum(); };
   return suffice(config.voters.incoming) || suffice(config.voters.outgoing);
@@ -130,14 +130,14 @@ inline bool take_address(bytes_view& from, std::map<node_id, std::string>& to) {
 inline std::optional<std::string_view> broken_invariant(const configuration& config) {
   const auto& [incoming, outgoing] = config.voters;
   for (const id_set* const each : detail::sets_of(config)) {
-    if (each->contains(0)) return "0 names no node.";
+    if (each->contains(0)) return "0 is not a valid node id.";
     if (each->size() > max_set_size) return "A set has more than 255 nodes.";
   }
   if (incoming.empty() && config != configuration()) return "There are no voters.";
   if (config.learners.common_with(incoming) != 0) return "An incoming voter is a learner.";
   if (config.learners.common_with(outgoing) != 0) return "An outgoing voter is a learner already.";
-  if (!outgoing.includes(config.learners_next)) return "One who becomes a learner later is not an outgoing voter.";
-  if (config.learners_next.common_with(incoming) != 0) return "One who becomes a learner later is an incoming voter.";
+  if (!outgoing.includes(config.learners_next)) return "A future learner is not an outgoing voter.";
+  if (config.learners_next.common_with(incoming) != 0) return "A future learner is an incoming voter.";
   if (config.learners_next.common_with(config.witnesses) != 0) return "A witness becomes a learner later.";
   if (config.auto_leave && !config.is_joint()) return "A configuration that is not joint cannot be left.";
   for (const node_id id : config.witnesses) {

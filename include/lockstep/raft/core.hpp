@@ -1,34 +1,37 @@
 // core: one node's part in a Raft group, as a pure state machine: no I/O, no clock, no suspension.
 //
 //   raft::core<log_type> core(options, log, stored, now);
-//   perform(core.receive(message, now));            // a message came
-//   perform(core.tick(now));                        // core.deadline() has come
-//   perform(core.propose(data_record, bytes));      // somebody wants to write
-//   perform(core.persisted(now));                   // log.acked() has risen
+// a message arrived
+// core.deadline() has passed
+// a client wants to write
+// log.acked() has advanced
 //
-// Every input returns what must be done because of it. The driver does that in the order in which `effects` lists it,
-// all of it before the next input, so that the log that the core looks at is always as the core thinks it is. Records
-// are shipped by the driver: for each follower it asks next_append() what to send, whenever the channel has room.
+// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
+// before the next input, so that the log always matches the core's view of it. The driver also ships the records:
+// whenever a follower's channel has room, it asks next_append() what to send.
 //
 // The algorithm is Raft (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", called the paper
 // here, and Ongaro, "Consensus: Bridging Theory and Practice", the dissertation) with pre-vote (dissertation, 9.6),
 // leader stickiness and check-quorum (6.2, 9.6), leadership transfer (3.10), ReadIndex and leases (6.4), learners and
-// joint configurations that count from the moment they are appended (4.1, 4.3), and a leader that writes to its own
-// disk while its followers write to theirs (10.2.1).
+// joint configurations that take effect when they are appended (4.1, 4.3), and a leader that writes to its own disk in
+// parallel with its followers (10.2.1).
+//
+// To follow a proposal, read detail/core_replication.hpp. tests/traces/ shows the messages of typical scenarios.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/ids.hpp"
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/random.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/base/ids.hpp"
+#include "lockstep/base/random.hpp"
+#include "lockstep/base/time.hpp"
+#include "lockstep/log/core_log.hpp"
 #include "lockstep/log/format.hpp"
+#include "lockstep/quorum/majority.hpp"
 #include "lockstep/raft/confchange.hpp"
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/group_id.hpp"
 #include "lockstep/raft/message.hpp"
 #include "lockstep/raft/progress.hpp"
-#include "lockstep/raft/quorum.hpp"
 
 #include <chrono>
 #include <concepts>
@@ -43,113 +46,104 @@
 
 namespace lockstep::raft {
 
-/// Monotonic time since any fixed moment. Only differences mean something.
-using instant = std::chrono::nanoseconds;
+using lockstep::core_log;
+using lockstep::instant;
 
-/// Kinds of records beside data_record. A leader begins its term with an epoch_record, which names the group.
+/// Record kinds in addition to data_record. A leader begins its term with an epoch_record, which names the group.
 inline constexpr record_kind config_record = 2;   ///< the payload is a configuration
-inline constexpr record_kind witness_record = 3;  ///< in a witness's log, in the place of a record with a payload
+inline constexpr record_kind witness_record = 3;  ///< replaces a record with a payload in a witness's log
 
 enum class role : std::uint8_t { follower, pre_candidate, candidate, leader };
 
-/// What must be durable before anybody is told of it.
+/// State that must be durable before the node sends a message that depends on it.
 struct hard_state {
   term_t term = 0;
-  node_id vote = 0;  ///< whom this node voted for in `term`; 0: nobody
+  node_id vote = 0;  ///< the candidate that this node voted for in `term`; 0: none
 
   friend bool operator==(const hard_state&, const hard_state&) = default;
 };
 
-/// A configuration and where in the log it stands.
+/// A configuration and the index of its record.
 struct placed_configuration {
-  index_t index = 0;  ///< 0: given from outside, by a snapshot or a bootstrap
+  index_t index = 0;  ///< 0: it came from a snapshot or a bootstrap, not from the log
   configuration config;
 };
 
 struct core_options {
   node_id id = 0;
-  std::uint64_t seed = 0;  ///< for the chance in election timeouts; different on every node
+  std::uint64_t seed = 0;  ///< randomizes election timeouts; must differ between nodes
 
-  /// Without a word from a leader for this long, and up to half as long again by chance, a voter asks to be one. A
-  /// leader that has not heard from a quorum for this long steps down. The same on every node.
+  /// A voter campaigns when it has not heard from a leader for this long, plus up to 50% of jitter. A leader steps down
+  /// when it has not heard from a quorum for this long. Must be the same on every node.
   instant election_timeout = std::chrono::milliseconds(1000);
   instant heartbeat_interval = std::chrono::milliseconds(100);
 
-  /// How soon this node stands for election, compared with others: the timeout of one with less waits longer, up to
-  /// another timeout at 1. 0: never; then the other voters should be a quorum without it, since one who has less than
-  /// it has is not elected with its vote.
+  /// A node with a lower priority waits longer before it campaigns, up to one more timeout at priority 1. At 0 it never
+  /// campaigns. Leave a quorum without such a node: it will not vote for a candidate whose log is behind its own.
   std::uint8_t priority = 100;
 
-  /// A leader reads by its lease when its clock and those of its followers run at rates that differ by no more than
-  /// this fraction (0.01: one second in a hundred); 0: it asks a quorum for every round of reads. Not for machines that
-  /// are suspended or restored from an image: their clocks stand still, and the lease with them.
+  /// Enables lease reads: the fraction by which the clock rates of leader and followers may differ (0.01: one second in
+  /// a hundred). At 0 the leader asks a quorum for every round of reads. Leases are unsafe on machines that are
+  /// suspended or restored from an image, because the lease stops with their clocks.
   double lease_drift = 0;
 
-  /// When all is committed and every member has it, and nothing has happened for so long, the leader says so and sends
-  /// no more heartbeats, and nobody waits for them; 0: never. What then happens to a connection must be told at once,
-  /// by disconnected(): it is all that shows a follower that its quiet leader is gone.
+  /// The group goes quiet when it has been idle for this long and all records are committed and on every member; 0:
+  /// never. The leader announces that heartbeats stop, and the followers stop expecting them. The driver must then call
+  /// disconnected() promptly, because nothing else shows a follower that a quiet leader is gone.
   instant quiesce_after{};
 
-  inflights_limits in_flight;                       ///< what a follower is sent ahead of its answers
+  inflights_limits in_flight;                       ///< limits the unacknowledged appends to each follower
   std::uint64_t max_uncommitted_bytes = 64u << 20;  ///< more proposals are refused as overloaded
 
-  /// A leader steps down when its own disk has not taken a record for so long, so that somebody else may go on.
+  /// A leader steps down when its disk has made no progress for this long, so that another node can take over.
   instant disk_stall_timeout = std::chrono::seconds(10);
 
-  /// After damage the log may lack records that this node has acknowledged. Until it has them again, up to here, it
-  /// neither votes nor stands for election. (design: C6)
+  /// A damaged log may lack records that this node has acknowledged. The node neither votes nor campaigns until its log
+  /// reaches this index again. (design: C6)
   index_t must_refill = 0;
 
-  /// What this node calls the group when it is the first to lead it, see draw_group(); 0: nothing.
+  /// The identity that this node assigns if it is the group's first leader, see draw_group(); 0: none.
   group_id new_group = 0;
 };
 
 /// A group's identity and the record that assigned it.
 struct placed_group {
   index_t index = 0;  ///< 0: it was known before the log began
-  group_id id = 0;    ///< 0: none is assigned, in this log
+  group_id id = 0;    ///< 0: this log has not assigned one
 };
 
-/// What a core has of its life before.
+/// The state that a core recovers after a restart.
 struct stored_state {
   hard_state hard;
-  index_t commit = 0;  ///< known to be committed, as the index of a snapshot is; the log begins there or before
-  std::vector<placed_configuration> configurations;  ///< in force at `commit`, and all behind it in the log
+  index_t commit = 0;  ///< known to be committed, e.g. a snapshot's index; not before the log's base
+  std::vector<placed_configuration> configurations;  ///< the one in force at `commit`, and all later ones
   placed_group group;
 };
 
-/// The log as the core sees it: basic_append_log is one. Only the driver changes it, and only as effects say.
-template <class L>
-concept core_log = requires(L& log, index_t index) {
-  { log.base() } -> std::convertible_to<position>;                      // before the first record
-  { log.last() } -> std::convertible_to<position>;                      // staged
-  { log.acked() } -> std::convertible_to<position>;                     // durable as the sync policy promises
-  { log.position_at(index) } -> std::same_as<std::optional<position>>;  // of one in [base, last]
-};
-
+/// A record that the leader creates.
 struct own_record {
   record_kind kind = data_record;
-  bytes_view payload;  ///< valid until the next input; of a proposal, as long as the proposer's bytes are
+  bytes_view payload;  ///< valid until the next input; a proposal's points into the proposer's bytes
 };
 
-/// A read that was asked for may be answered from a state that has applied all up to `index`.
+/// The answer to read(): the read may be served once the state machine has applied `index`.
 struct released_read {
   std::uint64_t id = 0;
-  index_t index = 0;  ///< 0: refused, this node does not lead any more
+  index_t index = 0;  ///< 0: refused, because the leader has changed or is unreachable
 };
 
-/// What must be done after an input, in this order. References are valid until the next input.
+/// The work that an input leaves to the driver, in order. References are valid until the next input.
 struct effects {
-  std::optional<hard_state> persist;   ///< 1. durable before anything else is done
-  std::optional<index_t> truncate;     ///< 2. takes the records behind this index back
-  record_batch append;                 ///< 3. stages these as they are, they continue the log
-  std::vector<own_record> append_own;  ///<    or makes records of these, of term()
-  std::vector<message> send;           ///< 4. neither waits for what is staged to be durable
-  std::vector<released_read> reads;    ///< 5.
-  bool offer_accepted = false;         ///< 6. the snapshot that was offered is wanted
-  std::string refused;  ///< not empty: why the sender, who leads, is not followed; the connection with it is to end
-  index_t lost = 0;     ///< not 0: this node has acknowledged up to here, and its log ends before; it must stop
-  std::string broken;   ///< not empty: the group has broken Raft's own rules; the node must stop
+  std::optional<hard_state> persist;   ///< 1. make this durable before anything else
+  std::optional<index_t> truncate;     ///< 2. remove the records after this index
+  record_batch append;                 ///< 3. stage these records unchanged; they continue the log
+  std::vector<own_record> append_own;  ///<    or create these records in term()
+  std::vector<message> send;           ///< 4. send these; do not wait for the staged records to be durable
+  std::vector<released_read> reads;    ///< 5. answer these reads
+  bool offer_accepted = false;         ///< 6. receive the offered snapshot
+  std::string refused;  ///< if not empty: why this node rejects the sender as leader; close the connection
+  index_t lost = 0;     ///< if not 0: the log ends before this acknowledged index; the node must stop
+  std::string broken;   ///< if not empty: the group has violated a Raft invariant; the node must stop
 
   void clear() {
     persist.reset();
@@ -165,31 +159,33 @@ struct effects {
   }
 };
 
-/// What a follower is to be sent next.
+/// Describes the next message for a follower.
 struct append_plan {
   enum class what : std::uint8_t {
-    nothing,   ///< wait: it has everything, or its window is full
-    records,   ///< from `next` on, not beyond `last`, as many as fit a message, at least one
-    commit,    ///< no records; it should know `commit`, or be probed
-    snapshot,  ///< the record before `next` is not kept any more
+    nothing,   ///< wait: the follower is up to date, or its window is full
+    records,   ///< send as many of [next, last] as fit in a message, at least one
+    commit,    ///< send an empty append, to pass on `commit` or to probe
+    snapshot,  ///< send a snapshot: the record before `next` has been compacted
   };
   what send = what::nothing;
   index_t next = 0;
   index_t last = 0;
   index_t commit = 0;
-  bool payloads = true;  ///< false: it is a witness, and a witness_record may stand for each data_record
+  bool payloads = true;  ///< false: the follower is a witness, and a witness_record may replace each data_record
 };
 
-/// A core for people to look at. Plain data.
+/// A leader's view of another member, for monitoring. Plain data.
 struct peer_status {
   node_id id = 0;
   bool votes = false;
-  bool heard = false;  ///< from it within the last election timeout
+  bool heard = false;  ///< it responded within the last election timeout
   progress::state_t state = progress::state_t::probe;
   index_t match = 0;
   index_t next = 0;
-  index_t lag = 0;  ///< how many records it is not known to have durable
+  index_t lag = 0;  ///< the number of records that it has not acknowledged
 };
+
+/// The state of a core, for monitoring. Plain data.
 struct core_status {
   node_id id = 0;
   raft::role role = raft::role::follower;
@@ -201,247 +197,277 @@ struct core_status {
   bool quiet = false;
   configuration members;
   index_t members_index = 0;       ///< not committed while above `commit`
-  std::size_t quorum = 0;          ///< how many of the incoming voters decide
-  std::vector<peer_status> peers;  ///< of a leader: all other members
-  std::string last_change;         ///< why it last stood for election or gave up leading
+  std::size_t quorum = 0;          ///< the size of a majority of the incoming voters
+  std::vector<peer_status> peers;  ///< leader only: all other members
+  std::string last_change;         ///< why the node last campaigned or stepped down
 };
 
 /// See the top of this file. Thread safety: none.
 template <core_log Log>
 class core {
  public:
-  /// @param log  outlives this. Its records behind stored.commit may be taken back.
+  /// `log` must outlive the core. Records after stored.commit may be truncated.
   core(const core_options& options, Log& log, stored_state stored, instant now);
   core(const core&) = delete;
   core& operator=(const core&) = delete;
 
-  // --- inputs ---
+  // --- inputs
 
-  /// `now` has come, which is deadline() or any other time.
+  /// Advances the time. Call it at deadline(); extra calls are harmless.
   const effects& tick(instant now);
-  /// @param of  from a member, or from somebody who may become one; `of.to` is this node.
-  const effects& receive(const message& of, instant now);
-  /// log.acked() may have risen.
+  /// Handles a message from a member or a future member. `in.to` must be this node.
+  const effects& receive(const message& in, instant now);
+  /// Reports that log.acked() may have advanced.
   const effects& persisted(instant now);
 
-  /// A record of this kind is wanted in the log. Leaders only.
-  /// @param ec  not_leader; overloaded: too much is not committed yet, or leadership is being transferred.
+  /// Appends a record to the leader's log. Sets `ec` to not_leader, or to overloaded if too many bytes are uncommitted
+  /// or a leadership transfer is in progress.
   const effects& propose(record_kind kind, bytes_view payload, std::error_code& ec);
-  /// Changes the members. @param ec  as propose(); overloaded: the last change is not committed yet; wrong_node: the
-  /// leader would become a witness, with records that nobody else has.
-  /// @param why  what is wrong with the change itself; nothing happens then.
+  /// Proposes a membership change.
+  /// @param changes  applied to members().
+  /// @param ec  as for propose(). Also overloaded if the previous change is uncommitted, and wrong_node if the leader
+  ///   would become a witness: it may have the only copy of some records.
+  /// @param why  set if the change itself is invalid; the call then has no effect.
   const effects& change_members(const change_list& changes, std::error_code& ec, change_error& why);
-  /// Leaves a joint configuration that is not left by itself.
+  /// Leaves a joint configuration that does not end automatically.
   const effects& leave_joint(std::error_code& ec, change_error& why);
 
-  /// Asks for an index to read at: effects.reads answers by the same id, now or later. Followers ask their leader.
-  /// @param id  different for each read that this node waits for.
-  /// @param ec  not_leader: there is no leader to ask.
+  /// Requests a read index. The answer appears in effects.reads, now or later, under `id`, which must be unique among
+  /// this node's pending reads. A follower asks its leader. Sets `ec` to not_leader if no leader is known.
   const effects& read(std::uint64_t id, instant now, std::error_code& ec);
 
-  /// Lets `to` become leader, as soon as it has everything. Given up after an election timeout.
-  /// @param ec  not_leader, wrong_node (no voter that can lead).
+  /// Transfers leadership to `to` as soon as it has caught up, or gives up after an election timeout. Sets `ec` to
+  /// not_leader, or to wrong_node if `to` is not a voter that can lead.
   const effects& transfer(node_id to, instant now, std::error_code& ec);
 
-  /// Gives up leading, because the log does not take what a leader has to write: what was to be appended is not there.
+  /// Steps down because the log failed to append the records of the last effects.
   const effects& resign(std::string why);
 
-  /// What follows in the log was verified as it was appended: a configuration that counts from now on.
+  /// Reports a config_record that the driver has verified and appended. The configuration takes effect at once.
   const effects& adopt(index_t index, configuration config);
-  /// The same of an epoch_record that names its group. Changes nothing else, and so has no effects.
+  /// Reports an appended epoch_record that names the group. This input has no effects.
   void adopt_group(index_t index, group_id id);
 
-  /// A snapshot that was offered replaces the log up to `at`, where the log begins now; `config` was in force there.
-  /// Not unless needs_snapshot(at), which the driver asks before it touches the log: while the snapshot was under way,
-  /// this node may have got, and acknowledged, what follows it.
-  /// @param group  that the snapshot names; 0: none.
+  /// Reports that an offered snapshot has replaced the log, which now begins at `at`. `config` was in force there, and
+  /// `group` is the identity in the snapshot, or 0. Requires that needs_snapshot(at) held.
   const effects& installed(const position& at, configuration config, instant now, group_id group = 0);
+  /// The driver must check this before it replaces the log: during the transfer, this node may have received and
+  /// acknowledged later records.
   [[nodiscard]] bool needs_snapshot(const position& at);
 
-  /// The connection with `other` is lost, and what was under way. Reads that a follower has asked its leader for are
-  /// refused: the answer may be lost, or belong to one that asked before a crash. Who has lost a quiet leader waits for
-  /// it, or another one, no longer than usual.
+  /// Reports that the connection to `other` is lost, with all messages in flight. A follower that loses its leader
+  /// refuses its forwarded reads, because an answer may be lost or belong to a request from before a crash. If the
+  /// leader was quiet, the follower restarts its election timer.
   const effects& disconnected(node_id other, instant now);
 
-  // --- shipping: what the driver asks of a leader for each other member ---
+  // --- shipping: a leader's driver calls these for each other member
 
   [[nodiscard]] append_plan next_append(node_id to);
-  /// An append with the records up to `last`, `bytes` long, was sent; without records, `last` is the one before.
+  /// Reports a sent append of size `bytes` that ends at `last`. For an empty append, `last` is plan.next - 1.
   void sent(node_id to, index_t last, std::uint64_t bytes, const append_plan& plan);
-  /// A snapshot of the records up to `index` is under way; or has failed; or has arrived, which its answer confirms.
+  /// Reports that a snapshot up to `index` is being sent. The follower's response or snapshot_failed() ends that state.
   void snapshot_sent(node_id to, index_t index);
   void snapshot_failed(node_id to);
 
-  // --- what is so ---
+  // --- accessors
 
   [[nodiscard]] raft::role role() const noexcept;
   [[nodiscard]] term_t term() const noexcept { return hard_.term; }
   [[nodiscard]] node_id vote() const noexcept { return hard_.vote; }
   [[nodiscard]] node_id id() const noexcept { return options_.id; }
-  /// 0: none is known.
+  /// Returns 0 if no leader is known.
   [[nodiscard]] node_id leader() const noexcept;
   [[nodiscard]] index_t commit() const noexcept { return commit_; }
-  /// What may be applied: committed, and durable here too, so that no state is ahead of its log after a crash.
+  /// The last index that may be applied: committed and locally durable, so that a crash leaves no state ahead of the
+  /// log.
   [[nodiscard]] index_t applicable() const noexcept { return std::min(commit_, durable_); }
   [[nodiscard]] const configuration& members() const noexcept { return configurations_.back().config; }
-  /// The configuration in force at `index`, which is not below the last compacted one.
+  /// The configuration in force at `index`, which must not precede the last compacted record.
   [[nodiscard]] const configuration& members_at(index_t index) const;
-  /// Where members() stands in the log; not committed while above commit().
+  /// The index of the record that holds members(). It is uncommitted while it exceeds commit().
   [[nodiscard]] index_t members_index() const noexcept { return configurations_.back().index; }
-  /// Which group the log is of; 0: no leader has assigned an identity there yet. Until group_is_certain(), another
-  /// leader may still assign another one.
+  /// The group's identity, or 0 if the log has none yet. A new leader may replace it until group_is_certain().
   [[nodiscard]] group_id group() const noexcept { return group_.id; }
   [[nodiscard]] bool group_is_certain() const noexcept { return group_.id != 0 && group_.index <= commit_; }
-  /// When tick() has something to do; instant::max(): not before another input.
+  /// The time of the next tick(), or instant::max() if no timer is running.
   [[nodiscard]] instant deadline() const noexcept;
   [[nodiscard]] core_status status() const;
-  /// Of a leader: what it knows of another member; null for a stranger and when this node does not lead.
+  /// The leader's view of another member. Null if `id` is unknown or this node is not the leader.
   [[nodiscard]] const progress* progress_of(node_id id) const;
   [[nodiscard]] std::uint64_t uncommitted_bytes() const noexcept { return uncommitted_.bytes(); }
-  /// Why this node last stood for election or gave up leading, for people.
+  /// The human-readable reason why this node last campaigned or stepped down.
   [[nodiscard]] const std::string& last_change() const noexcept { return last_change_; }
 
-  /// What of the rules that always hold does not hold now; empty: all do. Costs time; for debugging and simulation.
+  /// Describes a violated invariant, or returns an empty string. Slow: meant for debugging and simulation.
   [[nodiscard]] std::string broken_rule() const;
 
  private:
+  enum class campaign_kind : std::uint8_t {
+    pre_vote,  // the election timer expired
+    election,  // a quorum granted the pre-vote
+    transfer,  // the leader sent timeout_now
+  };
+
   struct peer {
     node_id id = 0;
     raft::progress progress;
-    instant heard{};          // its last message of this term, or the begin of leading it
-    index_t commit_sent = 0;  // what it was told is committed
-    std::uint64_t round = 0;  // the last one that it answered
+    instant heard{};          // its last response in this term, or when the leader began to track it
+    index_t commit_sent = 0;  // the highest commit index sent to it
+    std::uint64_t round = 0;  // the last heartbeat round that it answered
   };
   struct following {
     node_id leader = 0;
-    bool quiet = false;  // that leader sends no heartbeats
+    bool quiet = false;  // the leader has suspended its heartbeats
   };
-  struct standing {
+  struct campaigning {
     bool pre = false;
     std::vector<std::pair<node_id, bool>> votes;
   };
   struct pending_read {
     std::uint64_t id = 0;
     node_id from = 0;         // 0: this node
-    std::uint64_t round = 0;  // that confirms it
+    std::uint64_t round = 0;  // the heartbeat round that confirms it
     index_t index = 0;
   };
   struct forwarded_read {
     std::uint64_t id = 0;
-    instant asked{};  // last
+    instant asked{};  // when the request was last sent
   };
   struct sent_round {
     std::uint64_t round = 0;
     instant at{};
   };
   struct leading {
-    index_t first_index = 0;  // of this term: its epoch_record's
+    index_t first_index = 0;  // the index of this term's epoch_record
     std::vector<peer> peers;  // all other members, by id
     enum class pace_t : std::uint8_t { beating, quiet, waking } pace = pace_t::beating;
-    instant active{};  // the last time that something happened
+    instant active{};  // the time of the last activity
     instant heartbeat_due{};
-    std::uint64_t round = 0;            // the last that was begun
-    std::uint64_t confirmed = 0;        // the last that a quorum has answered
-    std::optional<instant> lease_from;  // when that was begun
-    std::vector<sent_round> rounds;     // begun and not confirmed
+    std::uint64_t round = 0;            // the last heartbeat round sent
+    std::uint64_t confirmed = 0;        // the last round that a quorum answered
+    std::optional<instant> lease_from;  // when the confirmed round was sent
+    std::vector<sent_round> rounds;     // sent but not confirmed
     std::vector<pending_read> reads;
     node_id transfer_to = 0;
     instant transfer_until{};
-    bool gave_way = false;  // a timeout_now was sent: whenever it arrives, nobody waits for this leader's lease to end
-    std::optional<instant> disk_waits_since;  // while not all is durable: the last time that more became durable
+    bool sent_timeout_now = false;  // voids the lease: voters ignore it in a transfer, however late that starts
+    std::optional<instant> disk_waits_since;  // the disk's last progress; set while records wait for it
   };
 
+  // --- detail/core_inputs.hpp
   void begin(instant now);
   const effects& done();
-  /// Who elects and commits.
-  [[nodiscard]] const configuration& deciding() const noexcept {
-    return mutated(mutant::count_configuration_when_committed) ? configurations_.front().config : members();
-  }
+  void tick_leader();
+  void tick_election();
+  bool accept_term(const message& in);
+  message& send(node_id to, message_type type);
+  message& reply(const message& in, message_type type) { return send(in.from, type); }
+  [[nodiscard]] bool is_quiet() const noexcept;
+  [[nodiscard]] bool may_quiesce() const;
+  void quiesce();
+  void wake();
+  void resume();
 
+  // --- detail/core_election.hpp
+  void reset_election_deadline();
+  [[nodiscard]] bool may_campaign() const;
+  void campaign(campaign_kind kind, node_id requested_by = 0);
+  void on_vote_request(const message& in);
+  [[nodiscard]] bool hears_leader() const;
+  [[nodiscard]] bool can_still_vote_for(const message& request) const;
+  [[nodiscard]] bool is_up_to_date(const position& last) const;
+  void grant_vote(const message& request);
+  void reject_vote(const message& request);
+  void on_vote_response(const message& in);
+  void count_votes();
+  void become_leader();
   void become_follower(term_t term, node_id new_leader, std::string why);
   void enter_term(hard_state next);
   void follow(node_id new_leader);
-  void stand(bool pre, bool transferred, std::string why);
-  void count_votes();
-  void become_leader();
-  [[nodiscard]] bool may_stand() const;
-  [[nodiscard]] bool hears_leader() const;
-  [[nodiscard]] bool is_quiet() const noexcept;
-  [[nodiscard]] bool may_fall_quiet() const;
-  void fall_quiet();
-  void wake();
-  void resume();
-  void reset_election_deadline();
+  [[nodiscard]] bool hears_quorum();
 
-  void on_vote_request(const message& of);
-  void on_vote_response(const message& of);
-  void on_append(const message& of);
-  void on_append_response(const message& of);
-  void on_heartbeat(const message& of);
-  void on_heartbeat_response(const message& of);
-  void match_rose(node_id follower);
-  void on_read_request(const message& of);
-  void on_read_response(const message& of);
-  void on_timeout_now(const message& of);
-  void on_snapshot_offer(const message& of);
-  bool accept_leader(const message& of);
-  bool agrees_with_commit(const message& of, const position& theirs);
-  void refuse_leader(const message& of, std::string why);
-  [[nodiscard]] bool is_other_record(const position& theirs) const;
-  bool same_history(const position& theirs, bytes_view first_members = {});
-  void take_back(index_t keep);
-  void commit_what_is_known();
+  // --- detail/core_replication.hpp
+  void append_as_leader(record_kind kind, bytes_view payload);
+  void on_append(const message& in);
+  void append_records(const message& in);
+  void truncate_after(index_t keep);
+  void reject_append(const message& in);
   void acknowledge(node_id to);
   [[nodiscard]] index_t acknowledgeable() const;
-  void reject_append(const message& of);
-  message& send(node_id to, message_type type);
-  message& answer(const message& of, message_type type) { return send(of.from, type); }
-
-  void add_own(record_kind kind, bytes_view payload);
-  bool may_change_members(std::error_code& ec, change_error& why);
-  void begin_configuration(configuration config);
-  void update_peers();
+  void on_append_response(const message& in);
+  void on_match_advanced(node_id follower);
   void update_commit();
+  void follow_commit();
   void commit_to(index_t index);
-  void begin_round();
+
+  // --- detail/core_leader_checks.hpp
+  bool accept_leader(const message& in);
+  bool agrees_with_commit(const message& in, const position& theirs);
+  void refuse_leader(const message& in, std::string why);
+  [[nodiscard]] bool chain_differs(const position& theirs) const;
+  bool same_history(const position& theirs, bytes_view first_members = {});
+
+  // --- detail/core_reads.hpp
+  void broadcast_heartbeat();
+  void on_heartbeat(const message& in);
+  void on_heartbeat_response(const message& in);
   void confirm_rounds();
+  void on_read_request(const message& in);
   void add_read(std::uint64_t id, node_id from);
   [[nodiscard]] bool has_lease() const;
   void release_reads();
   void answer_read(const pending_read& read, index_t index);
+  void on_read_response(const message& in);
   void refuse_reads();
+
+  // --- detail/core_members.hpp
+  bool may_change_members(std::error_code& ec, change_error& why);
+  [[nodiscard]] bool must_delay_change() const;
+  void append_configuration(configuration config);
+  void update_peers();
+  void finish_committed_change();
+  [[nodiscard]] bool needs_payloads(const peer& witness) const;
   [[nodiscard]] index_t durable_at_full_voters();
+
+  // --- detail/core_transfer.hpp
   void send_timeout_now_if_ready(const peer& to);
   void hand_over();
+  void on_timeout_now(const message& in);
+
+  // --- detail/core_snapshots.hpp
+  void on_snapshot_offer(const message& in);
+
+  // --- detail/core_state.hpp
   peer* find_peer(node_id id);
+  void refresh_log_end();
+  [[nodiscard]] term_t term_at(index_t index);
+
   leading* as_leader() { return std::get_if<leading>(&state_); }
   [[nodiscard]] const leading* as_leader() const { return std::get_if<leading>(&state_); }
-
-  void look_at_log();
-  [[nodiscard]] term_t term_at(index_t index);
+  [[nodiscard]] bool is_refilling() const noexcept { return durable_ < options_.must_refill; }
 
   const core_options options_;
   Log& log_;
   hard_state hard_;
-  hard_state stored_hard_;    // as the driver has it, or will have it once it has performed the effects
-  index_t last_index_ = 0;    // of the log once the effects are performed
-  term_t last_term_ = 0;      // of that record
-  index_t durable_ = 0;       // in the log here
-  index_t commit_ = 0;        // never falls
-  index_t matched_ = 0;       // follower: up to here the log is as the leader of this term has it
-  index_t acknowledged_ = 0;  // follower: what the leader of this term was told
-  index_t known_commit_ = 0;  // follower: what some leader has committed, whether it is here or not
-  std::vector<placed_configuration> configurations_;  // the one in force at commit_, and all behind it
-  placed_group group_;                                // that the log names; all its epoch_records name the same
-  group_payload group_bytes_;                         // leader: of the epoch_record in the effects
-  std::string refusal_;                               // why the leader of this term is not followed; empty: it is
-  std::variant<following, standing, leading> state_;
+  hard_state stored_hard_;    // the state on disk once the effects are performed
+  index_t last_index_ = 0;    // the log's last record once the effects are performed
+  term_t last_term_ = 0;      // that record's term
+  index_t durable_ = 0;       // the last durable record of the local log
+  index_t commit_ = 0;        // never decreases
+  index_t matched_ = 0;       // follower: the log matches the current leader's up to here
+  index_t acknowledged_ = 0;  // follower: the last index acknowledged to the current leader
+  index_t known_commit_ = 0;  // follower: the highest commit index from any leader; may exceed the log
+  std::vector<placed_configuration> configurations_;  // the one in force at commit_, and all later ones
+  placed_group group_;                                // all epoch_records of the log name this group
+  group_payload group_bytes_;                         // leader: the payload of the epoch_record in effects_
+  std::string refusal_;                               // if not empty: why this term's leader is rejected
+  std::variant<following, campaigning, leading> state_;
   instant now_{};
-  std::optional<instant> heard_leader_;  // the last message of whoever led
+  std::optional<instant> heard_leader_;  // the time of the last message from any leader
   instant election_deadline_{};
-  inflights uncommitted_;                        // leader: its own records that are not committed
-  byte_buffer config_bytes_;                     // leader: of the config_record in the effects
-  std::vector<forwarded_read> forwarded_reads_;  // follower: that its leader was asked for
+  inflights uncommitted_;                        // leader: its own uncommitted records
+  byte_buffer config_bytes_;                     // leader: the payload of the config_record in effects_
+  std::vector<forwarded_read> forwarded_reads_;  // follower: reads that wait for the leader's answer
   std::uint64_t random_state_;
   std::string last_change_;
   effects effects_;
@@ -449,4 +475,12 @@ class core {
 
 }  // namespace lockstep::raft
 
-#include "lockstep/raft/detail/core_impl.hpp"
+#include "lockstep/raft/detail/core_election.hpp"
+#include "lockstep/raft/detail/core_inputs.hpp"
+#include "lockstep/raft/detail/core_leader_checks.hpp"
+#include "lockstep/raft/detail/core_members.hpp"
+#include "lockstep/raft/detail/core_reads.hpp"
+#include "lockstep/raft/detail/core_replication.hpp"
+#include "lockstep/raft/detail/core_snapshots.hpp"
+#include "lockstep/raft/detail/core_state.hpp"
+#include "lockstep/raft/detail/core_transfer.hpp"

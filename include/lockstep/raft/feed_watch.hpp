@@ -1,7 +1,7 @@
 // feed_watch: waits for the changes in a change_feed of this process.
 //
 // @code
-//   auto watch = member->watch("gold");                    // a raft::member, of a machine that publishes
+//   auto watch = member->watch("gold");                    // a raft::member whose machine publishes
 //   for (;;) {
 //     const auto next = co_await watch.next();
 //     if (next.change) show(next.change->body); else show_all();
@@ -20,54 +20,62 @@
 
 namespace lockstep::raft {
 
-/// What a watch tells next.
+/// One event of a watch: a change or a gap.
 template <class Change>
 struct watched {
   index_t index = 0;  ///< of the record that made the change
-  /// Nothing: a gap. Changes up to `index` may be missing, and those after it follow: read the state anew.
+  /// Empty at a gap: changes up to `index` may be missing, so read the state again. Later changes follow.
   std::optional<Change> change;
 };
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// See the top of this file. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_feed_watch {
  public:
-  /// @param env  outlives this. @param of, topic, after  as in change_reader.
+  /// @param env  must outlive this. @param of, topic, after  as in change_reader.
   basic_feed_watch(Env& env, change_feed& of, std::string topic, index_t after)
-      : news_(env), reader_(of, std::move(topic), after, [this] { news_.notify_all(); }) {}
+      : readable_(env), reader_(of, std::move(topic), after, [this] { readable_.notify_all(); }) {}
 
-  /// The next change, or gap. Cancellation: throws operation_aborted; no change is lost.
-  awaitable<watched<published_change>> next() {
-    for (;;) {
-      while (batch_ && used_ < batch_->changes.size()) {
-        const published_change& change = batch_->changes[used_++];
-        if (reader_.wants(change)) co_return watched<published_change>{batch_->index, change};
-      }
-      used_ = 0;
-      batch_ = co_await next_batch(time_point::max());
-      if (batch_->is_gap()) co_return watched<published_change>{batch_->index, std::nullopt};
-    }
-  }
+  /// Waits for the next change or gap. Cancellation: throws operation_aborted; no change is lost.
+  awaitable<watched<published_change>> next();
 
-  /// What change_reader::read() returns, which this waits for. Not together with next().
+  /// Waits until change_reader::read() returns a batch. Do not mix it with next().
   /// @return null at `deadline`. Cancellation: throws operation_aborted; no change is lost.
-  awaitable<std::shared_ptr<const change_batch>> next_batch(time_point deadline) {
-    for (;;) {
-      std::shared_ptr<const change_batch> found = reader_.read();
-      if (found) co_return found;
-      const std::error_code ended = co_await news_.wait(deadline);
-      if (ended == errc::timed_out) co_return nullptr;
-      if (ended) throw std::system_error(ended, "watch");
-    }
-  }
+  awaitable<std::shared_ptr<const change_batch>> next_batch(time_point deadline);
 
   [[nodiscard]] change_reader& reader() noexcept { return reader_; }
 
  private:
-  timed_waits<Env> news_;
+  timed_waits<Env> readable_;
   change_reader reader_;
   std::shared_ptr<const change_batch> batch_;
-  std::size_t used_ = 0;  // of its changes
+  std::size_t used_ = 0;  // how many changes of batch_ were consumed
 };
+
+// --- implementation
+
+template <environment Env>
+awaitable<watched<published_change>> basic_feed_watch<Env>::next() {
+  for (;;) {
+    while (batch_ && used_ < batch_->changes.size()) {
+      const published_change& change = batch_->changes[used_++];
+      if (reader_.wants(change)) co_return watched<published_change>{batch_->index, change};
+    }
+    used_ = 0;
+    batch_ = co_await next_batch(time_point::max());
+    if (batch_->is_gap()) co_return watched<published_change>{batch_->index, std::nullopt};
+  }
+}
+
+template <environment Env>
+awaitable<std::shared_ptr<const change_batch>> basic_feed_watch<Env>::next_batch(time_point deadline) {
+  for (;;) {
+    std::shared_ptr<const change_batch> found = reader_.read();
+    if (found) co_return found;
+    const std::error_code ended = co_await readable_.wait(deadline);
+    if (ended == errc::timed_out) co_return nullptr;
+    if (ended) throw std::system_error(ended, "watch");
+  }
+}
 
 }  // namespace lockstep::raft

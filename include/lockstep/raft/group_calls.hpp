@@ -1,22 +1,22 @@
-// What the clients of a Raft group ask its members by rpc, and members their leader. Pure.
+// The rpc methods that clients call on a Raft group's members, and members on their leader. Pure.
 //
-//   method            arguments                                 result                              who answers
+//   method            arguments                                 result                              answered by
 //   3 propose         a session_request (session_command.hpp)   | at (position) | its answer |      the leader
 //   4 change          a change_list (confchange.hpp)            | at |                              the leader
 //   5 transfer        | node u64 |                              | at |                              the leader
-//   100 find_leader   nothing                                   a group_view (core/values.hpp)      every member
+//   100 find_leader   nothing                                   a group_view (base/values.hpp)      every member
 //   101 read          a query for the state machine             its answer                          every member
-//   102 watch         a watch_request (core/values.hpp)         a stream of items                   every member
+//   102 watch         a watch_request (base/values.hpp)         a stream of items                   every member
 //
 // An item of a watch is one or more of these. A text is its length u32 and that many bytes.
-//   | 0 u8 | index u64 | topic (text) | body (text) |   a change by the record at `index`, whose others are in this
-//   item | 1 u8 | index u64 |                                a gap: changes up to there may be missing, those after it
-//   follow | 2 u8 | index u64 |                                progress: there are no other changes up to there
+//   | 0 u8 | index u64 | topic (text) | body (text) |   a change; all changes of record `index` are in the same item
+//   | 1 u8 | index u64 |                                a gap: changes up to `index` may be missing
+//   | 2 u8 | index u64 |                                progress: there are no other changes up to `index`
 //
-// A program may serve methods of its own beside these, under other numbers.
+// A program may serve its own methods under other numbers.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <cstdint>
 #include <map>
@@ -25,7 +25,7 @@
 
 namespace lockstep::raft {
 
-/// The purpose of the connections of clients.
+/// The purpose of client connections.
 inline constexpr const char* client_purpose = "client";
 
 enum group_method : std::uint32_t {
@@ -37,12 +37,12 @@ enum group_method : std::uint32_t {
   watch_method = 102,
 };
 
-/// Why a member refuses: rpc_status::remote_code().
+/// The reasons for which a member rejects a request; see rpc_status::remote_code().
 enum group_refusal : std::uint32_t {
   refused_malformed = 1,
   refused_not_leader = 2,  ///< nothing was changed
-  refused_overloaded = 3,  ///< nothing was changed; it may be asked again
-  refused_request = 4,     ///< it can't be done; the text says why
+  refused_overloaded = 3,  ///< nothing was changed; the client may retry
+  refused_request = 4,     ///< the request is invalid; the text gives the reason
   refused_unknown = 5,     ///< the outcome is not known
 };
 
@@ -50,13 +50,13 @@ enum group_refusal : std::uint32_t {
 struct group_view {
   node_id leader = 0;  ///< 0: none is known
   epoch_t term = 0;
-  std::map<node_id, std::string> members;  ///< and their addresses
+  std::map<node_id, std::string> members;  ///< the members and their addresses
 };
 
-/// Which changes of the state machine a client wants to hear of.
+/// Selects the changes that a client watches.
 struct watch_request {
   std::string topic;             ///< empty: all
-  std::optional<index_t> after;  ///< those behind this record; nothing: from now on, and a gap says where that is
+  std::optional<index_t> after;  ///< start after this record; empty: start now, with a gap that gives the index
 };
 
 enum class watch_item : std::uint8_t { change = 0, gap = 1, progress = 2 };

@@ -1,19 +1,19 @@
-// group_id: which founding a Raft group goes back to.
+// group_id: distinguishes Raft groups that were founded separately.
 //
-// Two groups that were founded apart may have the same cluster name, node ids and addresses, and even equal first
-// records; their histories never belong together. So a group's first leader draws a number, and writes it into the
-// record that begins its term, and every later leader repeats it there:
+// Two such groups may share their cluster name, node ids, addresses and even first records, but their histories must
+// never mix. So the first leader draws a random id and writes it into the record that begins its term. Every later
+// leader repeats it:
 //
-//   payload of an epoch_record = group u64, little-endian; none: the leader was a program that knows no groups
+//   payload of an epoch_record = group u64, little-endian; empty if the leader's release had no group ids
 //
 // Each node keeps the number once that record is committed (raft/hard_state_file.hpp), snapshots carry it
-// (raft/snapshot_format.hpp), and members tell it each other (raft/codec.hpp).
+// (raft/snapshot_format.hpp), and members exchange it (raft/codec.hpp).
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/raft/id_set.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/quorum/id_set.hpp"
 
 #include <array>
 #include <cstddef>
@@ -25,13 +25,13 @@ namespace lockstep::raft {
 /// 0: none has been assigned, or it is not known yet.
 using group_id = std::uint32_t;
 
-/// The number that a founder draws, of `random` bits.
+/// Derives a new group's id from `random` bits.
 constexpr group_id draw_group(std::uint64_t random) noexcept {
   const auto drawn = static_cast<group_id>(random ^ random >> 32);
   return drawn == 0 ? 1 : drawn;
 }
 
-/// As people see it: "3f2a91c7".
+/// Returns the human-readable form, such as "3f2a91c7".
 inline std::string name_of(group_id group) {
   std::string name(8, '0');
   for (std::size_t i = name.size(); i != 0; group >>= 4) name[--i] = "0123456789abcdef"[group & 15];
@@ -60,7 +60,7 @@ id_set ids_of(const Addresses& members) {
   return ids;
 }
 
-/// A number that stands for a set of nodes; 0: for none.
+/// Hashes a set of nodes. Returns 0 for the empty set.
 inline std::uint64_t stands_for(const id_set& nodes) {
   byte_buffer bytes;
   for (const node_id id : nodes) store_le(bytes.extend(sizeof id), id);

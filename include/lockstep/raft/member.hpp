@@ -1,4 +1,4 @@
-// member: a node of a Raft group with all that clients need: sessions, calls by rpc, and the way to the leader.
+// member: a Raft node that serves clients. It adds sessions, rpc methods and forwarding to the leader.
 //
 // @code
 //   raft::node_options options;                       // as for raft/node.hpp
@@ -10,16 +10,17 @@
 //   group.spawn(server.run());
 //   group.spawn(member->run());
 //   ...
-//   const raft::group_answer done = co_await member->apply(command, 2s);   // here, whoever leads
+//   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
 // @endcode
 //
-// Clients elsewhere use raft/client.hpp. A state machine that also has
-//   `void read(bytes_view query, byte_buffer& answer)`, which changes nothing, answers their read(), and one with a
-// change_feed (raft/change_feed.hpp) their watch().
+// Remote clients use raft/client.hpp. To serve their read(), the state machine provides `void read(bytes_view query,
+// byte_buffer& answer)`, which must not change the state. To serve their watch(), it has a change_feed
+// (raft/change_feed.hpp).
 #pragma once
 
-#include "lockstep/core/first_failure.hpp"
-#include "lockstep/core/values.hpp"
+#include "lockstep/async/first_failure.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/base/values.hpp"
 #include "lockstep/raft/client.hpp"
 #include "lockstep/raft/command_session.hpp"
 #include "lockstep/raft/feed_watch.hpp"
@@ -30,6 +31,7 @@
 #include "lockstep/rpc/server.hpp"
 
 #include <algorithm>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -38,7 +40,7 @@
 
 namespace lockstep::raft {
 
-/// A state machine that can be asked without a command.
+/// A state machine that answers queries without a log record.
 template <class M>
 concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& answer) {
   { machine.read(query, answer) } -> std::same_as<void>;
@@ -47,107 +49,162 @@ concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& a
 struct member_options {
   member_options() {}
 
-  /// Bytes of changes that are kept for watches, if the state machine publishes some.
+  /// How many bytes of published changes are kept for watches.
   std::size_t kept_changes = change_feed::default_kept_bytes;
-  std::string client_purpose = raft::client_purpose;  ///< of the connections of clients, and between members for those
-  session_limits session;  ///< of the session in which this member's own commands are numbered
+  std::string client_purpose = raft::client_purpose;  ///< of client connections and forwarded requests
+  session_limits session;                             ///< limits of the session for this member's own commands
   rpc_options clients;
 };
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
-template <environment Env, state_machine Machine>
-class basic_member : basic_leader_route<Env> {
+/// The part of basic_member that does not depend on the state machine's type, and so is compiled only once.
+/// Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_member_base : basic_leader_route<Env> {
  public:
-  using node_type = basic_node<Env, raft::sessions<Machine>>;
+  ~basic_member_base() override;
 
-  /// Opens the directory, or makes it, as basic_node::open() does, and throws what that throws.
-  /// @param env, machine  outlive the member. The machine is given each client's own commands (sessions.hpp).
-  static awaitable<std::unique_ptr<basic_member>> open(Env& env, node_options options, Machine& machine,
-                                                       member_options with = member_options());
-  basic_member(const basic_member&) = delete;
-
-  /// For the server: who this node is and whom it refuses. Not to be used when the member is gone.
+  /// The server's handshake options: this node's identity and its admission check. Valid while the member exists.
   [[nodiscard]] channel_options hello() const { return node_->hello(); }
-  /// For methods of the program's own, under other numbers than those of group_calls.hpp. Before serve_on().
+  /// Register the program's own methods here, before serve_on(). Avoid the numbers of group_calls.hpp.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
-  /// Serves the other members and clients there. Before the server runs; it is closed before the member is destroyed.
+  /// Serves members and clients on `by`. Call it before the server runs; close the server before destroying the member.
   void serve_on(basic_server<Env>& by);
 
-  /// Takes part until close(). Once. @throws what made the node stop.
+  /// Runs the member until close(). Call it once.
+  /// @throws the error that stopped the node.
   /// Cancellation: as basic_node::run().
   awaitable<void> run();
-  /// Stops taking part, and ends what is under way as `closed`. Idempotent. Cancellation: not honoured.
+  /// Stops the member; pending calls end as `closed`. Idempotent. Cancellation: not honoured.
   awaitable<void> close();
 
-  /// Has `command` applied, once, whoever leads. @param command  stays until this completes.
+  /// Applies `command` exactly once, through the current leader.
+  /// @param command  must stay valid until this completes.
   /// @throws system_error: closed.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, duration limit) {
-    return commands_.apply(command, saturating_add(this->env().now(), limit));
-  }
-  /// Completes when this node's state machine has applied all that was committed when it was called, on whatever node:
-  /// a read of it is linearizable then. @return nothing; not_leader when there was no leader in time; closed.
+  awaitable<group_answer> apply(bytes_view command, duration limit);
+  /// Waits until the local state machine has applied everything that the group had committed before the call. A local
+  /// read is then linearizable.
+  /// @return no error; not_leader if no leader answered in time; closed.
   awaitable<std::error_code> read_barrier(duration limit);
 
-  /// What this node applies from now on, of a state machine that publishes.
-  /// @param topic  empty: all changes.
-  [[nodiscard]] basic_feed_watch<Env> watch(std::string topic = {}) requires publishing_machine<Machine> {
-    change_feed& feed = machine_->changes();
-    return basic_feed_watch<Env>(this->env(), feed, std::move(topic), feed.last());
-  }
-
-  // To the leader, see leader_route.hpp.
+  // These are forwarded to the leader; see leader_route.hpp.
   using basic_leader_route<Env>::change;
   using basic_leader_route<Env>::transfer;
 
-  /// Calls a method of another member's service(), over a connection that is kept. Ends as `closed`, with nothing sent,
-  /// when there is no connection soon: somebody else may lead by then.
+  /// Calls a method of another member's service() over a persistent connection. Returns `closed`, with nothing sent, if
+  /// it cannot connect quickly: the leader may have changed.
   awaitable<rpc_status> call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result,
                              duration timeout);
-  /// Why this node has no connection to that member for such calls; empty: it has one, or did not try for long.
+  /// The reason why call() cannot connect to `to`. Empty while connected, and during the first few attempts.
   [[nodiscard]] std::string trouble_with(node_id to) const;
 
-  [[nodiscard]] node_type& node() noexcept { return *node_; }
-  [[nodiscard]] const node_type& node() const noexcept { return *node_; }
-  /// Clients' sessions that the state machine knows.
-  [[nodiscard]] std::size_t sessions() const noexcept { return sessions_->table().size(); }
-  /// Commands that wait until others of this member have ended.
+  /// The number of this member's commands that wait for room in the session's window.
   [[nodiscard]] std::size_t queued_commands() const noexcept { return commands_.queued(); }
+
+ protected:
+  /// The optional abilities of a state machine.
+  struct machine_access {
+    std::function<void(bytes_view query, byte_buffer& answer)> read;  ///< empty unless it is a readable_machine
+    change_feed* feed = nullptr;                                      ///< null unless it is a publishing_machine
+  };
+
+  basic_member_base(Env& env, member_options with, std::unique_ptr<detail::node_engine<Env>> unopened,
+                    machine_access machine);
+
+  [[nodiscard]] detail::node_engine<Env>& engine() const noexcept { return *node_; }
+  [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
  private:
   static constexpr duration connect_limit = std::chrono::milliseconds(100);
   static constexpr duration call_limit = std::chrono::seconds(2);
 
-  basic_member(Env& env, member_options with)
-      : basic_leader_route<Env>(env), options_(std::move(with)), commands_(env, *this, options_.session) {}
-
   awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
-  awaitable<group_answer> lead(std::uint32_t method, bytes_view arguments, duration limit);
-  awaitable<group_answer> lead_change(bytes_view arguments, duration limit);
-  awaitable<group_answer> lead_transfer(bytes_view arguments);
+  awaitable<group_answer> execute(std::uint32_t method, bytes_view arguments, duration limit);
+  awaitable<group_answer> execute_change(bytes_view arguments, duration limit);
+  awaitable<group_answer> execute_transfer(bytes_view arguments);
   [[nodiscard]] static group_answer answer_of_node(const std::error_code& error);
 
   void serve_clients();
-  awaitable<void> answer_led(std::uint32_t method, const rpc_request& in, rpc_reply& out);
+  awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_watch(const rpc_request& in, rpc_item_writer& out);
-  awaitable<void> be_current();
+  awaitable<void> catch_up();
   [[nodiscard]] duration limit_of(const rpc_request& in) const;
   [[nodiscard]] group_view view() const;
   [[nodiscard]] node_id id() const { return node_->core().id(); }
-  [[nodiscard]] basic_rpc_client<Env>* line_to(node_id to);
+  [[nodiscard]] basic_rpc_client<Env>* connection_to(node_id to);
   awaitable<void> follow_leader();
 
   const member_options options_;
-  Machine* machine_ = nullptr;
-  std::optional<raft::sessions<Machine>> sessions_;
-  std::unique_ptr<node_type> node_;
+  const machine_access machine_;
+  const std::unique_ptr<detail::node_engine<Env>> node_;
   rpc_service service_;
   basic_command_session<Env> commands_;
-  std::map<node_id, std::unique_ptr<basic_rpc_client<Env>>> lines_;
-  time_point current_at_{};  // for watches: when this node last had all that was committed
-  bool closed_ = false;
+  std::map<node_id, std::unique_ptr<basic_rpc_client<Env>>> connections_;
+  time_point caught_up_at_{};  // for watches: when this node last had every committed record
+  gate gate_;
+};
+
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_member_base<real::env>;
+#endif
+
+namespace detail {
+
+/// The first base of basic_member, so that the sessions outlive the node that applies records to them.
+template <state_machine Machine>
+struct member_sessions {
+  explicit member_sessions(Machine& machine) noexcept : with_sessions(machine) {}
+  sessions<Machine> with_sessions;
+};
+
+}  // namespace detail
+
+/// See the top of this file; basic_member_base has most of the functions.
+template <environment Env, state_machine Machine>
+class basic_member : detail::member_sessions<Machine>, public basic_member_base<Env> {
+ public:
+  using node_type = basic_node<Env, raft::sessions<Machine>>;
+
+  /// Opens or creates the directory, with the errors of basic_node::open().
+  /// @param env, machine  must outlive the member. The machine sees commands without their session header.
+  static awaitable<std::unique_ptr<basic_member>> open(Env& env, node_options options, Machine& machine,
+                                                       member_options with = member_options()) {
+    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, std::move(with)));
+    co_await detail::open_node(made->engine());
+    co_return made;
+  }
+
+  /// Watches the changes that this node applies from now on.
+  /// @param topic  empty: all changes.
+  [[nodiscard]] basic_feed_watch<Env> watch(std::string topic = {}) requires publishing_machine<Machine> {
+    return this->watch_feed(std::move(topic));
+  }
+
+  [[nodiscard]] node_type& node() noexcept { return static_cast<node_type&>(this->engine()); }
+  [[nodiscard]] const node_type& node() const noexcept { return static_cast<const node_type&>(this->engine()); }
+  /// The number of open client sessions.
+  [[nodiscard]] std::size_t sessions() const noexcept { return this->with_sessions.table().size(); }
+
+ private:
+  using machine_access = typename basic_member_base<Env>::machine_access;
+
+  basic_member(Env& env, node_options options, Machine& machine, member_options with)
+      : detail::member_sessions<Machine>(machine),
+        basic_member_base<Env>(
+            env, std::move(with),
+            detail::unopened_node(env, std::move(options), detail::member_sessions<Machine>::with_sessions),
+            access_to(machine)) {}
+
+  static machine_access access_to([[maybe_unused]] Machine& machine) {
+    machine_access access;
+    if constexpr (readable_machine<Machine>) {
+      access.read = [&machine](bytes_view query, byte_buffer& answer) { machine.read(query, answer); };
+    }
+    if constexpr (publishing_machine<Machine>) access.feed = &machine.changes();
+    return access;
+  }
 };
 
 template <state_machine Machine>

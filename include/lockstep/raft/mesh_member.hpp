@@ -1,11 +1,11 @@
 // mesh_member: a Raft node without sessions, a mesh to the other members, and forwarding to the leader.
 //
-// For state machines that recognize a repeated command themselves, as by a sender's own numbers: the log holds the
-// commands as they were proposed. Other programs use raft/member.hpp.
+// Use it for a state machine that detects repeated commands itself, for example by the sender's sequence numbers. The
+// log holds the commands as they were proposed. Other programs use raft/member.hpp.
 //
 // @code
-//   const auto member = co_await raft::mesh_member<chat>::open(env, options, machine);   // options as for
-//   raft/node.hpp member->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
+//   const auto member = co_await raft::mesh_member<chat>::open(env, options, machine);   // see raft/node.hpp
+//   member->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
 //     reply = (co_await member->node().propose(request, limit)).result;
 //   });
 //   member->serve_on(server);                                                           // made with member->hello()
@@ -16,7 +16,7 @@
 // The mesh connects node_options::members. A program that changes the members also calls mesh().set_members().
 #pragma once
 
-#include "lockstep/core/first_failure.hpp"
+#include "lockstep/async/first_failure.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/mesh_calls.hpp"
@@ -31,21 +31,21 @@
 
 namespace lockstep::raft {
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// See the top of this file. Thread safety: none; use it on the environment's executor only.
 template <environment Env, state_machine Machine>
 class basic_mesh_member {
  public:
   using node_type = basic_node<Env, Machine>;
-  /// Runs on the member that the caller takes for the leader. `request` stays until it ends.
+  /// Runs on the member that the caller believes to be the leader. `request` stays valid until it completes.
   using handler = std::function<awaitable<void>(bytes_view request, byte_buffer& reply, duration limit)>;
 
-  /// The kinds of mesh frames that forwarding uses; the program's own frames have others.
+  /// Forwarding uses these kinds of mesh frames; the program must use other kinds.
   static constexpr std::uint8_t request_kind = 17;
   static constexpr std::uint8_t reply_kind = 18;
-  /// The handler's limit for a request of another member.
+  /// The handler's time limit for a forwarded request.
   static constexpr duration forwarded_limit = std::chrono::seconds(2);
 
-  /// @param env, machine  outlive the member. @throws what basic_node::open() throws.
+  /// @param env, machine  must outlive the member. @throws what basic_node::open() throws.
   static awaitable<std::unique_ptr<basic_mesh_member>> open(Env& env, node_options options, Machine& machine) {
     std::unique_ptr<node_type> opened = co_await node_type::open(env, options, machine);
     std::unique_ptr<basic_mesh_member> made(new basic_mesh_member(env, options, std::move(opened)));
@@ -55,15 +55,15 @@ class basic_mesh_member {
 
   /// Required before run() and ask_leader().
   void on_request(handler with) { handler_ = std::move(with); }
-  /// For the server's options. Valid while the member lives.
+  /// The server's handshake options. Valid while the member exists.
   [[nodiscard]] channel_options hello() const { return mesh_.hello(); }
-  /// Before the server runs. The server is closed before the member is destroyed.
+  /// Call it before the server runs. Close the server before destroying the member.
   void serve_on(basic_server<Env>& by) {
     by.on(mesh_purpose(purpose_), [this](basic_channel<Env>& from) { return mesh_.serve(from); });
     by.on(purpose_, [this](basic_channel<Env>& from) { return node_->serve(from); });
   }
 
-  /// Takes part until close(). Once. Errors and cancellation: as basic_node::run().
+  /// Runs the member until close(). Call it once. Errors and cancellation: as basic_node::run().
   awaitable<void> run() {
     mesh_.set_members(members_);
     co_await node_->run();
@@ -77,8 +77,9 @@ class basic_mesh_member {
     failure.rethrow();
   }
 
-  /// One attempt to have the leader's handler answer. @param request  stays until this completes.
-  /// @return nothing; not_leader or not_connected: it was not sent; timed_out or closed: the outcome is unknown.
+  /// Sends `request` to the leader's handler, without retrying.
+  /// @param request  must stay valid until this completes.
+  /// @return no error; not_leader or not_connected: it was not sent; timed_out or closed: the outcome is unknown.
   /// Cancellation: as mesh_calls::ask(); on the leader, as the handler.
   awaitable<std::error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit) {
     const node_id leader = node_->core().leader();

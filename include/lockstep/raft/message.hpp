@@ -1,17 +1,17 @@
-// What the nodes of a Raft group say to each other. Plain data: raft/codec.hpp has their bytes.
+// The messages between the nodes of a Raft group. Plain data: raft/codec.hpp encodes them.
 //
 // Terms and names are those of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", figure 2,
-// and of Ongaro's dissertation ("Consensus: Bridging Theory and Practice") for what goes beyond.
+// and of Ongaro's dissertation ("Consensus: Bridging Theory and Practice") for the extensions.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/log/batch.hpp"
 
 #include <cstdint>
 
 namespace lockstep::raft {
 
-/// A leader's life; the epoch of the records that it makes.
+/// A term has at most one leader. It is the epoch of the records that this leader creates.
 using term_t = epoch_t;
 
 enum class message_type : std::uint8_t {
@@ -27,36 +27,34 @@ enum class message_type : std::uint8_t {
   snapshot_offer = 10,
 };
 
-/// A field that a type does not name is zero.
+/// Each field lists the message types that use it. It is zero in the others.
 struct message {
   message_type type = message_type::heartbeat;
   node_id from = 0;
   node_id to = 0;
   term_t term = 0;
 
-  /// vote_request: the candidate's last record. append: the record before the first of `records`. snapshot_offer: the
-  /// last one that the snapshot stands for. append_response, rejected: the last record that may be common (its chain is
-  /// not filled in). A chain of 0 is not known, and compared with nothing.
+  /// vote_request: the candidate's last record. append: the record before `records`. snapshot_offer: the last record
+  /// that the snapshot covers. Rejected append_response: the last record that may match, without its chain. A chain of
+  /// 0 is unknown and is never compared.
   position at;
-  /// append, heartbeat: what of the leader's log is committed; a heartbeat names nothing that its receiver has not
-  /// acknowledged.
+  /// append, heartbeat: the leader's commit index. A heartbeat caps it at the index that the receiver has acknowledged.
   index_t commit = 0;
-  /// append_response, heartbeat_response: the last index that is durable and as the leader has it; when rejected, the
-  /// index that was asked for. read_response: the index to read at; 0: this node does not lead.
+  /// append_response, heartbeat_response: the last index that is durable and matches the leader's log, or the rejected
+  /// index. read_response: the read index, or 0 if the sender is not the leader.
   index_t index = 0;
-  /// heartbeat, heartbeat_response: the leader's round of asking whether it still leads.
-  /// read_request, read_response: which of the follower's reads.
+  /// heartbeat, heartbeat_response: the round in which the leader confirms its leadership.
+  /// read_request, read_response: the id of the follower's read.
   std::uint64_t round = 0;
 
-  bool pre = false;       ///< vote_request, vote_response: asks who would vote, before a term is begun (section 9.6)
-  bool quiet = false;     ///< heartbeat: the last one until something happens; the receiver need not wait for another
-  bool transfer = false;  ///< vote_request: at the leader's own wish, so that nobody refuses for the leader's sake
+  bool pre = false;       ///< vote_request, vote_response: a pre-vote, which starts no term (section 9.6)
+  bool quiet = false;     ///< heartbeat: no more heartbeats follow while the group is idle
+  bool transfer = false;  ///< vote_request: the leader asked for this election, so stickiness does not apply
   bool granted = false;   ///< vote_response
-  bool rejected = false;  ///< append_response: `at` does not fit
-  bool lost = false;      ///< append_response, rejected: this node may have acknowledged what its disk has lost since
+  bool rejected = false;  ///< append_response: the append's `at` does not match
+  bool lost = false;      ///< rejected append_response: the sender's disk may have lost acknowledged records
 
-  /// append: records that follow `at`, with sound headers and rising indexes; their chain is checked as they are
-  /// appended.
+  /// append: the records after `at`, with valid headers and ascending indexes. The log checks their chain.
   record_batch records;
 };
 

@@ -1,18 +1,17 @@
-// moved_members: new addresses for a group whose nodes have all moved, so that none finds another.
+// moved_members: gives new addresses to a group whose nodes have all moved and cannot find each other.
 //
 //   co_await raft::move_members(env, "/var/lib/orders", {{1, "10.1.0.1:7101"}, {2, "10.1.0.2:7101"}});
 //
-// On each node's directory, while the node is not running. The nodes then find each other, and the first leader makes
-// the addresses the group's own, as basic_node::change_address() does; after that the file DIR/moved goes:
+// Run it on each node's directory while the node is stopped. After the restart the first leader commits the addresses,
+// as basic_node::change_address() does, and the file DIR/moved is removed:
 //
-//   moved = "LOCKMOV1" changes check       changes: as raft/confchange.hpp draws them; check: XXH3-64 of what is before
-//   it
+//   moved = "LOCKMOV1" changes check       changes: see raft/confchange.hpp; check: XXH3-64 of the bytes before
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/errors.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/raft/confchange.hpp"
@@ -32,9 +31,8 @@ inline constexpr std::uint64_t magic = 0x31564f4d'4b434f4c;  // "LOCKMOV1"
 }  // namespace moved_format
 
 /// See the top of this file. Members that are not named keep their addresses.
-/// @throws system_error: invalid_argument (an address is empty or too long, or `directory` is no node's), log_locked
-/// (the
-///   node is running), or what the file system said.
+/// @throws system_error: invalid_argument (an address is empty or too long, or `directory` is not a node directory),
+///   log_locked (the node is running), or the file system's error.
 template <environment Env>
 awaitable<void> move_members(Env& env, std::string directory, std::map<node_id, std::string> members) {
   const auto refuse = [](const std::string& why) {
@@ -42,28 +40,30 @@ awaitable<void> move_members(Env& env, std::string directory, std::map<node_id, 
   };
   change_list list;
   for (const auto& [id, where] : members) {
-    if (where.empty() || where.size() > max_address_bytes) refuse("the address of node " + std::to_string(id));
+    if (where.empty() || where.size() > max_address_bytes) {
+      refuse("the address of node " + std::to_string(id) + " is empty or too long");
+    }
     list.changes.push_back({change_type::add_voter, id, where});
   }
   std::error_code ec;
-  (void)env.open(log_files::join(directory, hard_state_format::file_name), open_mode::read, ec);
-  if (ec) refuse(directory + " is no node's directory");
+  (void)env.open(file_paths::join(directory, hard_state_format::file_name), open_mode::read, ec);
+  if (ec) refuse(directory + " is not a node directory");
   const auto lock = lock_node_directory(env, directory);
   byte_buffer bytes;
   store_le(bytes.extend(sizeof(std::uint64_t)), moved_format::magic);
   encode_changes(bytes, list);
   const std::uint64_t check = xxh3_64(bytes.view());
   store_le(bytes.extend(sizeof check), check);
-  const std::string path = log_files::join(directory, moved_format::file_name);
+  const std::string path = file_paths::join(directory, moved_format::file_name);
   ec = co_await replace_file(env, path, bytes.view());
   if (ec) throw std::system_error(ec, "cannot write " + path);
 }
 
-/// What move_members() has written and the group does not know yet; nothing when there is no such file.
-/// @throws system_error: corrupt, or what the file system said.
+/// Returns the addresses from move_members() that the group has not committed yet; empty if there is no file.
+/// @throws system_error: corrupt, or the file system's error.
 template <environment Env>
 std::map<node_id, std::string> read_moved_members(Env& env, const std::string& directory) {
-  const std::string path = log_files::join(directory, moved_format::file_name);
+  const std::string path = file_paths::join(directory, moved_format::file_name);
   std::map<node_id, std::string> members;
   std::error_code ec;
   const auto file = env.open(path, open_mode::read, ec);

@@ -16,495 +16,236 @@
 //   const raft::outcome done = co_await node->propose(command, 2s);
 //   if (done.ok()) use(done.result.view());
 //
-// A record is encoded once, by the leader: the same bytes go to its disk, to the followers and to their disks. A
-// command is applied on every node, in the order of the log; whoever proposed it gets what apply() answered.
+// The leader encodes a record once: the same bytes go to its disk, to the followers and to their disks. Every node
+// applies the commands in log order, and the proposer gets the result of apply().
 //
-// What it does not promise: that a command whose outcome is unknown (see outcome) was applied or was not; that it is
-// applied once when it is proposed again (raft/sessions.hpp does); that a read of the state machine is up to date
-// without read_barrier().
+// Limits:
+// - A command whose outcome is unknown (see outcome) may or may not be applied.
+// - A command that is proposed again may be applied twice. raft/sessions.hpp prevents that.
+// - Without read_barrier(), a read of the state machine may be stale.
+//
+// To follow a proposal through the code, start in raft/detail/node_steps.hpp.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/task_group.hpp"
-#include "lockstep/core/wait_list.hpp"
 #include "lockstep/env/real.hpp"
-#include "lockstep/frame/channel.hpp"
-#include "lockstep/log/append_log.hpp"
-#include "lockstep/raft/change_feed.hpp"
-#include "lockstep/raft/codec.hpp"
-#include "lockstep/raft/commit_file.hpp"
-#include "lockstep/raft/core.hpp"
-#include "lockstep/raft/hard_state_file.hpp"
-#include "lockstep/raft/moved_members.hpp"
-#include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/raft/detail/node_links.hpp"
+#include "lockstep/raft/node_options.hpp"
+#include "lockstep/raft/node_status.hpp"
 #include "lockstep/raft/state_machine.hpp"
-#include "lockstep/rpc/backoff.hpp"
 #include "lockstep/rpc/server.hpp"
 
-#include <deque>
-#include <exception>
-#include <list>
-#include <map>
+#include <functional>
 #include <memory>
-#include <optional>
 #include <string>
 #include <utility>
-#include <vector>
 
 namespace lockstep::raft {
 
-/// The purpose of the connections between members, unless node_options::purpose says otherwise.
-inline constexpr const char* raft_purpose = "raft";
-
-struct node_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
-  node_options() {}
-
-  core_options core;      ///< the id and the times
-  std::string cluster;    ///< at most max_cluster_bytes long; the same on every member
-  std::string directory;  ///< made when missing; its parent exists
-
-  /// The first members and their addresses, the same on every one of them: used once, when the directory is new. Empty
-  /// for a node that is to be added to a group that exists. A later start is refused when most of them are strangers to
-  /// this node's group: they would found another one.
-  std::map<node_id, std::string> members;
-
-  /// What members open connections for, the same on each: groups that share a port differ in it, and the server has a
-  /// session for each. At most max_purpose_bytes long.
-  std::string purpose = raft_purpose;
-
-  /// What log time does without a leader (entry::time_ns). false: it stands still, so that no lease ends early. true:
-  /// the next leader, when it was restarted meanwhile, goes on from its calendar if that is ahead: for logs whose times
-  /// people read. The same on every node.
-  bool log_time_follows_calendar = false;
-
-  /// This node is, or will be, a witness: it votes and keeps what is needed for that, and applies nothing.
-  bool witness = false;
-
-  /// A snapshot is taken when so many bytes of commands were applied since the last one, and as many as that one has,
-  /// so that what it costs does not grow with the state; 0: never.
-  std::uint64_t snapshot_after_bytes = 64u << 20;
-  /// What of the log is kept behind the last snapshot, for followers that are not far behind.
-  std::uint64_t keep_log_bytes = 64u << 20;
-
-  log_options log;
-  snapshot_options snapshots;
-  /// Sizes and times; who is who is filled in, and so are `features`. Without a keepalive, one is chosen that fits the
-  /// election timeout; without an idle_timeout likewise, on the connections that this node opens.
-  channel_options channel;
-  std::size_t max_batch_bytes = 256 << 10;  ///< of records in one message, except for a larger record
-  duration connect_timeout = std::chrono::seconds(1);
-  duration reconnect_least = std::chrono::milliseconds(20);
-  duration reconnect_most = std::chrono::seconds(1);
-};
-
-/// What became of a proposal.
-struct outcome {
-  /// Nothing: it was applied. not_leader, overloaded, record_too_large, closed, or what the disk said: it was not, and
-  /// will not be. timed_out: not known.
-  std::error_code error;
-  node_id leader = 0;  ///< who leads, as far as this node knows; 0: not known
-  position at;         ///< of its record, when it was applied
-  byte_buffer result;  ///< what apply() answered, when it was applied
-
-  [[nodiscard]] bool ok() const noexcept { return !error; }
-};
-
-/// A node for people to look at. Plain data.
-struct member_status {
-  node_id id = 0;
-  std::string address;
-  bool votes = false;
-  bool connected = false;
-  std::optional<duration> silent_for;  ///< since its last message to this node; nothing: none came yet
-  std::string trouble;                 ///< why the last attempt to connect to it failed; empty: it did not
-  progress::state_t state = progress::state_t::probe;  ///< this and the rest are known by the leader only
-  index_t match = 0;
-  index_t lag = 0;  ///< how many records it is not known to have durable
-};
-struct node_status {
-  core_status core;  ///< role, leader, term, commit, quorum, why the last election was held, and more
-  std::string cluster;
-  group_id group = 0;   ///< which founding this node's data goes back to, see name_of(); 0: no leader has said yet
-  bool is_new = false;  ///< open() has made the directory
-  /// Why this node cannot do its work now: no room on the disk, for instance. Empty: it can. What the log or the disk
-  /// does not recover from ends run().
-  std::string trouble;
-  bool removed = false;  ///< the group has this node as a member no longer, as far as it knows
-  std::string refused;   ///< the last other node that this one has refused to work with, and why; empty: none
-  bool witness = false;
-  index_t first = 0;     ///< the first record that the log keeps
-  index_t durable = 0;   ///< the last that is durable here
-  index_t applied = 0;   ///< the last that the state machine has applied
-  index_t snapshot = 0;  ///< what the newest snapshot stands for; 0: there is none
-  index_t refill = 0;    ///< not 0: this node does not vote until, after damage, it has the records up to here again
-  std::optional<duration>
-      leader_silent_for;               ///< since a leader was last heard; nothing: none was yet, or this one leads
-  std::vector<member_status> members;  ///< all but this one
-};
-
-/// Damage to the log or a snapshot, or records missing there that this node has acknowledged. The group will mend the
-/// node: its next open() begins with nothing, beside the damaged files. Code: corrupt.
-struct refill_begun : std::system_error {
-  explicit refill_begun(const std::system_error& damage) : system_error(damage) {}
-};
-
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
 template <environment Env, state_machine Machine>
-class basic_node {
+class basic_node;
+
+namespace detail {
+
+/// All calls of basic_node except open(). They do not depend on the state machine's type, so they are compiled once.
+template <environment Env>
+class node_engine : lockstep::detail::core_host<effects> {
  public:
   using log_type = basic_append_log<Env>;
   using channel_type = basic_channel<Env>;
-  /// The log as the core sees it. A witness's records are its own, with another chain than its leader's: it has none to
-  /// compare.
-  struct log_view {
-    log_type* log = nullptr;
-    bool witness = false;
-
-    [[nodiscard]] position base() const { return seen(log->base()); }
-    [[nodiscard]] position last() const { return seen(log->last()); }
-    [[nodiscard]] position acked() const {
-      return seen(mutated(mutant::staged_counts_as_durable) ? log->last() : log->acked());
-    }
-    [[nodiscard]] std::optional<position> position_at(index_t index) {
-      const std::optional<position> found = log->position_at(index);
-      return found ? std::optional(seen(*found)) : std::nullopt;
-    }
-
-   private:
-    [[nodiscard]] position seen(position at) const noexcept {
-      if (witness) at.chain = 0;
-      return at;
-    }
-  };
+  using log_view = node_log_view<Env>;
   using core_type = raft::core<log_view>;
   using store_type = basic_snapshot_store<Env>;
 
-  /// Opens the directory, or makes it. The state machine is as it was made: what is committed is applied to it again.
-  /// @param env, machine  outlive the node.
-  /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), invalid_argument (see
-  ///   node_options::members), log_locked (the text names the holder's pid), corrupt, or what the file system said.
-  ///   refill_begun: the next open(), with a state machine that
-  ///   is new again, begins with nothing, and the group gives the node back what it had. That does not help when the
-  ///   only member's disk is damaged, or the hard state: then it is corrupt, and nothing is changed.
-  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, Machine& machine);
-  basic_node(const basic_node&) = delete;
-  basic_node& operator=(const basic_node&) = delete;
+  node_engine(const node_engine&) = delete;
+  node_engine& operator=(const node_engine&) = delete;
+  virtual ~node_engine();
 
-  /// Takes part until close(). Once.
-  /// @throws what made it stop: what the disk said (refill_begun as open()), or that somebody has broken Raft's rules.
-  /// Cancellation: the node stops taking part, and this returns as it does after close(), which is still to be called.
+  // --- running
+
+  /// Takes part in the group until close(). Call it once.
+  /// @throws the failure that stopped the node: a disk error (refill_begun as for open()), or a violation of Raft's
+  ///   rules.
+  /// Cancellation: the node stops taking part, and this returns normally. close() must still be called.
   awaitable<void> run();
 
-  /// Serves a member that has connected and shaken hands. For a server's session.
-  /// @throws system_error, whose text says why the connection has ended: wrong_cluster when the other node belongs to a
-  ///   group that was founded apart from this one's; diverged when it leads and lacks what is committed here.
+  /// Serves a member's connection after its handshake. Call it from a server's session.
+  /// @throws system_error with the reason why the connection ended. wrong_cluster: the other node belongs to a
+  ///   separately founded group. diverged: it leads, but lacks records that are committed here.
   awaitable<void> serve(channel_type& from);
 
-  /// For a server that serves this node's members: who this side is. A member that is connected already is refused when
-  /// it comes from another process. Not to be used when the node is gone.
+  /// Returns the handshake options for the server that accepts the other members. They reject a second process that
+  /// uses the id of a connected member. Do not use them after the node is destroyed.
   [[nodiscard]] channel_options hello() const;
 
-  /// Wants `command` applied everywhere. On the leader only.
-  /// @param command  stays until this completes.
-  /// @param limit    how long to wait for the outcome.
-  /// Cancellation: as a timeout: it may still be applied.
-  awaitable<outcome> propose(bytes_view command, duration limit);
-
-  /// When it completes, this node's state machine has applied all that was committed when it was called, on whatever
-  /// node: a read of it is linearizable then. Followers ask their leader.
-  /// @return nothing; not_leader (nobody leads, or leads no more), timed_out, closed, wrong_node (a witness has no
-  /// state to read).
-  awaitable<std::error_code> read_barrier(duration limit);
-
-  /// Waits until this node's state machine has applied the record at `index`. @return nothing; timed_out, closed.
-  awaitable<std::error_code> applied(index_t index, duration limit);
-
-  /// Lets `to` lead. @return not_leader, wrong_node; nothing when it has been begun.
-  awaitable<std::error_code> transfer(node_id to);
-  /// For a node that is about to stop: when it leads, lets the voter lead that has most, and waits until one does, so
-  /// that the group need not find out that its leader is gone. Completes at once when this node does not lead.
-  /// @return nothing; timed_out (it leads yet), closed.
-  awaitable<std::error_code> hand_over(duration limit);
-
-  /// Changes the members, and waits until the change is committed; a joint one that is left by itself, until it is
-  /// left.
-  /// @param why  what is wrong with the change itself: then nothing has happened.
-  /// @return nothing; wrong_node (see core::change_members()); overloaded (the last change is under way, or there is no
-  ///   room for this one), not_leader, closed: it was not made; timed_out: not known.
-  awaitable<std::error_code> change_members(change_list changes, duration limit, change_error& why);
-  /// One change of those, likewise: a new member, which follows and has no vote yet; a vote for one that follows; or
-  /// one member less. What is so already is changed once more, to the same.
-  awaitable<std::error_code> add(node_id who, std::string address, duration limit, change_error& why);
-  /// Waits before that until the node has all that was committed when this was called: without it, a vote would only
-  /// make the quorum larger (dissertation, 4.2.1). change_members() does not wait.
-  awaitable<std::error_code> promote(node_id who, duration limit, change_error& why);
-  awaitable<std::error_code> remove(node_id who, duration limit, change_error& why);
-  /// A member, this node perhaps, can be reached at another address from now on; its role stays. All others connect to
-  /// it there.
-  awaitable<std::error_code> change_address(node_id who, std::string address, duration limit, change_error& why);
-  /// Leaves a joint configuration that is not left by itself. Likewise.
-  awaitable<std::error_code> leave_joint(duration limit, change_error& why);
-
-  /// Takes a snapshot of what is applied now, whether one is due or not, and lets the log go that it stands for.
-  /// @return nothing when it is durable; timed_out (it is taken all the same), closed.
-  awaitable<std::error_code> snapshot(duration limit);
-
-  /// Completes when anything may have changed that this node can be asked about: its role, its leader, what is
-  /// committed or applied, its connections. At the latest at `until`. For those who look at it in a loop.
-  /// @return nothing; closed.
-  awaitable<std::error_code> changed(time_point until);
-
-  /// Stops taking part, ends everything that waits, and closes the log. Idempotent. Cancellation: not honoured.
+  /// Stops taking part, ends all pending calls, and closes the log. Idempotent. Cancellation: not honoured.
   awaitable<void> close();
 
-  [[nodiscard]] const core_type& core() const noexcept { return *core_; }
-  /// Whether all that core() has decided is done; else some of it waits for the disk, and log() is not yet as core()
-  /// takes it to be.
-  [[nodiscard]] bool settled() const noexcept { return !busy_; }
-  [[nodiscard]] const log_type& log() const noexcept { return *log_; }
-  /// For reading what was applied. Not to be changed.
-  [[nodiscard]] log_type& log() noexcept { return *log_; }
-  [[nodiscard]] index_t applied() const noexcept { return applied_.index; }
+  // --- writing and reading
+
+  /// Replicates `command`, and waits until this node has applied it. Only the leader accepts proposals.
+  /// @param command  must stay valid until this completes.
+  /// @param limit    how long to wait for the outcome.
+  /// Cancellation: as after a timeout, the command may still be applied.
+  awaitable<outcome> propose(bytes_view command, duration limit);
+
+  /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
+  /// state machine is then linearizable. A follower asks its leader.
+  /// @return no error; not_leader (there is no leader, or it was deposed), timed_out, closed, wrong_node (a witness has
+  ///   no state to read).
+  awaitable<std::error_code> read_barrier(duration limit);
+
+  /// Waits until this node has applied the record at `index`. @return no error; timed_out, closed.
+  awaitable<std::error_code> applied(index_t index, duration limit);
+
+  /// Takes a snapshot of the applied state, even if none is due, and compacts the log that it covers.
+  /// @return no error once the snapshot is durable; timed_out (it is still taken), closed.
+  awaitable<std::error_code> snapshot(duration limit);
+
+  // --- leadership
+
+  /// Starts to transfer leadership to `to`. @return no error if the transfer has started; not_leader, wrong_node.
+  awaitable<std::error_code> transfer(node_id to);
+  /// Transfers leadership to the most up-to-date voter, and waits until this node no longer leads. Call it before a
+  /// shutdown, to spare the group an election timeout. Completes at once if this node is not the leader.
+  /// @return no error; timed_out (this node still leads), closed.
+  awaitable<std::error_code> hand_over(duration limit);
+
+  // --- membership
+
+  /// Changes the members, and waits until the change is committed. If it enters a joint configuration that is left
+  /// automatically, this also waits until that is left. If the change is invalid, `why` has the reason and nothing
+  /// happens.
+  /// @return no error; timed_out: the outcome is unknown. After these errors the change was not made: wrong_node (see
+  ///   core::change_members()), overloaded (another change is pending, or the log has no room), not_leader, closed.
+  awaitable<std::error_code> change_members(change_list changes, duration limit, change_error& why);
+  /// Adds a learner: a member that follows the log and has no vote. This call and the next four wait and report as
+  /// change_members() does. A change that is already in effect is committed again.
+  awaitable<std::error_code> add(node_id id, std::string address, duration limit, change_error& why);
+  /// Makes a learner a voter. Unlike change_members(), it first waits until the learner has every record that was
+  /// committed before the call. A lagging voter would only enlarge the quorum (dissertation, 4.2.1).
+  awaitable<std::error_code> promote(node_id id, duration limit, change_error& why);
+  /// Removes a member.
+  awaitable<std::error_code> remove(node_id id, duration limit, change_error& why);
+  /// Changes the address at which the others connect to a member, which may be this node. Its role stays the same.
+  awaitable<std::error_code> change_address(node_id id, std::string address, duration limit, change_error& why);
+  /// Leaves a joint configuration that is not left automatically.
+  awaitable<std::error_code> leave_joint(duration limit, change_error& why);
+
+  // --- state
+
+  /// Waits until the node's state may have changed: its role, leader, commit index, applied index or connections.
+  /// Completes at `until` at the latest. Call it in a loop that tests a condition.
+  /// @return no error; closed.
+  awaitable<std::error_code> changed(time_point until);
+
   [[nodiscard]] node_status status() const;
-  /// Of the newest snapshot; 0: there is none.
-  [[nodiscard]] index_t snapshot_index() const noexcept { return snapshot_index_; }
-  [[nodiscard]] const std::string& purpose() const noexcept { return options_.purpose; }
+  [[nodiscard]] const core_type& core() const noexcept { return *node_.core; }
+  /// Whether all effects of core() are performed. If not, some wait for the disk, and core() is ahead of log().
+  [[nodiscard]] bool settled() const noexcept { return !node_.driver.busy(); }
+  [[nodiscard]] const log_type& log() const noexcept { return node_.log(); }
+  /// Use it to read applied records. Do not modify the log.
+  [[nodiscard]] log_type& log() noexcept { return node_.log(); }
+  [[nodiscard]] index_t applied() const noexcept { return applier_.applied().index; }
+  /// The last index that the newest snapshot covers; 0: there is no snapshot.
+  [[nodiscard]] index_t snapshot_index() const noexcept { return snapshots_.newest_index(); }
+  [[nodiscard]] const std::string& purpose() const noexcept { return node_.options.purpose; }
   /// Whether there is a connection to that member.
   [[nodiscard]] bool connected(node_id to) const;
 
+ protected:
+  node_engine(Env& env, node_options options, std::unique_ptr<any_machine> machine);
+
  private:
-  // Lies in the proposer's frame.
-  struct waiting_proposal {
-    index_t index = 0;
-    term_t term = 0;
-    outcome* to = nullptr;
-    bool ended = true;  // not in proposals_
-    waiting_proposal* previous = nullptr;
-    waiting_proposal* next = nullptr;
-  };
-  // By index.
-  class proposal_list {
-   public:
-    [[nodiscard]] bool empty() const noexcept { return !first_; }
-    [[nodiscard]] waiting_proposal* front() const noexcept { return first_; }
-    [[nodiscard]] waiting_proposal* back() const noexcept { return last_; }
-    void push_back(waiting_proposal& added) noexcept {
-      added.ended = false;
-      added.previous = last_;
-      (last_ ? last_->next : first_) = &added;
-      last_ = &added;
-    }
-    void end(waiting_proposal& gone) noexcept {
-      gone.ended = true;
-      (gone.previous ? gone.previous->next : first_) = gone.next;
-      (gone.next ? gone.next->previous : last_) = gone.previous;
-    }
+  template <environment E>
+  friend awaitable<void> open_node(node_engine<E>& unopened);
 
-   private:
-    waiting_proposal* first_ = nullptr;
-    waiting_proposal* last_ = nullptr;
-  };
-  struct waiting_read {
-    std::uint64_t id = 0;
-    std::optional<index_t> index;  // 0: refused
-  };
-  struct until_applied;
-  struct snapshot_answer {
-    snapshot_frame kind = snapshot_frame::refused;
-    std::uint64_t checksum = 0;
-    std::uint64_t offset = 0;
-  };
-  // An open connection.
-  struct line {
-    line(channel_type& channel, bool own, const asio::any_io_executor& on) : over(channel), ours(own), more(on) {}
-    channel_type& over;
-    bool ours;
-    std::optional<group_id> told;  // which group this node belongs to
-    group_id theirs = 0;
-    std::exception_ptr refused;  // nothing is said or heard any more; the other side ends the connection
-    std::deque<message> unsent;  // while there is no room, or records are on their way that are not to be overtaken
-    wait_list more;
-  };
-  struct member {
-    std::string where;  // empty: not known
-    bool dialled = false;
-    std::optional<typename Env::timer> next_attempt;
-    std::list<line> lines;  // ours first; the first one carries the records
-    typename log_type::read_place place;
-    position shipped;                       // the record before place.next
-    std::uint64_t offered = 0;              // the checksum of the last snapshot that it was offered
-    std::optional<snapshot_answer> answer;  // the last one of it, about that
-    std::uint64_t life = 0;                 // of its process, while a channel is open
-    std::optional<time_point> heard;        // its last message
-    std::string trouble;                    // of the last attempt to connect
-  };
+  // node_lifetime.hpp
+  awaitable<void> open_directory();
+  awaitable<void> load();
+  void on_stop() override;
+  awaitable<void> release() override;
 
-  basic_node(Env& env, node_options options, Machine& machine);
-  awaitable<void> open_files();
-  [[nodiscard]] static std::optional<std::system_error> damage_of(const std::exception_ptr& failure);
-  [[nodiscard]] std::string folder(std::string_view name) const;
-  void read_refill();
-  struct remains;
-  awaitable<bool> begin_refill(const remains& left);
-  [[nodiscard]] remains look_at_damaged_log() const;
+  // node_steps.hpp
+  [[nodiscard]] std::error_code check_room(bytes_view command) const;
+  [[nodiscard]] std::error_code submit(bytes_view command);
+  [[nodiscard]] instant deadline() const override;
+  const effects& tick() override;
+  [[nodiscard]] bool must_persist(const effects& decided) const override;
+  awaitable<void> persist(const effects& decided) override;
+  awaitable<void> write_and_truncate(const effects& decided);
+  void perform(const effects& decided) override;
+  void stop_if_broken(const effects& decided);
+  void append(const effects& decided, step_result& result);
+  void on_append_error(const effects& decided, const step_result& result);
+  void adopt(const record_batch& records, const step_result& result);
 
-  struct visit;
+  // node_calls.hpp
+  [[nodiscard]] node_id successor(std::size_t attempt) const;
 
-  // One after the other.
-  struct turn;
-  template <class Input>  // const effects&(core_type&)
-  awaitable<std::error_code> input(Input what);
-  template <class Input>
-  const effects* decide(const Input& what);
-  awaitable<void> carry_out(const effects& doing);
-  awaitable<void> write(const effects& doing);
-  template <class Write>  // awaitable<void>()
-  awaitable<void> when_it_fits(Write write);
-  awaitable<void> deaf(awaitable<void> work);
-  void perform(const effects& doing);
-  void append(const effects& doing);
-  [[nodiscard]] std::uint64_t log_time();
-  void hear_log_time(bytes_view command);
-  void adopt(const record_batch& records);
-  [[nodiscard]] bool contradicts(const configuration& config) const;
-  void find_commit(stored_state& stored);
-  void refuse_new_founders() const;
-  [[nodiscard]] bool is_founding(const id_set& given) const;
-  [[nodiscard]] std::exception_ptr another_kind_of_member() const;
-  void post(const message& of);
-  [[nodiscard]] bool promises_too_early(const message& of) const;
-  static std::exception_ptr rule_broken(const std::string& which) {
-    return std::make_exception_ptr(std::system_error(errc::diverged, which));
+  // node_membership.hpp
+  using change_input = std::function<const effects&(std::error_code& refused)>;
+  awaitable<std::error_code> change_one(change wanted, duration limit, change_error& why);
+  awaitable<std::error_code> reconfigure(change_input input, duration limit, const change_error& why);
+  awaitable<std::error_code> wait_for_configuration(index_t index, time_point until);
+  [[nodiscard]] bool is_lagging(node_id learner, index_t wanted) const;
+  [[nodiscard]] change_list unpublished_moves() const;
+  awaitable<void> publish_moves();
+
+  node_context<Env> node_;  // the core, its driver and the files
+  node_applier<Env> applier_;
+  node_snapshots<Env> snapshots_;
+  node_links<Env> links_;
+};
+
+// The two halves of basic_node::open(). Only the first depends on the state machine's type.
+template <environment Env, state_machine Machine>
+std::unique_ptr<basic_node<Env, Machine>> unopened_node(Env& env, node_options options, Machine& machine) {
+  return std::unique_ptr<basic_node<Env, Machine>>(new basic_node<Env, Machine>(env, std::move(options), machine));
+}
+template <environment Env>
+awaitable<void> open_node(node_engine<Env>& unopened) {
+  return unopened.open_directory();
+}
+
+}  // namespace detail
+
+/// A member of a Raft group. It inherits all calls except open() from the class above.
+/// Thread safety: none; use it on the environment's executor only.
+template <environment Env, state_machine Machine>
+class basic_node : public detail::node_engine<Env> {
+ public:
+  /// Opens or creates the directory. `machine` must be in its initial state: the node applies the committed commands
+  /// to it again. `env` and `machine` must outlive the node.
+  /// @throws system_error: wrong_cluster, wrong_node (the directory belongs to another node), invalid_argument (see
+  ///   node_options::members), log_locked (the text names the holder's pid), corrupt, or a file system error.
+  /// @throws refill_begun: call open() again with a new state machine. The node then starts empty, and the group
+  ///   rebuilds it. Damage to the hard state, or to the disk of the only voter, cannot be repaired that way: the error
+  ///   is then a plain `corrupt`, and no file is changed.
+  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, Machine& machine) {
+    std::unique_ptr<basic_node> made = detail::unopened_node(env, std::move(options), machine);
+    co_await detail::open_node<Env>(*made);
+    co_return made;
   }
-  void fail(std::exception_ptr why);
-  void wake_everybody();
-  [[nodiscard]] instant now() const { return env_.now().time_since_epoch(); }
-  [[nodiscard]] bool closing() const noexcept { return group_.cancelled(); }  // or failing
 
-  awaitable<void> tick();
-  awaitable<void> watch_deadlines();
-  void wake_at(time_point deadline);
-  awaitable<void> flush();
-  awaitable<void> watch_log();
-  awaitable<void> apply();
-  void apply_some();
-  void verify(bytes_view bytes, const position& before, index_t index) const;
-  [[nodiscard]] index_t applicable() const;
-  void answer_proposal(const record& applied);
-  void drop_proposals(index_t keep, std::error_code why);
-  awaitable<void> dial_members();
-  awaitable<void> dial(node_id id);
-  awaitable<void> tell_moved_members();
-  [[nodiscard]] change_list unknown_moves() const;
-  awaitable<void> talk(node_id with, channel_type& over, bool ours);
-  [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
-  [[nodiscard]] duration silence_limit() const;
-  void lose(node_id with);
-  void note_full_disk(const std::exception_ptr& ended);
+ private:
+  friend std::unique_ptr<basic_node> detail::unopened_node<Env, Machine>(Env&, node_options, Machine&);
 
-  struct stored_sink;
-  struct stored_source;
-  struct machine_turn;
-  struct receiver_turn;
-  awaitable<void> take_snapshots();
-  awaitable<void> take_snapshot();
-  awaitable<void> send_snapshot(node_id to, channel_type& over);
-  [[nodiscard]] bool is_sending(node_id to) const;
-  awaitable<void> hear_of_snapshot(const frame_view& frame, node_id id, line& mine);
-  void hear_answer(member& from, snapshot_answer said);
-  awaitable<void> accept_offer(const snapshot_offer& offer, line& mine);
-  awaitable<void> take_chunk(const snapshot_chunk& chunk, channel_type& over);
-  awaitable<void> install();
-  awaitable<void> tell_of_installation(std::uint64_t checksum, channel_type& over);
-  awaitable<void> restore(index_t index);
-
-  [[nodiscard]] group_id own_group() const;
-  [[nodiscard]] bool is_foreign(const line& to) const;
-  [[nodiscard]] bool knows_group(const line& to) const;
-  bool tell_group(line& to);
-  awaitable<void> say_group(line& to);
-  void refuse(node_id who, line& to, errc cause, const std::string& why);
-  void hear_group(const frame_view& frame, node_id from, line& over);
-  awaitable<void> keep_group();
-  void tell_stranger(node_id who, line& to);
-  [[nodiscard]] bool is_removed() const;
-
-  awaitable<void> hear(node_id from, line& mine);
-  awaitable<void> speak(line& to);
-  awaitable<void> ship(node_id to, line& mine);
-  record_batch for_witness(const record_batch& records);
-  [[nodiscard]] node_id successor(std::size_t after) const;
-  awaitable<std::error_code> change_one(change what, duration limit, change_error& why);
-  [[nodiscard]] bool follows_behind(node_id learner, index_t wanted) const;
-  template <class Change>  // const effects&(core_type&, std::error_code& refused)
-  awaitable<std::error_code> change_by(Change what, duration limit, const change_error& why);
-  awaitable<std::error_code> changed_members(index_t change, time_point deadline);
-  member& member_of(node_id id) { return members_[id]; }
-
-  Env& env_;
-  const node_options options_;
-  Machine& machine_;
-  const std::uint64_t life_;  // this process's, as other members see it
-  task_group group_;
-  typename Env::file_lock lock_;  // of the directory
-  std::uint64_t generation_ = 0;  // of the folders in it
-  index_t refill_ = 0;            // up to here records may have been acknowledged that were lost by damage
-  index_t forgotten_ = 0;         // up to here they were, as the leader has said
-  std::unique_ptr<basic_hard_state_file<Env>> hard_;
-  std::optional<basic_commit_file<Env>> noted_;  // what was applied
-  std::unique_ptr<log_type> log_;
-  log_view seen_log_;
-  std::optional<core_type> core_;
-  std::unique_ptr<store_type> store_;
-  std::unique_ptr<typename store_type::receiver> receiver_;  // of a snapshot, also while nobody sends it
-  bool receiver_busy_ = false;
-  position applied_;
-  configuration applied_members_;     // in force there
-  index_t snapshot_index_ = 0;        // of the newest
-  std::uint64_t snapshot_bytes_ = 0;  // of its state
-  std::uint64_t applied_bytes_ = 0;   // since the last snapshot
-  bool machine_busy_ = false;         // a snapshot is taken or restored
-  bool restoring_ = false;            // the machine is not as applied_ says
-  typename log_type::read_place apply_place_;
-  index_t found_at_open_ = 0;  // the last record of the log
-  byte_buffer result_;
-  index_t snapshot_wanted_ = 0;  // by snapshot(): one that stands for this or more
-  std::map<node_id, member> members_;
-  proposal_list proposals_;
-  std::vector<waiting_read*> reads_;  // by id
-  std::uint64_t last_read_ = 0;
-  bool busy_ = false;          // an input's effects wait for the disk
-  std::vector<node_id> lost_;  // connections meanwhile
-  bool bad_records_ = false;   // what was to be appended is not what its sender said
-  wait_list turns_;            // for the end of busy_
-  wait_list news_;             // whoever waits for the core or the log looks again
-  wait_list applied_news_;     // proposals and reads, by the index that is to be applied
-  wait_list read_news_;        // reads without an index
-  wait_list line_news_;        // connections that carry no records, for the end of the one that does
-  typename Env::timer ticker_;
-  instant ticks_at_{};
-  typename Env::timer alarm_;
-  time_point alarm_at_ = time_point::max();  // not after the first deadline of those who wait
-  std::optional<time_point> heard_leader_;
-  std::string last_refusal_;
-  std::string trouble_;
-  std::map<node_id, std::string> moved_;      // addresses that the group does not know yet
-  std::uint64_t log_time_ = 0;                // of the last record
-  std::optional<time_point> log_time_since_;  // when that was heard; nothing: not in this process
-  index_t removed_at_ = 0;  // the configuration without this node that the leader has told it of; 0: none
-  std::exception_ptr failure_;
-  std::size_t visits_ = 0;  // of coroutines
-  std::shared_ptr<const void> alive_ = std::make_shared<char>();
+  basic_node(Env& env, node_options options, Machine& machine)
+      : detail::node_engine<Env>(env, std::move(options), std::make_unique<detail::machine_adaptor<Machine>>(machine)) {
+  }
 };
 
 template <state_machine Machine>
 using node = basic_node<real::env, Machine>;
 
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class core<detail::node_log_view<real::env>>;
+extern template class detail::node_engine<real::env>;
+#endif
+
 }  // namespace lockstep::raft
 
 #include "lockstep/raft/detail/node_calls.hpp"
-#include "lockstep/raft/detail/node_groups.hpp"
-#include "lockstep/raft/detail/node_impl.hpp"
-#include "lockstep/raft/detail/node_refill.hpp"
-#include "lockstep/raft/detail/node_snapshots.hpp"
+#include "lockstep/raft/detail/node_lifetime.hpp"
+#include "lockstep/raft/detail/node_membership.hpp"
+#include "lockstep/raft/detail/node_steps.hpp"

@@ -1,16 +1,14 @@
-// progress: what a leader knows of one follower, and what it may send to it next.
+// progress: a leader's view of one follower, which decides what the leader may send next.
 //
-//   probe       the leader does not know where the follower's log ends: one message at a time, until an ack
-//   replicate   it does: messages are sent ahead of their acks, as many as the window holds, until a nack
-//   snapshot    the records that the follower needs are not kept any more: nothing is sent but a snapshot, until its
-//   ack
+//   probe       The end of the follower's log is unknown. The leader sends one message at a time, until an ack.
+//   replicate   The leader pipelines as many messages as the window holds, until a nack.
+//   snapshot    The follower needs compacted records. The leader sends only a snapshot, until its ack.
 //
-// (Flow control after Ongaro, "Consensus: Bridging Theory and Practice", section 10.2.1; the skip of whole epochs after
-// a nack is that of section 5.3 of the Raft paper, made by both sides.)
+// Flow control follows Ongaro, "Consensus: Bridging Theory and Practice", section 10.2.1. After a nack both sides skip
+// whole epochs, as in section 5.3 of the Raft paper.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <algorithm>
 #include <cassert>
@@ -24,11 +22,10 @@ namespace lockstep::raft {
 
 struct inflights_limits {
   std::size_t messages = 256;                                       ///< at least 1
-  std::uint64_t bytes = std::numeric_limits<std::uint64_t>::max();  ///< a message that begins below it may end beyond
+  std::uint64_t bytes = std::numeric_limits<std::uint64_t>::max();  ///< the last message may overshoot this limit
 };
 
-/// The messages that were sent and not acknowledged yet, oldest first. A ring that grows as it is needed, up to its
-/// limit, and keeps its memory when it is emptied.
+/// The unacknowledged messages, oldest first. The ring grows on demand up to its limit, and never frees memory.
 class inflights {
  public:
   explicit inflights(inflights_limits limits) noexcept : limits_(limits) { assert(limits.messages > 0); }
@@ -37,8 +34,7 @@ class inflights {
   [[nodiscard]] std::size_t messages() const noexcept { return count_; }
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
-  /// A message of `bytes` was sent whose last record is `last`, greater than that of the message before. Not while
-  /// full.
+  /// Records a sent message of size `bytes` that ends at `last`. Requires !full(), and that `last` increases.
   void add(index_t last, std::uint64_t bytes) {
     assert(!full());
     assert(count_ == 0 || last > at(count_ - 1).last);
@@ -47,9 +43,9 @@ class inflights {
     bytes_ += bytes;
   }
 
-  /// The follower has the records up to `acked`.
+  /// Removes the messages that end at or before `acked`.
   void release(index_t acked) noexcept {
-    while (count_ != 0 && at(0).last <= acked && !(at(0).last == acked && mutated(mutant::leak_window))) {
+    while (count_ != 0 && at(0).last <= acked) {
       bytes_ -= at(0).bytes;
       first_ = (first_ + 1) % ring_.size();
       --count_;
@@ -87,18 +83,18 @@ class progress {
  public:
   enum class state_t : std::uint8_t { probe, replicate, snapshot };
 
-  /// Of a follower of whom nothing is known: begins to probe with `next`, at least 1.
+  /// Starts by probing at `next`, which must be at least 1.
   explicit progress(index_t next, inflights_limits limits = {}, bool is_learner = false) noexcept
       : learner(is_learner), next_(next), inflights_(limits) {
     assert(next > 0);
   }
 
-  /// Has no vote; the leader keeps it equal to the configuration.
+  /// Whether the follower has no vote. The leader updates this from the configuration.
   bool learner;
 
   [[nodiscard]] state_t state() const noexcept { return state_; }
 
-  /// The last index that the follower is known to have in common with the leader. Falls by on_loss() only.
+  /// The last index at which the follower is known to match the leader. Only on_loss() lowers it.
   [[nodiscard]] index_t match() const noexcept { return match_; }
 
   /// The first index of the next message; greater than match().
@@ -110,8 +106,8 @@ class progress {
   /// Empty unless in state replicate.
   [[nodiscard]] const inflights& in_flight() const noexcept { return inflights_; }
 
-  /// Whether records must wait. A message without records may be sent all the same, and is one to send now and then: it
-  /// finds out by a nack that a whole window was lost.
+  /// Whether records must wait. An empty message is still allowed, and should be sent periodically: its nack reveals
+  /// that a whole window was lost.
   [[nodiscard]] bool is_paused() const noexcept {
     switch (state_) {
       case state_t::probe: return probe_sent_;
@@ -121,8 +117,8 @@ class progress {
     return true;
   }
 
-  /// A message with the records [next(), last] was sent, `bytes` long; without records, last is next() - 1. Records are
-  /// not sent while paused.
+  /// Records a sent message of size `bytes` with the records [next(), last]. For an empty message, `last` is next() -
+  /// 1. Only empty messages may be sent while paused.
   void on_sent(index_t last, std::uint64_t bytes) {
     assert(last + 1 >= next_);
     const bool empty = last + 1 == next_;
@@ -133,44 +129,45 @@ class progress {
     next_ = last + 1;
   }
 
-  /// The follower has everything up to `index`. In state probe an ack that is not stale begins replication, in state
-  /// snapshot one of the snapshot's index or a later one does.
-  /// @return whether match() rose, so that more may be committed.
+  /// Handles an ack up to `index`. Replication starts if the ack is not stale (in state probe) or covers the snapshot
+  /// (in state snapshot).
+  /// @return whether match() advanced, so that more may be committed.
   bool on_ack(index_t index) noexcept;
 
-  /// The follower has no record at `rejected`, the index before a message's first record, or a record of another epoch.
-  /// @param hint  the greatest index that the two logs may have in common, see last_possible_match().
-  /// @return false when the nack is stale and nothing was done; true when the leader should send anew from next().
+  /// Handles a nack.
+  /// @param rejected  the index before the message's first record. The follower lacks it, or has it in another epoch.
+  /// @param hint  the greatest index at which the logs may match, see last_possible_match().
+  /// @return true if the leader should resend from next(); false if the nack is stale and was ignored.
   bool on_reject(index_t rejected, index_t hint) noexcept;
 
-  /// The follower's disk has lost what it had acknowledged: all behind `hint` may be missing.
+  /// Handles a follower whose disk has lost acknowledged records. Everything after `hint` may be missing.
   void on_loss(index_t hint) noexcept {
     if (state_ == state_t::snapshot) return;
     match_ = std::min(match_, hint);
     enter(state_t::probe, match_ + 1);
   }
 
-  /// The follower answered a heartbeat: it has everything up to `index`, of which the acknowledgement may be lost. So
-  /// may be a probe that has no answer yet, and another one may be sent.
-  /// @return whether match() rose.
+  /// Handles a heartbeat response, which repeats the ack up to `index` in case that was lost. A pending probe may be
+  /// lost too, so another one is allowed.
+  /// @return whether match() advanced.
   bool on_heartbeat(index_t index) noexcept;
 
-  /// Nothing that is under way is sure to arrive: begin again behind match(), or behind the snapshot that was sent.
-  /// What was probed for is as likely as before.
+  /// Assumes that the messages in flight are lost, and probes after match() or after the pending snapshot. A running
+  /// probe keeps its position.
   void become_probe() noexcept {
-    const index_t behind = std::max(match_, pending_snapshot_);
-    enter(state_t::probe, state_ == state_t::probe ? next_ : behind + 1);
+    const index_t known = std::max(match_, pending_snapshot_);
+    enter(state_t::probe, state_ == state_t::probe ? next_ : known + 1);
   }
 
   void become_replicate() noexcept { enter(state_t::replicate, match_ + 1); }
 
-  /// The follower is sent a snapshot that stands for the records up to `index`.
+  /// Records that the follower is being sent a snapshot of the records up to `index`.
   void become_snapshot(index_t index) noexcept {
     enter(state_t::snapshot, std::max(match_, index) + 1);
     pending_snapshot_ = index;
   }
 
-  /// The snapshot did not arrive: probe for what the follower has without it.
+  /// Returns to probing after a failed snapshot transfer.
   void abort_snapshot() noexcept {
     if (state_ == state_t::snapshot) enter(state_t::probe, match_ + 1);
   }
@@ -192,17 +189,20 @@ class progress {
   inflights inflights_;
 };
 
-/// The greatest index in [base, from] whose epoch is at most `epoch`; `base` when there is none, `from` when it is
-/// below `base`. Two logs cannot agree at an index where one has a greater epoch than the other has at or before it, so
-/// that a nack is answered by skipping whole epochs: the follower calls this with the epoch that it was asked for, and
-/// sends the index and its own epoch there; the leader calls it with what the follower sent, for on_reject()'s hint.
-/// @param base      the index before the first record that this side keeps.
-/// @param from      not beyond this side's last record.
-/// @param epoch_at  the epoch of this side's record at an index in (base, from]; it is asked O(log(from - base)) times.
+/// Returns the greatest index in [base, from] whose epoch is at most `epoch`. Returns `base` if there is none, and
+/// `from` if that is below `base`.
+///
+/// A local record of a later epoch cannot match the other log, so a nack skips whole epochs. The follower calls this
+/// with the epoch of the rejected position, and sends the result with its own epoch there. The leader calls it with
+/// that answer to get the hint for on_reject().
+/// @param base      the index before the first local record.
+/// @param from      at most the last local index.
+/// @param epoch     the other log's epoch.
+/// @param epoch_at  returns the local epoch at an index in (base, from]; called O(log(from - base)) times.
 template <std::invocable<index_t> EpochAt>
 [[nodiscard]] index_t last_possible_match(index_t base, index_t from, epoch_t epoch, EpochAt&& epoch_at) {
   if (from <= base) return from;
-  index_t not_above = base;  // epochs never fall along a log: the sought index lies in [not_above, above)
+  index_t not_above = base;  // epochs never decrease along a log, so the result is in [not_above, above)
   index_t above = from + 1;
   while (above - not_above > 1) {
     const index_t middle = not_above + (above - not_above) / 2;
@@ -211,10 +211,10 @@ template <std::invocable<index_t> EpochAt>
   return not_above;
 }
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 inline bool progress::on_ack(index_t index) noexcept {
-  if (index < match_ && !mutated(mutant::match_moves_back)) return false;
+  if (index < match_) return false;
   const bool advanced = index > match_;
   match_ = index;
   next_ = std::max(next_, match_ + 1);
@@ -231,7 +231,7 @@ inline bool progress::on_ack(index_t index) noexcept {
 inline bool progress::on_heartbeat(index_t index) noexcept {
   probe_sent_ = false;
   if (state_ != state_t::probe) return on_ack(index);
-  // What it is known to have may lie far below what it has: the probe finds out.
+  // The follower may have far more than it acknowledges here, so the probe continues.
   const bool advanced = index > match_;
   match_ = std::max(match_, index);
   next_ = std::max(next_, match_ + 1);
@@ -240,10 +240,10 @@ inline bool progress::on_heartbeat(index_t index) noexcept {
 
 inline bool progress::on_reject(index_t rejected, index_t hint) noexcept {
   if (rejected <= match_ || state_ == state_t::snapshot) return false;
-  // Only the last probe's answer counts; of a window's messages, any may be the first that did not fit.
+  // Only the last probe's answer counts. In a window, any message may be the first one rejected.
   const bool sent = state_ == state_t::probe ? rejected + 1 == next_ : rejected < next_;
   if (!sent) return false;
-  enter(state_t::probe, std::max(std::min(rejected - 1, hint), mutated(mutant::next_below_match) ? 0 : match_) + 1);
+  enter(state_t::probe, std::max(std::min(rejected - 1, hint), match_) + 1);
   return true;
 }
 

@@ -1,4 +1,4 @@
-// recover: a group founded again from the data of one node, when a majority of the old one is lost for good.
+// recover: founds a new group from one node's data, after a majority of the old group is permanently lost.
 //
 //   raft::recovery_options options;
 //   options.cluster = "orders";
@@ -7,13 +7,12 @@
 //   options.members = {{3, "10.0.0.3:7101"}};
 //   const raft::recovered made = co_await raft::recover_group(env, options);
 //
-// What the node has applied, and what else is in its log, is the data of the new group. A record that only the lost
-// nodes had is missing, also when it was acknowledged: take the node whose log reaches farthest. The new group has an
-// identity of its own: nodes of the old one that come back are refused, whatever they hold. To take part again they
-// begin with an empty directory.
+// The new group gets everything that the node has applied, and the rest of its log. A record that only the lost nodes
+// had is gone even if it was acknowledged, so choose the node with the longest log. The new group has a new id and
+// rejects nodes of the old one. To rejoin, they must start with an empty directory.
 //
-// After a crash at any moment the directory is the old group's or the new one's. The old files stay beside the new
-// ones; `left` names them, for whoever wants the space.
+// After a crash the directory belongs entirely to either the old group or the new one. The old files are kept; `left`
+// lists them, so that the operator can delete them.
 #pragma once
 
 #include "lockstep/raft/commit_file.hpp"
@@ -40,31 +39,30 @@ struct recovery_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   recovery_options() {}
 
-  std::string cluster;    ///< of the directory
-  node_id id = 0;         ///< likewise
-  std::string directory;  ///< of a node that is not running
-  /// Who votes in the new group, and where. This node alone is the simplest: others are added as usual. Any others
-  /// begin with empty directories, and are started without members.
+  std::string cluster;    ///< must match the directory
+  node_id id = 0;         ///< must match the directory
+  std::string directory;  ///< the node must be stopped
+  /// The new group's voters and their addresses. It is simplest to list only this node, and add the others later. Any
+  /// other voter starts with an empty directory and no members.
   std::map<node_id, std::string> members;
-  log_options log;  ///< as the node's
+  log_options log;  ///< the same as the node uses
   snapshot_options snapshots;
 };
 
 struct recovered {
   group_id group = 0;
   index_t last = 0;               ///< the last record that the new group has
-  index_t lacking = 0;            ///< not 0: after damage, this node had not yet got back all up to here
-  std::vector<std::string> left;  ///< the old files, of no use to the new group
+  index_t lacking = 0;            ///< if not 0, an unfinished rebuild still lacked records up to here
+  std::vector<std::string> left;  ///< the old files, which the new group does not need
 };
 
 /// See the top of this file.
-/// @throws system_error: invalid_argument (this node is none of the members, or has no data of a group), log_locked
-/// (the
-///   node is running), wrong_cluster, wrong_node, corrupt, or what the file system said: then nothing has changed.
+/// @throws system_error: invalid_argument (this node is not among the members, or has no group data), log_locked (the
+///   node is running), wrong_cluster, wrong_node, corrupt, or the file system's error. Nothing has changed then.
 template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options);
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
@@ -72,12 +70,12 @@ namespace detail {
   throw std::system_error(std::make_error_code(std::errc::invalid_argument), why);
 }
 
-/// What an attempt that was cut short has left.
+/// Removes the files of an interrupted attempt.
 template <environment Env>
 void remove_files(Env& env, const std::string& directory) {
   std::error_code ec;
   for (const std::string& name : env.list(directory, ec)) {
-    const std::string path = log_files::join(directory, name);
+    const std::string path = file_paths::join(directory, name);
     env.remove(path, ec);
     if (ec) throw std::system_error(ec, "cannot remove " + path);
   }
@@ -98,8 +96,8 @@ awaitable<void> copy_snapshot(const basic_snapshot_store<Env>& from, basic_snaps
   (void)co_await writer->finish();
 }
 
-/// The records behind `to.last()`. The members and the group are the new ones everywhere; what other changes there were
-/// changes nothing.
+/// Copies the records after `to.last()`, with the new members and group id. Later membership changes become epoch
+/// records, which have no effect.
 template <environment Env>
 awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>& to, const configuration& members,
                              group_id group) {
@@ -108,13 +106,13 @@ awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>&
   const group_payload named = encode_group(group);
   typename basic_append_log<Env>::read_place place;
   place.next = to.last().index + 1;
-  // A crash came between a snapshot's installation and the log's: then the snapshot has everything.
+  // After a crash between installing a snapshot and resetting the log, the snapshot has everything.
   const std::optional<position> before = from.position_at(to.last().index);
   if (!before || before->epoch != to.last().epoch) co_return co_await to.sync();
   while (place.next <= from.last().index) {
     const record_batch batch = from.read(place, std::size_t{1} << 20);
     for (const record each : batch) {
-      if (each.kind == witness_record) refuse_recovery(from.directory() + " is of a witness, which has no data");
+      if (each.kind == witness_record) refuse_recovery(from.directory() + " belongs to a witness, which has no data");
       const bool founds = each.kind == config_record && each.index == 1;
       const bool changes = each.kind == config_record && !founds;
       const bytes_view payload = founds                                 ? founding.view()
@@ -127,87 +125,114 @@ awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>&
   co_await to.sync();
 }
 
-/// A log must be closed before it is destroyed, also when what was done with it has failed.
+/// A log must be closed before it is destroyed, even after a failure.
 template <environment Env>
 awaitable<void> close_after_failure(std::unique_ptr<basic_append_log<Env>>& log) {
   if (!log) co_return;
   try {
     co_await log->close();
-  } catch (const std::system_error&) {  // the first failure is told
+  } catch (const std::system_error&) {  // the caller reports the first failure
   }
 }
 
-}  // namespace detail
-
-template <environment Env>
-awaitable<recovered> recover_group(Env& env, recovery_options options) {
+inline configuration founding_members(const recovery_options& options) {
   configuration members;
   for (const auto& [id, where] : options.members) {
     members.voters.incoming.insert(id);
     if (!where.empty()) members.addresses[id] = where;
   }
   if (!members.voters.contains(options.id)) {
-    detail::refuse_recovery("node " + std::to_string(options.id) + " has the data, and is not among the new members");
+    refuse_recovery("node " + std::to_string(options.id) + " has the data, and is not among the new members");
   }
-  if (const auto broken = broken_invariant(members)) detail::refuse_recovery(std::string(*broken));
-  const std::string& directory = options.directory;
+  if (const auto broken = broken_invariant(members)) refuse_recovery(std::string(*broken));
+  return members;
+}
+
+template <environment Env>
+void require_node_directory(Env& env, const std::string& directory) {
   std::error_code ec;
   const std::vector<std::string> names = env.list(directory, ec);
   if (ec) throw std::system_error(ec, "cannot open node directory " + directory);
   if (std::find(names.begin(), names.end(), hard_state_format::file_name) == names.end()) {
-    detail::refuse_recovery(directory + " is no node's directory");
+    refuse_recovery(directory + " is not a node directory");
   }
+}
+
+/// The log and the snapshots of one generation of a node's directory (raft/refill_file.hpp).
+template <environment Env>
+struct generation_files {
+  generation_files(std::string in, std::uint64_t which) : directory(std::move(in)), number(which) {}
+  [[nodiscard]] std::string path(std::string_view name) const { return path_in_generation(directory, name, number); }
+
+  std::string directory;
+  std::uint64_t number;
+  std::unique_ptr<basic_snapshot_store<Env>> snapshots;
+  std::unique_ptr<basic_append_log<Env>> log;
+};
+
+/// Creates the files of `to` with the data of `from`, all marked as committed. The caller closes both logs.
+template <environment Env>
+awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generation_files<Env>& to,
+                                const recovery_options& options, const configuration& members, group_id group) {
+  for (const std::string_view name : {"snapshots", "log"}) remove_files(env, to.path(name));
+  to.snapshots = co_await basic_snapshot_store<Env>::open(env, to.path("snapshots"), options.snapshots);
+  log_options log_as = options.log;
+  if (const auto newest = from.snapshots->newest()) {
+    log_as.start = newest->id.at;
+    co_await copy_snapshot(*from.snapshots, *to.snapshots, newest->id.at.index, members, group);
+  } else if (from.log->last().index == 0) {
+    refuse_recovery(from.directory + " has no data of a group");
+  }
+  auto created = co_await basic_append_log<Env>::open(env, to.path("log"), log_as);
+  to.log = std::move(created.log);
+  co_await copy_records(*from.log, *to.log, members, group);
+  const basic_commit_file<Env> noted(env, from.path(commit_format::file_name));
+  basic_commit_file<Env> committed(env, to.path(commit_format::file_name));
+  committed.note(to.log->last(), noted.log_time());
+  const std::error_code ec = co_await committed.sync();
+  if (ec) throw std::system_error(ec, "cannot sync " + to.path(commit_format::file_name));
+}
+
+}  // namespace detail
+
+template <environment Env>
+awaitable<recovered> recover_group(Env& env, recovery_options options) {
+  const configuration members = detail::founding_members(options);
+  const std::string& directory = options.directory;
+  detail::require_node_directory(env, directory);
   const auto lock = lock_node_directory(env, directory);
   node_identity identity;
   identity.cluster = options.cluster;
   identity.node = options.id;
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
-  const refill_state old = read_refill(env, directory);
-  const auto path = [&](std::string_view name, std::uint64_t generation) {
-    return path_in_generation(directory, name, generation);
-  };
+  const refill_state refill = read_refill(env, directory);
 
   recovered made;
   made.group = draw_group(env.random());
-  const auto old_snapshots = co_await basic_snapshot_store<Env>::open(env, path("snapshots", old.generation));
-  auto opened = co_await basic_append_log<Env>::open(env, path("log", old.generation), options.log);
-  if (!opened.log) throw std::system_error(errc::corrupt, path("log", old.generation) + ": " + opened.report.reason);
-  typename basic_append_log<Env>::open_result begun;
-  const std::uint64_t next = old.generation + 1;
+  detail::generation_files<Env> old(directory, refill.generation);
+  detail::generation_files<Env> next(directory, refill.generation + 1);
+  old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
+  auto opened = co_await basic_append_log<Env>::open(env, old.path("log"), options.log);
+  if (!opened.log) throw std::system_error(errc::corrupt, old.path("log") + ": " + opened.report.reason);
+  old.log = std::move(opened.log);
   std::exception_ptr failure;
   try {
-    basic_append_log<Env>& old_log = *opened.log;
-    for (const std::string_view name : {"snapshots", "log"}) detail::remove_files(env, path(name, next));
-    const auto snapshots = co_await basic_snapshot_store<Env>::open(env, path("snapshots", next), options.snapshots);
-    log_options log_as = options.log;
-    if (const auto newest = old_snapshots->newest()) {
-      log_as.start = newest->id.at;
-      co_await detail::copy_snapshot(*old_snapshots, *snapshots, newest->id.at.index, members, made.group);
-    } else if (old_log.last().index == 0) {
-      detail::refuse_recovery(directory + " has no data of a group");
-    }
-    begun = co_await basic_append_log<Env>::open(env, path("log", next), log_as);
-    co_await detail::copy_records(old_log, *begun.log, members, made.group);
-    made.last = begun.log->last().index;
-    made.lacking = made.last < old.index ? old.index : 0;
-    const basic_commit_file<Env> noted(env, path(commit_format::file_name, old.generation));
-    basic_commit_file<Env> committed(env, path(commit_format::file_name, next));
-    committed.note(begun.log->last(), noted.log_time());
-    ec = co_await committed.sync();
-    if (ec) throw std::system_error(ec, "cannot sync " + path(commit_format::file_name, next));
-    co_await begun.log->close();
-    co_await old_log.close();
+    co_await detail::copy_generation(env, old, next, options, members, made.group);
+    made.last = next.log->last().index;
+    made.lacking = made.last < refill.index ? refill.index : 0;
+    co_await next.log->close();
+    co_await old.log->close();
   } catch (...) {
     failure = std::current_exception();
   }
   if (failure) {
-    co_await detail::close_after_failure(begun.log);
-    co_await detail::close_after_failure(opened.log);
+    co_await detail::close_after_failure(next.log);
+    co_await detail::close_after_failure(old.log);
     std::rethrow_exception(failure);
   }
-  co_await write_refill(env, directory, {next, 0});  // from here on it is the new group's
+  co_await write_refill(env, directory, {next.number, 0});  // from here on the directory belongs to the new group
   co_await hard->keep_group(made.group);
-  for (const std::string_view name : {"log", "snapshots"}) made.left.push_back(path(name, old.generation));
+  for (const std::string_view name : {"log", "snapshots"}) made.left.push_back(old.path(name));
   co_return made;
 }
 

@@ -1,7 +1,7 @@
-// refill_file: which generation of a node's folders counts, and what it may have acknowledged before.
+// refill_file: records the current generation of a node's folders, and the last index that it may have acknowledged.
 //
-// When the log or a snapshot turns out to be corrupt, or a group is founded again (raft/recover.hpp), a node goes on in
-// folders of another generation; the ones before stay as they were. DIR/refill says so:
+// When its log or a snapshot is corrupt, or its group is founded again (raft/recover.hpp), a node continues in a new
+// generation of folders and leaves the old ones untouched. DIR/refill records this:
 //
 //    0       8            16      24      32
 //   +-------+------------+-------+-------+
@@ -9,15 +9,15 @@
 //   +-------+------------+-------+-------+
 //
 //   generation  1: the folders are log.1 and snapshots.1; without this file they are log and snapshots
-//   index       the last that may have been acknowledged: until the node has it again, it does not vote
+//   index       the last record that the node may have acknowledged; it does not vote until it has that record again
 //   check       XXH3-64 of the 24 bytes before it
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
 
@@ -43,14 +43,14 @@ struct refill_state {
 
 /// The path of a node's file or folder `name` in that generation.
 inline std::string path_in_generation(const std::string& directory, std::string_view name, std::uint64_t generation) {
-  const std::string path = log_files::join(directory, name);
+  const std::string path = file_paths::join(directory, name);
   return generation == 0 ? path : path + "." + std::to_string(generation);
 }
 
-/// @throws system_error: corrupt, or what the file system said.
+/// @throws system_error: corrupt, or the file system's error.
 template <environment Env>
 refill_state read_refill(Env& env, const std::string& directory) {
-  const std::string path = log_files::join(directory, refill_format::file_name);
+  const std::string path = file_paths::join(directory, refill_format::file_name);
   std::error_code ec;
   const auto file = env.open(path, open_mode::read, ec);
   if (ec == std::errc::no_such_file_or_directory) return {};
@@ -64,7 +64,7 @@ refill_state read_refill(Env& env, const std::string& directory) {
   return {load_le<std::uint64_t>(words.data() + 8), load_le<index_t>(words.data() + 16)};
 }
 
-/// @throws system_error: what the file system said.
+/// @throws system_error: the file system's error.
 template <environment Env>
 awaitable<void> write_refill(Env& env, std::string directory, refill_state state) {
   std::array<std::byte, refill_format::bytes> words;
@@ -72,7 +72,7 @@ awaitable<void> write_refill(Env& env, std::string directory, refill_state state
   store_le(words.data() + 8, state.generation);
   store_le(words.data() + 16, state.index);
   store_le(words.data() + 24, xxh3_64({words.data(), 24}));
-  const std::string path = log_files::join(directory, refill_format::file_name);
+  const std::string path = file_paths::join(directory, refill_format::file_name);
   const std::error_code ec = co_await replace_file(env, path, bytes_view(words));
   if (ec) throw std::system_error(ec, "cannot write " + path);
 }

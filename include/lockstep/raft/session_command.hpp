@@ -1,4 +1,4 @@
-// What stands in the log for a group with sessions, and what its commands are answered. Pure.
+// The requests that a group with sessions stores in its log, and their responses. Pure.
 //
 //   request, little-endian
 //     open         | 1 u8 | expiry_ns u64 | max_sessions u32 | window u32 | max_response_bytes u32 |
@@ -9,9 +9,9 @@
 //     | status u8 | of a command: the machine's answer; of open: session u64; otherwise nothing |
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/fields.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/fields.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <cassert>
 #include <cstdint>
@@ -21,40 +21,40 @@
 
 namespace lockstep::raft {
 
-/// The index of the entry that opened it.
+/// The index of the entry that opened the session.
 using session_id = index_t;
 
-/// What sessions may take. They are in the log, not in each node's options, so that no two nodes can differ: the leader
-/// puts its own into every open_session, and from there on they count for all sessions.
+/// The limits of all sessions. They are stored in the log rather than in node options, so that all nodes agree. Each
+/// open_session carries limits, which apply to all sessions from then on.
 struct session_limits {
-  std::uint64_t expiry_ns = 3600ull * 1'000'000'000;  ///< of log time: one that is not used for longer is forgotten
-  std::uint32_t max_sessions = 1024;                  ///< one more, and the one used longest ago is forgotten
-  std::uint32_t window = 64;                          ///< sequences behind the acknowledged one that may be used
-  std::uint32_t max_response_bytes = 4096;            ///< a longer one is answered, and not kept for a repeat
+  std::uint64_t expiry_ns = 3600ull * 1'000'000'000;  ///< a session expires after this much idle log time
+  std::uint32_t max_sessions = 1024;                  ///< beyond this, the least recently used one is evicted
+  std::uint32_t window = 64;                          ///< usable sequence numbers after the acknowledged one
+  std::uint32_t max_response_bytes = 4096;            ///< a longer response is sent, but not kept for a retry
 
   [[nodiscard]] bool sound() const noexcept { return max_sessions != 0 && window != 0; }
   friend bool operator==(const session_limits&, const session_limits&) = default;
 };
 
-/// Begins a session. A client that does not know whether it was heard sends another; the other session expires.
+/// Opens a session. A client that gets no answer retries; a surplus session expires.
 struct open_session {
-  session_limits limits;  ///< sound
+  session_limits limits;  ///< must be sound()
 
   friend bool operator==(const open_session&, const open_session&) = default;
 };
 
-/// A command of a client, which numbers its commands 1, 2, 3… and sends each again, unchanged, until it is answered.
+/// A client's command. The client numbers its commands 1, 2, 3… and resends each unchanged until it is answered.
 struct session_command {
   session_id session = 0;
   std::uint64_t sequence = 0;
-  std::uint64_t acknowledged = 0;  ///< below sequence: the client waits for no answer up to this one
+  std::uint64_t acknowledged = 0;  ///< less than sequence; the client needs no more answers up to here
   bytes_view payload;              ///< not owned
 };
 
-/// Uses a session whose client has nothing to say, so that it does not expire.
+/// Keeps an idle session from expiring.
 struct keep_session_alive {
   session_id session = 0;
-  std::uint64_t acknowledged = 0;  ///< as of a session_command
+  std::uint64_t acknowledged = 0;  ///< see session_command
 
   friend bool operator==(const keep_session_alive&, const keep_session_alive&) = default;
 };
@@ -69,8 +69,8 @@ using session_request = std::variant<open_session, session_command, keep_session
 
 enum class session_status : std::uint8_t {
   done = 0,
-  unknown_session = 1,  ///< never opened, closed, expired or one too many: nobody knows what was applied in it
-  forgotten = 2,        ///< acknowledged, or answered at too great a length to be kept; not applied again
+  unknown_session = 1,  ///< never opened, closed, expired or evicted; the outcome of its commands is unknown
+  forgotten = 2,        ///< already acknowledged, or the response was too long to keep; not applied again
   outside_window = 3,   ///< not applied: the client must acknowledge earlier answers, then it may send it again
   malformed = 4,        ///< not one of these requests; not applied
 };
@@ -81,20 +81,19 @@ struct session_response {
   bytes_view body;  ///< empty unless done
 };
 
-/// Appends `request` to `to`. Its numbers keep to what is said of them.
+/// Appends `request` to `to`. Its fields must meet the constraints above.
 void encode_session_request(byte_buffer& to, const session_request& request);
 
-/// @return nothing when `from` is not exactly what encode_session_request() appends for some request; views into
-/// `from`.
+/// @return a view into `from`; nothing unless `from` is exactly one encoded request.
 std::optional<session_request> decode_session_request(bytes_view from) noexcept;
 
-/// @return nothing when `from` is no response; a view into `from`.
+/// @return a view into `from`; nothing unless `from` is a response.
 std::optional<session_response> decode_session_response(bytes_view from) noexcept;
 
-/// The session in the body of the response to open_session. @return nothing when there is none.
+/// Returns the session in a response to open_session, if there is one.
 std::optional<session_id> decode_opened_session(const session_response& response) noexcept;
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 

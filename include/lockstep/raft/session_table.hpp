@@ -1,9 +1,9 @@
-// session_table: which commands of which client were applied, and what they were answered (Ongaro's dissertation,
-// section 6.3). Pure: a function of the entries that it was shown, and so the same on every node.
+// session_table: records which commands of each client were applied, and their responses (Ongaro's dissertation,
+// section 6.3). Pure: it depends only on the applied entries, so it is the same on every node.
 //
 //   encoded, little-endian; equal tables have equal bytes
 //     | version u8, 1 | time_ns u64 | limits, as in open_session | sessions u32 | session after session |
-//   a session; the one used longest ago comes first
+//   a session; the least recently used one comes first
 //     | id u64 | used u64 | used_ns u64 | acknowledged u64 | responses u32 | response after response |
 //   a response, ascending by sequence
 //     | sequence u64 | kept u8, 0 or 1 | when kept: u32 length and that many bytes |
@@ -11,10 +11,9 @@
 // Its memory is bounded by max_sessions * window * (max_response_bytes and about 100 bytes).
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/fields.hpp"
-#include "lockstep/core/ids.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/fields.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/raft/session_command.hpp"
 
 #include <algorithm>
@@ -34,33 +33,33 @@ namespace lockstep::raft {
 /// Thread safety: none.
 class session_table {
  public:
-  /// What a command is answered without being applied.
+  /// The answer to a command that must not be applied.
   struct known_answer {
     session_status status = session_status::done;
-    std::string_view response;  ///< done: what it was answered the first time; valid until the table changes
+    std::string_view response;  ///< if done, the original response; valid until the table changes
   };
 
-  /// The entry at `index`, behind all earlier ones, has this log time; what has expired by then is forgotten.
-  /// The table's time is the highest that it was shown: a leader whose clock is behind makes it stand still. One whose
-  /// clock runs ahead makes sessions expire early, which costs their clients a session and applies nothing twice.
+  /// Moves to the entry at `index`, which must follow all earlier ones, and expires sessions by its log time. The
+  /// table's time never decreases, so it stops under a leader whose clock lags. A fast clock expires sessions early;
+  /// their clients lose a session, but nothing is applied twice.
   void advance(index_t index, std::uint64_t time_ns);
 
-  // --- by the entry that advance() told of ---
+  // --- requests of the entry given to advance()
 
   session_id open(const session_limits& limits);
-  /// Uses the session and takes the acknowledgement.
-  /// @return nothing when the command is to be applied, and its response given to keep_response().
+  /// Marks the session as used and records the acknowledgement.
+  /// @return nothing if the caller must apply the command and pass its response to keep_response().
   std::optional<known_answer> answer_to(const session_command& command);
   void keep_response(const session_command& command, bytes_view response);
   session_status keep_alive(const keep_session_alive& kept);
   session_status close(const close_session& closed);
 
-  /// Sessions that have ended since the last call: expired, closed, or one too many; in that order, the same on every
-  /// node. Nothing is collected before collect_ended().
+  /// Returns the sessions that expired, were closed or were evicted since the last call, in the same order on every
+  /// node. Collection starts with collect_ended().
   [[nodiscard]] std::vector<session_id> take_ended() { return std::exchange(ended_, {}); }
   void collect_ended() noexcept { collects_ended_ = true; }
 
-  // --- what is so ---
+  // --- state
 
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
   [[nodiscard]] std::size_t size() const noexcept { return sessions_.size(); }
@@ -86,7 +85,7 @@ class session_table {
   bool read_session(field_reader& from);
 
   std::uint64_t time_ns_ = 0;
-  index_t index_ = 0;  // of the entry that advance() told of
+  index_t index_ = 0;  // the entry given to advance()
   session_limits limits_;
   std::map<session_id, session> sessions_;
   std::map<index_t, session_id> by_use_;  // the same sessions by `used`, and so by used_ns as well
@@ -94,14 +93,13 @@ class session_table {
   bool collects_ended_ = false;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 inline void session_table::advance(index_t index, std::uint64_t time_ns) {
   assert(by_use_.empty() || index > by_use_.rbegin()->first);
   index_ = index;
-  if (time_ns > time_ns_ || mutated(mutant::time_goes_back)) time_ns_ = time_ns;
-  while (!by_use_.empty() && time_ns_ - sessions_.at(by_use_.begin()->second).used_ns > limits_.expiry_ns &&
-         !mutated(mutant::never_expire)) {
+  if (time_ns > time_ns_) time_ns_ = time_ns;
+  while (!by_use_.empty() && time_ns_ - sessions_.at(by_use_.begin()->second).used_ns > limits_.expiry_ns) {
     forget_oldest();
   }
 }
@@ -119,18 +117,12 @@ inline session_id session_table::open(const session_limits& limits) {
 inline std::optional<session_table::known_answer> session_table::answer_to(const session_command& command) {
   const session* const known = use(command.session, command.acknowledged);
   if (!known) return known_answer{session_status::unknown_session, {}};
-  if (command.sequence <= known->acknowledged) {
-    if (mutated(mutant::apply_acknowledged)) return std::nullopt;
-    return known_answer{session_status::forgotten, {}};
-  }
+  if (command.sequence <= known->acknowledged) return known_answer{session_status::forgotten, {}};
   if (const auto found = known->responses.find(command.sequence); found != known->responses.end()) {
-    if (mutated(found->second ? mutant::apply_repeat : mutant::apply_unkept_repeat)) return std::nullopt;
     if (!found->second) return known_answer{session_status::forgotten, {}};
     return known_answer{session_status::done, *found->second};
   }
-  if (command.sequence - known->acknowledged > limits_.window && !mutated(mutant::ignore_window)) {
-    return known_answer{session_status::outside_window, {}};
-  }
+  if (command.sequence - known->acknowledged > limits_.window) return known_answer{session_status::outside_window, {}};
   return std::nullopt;
 }
 
@@ -154,30 +146,21 @@ inline session_status session_table::close(const close_session& closed) {
 }
 
 inline session_table::session* session_table::use(session_id id, std::uint64_t acknowledged) {
-  auto found = sessions_.find(id);
-  if (found == sessions_.end()) {
-    if (!mutated(mutant::reopen_unknown)) return nullptr;
-    found = sessions_.try_emplace(id).first;
-    found->second.used = index_;
-    by_use_.emplace(index_, id);
-  }
+  const auto found = sessions_.find(id);
+  if (found == sessions_.end()) return nullptr;
   session& used = found->second;
   auto place = by_use_.extract(used.used);
   place.key() = index_;
   by_use_.insert(by_use_.end(), std::move(place));
   used.used = index_;
-  if (!mutated(mutant::use_keeps_time)) used.used_ns = time_ns_;
-  if (acknowledged > used.acknowledged || mutated(mutant::acknowledgement_goes_back)) {
-    used.acknowledged = acknowledged;
-  }
-  auto end = used.responses.upper_bound(used.acknowledged);
-  if (end != used.responses.end() && mutated(mutant::forget_one_too_many)) ++end;
-  used.responses.erase(used.responses.begin(), end);
+  used.used_ns = time_ns_;
+  used.acknowledged = std::max(used.acknowledged, acknowledged);
+  used.responses.erase(used.responses.begin(), used.responses.upper_bound(used.acknowledged));
   return &used;
 }
 
 inline void session_table::forget_oldest() {
-  const auto oldest = by_use_.size() > 1 && mutated(mutant::forget_newest) ? std::prev(by_use_.end()) : by_use_.begin();
+  const auto oldest = by_use_.begin();
   note_end(oldest->second);
   sessions_.erase(oldest->second);
   by_use_.erase(oldest);
@@ -218,7 +201,7 @@ inline std::optional<session_table> session_table::decode(bytes_view bytes) {
   return table;
 }
 
-/// @return whether it was there and may follow those read before.
+/// Decodes one session. Returns false if it is malformed or out of order.
 inline bool session_table::read_session(field_reader& from) {
   const auto id = from.number<std::uint64_t>();
   session next;

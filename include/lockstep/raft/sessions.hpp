@@ -1,25 +1,24 @@
-// sessions: a state machine whose commands are applied exactly once, however often their client had to send them.
+// sessions: wraps a state machine so that each command is applied exactly once, even if its client retries.
 //
 //   kv::machine keys;                        // any state_machine
-//   raft::sessions machine(keys);            // is one too: its entries are session_requests, its answers responses
+//   raft::sessions machine(keys);            // a state_machine whose entries are session_requests
 //   machine.apply(next, response);
 //
-// A client opens a session and numbers its commands; an answer that it did not get, it asks for again by the same
-// number, of whichever node leads then. The table of what was answered is part of the state: built from the log alone,
-// and written into every snapshot.
+// A client opens a session and numbers its commands. If it gets no answer, it resends the command with the same number
+// to the current leader. The table of responses is part of the state: it is built from the log alone and included in
+// every snapshot.
 //
-// A machine that also has `void session_ended(session_id gone, const entry& by)` is told of each session that ends,
-// before the command by which that was found out is applied to it: a lock can go with its holder.
+// If the machine has `void session_ended(session_id gone, const entry& by)`, that is called for each session that ends,
+// before the command that revealed the end is applied. A lock service can release the session's locks there.
 //
-// What is not promised: a session that expired, or that had to make room, forgets what it applied. Its commands are
-// refused from then on and never applied again, but the client cannot learn whether the last ones were.
+// Limits. An expired or evicted session loses its responses. Its commands are then rejected and never applied again,
+// but the client cannot learn the outcome of the last ones.
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/raft/change_feed.hpp"
 #include "lockstep/raft/session_command.hpp"
 #include "lockstep/raft/session_table.hpp"
@@ -37,7 +36,7 @@
 
 namespace lockstep::raft {
 
-/// A state machine that is told when a session has ended. `by` has no payload.
+/// A state machine that is notified when a session ends. `by` has no payload.
 template <class M>
 concept session_watcher = requires(M& machine, session_id gone, const entry& by) {
   { machine.session_ended(gone, by) } -> std::same_as<void>;
@@ -48,15 +47,15 @@ concept session_watcher = requires(M& machine, session_id gone, const entry& by)
 template <state_machine Machine>
 class sessions {
  public:
-  /// @param machine  outlives this, and is changed by nobody else.
+  /// @param machine  must outlive this, and be changed only through it.
   explicit sessions(Machine& machine) noexcept : machine_(machine) { watch_ends(); }
   sessions(const sessions&) = delete;
   sessions& operator=(const sessions&) = delete;
 
-  /// Appends a session_response. A payload that is no session_request is answered as malformed and changes nothing.
+  /// Appends a session_response. A payload that is not a session_request is answered as malformed and changes nothing.
   void apply(const entry& next, byte_buffer& result);
 
-  /// Before the machine's snapshot stands the table: u64 length and that many bytes (session_table.hpp).
+  /// Writes the table (a u64 length and that many bytes; see session_table.hpp), then the machine's snapshot.
   awaitable<void> snapshot(snapshot_sink& to);
   /// @throws system_error: errc::malformed, errc::truncated, and what the source and the machine throw.
   awaitable<void> restore(snapshot_source& from);
@@ -77,7 +76,7 @@ class sessions {
   void watch_ends() noexcept {
     if constexpr (session_watcher<Machine>) table_.collect_ended();
   }
-  void tell_ended(const entry& by) {
+  void report_ended(const entry& by) {
     if constexpr (session_watcher<Machine>) {
       for (const session_id gone : table_.take_ended()) {
         machine_.session_ended(gone, entry{by.at, table_.time_ns(), {}, gone});
@@ -85,10 +84,6 @@ class sessions {
     }
   }
 
-  static std::uint64_t log_time(const entry& next) noexcept {
-    if (!mutated(mutant::expire_by_local_clock)) return next.time_ns;
-    return static_cast<std::uint64_t>(std::chrono::system_clock::now().time_since_epoch().count());
-  }
   static void append_status(byte_buffer& result, session_status status) {
     store_le(result.extend(1), static_cast<std::uint8_t>(status));
   }
@@ -97,16 +92,16 @@ class sessions {
   session_table table_;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <state_machine Machine>
 void sessions<Machine>::apply(const entry& next, byte_buffer& result) {
   const auto request = decode_session_request(next.payload);
-  if (request || mutated(mutant::malformed_advances_time)) table_.advance(next.at.index, log_time(next));
   if (!request) return append_status(result, session_status::malformed);
-  tell_ended(next);
+  table_.advance(next.at.index, next.time_ns);
+  report_ended(next);
   std::visit([&](const auto& each) { apply_request(next, each, result); }, *request);
-  tell_ended(next);  // by this request itself
+  report_ended(next);  // the request itself may have ended sessions
 }
 
 template <state_machine Machine>
@@ -130,8 +125,8 @@ void sessions<Machine>::apply_request(const entry& next, const session_command& 
 
 namespace detail {
 
-/// Writes `first` before anything else. So what comes first can be written without a suspension before the machine
-/// behind it has taken its own view.
+/// Writes `first` just before the machine's first write. Writing it earlier would suspend before the machine has
+/// captured its state, and the two would no longer match.
 class sink_after final : public snapshot_sink {
  public:
   sink_after(bytes_view first, snapshot_sink& to) noexcept : first_(first), to_(to) {}
@@ -140,7 +135,7 @@ class sink_after final : public snapshot_sink {
     co_await write_first();
     co_await to_.write(bytes);
   }
-  /// For a machine that has written nothing.
+  /// Call it at the end too, in case the machine wrote nothing.
   awaitable<void> write_first() {
     const bytes_view first = std::exchange(first_, bytes_view());
     if (!first.empty()) co_await to_.write(first);
@@ -160,7 +155,6 @@ awaitable<void> sessions<Machine>::snapshot(snapshot_sink& to) {
   table_.encode(bytes);
   store_le(bytes.data(), std::uint64_t{bytes.size() - sizeof(std::uint64_t)});
   detail::sink_after rest(bytes.view(), to);
-  if (mutated(mutant::write_table_before_view)) co_await rest.write_first();
   co_await machine_.snapshot(rest);
   co_await rest.write_first();
 }
@@ -172,7 +166,7 @@ awaitable<void> sessions<Machine>::restore(snapshot_source& from) {
   const mutable_bytes header(length);
   co_await read_whole(from, header);
   byte_buffer bytes;
-  // A length that is wrong ends with the source, before so much memory was taken.
+  // Read in pieces, so that a corrupt length hits the end of the source before it exhausts memory.
   for (auto left = load_le<std::uint64_t>(length.data()); left != 0;) {
     const std::size_t count = static_cast<std::size_t>(std::min<std::uint64_t>(left, piece));
     const mutable_bytes next(bytes.extend(count), count);
@@ -182,7 +176,7 @@ awaitable<void> sessions<Machine>::restore(snapshot_source& from) {
   std::optional<session_table> table = session_table::decode(bytes.view());
   if (!table) throw std::system_error(errc::malformed);
   co_await machine_.restore(from);
-  if (!mutated(mutant::drop_table_at_restore)) table_ = std::move(*table);
+  table_ = std::move(*table);
   watch_ends();
 }
 

@@ -1,4 +1,4 @@
-// A snapshot's file, byte by byte: the state of a state machine that stands for all records up to a position. Pure.
+// The format of a snapshot file, which holds a state machine's state after all records up to a position. Pure.
 // Grammar: docs/formats.md.
 //
 //   +--------+---------+-------------+-------+-------+-------+--------+------+---------------+---------+-------+
@@ -8,27 +8,26 @@
 //   | state[block bytes] | check u64 |                                                                            block
 //   | state[block bytes] | check u64 |                                                                            ...
 //   | the rest of it     | check u64 |                                                                            last
-//   one
 //   +--------------------+-----------+----------+
 //   | magic  | file bytes | checksum | check    | trailer
 //   +--------+------------+----------+----------+
 //
-//   group            see raft/group_id.hpp; 0 in snapshots of older programs
+//   group            see raft/group_id.hpp; 0 in snapshots of older releases
 //   padding          up to a multiple of 8
 //   header's check   XXH3-64 of the header before it
 //   block's check    XXH3-64 of (the check before it, the block's length as u64, XXH3-64 of the block): a block that
 //                    verifies belongs to this snapshot and to this place, and can be verified alone
-//   checksum         the last check before the trailer. It names all that the file holds: two snapshots of one checksum
+//   checksum         the last check before the trailer. It covers the whole file: two snapshots with equal checksums
 //                    are the same.
 //   trailer's check  XXH3-64 of the trailer before it
 //
 // The last block is not empty; a snapshot of an empty state has none.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/group_id.hpp"
 
@@ -48,7 +47,7 @@ inline constexpr std::uint32_t version = 1;
 inline constexpr std::size_t fixed_header_bytes = 48;
 inline constexpr std::size_t check_bytes = 8;
 inline constexpr std::size_t trailer_bytes = 32;
-inline constexpr std::uint32_t max_block_bytes = 8u << 20;  // a chunk of one fits a frame of the default limit
+inline constexpr std::uint32_t max_block_bytes = 8u << 20;  // one block fits into a frame of the default limit
 
 constexpr std::size_t header_bytes(std::size_t configuration_bytes) noexcept {
   return (fixed_header_bytes + configuration_bytes + 7) / 8 * 8 + check_bytes;
@@ -66,14 +65,14 @@ struct header {
   void encode(byte_buffer& to) const;
 
   /// @param begin  the first fixed_header_bytes of a file.
-  /// @return how long the header claims to be, at most max_header_bytes; nothing when no header begins like this.
+  /// @return the size that the header declares, at most max_header_bytes; nothing if these bytes are invalid.
   static std::optional<std::size_t> size_of(bytes_view begin) noexcept;
 
   /// @param whole  exactly a header.
   static std::optional<header> decode(bytes_view whole);
 };
 
-/// The check of a block of `state` behind one whose check, or the header's, is `previous`.
+/// Computes the check of a block. `previous` is the check of the preceding block, or of the header.
 inline std::uint64_t block_check(std::uint64_t previous, bytes_view state) noexcept {
   std::array<std::byte, 24> checked;
   store_le(checked.data(), previous);
@@ -92,7 +91,7 @@ struct trailer {
   friend bool operator==(const trailer&, const trailer&) = default;
 };
 
-/// Where the blocks lie.
+/// The offsets of a file's blocks.
 struct geometry {
   std::uint64_t header_bytes = 0;
   std::uint64_t file_bytes = 0;
@@ -108,7 +107,7 @@ struct geometry {
   [[nodiscard]] std::uint64_t blocks() const noexcept { return (encoded_bytes() + stride() - 1) / stride(); }
   [[nodiscard]] std::uint64_t state_bytes() const noexcept { return encoded_bytes() - blocks() * check_bytes; }
   [[nodiscard]] std::uint64_t trailer_begin() const noexcept { return file_bytes - trailer_bytes; }
-  /// The block that holds the byte at `offset`, which lies between header and trailer.
+  /// The block that holds the byte at `offset`, which must be between header and trailer.
   [[nodiscard]] std::uint64_t block_at(std::uint64_t offset) const noexcept {
     return (offset - header_bytes) / stride();
   }
@@ -122,7 +121,7 @@ struct geometry {
   [[nodiscard]] std::uint64_t encoded_bytes() const noexcept { return trailer_begin() - header_bytes; }
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 inline void header::encode(byte_buffer& to) const {
   assert(block_bytes != 0 && block_bytes <= max_block_bytes);

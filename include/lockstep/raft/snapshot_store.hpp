@@ -4,7 +4,7 @@
 //   if (const auto newest = store->newest()) restore(*store->read(newest->id.at.index));
 //
 //   auto writer = store->begin(applied, config);       // write one
-//   co_await writer->write(bytes);                     // as often as it takes
+//   co_await writer->write(bytes);                     // any number of times
 //   co_await writer->finish();                         // only now is it the newest
 //   co_await store->remove_older(2);                   // and the log may be compacted
 //
@@ -15,27 +15,26 @@
 //     offset += bytes.size();
 //   }
 //
-//   auto receiver = co_await store->receive(offered);  // take one from a leader
+//   auto receiver = co_await store->receive(offered);  // receive one from a leader
 //   accept_from(receiver->offset());
 //   co_await receiver->write(chunk.offset, chunk.bytes);
 //   if (receiver->complete()) co_await receiver->finish();
 //
-// Neither side holds more of a state in memory than one block of it. The files are drawn in raft/snapshot_format.hpp:
+// Neither side holds more than one block in memory. raft/snapshot_format.hpp has the format of the files:
 //
 //   00000000000000000040.snap   the snapshot of all records up to 40: complete, and synced before it got this name (D1)
-//   00000000000000000040.tmp    being written; of no use after a crash
-//   00000000000000000040.part   being received: as long as the file will be, with its trailer in place, which says what
-//                               will be in it. The blocks that verify need not be sent again.
+//   00000000000000000040.tmp    being written; removed after a crash
+//   00000000000000000040.part   being received: it has its final size and its trailer, which identifies the
+//                               snapshot. The blocks that verify need not be sent again.
 //
-// Promises. A snapshot for which finish() completed is there after any crash, whole, or newest() or the reader says
-// that it is damaged. A failed sync ends the store for good (log_failed): it can still be read. A full disk leaves it
-// as it was. What it does not promise: a lock (the node's own covers it); that a damaged block is found before it is
-// read.
+// Guarantees. After finish() a snapshot survives any crash intact, or newest() or the reader reports the damage. A
+// failed sync makes the store read-only (log_failed). A full disk leaves it unchanged.
+//
+// Limits. The store takes no lock; the node's lock covers it. A damaged block is detected only when it is read.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/log/directory.hpp"
@@ -59,11 +58,11 @@
 
 namespace lockstep::raft {
 
-/// Which snapshot: what a leader tells a follower of it.
+/// Identifies a snapshot, for example in a leader's offer.
 struct snapshot_id {
-  position at;                 ///< it stands for all records up to here
-  std::uint64_t bytes = 0;     ///< of its file
-  std::uint64_t checksum = 0;  ///< of all that the file holds
+  position at;                 ///< the last record that it covers
+  std::uint64_t bytes = 0;     ///< the size of its file
+  std::uint64_t checksum = 0;  ///< covers the whole file
 
   friend bool operator==(const snapshot_id&, const snapshot_id&) = default;
 };
@@ -71,18 +70,19 @@ struct snapshot_id {
 struct snapshot_info {
   snapshot_id id;
   configuration config;           ///< in force at id.at
-  std::uint64_t state_bytes = 0;  ///< what was written, and will be read
+  std::uint64_t state_bytes = 0;  ///< the size of the state machine's data
   group_id group = 0;             ///< 0: not known
 };
 
 struct snapshot_options {
   std::uint32_t block_bytes = 64u << 10;  ///< at most snapshot_format::max_block_bytes
-  std::uint64_t sync_bytes = 8u << 20;    ///< written between two syncs, so that the log's syncs do not wait for long
+  std::uint64_t sync_bytes = 8u << 20;    ///< sync after this many bytes, so that the log's syncs are not delayed
   sync_on sync_where = sync_on::disk_thread;
 };
 
-/// Thread safety: none; everything on the environment's executor. A writer, a receiver and any number of readers may be
-/// at work at a time, and may outlive the store: then they leave the disk alone.
+/// One writer, one receiver and any number of readers may be active at once. They may outlive the store, and then no
+/// longer change the disk.
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_snapshot_store {
   struct passkey {};
@@ -94,10 +94,10 @@ class basic_snapshot_store {
   class reader;
   class receiver;
 
-  /// Opens the store in `directory`, which is created when missing (its parent must exist). Reads headers and trailers,
-  /// and removes what a crash has left of work that cannot go on; when a snapshot is damaged, nothing is changed.
+  /// Opens the store in `directory`, which is created if missing (its parent must exist). Verifies headers and
+  /// trailers, and removes unfinished files that cannot be resumed. If a snapshot is damaged, it changes nothing.
   /// @param env  must outlive the store.
-  /// @throws what the file system said.
+  /// @throws the file system's error.
   static awaitable<std::unique_ptr<basic_snapshot_store>> open(Env& env, std::string directory,
                                                                snapshot_options options = {});
 
@@ -110,33 +110,33 @@ class basic_snapshot_store {
   /// The newest snapshot; nothing when there is none.
   /// @throws system_error: corrupt, naming the file, when it is damaged.
   [[nodiscard]] std::optional<snapshot_info> newest() const { return newest_before(~index_t{0}); }
-  /// The newest one of an index before `index`: for whoever accepts that one, when a newer one is damaged.
+  /// The newest snapshot before `index`: a fallback when a newer one is damaged.
   [[nodiscard]] std::optional<snapshot_info> newest_before(index_t index) const;
 
-  /// Begins the snapshot that stands for all records up to `at`, where `config` is in force.
-  /// @throws log_failed, or what the file system said.
+  /// Begins the snapshot that covers all records up to `at`, where `config` is in force.
+  /// @throws log_failed, or the file system's error.
   std::unique_ptr<writer> begin(position at, configuration config, group_id group = 0);
 
   /// Opens the snapshot at `index`. @throws corrupt, naming the file; no_such_file_or_directory.
   std::unique_ptr<reader> read(index_t index) const;
 
-  /// Begins or goes on to receive a snapshot from elsewhere. What is there of another one is removed. Verifies what is
-  /// there of this one, which takes as long as to read and write it.
-  /// @throws malformed (no snapshot is so small), log_failed, or what the file system said; no_space_on_device when
-  ///   there is no room for all of it.
+  /// Begins or resumes receiving a snapshot, and removes the partial file of any other. Resuming reads, verifies and
+  /// rewrites the bytes that have already arrived.
+  /// @throws malformed (too small for a snapshot), log_failed, or the file system's error; no_space_on_device if the
+  ///   whole snapshot does not fit.
   awaitable<std::unique_ptr<receiver>> receive(snapshot_id id);
 
-  /// Removes all that are older than the newest `keep` good ones, oldest first. @param keep  not 0.
-  /// @throws log_failed, or what the file system said.
+  /// Removes the snapshots older than the newest `keep` good ones, oldest first. @param keep  not 0.
+  /// @throws log_failed, or the file system's error.
   awaitable<void> remove_older(std::size_t keep);
 
   [[nodiscard]] const std::string& directory() const noexcept { return shared_->directory; }
-  /// Why a sync failed; no error while none did.
+  /// The error of the failed sync, if there was one.
   [[nodiscard]] const std::error_code& failure() const noexcept { return shared_->failure; }
 
  private:
   using file = typename Env::file;
-  using file_ptr = std::shared_ptr<file>;  // disk threads may hold it longest
+  using file_ptr = std::shared_ptr<file>;  // a disk thread may be the last owner
 
   static constexpr std::string_view suffix = ".snap";
   static constexpr std::string_view part_suffix = ".part";
@@ -144,19 +144,19 @@ class basic_snapshot_store {
   struct entry {
     index_t index = 0;
     std::optional<snapshot_info> good;
-    std::string damage;  // why it is not good
+    std::string damage;  // describes the damage, unless `good` is set
   };
 
   struct shared {
     Env* env;  // null when the store is gone
     std::string directory;
     snapshot_options options;
-    std::vector<entry> entries;  // by index
+    std::vector<entry> entries;  // sorted by index
     std::error_code failure;
     bool writing = false;
     bool receiving = false;
 
-    [[nodiscard]] std::string path(std::string_view name) const { return log_files::join(directory, name); }
+    [[nodiscard]] std::string path(std::string_view name) const { return file_paths::join(directory, name); }
     [[nodiscard]] std::string path(index_t index, std::string_view of) const {
       return path(log_files::numbered(index, of));
     }
@@ -178,7 +178,7 @@ using snapshot_store = basic_snapshot_store<real::env>;
 extern template class basic_snapshot_store<real::env>;
 #endif
 
-/// A snapshot's file, whose parts - the header, each block - are read and verified one by one.
+/// Reads and verifies a snapshot file one part at a time: the header, then each block.
 template <environment Env>
 class basic_snapshot_store<Env>::file_parts {
  public:
@@ -191,9 +191,9 @@ class basic_snapshot_store<Env>::file_parts {
   [[nodiscard]] bool load_block(std::uint64_t block);
   [[nodiscard]] std::optional<snapshot_format::trailer> load_trailer(std::uint64_t file_bytes);
 
-  /// The part that was loaded last, as it lies in the file; valid until the next one.
+  /// The raw bytes of the last loaded part; valid until the next load.
   [[nodiscard]] bytes_view bytes() const noexcept { return buffer_.view().subspan(skipped_); }
-  /// Of the part that was loaded last.
+  /// The check of the last loaded part.
   [[nodiscard]] std::uint64_t check() const noexcept {
     return load_le<std::uint64_t>(buffer_.data() + buffer_.size() - snapshot_format::check_bytes);
   }
@@ -216,11 +216,11 @@ class basic_snapshot_store<Env>::file_parts {
   snapshot_format::header header_;
   snapshot_format::geometry where_;
   byte_buffer buffer_;
-  std::size_t skipped_ = 0;  // what stands in the buffer before the part
+  std::size_t skipped_ = 0;  // the bytes in buffer_ before the part
 };
 
-/// Writes one snapshot. Dropped without finish() having completed, it leaves nothing behind. Nor does one that a write
-/// failed of: what follows throws closed.
+/// Writes one snapshot. The file is removed if the writer is destroyed before finish() completes, or if a write fails.
+/// After such a failure every call throws closed.
 template <environment Env>
 class basic_snapshot_store<Env>::writer {
  public:
@@ -228,16 +228,16 @@ class basic_snapshot_store<Env>::writer {
   writer(const writer&) = delete;
   writer& operator=(const writer&) = delete;
   ~writer() {
-    give_up();
+    abandon();
     of_->writing = false;
   }
 
-  /// Appends `state`, which must stay until it completes.
-  /// @throws log_failed, or what the file system said: no_space_on_device.
-  /// Cancellation: `state` was taken.
+  /// Appends `state`, which must stay valid until it completes.
+  /// @throws log_failed, or the file system's error: no_space_on_device.
+  /// Cancellation: `state` has been appended.
   awaitable<void> write(bytes_view state);
 
-  /// Makes the snapshot durable and gives it its name.
+  /// Makes the snapshot durable and renames it to its final name.
   /// Cancellation: not honoured once the sync has begun.
   awaitable<snapshot_info> finish();
 
@@ -247,16 +247,16 @@ class basic_snapshot_store<Env>::writer {
   void begin();
   void put(std::span<const bytes_view> parts);
   void put_block(bytes_view state);
-  void throw_if_over() const;
-  void give_up() noexcept;
+  void throw_if_closed() const;
+  void abandon() noexcept;
 
   std::shared_ptr<shared> of_;
   const snapshot_format::header header_;
   const std::string path_;
-  file_ptr file_;  // null: finished or given up
+  file_ptr file_;  // null once finished or abandoned
   byte_buffer pending_;
-  std::uint64_t check_ = 0;  // of the last part
-  std::uint64_t end_ = 0;    // of what is in the file
+  std::uint64_t check_ = 0;  // the check of the last part
+  std::uint64_t end_ = 0;    // the bytes written to the file
   std::uint64_t synced_ = 0;
   std::uint64_t state_bytes_ = 0;
 };
@@ -270,12 +270,12 @@ class basic_snapshot_store<Env>::reader {
 
   [[nodiscard]] const snapshot_info& info() const noexcept { return info_; }
 
-  /// Fills `into` with what follows of the state. @return how much; less than was asked for only at the end.
-  /// @throws corrupt, naming the file, or what the file system said.
+  /// Reads the next bytes of the state. @return their number; less than `into` holds only at the end.
+  /// @throws corrupt, naming the file, or the file system's error.
   std::size_t read(mutable_bytes into);
 
-  /// What the file holds from `offset`, which lies before info().id.bytes, to the end of a block, of the header or of
-  /// the file. Never empty; at most snapshot_format::max_header_bytes or a block and its check long.
+  /// Returns the file's bytes from `offset`, which must be below info().id.bytes, to the end of that block, header or
+  /// trailer. Never empty; at most snapshot_format::max_header_bytes, or a block and its check.
   /// Valid until the next call. @throws as read().
   bytes_view chunk(std::uint64_t offset);
 
@@ -284,12 +284,12 @@ class basic_snapshot_store<Env>::reader {
 
   file_parts parts_;
   snapshot_info info_;
-  std::optional<std::uint64_t> loaded_;  // block
+  std::optional<std::uint64_t> loaded_;  // the block that parts_ holds
   std::array<std::byte, snapshot_format::trailer_bytes> trailer_;
-  std::uint64_t read_ = 0;  // of the state
+  std::uint64_t read_ = 0;  // the bytes of the state that read() has returned
 };
 
-/// Receives one snapshot. Dropped, it leaves what has arrived to the next receive().
+/// Receives one snapshot. If it is destroyed early, the next receive() resumes from the bytes that arrived.
 template <environment Env>
 class basic_snapshot_store<Env>::receiver {
  public:
@@ -299,21 +299,21 @@ class basic_snapshot_store<Env>::receiver {
   ~receiver() { of_->receiving = false; }
 
   [[nodiscard]] const snapshot_id& id() const noexcept { return id_; }
-  /// From where on bytes are wanted.
+  /// The offset of the next expected byte.
   [[nodiscard]] std::uint64_t offset() const noexcept { return offset_; }
   [[nodiscard]] bool complete() const noexcept { return offset_ == id_.bytes; }
-  /// Of the snapshot. @pre complete(), and not finish()
+  /// The snapshot's group. @pre complete(), and finish() was not called.
   [[nodiscard]] group_id group() const noexcept { return parts_->header().group; }
 
-  /// Takes the bytes of the file that follow. They must stay until it completes.
+  /// Writes the next bytes of the file. They must stay valid until this completes.
   /// @param offset  must be offset().
-  /// @throws malformed, and nothing has changed; corrupt when they are not of this snapshot, and then offset() is where
-  ///   to go on; log_failed; or what the file system said, and unless it was of a sync, nothing is left, and what
-  ///   follows throws closed.
-  /// Cancellation: `bytes` were taken.
+  /// @throws malformed, and nothing has changed; corrupt if the bytes do not belong to this snapshot: continue at
+  ///   offset(); log_failed; or the file system's error. Unless that came from a sync, the file is removed and later
+  ///   calls throw closed.
+  /// Cancellation: `bytes` have been written.
   awaitable<void> write(std::uint64_t offset, bytes_view bytes);
 
-  /// Makes the snapshot durable and gives it its name. @pre complete()
+  /// Makes the snapshot durable and renames it to its final name. @pre complete()
   /// Cancellation: not honoured once the sync has begun.
   awaitable<snapshot_info> finish();
 
@@ -326,19 +326,20 @@ class basic_snapshot_store<Env>::receiver {
   bool verify(std::uint64_t end);
   void put(std::uint64_t offset, bytes_view bytes);
   [[nodiscard]] std::uint64_t trailer_begin() const noexcept { return id_.bytes - trailer_.size(); }
-  void throw_if_over() const;
-  void give_up() noexcept;
+  void throw_if_closed() const;
+  void abandon() noexcept;
 
   std::shared_ptr<shared> of_;
   const snapshot_id id_;
   const std::string path_;
   const std::array<std::byte, snapshot_format::trailer_bytes> trailer_;
-  std::optional<file_parts> parts_;  // none: finished or given up
+  std::optional<file_parts> parts_;  // empty once finished or abandoned
   std::uint64_t offset_ = 0;
-  std::uint64_t verified_ = 0;  // up to here; a part's end
+  std::uint64_t verified_ = 0;  // the end of the last verified part
   std::uint64_t synced_ = 0;
 };
 
 }  // namespace lockstep::raft
 
 #include "lockstep/raft/detail/snapshot_store_impl.hpp"
+#include "lockstep/raft/detail/snapshot_streams.hpp"

@@ -1,5 +1,5 @@
-// state_machine: what a Raft group replicates. The driver hands it every committed command in the order of the log, and
-// each node's machine comes to the same state.
+// state_machine: the state that a Raft group replicates. Each node applies every committed command in log order, so all
+// machines reach the same state.
 //
 //   struct counter {
 //     std::uint64_t sum = 0;
@@ -9,17 +9,17 @@
 //   };
 //   static_assert(raft::state_machine<counter>);
 //
-// Apply goes on while a snapshot is written. What snapshot() does before it first suspends belongs to one moment: the
-// driver awaits it where it notes the last index applied, and what it writes is the state of then. So it begins with a
-// view that is cheap to take (copy-on-write, a shared immutable root, a small state's copy) and drops it when it ends,
-// in whatever way. Writing suspends for as long as the disk or the network takes; a state goes in pieces, so that it is
-// never held twice.
+// The node keeps applying commands while a snapshot is written. A snapshot must hold the state at the moment when
+// snapshot() starts, and nothing is applied until it first suspends. So snapshot() begins by taking a cheap view of the
+// state (copy-on-write, a shared immutable root, or a copy of a small state), and releases that view however it ends.
+// A write suspends for as long as the disk or the network needs. Write a big state in pieces, so that it is never in
+// memory twice.
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <concepts>
 #include <cstddef>
@@ -31,32 +31,32 @@ namespace lockstep::raft {
 /// A committed command.
 struct entry {
   position at;
-  /// Log time, nanoseconds since 1970: made for leases and expiry. The group's first leader takes it from its calendar;
-  /// from then on it passes as the leaders' monotonic clocks do, each of which goes on from the last record. So a
-  /// calendar that is set changes nothing, and the time of day that people are shown belongs into the command. It
-  /// stands still while the whole group is stopped, or the leader's machine suspended: a lease may last longer, and
-  /// never ends early. See node_options::log_time_follows_calendar.
+  /// Log time in nanoseconds since 1970, meant for leases and expiry. The group's first leader takes it from its
+  /// calendar. After that, each leader advances it from the last record with its monotonic clock. Setting a calendar
+  /// therefore has no effect; put a time of day that users see into the command. Log time stops while the whole group
+  /// is down or the leader's machine is suspended, so a lease may last longer but never ends early.
+  /// See node_options::log_time_follows_calendar.
   std::uint64_t time_ns = 0;
   bytes_view payload;  ///< valid until apply() returns
-  /// Who asks: the client's session, the same for all of its commands; 0 without raft/sessions.hpp.
+  /// The client's session, the same for all of its commands; 0 without raft/sessions.hpp.
   index_t session = 0;
 };
 
-/// Where a snapshot goes.
+/// Receives the bytes of a snapshot.
 class snapshot_sink {
  public:
-  /// Takes all of `bytes`, which stay until it completes. One write at a time. Throws what its medium throws.
+  /// Writes all of `bytes`, which must stay valid until this completes. One write at a time. Throws on I/O errors.
   virtual awaitable<void> write(bytes_view bytes) = 0;
 
  protected:
   ~snapshot_sink() = default;
 };
 
-/// Where a snapshot comes from. Its bytes are those that were written, in pieces of other sizes.
+/// Supplies the bytes of a snapshot. The pieces may have other sizes than those that were written.
 class snapshot_source {
  public:
-  /// Reads up to into.size() bytes. One read at a time. Throws what its medium throws.
-  /// @return how many; 0 only at the end, or when `into` is empty.
+  /// Reads up to into.size() bytes. One read at a time. Throws on I/O errors.
+  /// @return the number of bytes read; 0 only at the end, or if `into` is empty.
   virtual awaitable<std::size_t> read(mutable_bytes into) = 0;
 
  protected:
@@ -64,7 +64,7 @@ class snapshot_source {
 };
 
 /// Reads until `into` is full.
-/// @throws system_error: errc::truncated when the source ends before.
+/// @throws system_error: errc::truncated if the source ends first.
 inline awaitable<void> read_whole(snapshot_source& from, mutable_bytes into) {
   while (!into.empty()) {
     const std::size_t count = co_await from.read(into);
@@ -73,18 +73,18 @@ inline awaitable<void> read_whole(snapshot_source& from, mutable_bytes into) {
   }
 }
 
-/// `apply(entry, result)` makes the change and appends the answer to `result`, leaving what stands there. It is a
-/// function of the state and the entry and of nothing else: no clock, no chance, no address, no order of a hash table.
-/// It takes any payload (one that is no command is answered so, and changes nothing) and throws nothing.
+/// `apply(entry, result)` changes the state and appends the answer to `result`, whose existing bytes it keeps. It must
+/// depend only on the state and the entry: not on a clock, randomness, addresses or the order of a hash table. It must
+/// accept any payload and never throw. An invalid command gets an answer that reports the error, and changes nothing.
 ///
-/// `snapshot(sink)` as said above; equal states write equal bytes. One at a time. When it ends by an exception or by
-/// cancellation, the state is what it was.
+/// `snapshot(sink)` writes the state as the top of this file describes. Equal states must write equal bytes. Only one
+/// snapshot runs at a time. An exception or a cancellation must leave the state unchanged.
 ///
-/// `restore(source)` replaces the state by the one that was written, reading to the source's end; bytes that no
-/// snapshot() wrote are refused by an exception. No apply() and no snapshot() meanwhile. When it ends by an exception
-/// or by cancellation, the state is lost: only another restore() may follow.
+/// `restore(source)` reads the source to its end and replaces the state. It throws if the bytes are not a snapshot.
+/// Neither apply() nor snapshot() runs meanwhile. After an exception or a cancellation the state is lost, and only
+/// another restore() may follow.
 ///
-/// All on one thread at a time.
+/// The node makes all calls from one thread at a time.
 template <class M>
 concept state_machine = requires(M& machine, const entry& next, byte_buffer& result, snapshot_sink& to,
                                  snapshot_source& from) {

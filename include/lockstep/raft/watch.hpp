@@ -8,13 +8,12 @@
 //   }
 // @endcode
 //
-// When its connection or its member goes, it goes on at another member behind the last change that it has told: in the
-// order of the log, each change once. When that member no longer has the next changes, it tells of a gap.
+// Changes arrive in log order, each once. If the connection or the member fails, the watch resumes at another member
+// after the last change that it returned. If that member no longer has the next changes, the watch reports a gap.
 #pragma once
 
-#include "lockstep/core/fields.hpp"
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/values.hpp"
+#include "lockstep/base/fields.hpp"
+#include "lockstep/base/values.hpp"
 #include "lockstep/raft/detail/known_members.hpp"
 #include "lockstep/raft/feed_watch.hpp"
 #include "lockstep/raft/group_calls.hpp"
@@ -30,96 +29,100 @@
 
 namespace lockstep::raft {
 
-/// See the top of this file. It outlives its client, but not its close().
-/// Thread safety: none; everything on the environment's executor.
+/// See the top of this file. A watch may outlive its client, but the client's close() ends it.
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_watch {
  public:
   using line_type = basic_rpc_client<Env>;
 
-  /// @param env    outlives this. @param over  may be shared by many watches; a connection carries some 200.
-  /// @param given  addresses that are kept whatever the members say.
+  /// @param env    must outlive this.
+  /// @param over   may be shared; one connection carries about 200 watches.
+  /// @param given  addresses to keep, in addition to those that the members report.
   basic_watch(Env& env, std::shared_ptr<line_type> over, std::vector<address> given, watch_request asked)
-      : env_(env), line_(std::move(over)), given_(std::move(given)), asked_(std::move(asked)) {}
+      : env_(env), rpc_(std::move(over)), given_(std::move(given)), asked_(std::move(asked)) {}
 
-  /// The next change, or gap, for as long as it takes. One next() at a time.
-  /// @throws system_error: invalid_argument, the state machine publishes nothing; unknown_method, all members are of a
-  ///   version without watches; closed, with why, when the client is closed or does not wait for its servers.
+  /// Waits for the next change or gap, without a time limit. One call at a time.
+  /// @throws system_error: invalid_argument if the state machine publishes nothing; unknown_method if no member's
+  ///   version supports watches; closed, with the reason, if the client is closed or does not wait for its servers.
   /// Cancellation: throws operation_aborted; no change is lost.
   awaitable<watched<published_change>> next();
 
-  /// To the member that serves it, for calls of the program's own.
-  [[nodiscard]] line_type& line() noexcept { return *line_; }
+  /// The connection to the serving member, for the program's own calls.
+  [[nodiscard]] line_type& line() noexcept { return *rpc_; }
 
  private:
   awaitable<void> open();
-  awaitable<void> leave();
+  awaitable<void> fail_over();
   awaitable<void> learn_members(basic_rpc_peer<Env>& from);
   std::optional<watched<published_change>> take();
 
   Env& env_;
-  std::shared_ptr<line_type> line_;
+  std::shared_ptr<line_type> rpc_;
   std::vector<address> given_;
-  watch_request asked_;  // its `after` is where this is
+  watch_request asked_;  // `after` is the watch's current position
   std::optional<basic_rpc_stream<Env>> items_;
-  bytes_view item_;            // what is left of the last one; all of a record's changes come in one
-  address where_;              // of the member that serves it
-  std::size_t members_ = 1;    // that can be asked
-  std::size_t strangers_ = 0;  // of them that know no watches, one after the other
+  bytes_view item_;              // the unread rest of the last item; a record's changes share one item
+  address where_;                // the serving member
+  std::size_t members_ = 1;      // the number of known members
+  std::size_t unsupported_ = 0;  // consecutive members that did not support watches
   backoff pause_{std::chrono::milliseconds(10), std::chrono::milliseconds(500)};
 };
 
 using watch = basic_watch<real::env>;
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_feed_watch<real::env>;
+extern template class basic_watch<real::env>;
+#endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <environment Env>
 awaitable<watched<published_change>> basic_watch<Env>::next() {
   for (;;) {
     while (!item_.empty()) {
-      std::optional<watched<published_change>> told = take();
-      if (told) co_return std::move(*told);
+      std::optional<watched<published_change>> event = take();
+      if (event) co_return std::move(*event);
     }
     if (!items_) co_await open();
     const std::optional<bytes_view> item = co_await items_->next();
     if (!item) {
-      co_await leave();
+      co_await fail_over();
       continue;
     }
     item_ = *item;
-    strangers_ = 0;
+    unsupported_ = 0;
     pause_.reset();
   }
 }
 
-/// @return nothing: the caller need not know.
+/// Decodes the next part of item_. Returns nothing for a progress report.
 template <environment Env>
 std::optional<watched<published_change>> basic_watch<Env>::take() {
   field_reader from(item_.subspan(1));
-  watched<published_change> told;
-  told.index = from.number<std::uint64_t>();
+  watched<published_change> event;
+  event.index = from.number<std::uint64_t>();
   const watch_item kind{std::to_integer<std::uint8_t>(item_.front())};
   if (kind == watch_item::change) {
-    told.change.emplace();
-    told.change->topic = from.text();
-    told.change->body = from.text();
+    event.change.emplace();
+    event.change->topic = from.text();
+    event.change->body = from.text();
   }
-  if (!from.good() || kind > watch_item::progress) throw std::system_error(errc::malformed, "an item of a watch");
-  asked_.after = told.index;
+  if (!from.good() || kind > watch_item::progress)
+    throw std::system_error(errc::malformed, "cannot decode an item of a watch");
+  asked_.after = event.index;
   item_ = from.rest();
-  return kind == watch_item::progress ? std::nullopt : std::optional(std::move(told));
+  return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
 }
 
 template <environment Env>
 awaitable<void> basic_watch<Env>::open() {
-  const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await line_->connection(time_point::max());
-  if (!peer) throw std::system_error(errc::closed, line_->why_down());
-  where_ = line_->where();
+  const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await rpc_->connection(time_point::max());
+  if (!peer) throw std::system_error(errc::closed, rpc_->why_down());
+  where_ = rpc_->where();
   co_await learn_members(*peer);
-  watch_request asked = asked_;
-  if (asked.after && mutated(mutant::resume_watch_late)) ++*asked.after;
   byte_buffer arguments;
-  write_value(arguments, asked);
+  write_value(arguments, asked_);
   basic_rpc_stream<Env> opened = co_await peer->open_stream(watch_method, arguments.view());
   items_.emplace(std::move(opened));
 }
@@ -132,22 +135,22 @@ awaitable<void> basic_watch<Env>::learn_members(basic_rpc_peer<Env>& from) {
   if (!group) co_return;
   const std::vector<address> known = detail::known_members(given_, *group);
   members_ = known.size();
-  line_->set_servers(known);
+  rpc_->set_servers(known);
 }
 
-/// The stream has ended: goes on to another member, unless none can help.
+/// Moves to another member after the stream has ended. Throws if no member can serve the watch.
 template <environment Env>
-awaitable<void> basic_watch<Env>::leave() {
+awaitable<void> basic_watch<Env>::fail_over() {
   const rpc_status ended = items_->status();
   items_.reset();
   const bool is_final = ended.remote_code() == refused_request || ended.remote_code() == refused_malformed;
   if (ended.code() == errc::remote_failure && is_final) {
     throw std::system_error(std::make_error_code(std::errc::invalid_argument), ended.text());
   }
-  if (ended.code() == errc::unknown_method && ++strangers_ >= members_) {
+  if (ended.code() == errc::unknown_method && ++unsupported_ >= members_) {
     throw std::system_error(ended.code(), "the group's members serve no watches");
   }
-  if (ended.code() != errc::closed && line_->where() == where_) line_->go_on();
+  if (ended.code() != errc::closed && rpc_->where() == where_) rpc_->go_on();
   typename Env::timer timer(env_);
   timer.expires_after(pause_.next(env_.random()));
   if (const std::error_code cancelled = co_await timer.wait()) throw std::system_error(cancelled, "watch");

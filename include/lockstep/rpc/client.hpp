@@ -7,15 +7,17 @@
 //   const lockstep::rpc_status done = co_await client.call(get_method, key, result, 2s);
 // @endcode
 //
-// It connects when it is first used, reconnects by itself, and goes on with the next address when one does not answer.
+// The client connects on first use, reconnects automatically, and moves to the next address when one does not answer.
 //
-// What it does not promise: that consecutive calls reach the same server; exactly once (a call whose outcome is unknown
-// is repeated only when the caller allows that).
+// Limits: consecutive calls may reach different servers. Calls are not exactly-once: a call with an unknown outcome is
+// retried only if the caller allows it.
 #pragma once
 
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/rpc/backoff.hpp"
+#include "lockstep/rpc/detail/scoped_value.hpp"
 #include "lockstep/rpc/link.hpp"
 #include "lockstep/rpc/peer.hpp"
 
@@ -31,10 +33,10 @@
 
 namespace lockstep {
 
-/// When a call may be sent again after its connection broke.
+/// Selects when a call is retried after its connection broke.
 enum class rpc_repeat : std::uint8_t {
   if_not_begun,  ///< only when it certainly has not taken effect
-  always,        ///< for methods that may run twice: reads, and changes that are the same when they are made again
+  always,        ///< for methods that may run twice: reads and idempotent changes
 };
 
 struct rpc_client_options {
@@ -48,16 +50,16 @@ struct rpc_client_options {
   }
 
   std::vector<address> where;  ///< at least one; the first is tried first
-  channel_options channel;     ///< who this side is and what it wants
-  rpc_options rpc;             ///< with a silence_limit of 4 s, after which a server that does not answer is left
-  duration connect_timeout = std::chrono::seconds(1);  ///< of each attempt, and again of its handshake; 0: none
-  /// When all addresses have failed one after the other, the wait before the next round grows between these.
+  channel_options channel;     ///< this side's identity and the requested service
+  rpc_options rpc;             ///< the client leaves a silent server after silence_limit, here 4 s by default
+  duration connect_timeout = std::chrono::seconds(1);  ///< for each attempt, and again for its handshake; 0: none
+  /// The range of the backoff between rounds in which every address failed.
   duration backoff_base = std::chrono::milliseconds(50);
   duration backoff_max = std::chrono::seconds(1);
-  /// False: a call ends when each address has failed once since it began, as a command-line program wants it; true: it
-  /// waits for a server until its timeout.
+  /// If true, a call waits for a server until its timeout. If false, it fails once each address has failed since the
+  /// call began, which suits command-line programs.
   bool waits_for_server = true;
-  /// Told of each change of the connection; see link_options.
+  /// Is called for each change of the connection; see link_options.
   std::function<void(const link_report&)> on_change;
 };
 
@@ -68,106 +70,98 @@ class basic_rpc_client {
  public:
   using peer_type = basic_rpc_peer<Env>;
 
-  /// @param env  outlives the executor's last turn.
+  /// `env` must stay valid until the executor has run its last handler.
   /// @throws invalid_argument: no address was given.
-  basic_rpc_client(Env& env, rpc_client_options options)
-      : state_(std::make_shared<state>(env, std::move(options))), tasks_(env.get_executor()) {}
+  basic_rpc_client(Env& env, rpc_client_options options);
   basic_rpc_client(const basic_rpc_client&) = delete;
   basic_rpc_client& operator=(const basic_rpc_client&) = delete;
+  ~basic_rpc_client();
 
-  /// Calls `method` at one of the servers.
-  /// @param arguments, result  as in rpc_peer::call().
-  /// @param timeout  for all attempts together, and for a connection; 0: none.
-  /// @return how the last attempt ended. When no server could be reached, its message() says why, and it is timed_out,
-  ///   or closed without waits_for_server. outcome_unknown() when that holds of any attempt and none succeeded.
-  /// Cancellation: as rpc_peer::call().
+  /// Calls `method` on one of the servers. For `arguments`, `result` and cancellation, see rpc_peer::call().
+  /// `timeout` covers all attempts, including connecting; 0 means none.
+  /// @return the status of the last attempt. If no server was reachable, the code is timed_out (closed without
+  ///   waits_for_server) and message() gives the reason. A failed call has outcome_unknown() if any attempt had it.
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration timeout,
                              rpc_repeat repeat = rpc_repeat::if_not_begun);
 
-  /// The present connection, for streams and for calls that belong together. It may end at any time, and is not
-  /// replaced by another one.
-  /// @return null when there was none by `deadline`, or ever without waits_for_server; why_down() says why.
+  /// Returns the current connection, for streams and related calls. It may end at any time and does not reconnect.
+  /// @return null if there is none by `deadline` or, without waits_for_server, once each address has failed. why_down()
+  ///   gives the reason.
   /// Cancellation: throws operation_aborted.
   awaitable<std::shared_ptr<peer_type>> connection(time_point deadline);
 
-  /// Goes on from address to address until `accepts` says yes of a server. When it says no of each, the client returns
-  /// to the first that could be reached. With one address, nothing is asked.
-  /// @param accepts  asks the server of that connection, which may break meanwhile.
-  /// @return false: none could be reached by `deadline`; why_down() says why.
+  /// Tries the servers in turn until `accepts` returns true. If it accepts none, the client returns to the first
+  /// reachable one. With a single address, `accepts` is not called. The connection may break while `accepts` uses it.
+  /// @return false if no server was reachable by `deadline`; why_down() gives the reason.
   /// Cancellation: throws operation_aborted.
   awaitable<bool> choose(std::function<awaitable<bool>(peer_type&)> accepts, time_point deadline);
 
-  /// Connects to `where` from now on, and to the others when that fails. Leaves the present connection if it leads
-  /// elsewhere; its calls end with an unknown outcome.
+  /// Tries `where` first from now on, and the others if that fails. Drops a connection to another address; its calls
+  /// end with an unknown outcome.
   void prefer(const address& where) { state_->prefer(where); }
-  /// Leaves the present connection for the next address.
+  /// Drops the current connection and moves to the next address.
   void go_on() { state_->go_on(); }
-  /// Replaces the addresses. A connection to one that is no longer among them goes on until it fails.
-  /// @param where  not empty.
+  /// Replaces the addresses. A connection to a removed address stays open until it fails.
+  /// @param where  must not be empty.
   void set_servers(const std::vector<address>& where);
-  /// Connects now, for the calls to come.
-  void connect() {
-    if (!std::exchange(begun_, true)) tasks_.spawn(run(state_));
-  }
-  /// Ends the present connection, and with it the calls under way, whose outcome is not known then.
-  void reset() {
-    if (state_->peer) state_->peer->abort();
-  }
+  /// Starts connecting ahead of the first call.
+  void connect();
+  /// Aborts the current connection. Pending calls end with an unknown outcome.
+  void reset();
 
-  /// Attempts and connections that have failed since one lasted.
-  [[nodiscard]] unsigned failures() const noexcept { return state_->line.report().failures; }
-  /// Where the present connection leads, or the next attempt.
-  [[nodiscard]] const address& where() const noexcept { return state_->line.report().where; }
-  [[nodiscard]] bool is_connected() const noexcept { return state_->line.is_up(); }
-  /// The present connection, or why there is none.
-  [[nodiscard]] const link_report& report() const noexcept { return state_->line.report(); }
-  /// "cannot connect to 127.0.0.1:7879: Connection refused"; one such text for each address that failed last.
+  /// Returns the number of failed attempts and connections since the last stable connection.
+  [[nodiscard]] unsigned failures() const noexcept { return state_->outgoing.report().failures; }
+  /// Returns the address of the current connection or of the next attempt.
+  [[nodiscard]] const address& where() const noexcept { return state_->outgoing.report().where; }
+  [[nodiscard]] bool is_connected() const noexcept { return state_->outgoing.is_up(); }
+  /// Describes the current connection, or why there is none.
+  [[nodiscard]] const link_report& report() const noexcept { return state_->outgoing.report(); }
+  /// Returns the last error of each failing address: "cannot connect to 127.0.0.1:7879: Connection refused".
   [[nodiscard]] std::string why_down() const { return state_->why_down(); }
 
-  /// Lets the calls under way end (rpc_options::drain_timeout), then closes the connection; calls are refused from now
-  /// on. Cancellation: closes at once; completes normally.
+  /// Refuses new calls, lets pending calls finish (rpc_options::drain_timeout), and closes the connection.
+  /// Cancellation: closes at once and completes normally.
   awaitable<void> close();
 
  private:
   struct server {
     address where;
-    std::string trouble;  // of the last attempt; empty: it did not fail
+    std::string last_error;  // empty unless the last attempt failed
   };
-  // Those of `known` keep what is known of them.
+  // Servers that are also in `known` keep their last error.
   static std::vector<server> as_servers(const std::vector<address>& from, const std::vector<server>& known);
 
   // Outlives the client for as long as its connection takes to end.
   struct state {
     state(Env& in, rpc_client_options with);
     state(const state&) = delete;
-    ~state() { *home = nullptr; }
+    ~state() { in_session.abandon(); }
 
-    /// A connection over which calls are taken now, or null.
-    [[nodiscard]] std::shared_ptr<peer_type> usable() const { return line.is_up() ? peer : nullptr; }
-    awaitable<void> hold(basic_channel<Env>& over);
-    void hear(const link_report& now);
+    /// Returns the connection if it accepts calls now, otherwise null.
+    [[nodiscard]] std::shared_ptr<peer_type> usable() const { return outgoing.is_up() ? peer : nullptr; }
+    awaitable<void> run_session(basic_channel<Env>& over);
+    void on_link_change(const link_report& now);
     void choose_next();
     void prefer(const address& where);
     void go_on();
     [[nodiscard]] link_options make_link_options();
     [[nodiscard]] std::string why_down() const;
 
-    // Null when this is gone: the end of the executor destroys coroutine frames in any order.
-    const std::shared_ptr<state*> home = std::make_shared<state*>(this);
     Env& env;
     const rpc_client_options options;
     const rpc_service serves_nothing;
     std::vector<server> servers;
-    std::size_t present = 0;     // of servers; their number: it is none of them any more
-    std::size_t tried = 0;       // since a connection lasted, or since the last wait
-    std::uint64_t failures = 0;  // in all
+    std::size_t current = 0;     // index into servers; servers.size() if that address was removed
+    std::size_t tried = 0;       // attempts since the last stable connection or backoff
+    std::uint64_t failures = 0;  // total
     time_point up_since = time_point::max();
     std::shared_ptr<peer_type> peer;  // while there is a session
-    basic_link<Env> line;
-    timed_waits<Env> changes;  // of the line
+    basic_link<Env> outgoing;
+    timed_waits<Env> link_changed;
+    gate in_session;
   };
 
-  static awaitable<void> run(std::shared_ptr<state> self) { co_await self->line.run(); }
+  static awaitable<void> run(std::shared_ptr<state> self);
   static awaitable<std::shared_ptr<peer_type>> find_peer(std::shared_ptr<state> self, time_point deadline,
                                                          std::uint64_t failures_before);
   static bool is_final(const rpc_status& ended, rpc_repeat repeat) noexcept {
@@ -185,15 +179,39 @@ using rpc_client = basic_rpc_client<real::env>;
 extern template class basic_rpc_client<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
+
+template <class Env>
+void basic_rpc_client<Env>::reset() {
+  if (state_->peer) state_->peer->abort();
+}
+
+template <class Env>
+basic_rpc_client<Env>::basic_rpc_client(Env& env, rpc_client_options options)
+    : state_(std::make_shared<state>(env, std::move(options))), tasks_(env.get_executor()) {}
+
+template <class Env>
+basic_rpc_client<Env>::~basic_rpc_client() = default;
+
+template <class Env>
+void basic_rpc_client<Env>::connect() {
+  if (!std::exchange(begun_, true)) tasks_.spawn(run(state_));
+}
+
+template <class Env>
+awaitable<void> basic_rpc_client<Env>::run(std::shared_ptr<state> self) {
+  co_await self->outgoing.run();
+}
 
 template <class Env>
 basic_rpc_client<Env>::state::state(Env& in, rpc_client_options with)
     : env(in),
       options(std::move(with)),
       servers(as_servers(options.where, {})),
-      line(env, servers.front().where, make_link_options(), [this](basic_channel<Env>& over) { return hold(over); }),
-      changes(env) {}
+      outgoing(env, servers.front().where, make_link_options(),
+               [this](basic_channel<Env>& over) { return run_session(over); }),
+      link_changed(env),
+      in_session(env.get_executor()) {}
 
 template <class Env>
 auto basic_rpc_client<Env>::as_servers(const std::vector<address>& from, const std::vector<server>& known)
@@ -202,7 +220,7 @@ auto basic_rpc_client<Env>::as_servers(const std::vector<address>& from, const s
   std::vector<server> made;
   for (const address& where : from) {
     const auto same = std::find_if(known.begin(), known.end(), [&](const server& each) { return each.where == where; });
-    made.push_back({where, same == known.end() ? std::string() : same->trouble});
+    made.push_back({where, same == known.end() ? std::string() : same->last_error});
   }
   return made;
 }
@@ -217,35 +235,35 @@ link_options basic_rpc_client<Env>::state::make_link_options() {
   made.backoff_base = options.backoff_base;
   made.backoff_max = options.backoff_max;
   made.stable_after = std::chrono::seconds(1);
-  made.on_change = [this](const link_report& now) { hear(now); };
+  made.on_change = [this](const link_report& now) { on_link_change(now); };
   return made;
 }
 
 template <class Env>
-void basic_rpc_client<Env>::state::hear(const link_report& now) {
+void basic_rpc_client<Env>::state::on_link_change(const link_report& now) {
   if (now.state == link_state::up) {
-    if (present < servers.size()) servers[present].trouble.clear();
+    if (current < servers.size()) servers[current].last_error.clear();
     up_since = env.now();
   }
   if (now.state == link_state::waiting) {
-    if (present < servers.size()) servers[present].trouble = now.text;
+    if (current < servers.size()) servers[current].last_error = now.text;
     ++failures;
-    // Servers that end each connection at once are not tried more and more often.
+    // Only a stable connection restarts the round, so servers that disconnect at once still cause a backoff.
     const time_point since = std::exchange(up_since, time_point::max());
-    if (since < env.now() && env.now() - since >= line.stable_after()) tried = 0;
+    if (since < env.now() && env.now() - since >= outgoing.stable_after()) tried = 0;
     choose_next();
   }
-  changes.notify_all();
+  link_changed.notify_all();
   if (options.on_change) options.on_change(now);
 }
 
-/// At once; but after a wait when all of them have failed.
+/// Moves to the next server, immediately unless all have failed in this round.
 template <class Env>
 void basic_rpc_client<Env>::state::choose_next() {
-  present = present < servers.size() ? (present + 1) % servers.size() : 0;
-  line.aim(servers[present].where);
+  current = current < servers.size() ? (current + 1) % servers.size() : 0;
+  outgoing.aim(servers[current].where);
   if (++tried < servers.size()) {
-    line.retry_now();
+    outgoing.retry_now();
   } else {
     tried = 0;
   }
@@ -255,23 +273,15 @@ template <class Env>
 std::string basic_rpc_client<Env>::state::why_down() const {
   std::string text;
   for (const server& each : servers) {
-    if (!each.trouble.empty()) text += (text.empty() ? "" : "; ") + each.trouble;
+    if (!each.last_error.empty()) text += (text.empty() ? "" : "; ") + each.last_error;
   }
   return text.empty() ? "not connected yet" : text;
 }
 
 template <class Env>
-awaitable<void> basic_rpc_client<Env>::state::hold(basic_channel<Env>& over) {
+awaitable<void> basic_rpc_client<Env>::state::run_session(basic_channel<Env>& over) {
   const auto made = std::make_shared<peer_type>(over.share(), serves_nothing, options.rpc);
-  struct shown_peer {
-    explicit shown_peer(std::shared_ptr<state*> in) : of(std::move(in)) {}
-    shown_peer(const shown_peer&) = delete;
-    ~shown_peer() {
-      if (*of) (*of)->peer = nullptr;
-    }
-    const std::shared_ptr<state*> of;
-  } const at_end(home);
-  peer = made;
+  const detail::scoped_value<std::shared_ptr<peer_type>> published(in_session, peer, made);
   co_await made->run();
 }
 
@@ -280,13 +290,13 @@ awaitable<std::shared_ptr<basic_rpc_peer<Env>>> basic_rpc_client<Env>::find_peer
                                                                                  time_point deadline,
                                                                                  std::uint64_t failures_before) {
   for (;;) {
-    // A caller that comes back at once must not keep the executor from those who could change that.
+    // Yield first, so that a caller that retries in a loop does not starve the connection's coroutines.
     co_await asio::post(self->env.get_executor(), use_awaitable);
     if (std::shared_ptr<peer_type> found = self->usable()) co_return found;
     const bool gives_up = !self->options.waits_for_server && self->failures - failures_before >= self->servers.size();
-    const bool is_closed = self->line.report().state == link_state::closed;
+    const bool is_closed = self->outgoing.report().state == link_state::closed;
     if (gives_up || is_closed || self->env.now() >= deadline) co_return nullptr;
-    const std::error_code ended = co_await self->changes.wait(deadline);
+    const std::error_code ended = co_await self->link_changed.wait(deadline);
     if (is_cancelled(ended)) throw std::system_error(ended, "rpc_client");
   }
 }
@@ -341,7 +351,7 @@ awaitable<bool> basic_rpc_client<Env>::choose(std::function<awaitable<bool>(peer
     const std::shared_ptr<peer_type> peer = co_await find_peer(self, deadline, self->failures);
     if (!peer) break;
     if (self->servers.size() == 1) co_return true;
-    const address where = self->line.report().where;
+    const address where = self->outgoing.report().where;
     const bool is_accepted = co_await accepts(*peer);
     if (is_accepted) co_return true;
     if (!first) first = where;
@@ -355,31 +365,31 @@ template <class Env>
 void basic_rpc_client<Env>::state::prefer(const address& where) {
   const auto known =
       std::find_if(servers.begin(), servers.end(), [&](const server& each) { return each.where == where; });
-  present = static_cast<std::size_t>(known - servers.begin());
+  current = static_cast<std::size_t>(known - servers.begin());
   if (known == servers.end()) servers.push_back({where, {}});
   tried = 0;
-  line.redirect(where);
+  outgoing.redirect(where);
 }
 
 template <class Env>
 void basic_rpc_client<Env>::state::go_on() {
-  // A copy: prefer() may move the addresses.
-  if (const address next = servers[(present + 1) % servers.size()].where; servers.size() > 1) prefer(next);
+  // Copy the address, because prefer() may reallocate `servers`.
+  if (const address next = servers[(current + 1) % servers.size()].where; servers.size() > 1) prefer(next);
 }
 
 template <class Env>
 void basic_rpc_client<Env>::set_servers(const std::vector<address>& where) {
   state& self = *state_;
   self.servers = as_servers(where, self.servers);
-  const auto present = std::find(where.begin(), where.end(), self.line.report().where);
-  self.present = static_cast<std::size_t>(present - where.begin());
+  const auto current = std::find(where.begin(), where.end(), self.outgoing.report().where);
+  self.current = static_cast<std::size_t>(current - where.begin());
 }
 
 template <class Env>
 awaitable<void> basic_rpc_client<Env>::close() {
   const std::shared_ptr<state> self = state_;
   if (const std::shared_ptr<peer_type> peer = self->peer) co_await peer->close();
-  co_await self->line.close();
+  co_await self->outgoing.close();
 }
 
 }  // namespace lockstep

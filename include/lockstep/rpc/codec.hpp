@@ -1,8 +1,8 @@
-// The fixed parts of rpc messages to bytes and back, without I/O. The layout is drawn in rpc/format.hpp.
+// Encodes and decodes the fixed parts of rpc messages. No I/O. rpc/format.hpp describes the layout.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/endian.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/endian.hpp"
 #include "lockstep/rpc/format.hpp"
 
 #include <array>
@@ -15,10 +15,10 @@ namespace lockstep {
 struct rpc_request_message {
   std::uint32_t method = 0;
   std::uint32_t time_left_ms = 0;  ///< 0: no limit
-  std::uint32_t credit = 0;        ///< 0: one reply is wanted; otherwise a stream of items
-  bytes_view arguments;            ///< not encoded by encode(): a part of its own
+  std::uint32_t credit = 0;        ///< 0 requests one reply; any other value requests a stream
+  bytes_view arguments;            ///< sent as a separate part after the prefix
 
-  /// What stands before the arguments.
+  /// Encodes the fields before the arguments.
   [[nodiscard]] std::array<std::byte, rpc_request_prefix_bytes> encode_prefix() const noexcept {
     std::array<std::byte, rpc_request_prefix_bytes> prefix;
     store_le(prefix.data(), method);
@@ -42,9 +42,9 @@ struct rpc_request_message {
 struct rpc_failure_message {
   rpc_cause cause = rpc_cause::handler;
   std::uint32_t code = 0;
-  std::string_view text;  ///< not encoded by encode(): a part of its own
+  std::string_view text;  ///< sent as a separate part after the prefix
 
-  /// What stands before the text.
+  /// Encodes the fields before the text.
   [[nodiscard]] std::array<std::byte, rpc_failure_prefix_bytes> encode_prefix() const noexcept {
     std::array<std::byte, rpc_failure_prefix_bytes> prefix{};
     store_le(prefix.data(), static_cast<std::uint8_t>(cause));
@@ -52,7 +52,7 @@ struct rpc_failure_message {
     return prefix;
   }
 
-  /// @return nothing when no peer sends this; the text is a view into `payload`.
+  /// @return nothing if `payload` is malformed; the text is a view into it.
   static std::optional<rpc_failure_message> decode(bytes_view payload) noexcept {
     if (payload.size() < rpc_failure_prefix_bytes) return std::nullopt;
     const auto cause = load_le<std::uint8_t>(payload.data());

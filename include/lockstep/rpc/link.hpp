@@ -1,4 +1,4 @@
-// uplink: an outgoing connection that comes back.
+// uplink: an outgoing connection that reconnects.
 //
 // @code
 //   lockstep::uplink to_leader(env, where, options, [](lockstep::channel& up) { return follow(up); });
@@ -7,20 +7,21 @@
 //   if (down) log(to_leader.report().text);  // why it is down
 // @endcode
 //
-// Calls over whichever connection is up: the session makes an rpc_peer over up.share(), keeps it where the callers find
-// it, and awaits its run(). A caller waits until the link is up, calls, and when the status is errc::closed without
-// outcome_unknown(), or the call may run twice, begins again; see tests/rpc/retry.cpp.
+// To make calls over the current connection, the session creates an rpc_peer on up.share(), publishes it to the
+// callers, and awaits its run(). A caller waits until the link is up and calls. It retries if the status is
+// errc::closed without outcome_unknown(), or if the call may run twice. See tests/rpc/retry.cpp.
 //
-// What it does not promise: that what was sent on a connection that broke has arrived; that being up outlasts the
-// question; a choice among several peers (redirect() is told by whoever knows).
+// Limits: frames sent on a connection that broke may be lost. The link may go down right after it was reported up. It
+// does not choose among several peers; the caller does that with redirect().
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/task_group.hpp"
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/async/wait_list.hpp"
+#include "lockstep/env/alarm.hpp"
 #include "lockstep/frame/channel.hpp"
-#include "lockstep/frame/detail/alarm.hpp"
 #include "lockstep/rpc/backoff.hpp"
+#include "lockstep/rpc/detail/scoped_value.hpp"
 
 #include <exception>
 #include <functional>
@@ -31,21 +32,21 @@
 namespace lockstep {
 
 enum class link_state : std::uint8_t {
-  waiting,     ///< for its next attempt, or to be run
-  connecting,  ///< and shaking hands
-  up,          ///< its session is running, or coming to its end; see is_up()
-  closed,      ///< for good
+  waiting,     ///< waiting for the next attempt, or for run()
+  connecting,  ///< connecting, or in the handshake
+  up,          ///< the session is running or ending; see is_up()
+  closed,      ///< closed permanently
 };
 
 struct link_report {
   link_report() {}
 
   link_state state = link_state::waiting;
-  time_point since{};  ///< when it came into this state
+  time_point since{};  ///< when the link entered this state
   address where;
-  std::error_code error;      ///< why it is not up; while up, why it was not before; none when it was never tried
-  std::string text;           ///< the same for people: "cannot connect to 127.0.0.1:7879: Connection refused"
-  unsigned failures = 0;      ///< attempts and sessions that ended since a session lasted
+  std::error_code error;      ///< the last failure, which is kept while the link is up; none before the first
+  std::string text;           ///< human-readable: "cannot connect to 127.0.0.1:7879: Connection refused"
+  unsigned failures = 0;      ///< failed attempts and ended sessions since the last stable session
   time_point next_attempt{};  ///< while waiting
   peer_info peer;             ///< while up
 };
@@ -58,62 +59,60 @@ struct link_options {
   duration connect_timeout = std::chrono::seconds(3);
   duration backoff_base = std::chrono::milliseconds(50);
   duration backoff_max = std::chrono::seconds(5);
-  duration stable_after = std::chrono::seconds(10);  ///< a session that lasted so long makes the next failure the first
-  /// Told of each change; must not throw, suspend or destroy the link.
+  duration stable_after = std::chrono::seconds(10);  ///< a session that lasts this long resets the backoff
+  /// Is called for each change of state. Must not throw, suspend or destroy the link.
   std::function<void(const link_report&)> on_change;
 };
 
-/// Connects, shakes hands, runs a session over the connection, and begins again when it ends, after a wait that grows.
+/// Connects, completes the handshake and runs a session. When the session ends, reconnects with exponential backoff.
 /// Thread safety: none; everything on the environment's executor.
 template <class Env>
 class basic_link {
  public:
   using channel_type = basic_channel<Env>;
-  /// Runs while the connection is up; when it returns or throws, the connection is closed and made anew. The channel
-  /// has completed its handshake and lives until the session has ended.
+  /// Runs while the connection is up. When it returns or throws, the link closes the connection and reconnects. The
+  /// channel has completed its handshake and stays valid until the session has ended.
   using session_type = std::function<awaitable<void>(channel_type&)>;
 
-  /// @param env  outlives the link.
+  /// `env` must outlive the link.
   basic_link(Env& env, address where, link_options options, session_type session);
   basic_link(const basic_link&) = delete;
   basic_link& operator=(const basic_link&) = delete;
-  ~basic_link() { *self_ = nullptr; }
+  ~basic_link();
 
-  /// Keeps the connection until close(). Once.
+  /// Maintains the connection until close(). Call it once.
   /// Cancellation: ends the session and the connection at once; throws operation_aborted.
   awaitable<void> run();
 
-  /// Waits until something new can be begun over the connection: not while the peer says goodbye, nor while a session
-  /// that has ended is closed. Other coroutines run meanwhile, even when it is up already.
-  /// @return nothing when it is up; timed_out at `deadline`, closed when it will not be. report() says why it is down.
+  /// Waits until the connection accepts new work. It does not after the peer's goodbye, or while an ended session is
+  /// closing. Always yields to other coroutines, even if the link is already up.
+  /// @return no error if the link is up; timed_out at `deadline`; closed if it is closed. report() gives the reason.
   /// Cancellation: operation_aborted is returned.
   awaitable<std::error_code> wait_until_up(time_point deadline);
 
-  /// What wait_until_up() waits for.
+  /// Returns the condition that wait_until_up() waits for.
   [[nodiscard]] bool is_up() const noexcept {
-    const bool shaken_hands = in_session_ || mutated(mutant::up_before_handshake);
-    return report_.state == link_state::up && shaken_hands && channel_ && channel_->is_open() &&
-           !channel_->is_retired();
+    return report_.state == link_state::up && in_session_ && channel_ && channel_->is_open() && !channel_->is_retired();
   }
 
   [[nodiscard]] const link_report& report() const noexcept { return report_; }
   [[nodiscard]] duration stable_after() const noexcept { return options_.stable_after; }
 
-  /// Ends a wait for the next attempt now; called by on_change, lets it not begin.
+  /// Ends the current backoff. If called from on_change, skips the backoff that is about to start.
   void retry_now() {
     retries_now_ = true;
     pause_.cancel();
   }
 
-  /// Leaves the present connection, if it leads elsewhere, and connects to `where` from now on, without a wait;
-  /// failures are counted anew.
+  /// If `where` is another address, drops the current connection, connects there without delay, and resets the failure
+  /// count.
   void redirect(address where);
 
-  /// The next attempt goes to `where`, when it is due: for a choice among peers, each of which may be down.
+  /// Sets the address of the next attempt without changing the backoff. Use it to rotate among peers that may be down.
   void aim(address where) { report_.where = std::move(where); }
 
-  /// Closes the connection politely (the session's receive ends with errc::closed), cancels the session if it has not
-  /// ended by that, and returns when run() has. The link stays closed.
+  /// Closes the connection gracefully, so that the session's receive fails with errc::closed. Cancels the session if it
+  /// is still running then, and waits for run() to end. The link stays closed.
   /// Cancellation: closes at once; completes normally.
   awaitable<void> close();
 
@@ -123,8 +122,6 @@ class basic_link {
   void change(link_state to);
   void fail(std::error_code error, std::string text);
 
-  // Null when the link is gone: the end of the executor destroys coroutine frames in any order, its own included.
-  const std::shared_ptr<basic_link*> self_ = std::make_shared<basic_link*>(this);
   Env& env_;
   const link_options options_;
   const session_type session_;
@@ -132,23 +129,28 @@ class basic_link {
   backoff backoff_;
   typename Env::timer pause_;
   task_group tasks_;
-  wait_list changed_;
-  detail::alarm<Env> deadlines_;     // of those who wait for up
-  channel_type* channel_ = nullptr;  // while there is one
-  bool in_session_ = false;          // and then there is a channel
+  wait_list state_changed_;
+  detail::alarm<Env> deadlines_;     // times out wait_until_up()
+  channel_type* channel_ = nullptr;  // null unless connected
+  bool in_session_ = false;          // implies channel_
   bool redirected_ = false;
   bool retries_now_ = false;
-  bool running_ = false;
+  gate gate_;  // held by run() and its connection
 };
 
 using uplink = basic_link<real::env>;
-/// The same by its old name, which `using namespace lockstep` can't reach where <unistd.h> declares link().
+/// The old name of uplink. With `using namespace lockstep` it clashes with link() from `<unistd.h>`.
 using link = uplink;
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
 extern template class basic_link<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
+
+template <class Env>
+basic_link<Env>::~basic_link() {
+  gate_.abandon();
+}
 
 template <class Env>
 basic_link<Env>::basic_link(Env& env, address where, link_options options, session_type session)
@@ -158,11 +160,13 @@ basic_link<Env>::basic_link(Env& env, address where, link_options options, sessi
       backoff_(options_.backoff_base, options_.backoff_max),
       pause_(env),
       tasks_(env.get_executor()),
-      changed_(env.get_executor()),
-      deadlines_(env, [this](time_point) {
-        changed_.notify_all();
-        return detail::never;
-      }) {
+      state_changed_(env.get_executor()),
+      deadlines_(env,
+                 [this](time_point) {
+                   state_changed_.notify_all();
+                   return detail::never;
+                 }),
+      gate_(env.get_executor()) {
   report_.where = std::move(where);
   report_.since = env.now();
 }
@@ -170,15 +174,14 @@ basic_link<Env>::basic_link(Env& env, address where, link_options options, sessi
 template <class Env>
 awaitable<void> basic_link<Env>::run() {
   struct running_mark {
-    const std::shared_ptr<basic_link*> of;
-    explicit running_mark(basic_link& marked) : of(marked.self_) { marked.running_ = true; }
+    basic_link& of;
+    const gate::holder inside;
+    explicit running_mark(basic_link& marked) : of(marked), inside(marked.gate_) {}
     running_mark(const running_mark&) = delete;
     ~running_mark() {
-      basic_link* const home = *of;
-      if (!home) return;
-      home->running_ = false;
-      home->report_.state = link_state::closed;
-      home->changed_.notify_all();
+      if (inside.owner_is_gone()) return;
+      of.report_.state = link_state::closed;
+      of.state_changed_.notify_all();
     }
   };
   if (report_.state == link_state::closed) co_return;
@@ -205,8 +208,7 @@ awaitable<void> basic_link<Env>::keep_connected() {
     co_await connect_once();
     if (report_.state == link_state::closed) co_return;
     if (redirected_) continue;
-    duration wait = backoff_.next(env_.random());
-    if (mutated(mutant::no_backoff)) wait = duration(0);
+    const duration wait = backoff_.next(env_.random());
     report_.next_attempt = saturating_add(env_.now(), wait);
     retries_now_ = false;
     change(link_state::waiting);
@@ -218,32 +220,15 @@ awaitable<void> basic_link<Env>::keep_connected() {
 
 template <class Env>
 awaitable<void> basic_link<Env>::connect_once() {
-  struct named_channel {
-    const std::shared_ptr<basic_link*> of;
-    named_channel(basic_link& in, channel_type& over) : of(in.self_) { in.channel_ = &over; }
-    named_channel(const named_channel&) = delete;
-    ~named_channel() {
-      if (basic_link* const home = *of) home->channel_ = nullptr;
-    }
-  };
-  struct session_mark {
-    const std::shared_ptr<basic_link*> of;
-    explicit session_mark(basic_link& marked) : of(marked.self_) { marked.in_session_ = true; }
-    session_mark(const session_mark&) = delete;
-    ~session_mark() {
-      if (basic_link* const home = *of) home->in_session_ = false;
-    }
-  };
   const address where = report_.where;
   try {
     typename Env::stream stream = co_await env_.connect(where, options_.connect_timeout);
     if (redirected_) co_return;
     channel_type over(env_, std::move(stream), options_.channel);
-    const named_channel named(*this, over);
-    if (mutated(mutant::up_before_handshake)) change(link_state::up);
+    const detail::scoped_value<channel_type*> connected(gate_, channel_, &over);
     report_.peer = co_await over.handshake();
     {
-      const session_mark session(*this);
+      const detail::scoped_value<bool> session(gate_, in_session_, true);
       change(link_state::up);
       co_await session_(over);
     }
@@ -261,7 +246,7 @@ void basic_link<Env>::change(link_state to) {
   if (report_.state == link_state::closed) return;
   report_.state = to;
   report_.since = env_.now();
-  changed_.notify_all();
+  state_changed_.notify_all();
   if (options_.on_change) options_.on_change(report_);
 }
 
@@ -269,21 +254,17 @@ template <class Env>
 void basic_link<Env>::fail(std::error_code error, std::string text) {
   const bool lasted = report_.state == link_state::up && env_.now() - report_.since >= options_.stable_after;
   if (lasted) {
-    if (!mutated(mutant::never_reset_backoff)) backoff_.reset();
+    backoff_.reset();
     report_.failures = 0;
   }
   ++report_.failures;
   report_.error = error;
   report_.text = std::move(text);
-  if (report_.state == link_state::connecting && mutated(mutant::give_up_after_failed_handshake)) {
-    change(link_state::closed);
-  }
 }
 
 template <class Env>
 awaitable<std::error_code> basic_link<Env>::wait_until_up(time_point deadline) {
-  // A caller that comes back at once, since it could do nothing with the connection, must not keep the executor from
-  // everybody else: whoever could change that runs first.
+  // Yield first, so that a caller that retries in a loop does not starve the connection's coroutines.
   co_await asio::post(env_.get_executor(), use_awaitable);
   const auto caller = co_await this_coro::cancellation_state;
   if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
@@ -292,7 +273,7 @@ awaitable<std::error_code> basic_link<Env>::wait_until_up(time_point deadline) {
     if (report_.state == link_state::closed) co_return errc::closed;
     if (env_.now() >= deadline) co_return errc::timed_out;
     deadlines_.at(deadline);
-    const std::error_code woken = co_await changed_.wait();
+    const std::error_code woken = co_await state_changed_.wait();
     if (is_cancelled(woken)) co_return woken;
   }
 }
@@ -317,7 +298,7 @@ awaitable<void> basic_link<Env>::close() {
     co_await closing.close();
   }
   tasks_.cancel();
-  while (running_) (void)co_await changed_.wait_uncancellable();
+  co_await gate_.join();
   co_await this_coro::throw_if_cancelled(throws);
 }
 

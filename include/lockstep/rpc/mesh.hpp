@@ -1,4 +1,4 @@
-// mesh: the members of a cluster, connected each with each, for blocks that send each other messages.
+// mesh: connects every member of a cluster to every other, for blocks that exchange messages.
 //
 //   lockstep::mesh_options options;
 //   options.cluster = "chat";
@@ -12,24 +12,23 @@
 //   mesh.set_members({{1, {"10.0.0.1", 5001}}, {2, {"10.0.0.2", 5001}}, {3, {"10.0.0.3", 5001}}});
 //   mesh.post(3, kind, id, payload);
 //
-// Each node dials every other member, again and again with a wait that grows, sends only over the connection that it
-// has dialled, and hears over those that others have. So a node that can be reached is sent to as soon as it is back.
+// Each node dials every other member and reconnects with backoff. It sends only on connections that it dialled, and
+// receives on those that it accepted. So it can send to a node as soon as that node is reachable again.
 //
-// What it promises: the frames of one node are handled one after another, in the order in which they were sent.
+// The frames from one node are handled one at a time, in the order in which they were sent.
 //
-// What it does not promise: that a frame arrives; who needs that asks for an answer, and asks again. That a frame is
-// sent soon: who ships much over a mesh delays what else goes over it, such as heartbeats. Let it have one of its own,
-// of another purpose, for the same server:
+// Limits: a frame may be lost, so a sender that needs delivery must expect a reply and retry. Bulk data delays other
+// frames on the same mesh, such as heartbeats. Give it a second mesh, with another purpose, on the same server:
 //
 //   data_options.purpose = "data";
-//   data_options.channel = mesh.hello();   // also this node's life, and whom the first one refuses
+//   data_options.channel = mesh.hello();   // shares this node's incarnation and the first mesh's admission check
 //   lockstep::mesh data(env, data_options);
 //   serving.channel = data.hello();
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/task_group.hpp"
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/async/wait_list.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/rpc/backoff.hpp"
@@ -49,7 +48,7 @@
 
 namespace lockstep {
 
-/// The kinds of frames that lockstep's own blocks send over a mesh. A program's own begin with 16.
+/// The frame kinds that lockstep's blocks send over a mesh. A program's own kinds start at 16.
 enum class mesh_kind : std::uint8_t { election = 1, membership = 2, sequencer = 3 };
 
 struct mesh_options {
@@ -59,34 +58,34 @@ struct mesh_options {
   std::string cluster;  ///< at most max_cluster_bytes long; the same on every node
   node_id id = 0;       ///< not 0
   std::string purpose = "mesh";
-  /// Tells this node from another one that uses its id: a number that was drawn when the node's data began and is kept
-  /// with it, or that is drawn at each start. 0: channel.features, or when that is 0 too, it is drawn now.
+  /// The incarnation, which distinguishes this node from another with the same id. It is a random number, either stored
+  /// with the node's data or drawn at each start. If it is 0, the mesh uses channel.features, or else draws one.
   std::uint64_t life = 0;
-  /// Sizes and times; who is who is filled in. Without a keepalive and an idle_timeout, silence_limit decides.
+  /// Sizes and timeouts; the mesh fills in the identity. An unset keepalive or idle_timeout derives from silence_limit.
   channel_options channel;
   duration connect_timeout = std::chrono::seconds(1);
   duration reconnect_least = std::chrono::milliseconds(20);  ///< see backoff
   duration reconnect_most = std::chrono::seconds(1);
-  /// A connection that this node has made is given up when nothing comes for so long. One that another node has made
-  /// ends when that node gives it up or makes a new one; or by channel.idle_timeout, when that is set.
+  /// An outgoing connection is dropped after this much silence. An incoming one ends when its node drops or replaces
+  /// it, or after channel.idle_timeout if that is set.
   duration silence_limit = std::chrono::seconds(2);
 };
 
-/// Something that has changed between this node and another one. Each is told once, however often it is tried.
+/// A change in the connection to another node. Retries that fail in the same way are reported once.
 struct mesh_event {
   enum class what : std::uint8_t {
     connected,
-    lost,         ///< the connection; a new one is tried at once
-    unreachable,  ///< an attempt has failed, for another reason than the last
+    lost,         ///< the connection broke, and the mesh reconnects
+    unreachable,  ///< an attempt failed for a different reason than the previous one
   };
   what is = what::connected;
-  node_id node = 0;  ///< 0: not known, at an address that is no member's
+  node_id node = 0;  ///< 0 if the address does not belong to a member
   address where;
-  std::error_code error;  ///< wrong_cluster, wrong_node (also: this node's id is used twice), or the system's
+  std::error_code error;  ///< wrong_cluster, wrong_node (also for a duplicate of this node's id), or a system error
   std::string text;       ///< "Failed to connect to node 3 at 127.0.0.1:5003: Connection refused"
 };
 
-/// A member for people to look at. Plain data.
+/// The status of one member, for display.
 struct mesh_peer {
   node_id id = 0;
   address where;
@@ -94,38 +93,39 @@ struct mesh_peer {
   std::string trouble;  ///< the text of the last event while it is not connected
 };
 
-/// See the top of this file. It outlives the sessions that it serves; close() ends them.
+/// See the top of this file. The mesh must outlive the sessions that it serves; close() ends them.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_mesh {
  public:
   using channel_type = basic_channel<Env>;
-  /// Frames of one node come one at a time; those of different nodes side by side. The frame is valid until it ends.
-  /// What it throws ends the connection that has brought the frame.
+  /// Handles the frames of one node in sequence, and those of different nodes concurrently. The frame is valid until
+  /// the handler ends. An exception closes the connection that carried the frame.
   using handler = std::function<awaitable<void>(node_id from, const frame_view& frame)>;
   using listener = std::function<void(const mesh_event&)>;
 
-  /// @param env  outlives the mesh.
+  /// `env` must outlive the mesh.
   basic_mesh(Env& env, mesh_options options);
   basic_mesh(const basic_mesh&) = delete;
   basic_mesh& operator=(const basic_mesh&) = delete;
+  ~basic_mesh();
 
-  /// Before the first connection. @param kind  1 to 255, of which each has one handler.
+  /// Registers the one handler for `kind`, which is 1 to 255. Call it before the first connection.
   basic_mesh& on(std::uint8_t kind, handler with);
   basic_mesh& on(mesh_kind kind, handler with) { return on(static_cast<std::uint8_t>(kind), std::move(with)); }
 
-  /// Each listener is told of each event; it must not throw. Before the first connection.
+  /// Adds a listener, which receives every event and must not throw. Call it before the first connection.
   basic_mesh& on_event(listener with);
 
-  /// See mesh_options::life. Before hello() and the first connection.
+  /// Sets mesh_options::life. Call it before hello() and the first connection.
   void set_life(std::uint64_t life) noexcept { options_.life = life; }
 
-  /// From now on these are connected to; this node may be among them. A connection to who is no member any more goes on
-  /// until it ends by itself, for last words.
+  /// Sets the nodes to connect to, which may include this one. A connection to a removed member stays open until it
+  /// ends by itself, so that final messages still arrive.
   void set_members(const std::map<node_id, address>& members);
 
-  /// Sends a frame if that needs no suspension: it is copied. @param id, flags  the user's, see basic_channel::send().
-  /// @return false when there is no connection, or no room.
+  /// Sends a copy of a frame without suspending. For `id` and `flags`, see basic_channel::send().
+  /// @return false if there is no connection or its queue is full.
   bool post(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
             std::uint8_t flags = frame_flag::none);
   bool post(node_id to, std::uint8_t kind, std::uint64_t id, bytes_view payload,
@@ -133,21 +133,21 @@ class basic_mesh {
     return post(to, kind, id, std::span<const bytes_view>(&payload, 1), flags);
   }
 
-  /// Sends a frame to whoever listens there, a member or not. Where there is no connection, one is tried once, and a
-  /// few frames wait for it.
+  /// Sends a frame to an address, which need not belong to a member. Without a connection, the mesh makes one attempt
+  /// to connect and queues a few frames meanwhile.
   void post(const address& to, std::uint8_t kind, std::uint64_t id, bytes_view payload);
 
-  /// Sends a frame, and waits while there is no room. `parts` and their bytes stay until it completes.
-  /// @return nothing when it was handed to the connection; not_connected, or how the connection has ended.
+  /// Sends a frame, and waits while the queue is full. `parts` and their bytes must stay valid until completion.
+  /// @return no error if the connection took the frame; otherwise not_connected, or the connection's error.
   /// Cancellation: the frame is withdrawn, or sent whole.
   awaitable<std::error_code> send(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                                   std::uint8_t flags = frame_flag::none);
 
-  /// Hears what a node that has connected says, until that ends. For a server's session.
+  /// Receives the frames of an accepted connection until it ends. Use it as a server's session.
   awaitable<void> serve(channel_type& from);
 
-  /// For the server: who this side is. It refuses other clusters, and whoever uses the id of a member that is another
-  /// process. Not to be used when the mesh is gone.
+  /// Returns the channel options for the server. They identify this node, and refuse other clusters and a second
+  /// process with a member's id. Do not use them after the mesh is destroyed.
   [[nodiscard]] channel_options hello() const;
 
   /// Ends all connections and waits for their handlers. Idempotent. Cancellation: not honoured.
@@ -158,9 +158,9 @@ class basic_mesh {
   [[nodiscard]] std::uint64_t life() const noexcept { return options_.life; }
   /// Whether frames can be sent to that member.
   [[nodiscard]] bool connected(node_id to) const noexcept;
-  /// Whether that process of a node is connected, in either direction. @param life  see mesh_options.
+  /// Whether that incarnation of a node (see mesh_options::life) is connected, in either direction.
   [[nodiscard]] bool connected_process(node_id id, std::uint64_t life) const noexcept;
-  /// All members but this node.
+  /// Returns the status of all members except this node.
   [[nodiscard]] std::vector<mesh_peer> status() const;
 
  private:
@@ -169,16 +169,16 @@ class basic_mesh {
     std::uint64_t id = 0;
     byte_buffer payload;
   };
-  // To one address. It stays as long as its coroutine runs, or it leads to a member, and while somebody is asked there
-  // now and then, so that a trouble is told once.
-  struct line {
+  // The outgoing connection to one address. It is kept while its coroutine runs or it leads to a member. Other routes
+  // remain until drop_unused_routes(), so that a repeated failure is reported once.
+  struct route {
     address where;
-    node_id member = 0;                    // 0: it leads to none
-    node_id reached = 0;                   // who was there; a node may have several addresses
+    node_id member = 0;                    // 0: the address does not belong to a member
+    node_id reached = 0;                   // the node that last answered; it may have several addresses
     channel_type* over = nullptr;          // while connected
-    std::vector<waiting_frame> waiting;    // for the connection
+    std::vector<waiting_frame> waiting;    // frames queued until the connection is up
     typename Env::timer* pause = nullptr;  // while it waits for the next attempt
-    std::string trouble;                   // since the last connection
+    std::string trouble;                   // the last failure since the last connection
     bool running = false;
     bool is_own = false;  // this node listens there
   };
@@ -186,34 +186,34 @@ class basic_mesh {
     node_id from = 0;
     channel_type* over = nullptr;
   };
-  static constexpr std::size_t most_waiting = 8;
-  static constexpr std::size_t most_lines = 1024;
+  static constexpr std::size_t max_waiting = 8;
+  static constexpr std::size_t max_routes = 1024;
 
-  [[nodiscard]] const line* find(node_id member) const noexcept;
-  line* line_to(const address& where);
-  void begin(line& to);
-  awaitable<void> keep(line& to);
-  awaitable<void> connect(line& to, std::string& refused);
-  void connected(line& to, channel_type& over);
-  void lost(line& to, std::error_code error);
-  void failed(line& to, std::error_code error, const std::string& refused);
-  void forget_strangers();
-  [[nodiscard]] static std::string name_of(const line& to);
-  awaitable<void> hear(node_id from, channel_type& over);
+  [[nodiscard]] const route* find(node_id member) const noexcept;
+  route* route_to(const address& where);
+  void begin(route& to);
+  awaitable<void> keep_connected(route& to);
+  awaitable<void> connect(route& to, std::string& refused);
+  void connected(route& to, channel_type& over);
+  void lost(route& to, std::error_code error);
+  void failed(route& to, std::error_code error, const std::string& refused);
+  void drop_unused_routes();
+  [[nodiscard]] static std::string name_of(const route& to);
+  awaitable<void> receive_from(node_id from, channel_type& over);
   awaitable<void> wait_for_earlier(const session& self);
-  static awaitable<void> close_channel(channel_type closing) { co_await closing.close(); }
+  static awaitable<void> close_channel(channel_type closing);
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
-  void tell(mesh_event::what is, const line& about, std::error_code error, std::string text) const;
+  void notify(mesh_event::what is, const route& about, std::error_code error, std::string text) const;
 
   Env& env_;
   mesh_options options_;
   std::map<std::uint8_t, handler> handlers_;
   std::vector<listener> listeners_;
-  std::list<line> lines_;
+  std::list<route> routes_;
   std::list<session> sessions_;
   task_group dialling_;
-  wait_list ended_;  // a session
-  bool closing_ = false;
+  wait_list session_ended_;
+  gate gate_;  // held by serve()
 };
 
 using mesh = basic_mesh<real::env>;

@@ -1,18 +1,18 @@
-// mesh_calls: questions that the members of a mesh answer each other, over the connections that the mesh has.
+// mesh_calls: requests and replies between the members of a mesh, over its existing connections.
 //
 //   lockstep::mesh_calls calls(env, mesh, 20, 21);   // the kinds of the frames with questions and with answers
 //   calls.serve([&](node_id from, bytes_view question, byte_buffer& answer) -> awaitable<void> { … });
 //   lockstep::byte_buffer answer;
 //   const std::error_code failed = co_await calls.ask(3, question, answer, 2s);
 //
-// For short questions between nodes; a node answers several side by side. Clients and streams use rpc/client.hpp.
+// Use it for short requests between nodes, which handle them concurrently. Clients and streams use rpc/client.hpp.
 //
-// What it does not promise: that a node has not acted on a question that it did not answer.
+// Limits: a node may have acted on a request that it did not answer.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/errors.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/errors.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/rpc/mesh.hpp"
 
@@ -29,22 +29,23 @@ namespace lockstep {
 template <environment Env>
 class basic_mesh_calls {
  public:
-  /// @param question  stays until the handler ends.
+  /// Answers one request. `question` stays valid until the handler ends.
   using handler = std::function<awaitable<void>(node_id from, bytes_view question, byte_buffer& answer)>;
 
-  /// Before the mesh's first connection. @param env, over  outlive this; the mesh is closed before this is destroyed.
+  /// Construct it before the mesh's first connection. `env` and `over` must outlive this object, and the mesh must be
+  /// closed before this object is destroyed.
   basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::uint8_t question_kind, std::uint8_t answer_kind);
   basic_mesh_calls(const basic_mesh_calls&) = delete;
 
-  /// Before the first connection. A question is not answered when the handler throws, or when there is none.
+  /// Sets the handler; call it before the first connection. A request gets no reply if the handler is unset or throws.
   void serve(handler with) { answers_ = std::move(with); }
 
-  /// @param question  is copied. @param answer  is appended to.
-  /// @return nothing; not_connected: it was not sent; timed_out; closed: the connection broke, or this is closing.
+  /// Sends a copy of `question`, and appends the reply to `answer`.
+  /// @return no error; not_connected if it was not sent; timed_out; or closed if the connection broke or after close().
   /// Cancellation: operation_aborted.
   awaitable<std::error_code> ask(node_id whom, bytes_view question, byte_buffer& answer, duration limit);
 
-  /// Ends the questions of this node as `closed`, and waits for the handlers of others' questions. Idempotent.
+  /// Fails this node's pending requests with `closed`, and waits for the running handlers. Idempotent.
   /// Cancellation: not honoured.
   awaitable<void> close();
 
@@ -53,15 +54,15 @@ class basic_mesh_calls {
     waiting(Env& env, node_id to, byte_buffer& into) : asked(to), answer(into), until(env) {}
     const node_id asked;
     byte_buffer& answer;
-    typename Env::timer until;  // cancelled when `ended` is set
+    typename Env::timer until;  // cancelled when the request is answered or lost
     bool is_answered = false;
     bool is_lost = false;
   };
   using table = std::map<std::uint64_t, waiting*>;
 
-  void lose(node_id gone);
-  awaitable<void> hear_question(node_id from, const frame_view& frame);
-  awaitable<void> hear_answer(node_id from, const frame_view& frame);
+  void fail_calls_to(node_id gone);
+  awaitable<void> on_question(node_id from, const frame_view& frame);
+  awaitable<void> on_answer(node_id from, const frame_view& frame);
   awaitable<void> answer(node_id from, std::uint64_t id, byte_buffer question);
 
   Env& env_;
@@ -69,7 +70,7 @@ class basic_mesh_calls {
   const std::uint8_t question_kind_;
   const std::uint8_t answer_kind_;
   handler answers_;
-  // Shared with the frames of ask(), which the end of the executor may destroy after this.
+  // The frames of ask() share the table, because an executor that shuts down may destroy them after this object.
   const std::shared_ptr<table> waiting_ = std::make_shared<table>();
   std::uint64_t last_ = 0;
   task_group answering_;
@@ -78,16 +79,16 @@ class basic_mesh_calls {
 
 using mesh_calls = basic_mesh_calls<real::env>;
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <environment Env>
 basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::uint8_t question_kind,
                                         std::uint8_t answer_kind)
     : env_(env), mesh_(over), question_kind_(question_kind), answer_kind_(answer_kind), answering_(env.get_executor()) {
-  mesh_.on(question_kind, [this](node_id from, const frame_view& frame) { return hear_question(from, frame); });
-  mesh_.on(answer_kind, [this](node_id from, const frame_view& frame) { return hear_answer(from, frame); });
+  mesh_.on(question_kind, [this](node_id from, const frame_view& frame) { return on_question(from, frame); });
+  mesh_.on(answer_kind, [this](node_id from, const frame_view& frame) { return on_answer(from, frame); });
   mesh_.on_event([this](const mesh_event& event) {
-    if (event.is == mesh_event::what::lost) lose(event.node);
+    if (event.is == mesh_event::what::lost) fail_calls_to(event.node);
   });
 }
 
@@ -116,9 +117,9 @@ awaitable<std::error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view q
   co_return errc::timed_out;
 }
 
-/// @param gone  0: all.
+/// @param gone  0 fails the calls to all nodes.
 template <environment Env>
-void basic_mesh_calls<Env>::lose(node_id gone) {
+void basic_mesh_calls<Env>::fail_calls_to(node_id gone) {
   for (const auto& [id, each] : *waiting_) {
     if (gone != 0 && each->asked != gone) continue;
     each->is_lost = true;
@@ -127,7 +128,7 @@ void basic_mesh_calls<Env>::lose(node_id gone) {
 }
 
 template <environment Env>
-awaitable<void> basic_mesh_calls<Env>::hear_answer(node_id from, const frame_view& frame) {
+awaitable<void> basic_mesh_calls<Env>::on_answer(node_id from, const frame_view& frame) {
   const auto found = waiting_->find(frame.id);
   if (found == waiting_->end() || found->second->asked != from) co_return;  // too late
   found->second->answer.append(frame.payload);
@@ -136,7 +137,7 @@ awaitable<void> basic_mesh_calls<Env>::hear_answer(node_id from, const frame_vie
 }
 
 template <environment Env>
-awaitable<void> basic_mesh_calls<Env>::hear_question(node_id from, const frame_view& frame) {
+awaitable<void> basic_mesh_calls<Env>::on_question(node_id from, const frame_view& frame) {
   if (closing_ || !answers_) co_return;
   byte_buffer question;
   question.append(frame.payload);
@@ -157,7 +158,7 @@ awaitable<void> basic_mesh_calls<Env>::answer(node_id from, std::uint64_t id, by
 template <environment Env>
 awaitable<void> basic_mesh_calls<Env>::close() {
   closing_ = true;
-  lose(0);
+  fail_calls_to(0);
   co_await answering_.join();
 }
 

@@ -9,11 +9,13 @@
 //   const lockstep::rpc_status status = co_await peer.call(1, arguments, result, 500ms);
 // @endcode
 //
-// The messages are drawn in rpc/format.hpp.
+// rpc/format.hpp describes the messages.
 //
-// What it does not promise: exactly once (a call whose outcome is unknown may have taken effect, see rpc_status; make
-// handlers idempotent or number the requests); an order among calls that are under way together; that a handler which
-// was asked to stop stops at once; fairness between methods.
+// Limits:
+// - Calls are not exactly-once. A call with an unknown outcome may have taken effect (see rpc_status), so make handlers
+//   idempotent or number the requests.
+// - Concurrent calls have no order, and there is no fairness between methods.
+// - A cancelled handler may not stop at once.
 #pragma once
 
 #include "lockstep/rpc/detail/peer_state.hpp"
@@ -30,7 +32,7 @@ namespace lockstep {
 template <class Env, class Stream>
 class basic_rpc_peer;
 
-/// The items that a stream's handler sends, on the reader's side. Movable; destroying it is cancel().
+/// The reading end of a stream of items. It is movable, and its destructor calls cancel().
 /// Thread safety: none; one next() at a time.
 template <class Env, class Stream = typename Env::stream>
 class basic_rpc_stream {
@@ -46,23 +48,18 @@ class basic_rpc_stream {
   }
   ~basic_rpc_stream() { cancel(); }
 
-  /// The next item; nothing when the stream has ended, and status() then says how. The item is valid until the next
-  /// next(). Reading on is what lets the server send more.
-  /// @param patience  the stream ends with timed_out when nothing has come for so long; 0: no limit. Only the time in
-  ///   here counts, not what the caller does between two items.
+  /// Returns the next item, which is valid until the next call. Returns nothing once the stream has ended; status()
+  /// then gives the reason. Reading grants the server credit for more items.
+  /// @param patience  the stream ends with timed_out if no item arrives for this long; 0: no limit. Only the time spent
+  ///   in this call counts.
   /// Cancellation: no item is lost.
   awaitable<std::optional<bytes_view>> next(duration patience = duration(0));
 
-  /// How the stream ended; ok while it has not.
+  /// Returns how the stream ended; ok while it is open.
   [[nodiscard]] const rpc_status& status() const noexcept { return call_->status; }
 
-  /// No more items are wanted: the handler is asked to stop. What has arrived can still be read.
-  void cancel() noexcept {
-    if (call_ && !call_->ended) {
-      state_->abandon(*call_);
-      call_->ended = true;
-    }
-  }
+  /// Cancels the stream's handler. Items that have already arrived can still be read.
+  void cancel() noexcept;
 
  private:
   friend class basic_rpc_peer<Env, Stream>;
@@ -71,7 +68,7 @@ class basic_rpc_stream {
   basic_rpc_stream(std::shared_ptr<state> of, std::unique_ptr<typename state::stream_call> call)
       : state_(std::move(of)), call_(std::move(call)) {}
 
-  /// The stream's deadline is earlier while this lives.
+  /// Shortens the stream's deadline for a scope.
   struct shorter_deadline {
     shorter_deadline(state& in, typename state::stream_call& stream, duration patience)
         : of(stream), own(stream.deadline) {
@@ -90,54 +87,50 @@ class basic_rpc_stream {
 
 /// One end of a connection on which both sides call and serve.
 ///
-/// Somebody must be in run() for anything to arrive; every call and handler ends with it.
+/// Nothing is received unless run() is running. When it ends, so does every call and handler.
 /// Memory is bounded by rpc_options: calls, handlers with their arguments and results, and stream windows.
-/// Destroying it aborts: let run() end before. Thread safety: none; on the channel's executor.
+/// The destructor aborts, so let run() end first. Thread safety: none; use it on the channel's executor.
 template <class Env, class Stream = typename Env::stream>
 class basic_rpc_peer {
  public:
   using channel_type = basic_channel<Env, Stream>;
   using stream_type = basic_rpc_stream<Env, Stream>;
 
-  /// @param over  has completed its handshake.
-  /// @param served  what the other side may call; outlives the peer.
-  basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options = rpc_options())
-      : state_(std::make_shared<state>(std::move(over), served, options)) {}
+  /// `over` must have completed its handshake. `served` has the methods that the other side may call, and must outlive
+  /// the peer.
+  basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options = rpc_options());
   basic_rpc_peer(const basic_rpc_peer&) = delete;
   basic_rpc_peer& operator=(const basic_rpc_peer&) = delete;
-  ~basic_rpc_peer() { abort(); }
+  ~basic_rpc_peer();
 
-  /// Reads until the connection ends, also by a peer that is silent (rpc_options); then ends the calls, stops the
-  /// handlers, joins them and closes the channel. Once.
-  /// @throws what the connection ended with, unless the peer ended it between frames or this side closed it.
+  /// Reads until the connection ends or the peer is silent for too long (rpc_options). Then ends the calls, cancels and
+  /// joins the handlers, and closes the channel. Call it once.
+  /// @throws system_error that ended the connection, unless the peer closed it between frames or this side closed it.
   /// Cancellation: aborts the connection, joins the handlers, and throws operation_aborted.
   awaitable<void> run();
 
-  /// Calls `method` at the other side.
-  /// @param arguments  sent from where they are when they are long; the caller's again when the call completes.
-  /// @param result  replaced by the result; reuse it, and its memory is reused. Must stay until the call completes.
-  /// @param timeout  0: none. Below: timed out at once, and nothing is sent. `deadline - env.now()` is right for any
-  ///   deadline, also time_point::max(). The other side is told how much time is left.
-  /// @return how it ended; nothing is thrown for calls that fail.
-  /// Cancellation: the handler is asked to stop; throws operation_aborted, the outcome is unknown.
+  /// Calls a method on the other side.
+  /// @param method  the number under which the peer's service has the handler.
+  /// @param arguments  must stay valid until the call completes; long ones are sent without a copy.
+  /// @param result  is overwritten, and keeps its capacity across calls. Must stay valid until the call completes.
+  /// @param timeout  0: none. A negative one times out without sending. `deadline - env.now()` works for any deadline,
+  ///   including time_point::max(). The request carries the remaining time.
+  /// @return the status. A failed call does not throw.
+  /// Cancellation: cancels the handler and throws operation_aborted. The outcome is unknown.
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration timeout);
 
-  /// Asks for the items of `method`. A stream that could not be begun has ended, see its status().
-  /// @param arguments  as in call(); the caller's again when this completes, while the stream goes on.
-  /// @param timeout  for the whole stream; 0: none.
-  /// Cancellation: the handler, if it was begun, is asked to stop; throws operation_aborted.
+  /// Requests the items of `method`. If the stream cannot start, it has already ended; see its status().
+  /// The caller may reuse `arguments` once this completes. `timeout` covers the whole stream; 0 means none.
+  /// Cancellation: cancels the handler, if it has started, and throws operation_aborted.
   awaitable<stream_type> open_stream(std::uint32_t method, bytes_view arguments, duration timeout = duration(0));
 
-  /// Says goodbye (both sides begin no new requests of the other, or calls), stops streams, waits for calls and
-  /// handlers to end (drain_timeout), closes the channel politely, and returns when run() has ended. Cancellation:
-  /// aborts, then joins; completes normally.
+  /// Sends goodbye, after which neither side starts a call. Then cancels streams, waits up to drain_timeout for calls
+  /// and handlers, closes the channel gracefully, and waits for run() to end.
+  /// Cancellation: aborts, joins, and completes normally.
   awaitable<void> close();
 
   /// Ends everything at once; calls end with errc::closed.
-  void abort() noexcept {
-    state_->channel.abort();
-    state_->end();
-  }
+  void abort() noexcept;
 
   /// False once calls are refused: after close(), abort(), the peer's goodbye, or the connection's end.
   [[nodiscard]] bool is_open() const { return state_->reason_to_refuse().code() != errc::closed; }
@@ -148,7 +141,7 @@ class basic_rpc_peer {
  private:
   using state = detail::peer_state<Env, Stream>;
 
-  // 0, without a limit, also for what is too long to be said (49 days): this side watches the time too.
+  // Rounds up. A timeout too long for the field (49 days) is sent as 0, no limit; this side still enforces it.
   static std::uint32_t wire_milliseconds(duration timeout) noexcept {
     const auto whole = std::chrono::duration_cast<std::chrono::milliseconds>(timeout).count();
     return whole >= UINT32_MAX ? 0 : static_cast<std::uint32_t>(whole + (std::chrono::milliseconds(whole) < timeout));
@@ -170,27 +163,47 @@ extern template class basic_rpc_peer<real::env>;
 extern template class basic_rpc_stream<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
+
+template <class Env, class Stream>
+void basic_rpc_stream<Env, Stream>::cancel() noexcept {
+  if (call_ && !call_->ended) {
+    state_->abandon(*call_);
+    call_->ended = true;
+  }
+}
+
+template <class Env, class Stream>
+basic_rpc_peer<Env, Stream>::basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options)
+    : state_(std::make_shared<state>(std::move(over), served, options)) {}
+
+template <class Env, class Stream>
+basic_rpc_peer<Env, Stream>::~basic_rpc_peer() {
+  abort();
+}
+
+template <class Env, class Stream>
+void basic_rpc_peer<Env, Stream>::abort() noexcept {
+  state_->channel.abort();
+  state_->end();
+}
 
 namespace detail {
 
-/// The end of a peer's run(), also when its frame is destroyed.
+/// Ends the peer when run() ends, even if its frame is destroyed.
 template <class State>
 class running_peer {
  public:
-  explicit running_peer(State& of) noexcept : state_(of) { state_.running = true; }
+  explicit running_peer(State& of) noexcept : state_(of), inside_(of.running) {}
   running_peer(const running_peer&) = delete;
-  ~running_peer() {
-    state_.end();
-    state_.running = false;
-    state_.changed.notify_all();
-  }
+  ~running_peer() { state_.end(); }
 
  private:
   State& state_;
+  const gate::holder inside_;
 };
 
-/// A call that leaves the table with its caller's frame.
+/// A call that is removed from the table when its caller's frame is destroyed.
 template <class State>
 struct scoped_call : State::call {
   explicit scoped_call(State& of) noexcept : self(of) {}
@@ -221,7 +234,7 @@ awaitable<void> basic_rpc_peer<Env, Stream>::run() {
     const bool peer_ended = code == asio::error::eof;
     if (!peer_ended) self->channel.abort();
     self->end();
-    while (!self->joined()) (void)co_await self->changed.wait_uncancellable();
+    while (!self->joined()) (void)co_await self->work_ended.wait_uncancellable();
     co_await self->join_alarm();
     co_await self->channel.close();
   }
@@ -241,7 +254,7 @@ awaitable<rpc_status> basic_rpc_peer<Env, Stream>::send_request(state& self, std
     co_return sent ? rpc_status() : rpc_status(errc::timed_out);
   } catch (const std::system_error& error) {
     if (is_cancelled(error.code()) && !self.ended()) throw;
-    // The same code ends a channel to which a header with such a length came.
+    // An oversized incoming frame fails the channel with the same code.
     const bool too_large = prefix.size() + message.arguments.size() > self.channel.options().max_frame_bytes;
     if (too_large && error.code() == errc::frame_too_large) {
       co_return rpc_status(error.code(), 0,
@@ -277,7 +290,7 @@ awaitable<rpc_status> basic_rpc_peer<Env, Stream>::call(std::uint32_t method, by
     try {
       sent = co_await send_request(*self, call.id, message, deadline);
     } catch (...) {
-      self->abandon(call);  // it may be sent whole from a copy
+      self->abandon(call);  // the request may still be finished from a copy
       throw;
     }
     if (!sent.ok()) co_return sent;
@@ -361,15 +374,15 @@ awaitable<void> basic_rpc_peer<Env, Stream>::close() {
   co_await this_coro::throw_if_cancelled(false);
   self->begin_closing();
   while (!self->drained()) {
-    const std::error_code woken = co_await self->changed.wait();
+    const std::error_code woken = co_await self->work_ended.wait();
     if (is_cancelled(woken)) {
       self->channel.abort();
       break;
     }
   }
   co_await self->channel.close();
-  if (!self->running) self->end();
-  while (self->running) (void)co_await self->changed.wait_uncancellable();
+  if (self->running.empty()) self->end();
+  co_await self->running.join();
   co_await this_coro::throw_if_cancelled(throws);
 }
 

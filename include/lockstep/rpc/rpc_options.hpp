@@ -1,4 +1,4 @@
-// What a peer may use.
+// The limits and timeouts of an rpc peer.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -12,13 +12,13 @@ struct rpc_options {
   rpc_options() {}
 
   std::size_t max_calls = 1024;    ///< calls and streams under way from this side; below 65,536
-  std::size_t max_requests = 256;  ///< handlers at work on this side
-  /// What of a stream its server may send ahead of its reader, and its reader therefore stores; one item more at most.
+  std::size_t max_requests = 256;  ///< concurrent handlers on this side
+  /// The bytes of a stream that the server may send ahead, and that the reader buffers. One item may exceed the window.
   std::size_t stream_window_bytes = std::size_t{256} << 10;
-  duration drain_timeout = std::chrono::seconds(5);  ///< of close(): for calls and handlers to end
-  /// While calls or streams of this side are under way, and nothing comes from the peer for so long although it was
-  /// asked whether it is there, the connection ends with errc::idle_timeout. Any peer answers, also while its handlers
-  /// are busy; not while its process is stopped, or its executor blocked. 0: never.
+  duration drain_timeout = std::chrono::seconds(5);  ///< how long close() waits for calls and handlers
+  /// The connection fails with errc::idle_timeout if this side has pending calls or streams and the peer ignores probes
+  /// for this long. A peer answers probes even while its handlers are busy, but not while its process is stopped or its
+  /// executor is blocked. 0 disables the limit.
   duration silence_limit = std::chrono::seconds(30);
 };
 

@@ -1,4 +1,4 @@
-// server: accepts connections, shakes hands, and runs a session for each until it is closed.
+// server: accepts connections, completes their handshakes, and runs a session for each until it is closed.
 //
 // @code
 //   lockstep::server server(env, address("0.0.0.0:7879"), options);
@@ -8,15 +8,15 @@
 //   group.spawn(server.run());
 // @endcode
 //
-// What it does not promise: that a client is served in the order of its arrival; that a session which ignores the end
-// of its channel and its cancellation ends.
+// Limits: clients may be served out of their order of arrival. A session that ignores both the end of its channel and
+// cancellation never ends.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/task_group.hpp"
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/async/wait_list.hpp"
+#include "lockstep/env/alarm.hpp"
 #include "lockstep/frame/channel.hpp"
-#include "lockstep/frame/detail/alarm.hpp"
 #include "lockstep/rpc/peer.hpp"
 
 #include <algorithm>
@@ -32,19 +32,19 @@ namespace lockstep {
 
 enum class server_event_kind : std::uint8_t {
   opened,         ///< a session begins
-  ended,          ///< a session has ended; no error when by the peer's end or this side's close()
-  refused,        ///< a handshake failed, here or there
-  accept_failed,  ///< the system had no connection to give; accepting goes on
+  ended,          ///< a session has ended; without an error if either side closed it normally
+  refused,        ///< a handshake failed on either side
+  accept_failed,  ///< accept returned an error; the server keeps accepting
 };
 
-/// What a server can tell about its connections, for logs and metrics.
+/// An event on a server's connections, for logs and metrics.
 struct server_event {
-  server_event(server_event_kind what, const peer_info& who, std::error_code why, std::string words)
-      : kind(what), peer(who), error(why), text(std::move(words)) {}
+  server_event(server_event_kind what, const peer_info& identity, std::error_code why, std::string words)
+      : kind(what), peer(identity), error(why), text(std::move(words)) {}
   server_event_kind kind;
-  const peer_info& peer;  ///< during the call only; without a name when accept_failed
+  const peer_info& peer;  ///< valid during the callback only; empty for accept_failed
   std::error_code error;
-  std::string text;  ///< about the error, for people
+  std::string text;  ///< a human-readable description of the error
 };
 
 struct server_options {
@@ -53,19 +53,19 @@ struct server_options {
 
   channel_options channel;
   std::size_t max_connections = 1024;  ///< more are refused with errc::overloaded and a reason; see also reserve()
-  /// Connections are refused likewise before the process has opened as many files and connections as it may (ulimit
-  /// -n): so many stay for what the program must still open, such as its log's next file. At most a quarter of the
-  /// limit.
+  /// The server also refuses connections when fewer descriptors than this are left (ulimit -n), so that the program can
+  /// still open files, such as its log's next segment. It is capped at a quarter of the limit.
   std::size_t spare_descriptors = 32;
-  /// Of close(): for sessions to end after their connections have. rpc sessions have a drain_timeout of their own.
+  /// How long close() waits for sessions after their connections have closed. rpc sessions have their own
+  /// drain_timeout.
   duration drain_timeout = std::chrono::seconds(5);
-  /// After a failed accept (no descriptors left, say), accepting pauses for so long.
+  /// The pause after a failed accept, for example when no descriptors are left.
   duration accept_pause = std::chrono::milliseconds(100);
   /// Must not throw, suspend or destroy the server.
   std::function<void(const server_event&)> on_event;
 };
 
-/// One listening address, any number of services told apart by the purpose that a client names in its handshake.
+/// Serves any number of services on one address. A client selects one by the purpose in its handshake.
 /// A session that throws ends its own connection only.
 /// Thread safety: none; everything on the environment's executor.
 template <class Env>
@@ -75,42 +75,42 @@ class basic_server {
   /// Runs for one connection that has completed its handshake; when it ends, the connection is closed.
   using session_type = std::function<awaitable<void>(channel_type&)>;
 
-  /// @param env  outlives the server.
+  /// `env` must outlive the server.
   basic_server(Env& env, typename Env::acceptor acceptor, server_options options);
   /// Listens at `where`. @throws system_error that names it.
-  basic_server(Env& env, const address& where, server_options options)
-      : basic_server(env, listen(env, where), std::move(options)) {}
+  basic_server(Env& env, const address& where, server_options options);
   basic_server(const basic_server&) = delete;
   basic_server& operator=(const basic_server&) = delete;
-  ~basic_server() { *self_ = nullptr; }
+  ~basic_server();
 
-  /// What on() and reserve() add from here on is of another cluster, or of another member of one: several groups on one
-  /// port. Clients get there by the cluster and the purpose that they name.
-  /// @param who  cluster, node, features and admit count; the rest is as in server_options. Before run().
-  basic_server& as(channel_options who);
+  /// Sets the identity for the following calls of on() and reserve(), so that several clusters or members share one
+  /// port. Clients select a service by cluster and purpose. Call it before run().
+  /// @param identity  only cluster, node, features and admit are used; the rest comes from server_options.
+  basic_server& as(channel_options identity);
 
-  /// Serves clients with this purpose. Before run().
+  /// Runs `session` for each client with this purpose. Call it before run().
   basic_server& on(std::string purpose, session_type session);
 
-  /// The same with rpc. @param service  outlives the server.
+  /// Serves rpc to clients with this purpose. `service` must outlive the server.
   basic_server& on(std::string purpose, const rpc_service& service, rpc_options options = rpc_options());
 
-  /// Keeps `connections` of max_connections for clients with this purpose: a group's members, say, whom its clients
-  /// could otherwise lock out. More may come while there is room for all. Before run().
+  /// Reserves `connections` of max_connections for this purpose, for example so that clients cannot lock out a group's
+  /// members. The purpose may also use unreserved connections. Call it before run().
   basic_server& reserve(std::string purpose, std::size_t connections);
 
-  /// Accepts and serves until close(). Once.
+  /// Accepts and serves connections until close(). Call it once.
   /// Cancellation: ends every session and connection at once; throws operation_aborted.
   awaitable<void> run();
 
-  /// Stops accepting; closes every connection politely (rpc peers say goodbye and let handlers end; the receives of
-  /// other sessions end with errc::closed), cancels sessions that have not ended drain_timeout later, and returns when
-  /// run() has ended. Cancellation: cancels the sessions at once; completes normally.
+  /// Stops accepting and closes every connection gracefully: rpc peers send goodbye and let handlers finish, and the
+  /// receives of other sessions fail with errc::closed. Cancels sessions that still run drain_timeout later, and waits
+  /// for run() to end.
+  /// Cancellation: cancels the sessions at once and completes normally.
   awaitable<void> close();
 
-  /// With the real port.
+  /// Returns the listening address, with the actual port.
   [[nodiscard]] address local_address() const { return acceptor_.local_address(); }
-  /// Connections whose session is running.
+  /// Returns the number of running sessions.
   [[nodiscard]] std::size_t connections() const noexcept { return sessions_; }
 
  private:
@@ -118,7 +118,7 @@ class basic_server {
 
   using service_name = std::pair<std::string, std::string>;  // cluster and purpose
   struct service_entry {
-    const channel_options* of = nullptr;  // whose it is
+    const channel_options* of = nullptr;  // the identity under which it is served
     session_type session;                 // empty: rpc
     const rpc_service* service = nullptr;
     rpc_options options;
@@ -129,22 +129,22 @@ class basic_server {
     [[nodiscard]] std::size_t kept_free() const noexcept { return reserved - std::min(reserved, admitted); }
   };
 
-  // Lies in the frame of the connection's coroutine.
+  // Is stored in the frame of the connection's coroutine.
   struct connection {
     connection(basic_server& in, channel_type& over, service_entry*& admitted)
-        : of(in.self_), channel(over), service(admitted) {
+        : of(in), inside(in.gate_), channel(over), service(admitted) {
       place = in.open_.insert(in.open_.end(), this);
     }
     connection(const connection&) = delete;
     ~connection() {
-      basic_server* const home = *of;
-      if (!home) return;
-      home->open_.erase(place);
+      if (inside.owner_is_gone()) return;
+      of.open_.erase(place);
       if (service) --service->admitted;
-      home->sessions_ -= in_session ? 1 : 0;
-      home->changed_.notify_all();
+      if (in_session) --of.sessions_;
+      of.has_room_.notify_all();
     }
-    const std::shared_ptr<basic_server*> of;
+    basic_server& of;
+    const gate::holder inside;
     channel_type& channel;
     std::shared_ptr<peer_type> peer;
     service_entry*& service;  // once admitted
@@ -152,39 +152,36 @@ class basic_server {
     typename std::list<connection*>::iterator place;
   };
 
-  // More than max_connections are accepted, so that they can be told why they are refused; not many more.
+  // The server accepts this many connections beyond max_connections, to send them the reason for their refusal.
   static constexpr std::size_t spare_connections = 16;
 
   awaitable<void> accept_all();
   awaitable<void> accept_one(std::optional<typename Env::stream>& accepted, std::error_code& failed);
   awaitable<void> serve(typename Env::stream stream);
   awaitable<void> run_session(connection& in);
-  static awaitable<void> close_channel(channel_type closing) { co_await closing.close(); }
-  static awaitable<void> close_peer(std::shared_ptr<peer_type> closing) { co_await closing->close(); }
+  static awaitable<void> close_channel(channel_type closing);
+  static awaitable<void> close_peer(std::shared_ptr<peer_type> closing);
   static typename Env::acceptor listen(Env& env, const address& where);
   service_entry& entry_of(std::string purpose);
   [[nodiscard]] std::optional<channel_identity> identify(const peer_info& peer) const;
   std::optional<refusal> admit(const peer_info& peer, service_entry*& admitted);
-  [[nodiscard]] std::optional<refusal> find_lack_of_room(const std::string& purpose, const service_entry& wanted) const;
+  [[nodiscard]] std::optional<refusal> check_capacity(const std::string& purpose, const service_entry& wanted) const;
   [[nodiscard]] std::size_t spare_descriptors() const;
   [[nodiscard]] bool descriptors_left(std::size_t count) const;
-  void tell(server_event_kind kind, const peer_info& peer, std::error_code error = {}, std::string text = {}) const;
+  void notify(server_event_kind kind, const peer_info& peer, std::error_code error = {}, std::string text = {}) const;
 
-  // Null when the server is gone: the end of the executor destroys coroutine frames in any order, its own included.
-  const std::shared_ptr<basic_server*> self_ = std::make_shared<basic_server*>(this);
   Env& env_;
   typename Env::acceptor acceptor_;
   const server_options options_;
-  std::list<channel_options> others_;  // as()
+  std::list<channel_options> others_;  // the identities given to as()
   std::map<service_name, service_entry> services_;
   std::list<connection*> open_;
   std::size_t sessions_ = 0;
   typename Env::timer pause_;
   task_group tasks_;
-  wait_list changed_;
+  wait_list has_room_;
   detail::alarm<Env> drain_;
-  bool closing_ = false;
-  bool running_ = false;
+  gate gate_;  // held by run() and its connections
 };
 
 using server = basic_server<real::env>;
@@ -192,7 +189,26 @@ using server = basic_server<real::env>;
 extern template class basic_server<real::env>;
 #endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
+
+template <class Env>
+basic_server<Env>::basic_server(Env& env, const address& where, server_options options)
+    : basic_server(env, listen(env, where), std::move(options)) {}
+
+template <class Env>
+basic_server<Env>::~basic_server() {
+  gate_.abandon();
+}
+
+template <class Env>
+awaitable<void> basic_server<Env>::close_channel(channel_type closing) {
+  co_await closing.close();
+}
+
+template <class Env>
+awaitable<void> basic_server<Env>::close_peer(std::shared_ptr<peer_type> closing) {
+  co_await closing->close();
+}
 
 template <class Env>
 basic_server<Env>::basic_server(Env& env, typename Env::acceptor acceptor, server_options options)
@@ -201,11 +217,13 @@ basic_server<Env>::basic_server(Env& env, typename Env::acceptor acceptor, serve
       options_(std::move(options)),
       pause_(env),
       tasks_(env.get_executor()),
-      changed_(env.get_executor()),
-      drain_(env, [this](time_point) {
-        tasks_.cancel();
-        return detail::never;
-      }) {}
+      has_room_(env.get_executor()),
+      drain_(env,
+             [this](time_point) {
+               tasks_.cancel();
+               return detail::never;
+             }),
+      gate_(env.get_executor()) {}
 
 template <class Env>
 typename Env::acceptor basic_server<Env>::listen(Env& env, const address& where) {
@@ -216,8 +234,8 @@ typename Env::acceptor basic_server<Env>::listen(Env& env, const address& where)
 }
 
 template <class Env>
-basic_server<Env>& basic_server<Env>::as(channel_options who) {
-  others_.push_back(std::move(who));
+basic_server<Env>& basic_server<Env>::as(channel_options identity) {
+  others_.push_back(std::move(identity));
   return *this;
 }
 
@@ -254,19 +272,8 @@ basic_server<Env>& basic_server<Env>::reserve(std::string purpose, std::size_t c
 
 template <class Env>
 awaitable<void> basic_server<Env>::run() {
-  struct running_mark {
-    const std::shared_ptr<basic_server*> of;
-    explicit running_mark(basic_server& marked) : of(marked.self_) { marked.running_ = true; }
-    running_mark(const running_mark&) = delete;
-    ~running_mark() {
-      basic_server* const home = *of;
-      if (!home) return;
-      home->running_ = false;
-      home->changed_.notify_all();
-    }
-  };
-  const running_mark mark(*this);
-  if (!closing_) tasks_.spawn(accept_all());
+  const gate::holder inside(gate_);
+  if (!gate_.is_closed()) tasks_.spawn(accept_all());
   co_await tasks_.join_passing_cancellation();
   drain_.stop();
   co_await drain_.join();
@@ -274,12 +281,12 @@ awaitable<void> basic_server<Env>::run() {
 
 template <class Env>
 awaitable<void> basic_server<Env>::accept_all() {
-  while (!closing_) {
+  while (!gate_.is_closed()) {
     if (open_.size() >= options_.max_connections + spare_connections) {
-      (void)co_await changed_.wait();
+      (void)co_await has_room_.wait();
       continue;
     }
-    // Those who are being refused have descriptors too, for a moment.
+    // Refusing a connection also takes a descriptor for a moment.
     if (!descriptors_left(spare_descriptors() / 2)) {
       pause_.expires_after(options_.accept_pause);
       (void)co_await pause_.wait();
@@ -288,12 +295,12 @@ awaitable<void> basic_server<Env>::accept_all() {
     std::optional<typename Env::stream> accepted;
     std::error_code failed;
     co_await accept_one(accepted, failed);
-    if (closing_) co_return;
+    if (gate_.is_closed()) co_return;
     if (accepted) {
       tasks_.spawn(serve(std::move(*accepted)));
     } else {
-      tell(server_event_kind::accept_failed, peer_info(), failed, "cannot accept: " + failed.message());
-      // A peer that left before it was accepted says nothing about the next one.
+      notify(server_event_kind::accept_failed, peer_info(), failed, "cannot accept: " + failed.message());
+      // A peer that disconnected before the accept is no reason to pause.
       if (failed == asio::error::connection_aborted) continue;
       pause_.expires_after(options_.accept_pause);
       (void)co_await pause_.wait();
@@ -325,7 +332,7 @@ awaitable<void> basic_server<Env>::serve(typename Env::stream stream) {
     (void)co_await over.handshake();
     here.in_session = true;
     ++sessions_;
-    tell(server_event_kind::opened, over.peer());
+    notify(server_event_kind::opened, over.peer());
     co_await run_session(here);
     co_await over.close();
   } catch (const std::system_error& thrown) {
@@ -336,11 +343,11 @@ awaitable<void> basic_server<Env>::serve(typename Env::stream stream) {
     text = thrown.what();
   }
   if (!here.in_session) {
-    tell(server_event_kind::refused, over.peer(), error, std::move(text));
-  } else if (error == asio::error::eof || (closing_ && error == errc::closed)) {
-    tell(server_event_kind::ended, over.peer());
+    notify(server_event_kind::refused, over.peer(), error, std::move(text));
+  } else if (error == asio::error::eof || (gate_.is_closed() && error == errc::closed)) {
+    notify(server_event_kind::ended, over.peer());
   } else {
-    tell(server_event_kind::ended, over.peer(), error, std::move(text));
+    notify(server_event_kind::ended, over.peer(), error, std::move(text));
   }
 }
 
@@ -359,7 +366,7 @@ template <class Env>
 awaitable<void> basic_server<Env>::close() {
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
-  if (!std::exchange(closing_, true)) {
+  if (gate_.close()) {
     acceptor_.close();
     pause_.cancel();
     task_group closers(env_.get_executor());
@@ -373,16 +380,16 @@ awaitable<void> basic_server<Env>::close() {
       }
     }
     co_await closers.join_passing_cancellation();
-    changed_.notify_all();
+    has_room_.notify_all();
     const auto state = co_await this_coro::cancellation_state;
     if (state.cancelled() != asio::cancellation_type::none) tasks_.cancel();
-    if (running_) drain_.at(saturating_add(env_.now(), options_.drain_timeout));
+    if (!gate_.empty()) drain_.at(saturating_add(env_.now(), options_.drain_timeout));
   }
-  while (running_) (void)co_await changed_.wait_uncancellable();
+  co_await gate_.join();
   co_await this_coro::throw_if_cancelled(throws);
 }
 
-/// Also for a purpose that is not served: then admit() says what is.
+/// Matches on the cluster alone if the purpose is unknown, so that admit() can list that cluster's services.
 template <class Env>
 std::optional<channel_identity> basic_server<Env>::identify(const peer_info& peer) const {
   auto found = services_.find({peer.cluster, peer.purpose});
@@ -392,16 +399,16 @@ std::optional<channel_identity> basic_server<Env>::identify(const peer_info& pee
   }
   if (found == services_.end()) return std::nullopt;
   const channel_options& of = *found->second.of;
-  channel_identity who;
-  who.cluster = of.cluster;
-  who.node = of.node;
-  who.features = of.features;
-  return who;
+  channel_identity identity;
+  identity.cluster = of.cluster;
+  identity.node = of.node;
+  identity.features = of.features;
+  return identity;
 }
 
 template <class Env>
 std::optional<refusal> basic_server<Env>::admit(const peer_info& peer, service_entry*& admitted) {
-  if (closing_) return refusal(errc::closed, "this node is closing");
+  if (gate_.is_closed()) return refusal(errc::closed, "this node is closing");
   const auto found = services_.find({peer.cluster, peer.purpose});
   if (found == services_.end() || !found->second.is_served()) {
     std::string known;
@@ -410,7 +417,7 @@ std::optional<refusal> basic_server<Env>::admit(const peer_info& peer, service_e
     }
     return refusal(errc::unknown_method, "this node serves " + known + ", not '" + peer.purpose + "'");
   }
-  if (auto lack = find_lack_of_room(peer.purpose, found->second)) return lack;
+  if (auto lack = check_capacity(peer.purpose, found->second)) return lack;
   if (const auto& also = found->second.of->admit) {
     if (auto refused = also(peer)) return refused;
   }
@@ -420,13 +427,13 @@ std::optional<refusal> basic_server<Env>::admit(const peer_info& peer, service_e
 }
 
 template <class Env>
-std::optional<refusal> basic_server<Env>::find_lack_of_room(const std::string& purpose,
-                                                            const service_entry& wanted) const {
+std::optional<refusal> basic_server<Env>::check_capacity(const std::string& purpose,
+                                                         const service_entry& wanted) const {
   std::size_t taken = 0;
   std::size_t kept_for_others = 0;
   for (const auto& [ignored, entry] : services_) {
     taken += entry.admitted;
-    if (&entry != &wanted && !mutated(mutant::ignore_reserved_connections)) kept_for_others += entry.kept_free();
+    if (&entry != &wanted) kept_for_others += entry.kept_free();
   }
   if (taken + kept_for_others >= options_.max_connections) {
     std::string text = "this node has " + std::to_string(taken) + " connections and takes no more";
@@ -457,14 +464,14 @@ std::size_t basic_server<Env>::spare_descriptors() const {
 template <class Env>
 bool basic_server<Env>::descriptors_left(std::size_t count) const {
   if constexpr (requires { env_.descriptors_left(count); }) {
-    return env_.descriptors_left(count) || mutated(mutant::take_last_descriptors);
+    return env_.descriptors_left(count);
   }
   return true;
 }
 
 template <class Env>
-void basic_server<Env>::tell(server_event_kind kind, const peer_info& peer, std::error_code error,
-                             std::string text) const {
+void basic_server<Env>::notify(server_event_kind kind, const peer_info& peer, std::error_code error,
+                               std::string text) const {
   if (options_.on_event) options_.on_event(server_event(kind, peer, error, std::move(text)));
 }
 

@@ -1,8 +1,8 @@
-// What a program serves: handlers by method number.
+// rpc_service: a program's handlers, by method number.
 #pragma once
 
-#include "lockstep/core/asio_compat.hpp"
-#include "lockstep/core/bytes.hpp"
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/bytes.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/rpc/status.hpp"
@@ -16,22 +16,22 @@
 
 namespace lockstep {
 
-/// What a handler is asked. Everything in it is valid until the handler ends.
+/// A handler's input. All of it is valid until the handler ends.
 struct rpc_request {
   std::uint32_t method = 0;
   bytes_view arguments;
-  const peer_info* peer = nullptr;          ///< who asks
-  time_point deadline = time_point::max();  ///< when the caller gives up; it says so, and the handler is cancelled
+  const peer_info* peer = nullptr;          ///< the caller
+  time_point deadline = time_point::max();  ///< the caller gives up and cancels the handler at this time
 };
 
-/// Where a handler puts its result.
+/// A handler's output.
 class rpc_reply {
  public:
-  /// The result; empty at the beginning, with the capacity of earlier results.
+  /// Returns the result buffer. It starts empty and keeps the capacity of earlier results.
   [[nodiscard]] byte_buffer& body() noexcept { return body_; }
 
-  /// The caller gets errc::remote_failure with this code and text instead of the body: what throwing an rpc_error
-  /// does too, for outcomes that are not worth an exception.
+  /// Fails the call: the caller gets errc::remote_failure with this code and text instead of the body. This equals
+  /// throwing an rpc_error, without the cost of an exception.
   void fail(std::uint32_t code, std::string text) {
     failed_ = true;
     code_ = code;
@@ -56,10 +56,10 @@ class rpc_reply {
   std::string text_;
 };
 
-/// Where a stream's handler puts its items.
+/// The writing end of a stream, which its handler receives.
 class rpc_item_writer {
  public:
-  /// Sends one item; waits while the reader has not asked for more. `item` is the caller's again when it completes.
+  /// Sends one item, and waits while the stream has no credit. The caller may reuse `item` on completion.
   /// @throws system_error: the channel's error; operation_aborted when the reader has gone.
   /// Cancellation: the item is not sent, or sent whole.
   virtual awaitable<void> write(bytes_view item) = 0;
@@ -68,10 +68,10 @@ class rpc_item_writer {
   ~rpc_item_writer() = default;
 };
 
-/// Handlers by number. Made once, then shared by any number of peers, which it must outlive.
-/// A handler is a coroutine; it is cancelled (operation_aborted) when its caller gives up or the connection ends, and
-/// is joined before its peer's run() ends. What it throws becomes the caller's errc::remote_failure: an rpc_error with
-/// its code and text, another exception with code 0 and its what().
+/// Handlers by method number. Any number of peers may share one service, which must outlive them.
+/// A handler is a coroutine. It is cancelled (operation_aborted) when its caller gives up or the connection ends, and
+/// is joined before its peer's run() ends. If it throws, the caller gets errc::remote_failure with the code and text of
+/// an rpc_error, or with code 0 and the what() of another exception.
 class rpc_service {
  public:
   using unary_handler = std::function<awaitable<void>(const rpc_request&, rpc_reply&)>;
@@ -82,7 +82,7 @@ class rpc_service {
     stream_handler stream;
   };
 
-  /// One request, one reply. @param method  below rpc_probe_method.
+  /// Registers a method with one reply. `method` must be below rpc_probe_method.
   rpc_service& on(std::uint32_t method, unary_handler handler) {
     entry& added = entries_[method];
     assert(!added.unary && !added.stream);
@@ -90,7 +90,7 @@ class rpc_service {
     return *this;
   }
 
-  /// One request, any number of items; the stream ends when the handler does.
+  /// Registers a method that replies with any number of items. The stream ends when the handler returns.
   rpc_service& on_stream(std::uint32_t method, stream_handler handler) {
     entry& added = entries_[method];
     assert(!added.unary && !added.stream);

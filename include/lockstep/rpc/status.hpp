@@ -1,7 +1,7 @@
-// How a call ended.
+// rpc_status: the outcome of a call.
 #pragma once
 
-#include "lockstep/core/errors.hpp"
+#include "lockstep/base/errors.hpp"
 
 #include <cstdint>
 #include <stdexcept>
@@ -11,18 +11,19 @@
 
 namespace lockstep {
 
-/// How a call ended. What matters to a caller that may try again is whether the call can have taken effect:
+/// The outcome of a call. Before it retries, a caller must know whether the call may have taken effect:
 ///
-///   code             outcome_unknown   meaning
-///   none             -                 the result is there
-///   remote_failure   false             the handler failed, with remote_code and text
-///   unknown_method   false             not begun: the peer does not serve it
-///   overloaded       false             not begun: too many calls here, or too many handlers busy there
-///   closed           false             not begun: this side is closing, or the peer said goodbye, or nothing was sent
-///   closed           true              the connection ended (or the peer cancelled the handler) before an answer came
-///   timed_out        false             nothing was sent: the connection was blocked all the time
-///   timed_out        true              sent, and no answer came in time; the handler was asked to stop
-///   frame_too_large  false             nothing was sent
+/// | code            | outcome_unknown | meaning
+/// |-----------------|-----------------|--------
+/// | none            | -               | the call succeeded
+/// | remote_failure  | false           | the handler failed, with remote_code and text
+/// | unknown_method  | false           | not started: the peer does not serve the method
+/// | overloaded      | false           | not started: too many pending calls, or too many busy handlers
+/// | closed          | false           | not started: either side is closing, or nothing was sent
+/// | closed          | true            | the connection ended, or the peer cancelled the handler, before an answer
+/// | timed_out       | false           | nothing was sent, because the connection stayed blocked
+/// | timed_out       | true            | the request was sent but not answered in time; the handler is cancelled
+/// | frame_too_large | false           | nothing was sent
 ///
 /// The message() of overloaded and frame_too_large names the limit.
 class rpc_status {
@@ -36,14 +37,14 @@ class rpc_status {
   [[nodiscard]] const std::error_code& code() const noexcept { return code_; }
   /// False means that the call certainly has not taken effect, unless code() is remote_failure.
   [[nodiscard]] bool outcome_unknown() const noexcept { return outcome_unknown_; }
-  /// An earlier attempt of the same call may have taken effect.
+  /// Marks the outcome as unknown, because an earlier attempt of the same call may have taken effect.
   void doubt_outcome() noexcept { outcome_unknown_ = true; }
-  /// The handler's own number, when code() is remote_failure.
+  /// Returns the handler's error code if code() is remote_failure.
   [[nodiscard]] std::uint32_t remote_code() const noexcept { return remote_code_; }
-  /// The handler's own words, when code() is remote_failure; otherwise what code() does not say, if anything.
+  /// Returns the handler's text if code() is remote_failure, otherwise any details beyond code().
   [[nodiscard]] const std::string& text() const noexcept { return text_; }
 
-  /// For people. Says "outcome unknown" exactly when outcome_unknown().
+  /// Returns a human-readable description, which ends in "outcome unknown" exactly when outcome_unknown().
   [[nodiscard]] std::string message() const {
     if (ok()) return "ok";
     std::string words = text_.empty() ? code_.message() : text_;

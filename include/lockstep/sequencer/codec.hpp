@@ -1,4 +1,4 @@
-// The sequencer's messages to bytes and back, without I/O. Whoever carries them chooses the frames.
+// Encodes and decodes the sequencer's messages, without I/O. The transport chooses the framing.
 //
 // u64 words, little-endian. `head` holds the message_type in its lowest byte, then the status of `submitted`, then 1
 // for a `records` message that wants an ack. Each type has the fields in its row, in this order:
@@ -15,12 +15,12 @@
 //   9 submitted                  x                                          x           sender | n
 //
 //   start     a position, as `at`
-//   records   encoded log records, whole, up to the end: as they lie in the leader's log, and will in the others'
+//   records   whole log records, up to the end, encoded exactly as in every node's log
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/endian.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/sequencer/message.hpp"
 
 #include <array>
@@ -35,10 +35,10 @@
 
 namespace lockstep::sequencer {
 
-/// The bytes of a message, to be gathered: `parts` points into this and into what the message has for a payload.
+/// A message encoded for a gather write. parts() points into this object and into the message's payload or records.
 class encoded_message {
  public:
-  explicit encoded_message(const message& of) noexcept;
+  explicit encoded_message(const message& value) noexcept;
   encoded_message(const encoded_message&) = delete;
 
   /// Valid as long as this and the message's payload or records are.
@@ -49,67 +49,71 @@ class encoded_message {
   std::array<bytes_view, 2> parts_;
 };
 
-/// @param owner  what keeps the bytes in memory, if they are to outlive the call that takes the message.
-/// @return nothing for bytes that no node makes; otherwise views into them. Of records the headers are verified, and
-///   that their indexes follow `at`.
+/// Decodes a message. For records it verifies the headers, and that the indexes follow `at`.
+/// @param from   the encoded message; the result has views into it.
+/// @param owner  keeps the bytes alive, if they must outlive the call that handles the message.
+/// @return nothing if the message is malformed.
 std::optional<message> decode_message(bytes_view from, std::shared_ptr<const void> owner = {});
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 namespace detail {
 
-/// Calls `visit` with each field behind `head` that is a word, in order.
+/// Calls `visit` with each field after `head` that is a word, in order.
 template <class Message, class Visit>
-void for_each_word(Message& of, Visit visit) {
+void for_each_word(Message& value, Visit visit) {
   const auto visit_position = [&visit](auto& at) {
     visit(at.epoch);
     visit(at.index);
     visit(at.chain);
   };
-  visit(of.from);
-  visit(of.to);
-  visit(of.epoch);
-  const message_type type = of.type;
+  visit(value.from);
+  visit(value.to);
+  visit(value.epoch);
+  const message_type type = value.type;
   if (type == message_type::takeover_answer || type == message_type::records || type == message_type::fetch) {
-    visit_position(of.at);
+    visit_position(value.at);
   }
   if (type == message_type::records || type == message_type::fetch || type == message_type::ack ||
       type == message_type::submitted) {
-    visit(of.index);
+    visit(value.index);
   }
   if (type == message_type::records) {
-    visit_position(of.start);
-    visit(of.bound);
+    visit_position(value.start);
+    visit(value.bound);
   }
-  if (type == message_type::takeover_answer) visit(of.accepted);
-  if (type == message_type::refused) visit(of.leader);
+  if (type == message_type::takeover_answer) visit(value.accepted);
+  if (type == message_type::refused) visit(value.leader);
   if (type == message_type::submit || type == message_type::submitted) {
-    visit(of.sender);
-    visit(of.n);
+    visit(value.sender);
+    visit(value.n);
   }
-  if (type == message_type::submit) visit(of.since_ns);
+  if (type == message_type::submit) visit(value.since_ns);
 }
 
-/// Whether a node may say this: positions of records that exist, and none of a later epoch than its own.
-inline bool is_sound(const message& of) noexcept {
-  const auto good = [&of](const position& at) { return at.epoch <= of.epoch && (at.index != 0 || at == position()); };
-  return of.from != 0 && of.to != 0 && of.epoch <= max_epoch && good(of.at) && good(of.start) &&
-         of.accepted <= of.epoch && (of.type != message_type::submit || of.n != 0);
+/// Whether a correct node could send this: its positions are possible, and none is later than the sender's epoch.
+inline bool is_valid(const message& value) noexcept {
+  const auto good = [&value](const position& at) {
+    return at.epoch <= value.epoch && (at.index != 0 || at == position());
+  };
+  return value.from != 0 && value.to != 0 && value.epoch <= max_epoch && good(value.at) && good(value.start) &&
+         value.accepted <= value.epoch && (value.type != message_type::submit || value.n != 0);
 }
 
 }  // namespace detail
 
-inline encoded_message::encoded_message(const message& of) noexcept {
+inline encoded_message::encoded_message(const message& value) noexcept {
   std::size_t size = 0;
   const auto add = [this, &size](std::uint64_t word) {
     assert(size + sizeof word <= words_.size());
     store_le(words_.data() + size, word);
     size += sizeof word;
   };
-  add(static_cast<std::uint64_t>(of.type) | static_cast<std::uint64_t>(of.status) << 8 |
-      (of.wants_ack ? 1u << 16 : 0u));
-  detail::for_each_word(of, add);
-  parts_ = {bytes_view(words_.data(), size), of.type == message_type::submit ? of.payload : of.records.bytes()};
+  add(static_cast<std::uint64_t>(value.type) | static_cast<std::uint64_t>(value.status) << 8 |
+      (value.wants_ack ? 1u << 16 : 0u));
+  detail::for_each_word(value, add);
+  parts_ = {bytes_view(words_.data(), size),
+            value.type == message_type::submit ? value.payload : value.records.bytes()};
 }
 
 inline std::optional<message> decode_message(bytes_view from, std::shared_ptr<const void> owner) {
@@ -122,27 +126,27 @@ inline std::optional<message> decode_message(bytes_view from, std::shared_ptr<co
   };
   std::uint64_t head = 0;
   take(head);
-  message of;
-  of.type = static_cast<message_type>(head & 0xff);
-  of.status = static_cast<submit_status>(head >> 8 & 0xff);
-  of.wants_ack = (head >> 16) != 0;
-  const bool known = of.type >= message_type::takeover && of.type <= message_type::submitted &&
-                     of.status <= submit_status::not_leader && head >> 17 == 0 &&
-                     (of.type == message_type::submitted || of.status == submit_status::ordered) &&
-                     (of.type == message_type::records || !of.wants_ack);
+  message value;
+  value.type = static_cast<message_type>(head & 0xff);
+  value.status = static_cast<submit_status>(head >> 8 & 0xff);
+  value.wants_ack = (head >> 16) != 0;
+  const bool known = value.type >= message_type::takeover && value.type <= message_type::submitted &&
+                     value.status <= submit_status::not_leader && head >> 17 == 0 &&
+                     (value.type == message_type::submitted || value.status == submit_status::ordered) &&
+                     (value.type == message_type::records || !value.wants_ack);
   if (!known) return std::nullopt;
-  detail::for_each_word(of, take);
-  if (!good || !detail::is_sound(of)) return std::nullopt;
-  if (of.type == message_type::submit) {
-    of.payload = from;
+  detail::for_each_word(value, take);
+  if (!good || !detail::is_valid(value)) return std::nullopt;
+  if (value.type == message_type::submit) {
+    value.payload = from;
   } else if (!from.empty()) {
-    if (of.type != message_type::records) return std::nullopt;
+    if (value.type != message_type::records) return std::nullopt;
     constexpr auto all = std::numeric_limits<std::size_t>::max();
-    const record_walk walk = walk_records(from, of.at.index + 1, std::numeric_limits<index_t>::max(), all);
+    const record_walk walk = walk_records(from, value.at.index + 1, std::numeric_limits<index_t>::max(), all);
     if (walk.bytes != from.size()) return std::nullopt;
-    of.records = record_batch(from, of.at.index + 1, walk.next - 1, std::move(owner));
+    value.records = record_batch(from, value.at.index + 1, walk.next - 1, std::move(owner));
   }
-  return of;
+  return value;
 }
 
 }  // namespace lockstep::sequencer

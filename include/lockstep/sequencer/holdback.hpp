@@ -1,7 +1,7 @@
-// holdback: records that came before those which precede them. Pure.
+// holdback: buffers records that arrived out of order. Pure.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/log/batch.hpp"
 
 #include <algorithm>
@@ -13,18 +13,18 @@
 
 namespace lockstep::sequencer {
 
-/// Copies of records that wait, in the order of their indexes, up to a limit of bytes; whoever is farthest from its
-/// turn gives way, and is asked for again.
+/// Keeps copies of records in index order, up to a limit of bytes. On overflow it drops the highest indexes, which the
+/// node must fetch again.
 class holdback {
  public:
   struct held {
-    position at;  ///< before the first of them
+    position at;  ///< the position before the first record
     record_batch records;
   };
 
   explicit holdback(std::uint64_t max_bytes) noexcept : max_bytes_(max_bytes) {}
 
-  /// @param records  not empty, and follow `at`.
+  /// `records` must not be empty, and must follow `at`.
   void add(const position& at, const record_batch& records) {
     auto place = std::lower_bound(waiting_.begin(), waiting_.end(), at.index,
                                   [](const held& each, index_t index) { return each.at.index < index; });
@@ -39,8 +39,8 @@ class holdback {
     while (bytes_ > max_bytes_) drop(std::prev(waiting_.end()), waiting_.end());
   }
 
-  /// Gives `take` what is next when `last` is the last index, in order, as long as there is any; `take` returns the
-  /// last index from then on. What lies before it is dropped.
+  /// Passes `take` each batch that continues a log ending at `last`, in order. `take` returns the new last index.
+  /// Batches that the log already covers are dropped.
   template <class Take>
   void release(index_t last, Take&& take) {
     auto next = waiting_.begin();

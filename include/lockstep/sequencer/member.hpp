@@ -1,5 +1,5 @@
-// member: a whole node of a group that delivers everybody's messages in one order: connections, election, sequencer,
-// and whom they are served to.
+// member: a complete node of a group that delivers all senders' messages in one order. It assembles the connections,
+// the election and the sequencer.
 //
 // @code
 //   struct printer final : sequencer::receiver {
@@ -13,20 +13,20 @@
 //   member->serve_on(server);
 //   group.spawn(server.run());
 //   group.spawn(member->run());
-//   const sequencer::outcome done = co_await member->say(as_bytes("hello"), 5s);    // in the order once
+//   const sequencer::outcome done = co_await member->say(as_bytes("hello"), 5s);    // ordered exactly once
 // @endcode
 //
-// What is promised, and what a choice costs, is in docs/sequencer.md.
+// docs/sequencer.md has the guarantees, and the cost of each option.
 #pragma once
 
-#include "lockstep/core/first_failure.hpp"
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/first_failure.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/election/elector.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/membership/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/server.hpp"
-#include "lockstep/sequencer/sequencer.hpp"
+#include "lockstep/sequencer/node.hpp"
 #include "lockstep/sequencer/submitter.hpp"
 
 #include <algorithm>
@@ -40,11 +40,11 @@
 
 namespace lockstep::sequencer {
 
-/// A program around a member. It carries no messages: the member does.
+/// The application around a member. Unlike a plain program, it leaves the sending to the member.
 class receiver : public program {
  public:
   bool post(const message&) final { return false; }
-  /// The election has another outcome, which the member is about to follow.
+  /// The election has a new result, which the member is about to follow.
   virtual void elected(const election::leadership& now) { (void)now; }
 };
 
@@ -56,33 +56,33 @@ struct member_options {
 
   std::string cluster;  ///< the same on every member
   node_id id = 0;
-  std::map<node_id, address> members;  ///< all, this one too; the same on every member
-  std::string directory;               ///< made when missing; its parent exists. Empty: "lines-1"
+  std::map<node_id, address> members;  ///< all, including this one; the same on every member
+  std::string directory;               ///< created if missing; its parent must exist. Empty: CLUSTER-ID
 
   duration heartbeat_interval = std::chrono::milliseconds(100);
   duration leader_timeout = std::chrono::seconds(1);
-  bool majority_gate = true;  ///< see docs/sequencer.md, as for quorum_acks
+  bool majority_gate = true;  ///< docs/sequencer.md explains this and quorum_acks
   bool quorum_acks = true;
 
-  /// A leader is not displaced. So that the highest member leads a group whose members are started one after the other,
-  /// they wait for each other before they elect the first leader, unless one leads already. This is the longest time.
-  /// Nothing: 10 leader_timeouts; 2 when the group has begun before, and quorum_acks keep what a missing member has.
+  /// How long a starting member waits for the others before the first election, unless one leads already. A leader is
+  /// never displaced, so this wait lets the highest member lead even if it starts last.
+  /// Default: 10 leader timeouts; 2 if the group has run before with quorum_acks, which protect a missing member's
+  /// data.
   std::optional<duration> patience;
-  /// Asked when that time is over, until it says false: whether to go on waiting, as for members who live and cannot
-  /// reach this one.
+  /// Extends that wait for as long as it returns true, for example while live members cannot reach this one.
   std::function<bool()> must_wait;
-  /// Told which members are missing while it waits, when that changes. @param left  of the time.
+  /// Called during that wait whenever the set of missing members changes. `left` is the remaining time.
   std::function<void(const std::vector<node_id>& missing, duration left)> on_missing;
 
-  /// With this, members find each other by their seeds and tell each other where they are; `where`, seeds and admission
-  /// are filled in from `members` where they are left out. Nothing: each connects to all others at once.
+  /// If set, members find each other through seeds and exchange their addresses. An empty `where`, `seeds` or `admits`
+  /// is filled in from `members`. If not set, each member connects to all others at once.
   std::optional<membership::node_options> belonging;
 
   node_options ordering;               ///< limits, the log, and `has`; the rest is filled in
-  election::elector_options electing;  ///< another detector than leader_timeout, and hooks; the rest is filled in
+  election::elector_options electing;  ///< hooks, and a different failure detector; the rest is filled in
 };
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_member : program, order_route {
  public:
@@ -95,21 +95,22 @@ class basic_member : program, order_route {
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to);
   basic_member(const basic_member&) = delete;
 
-  /// For the server: who this member is and whom it refuses. Not to be used when the member is gone.
+  /// The server's handshake options: this member's identity and admission rule. They must not outlive the member.
   [[nodiscard]] channel_options hello() const { return data_->hello(); }
-  /// Before the server runs.
+  /// Registers the member's connections with a server. Call it before the server runs.
   void serve_on(basic_server<Env>& by);
 
-  /// Takes part until close(). Once. @throws what made it stop; why the others refuse it.
-  /// Cancellation: ends it; close() is still to be called.
+  /// Takes part until close(). Call it once. @throws the reason for a stop, such as a refusal by the others.
+  /// Cancellation: ends it; close() must still be called.
   awaitable<void> run();
-  /// Returns when run() has ended. Idempotent. Before the server is closed. Cancellation: not honoured.
+  /// Returns when run() has ended. Idempotent. Call it before the server is closed.
+  /// Cancellation: not honoured.
   awaitable<void> close();
 
-  /// Gets `payload` into the order once, also when the leader changes. Any number may be under way: they are ordered as
-  /// they were said.
-  /// @param limit  how long to wait. @return any status but ordered: it is not in the order, since no leader took it in
-  ///   time; without a status: it may be in the order or not.
+  /// Orders `payload` exactly once, even if the leader changes. Concurrent calls keep the order in which they began.
+  /// @param limit  how long to wait.
+  /// @return ordered; another status: no leader took the message in time, and it is not in the order; no status: the
+  ///   outcome is unknown.
   /// @throws system_error: record_too_large. Cancellation: as a timeout.
   awaitable<outcome> say(bytes_view payload, duration limit = duration::max());
 
@@ -117,35 +118,38 @@ class basic_member : program, order_route {
   [[nodiscard]] const node_type& node() const noexcept { return *ordering_; }
   [[nodiscard]] elector_type& elector() noexcept { return *elector_; }
   [[nodiscard]] const elector_type& elector() const noexcept { return *elector_; }
-  /// Connections for the election, and for whatever else is small.
+  /// Connections for the election, and for other small messages.
   [[nodiscard]] mesh_type& nodes() noexcept { return nodes_; }
   /// Connections for messages.
   [[nodiscard]] mesh_type& data() noexcept { return *data_; }
   /// Null without member_options::belonging.
   [[nodiscard]] membership_type* belonging() noexcept { return membership_ ? &*membership_ : nullptr; }
-  /// Whether it still waits for members before the first election.
+  /// The members that it still waits for before the first election.
   [[nodiscard]] const std::vector<node_id>& waits_for() const noexcept { return missing_; }
 
  private:
   // A say() that waits. Its frame may be destroyed after the member, with the executor.
-  struct said {
-    explicit said(Env& env) : news(env) {}
+  struct waiting_call {
+    explicit waiting_call(Env& env) : done(env) {}
     outcome result;
     bool is_done = false;
-    timed_waits<Env> news;
+    timed_waits<Env> done;
   };
 
   basic_member(Env& env, member_options options, receiver& to);
   [[nodiscard]] mesh_options named(const char* purpose) const;
-  [[nodiscard]] raft::majority everybody() const;
-  awaitable<void> open_parts();
+  [[nodiscard]] quorums::majority all_members() const;
+  awaitable<void> open_node();
+  awaitable<void> open_elector();
+  void make_data_mesh();
+  void make_membership();
   awaitable<void> elect();
   awaitable<void> follow_election();
   [[nodiscard]] std::vector<node_id> find_missing() const;
   [[nodiscard]] bool is_gathered() const;
   [[nodiscard]] duration find_patience() const;
 
-  // What the node says goes to the receiver, and its messages over the mesh.
+  // The node's events go to the receiver, and its messages go over the mesh.
   void deliver(const delivered& next) override { to_.deliver(next); }
   void taken_back(index_t keep) override { to_.taken_back(keep); }
   void truncating(index_t first, index_t last) override { to_.truncating(first, last); }
@@ -163,7 +167,7 @@ class basic_member : program, order_route {
   void catching_up(node_id from) override { to_.catching_up(from); }
   void caught_up(const std::string& trouble) override { to_.caught_up(trouble); }
 
-  // What is said here goes to the node, which asks the leader.
+  // The submitter's messages go to the node, which forwards them to the leader.
   awaitable<outcome> submit(submission of, duration limit) override { return ordering_->submit(of, limit); }
   awaitable<std::uint64_t> log_time_ns() override { co_return ordering_->log_time_ns(); }
   [[nodiscard]] bool takes_messages() const override { return elector_->leader() != 0; }
@@ -178,16 +182,17 @@ class basic_member : program, order_route {
   std::optional<membership_type> membership_;
   basic_submitter<Env> submitter_;
   std::vector<node_id> missing_;
-  timed_waits<Env> gathering_;  // for members
-  bool hears_leader_ = false;   // one has spoken, perhaps before this member takes part in the election
-  bool running_ = false;
-  bool closing_ = false;
-  wait_list ended_;  // for running_
+  timed_waits<Env> gathering_;  // notified when a member appears or disappears
+  bool hears_leader_ = false;   // a leader's message has arrived, perhaps before the elector runs
+  gate gate_;                   // held by run()
 };
 
 using member = basic_member<real::env>;
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_member<real::env>;
+#endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <environment Env>
 basic_member<Env>::basic_member(Env& env, member_options options, receiver& to)
@@ -197,7 +202,7 @@ basic_member<Env>::basic_member(Env& env, member_options options, receiver& to)
       nodes_(env, named("mesh")),
       submitter_(env),
       gathering_(env),
-      ended_(env.get_executor()) {}
+      gate_(env.get_executor()) {}
 
 template <environment Env>
 mesh_options basic_member<Env>::named(const char* purpose) const {
@@ -210,8 +215,8 @@ mesh_options basic_member<Env>::named(const char* purpose) const {
 }
 
 template <environment Env>
-raft::majority basic_member<Env>::everybody() const {
-  raft::majority all;
+quorums::majority basic_member<Env>::all_members() const {
+  quorums::majority all;
   for (const auto& [id, where] : options_.members) all.insert(id);
   return all;
 }
@@ -223,12 +228,15 @@ awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, 
   }
   if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
   std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), to));
-  co_await made->open_parts();
+  co_await made->open_node();
+  co_await made->open_elector();
+  made->make_data_mesh();
+  if (made->options_.belonging) made->make_membership();
   co_return made;
 }
 
 template <environment Env>
-awaitable<void> basic_member<Env>::open_parts() {
+awaitable<void> basic_member<Env>::open_node() {
   std::error_code ec;
   env_.create_directory(options_.directory, ec);
   if (ec) throw std::system_error(ec, "cannot make " + options_.directory);
@@ -239,7 +247,10 @@ awaitable<void> basic_member<Env>::open_parts() {
   ordering.directory = options_.directory + "/order";
   for (const auto& [id, where] : options_.members) ordering.members[id] = where.to_string();
   ordering_ = co_await node_type::open(env_, std::move(ordering), *this);
+}
 
+template <environment Env>
+awaitable<void> basic_member<Env>::open_elector() {
   election::elector_options electing = options_.electing;
   electing.core.majority_gate = options_.majority_gate;
   electing.core.heartbeat_interval = options_.heartbeat_interval;
@@ -250,15 +261,18 @@ awaitable<void> basic_member<Env>::open_parts() {
   }
   electing.directory = options_.directory + "/election";
   electing.known_epoch = ordering_->core().epoch();
-  // Without the gate, those who have joined vote.
-  if (options_.majority_gate || !options_.belonging) electing.members = everybody();
+  // With membership and without the majority gate, the members that have joined vote.
+  if (options_.majority_gate || !options_.belonging) electing.members = all_members();
   electing.on_received = [this, also = electing.on_received](const election::message& of) {
     using type = election::message_type;
     if (of.type == type::coordinator || of.type == type::heartbeat) hears_leader_ = true;
     if (also) also(of);
   };
   elector_ = co_await elector_type::open(env_, std::move(electing), nodes_);
+}
 
+template <environment Env>
+void basic_member<Env>::make_data_mesh() {
   mesh_options data = named("data");
   data.channel = nodes_.hello();
   data_.emplace(env_, std::move(data));
@@ -266,14 +280,17 @@ awaitable<void> basic_member<Env>::open_parts() {
             [this](node_id from, const frame_view& frame) { return ordering_->hear(from, frame); });
   for (mesh_type* const each : {&nodes_, &*data_})
     each->on_event([this](const mesh_event&) { gathering_.notify_all(); });
-  if (!options_.belonging) co_return;
+}
+
+template <environment Env>
+void basic_member<Env>::make_membership() {
   membership::node_options belonging = *options_.belonging;
   if (belonging.where == address()) belonging.where = options_.members.at(options_.id);
   if (belonging.seeds.empty()) {
     for (const auto& [id, where] : options_.members) belonging.seeds.push_back(where);
   }
   if (!belonging.admits) {
-    belonging.admits = [this](const membership::member& who) { return options_.members.contains(who.id); };
+    belonging.admits = [this](const membership::member& joining) { return options_.members.contains(joining.id); };
   }
   belonging.on_members = [this, also = belonging.on_members](const std::vector<membership::member>& now) {
     gathering_.notify_all();
@@ -291,6 +308,7 @@ void basic_member<Env>::serve_on(basic_server<Env>& by) {
 
 template <environment Env>
 awaitable<void> basic_member<Env>::run() {
+  const gate::holder inside(gate_);
   data_->set_members(options_.members);
   if (!membership_) nodes_.set_members(options_.members);
   task_group running(env_.get_executor());
@@ -299,19 +317,14 @@ awaitable<void> basic_member<Env>::run() {
   running.spawn(elect());
   running.spawn(follow_election());
   running.spawn(submitter_.run(*this));
-  running_ = true;
-  first_failure failure;
-  co_await failure.of(running.join_passing_cancellation());
-  running_ = false;
-  ended_.notify_all();
-  failure.rethrow();
+  co_await running.join_passing_cancellation();
 }
 
 template <environment Env>
 awaitable<void> basic_member<Env>::close() {
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
-  closing_ = true;
+  gate_.close();
   gathering_.notify_all();
   submitter_.close();
   first_failure failure;
@@ -320,7 +333,7 @@ awaitable<void> basic_member<Env>::close() {
   co_await failure.of(ordering_->close());
   co_await failure.of(data_->close());
   co_await failure.of(nodes_.close());
-  while (running_) (void)co_await ended_.wait_uncancellable();
+  co_await gate_.join();
   co_await this_coro::throw_if_cancelled(throws);
   failure.rethrow();
 }
@@ -351,22 +364,22 @@ duration basic_member<Env>::find_patience() const {
 template <environment Env>
 awaitable<void> basic_member<Env>::elect() {
   const time_point until = saturating_add(env_.now(), find_patience());
-  while (!closing_) {
+  while (!gate_.is_closed()) {
     const std::vector<node_id> before = std::exchange(missing_, find_missing());
     if (is_gathered()) break;
     const duration left = std::max<duration>(until - env_.now(), duration(0));
     if (left == duration(0) && !(options_.must_wait && options_.must_wait())) break;
     if (options_.on_missing && missing_ != before && !missing_.empty()) options_.on_missing(missing_, left);
-    // Not all that it waits for is told at once.
+    // Polls, because must_wait() and hears_leader_ change without a notification.
     const time_point next = saturating_add(env_.now(), options_.heartbeat_interval);
     const std::error_code ended = co_await gathering_.wait(left == duration(0) ? next : std::min(until, next));
     if (is_cancelled(ended)) throw std::system_error(ended, "sequencer member");
   }
   missing_.clear();
-  if (closing_) co_return;
-  // Alone it cannot join anybody, and leads all the same.
+  if (gate_.is_closed()) co_return;
+  // A lone node has no cluster to join. Without the majority gate it leads anyway.
   const bool is_alone = membership_ && membership_->state() == membership::state::joining;
-  if (!options_.majority_gate && is_alone) elector_->set_members(everybody());
+  if (!options_.majority_gate && is_alone) elector_->set_members(all_members());
   co_await elector_->run();
 }
 
@@ -383,7 +396,7 @@ awaitable<void> basic_member<Env>::follow_election() {
       refused = ordering_->follow(known.leader, known.epoch);
     }
     submitter_.wake();
-    if (refused && !closing_) to_.refused_leader(known.leader, known.epoch, refused);
+    if (refused && !gate_.is_closed()) to_.refused_leader(known.leader, known.epoch, refused);
   }
 }
 
@@ -393,16 +406,16 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
     throw std::system_error(errc::record_too_large, "a message");
   }
   const time_point deadline = saturating_add(env_.now(), limit);
-  const auto mine = std::make_shared<said>(env_);
+  const auto mine = std::make_shared<waiting_call>(env_);
   const std::uint64_t number = submitter_.say(payload, [mine](const fate& of) {
     if (of.is == fate::what::ordered) mine->result.index = of.index;
     if (of.is != fate::what::unknown) mine->result.status = submit_status::not_leader;
     if (of.is == fate::what::ordered) mine->result.status = submit_status::ordered;
     mine->is_done = true;
-    mine->news.notify_all();
+    mine->done.notify_all();
   });
   while (!mine->is_done) {
-    const std::error_code ended = co_await mine->news.wait(deadline);
+    const std::error_code ended = co_await mine->done.wait(deadline);
     if (!ended || mine->is_done) continue;
     if (submitter_.withdraw(number)) mine->result.status = submit_status::not_leader;
     break;

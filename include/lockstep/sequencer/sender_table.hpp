@@ -1,13 +1,13 @@
-// sender_table: which messages of which sender are in the order, and under which numbers, so that each is ordered
-// exactly once however often it is submitted. Pure: what it remembers of delivered messages is a function of these
-// messages, and so the same on every node.
+// sender_table: remembers the numbers of each sender's messages, so that a message is ordered exactly once however
+// often it is submitted. Pure: its record of delivered messages depends only on those messages, so it is the same on
+// every node.
 //
-// Its memory is bounded by max_senders * (window and what a sender has under way).
+// Memory is bounded by max_senders * (window + a sender's messages in flight).
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/fields.hpp"
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/fields.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/sequencer/detail/ring.hpp"
 #include "lockstep/sequencer/entry.hpp"
 
@@ -22,11 +22,11 @@
 
 namespace lockstep::sequencer {
 
-/// The same on every node.
+/// The limits must be the same on every node.
 struct sender_limits {
-  std::uint64_t expiry_ns = 3600ull * 1'000'000'000;  ///< of log time: a sender silent for longer is forgotten
-  std::size_t max_senders = 10'000;  ///< when there is one more, who is silent for longest is forgotten
-  std::size_t window = 64;           ///< how many numbers of each sender are remembered, at least 1
+  std::uint64_t expiry_ns = 3600ull * 1'000'000'000;  ///< a sender is forgotten after this much log time of silence
+  std::size_t max_senders = 10'000;                   ///< beyond this, the least recently active sender is forgotten
+  std::size_t window = 64;                            ///< how many numbers of each sender are remembered, at least 1
 };
 
 /// See the top of this file. Thread safety: none.
@@ -58,31 +58,31 @@ class sender_table {
     return *this;
   }
 
-  /// A message was delivered, behind all earlier ones.
-  void deliver(const entry& of, index_t index);
+  /// Records a delivered message. Call it in the order of delivery.
+  void deliver(const entry& delivered, index_t index);
 
-  /// What it remembers of delivered messages:
-  ///   | time_ns u64 | forgotten_ns u64 | senders u64 | of each, the one used longest ago first:
+  /// Encodes the record of delivered messages:
+  ///   | time_ns u64 | forgotten_ns u64 | senders u64 | for each sender, least recently used first:
   ///     sender u64 | used_ns u64 | last u64 | numbers u64 | that many numbers u64, of the messages up to `last` |
   void encode(byte_buffer& to) const;
-  /// @return nothing when `from` begins with no such table.
+  /// Returns nothing if `from` does not begin with a valid table.
   static std::optional<sender_table> decode(field_reader& from, const sender_limits& limits);
 
-  // --- a leader's: what is numbered and not delivered yet ---
+  // --- leader only: messages that are numbered but not yet delivered
 
-  /// Whether this message is the sender's next.
-  /// @param since_ns  log time when the sender began: all of its messages are later. Its first one is refused when a
-  ///   sender was forgotten that has spoken since then, for it may be this one.
+  /// Classifies a submitted message. `since_ns` is the log time when the sender began, before all of its messages. A
+  /// first message is refused if a sender that was active since then has been forgotten, because it may be the same
+  /// one.
   [[nodiscard]] verdict check(sender_id sender, std::uint64_t n, std::uint64_t since_ns) const;
   void number(sender_id sender, std::uint64_t n);
   void forget_pending();
 
-  // --- what is so ---
+  // --- accessors
 
-  /// Log time of what was delivered: that of the messages, but it rises with each of them.
+  /// The log time of the last delivered message, raised if needed so that it increases with every message.
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
   [[nodiscard]] std::size_t size() const noexcept { return by_use_.size(); }
-  /// Whether both remember the same of what was delivered.
+  /// Compares the records of delivered messages, and ignores pending ones.
   friend bool operator==(const sender_table& a, const sender_table& b) {
     auto left = a.by_use_.begin();
     auto right = b.by_use_.begin();
@@ -103,8 +103,8 @@ class sender_table {
   struct session {
     sender_id sender = 0;
     std::uint64_t used_ns = 0;
-    std::uint64_t last = 0;          // delivered; 0: none that is remembered
-    detail::ring<index_t> numbers;   // of the delivered ones up to `last`
+    std::uint64_t last = 0;          // the last delivered n; 0: none is remembered
+    detail::ring<index_t> numbers;   // the numbers of the delivered messages up to `last`
     std::uint64_t pending_last = 0;  // the newest of the pending ones
     std::uint64_t pending = 0;
   };
@@ -115,13 +115,13 @@ class sender_table {
 
   sender_limits limits_;
   std::uint64_t time_ns_ = 0;
-  std::uint64_t forgotten_ns_ = 0;  // the last time that a sender has spoken who is forgotten
+  std::uint64_t forgotten_ns_ = 0;  // the latest activity of any forgotten sender
   std::size_t remembered_ = 0;      // senders with delivered messages
-  session_list by_use_;             // the one used longest ago first
+  session_list by_use_;             // least recently used first
   std::unordered_map<sender_id, session_list::iterator> by_sender_;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 inline sender_table::session& sender_table::find_or_open(sender_id sender) {
   const auto [found, is_new] = by_sender_.try_emplace(sender);
@@ -133,22 +133,23 @@ inline sender_table::session& sender_table::find_or_open(sender_id sender) {
   return *found->second;
 }
 
-inline void sender_table::deliver(const entry& of, index_t index) {
-  time_ns_ = std::max(time_ns_ + 1, of.time_ns);
+inline void sender_table::deliver(const entry& delivered, index_t index) {
+  time_ns_ = std::max(time_ns_ + 1, delivered.time_ns);
   while (!by_use_.empty() && time_ns_ - by_use_.front().used_ns > limits_.expiry_ns) forget_oldest();
-  session& used = find_or_open(of.sender);
+  session& used = find_or_open(delivered.sender);
   if (used.last == 0) ++remembered_;
-  if (of.n != used.last + 1) used.numbers.clear();  // it has expired, and began anew since or went on
-  used.last = of.n;
+  if (delivered.n != used.last + 1) used.numbers.clear();  // the sender expired, and then restarted or continued
+  used.last = delivered.n;
   used.numbers.push_back(index);
   if (used.numbers.size() > limits_.window) used.numbers.pop_front();
-  if (of.n <= used.pending_last && of.n > used.pending_last - used.pending) used.pending = used.pending_last - of.n;
+  if (delivered.n <= used.pending_last && delivered.n > used.pending_last - used.pending)
+    used.pending = used.pending_last - delivered.n;
   used.used_ns = time_ns_;
-  by_use_.splice(by_use_.end(), by_use_, by_sender_.at(of.sender));
+  by_use_.splice(by_use_.end(), by_use_, by_sender_.at(delivered.sender));
   while (remembered_ > limits_.max_senders) forget_oldest();
 }
 
-/// What was delivered of it; what is pending stays.
+/// Forgets the delivered messages of the least recently used sender. Its pending messages stay.
 inline void sender_table::forget_oldest() {
   session& oldest = by_use_.front();
   if (oldest.last != 0) {
@@ -215,9 +216,9 @@ inline sender_table::verdict sender_table::check(sender_id sender, std::uint64_t
 }
 
 inline void sender_table::number(sender_id sender, std::uint64_t n) {
-  session& of = find_or_open(sender);
-  of.pending = of.pending != 0 && n == of.pending_last + 1 ? of.pending + 1 : 1;
-  of.pending_last = n;
+  session& known = find_or_open(sender);
+  known.pending = known.pending != 0 && n == known.pending_last + 1 ? known.pending + 1 : 1;
+  known.pending_last = n;
 }
 
 inline void sender_table::forget_pending() {

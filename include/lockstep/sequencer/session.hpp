@@ -1,20 +1,19 @@
-// session: a client's messages on their way into the order, each of which gets there once, whichever nodes fail. Pure.
+// session: gets each of a client's messages into the order exactly once, whichever nodes fail. Pure.
 //
 //   sequencer::session mine(random_id, log_time_of_the_node);
-//   mine.say(text, now);
+//   mine.say(text);
 //   while (const auto next = mine.next(now)) send(*next);    // while there is a connection, to any node
 //   if (const auto done = mine.heard(answer, now)) show(done->n, done->index);
 //   mine.reconnected();                                       // to the same node or another one
 //   ... again at mine.deadline()
 //
-// It sends again what is not answered: the order knows each message by its sender and number.
+// The session resends unanswered messages. The nodes recognize duplicates by their sender and number.
 //
-// What it does not promise: to remember anything beyond its own life. A client that starts again takes another
-// sender_id, and does not learn what became of the messages before. When has_ended(), nobody knows what became of those
-// that were sent and not answered.
+// Limits: a session is not persistent. A restarted client takes a new sender_id, and does not learn the results of its
+// earlier messages. Once has_ended(), the results of the sent but unanswered messages stay unknown.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
+#include "lockstep/base/bytes.hpp"
 #include "lockstep/sequencer/message.hpp"
 
 #include <algorithm>
@@ -28,51 +27,51 @@
 namespace lockstep::sequencer {
 
 struct session_options {
-  instant resend_after = std::chrono::seconds(1);  ///< when no answer comes
-  /// When the answer is that it is not ordered now. While it is that there is too much, or no leader, each wait is
-  /// twice the last one, up to `resend_after`: many clients that ask again and again leave no time for anything else.
+  instant resend_after = std::chrono::seconds(1);  ///< how long to wait for an answer
+  /// The wait after a refusal. It doubles with each overloaded or not_leader in a row, up to `resend_after`, so that
+  /// the retries of many clients do not swamp the nodes.
   instant retry_after = std::chrono::milliseconds(50);
-  /// Whoever refuses the session, and knows as much of the order as it was told of, is believed at once. Who knows less
-  /// must have said so for this long, over one connection: it may be a leader that was cut off, while another one
-  /// orders messages. That one notices within core_options::takeover_limit, and the longest time that a message takes.
+  /// A rejection ends the session at once if the rejecting node's order covers all answers so far. A node with a
+  /// shorter order must keep rejecting for this long on one connection, because it may be a partitioned, deposed
+  /// leader. Such a leader notices within core_options::takeover_limit plus the longest message delay.
   instant doubt = std::chrono::seconds(3);
-  /// Sent and not answered, at most. When it is above sender_limits::window, some may be answered without their
-  /// numbers. Where answers stay out, or are that there is too much, it is half as many, down to 1, and more again as
-  /// answers come: so many clients share what the nodes can do.
+  /// The most unanswered messages. Above sender_limits::window, some answers may lack their numbers. The window halves,
+  /// down to 1, on timeouts and overload, and grows again with answers, so that clients share the capacity.
   std::size_t most_in_flight = 64;
 };
 
 /// See the top of this file. Thread safety: none.
 class session {
  public:
-  /// @param sender    nobody else's: drawn at random, for instance.
-  /// @param since_ns  log time of a node (basic_node::log_time_ns()), asked for not before `sender` was drawn.
+  /// @param sender    must be unique, for example random.
+  /// @param since_ns  a node's log time (basic_node::log_time_ns()), requested after `sender` was chosen.
+  /// @param options   the timeouts and the window.
   session(sender_id sender, std::uint64_t since_ns, session_options options = {})
       : options_(options), sender_(sender), since_ns_(since_ns) {}
 
-  /// Takes a message. @param payload  copied. @return its number among this client's, from 1 on.
+  /// Queues a copy of `payload`. Returns its number among this client's messages, starting at 1.
   std::uint64_t say(bytes_view payload) {
     messages_.push_back({std::vector<std::byte>(payload.begin(), payload.end()), instant::min(), std::nullopt, 0});
     return first_ + messages_.size() - 1;
   }
 
-  /// The next message that is to be sent now, in order; nothing when there is none. It then counts as sent.
+  /// Returns the next message that is due, if any, and marks it as sent.
   /// @return a view, valid until heard().
   std::optional<submission> next(instant now) {
     if (ended_) return std::nullopt;
-    for (std::size_t i = 0; i < std::min(messages_.size(), in_flight_); ++i) {
+    for (std::size_t i = 0; i < std::min(messages_.size(), window_); ++i) {
       message_state& each = messages_[i];
       if (each.index || each.due > now) continue;
       const bool is_late = each.sent != 0 && each.due != instant::min();
-      if (is_late) send_less(now);
+      if (is_late) shrink_window(now);
       each.due = now + options_.resend_after;
       ++each.sent;
-      submission of;
-      of.sender = sender_;
-      of.n = first_ + i;
-      of.since_ns = since_ns_;
-      of.payload = each.payload;
-      return of;
+      submission result;
+      result.sender = sender_;
+      result.n = first_ + i;
+      result.since_ns = since_ns_;
+      result.payload = each.payload;
+      return result;
     }
     return std::nullopt;
   }
@@ -80,34 +79,35 @@ class session {
   /// A message that is ordered now.
   struct ordered {
     std::uint64_t n = 0;
-    index_t index = 0;  ///< 0: its number is not remembered any more
+    index_t index = 0;  ///< 0: its number is no longer remembered
   };
-  /// What a node has answered. @return what is new.
-  std::optional<ordered> heard(const answer& of, instant now);
+  /// Handles a node's answer. Returns the message if this is the first answer that reports it as ordered.
+  std::optional<ordered> heard(const answer& reply, instant now);
 
-  /// What has no answer is sent again, now: the last connection may have lost it.
+  /// Makes all unanswered messages due at once, because the previous connection may have lost them.
   void reconnected() noexcept {
     due_at(instant::min());
     doubted_.reset();
   }
 
-  /// When next() may have something more.
+  /// The time when next() may return another message.
   [[nodiscard]] instant deadline() const noexcept {
     instant earliest = instant::max();
-    const std::size_t end = ended_ ? 0 : std::min(messages_.size(), in_flight_);
+    const std::size_t end = ended_ ? 0 : std::min(messages_.size(), window_);
     for (std::size_t i = 0; i != end; ++i) {
       if (!messages_[i].index) earliest = std::min(earliest, messages_[i].due);
     }
     return earliest;
   }
 
-  /// begin_again() helps. Either the nodes have forgotten this sender, which was silent for sender_limits::expiry_ns of
-  /// log time; that passes with the leader's calendar, and at once when that is set forward. Or they cannot tell: it
-  /// has said nothing yet, and one who spoke after `since_ns` is forgotten. Or they have lost what it was told was
-  /// ordered, which they may without quorum_acks.
+  /// Whether the nodes have rejected this sender. Call begin_again() to continue. There are three causes:
+  ///   - The sender was silent for sender_limits::expiry_ns of log time, which jumps with the leader's wall clock.
+  ///   - The sender has no ordered message yet, and may be confused with a forgotten one that was active after
+  ///     `since_ns`.
+  ///   - The nodes have lost messages that they answered as ordered, which can happen without quorum_acks.
   [[nodiscard]] bool has_ended() const noexcept { return ended_; }
-  /// Goes on as another sender, with the messages that are certainly not ordered, under new numbers from 1 on, in the
-  /// same order. @return the former numbers of the others: they may be ordered or not, and are given up.
+  /// Continues as a new sender. Messages that are certainly not ordered keep their order and are renumbered from 1.
+  /// @return the old numbers of the abandoned messages, which may or may not be ordered.
   std::vector<std::uint64_t> begin_again(sender_id sender, std::uint64_t since_ns);
 
   [[nodiscard]] sender_id sender() const noexcept { return sender_; }
@@ -121,25 +121,25 @@ class session {
   struct message_state {
     std::vector<std::byte> payload;
     instant due;
-    std::optional<index_t> index;  // ordered
-    unsigned sent = 0;             // times; less those of which the answer was that it is not ordered
+    std::optional<index_t> index;  // set once it is ordered
+    unsigned sent = 0;             // the attempts that were not refused
   };
 
-  /// Once for all that are late together.
-  void send_less(instant now) noexcept {
-    if (less_since_ && now - *less_since_ < options_.resend_after) return;
-    less_since_ = now;
-    in_flight_ = enough_ = std::max<std::size_t>(1, in_flight_ / 2);
+  /// Shrinks only once for messages that time out together.
+  void shrink_window(instant now) noexcept {
+    if (shrunk_at_ && now - *shrunk_at_ < options_.resend_after) return;
+    shrunk_at_ = now;
+    window_ = slow_start_limit_ = std::max<std::size_t>(1, window_ / 2);
   }
-  /// As TCP does: up to where it was too much, one more for each answer, and then for as many as are in flight.
-  void send_more() noexcept {
-    if (in_flight_ >= options_.most_in_flight) return;
-    if (in_flight_ >= enough_ && ++answered_ < in_flight_) return;
+  /// Grows as in TCP: by one for each answer during slow start, then by one for each full window of answers.
+  void grow_window() noexcept {
+    if (window_ >= options_.most_in_flight) return;
+    if (window_ >= slow_start_limit_ && ++answered_ < window_) return;
     answered_ = 0;
-    ++in_flight_;
+    ++window_;
   }
 
-  /// Not the same for all clients that were refused together.
+  /// The sender id adds jitter, so that clients that were refused together do not retry together.
   [[nodiscard]] instant retry_wait() const noexcept {
     if (refusals_ < 2) return options_.retry_after;
     const instant wait = std::min(options_.retry_after * (std::int64_t{1} << (refusals_ - 1)), options_.resend_after);
@@ -156,56 +156,56 @@ class session {
   sender_id sender_;
   std::uint64_t since_ns_;
   std::uint64_t first_ = 1;             // the number of messages_.front()
-  std::deque<message_state> messages_;  // from the first on that is not known to be ordered
-  index_t known_ = 0;                   // the last message of the order that it was told of
-  std::optional<instant> doubted_;      // since when leaders who know less say that the order lacks something
-  unsigned refusals_ = 0;               // of all messages, one after the other
+  std::deque<message_state> messages_;  // begins with the first message not known to be ordered
+  index_t known_ = 0;                   // the highest number in any `ordered` answer
+  std::optional<instant> doubted_;      // since when leaders with a shorter order have rejected the session
+  unsigned refusals_ = 0;               // consecutive refusals that affect all messages
   std::optional<instant> refused_until_;
-  std::size_t in_flight_ = options_.most_in_flight;  // at most, now
-  std::size_t enough_ = options_.most_in_flight;     // half of what was too much
-  std::size_t answered_ = 0;                         // since the last one more
-  std::optional<instant> less_since_;
+  std::size_t window_ = options_.most_in_flight;            // the current limit of unanswered messages
+  std::size_t slow_start_limit_ = options_.most_in_flight;  // half of the last window that was too large
+  std::size_t answered_ = 0;                                // answers since the window last grew
+  std::optional<instant> shrunk_at_;
   bool ended_ = false;
 };
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
-inline std::optional<session::ordered> session::heard(const answer& of, instant now) {
-  if (of.sender != sender_ || of.n < first_ || of.n - first_ >= messages_.size()) return std::nullopt;
-  message_state& about = messages_[of.n - first_];
+inline std::optional<session::ordered> session::heard(const answer& reply, instant now) {
+  if (reply.sender != sender_ || reply.n < first_ || reply.n - first_ >= messages_.size()) return std::nullopt;
+  message_state& about = messages_[reply.n - first_];
   if (about.index || about.sent == 0) return std::nullopt;
-  if (of.status == submit_status::ordered || of.status == submit_status::forgotten) {
-    about.index = of.index;
-    known_ = std::max(known_, of.index);
+  if (reply.status == submit_status::ordered || reply.status == submit_status::forgotten) {
+    about.index = reply.index;
+    known_ = std::max(known_, reply.index);
     doubted_.reset();
     refusals_ = 0;
     refused_until_.reset();
-    send_more();
+    grow_window();
     while (!messages_.empty() && messages_.front().index) {
       messages_.pop_front();
       ++first_;
     }
-    return ordered{of.n, of.index};
+    return ordered{reply.n, reply.index};
   }
   --about.sent;
-  const bool is_of_all = of.status == submit_status::overloaded || of.status == submit_status::not_leader;
-  if (is_of_all) send_less(now);
-  // All that were sent together are refused together: that is one refusal.
+  const bool affects_all = reply.status == submit_status::overloaded || reply.status == submit_status::not_leader;
+  if (affects_all) shrink_window(now);
+  // Messages that were sent together are refused together. That counts as one refusal.
   const bool is_new = !refused_until_ || now >= *refused_until_;
-  if (!is_of_all) refusals_ = 0;
-  if (is_of_all && is_new) refusals_ = std::min(refusals_ + 1, 16U);
-  if (!is_of_all || is_new) refused_until_ = now + retry_wait();
+  if (!affects_all) refusals_ = 0;
+  if (affects_all && is_new) refusals_ = std::min(refusals_ + 1, 16U);
+  if (!affects_all || is_new) refused_until_ = now + retry_wait();
   due_at(*refused_until_);
-  // All before the first are ordered, as it was told. And until its first message is ordered nobody knows this sender:
-  // a later one that overtook it is only out of turn.
-  const bool is_lost = of.status == submit_status::out_of_turn && of.n == first_;
-  const bool is_forgotten = of.status == submit_status::unknown_sender && (first_ != 1 || of.n == 1);
+  // All messages before first_ were answered as ordered. A sender is unknown until its first message is ordered, so a
+  // later message that overtakes the first one is merely out of turn.
+  const bool is_lost = reply.status == submit_status::out_of_turn && reply.n == first_;
+  const bool is_forgotten = reply.status == submit_status::unknown_sender && (first_ != 1 || reply.n == 1);
   if (is_lost || is_forgotten) {
-    // An order that reaches as far as what it was told of has all of that. One that does not may be a former leader's,
-    // or the answer was late; or that is all there is left.
+    // A node whose order reaches known_ is authoritative. A shorter order may come from a deposed leader or a late
+    // answer, or it may be all that survived.
     if (!doubted_) doubted_ = now;
-    ended_ = ended_ || of.index >= known_ || now - *doubted_ >= options_.doubt;
-  } else if (of.status == submit_status::not_leader || of.status == submit_status::overloaded) {
+    ended_ = ended_ || reply.index >= known_ || now - *doubted_ >= options_.doubt;
+  } else if (reply.status == submit_status::not_leader || reply.status == submit_status::overloaded) {
     doubted_.reset();
   }
   return std::nullopt;

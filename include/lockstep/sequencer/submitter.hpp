@@ -1,20 +1,19 @@
-// submitter: gets messages into the order, each once and in the order in which they were said, through whichever node
-// can be asked at the moment.
+// submitter: gets one sender's messages into the order, each exactly once and in sequence, through any node that is
+// reachable at the time.
 //
 // @code
 //   sequencer::submitter mine(env);
-//   mine.say(as_bytes("hello"), [](const sequencer::fate& of) { … });     // ordered under of.index, perhaps
-//   co_await mine.run(over);            // while this route to a node exists; the next one goes on where it ended
+//   mine.say(as_bytes("hello"), [](const sequencer::fate& of) { … });     // reports the outcome
+//   co_await mine.run(over);            // until this route breaks; the next run() resumes there
 // @endcode
 //
-// It numbers the messages by a session (sequencer/session.hpp), submits them again while no answer comes, and begins
-// another session when the nodes have forgotten this one.
+// It numbers the messages in a session (sequencer/session.hpp) and retries them until they are answered. If the nodes
+// have forgotten the session, it starts a new one.
 //
-// What it does not promise: to remember anything when it is gone; to know what became of a message whose answer was
-// lost together with its session.
+// Limits: it stores nothing durably. If an answer is lost together with its session, that message's outcome is unknown.
 #pragma once
 
-#include "lockstep/core/task_group.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/sequencer/message.hpp"
 #include "lockstep/sequencer/session.hpp"
@@ -32,45 +31,45 @@
 
 namespace lockstep::sequencer {
 
-/// What became of a message that was said.
+/// The final outcome of a message.
 struct fate {
   enum class what : std::uint8_t {
     ordered,
-    not_ordered,  ///< it was given up before a node was given it
+    not_ordered,  ///< it was abandoned before it was sent
     unknown,      ///< it may be in the order or not
-    refused,      ///< it is not in the order: nodes do not take such a message
+    refused,      ///< it is not in the order: nodes reject such a message
   };
   what is = what::ordered;
   index_t index = 0;  ///< ordered: its number; 0 when no node remembers it
-  std::string why{};  ///< refused: the node's words
+  std::string why{};  ///< refused: the node's reason
 };
 
-/// Thrown by order_route::submit(): this message will never be taken.
+/// Thrown by order_route::submit(): this message will never be accepted.
 class message_refused : public std::runtime_error {
  public:
   using std::runtime_error::runtime_error;
 };
 
-/// The way to one node of the order: in this process, or over a connection. What its functions throw, but for
-/// message_refused, ends basic_submitter::run().
+/// A route to one node, in this process or over a connection. Any exception except message_refused ends
+/// basic_submitter::run().
 class order_route {
  public:
   virtual ~order_route() = default;
 
-  /// Submits a message. @param of  its payload stays until this completes.
+  /// Submits a message. @param of  its payload must stay valid until this completes.
   /// @return without a status: no answer came in time.
   virtual awaitable<outcome> submit(submission of, duration limit) = 0;
   /// The node's log time, see submission::since_ns.
   virtual awaitable<std::uint64_t> log_time_ns() = 0;
-  /// False while messages cannot be ordered there. Those that no node was given yet wait then, and can be withdrawn.
+  /// False while messages cannot be ordered there. Unsent messages then wait, and can be withdrawn.
   [[nodiscard]] virtual bool takes_messages() const { return true; }
 };
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_submitter {
  public:
-  /// Told once what became of a message. Must not throw; may say() another one.
+  /// Called once with a message's outcome. It must not throw, and may call say().
   using listener = std::function<void(const fate& of)>;
 
   /// @param env  outlives this.
@@ -78,42 +77,42 @@ class basic_submitter {
       : env_(env), options_(options), session_(0, 0, options), pause_(env) {}
   basic_submitter(const basic_submitter&) = delete;
 
-  /// Takes a message; after close(), gives it up at once. @param payload  copied. @return its number here, from 1 on.
-  std::uint64_t say(bytes_view payload, listener became = {});
+  /// Queues a copy of `payload`; after close(), abandons it at once. @return its local number, starting at 1.
+  std::uint64_t say(bytes_view payload, listener on_outcome = {});
 
-  /// Gives up a message that no node was given; its listener is not told. @return false: it is too late for that.
+  /// Abandons an unsent message without calling its listener. @return false if it was sent already.
   bool withdraw(std::uint64_t number);
 
   /// Submits messages over `over` until it is cancelled, close() was called, or the route throws. One at a time.
   /// @param over  outlives this coroutine.
   awaitable<void> run(order_route& over);
 
-  /// order_route::takes_messages() may have changed.
+  /// Call this when order_route::takes_messages() may have changed.
   void wake() {
-    has_news_ = true;
+    woken_ = true;
     pause_.cancel();
   }
 
-  /// Ends run(), and gives up what is pending. Idempotent.
+  /// Ends run(), and abandons the pending messages. Idempotent.
   void close();
 
-  /// Messages whose listeners were not told.
+  /// The number of messages without an outcome.
   [[nodiscard]] std::size_t pending() const noexcept { return unsent_.size() + sent_.size(); }
-  /// Of those, the newest ones, which no node was given.
+  /// The number of pending messages that were never sent. They are the newest ones.
   [[nodiscard]] std::size_t unsent() const noexcept { return unsent_.size(); }
 
  private:
   struct unsent_message {
     std::uint64_t number = 0;
     std::vector<std::byte> payload;
-    listener became;
+    listener on_outcome;
   };
 
   awaitable<void> send_all(order_route& over, task_group& asking);
   awaitable<void> submit(order_route& over, std::vector<std::byte> payload, submission of);
   void begin_session(sender_id as, std::uint64_t since_ns);
   void hand_over();
-  void tell(std::uint64_t n, const fate& of);
+  void report(std::uint64_t n, const fate& of);
   [[nodiscard]] bool needs_session() const { return session_.sender() == 0 || session_.has_ended() || has_gap_; }
   [[nodiscard]] instant now() const { return env_.now().time_since_epoch(); }
 
@@ -121,27 +120,30 @@ class basic_submitter {
   const session_options options_;
   std::uint64_t last_number_ = 0;
   std::deque<unsent_message> unsent_;
-  session session_;                         // of sender 0 until a node has told its log time
+  session session_;                         // of sender 0 until a node has reported its log time
   std::map<std::uint64_t, listener> sent_;  // by their numbers in the session
   std::size_t asked_ = 0;                   // submissions under way
-  bool has_gap_ = false;                    // the session has a message that nodes refuse, so none behind it is ordered
+  bool has_gap_ = false;                    // a refused message blocks the session's later messages
   bool closed_ = false;
-  bool has_news_ = false;  // there may be something to send; also said while run() does not wait
+  bool woken_ = false;  // keeps a wake() that comes while run() is not waiting
   typename Env::timer pause_;
 };
 
 using submitter = basic_submitter<real::env>;
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_submitter<real::env>;
+#endif
 
-// --- Implementation ---------------------------------------------------------------------------------------------
+// --- implementation
 
 template <environment Env>
-std::uint64_t basic_submitter<Env>::say(bytes_view payload, listener became) {
+std::uint64_t basic_submitter<Env>::say(bytes_view payload, listener on_outcome) {
   const std::uint64_t number = ++last_number_;
   if (closed_) {
-    if (became) became({fate::what::not_ordered});
+    if (on_outcome) on_outcome({fate::what::not_ordered});
     return number;
   }
-  unsent_.push_back({number, std::vector<std::byte>(payload.begin(), payload.end()), std::move(became)});
+  unsent_.push_back({number, std::vector<std::byte>(payload.begin(), payload.end()), std::move(on_outcome)});
   wake();
   return number;
 }
@@ -157,11 +159,11 @@ void basic_submitter<Env>::close() {
   wake();
   const auto unsent = std::exchange(unsent_, {});
   const auto sent = std::exchange(sent_, {});
-  for (const auto& [n, became] : sent) {
-    if (became) became({fate::what::unknown});
+  for (const auto& [n, on_outcome] : sent) {
+    if (on_outcome) on_outcome({fate::what::unknown});
   }
   for (const unsent_message& each : unsent) {
-    if (each.became) each.became({fate::what::not_ordered});
+    if (each.on_outcome) each.on_outcome({fate::what::not_ordered});
   }
 }
 
@@ -177,8 +179,8 @@ awaitable<void> basic_submitter<Env>::run(order_route& over) {
 template <environment Env>
 awaitable<void> basic_submitter<Env>::send_all(order_route& over, task_group& asking) {
   while (!closed_ && !asking.cancelled()) {
-    has_news_ = false;
-    // The last answers tell which messages are certainly not ordered, and go on in the next session.
+    woken_ = false;
+    // The last answers show which messages are certainly not ordered. Those move to the next session.
     if (needs_session() && asked_ == 0 && pending() != 0) {
       const sender_id drawn = env_.random();
       const std::uint64_t since_ns = co_await over.log_time_ns();
@@ -191,19 +193,19 @@ awaitable<void> basic_submitter<Env>::send_all(order_route& over, task_group& as
         asking.spawn(submit(over, std::vector<std::byte>(next->payload.begin(), next->payload.end()), *next));
       }
     }
-    if (has_news_) continue;  // a route may answer at once
+    if (woken_) continue;  // a route may answer at once
     pause_.expires_at(needs_session() ? time_point::max() : time_point(session_.deadline()));
     (void)co_await pause_.wait();
   }
   asking.cancel();
 }
 
-/// Once the session has a message, only an answer tells its fate.
+// Once the session has a message, it can no longer be withdrawn.
 template <environment Env>
 void basic_submitter<Env>::hand_over() {
   while (!unsent_.empty() && sent_.size() < options_.most_in_flight) {
     unsent_message& next = unsent_.front();
-    sent_[session_.say(next.payload)] = std::move(next.became);
+    sent_[session_.say(next.payload)] = std::move(next.on_outcome);
     unsent_.pop_front();
   }
 }
@@ -223,17 +225,17 @@ awaitable<void> basic_submitter<Env>::submit(order_route& over, std::vector<std:
   std::optional<session::ordered> ordered;
   if (done.status) ordered = session_.heard({of.sender, of.n, *done.status, done.index}, now());
   wake();
-  if (refused) tell(of.n, *refused);
-  if (ordered) tell(ordered->n, {fate::what::ordered, ordered->index});
+  if (refused) report(of.n, *refused);
+  if (ordered) report(ordered->n, {fate::what::ordered, ordered->index});
 }
 
 template <environment Env>
-void basic_submitter<Env>::tell(std::uint64_t n, const fate& of) {
+void basic_submitter<Env>::report(std::uint64_t n, const fate& of) {
   const auto found = sent_.find(n);
   if (found == sent_.end()) return;
-  const listener became = std::move(found->second);
+  const listener on_outcome = std::move(found->second);
   sent_.erase(found);
-  if (became) became(of);
+  if (on_outcome) on_outcome(of);
 }
 
 template <environment Env>
@@ -241,11 +243,11 @@ void basic_submitter<Env>::begin_session(sender_id as, std::uint64_t since_ns) {
   has_gap_ = false;
   const std::vector<std::uint64_t> given_up = session_.begin_again(as, since_ns);
   std::vector<listener> unknown;
-  for (auto& [n, became] : std::exchange(sent_, {})) {
+  for (auto& [n, on_outcome] : std::exchange(sent_, {})) {
     if (std::binary_search(given_up.begin(), given_up.end(), n)) {
-      unknown.push_back(std::move(became));
+      unknown.push_back(std::move(on_outcome));
     } else {
-      sent_[sent_.size() + 1] = std::move(became);
+      sent_[sent_.size() + 1] = std::move(on_outcome);
     }
   }
   for (const listener& each : unknown) {

@@ -1,22 +1,21 @@
-// disk: a disk in memory that fails on demand and knows what a crash may leave of it.
+// disk: an in-memory file system that fails on demand and models the states that a crash may leave.
 //
-// It is the file system under a simulated environment, and outlives the programs that use it: a node is killed, its
-// disk lives through crash_process() or lose_power(), and the node's next life finds what that left. Tests that look
-// at everything a crash may leave take images instead:
+// A disk outlives the programs that use it. After crash_process() or lose_power(), the node's next incarnation finds
+// the surviving state. A test that wants to examine many possible states takes images instead:
 //
 //   sim::disk disk;
 //   disk.crash_at(17);                        // the 18th operation from here and all after it fail
 //   /* run the program on it until it gives up */
 //   for_each_crash_image(disk, 50, [&](sim::disk& image, const std::string& which) { /* recover, and look */ });
 //
-// What it models, and where it is harsher than any one real file system (what POSIX promises is all it promises):
-// - A file has *cached* bytes, which everybody reads, and *durable* bytes, which a power loss leaves. A write stays
+// The model guarantees only as much as POSIX does, so it is harsher than any one real file system:
+// - A file has *cached* bytes, which reads return, and *durable* bytes, which survive a power loss. A write stays
 //   pending, as whole pages of 4 KiB, until a datasync of that file that began after it has ended. A datasync of one
 //   file makes no other file and no directory entry durable.
-// - A power loss keeps of the pending page writes any subset, in any order, each page at any of the states it went
-//   through and torn at sectors of 512 bytes; size changes survive in their order (as in a journal) but
-//   independently of the bytes, so that zeros or old bytes may stand inside the size. Of very many states that no
-//   sync covers, older ones are forgotten.
+// - A power loss keeps any subset of the pending page writes, in any order. Each page may be in any state that it went
+//   through, and may be torn at sectors of 512 bytes. Size changes survive in order (as in a journal) but independently
+//   of the data, so a file may contain zeros or old bytes. When very many states are pending, the older ones are
+//   forgotten.
 // - Directory entries (created, renamed, removed) are pending until sync_directory of their directory; a prefix of
 //   the pending ones survives a power loss.
 // - A failed datasync marks its pages clean: the cache keeps the bytes, the disk keeps the old ones, and no later
@@ -24,13 +23,13 @@
 // - Space is counted in pages, written or allocated. A write beyond the capacity takes what fits and fails by ENOSPC.
 // - Bits rot (rot), sectors turn bad (fault::touching), and writes land elsewhere or nowhere (fault::misdirect).
 // Directories cost no space; times, owners, permissions and links do not exist. Relative paths start at the root.
-// A mapping of bytes that a fault would refuse to read shows them. How long I/O takes is the environment's affair.
+// A mapping shows even bytes that a fault makes unreadable. The environment decides how long I/O takes.
 //
 // The same calls give the same outcome with every compiler and on every run.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
 #include "lockstep/sim/detail/disk_state.hpp"
 #include "lockstep/sim/disk_faults.hpp"
 #include "lockstep/sim/random.hpp"
@@ -57,11 +56,11 @@ namespace detail {
 struct disk_access;
 }
 
-/// What is durable of a file, whatever becomes of its name. Outlives the disk.
+/// The durable bytes of a file. Stays valid when the file is renamed or removed, or the disk is destroyed.
 class durable_file {
  public:
   explicit durable_file(std::shared_ptr<const detail::inode> of) : file_(std::move(of)) {}
-  /// Another number whenever the durable bytes are others than before; that of no other file.
+  /// Changes whenever the durable bytes do. No two files have the same version.
   [[nodiscard]] std::uint64_t version() const noexcept { return file_->durable_version; }
   /// Copies durable bytes up to the durable end. @return how many.
   std::size_t read(std::uint64_t offset, mutable_bytes into) const {
@@ -81,9 +80,9 @@ class disk {
   /// @param capacity  In bytes; unlimited by default. A file's size is limited to 256 MiB.
   explicit disk(std::uint64_t capacity = std::numeric_limits<std::uint64_t>::max());
 
-  // --- faults -------------------------------------------------------------------------------------------------------
+  // --- faults
   void inject(fault what);
-  /// inject() of the `nth` operation of any kind from now on.
+  /// Makes the `nth` operation from now fail, whatever its kind.
   void fail_operation(std::uint64_t nth, int error_number = EIO);
   void clear_faults();
   /// How many operations met an injected fault.
@@ -99,14 +98,14 @@ class disk {
   void set_capacity(std::uint64_t bytes);
   [[nodiscard]] std::uint64_t used() const;
 
-  // --- syncs in flight ----------------------------------------------------------------------------------------------
+  // --- syncs in flight
   /// From now on syncs on disk threads begin and do not end, until release_syncs(). Those of sync_on::caller end.
   void hold_syncs();
-  /// Lets the held ones end, in their order, when the program's executor runs; and no new one is held.
+  /// Stops holding syncs. The held ones complete in order when the program's executor runs.
   void release_syncs();
   [[nodiscard]] std::size_t held_syncs() const;
 
-  // --- what happened ------------------------------------------------------------------------------------------------
+  // --- history
   [[nodiscard]] std::uint64_t operations() const;
   [[nodiscard]] std::uint64_t operations(op_kind kind) const;
   /// Whether history() and story() show operations from now on. Off by default: it costs more than most operations.
@@ -115,34 +114,31 @@ class disk {
   [[nodiscard]] const std::vector<op>& history() const;
   /// The last operations, one a line, for a failed test's message.
   [[nodiscard]] std::string story(std::size_t last = 30) const;
-  /// Called as each operation begins, before it is decided whether it fails: may inject(), crash(), hold_syncs() and
-  /// look, and must not use an env of this disk.
+  /// Sets a hook that runs at the start of each operation, before faults are matched. It may inspect the disk and call
+  /// inject(), crash() and hold_syncs(). It must not use an env of this disk.
   void on_operation(std::function<void(const op&)> hook);
 
-  // --- what is on it (no operation is counted) ----------------------------------------------------------------------
-  /// Paths of all files, sorted. Durable: those that a power loss leaves for sure.
+  // --- content (these calls do not count as operations)
+  /// The sorted paths of all files. With view::durable, only the names that are certain to survive a power loss.
   [[nodiscard]] std::vector<std::string> files(view which = view::cached) const;
   [[nodiscard]] bool exists(const std::string& path, view which = view::cached) const;
-  /// Bytes of a file; nothing when there is no such file. Durable: its durable bytes under its durable name.
+  /// The bytes of a file, if it exists. With view::durable, its durable bytes under its durable name.
   [[nodiscard]] std::optional<std::vector<std::byte>> bytes(const std::string& path, view which = view::cached) const;
-  /// Whether `expected` lies durable at `offset` of the file: the oracle for "an ack means a completed sync".
+  /// Whether `expected` is durable at `offset` of the file. Use it to check that an ack follows a completed sync.
   [[nodiscard]] bool is_durable(const std::string& path, std::uint64_t offset, bytes_view expected) const;
-  /// The files in a directory whose names a power loss leaves for sure, with these names, sorted; none when there is no
-  /// such directory.
+  /// The files that have a durable name in a directory, sorted by name. Empty if the directory does not exist.
   [[nodiscard]] std::vector<std::pair<std::string, durable_file>> durable_files(const std::string& directory) const;
-  /// Another number whenever the durable names in a directory, or what they mean, are others than before; 0 when there
-  /// is no such directory.
+  /// Changes whenever a durable entry of the directory does. 0 if the directory does not exist.
   [[nodiscard]] std::uint64_t durable_version(const std::string& directory) const;
-  /// Makes the file's bytes these, cached and durable, as if they had been so all the time. Creates the file and its
-  /// directories, durably.
+  /// Replaces the file's cached and durable bytes. Creates the file and its directories if needed, durably.
   void replace(const std::string& path, bytes_view bytes);
-  /// Turns a bit of the byte at `offset` over, wherever that byte lies: in the cache, on the disk, and in every state
-  /// between. Throws std::logic_error when there is no such byte.
+  /// Flips a bit of the byte at `offset` in the cache, on the disk and in every intermediate state. Throws
+  /// std::logic_error if there is no such byte.
   void flip_bit(const std::string& path, std::uint64_t offset, unsigned bit = 0);
-  /// flip_bit() of one among the durable bytes: latent rot, as if it had been so all the time.
+  /// Flips a random bit of the durable bytes, to model latent bit rot.
   /// @return the byte's offset; nothing when the file is missing or has no durable byte.
   std::optional<std::uint64_t> rot(const std::string& path, random_stream& random);
-  /// Somebody else removes a file, or a directory and all that is in it, as rm -r: programs keep what they have open.
+  /// Removes a file or a directory tree, as `rm -r` in another process would. Open files stay open.
   void lose(const std::string& path);
   /// Creates a directory and those above it, durably.
   void make_directory(const std::string& path);
@@ -151,21 +147,20 @@ class disk {
   /// A checksum of all cached files and their bytes.
   [[nodiscard]] std::uint64_t fingerprint() const;
 
-  // --- crashes ------------------------------------------------------------------------------------------------------
-  // Files, locks and syncs of the life before are of the past: an environment must not touch the disk by them, and
-  // mappings of the life before may be held but show the next one's bytes. Injected faults stay, except of a crash,
-  // and so do the counts, the history and the hook. No sync is held.
+  // --- crashes
+  // A crash invalidates open files, locks and syncs; an environment must not use them again. Old mappings stay valid
+  // but show the new bytes. Counts, the history, the hook and injected faults other than a crash are kept. Syncs are no
+  // longer held.
 
-  /// The program is killed: the cache survives, with what is pending still pending. Copies nothing.
+  /// Kills the program. The cache survives, and pending changes stay pending. Copies nothing.
   void crash_process();
-  /// The machine loses power: only what is durable survives, and of the rest what `cut` says. Copies only pages that
-  /// something is pending of.
+  /// Cuts the power. Durable state survives, and `cut` decides about the rest. Copies only pages with pending changes.
   void lose_power(const power_cut& cut);
 
-  // --- images: new disks of the same capacity, without injected faults, counts, history or locks --------------------
-  /// What crash_process() would leave.
+  // --- images: new disks of the same capacity, without injected faults, counts, history or locks
+  /// Returns the state that crash_process() would leave.
   [[nodiscard]] disk process_crash() const;
-  /// What lose_power() would leave.
+  /// Returns the state that lose_power() would leave.
   [[nodiscard]] disk power_loss(const power_cut& cut) const;
   [[nodiscard]] disk power_loss(std::uint64_t seed) const { return power_loss(power_cut::seeded(seed)); }
 
@@ -180,15 +175,15 @@ class disk {
 
 namespace detail {
 
-/// For environments other than sim::env: the operations of a disk.
+/// Gives environments other than sim::env access to the operations of a disk.
 struct disk_access {
   static const std::shared_ptr<disk::state>& state_of(disk& of) noexcept { return of.state_; }
 };
 
 }  // namespace detail
 
-/// Calls check(disk& image, const std::string& which) with what a crash now may leave: the process crash, the
-/// corner cases of a power loss, and seeded ones, at most `budget` in all and none twice.
+/// Calls `check(disk& image, const std::string& which)` for states that a crash could leave now: a process crash, the
+/// corner cases of a power loss, and random power losses. Checks at most `budget` images, and none twice.
 template <class Check>
 void for_each_crash_image(const disk& of, std::size_t budget, Check check) {
   constexpr auto none = survives::nothing;
@@ -222,7 +217,7 @@ void for_each_crash_image(const disk& of, std::size_t budget, Check check) {
     return true;
   };
   for (const corner& each : corners) show(each.cut, each.which);
-  // A long row of seeds that show nothing new is taken for the end.
+  // Stop after a long run of seeds that give no new image.
   std::size_t in_vain = 0;
   for (std::uint64_t seed = 1; shown < budget && in_vain < 30; ++seed) {
     in_vain = show(power_cut::seeded(seed), "power loss, seed " + std::to_string(seed)) ? 0 : in_vain + 1;
@@ -230,7 +225,8 @@ void for_each_crash_image(const disk& of, std::size_t budget, Check check) {
 }
 
 /// Crashes `program` at each of its operations in turn, on a new disk each time, and checks every image.
-/// @param program  story(disk&): runs to its end or to the crash; returns what it was promised (its acks).
+/// @param images_per_crash  the budget of for_each_crash_image().
+/// @param program  story(disk&): runs to its end or to the crash, and returns the acknowledgements that it got.
 /// @param check    void(disk& image, const story&, const std::string& which)
 /// @return the number of the program's operations.
 template <class Program, class Check>
@@ -251,125 +247,8 @@ std::uint64_t for_each_crash(std::size_t images_per_crash, Program program, Chec
   }
 }
 
-// --------------------------------------------------------------------------------------------------------------------
-
-inline disk::disk(std::uint64_t capacity) : state_(std::make_shared<state>()) { set_capacity(capacity); }
-
-inline void disk::inject(fault what) { state_->faults.push_back(std::move(what)); }
-inline void disk::fail_operation(std::uint64_t nth, int error_number) {
-  inject({.nth = nth, .error = disk_error(error_number)});
-}
-inline void disk::clear_faults() { state_->faults.clear(); }
-inline std::uint64_t disk::faults_hit() const { return state_->hit; }
-inline void disk::crash_at(std::uint64_t nth, std::uint64_t short_write) {
-  inject({.nth = nth, .error = crashed_error(), .how_often = times::from_then_on, .short_write = short_write});
-}
-inline void disk::crash() { state_->is_crashed = true; }
-inline bool disk::crashed() const { return state_->is_crashed; }
-inline void disk::set_capacity(std::uint64_t bytes) { state_->capacity_pages = bytes / page_size; }
-inline std::uint64_t disk::used() const { return state_->space->pages_used * page_size; }
-
-inline void disk::hold_syncs() { state_->holding = true; }
-inline void disk::release_syncs() {
-  state_->holding = false;
-  const auto released = std::exchange(state_->held, {});
-  for (const auto& each : released) each.let_end();
-}
-inline std::size_t disk::held_syncs() const { return state_->held.size(); }
-
-inline std::uint64_t disk::operations() const { return state_->operations; }
-inline std::uint64_t disk::operations(op_kind kind) const {
-  return state_->operations_of[static_cast<std::size_t>(kind)];
-}
-inline void disk::keep_history(bool keep) {
-  state_->keeps_history = keep;
-  if (!keep) state_->history.clear();
-}
-inline const std::vector<op>& disk::history() const { return state_->history; }
-inline std::string disk::story(std::size_t last) const {
-  std::string text;
-  const auto& all = state_->history;
-  for (std::size_t i = all.size() > last ? all.size() - last : 0; i < all.size(); ++i)
-    text += all[i].description() + "\n";
-  return text;
-}
-inline void disk::on_operation(std::function<void(const op&)> hook) { state_->hook = std::move(hook); }
-
-inline std::vector<std::string> disk::files(view which) const {
-  std::vector<std::string> paths;
-  state::walk(*state_->root, which, "", [&paths](const std::string& path, const auto&) { paths.push_back(path); });
-  std::sort(paths.begin(), paths.end());
-  return paths;
-}
-inline bool disk::exists(const std::string& path, view which) const { return state_->find(path, which) != nullptr; }
-inline std::optional<std::vector<std::byte>> disk::bytes(const std::string& path, view which) const {
-  const auto found = state_->find(path, which);
-  if (!found) return std::nullopt;
-  if (which == view::durable) return found->durable_bytes();
-  return std::vector<std::byte>(found->cached.data(), found->cached.data() + found->size);
-}
-inline std::vector<std::pair<std::string, durable_file>> disk::durable_files(const std::string& directory) const {
-  std::vector<std::pair<std::string, durable_file>> files;
-  const auto folder = state_->find_durable(directory).folder;
-  if (!folder) return files;
-  for (const auto& [name, entry] : folder->durable) {
-    if (entry.file) files.emplace_back(name, durable_file(entry.file));
-  }
-  return files;
-}
-inline std::uint64_t disk::durable_version(const std::string& directory) const {
-  const auto folder = state_->find_durable(directory).folder;
-  return folder ? folder->durable_version : 0;
-}
-inline bool disk::is_durable(const std::string& path, std::uint64_t offset, bytes_view expected) const {
-  const auto found = state_->find(path, view::durable);
-  if (!found || offset > found->durable_size || expected.size() > found->durable_size - offset) return false;
-  std::vector<std::byte> bytes(expected.size());
-  found->read_durable(offset, bytes);
-  return equal(bytes, expected);
-}
-inline void disk::replace(const std::string& path, bytes_view bytes) { state_->replace(path, bytes); }
-inline void disk::flip_bit(const std::string& path, std::uint64_t offset, unsigned bit) {
-  const auto file = state_->find_file(path);
-  if (!file || offset >= file->node->size) throw std::logic_error("disk: no such byte in " + path);
-  file->node->alter(offset, 1, [bit](std::byte& byte, std::size_t) { byte ^= static_cast<std::byte>(1u << bit); });
-}
-inline std::optional<std::uint64_t> disk::rot(const std::string& path, random_stream& random) {
-  const auto file = state_->find_file(path);
-  const std::uint64_t size = file ? std::min(file->node->size, file->node->durable_size) : 0;
-  if (size == 0) return std::nullopt;
-  const std::uint64_t offset = random.below(size);
-  flip_bit(path, offset, static_cast<unsigned>(random.below(8)));
-  return offset;
-}
-inline void disk::lose(const std::string& path) { state_->lose(path); }
-inline void disk::make_directory(const std::string& path) { (void)state_->make_directory(detail::parts_of(path)); }
-inline void disk::settle() { state_->settle(); }
-inline std::uint64_t disk::fingerprint() const {
-  std::string all;
-  const auto add_number = [&all](std::uint64_t value) {
-    for (int shift = 0; shift < 64; shift += 8) all.push_back(static_cast<char>(value >> shift & 0xff));
-  };
-  state::walk(*state_->root, view::cached, "",
-              [&](const std::string& path, const std::shared_ptr<detail::inode>& file) {
-                all += path;
-                add_number(file->size);
-                add_number(xxh3_64({file->cached.data(), static_cast<std::size_t>(file->size)}));
-              });
-  return xxh3_64(as_bytes(all));
-}
-
-inline void disk::crash_process() { state_->crash_process(); }
-inline void disk::lose_power(const power_cut& cut) { state_->lose_power(cut); }
-inline disk disk::process_crash() const {
-  disk image(state_->copy());
-  image.crash_process();
-  return image;
-}
-inline disk disk::power_loss(const power_cut& cut) const {
-  disk image(state_->copy());
-  image.lose_power(cut);
-  return image;
-}
-
 }  // namespace lockstep::sim
+
+#ifndef LOCKSTEP_SEPARATE_SIMULATOR
+#include "lockstep/sim/detail/disk_impl.hpp"
+#endif

@@ -1,4 +1,4 @@
-// What a simulated disk is asked to do, what goes wrong there, and what a crash leaves: the words of sim/disk.hpp.
+// The operations, faults and power cuts of a simulated disk. See sim/disk.hpp.
 #pragma once
 
 #include <array>
@@ -76,7 +76,7 @@ class crash_category final : public std::error_category {
 
 }  // namespace detail
 
-/// What every operation answers from the crash on. Equal to nothing that a real file reports.
+/// The error of every operation after a crash. No real file reports it.
 inline std::error_code crashed_error() {
   static const detail::crash_category category;
   return {1, category};
@@ -90,7 +90,7 @@ struct elsewhere {
   std::uint64_t page = 0;  ///< number of the page where its first byte lands
 };
 
-/// What goes wrong. Name the fields: `disk.inject({.nth = 2, .kinds = {op_kind::datasync}})`.
+/// A fault to inject. Name the fields: `disk.inject({.nth = 2, .kinds = {op_kind::datasync}})`.
 struct fault {
   std::uint64_t nth = 0;            ///< which of the matching operations from now on; 0 is the next
   std::vector<op_kind> kinds = {};  ///< empty: all
@@ -98,15 +98,15 @@ struct fault {
   std::error_code error = disk_error(EIO);
   times how_often = times::once;
   std::uint64_t short_write = 0;  ///< bytes that a failing pwrite still puts into the cache
-  /// Only a pread, pwrite, allocate or map whose range holds this byte: a bad sector.
+  /// Models a bad sector: matches only a pread, pwrite, allocate or map whose range contains this byte.
   std::optional<std::uint64_t> touching = {};
-  /// Only pwrite, which then does not fail. The file grows as asked, and keeps at the place that was meant what was
-  /// there. The bytes replace those of the other place in the cache and on the disk at once, as far as that file
-  /// reaches; when there is no such file, the write is lost.
+  /// Misdirects a pwrite instead of failing it. The intended file grows as requested but keeps its old bytes. The new
+  /// bytes overwrite the other location, in the cache and on the disk at once, up to the end of that file. If that file
+  /// does not exist, the write is lost.
   std::optional<elsewhere> misdirect = {};
 };
 
-/// What a power loss leaves of that which no sync covered.
+/// How much of the unsynced state survives a power loss.
 enum class survives { nothing, everything, something };
 
 struct power_cut {
@@ -120,7 +120,7 @@ struct power_cut {
   }
 };
 
-/// Which bytes and names: those that everybody reads, or those that a power loss leaves for sure.
+/// Selects the bytes and names that reads return, or those that are certain to survive a power loss.
 enum class view { cached, durable };
 
 }  // namespace lockstep::sim

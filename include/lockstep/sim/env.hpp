@@ -1,10 +1,10 @@
-// sim::env: the environment whose world is simulated. What a program asks of it depends on the seed and nothing else.
+// sim::env: the simulated environment. Its results depend only on the seed.
 //
-// A node's program gets one for each of its lives (node.hpp). Its executor, timers, connections and files honour
-// cancellation as the real ones do; a dead program's calls do nothing and fail with crashed_error().
+// Each incarnation of a node's program gets its own (node.hpp). The executor, timers, connections and files honour
+// cancellation as the real ones do. After a crash, calls do nothing and fail with crashed_error().
 #pragma once
 
-#include "lockstep/core/detail/held_handler.hpp"
+#include "lockstep/async/detail/held_handler.hpp"
 #include "lockstep/sim/detail/disk_handles.hpp"
 #include "lockstep/sim/node.hpp"
 
@@ -15,6 +15,11 @@
 #include <vector>
 
 namespace lockstep::sim {
+
+/// The monotonic time at which each incarnation starts.
+inline constexpr std::chrono::hours monotonic_begin{1};
+/// The wall-clock time at which the world starts.
+inline constexpr std::chrono::hours wall_begin{24 * 365 * 50};
 
 /// See the top of this file and the concept `environment`.
 class env {
@@ -27,12 +32,12 @@ class env {
   using mapping = detail::disk_mapping;
   using file_lock = detail::disk_lock;
 
-  env(process& life, node& on, random_stream random);
+  env(process& owner, node& on, random_stream random);
   env(const env&) = delete;
   env& operator=(const env&) = delete;
 
   [[nodiscard]] const asio::any_io_executor& get_executor() const noexcept { return executor_; }
-  [[nodiscard]] time_point now() const noexcept { return local_time(life_.in().elapsed()); }
+  [[nodiscard]] time_point now() const noexcept { return local_time(process_.in().elapsed()); }
   [[nodiscard]] wall_time wall_now() const noexcept;
   std::uint64_t random() noexcept { return random_(); }
 
@@ -49,11 +54,11 @@ class env {
 
   /// See node::descriptor_limit.
   [[nodiscard]] bool descriptors_left(std::size_t count) const;
-  [[nodiscard]] std::size_t descriptor_limit() const noexcept { return life_.descriptor_limit; }
+  [[nodiscard]] std::size_t descriptor_limit() const noexcept { return process_.descriptor_limit; }
 
-  /// The node it runs on: for scenarios; a program that asks it is not one that runs anywhere else.
+  /// The node that it runs on. Meant for scenarios: a program that calls this runs only in the simulator.
   [[nodiscard]] node& on() const noexcept { return on_; }
-  /// For scenarios: adds a line to the run's timeline, of this node.
+  /// Adds a line for this node to the timeline. Meant for scenarios.
   void note(std::string text) const;
 
  private:
@@ -64,10 +69,10 @@ class env {
   struct sync_job;
   struct connecting;
 
-  // Of a dead program every call is refused.
+  // Returns true and sets `ec` if the program has crashed.
   [[nodiscard]] bool dead(std::error_code& ec) const {
-    ec = life_.dead() ? crashed_error() : std::error_code();
-    return life_.dead();
+    ec = process_.dead() ? crashed_error() : std::error_code();
+    return process_.dead();
   }
 
   [[nodiscard]] time_point local_time(duration world_time) const noexcept;
@@ -77,12 +82,12 @@ class env {
   template <class Begin>
   awaitable<std::error_code> run_sync(sync_on where, Begin begin);
 
-  process& life_;
+  process& process_;
   node& on_;
   std::shared_ptr<disk_state> disk_;
   asio::any_io_executor executor_;
   random_stream random_;
-  const duration born_;
+  const duration started_at_;
   const std::int64_t drift_ppm_;
 };
 
@@ -93,28 +98,13 @@ class env::timer {
   timer(const timer&) = delete;
   timer& operator=(const timer&) = delete;
   ~timer() {
-    if (!env_.life_.dead()) world::cancel(scheduled_);
+    if (!env_.process_.dead()) world::cancel(scheduled_);
   }
 
-  void expires_at(time_point when) {
-    cancel();
-    when_ = when;
-  }
+  void expires_at(time_point when);
   void expires_after(duration after) { expires_at(saturating_add(env_.now(), after)); }
-  void cancel() {
-    world::cancel(scheduled_);
-    waiting_.notify_all(asio::error::operation_aborted);
-  }
-  awaitable<std::error_code> wait() {
-    if (!scheduled_) {
-      scheduled_ =
-          env_.life_.in().schedule(env_.world_time(when_).count(), &env_.life_, detail::event_kind::timer, [this] {
-            scheduled_ = nullptr;
-            waiting_.notify_all();
-          });
-    }
-    return waiting_.wait();
-  }
+  void cancel();
+  awaitable<std::error_code> wait();
 
  private:
   env& env_;
@@ -130,43 +120,15 @@ class env::file {
 
   [[nodiscard]] bool is_open() const noexcept { return file_ != nullptr; }
 
-  std::size_t pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const {
-    if (env_->dead(ec)) return 0;
-    return env_->disk_->pread(*file_->node, path_, offset, into, ec);
-  }
-  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec) {
-    if (!env_->dead(ec)) ec = env_->disk_->pwrite(*file_->node, path_, offset, from, writable_);
-  }
-  awaitable<std::error_code> datasync(sync_on where) {
-    return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_](disk_state::sync& sync) {
-      sync = disk->begin_datasync(file->node, path);
-      return std::error_code();
-    });
-  }
-  awaitable<std::error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where) {
-    return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_, offset, from,
-                                  writable = writable_](disk_state::sync& sync) {
-      const std::error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
-      if (!ec) sync = disk->begin_datasync(file->node, path);
-      return ec;
-    });
-  }
-  void truncate(std::uint64_t length, std::error_code& ec) {
-    if (!env_->dead(ec)) env_->disk_->truncate(*file_->node, path_, length, ec, writable_);
-  }
-  void allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
-    if (!env_->dead(ec)) env_->disk_->allocate(*file_->node, path_, offset, length, ec, writable_);
-  }
+  std::size_t pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const;
+  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec);
+  awaitable<std::error_code> datasync(sync_on where);
+  awaitable<std::error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where);
+  void truncate(std::uint64_t length, std::error_code& ec);
+  void allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec);
   [[nodiscard]] std::uint64_t size(std::error_code& ec) const { return env_->dead(ec) ? 0 : file_->node->size; }
-  [[nodiscard]] env::mapping map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const {
-    if (env_->dead(ec)) return {};
-    const bytes_view bytes = env_->disk_->map(*file_->node, path_, offset, length, ec);
-    return ec ? env::mapping() : env::mapping(file_, bytes);
-  }
-  [[nodiscard]] bool is_at(const std::string& path, bytes_view beginning = {}) const {
-    std::error_code ec;
-    return env_->dead(ec) || env_->disk_->is_at(*file_, path, beginning);
-  }
+  [[nodiscard]] env::mapping map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const;
+  [[nodiscard]] bool is_at(const std::string& path, bytes_view beginning = {}) const;
 
  private:
   friend class env;
@@ -179,5 +141,9 @@ class env::file {
 
 }  // namespace lockstep::sim
 
+static_assert(lockstep::environment<lockstep::sim::env>);
+
+#ifndef LOCKSTEP_SEPARATE_SIMULATOR
 #include "lockstep/sim/detail/env_impl.hpp"
 #include "lockstep/sim/detail/node_impl.hpp"
+#endif

@@ -1,4 +1,4 @@
-// faults: what can go wrong in a simulated world, by family, and a seed's plan of it.
+// faults: the families of faults in a simulated world, and the fault plan of a seed.
 //
 // A plan is drawn before the run, each family from a stream of its own: switching a family off, or leaving single
 // events out, does not move the others. So a failing plan can be shrunk to the few events that matter.
@@ -17,17 +17,17 @@ namespace lockstep::sim {
 
 enum class fault_family : std::uint8_t {
   crash,         ///< a process dies; its page cache survives
-  power_loss,    ///< a machine dies; its disk keeps what was synced, and of the rest what chance leaves
-  pause,         ///< a machine stands still, as a stopped virtual machine
-  partition,     ///< some machines do not hear others: both ways, one way, or in groups
+  power_loss,    ///< a machine dies; its disk keeps the synced state and a random part of the rest
+  pause,         ///< a machine freezes, like a suspended virtual machine
+  partition,     ///< some machines cannot reach others: both ways, one way, or in groups
   reset,         ///< the connections between two machines are reset
-  slow_network,  ///< a path takes longer, or carries less
-  partial_io,    ///< reads and writes take parts
-  clock,         ///< a calendar jumps; a monotonic clock drifts from the next start on
+  slow_network,  ///< a path has higher latency or lower bandwidth
+  partial_io,    ///< socket reads and writes are short
+  clock,         ///< a wall clock jumps; the monotonic clock drifts after the next start
   sync_failure,  ///< a datasync fails once, and its pages count as clean
   disk_full,     ///< no space for a while
-  slow_disk,     ///< syncs take long, or stand still for a while
-  bit_rot,       ///< what lies on a disk goes bad: a bit flips, a file loses its end, a sector cannot be read once
+  slow_disk,     ///< syncs are slow, or stall for a while
+  bit_rot,       ///< stored data decays: a bit flips, a file loses its end, or a sector fails one read
   misdirected,   ///< a write lands elsewhere, or nowhere
   corruption,    ///< a path alters bytes, and TCP's checksum does not notice; only for scenarios that ask for it
 };
@@ -37,7 +37,7 @@ inline constexpr std::array<std::string_view, fault_families> fault_family_names
     "crash", "power_loss",   "pause",     "partition", "reset",   "slow_network", "partial_io",
     "clock", "sync_failure", "disk_full", "slow_disk", "bit_rot", "misdirected",  "corruption"};
 
-/// Whether the family destroys what a disk keeps. No promise of one copy covers that: see simulation::allow_damage().
+/// Whether the family destroys stored data. A single copy cannot survive that; see simulation::allow_damage().
 constexpr bool damages(fault_family family) noexcept {
   return family == fault_family::bit_rot || family == fault_family::misdirected;
 }
@@ -68,63 +68,34 @@ class fault_set {
   std::uint32_t bits_ = 0;
 };
 
-/// One thing that goes wrong, and for how long.
+/// One planned fault.
 struct fault_event {
-  std::uint32_t number = 0;  ///< in the seed's plan, whatever is left out of it
+  std::uint32_t number = 0;  ///< stays the same when other faults are left out
   fault_family family{};
-  duration at{0};            ///< since the world's begin
-  duration lasts{0};         ///< until it is mended, or the node starts again
+  duration at{0};            ///< since the world started
+  duration lasts{0};         ///< until it is healed, or the node restarts
   std::uint32_t target = 0;  ///< the node's number
-  std::uint64_t detail = 0;  ///< what else chance decided
+  std::uint64_t detail = 0;  ///< random bits that choose the fault's parameters
 };
 
 struct fault_plan_options {
   fault_plan_options() {}
 
-  duration begin{0};  ///< world time of the first that may come
+  duration begin{0};  ///< the earliest world time of a fault
   duration lasts = std::chrono::seconds(30);
-  /// Those that the scenario's promise covers.
+  /// The families that the system under test claims to tolerate.
   fault_set families = fault_set::all().without(fault_family::corruption);
   fault_set without;                           ///< those switched off for this run
-  double often = 1.0;                          ///< more is more
+  double often = 1.0;                          ///< multiplies the rate of faults
   duration longest = std::chrono::seconds(5);  ///< of one fault
-  std::vector<std::uint32_t> damaged;          ///< the nodes whose disks families that damages() may hit
+  std::vector<std::uint32_t> damaged;          ///< the nodes whose disks may be damaged, see damages()
 };
 
-/// Draws a plan: which families are on, how often, when, on whom. In the order of time.
-inline std::vector<fault_event> draw_fault_plan(const world& in, std::size_t nodes, const fault_plan_options& options) {
-  std::vector<fault_event> plan;
-  std::uint32_t number = 0;
-  for (std::size_t i = 0; i < fault_families; ++i) {
-    const auto family = static_cast<fault_family>(i);
-    random_stream random = in.random("faults/" + std::string(to_string(family)));
-    const bool on = random.chance(0.6);
-    // Most seeds see a fault of a family a few times, some very often.
-    const double a_minute = 2.0 * std::pow(2.0, static_cast<double>(random.below(6))) * options.often;
-    const double count = a_minute * std::chrono::duration<double>(options.lasts).count() / 60.0;
-    const bool lasting = family == fault_family::partial_io;
-    const std::size_t events = lasting ? 1 : static_cast<std::size_t>(count + random.unit());
-    for (std::size_t each = 0; each < events; ++each) {
-      fault_event event;
-      event.number = number++;
-      event.family = family;
-      event.at = options.begin + (lasting ? duration(0)
-                                          : duration(static_cast<std::int64_t>(
-                                                random.below(static_cast<std::uint64_t>(options.lasts.count())))));
-      // Short ones are as likely as long ones, on a scale of powers.
-      const auto most = static_cast<std::uint64_t>(options.longest.count());
-      event.lasts = duration(static_cast<std::int64_t>(random.below(most >> random.below(8)) + 1));
-      event.target = static_cast<std::uint32_t>(random.below(nodes));
-      event.detail = random();
-      if (damages(family)) {
-        if (options.damaged.empty()) continue;
-        event.target = options.damaged[event.target % options.damaged.size()];
-      }
-      if (on && options.families.has(family) && !options.without.has(family)) plan.push_back(event);
-    }
-  }
-  std::stable_sort(plan.begin(), plan.end(), [](const fault_event& a, const fault_event& b) { return a.at < b.at; });
-  return plan;
-}
+/// Draws the enabled families, their rates, and the time and target of each fault. The plan is sorted by time.
+std::vector<fault_event> draw_fault_plan(const world& in, std::size_t nodes, const fault_plan_options& options);
 
 }  // namespace lockstep::sim
+
+#ifndef LOCKSTEP_SEPARATE_SIMULATOR
+#include "lockstep/sim/detail/faults_impl.hpp"
+#endif

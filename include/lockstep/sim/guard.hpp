@@ -1,17 +1,17 @@
-// guard: whoever asks the real world for time, randomness or a thread inside a simulated run ends the program, and is
-// told what to ask instead. Such a run would be another one each time.
+// guard: aborts the program if a simulated run uses real time, real randomness or a thread, because such a run cannot
+// be replayed. The message names the replacement.
 //
 //   #include "lockstep/sim/guard.hpp"        // in exactly one .cpp of a program: it defines functions of the C library
 //
-// Inside a run is a thread while one of its worlds lets things happen, or starts or ends a node. There, clock_gettime,
-// gettimeofday, time, nanosleep, clock_nanosleep, sleep, usleep, getrandom, getentropy, pthread_create, and what stands
-// on them (std::chrono's clocks, std::thread, Asio's own timers and sockets), and std::random_device say who called and
-// abort(). Everywhere else they are the real ones, at the cost of a look at a thread's own variable.
+// A thread is inside a run while one of its worlds runs events, or starts or stops a node. There, the following print
+// the calling node and abort(): clock_gettime, gettimeofday, time, nanosleep, clock_nanosleep, sleep, usleep,
+// getrandom, getentropy, pthread_create, std::random_device, and code built on them (std::chrono's clocks, std::thread,
+// Asio's own timers and sockets). Outside a run they work normally, at the cost of one thread-local read.
 //
-// It sees what is called through the dynamic linker: it needs glibc, and for std::random_device libstdc++, both as
-// shared libraries. What it does not see: the processor's own counters and randomness (rdtsc, rdrand), syscall(),
-// /dev/urandom read as a file, and what the C library does inside of itself (timespec_get, waits with a timeout,
-// arc4random). Running seeds twice (explore_options::run_twice) finds these, if they make a difference.
+// The guard intercepts calls through the dynamic linker. It needs glibc, and libstdc++ for std::random_device, both as
+// shared libraries. It cannot see rdtsc, rdrand, syscall(), reads of /dev/urandom, or calls within the C library
+// (timespec_get, waits with a timeout, arc4random). Running seeds twice (explore_options::run_twice) finds those if
+// they affect the run.
 #pragma once
 
 #include "lockstep/sim/detail/trace_words.hpp"
@@ -54,7 +54,7 @@ inline constexpr const char* instead_of_threads = "a coroutine, and the environm
 
 extern "C" {
 
-// A sanitizer's own, which must know of every thread: clang links it into the program, where RTLD_NEXT passes over it.
+// A sanitizer must see every thread. clang links its interceptor into the program, where RTLD_NEXT would skip it.
 // NOLINTNEXTLINE(bugprone-reserved-identifier,readability-identifier-naming)
 [[gnu::weak]] int __interceptor_pthread_create(pthread_t*, const pthread_attr_t*, void* (*)(void*), void*);
 
@@ -124,7 +124,7 @@ extern "C" {
 }
 
 #ifdef __GLIBCXX__
-// std::random_device::_M_getval(), which every number of it comes from, also where that is a processor's instruction.
+// Every number of std::random_device comes from _M_getval(), even if the source is a processor instruction.
 [[gnu::visibility("default")]] std::random_device::result_type lockstep_guarded_random_device(
     std::random_device* of) __asm__("_ZNSt13random_device9_M_getvalEv");
 

@@ -1,4 +1,4 @@
-// node: a machine of the simulated world and the program that it runs, one life after another.
+// node: a simulated machine and the successive incarnations of its program.
 #pragma once
 
 #include "lockstep/sim/disk.hpp"
@@ -22,9 +22,9 @@ struct disk_timing {
   duration stalled_until{0};  ///< world time before which no sync begins
 };
 
-/// A machine's clocks, as far as they are wrong.
+/// The errors of a machine's clocks.
 struct clock_fault {
-  duration wall_offset{0};     ///< of the calendar
+  duration wall_offset{0};     ///< added to the wall clock
   std::int64_t drift_ppm = 0;  ///< how much faster the monotonic clock runs; set it while the node is down
 };
 
@@ -32,45 +32,45 @@ struct clock_fault {
 /// Nothing here may be called from within the node's own program: it would end the coroutine that calls.
 class node : public machine {
  public:
-  /// What it runs. Copied for each life; what it captures outlives the lives (the scenario's, not the machine's).
+  /// The program, called for each incarnation. Its captures belong to the scenario and survive crashes.
   using program = std::function<awaitable<void>(env&)>;
 
   node(world& in, std::string its_name);
   node(const node&) = delete;
   ~node();
 
-  /// Begins a life. Without an argument: the same program as before. The machine is switched on when it is off.
+  /// Starts a new incarnation, and powers the machine on if needed. Without an argument, runs the previous program.
   void start(program runs);
   void start();
 
-  /// The process dies: nothing of it happens any more, its connections close, the page cache survives.
+  /// Kills the process. None of its events run again, its connections close, and the page cache survives.
   void crash();
-  /// The machine dies: its connections fall silent, and its disk keeps what a power loss leaves by `cut`.
+  /// Cuts the power. Connections fall silent, and `cut` decides which unsynced state the disk keeps.
   void lose_power(const power_cut& cut);
-  /// As a stopped virtual machine: its time goes on, and nothing happens to it until resume().
+  /// Freezes the machine until resume(), like a suspended virtual machine. Its clocks keep running.
   void pause();
   void resume();
 
-  [[nodiscard]] bool running() const noexcept { return life_ && !ended_; }
+  [[nodiscard]] bool running() const noexcept { return process_ && !ended_; }
   [[nodiscard]] bool paused() const noexcept { return stopped; }
   /// How often it was started.
-  [[nodiscard]] std::uint64_t lives() const noexcept { return lives_; }
-  /// Why the program ended by itself the last time; null when it returned, or did not end.
+  [[nodiscard]] std::uint64_t lives() const noexcept { return incarnations_; }
+  /// The exception that ended the last incarnation. Null if the program returned or has not ended.
   [[nodiscard]] const std::exception_ptr& failure() const noexcept { return failure_; }
   [[nodiscard]] std::string failure_text() const;
-  /// Told when the program ends by itself.
+  /// Called when the program returns or throws.
   std::function<void(node&)> on_end;
 
   disk storage;
   disk_timing disk_time;
   clock_fault clock;
-  /// How many files and connections its program may have open together; for the lives that begin after it was set.
+  /// The limit on open files plus connections. A change applies from the next start.
   std::size_t descriptor_limit = SIZE_MAX;
 
   [[nodiscard]] world& in() const noexcept { return in_; }
 
-  // --- for the simulated environment ---
-  /// When a sync that is asked for now begins and ends, in world time.
+  // --- for the simulated environment
+  /// The world times at which a sync requested now begins and ends.
   struct sync_times {
     duration begin;
     duration end;
@@ -80,14 +80,14 @@ class node : public machine {
 
  private:
   friend class world;
-  void end_life();
-  void tell(std::string what);
+  void kill_process();
+  void note(std::string what);
 
   world& in_;
   program program_;
-  std::unique_ptr<process> life_;
+  std::unique_ptr<process> process_;
   std::unique_ptr<env> env_;  // dies before the process
-  std::uint64_t lives_ = 0;
+  std::uint64_t incarnations_ = 0;
   bool ended_ = false;
   std::exception_ptr failure_;
   duration disk_free_{0};

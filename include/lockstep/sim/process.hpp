@@ -1,5 +1,5 @@
-// process: one life of a node's program, from its start to its end or death: an asio::execution_context whose executor
-// puts work into the world's queue.
+// process: one incarnation of a node's program. It is an asio::execution_context whose executor puts work into the
+// world's queue.
 #pragma once
 
 #include "lockstep/sim/world.hpp"
@@ -17,7 +17,7 @@ namespace lockstep::sim {
 /// See the top of this file. Asio's own timers, sockets and resolvers must not be used on it: they would start threads.
 class process : public asio::execution_context, public detail::event_owner {
  public:
-  /// Any Asio executor; `post` happens at the same virtual time, `dispatch` at once or as a post, by chance.
+  /// An Asio executor. `post` runs at the same virtual time. `dispatch` runs inline or posts, at random.
   class executor_type {
    public:
     executor_type(process& of, bool may_run_now) noexcept : of_(&of), may_run_now_(may_run_now) {}
@@ -68,18 +68,18 @@ class process : public asio::execution_context, public detail::event_owner {
   [[nodiscard]] world& in() const noexcept { return in_; }
   [[nodiscard]] executor_type get_executor() noexcept { return {*this, true}; }
 
-  /// From now on nothing of it happens, and its disk and network take nothing from it.
+  /// From now on none of its events run, and the disk and the network reject its calls.
   void mark_dead() noexcept { dead_ = true; }
   [[nodiscard]] bool dead() const noexcept { return dead_; }
 
-  /// How many files and connections it may have open together, as `ulimit -n` says; see node::descriptor_limit.
+  /// The limit on open files plus connections, like `ulimit -n`; see node::descriptor_limit.
   std::size_t descriptor_limit = SIZE_MAX;
-  /// Who has a file open holds a copy of this.
+  /// Each open file holds a copy, so the use count gives their number.
   const std::shared_ptr<const char> open_file = std::make_shared<const char>('f');
   [[nodiscard]] std::size_t open_files() const noexcept { return static_cast<std::size_t>(open_file.use_count() - 1); }
 
-  /// Destroys everything that it holds: what is queued, what waits, and the frames of its coroutines, which post their
-  /// own ends. Not from within one of its events.
+  /// Destroys its queued events, its waiting handlers and its coroutine frames, which post their own destruction. Must
+  /// not be called from one of its events.
   void die() {
     mark_dead();
     assert(in_.current() != this);

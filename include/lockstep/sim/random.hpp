@@ -1,10 +1,10 @@
 // random_stream: the simulator's own randomness, the same with every compiler and standard library.
 //
-// Each domain of chance (the scheduler, the network, each kind of fault) draws from a stream of its own, so that
-// switching one off does not move what the others draw.
+// The scheduler, the network and each fault family draw from separate streams, so switching one off does not change the
+// numbers that the others get.
 #pragma once
 
-#include "lockstep/core/random.hpp"
+#include "lockstep/base/random.hpp"
 
 #include <cstdint>
 #include <string_view>
@@ -31,7 +31,7 @@ class random_stream {
   /// True with probability `p`.
   bool chance(double p) noexcept { return unit() < p; }
 
-  /// A stream that depends on this one's seed and the name alone, and not on what was drawn before from others.
+  /// Returns a stream that depends only on `seed` and `name`, not on earlier draws.
   [[nodiscard]] static random_stream of(std::uint64_t seed, std::string_view name) noexcept {
     std::uint64_t hash = 0xcbf29ce484222325u;  // FNV-1a
     for (const char each : name) hash = (hash ^ static_cast<unsigned char>(each)) * 0x100000001b3u;

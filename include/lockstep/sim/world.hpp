@@ -1,13 +1,12 @@
-// world: one queue of everything that will happen, its virtual time, and the trace of what happened.
+// world: the event queue, the virtual clock and the trace of a simulation.
 //
 //   sim::world world(seed);
 //   sim::node& a = world.add_node("a");             // node.hpp
 //   a.start([](sim::env& env) { return program(env); });
 //   world.run_until([&] { return done; }, std::chrono::seconds(60));
 //
-// Nothing in it depends on the machine: the same seed is the same run, with every compiler, and trace_hash() says so.
-// When nothing is left to do at an instant, time jumps to the next event. One world runs on one thread; any number of
-// worlds run side by side on threads of their own.
+// A seed gives the same run on every machine and with every compiler; trace_hash() verifies that. When an instant has
+// no events left, time jumps to the next event. A world runs on one thread. Different worlds may run in parallel.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -32,29 +31,29 @@ namespace lockstep::sim {
 class node;
 class network;
 
-/// What a scenario found wrong, in words. Thrown by simulation::require() and by the world itself.
+/// The failure of a scenario. Thrown by simulation::require() and by the world itself.
 class requirement_failed : public std::runtime_error {
  public:
   using std::runtime_error::runtime_error;
 };
 
-/// What makes the scheduler's chances.
+/// Controls the scheduler's random choices.
 struct schedule_options {
   schedule_options() {}
 
-  bool random_ties = true;       ///< events of one instant happen in any order; else in the order they were asked for
+  bool random_ties = true;       ///< simultaneous events run in random order; false: in order of scheduling
   double inline_dispatch = 0.5;  ///< how often dispatch() runs its function at once
-  std::uint64_t most_events_at_once = 1'000'000;  ///< at one instant: more is taken for a loop that never waits
+  std::uint64_t most_events_at_once = 1'000'000;  ///< more events at one instant count as a busy loop
 };
 
-/// An entry of the timeline that a person reads.
+/// One entry of the human-readable timeline.
 struct timeline_entry {
-  duration at{0};    ///< since the world's begin
+  duration at{0};    ///< since the world started
   std::string node;  ///< empty: the world
   std::string kind;  ///< "fault", "message", "node", "note"
   std::string text;
-  std::string to;     ///< of a message: who gets it
-  duration until{0};  ///< of a message: when
+  std::string to;     ///< a message's receiver
+  duration until{0};  ///< a message's delivery time
 };
 
 /// See the top of this file.
@@ -66,55 +65,55 @@ class world {
   ~world();
 
   [[nodiscard]] std::uint64_t seed() const noexcept { return seed_; }
-  /// The randomness of one domain of this seed, from its beginning.
+  /// Returns this seed's random stream for `domain`, positioned at its start.
   [[nodiscard]] random_stream random(std::string_view domain) const noexcept {
     return random_stream::of(seed_, domain);
   }
 
-  /// A machine with a disk and an address. Lives as long as the world.
+  /// Adds a machine with a disk and an address. It lives as long as the world.
   node& add_node(std::string name);
   [[nodiscard]] const std::vector<std::unique_ptr<node>>& nodes() const noexcept { return nodes_; }
   [[nodiscard]] network& net() noexcept;
 
-  // --- time ----------------------------------------------------------------------------------------------------------
+  // --- time
 
-  /// Virtual time since the world's begin.
+  /// Virtual time since the world started.
   [[nodiscard]] duration elapsed() const noexcept { return duration(now_); }
   [[nodiscard]] std::uint64_t events() const noexcept { return events_; }
 
-  /// Lets the next event happen. @return false when there is none.
+  /// Runs the next event. Returns false if there is none.
   bool step() {
     const detail::run_scope inside(*this);
-    return happen_next();
+    return run_next();
   }
 
-  /// Runs until nothing happens any more before `elapsed()` is `by` later, and is at that time then.
+  /// Advances virtual time by `by` and runs all events that become due.
   void run_for(duration by);
 
-  /// Runs until `condition()`, asked after each event. @return false when it does not hold within `limit`.
+  /// Runs until `condition()` holds, checking after each event. Returns false if it does not hold within `limit`.
   template <class Condition>
   bool run_until(Condition condition, duration limit) {
     const detail::run_scope inside(*this);
     const std::int64_t end = now_ + limit.count();
     while (!condition()) {
-      if (!happens_by(end)) {
+      if (!is_due_by(end)) {
         advance(end);
         return condition();
       }
-      happen_next();
+      run_next();
     }
     return true;
   }
 
-  // --- what happens --------------------------------------------------------------------------------------------------
+  // --- events and trace
 
-  /// `what` happens to the world itself at `at` (or now, when that has passed).
+  /// Schedules `what` at `when`, or now if that time has passed. The event belongs to no node.
   template <class Function>
   void at(duration when, Function what) {
     schedule(when.count(), nullptr, detail::event_kind::world, std::move(what));
   }
 
-  /// A rolling hash over every event and what traced() was given.
+  /// A rolling hash of every event and every value passed to traced().
   [[nodiscard]] std::uint64_t trace_hash() const noexcept { return hash_; }
   void traced(std::uint64_t value) noexcept {
     hash_ = (hash_ ^ value) * 0x9e3779b97f4a7c15u;
@@ -123,14 +122,10 @@ class world {
 
   /// Whether a timeline is kept; off by default, since its texts cost time.
   bool keep_timeline = false;
-  void note(timeline_entry entry) {
-    if (!keep_timeline) return;
-    if (entry.at == duration(0)) entry.at = elapsed();
-    timeline_.push_back(std::move(entry));
-  }
+  void note(timeline_entry entry);
   [[nodiscard]] const std::vector<timeline_entry>& timeline() const noexcept { return timeline_; }
 
-  // --- for the simulated environment ---------------------------------------------------------------------------------
+  // --- for the simulated environment
 
   /// @return the event, which the caller may cancel() until it has happened.
   template <class Function>
@@ -142,18 +137,18 @@ class world {
     queue_.push({{when < now_ ? now_ : when, tie(), ++sequence_}, made});
     return made;
   }
-  /// It will not happen; what it holds is destroyed when its time has come.
+  /// Cancels an event. Its function is destroyed when it reaches the front of the queue.
   static void cancel(detail::event*& scheduled) noexcept {
     if (detail::event* const gone = std::exchange(scheduled, nullptr)) gone->kind = detail::event_kind::cancelled;
   }
   [[nodiscard]] bool dispatch_inline() noexcept { return coins_.chance(schedule_.inline_dispatch); }
-  /// In whose event the world is now; null outside of events.
+  /// The owner of the running event; null outside of events.
   [[nodiscard]] detail::event_owner* current() const noexcept { return current_; }
   /// The node whose program runs now; null outside of its events.
   [[nodiscard]] const node* current_node() const noexcept;
-  /// Destroys all that was to happen to `owner`, and what that brings about, until nothing is left.
+  /// Destroys all events of `owner`, including those that their destructors schedule.
   void drop_events_of(detail::event_owner& owner);
-  /// Lets the events that were held meanwhile happen now, one after another.
+  /// Runs the held events of `owner`, one after another.
   void release_held(detail::event_owner& owner);
   [[nodiscard]] std::uint32_t next_owner_id() noexcept { return ++owner_ids_; }
 
@@ -167,13 +162,13 @@ class world {
 
   std::uint32_t tie() noexcept { return schedule_.random_ties ? static_cast<std::uint32_t>(ties_() >> 32) : 0; }
 
-  bool happen_next();
+  bool run_next();
 
-  // Which of `owner`'s events happens now that `what` has come, which may be held instead; null: none.
+  // Decides which event of `owner` runs now that `what` is due. May hold `what` back. Returns null if none runs.
   detail::event* turn_of(detail::event_owner& owner, detail::event* what);
 
-  // Whether something happens not later than `end`.
-  bool happens_by(std::int64_t end) {
+  // Whether an event is due at or before `end`.
+  bool is_due_by(std::int64_t end) {
     while (!queue_.empty() && queue_.top().what->kind == detail::event_kind::cancelled)
       queue_.pop().what->finish(false);
     return !queue_.empty() && queue_.top().when.at <= end;
@@ -204,71 +199,8 @@ class world {
   std::vector<std::unique_ptr<node>> nodes_;
 };
 
-inline bool world::happen_next() {
-  if (!happens_by(std::numeric_limits<std::int64_t>::max())) return false;
-  const detail::event_queue::entry next = queue_.pop();
-  detail::event* what = next.what;
-  advance(next.when.at);
-  detail::event_owner* const owner = what->owner;
-  if (owner) what = turn_of(*owner, what);
-  if (!what) return true;
-  ++events_;
-  if (++at_once_ > schedule_.most_events_at_once) {
-    what->finish(false);
-    throw requirement_failed("more than " + std::to_string(schedule_.most_events_at_once) +
-                             " events at one instant: something loops without waiting");
-  }
-  traced(static_cast<std::uint64_t>(now_) ^ (static_cast<std::uint64_t>(owner ? owner->number : 0) << 48) ^
-         (static_cast<std::uint64_t>(what->kind) << 40));
-  const in_event mark(*this, owner);
-  what->finish(true);
-  return true;
-}
-
-inline void world::run_for(duration by) {
-  const detail::run_scope inside(*this);
-  const std::int64_t end = now_ + by.count();
-  while (happens_by(end)) happen_next();
-  advance(end);
-}
-
-inline void world::drop_events_of(detail::event_owner& owner) {
-  for (;;) {
-    std::vector<detail::event*> doomed = queue_.take_all_of(&owner);
-    doomed.insert(doomed.end(), owner.held.begin(), owner.held.end());
-    owner.held.clear();
-    owner.releasing = nullptr;
-    if (doomed.empty()) return;
-    for (detail::event* const each : doomed) each->finish(false);
-  }
-}
-
-inline void world::release_held(detail::event_owner& owner) {
-  if (owner.releasing || owner.held.empty()) return;
-  owner.releasing = schedule(now_, &owner, detail::event_kind::handler, [] {});
-}
-
-inline detail::event* world::turn_of(detail::event_owner& owner, detail::event* what) {
-  if (what != owner.releasing) {
-    const bool waits_for_none = owner.held.empty() && !owner.blocked_until;
-    if (!owner.paused && (waits_for_none || what == owner.blocked_until)) return what;
-    owner.held.push_back(what);
-    return nullptr;
-  }
-  owner.releasing = nullptr;
-  what->finish(false);
-  if (owner.paused) return nullptr;
-  while (!owner.held.empty() && owner.held.front()->kind == detail::event_kind::cancelled) {
-    owner.held.front()->finish(false);
-    owner.held.pop_front();
-  }
-  const auto next =
-      owner.blocked_until ? std::find(owner.held.begin(), owner.held.end(), owner.blocked_until) : owner.held.begin();
-  if (next == owner.held.end()) return nullptr;
-  what = *next;
-  owner.held.erase(next);
-  release_held(owner);
-  return what;
-}
-
 }  // namespace lockstep::sim
+
+#ifndef LOCKSTEP_SEPARATE_SIMULATOR
+#include "lockstep/sim/detail/world_impl.hpp"
+#endif

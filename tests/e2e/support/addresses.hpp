@@ -11,15 +11,14 @@
 
 namespace lockstep::e2e {
 
-/// Of this process alone, so that nobody takes a stopped node's port.
+/// Returns a loopback address that only this process uses, so that no other test takes a stopped node's port.
 inline std::string own_host() {
   const int pid = ::getpid();
   return "127." + std::to_string(1 + (pid >> 16) % 250) + "." + std::to_string((pid >> 8) & 255) + "." +
          std::to_string(1 + (pid & 255) % 254);
 }
 
-/// A port of `host` that nobody listens on, and that the system gives to nobody who asks it for any: those begin at
-/// 32768.
+/// Returns a free port of `host` below the ephemeral range, which begins at 32768.
 inline std::uint16_t free_port(const std::string& host) {
   constexpr std::uint16_t first = 10'000;
   constexpr std::uint16_t last = 32'000;

@@ -1,4 +1,4 @@
-// chat_client_tui as tests start it, and what it and chat_node print.
+// Starts chat_client_tui, and parses its output and that of chat_node.
 #pragma once
 
 #include "chat_group.hpp"

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "addresses.hpp"
+#include "eventually.hpp"
 #include "process.hpp"
 
 #include "chat/protocol.hpp"
@@ -44,14 +45,14 @@ class chat_group {
   [[nodiscard]] const std::string& host() const { return host_; }
   [[nodiscard]] std::string address(id of) const { return host_ + ":" + std::to_string(ports_.at(of)); }
   [[nodiscard]] std::string config(id of) const { return dir_ / ("node" + std::to_string(of) + ".yml"); }
-  /// Of the nodes, which share it.
+  /// The directory that all nodes share.
   [[nodiscard]] std::string log_dir() const { return dir_ / "logs"; }
   [[nodiscard]] std::string messages(id of) const {
     return log_dir() + "/node_" + std::to_string(of) + "_messages.jsonl";
   }
   [[nodiscard]] std::string path(const std::string& name) const { return dir_ / name; }
 
-  /// The file of the `file`th process: another node than `file` on purpose, to be refused.
+  /// Writes the configuration of process `file`. A test passes a different `node` to provoke a refusal.
   void write_config(id file, id node, std::uint16_t port, const std::string& log_dir) const {
     std::ofstream to(config(file));
     to << "node_id: " << node << "\nhost: " << host_ << "\nport: " << port << "\nlog_dir: " << log_dir
@@ -72,7 +73,7 @@ class chat_group {
     for (id each = 1; each <= size_; ++each) start(each, flags);
     for (id each = 1; each <= size_; ++each) (void)node(each).wait_ready();
   }
-  /// Ctrl+C in its terminal. @return its exit code.
+  /// Sends SIGINT. @return the node's exit code.
   int stop(id of) {
     node(of).signal(SIGINT);
     return node(of).wait_exit();
@@ -91,7 +92,7 @@ class chat_group {
     (void)node(of).out().wait_for(pattern + "$");
   }
 
-  /// That no node has.
+  /// Returns a port that no node uses.
   [[nodiscard]] std::uint16_t free_port() const {
     for (;;) {
       const std::uint16_t found = e2e::free_port(host_);
@@ -109,22 +110,21 @@ class chat_group {
   std::map<id, std::unique_ptr<process>> nodes_;
 };
 
-/// One life of a client. Whatever it says is said once, at whatever node.
+/// One client session. Each of its messages is ordered once, whichever nodes it is sent to.
 class chat_client {
  public:
   explicit chat_client(std::uint64_t id) : id_(id) {}
 
-  /// Connects, says `texts` one after the other, and disconnects. @return their numbers.
-  /// @throws when the node ends, or does not order them in time: go_on() then. std::logic_error: a message is lost, or
-  /// is
-  ///   not.
+  /// Connects, sends `texts` one at a time, and disconnects. @return their numbers.
+  /// @throws if the node ends or does not order them in time; then call go_on().
+  /// @throws std::logic_error if the outcome of a message can no longer be known.
   std::vector<index_t> say(const std::string& where, const std::vector<std::string>& texts) {
     unsaid_.assign(texts.begin(), texts.end());
     numbers_.clear();
     return go_on(where);
   }
 
-  /// Says what say() had to leave, at whatever node. @return the numbers of all that it was given.
+  /// Sends the rest of the last say() to any node. @return the numbers of all its texts.
   std::vector<index_t> go_on(const std::string& where) {
     const examples::conversation talk = [this](rpc_peer& node) { return talk_to(node); };
     const examples::contact with{address::parse(where).value(), chat::cluster_name, chat::client_purpose,
@@ -136,7 +136,7 @@ class chat_client {
     return numbers_;
   }
 
-  /// What the node said of itself and the others after the last message.
+  /// The node's status after the last message.
   [[nodiscard]] const chat::node_status& status() const { return status_; }
 
  private:
@@ -149,7 +149,7 @@ class chat_client {
     for (;;) {
       co_await submit_all(node);
       if (unsaid_.empty()) break;
-      (void)session_->say(chat::encode(chat::line{id_, unsaid_.front()}).view());
+      (void)session_->say(chat::encode(chat::message{id_, unsaid_.front()}).view());
       unsaid_.pop_front();
     }
     co_await ask_status(node);
@@ -178,12 +178,12 @@ class chat_client {
     }
   }
 
-  // As when others were the first to say something since this client began.
+  // Starts a new session, as is needed if other clients sent the first messages after this one began.
   awaitable<void> begin_again(rpc_peer& node) {
     const sequencer::sender_id sender = std::random_device()();
     co_await ask_status(node);
     if (!session_->begin_again(sender, status_.log_time_ns).empty()) {
-      throw std::logic_error("nobody knows any more what became of a message");
+      throw std::logic_error("the outcome of a message can no longer be known");
     }
   }
 
@@ -200,7 +200,7 @@ class chat_client {
   real::env* env_ = nullptr;  // while it is connected
   std::optional<sequencer::session> session_;
   std::deque<std::string> unsaid_;
-  std::vector<index_t> numbers_;  // of what the last say() was given
+  std::vector<index_t> numbers_;  // for the texts of the last say()
   chat::node_status status_;
 };
 

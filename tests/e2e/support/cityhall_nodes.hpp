@@ -1,6 +1,7 @@
-// CityHall's programs as tests start and ask them.
+// Starts CityHall nodes and runs its client.
 #pragma once
 
+#include "addresses.hpp"
 #include "process.hpp"
 
 #include <gtest/gtest.h>
@@ -88,7 +89,7 @@ inline run_result get_at(const std::string& address, const std::string& key, con
   return client(address, {"--timeout", timeout, "get", key, "--min-position", at.printed});
 }
 
-/// Of a replica, well or not.
+/// Returns the status of a replica, healthy or not.
 inline json status_of(const std::string& directory) {
   const run_result result = cityhall({"replica", "status", "--data-dir", directory, "-o", "json"});
   EXPECT_LE(result.code, 1) << result.err;
@@ -108,18 +109,11 @@ inline std::string literal(const std::string& text) {
   return expression;
 }
 
-/// Of this process alone, so that nobody takes a stopped leader's ports.
-inline std::string own_loopback_host() {
-  const int pid = ::getpid();
-  return "127." + std::to_string(1 + (pid >> 16) % 250) + "." + std::to_string((pid >> 8) & 255) + "." +
-         std::to_string(1 + (pid & 255) % 254);
-}
-
-/// Like `before`, on its host and ports.
+/// The arguments for a leader on the host and ports of `before`.
 inline arguments leader_in_place_of(const node& before, const std::string& directory) {
   return {"leader",
           "--host",
-          own_loopback_host(),
+          own_host(),
           "--port",
           std::to_string(before.ready().port("clients")),
           "--replication-port",
@@ -128,7 +122,7 @@ inline arguments leader_in_place_of(const node& before, const std::string& direc
           directory};
 }
 
-/// One changed bit in the file of `directory`'s log that holds `text`, within that text.
+/// Flips one bit of `text` in the log of `directory`.
 inline void damage(const std::string& directory, const std::string& text) {
   for (const auto& file : std::filesystem::directory_iterator(directory + "/log")) {
     if (!file.is_regular_file()) continue;

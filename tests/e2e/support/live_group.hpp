@@ -7,6 +7,7 @@
 #pragma once
 
 #include "addresses.hpp"
+#include "eventually.hpp"
 #include "process.hpp"
 
 #include <gtest/gtest.h>
@@ -37,7 +38,7 @@ class live_group {
 
   static constexpr id all[] = {1, 2, 3};
 
-  /// Kills the node first if it runs. @param argv  a command that runs the node's.
+  /// Kills the node first if it runs. @param argv  a wrapper for the node's command.
   process& start(id of, const std::vector<std::string>& flags = {}, std::vector<std::string> argv = {}) {
     nodes_[of].reset();
     argv.insert(argv.end(), {std::string(LOCKSTEP_BIN_DIR) + "/live_node", "--id", std::to_string(of), "--listen",
@@ -85,13 +86,7 @@ class live_group {
     expect_equal();
   }
 
-  static bool comes_true(const std::function<bool()>& condition) {
-    for (const auto until = std::chrono::steady_clock::now() + 2 * default_deadline; !condition();) {
-      if (std::chrono::steady_clock::now() > until) return false;
-      std::this_thread::sleep_for(10ms);
-    }
-    return true;
-  }
+  static bool comes_true(const std::function<bool()>& condition) { return eventually(condition, 2 * default_deadline); }
   void expect_status(const std::string& pattern) const {
     std::string text;
     EXPECT_TRUE(comes_true([&] { return std::regex_search(text = ctl({"status"}).out, std::regex(pattern)); }))

@@ -14,6 +14,8 @@
 // (PR_SET_PDEATHSIG), so start it on the test's main thread.
 #pragma once
 
+#include "common/unique_fd.hpp"
+
 #include <cerrno>
 #include <chrono>
 #include <condition_variable>
@@ -44,6 +46,7 @@
 namespace lockstep::e2e {
 
 using namespace std::chrono_literals;
+using examples::unique_fd;
 
 /// Generous, so that a loaded machine or a sanitizer does not fail a test; a passing test never waits for it.
 inline constexpr std::chrono::milliseconds default_deadline = 30s;
@@ -76,26 +79,7 @@ class temp_dir {
   std::filesystem::path path_;
 };
 
-/// A file descriptor, closed at the end.
-class unique_fd {
- public:
-  explicit unique_fd(int fd = -1) noexcept : fd_(fd) {}
-  unique_fd(unique_fd&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  unique_fd& operator=(unique_fd&& other) noexcept {
-    std::swap(fd_, other.fd_);
-    return *this;
-  }
-  ~unique_fd() { reset(); }
-  [[nodiscard]] int get() const noexcept { return fd_; }
-  void reset() noexcept {
-    if (const int fd = std::exchange(fd_, -1); fd >= 0) ::close(fd);
-  }
-
- private:
-  int fd_;
-};
-
-/// What arrives on one stream of a process, read by a thread of its own until the end of the stream. Thread-safe.
+/// Collects one output stream of a process, on its own thread. Thread-safe.
 class captured_stream {
  public:
   struct line {
@@ -247,7 +231,7 @@ class process {
     auto [failure_read, failure_write] = make_pipe();
     unique_fd child_stdin(::open("/dev/null", O_RDONLY | O_CLOEXEC));
     if (options.write_stdin) {
-      // A socket, because writing to it can be told not to raise SIGPIPE here.
+      // A socket, because send() can suppress SIGPIPE.
       int ends[2];
       if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) throw_errno("socketpair");
       stdin_ = unique_fd(ends[0]);
@@ -310,7 +294,7 @@ class process {
   /// Wait for the `ready:` line on standard output. @throws std::runtime_error with both streams when it does not come.
   ready_line wait_ready(std::chrono::milliseconds deadline = default_deadline) const {
     if (const auto found = out_->try_wait_for("^ready: ", 0, deadline)) return ready_line(found->text);
-    err_->wait_end(1s);  // a program that gave up says why just before it ends
+    err_->wait_end(1s);  // a failing program prints its error just before it ends
     throw std::runtime_error("no ready line from " + describe());
   }
 
@@ -359,8 +343,7 @@ class process {
   /// End of its standard input.
   void close_stdin() { stdin_.reset(); }
 
-  /// SIGKILL it and what it started, so that its pipes reach their end. The group is its own: it cannot belong to
-  /// anybody else before it is reaped.
+  /// Kills the process and its children, so that its pipes close. The group's id cannot be reused before it is reaped.
   void kill_group() const { ::kill(-pid_, SIGKILL); }
 
   /// The command and both streams, for the message of a failed test.
@@ -436,7 +419,7 @@ inline run_result run(std::vector<std::string> argv, std::string_view input = {}
                       std::chrono::milliseconds deadline = default_deadline, start_options options = {}) {
   options.write_stdin = !input.empty();
   process p(std::move(argv), options);
-  // On a thread: a program that writes a lot before it reads must not be waited for by its writer.
+  // A thread feeds the input, because the program may write a lot before it reads.
   std::thread feeder([&] {
     if (!input.empty()) p.write(input);
     p.close_stdin();
@@ -445,7 +428,7 @@ inline run_result run(std::vector<std::string> argv, std::string_view input = {}
   try {
     result.code = p.wait_exit(deadline);
   } catch (...) {
-    p.kill_group();  // ends a write() that nobody reads
+    p.kill_group();  // unblocks the feeder
     feeder.join();
     throw;
   }

@@ -9,25 +9,25 @@ namespace {
 
 std::vector<std::string> shell(const std::string& script) { return {"/bin/sh", "-c", script}; }
 
-TEST(process_run, CollectsCodeAndBothStreamsExactly) {
+TEST(process_run, collects_code_and_both_streams_exactly) {
   const run_result result = run(shell("printf 'a\\nb'; printf 'no newline' >&2; exit 3"));
   EXPECT_EQ(result.code, 3);
   EXPECT_EQ(result.out, "a\nb");
   EXPECT_EQ(result.err, "no newline");
 }
 
-TEST(process_run, FeedsStandardInputThatIsLargerThanAPipe) {
+TEST(process_run, feeds_standard_input_that_is_larger_than_a_pipe) {
   const std::string megabyte(1 << 20, 'x');
   EXPECT_EQ(run({"cat"}, megabyte).out, megabyte);
 }
 
-TEST(process_run, SurvivesAProgramThatDoesNotReadItsInput) {
+TEST(process_run, survives_a_program_that_does_not_read_its_input) {
   EXPECT_EQ(run({"true"}, std::string(1 << 20, 'x')).code, 0);
 }
 
-TEST(process_run, ReportsASignalAs128More) { EXPECT_EQ(run(shell("kill -TERM $$")).code, 128 + SIGTERM); }
+TEST(process_run, reports_a_signal_as_128_more) { EXPECT_EQ(run(shell("kill -TERM $$")).code, 128 + SIGTERM); }
 
-TEST(process_run, KillsAtTheDeadlineAndSaysWhatWasPrinted) {
+TEST(process_run, kills_at_the_deadline_and_reports_the_output) {
   try {
     run(shell("echo started; exec sleep 600"), {}, 300ms);
     FAIL() << "must throw";
@@ -37,7 +37,7 @@ TEST(process_run, KillsAtTheDeadlineAndSaysWhatWasPrinted) {
   }
 }
 
-TEST(process_run, PassesEnvironmentAndDirectory) {
+TEST(process_run, passes_environment_and_directory) {
   const temp_dir dir;
   start_options options;
   options.env["LOCKSTEP_TEST_VALUE"] = "from the test";
@@ -46,7 +46,7 @@ TEST(process_run, PassesEnvironmentAndDirectory) {
   EXPECT_EQ(result.out, "from the test\n" + std::filesystem::canonical(dir.path()).string() + "\n");
 }
 
-TEST(process, NamesAProgramThatCannotBeStarted) {
+TEST(process, names_a_program_that_cannot_be_started) {
   try {
     process p({"/nonexistent/program"});
     FAIL() << "must throw";
@@ -56,7 +56,7 @@ TEST(process, NamesAProgramThatCannotBeStarted) {
   }
 }
 
-TEST(process, WaitsForALineAndForTheNextOneLikeIt) {
+TEST(process, waits_for_a_line_and_for_the_next_one_like_it) {
   start_options options;
   options.write_stdin = true;
   process p({"cat"}, options);
@@ -71,7 +71,7 @@ TEST(process, WaitsForALineAndForTheNextOneLikeIt) {
   EXPECT_EQ(p.wait_exit(), 0);
 }
 
-TEST(process, StopsWaitingForALineWhenTheStreamEnds) {
+TEST(process, stops_waiting_for_a_line_when_the_stream_ends) {
   process p(shell("echo something else >&2"));
   try {
     p.err().wait_for("never");
@@ -81,13 +81,13 @@ TEST(process, StopsWaitingForALineWhenTheStreamEnds) {
   }
 }
 
-TEST(process, StopsWaitingForALineAtTheDeadline) {
+TEST(process, stops_waiting_for_a_line_at_the_deadline) {
   process p(shell("exec sleep 600"));
   EXPECT_FALSE(p.out().try_wait_for("never", 0, 100ms));
   EXPECT_TRUE(p.running());
 }
 
-TEST(process, DeliversSignals) {
+TEST(process, delivers_signals) {
   process p(shell("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.05; done"));
   p.out().wait_for("up");
   p.signal(SIGTERM);
@@ -95,7 +95,7 @@ TEST(process, DeliversSignals) {
   EXPECT_EQ(p.out().text(), "up\nbye\n");
 }
 
-TEST(process, KillIsSigkill) {
+TEST(process, kill_is_sigkill) {
   process p(shell("trap '' TERM INT; echo up; while :; do sleep 0.05; done"));
   p.out().wait_for("up");
   p.kill();
@@ -103,7 +103,7 @@ TEST(process, KillIsSigkill) {
   EXPECT_EQ(p.wait_exit(), 128 + SIGKILL);
 }
 
-TEST(process, LeavesNothingBehind) {
+TEST(process, leaves_nothing_behind) {
   unique_fd handle;
   {
     process p(shell("sleep 600 & echo $!; wait"));
@@ -115,7 +115,7 @@ TEST(process, LeavesNothingBehind) {
   EXPECT_EQ(::poll(&exited, 1, 30'000), 1) << "it still runs";
 }
 
-TEST(process, FindsTheReadyLineAmongOthers) {
+TEST(process, finds_the_ready_line_among_others) {
   process p(shell("echo hello; echo \"ready: clients=127.0.0.1:7878 replication=[::1]:7879 pid=$$\"; exec sleep 600"));
   const ready_line ready = p.wait_ready();
   EXPECT_EQ(ready.port("clients"), 7878);
@@ -125,7 +125,7 @@ TEST(process, FindsTheReadyLineAmongOthers) {
   EXPECT_THROW((void)ready.port("metrics"), std::out_of_range);
 }
 
-TEST(process, ShowsStandardErrorWhenTheReadyLineDoesNotCome) {
+TEST(process, shows_standard_error_when_the_ready_line_does_not_come) {
   process p(shell("echo 'address already in use' >&2; exit 5"));
   try {
     (void)p.wait_ready();
@@ -137,7 +137,7 @@ TEST(process, ShowsStandardErrorWhenTheReadyLineDoesNotCome) {
   }
 }
 
-TEST(temp_dir, IsRemovedWithItsContents) {
+TEST(temp_dir, is_removed_with_its_contents) {
   std::filesystem::path path;
   {
     const temp_dir dir;

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "addresses.hpp"
+#include "eventually.hpp"
 #include "process.hpp"
 
 #include <gmock/gmock.h>
@@ -38,7 +39,7 @@ class raft_group {
     }
   }
 
-  /// An id that is not among the peers.
+  /// Reserves an address for a node that is not among the initial peers.
   void add_address(id added) {
     std::uint16_t port = free_port(host_);
     while (!ports_.insert(port).second) port = free_port(host_);
@@ -65,7 +66,7 @@ class raft_group {
     return argv;
   }
 
-  /// Starts it, in the place of one that has ended.
+  /// Starts or restarts a node.
   process& start(id of, const std::vector<std::string>& more = {}) {
     start_options options;
     options.write_stdin = true;
@@ -81,7 +82,7 @@ class raft_group {
   [[nodiscard]] process& node(id of) { return *nodes_.at(of); }
   [[nodiscard]] const ready_line& ready(id of) const { return ready_.at(of); }
 
-  /// What a shell prints next that matches `pattern`, when it is told `line`.
+  /// Types `line` into a node's shell, and returns the next output line that matches `pattern`.
   std::string type(id at, const std::string& line, const std::string& pattern) {
     const std::size_t from = node(at).out().line_count();
     node(at).write(line + "\n");
@@ -100,14 +101,14 @@ class raft_group {
     return run(std::move(argv));
   }
 
-  /// What `of` says of itself.
+  /// Returns the status of node `of`.
   [[nodiscard]] json status(id of) const {
     const run_result told = ctl_at(address(of), {"status", "-o", "json"});
     if (told.code != 0) throw std::runtime_error("status of " + std::to_string(of) + ": " + told.out + told.err);
     return json::parse(told.out).at(0);
   }
 
-  /// Asks those of `among` until `agreed` holds of their answers.
+  /// Polls the nodes of `among` until their statuses satisfy `agreed`.
   template <class Condition>
   std::map<id, json> wait_until(const std::set<id>& among, Condition agreed) const {
     const auto until = std::chrono::steady_clock::now() + default_deadline;
@@ -121,13 +122,25 @@ class raft_group {
     }
   }
 
-  /// The leader that all of `among` follow.
+  /// Waits until the nodes of `among` are connected to all their peers. A leader may be elected before that.
+  void wait_until_connected(const std::set<id>& among) const {
+    (void)wait_until(among, [](const auto& told) {
+      for (const auto& [each, status] : told) {
+        for (const json& peer : status["peers"]) {
+          if (!peer["connected"].template get<bool>() || !peer["trouble"].is_null()) return false;
+        }
+      }
+      return true;
+    });
+  }
+
+  /// Waits until the nodes of `among` agree on one of them as their leader.
   [[nodiscard]] id leader(const std::set<id>& among) const {
-    const auto told = wait_until(among, [](const auto& all) {
+    const auto told = wait_until(among, [&among](const std::map<id, json>& all) {
       for (const auto& [each, status] : all) {
         if (status["leader"].is_null() || status["leader"] != all.begin()->second["leader"]) return false;
       }
-      return true;
+      return among.contains(all.begin()->second["leader"].get<id>());
     });
     return told.begin()->second["leader"].get<id>();
   }
@@ -144,5 +157,19 @@ class raft_group {
 };
 
 inline const std::set<raft_group::id> all_three{1, 2, 3};
+
+inline std::set<raft_group::id> without(raft_group::id one) {
+  std::set<raft_group::id> rest = all_three;
+  rest.erase(one);
+  return rest;
+}
+
+/// Writes `key` until the watch reports it, since nothing announces that a watch has started.
+inline void write_until_noticed(const raft_group& group, const process& watching, const std::string& key) {
+  for (int i = 0; watching.out().line_count() == 0 && i < 300; ++i) {
+    EXPECT_EQ(group.ctl({"put", key, "seen"}).code, 0);
+    (void)watching.out().try_wait_for("", 0, 100ms);
+  }
+}
 
 }  // namespace lockstep::e2e

@@ -1,4 +1,4 @@
-// What tests that leave much to chance, and take as long as they may, are told by their environment.
+// The environment variables that set the seed and the length of randomized tests.
 #pragma once
 
 #include <cstdint>
@@ -8,7 +8,7 @@
 
 namespace lockstep::e2e {
 
-/// LOCKSTEP_SEED, or another one each time.
+/// LOCKSTEP_SEED, or a random seed.
 inline std::uint64_t chosen_seed() {
   if (const char* given = std::getenv("LOCKSTEP_SEED")) return std::stoull(given);
   return std::random_device{}();

@@ -36,7 +36,7 @@ class terminal {
     wait_for("[$#]");
   }
 
-  /// As somebody at its keyboard; a newline is the Enter key.
+  /// Types `text`. A newline is the Enter key.
   void type(std::string_view text) const {
     for (std::size_t begin = 0; begin < text.size();) {
       const std::size_t end = std::min(text.find('\n', begin), text.size());
@@ -51,7 +51,7 @@ class terminal {
 
   /// Its rows, without the spaces at their ends.
   [[nodiscard]] std::string shown() const { return tmux({"capture-pane", "-p"}); }
-  /// Whether a program has it all, and gives it back as it was.
+  /// Whether a program is using the alternate screen.
   [[nodiscard]] bool is_lent() const { return tmux({"display-message", "-p", "#{alternate_on}"}) == "1\n"; }
 
   /// Waits until a row contains a match of `pattern` (ECMAScript). @return what is shown then.
@@ -63,7 +63,7 @@ class terminal {
       const std::size_t seen = watcher_.out().line_count();
       std::string now = shown();
       if (std::regex_search(now, expression)) return now;
-      // tmux tells of all that a program writes.
+      // tmux reports all output of the program.
       const auto left = std::chrono::ceil<std::chrono::milliseconds>(until - std::chrono::steady_clock::now());
       if (!watcher_.out().try_wait_for("", seen, left)) {
         throw std::runtime_error("no /" + pattern + "/ on the terminal:\n" + now);
@@ -77,7 +77,7 @@ class terminal {
   static start_options watching() {
     start_options options;
     options.env = {{"ENV", ""}, {"TMUX", ""}, {"TERM", "xterm"}};
-    options.write_stdin = true;  // at its end the client ends
+    options.write_stdin = true;  // the tmux client ends when its input closes
     return options;
   }
 

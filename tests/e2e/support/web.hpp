@@ -22,7 +22,7 @@ inline void send_get(asio::ip::tcp::socket& over, const std::string& host, std::
   asio::write(over, asio::buffer("GET " + path + " HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"));
 }
 
-/// @param enough  of the body, for one that has no end.
+/// @param enough  stops reading at this text, for an endless body.
 inline http_answer http_get(const std::string& host, std::uint16_t port, const std::string& path,
                             std::string_view enough = {}) {
   asio::io_context io;

@@ -3,7 +3,7 @@ cmake_minimum_required(VERSION 3.24)
 project(consumer LANGUAGES CXX)
 
 if(LOCKSTEP_VIA STREQUAL "find_package")
-  find_package(lockstep 0.1 REQUIRED CONFIG)
+  find_package(lockstep 0.1 REQUIRED CONFIG COMPONENTS compiled)
 elseif(LOCKSTEP_VIA STREQUAL "add_subdirectory")
   add_subdirectory("${LOCKSTEP_SOURCE_DIR}" lockstep)
 elseif(LOCKSTEP_VIA STREQUAL "fetch_content")
@@ -23,9 +23,19 @@ foreach(option IN ITEMS TESTS EXAMPLES BENCHMARKS)
 endforeach()
 
 add_executable(consumer main.cpp other.cpp)
-target_link_libraries(consumer PRIVATE lockstep::lockstep)
-# The headers' own warnings are none of this project's.
-target_compile_options(consumer PRIVATE -O2 -Wall -Wextra -Werror)
+if(LOCKSTEP_VIA STREQUAL "find_package")
+  target_link_libraries(consumer PRIVATE lockstep::compiled)
+elseif(TARGET lockstep::compiled)
+  target_link_libraries(consumer PRIVATE lockstep::lockstep)
+else()
+  message(FATAL_ERROR "lockstep::compiled is missing")
+endif()
+# The headers' own warnings are none of this project's. The pkg-config check does the same at -O2.
+target_compile_options(consumer PRIVATE -Wall -Wextra -Werror)
+
+add_executable(mutants mutants.cpp)
+target_compile_definitions(mutants PRIVATE LOCKSTEP_MUTANTS)
+target_link_libraries(mutants PRIVATE lockstep::lockstep)
 
 if(LOCKSTEP_VIA STREQUAL "fetch_content")
   add_library(users_library INTERFACE)

@@ -1,10 +1,9 @@
-// source_session: one follower's service by a source. See catchup/source.hpp.
+// source_session: the source's end of one connection. The contract is in catchup/source.hpp.
 #pragma once
 
-#include "lockstep/catchup/core.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/catchup/detail/messaging.hpp"
 #include "lockstep/catchup/source_options.hpp"
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/task_group.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/log/cursor.hpp"
 
@@ -17,7 +16,7 @@
 
 namespace lockstep::detail {
 
-/// What the sessions of one source have in common.
+/// The objects that all sessions of one source use.
 template <environment Env>
 struct source_parts {
   Env& env;
@@ -26,21 +25,25 @@ struct source_parts {
   snapshot_provider* const snapshots;
 };
 
-/// Three coroutines: one hears, one ships, one keeps time. Lies in the frame of basic_source::serve(); its destructor
-/// touches nothing outside but the list of followers, which it shares.
+/// Runs three coroutines: receive(), ship() and send_heartbeats().
+/// The session lives in the frame of basic_source::serve(). Its destructor touches only the shared list of followers.
 template <environment Env>
 class source_session {
  public:
   using follower_list = std::list<follower_status>;
 
-  source_session(const source_parts<Env>& of, std::shared_ptr<follower_list> listed_in, basic_channel<Env>& connection)
-      : of_(of),
+  source_session(const source_parts<Env>& parts, std::shared_ptr<follower_list> listed_in,
+                 basic_channel<Env>& connection)
+      : env_(parts.env),
+        log_(parts.log),
+        options_(parts.options),
+        snapshots_(parts.snapshots),
         channel_(connection),
         followers_(std::move(listed_in)),
         status_(followers_->emplace(followers_->end())),
-        changed_(of.env.get_executor()),
-        timer_(of.env),
-        tasks_(of.env.get_executor()) {
+        may_ship_(env_.get_executor()),
+        timer_(env_),
+        tasks_(env_.get_executor()) {
     status_->node = connection.peer().node;
     status_->address = connection.peer().address;
   }
@@ -48,16 +51,16 @@ class source_session {
   source_session& operator=(const source_session&) = delete;
   ~source_session() { followers_->erase(status_); }
 
-  /// Serves until something ends it, and throws that.
+  /// Serves the follower until an error occurs, and throws it.
   awaitable<void> run() {
-    tasks_.spawn(hear());
+    tasks_.spawn(receive());
     tasks_.spawn(ship());
-    tasks_.spawn(keep_time());
+    tasks_.spawn(send_heartbeats());
     co_await tasks_.join_passing_cancellation();
   }
 
-  /// Tells the follower why the service ended, if that can be said without waiting.
-  void tell(std::error_code why) {
+  /// Sends the error to the follower, if that is possible without waiting.
+  void report_failure(std::error_code why) {
     if (is_cancelled(why)) return;
     catchup::failed_message message;
     message.code = why.category() == lockstep_category() ? static_cast<std::uint64_t>(why.value()) : 0;
@@ -67,220 +70,197 @@ class source_session {
   }
 
  private:
-  enum class stage { idle, searching, shipping, sending_snapshot };
+  enum class phase { idle, searching, shipping, sending_snapshot };
 
-  // --- The log, as followers may see it -----------------------------------------------------------------------------
+  // --- the log, as followers may see it
 
   [[nodiscard]] const position& shippable() const {
-    return of_.options.ship == visibility::durable ? of_.log.acked() : of_.log.last();
+    return options_.ship == visibility::durable ? log_.acked() : log_.last();
   }
   [[nodiscard]] std::optional<position> shippable_at(index_t index) const {
-    if (index < of_.log.base().index || index > shippable().index) return std::nullopt;
-    return of_.log.position_at(index);
+    if (index < log_.base().index || index > shippable().index) return std::nullopt;
+    return log_.position_at(index);
   }
   [[nodiscard]] bool nothing_to_ship() const { return reader_->next_index() > shippable().index; }
 
-  // The largest payload that both sides take.
+  // The largest payload that both sides accept.
   [[nodiscard]] std::size_t frame_limit() const {
     return static_cast<std::size_t>(
         std::min<std::uint64_t>(channel_.options().max_frame_bytes, subscription_.max_frame_bytes));
   }
 
-  // --- Saying -------------------------------------------------------------------------------------------------------
+  // --- sending
 
-  template <class Message>
-  awaitable<void> say(catchup::message kind, Message message) {
-    const auto bytes = message.encode();
-    co_await channel_.send(static_cast<std::uint8_t>(kind), 0, bytes_view(bytes));
-  }
-
-  awaitable<void> say_heartbeat() {
-    next_beat_ = of_.env.now() + heartbeat_interval();
+  awaitable<void> send_heartbeat() {
+    next_heartbeat_ = env_.now() + heartbeat_interval();
     catchup::heartbeat_message message;
     message.last = shippable();
-    const auto clock = of_.env.wall_now().time_since_epoch();
+    const auto clock = env_.wall_now().time_since_epoch();
     message.clock_ns = static_cast<std::uint64_t>(std::max<std::int64_t>(clock.count(), 0));
-    return say(catchup::message::heartbeat, message);
+    return send_catchup(channel_, catchup::message::heartbeat, message);
   }
 
   [[nodiscard]] duration heartbeat_interval() const {
-    return std::max<duration>(of_.options.heartbeat_interval, std::chrono::milliseconds(1));
+    return std::max<duration>(options_.heartbeat_interval, std::chrono::milliseconds(1));
   }
 
-  void enter(stage next) {
-    at_ = next;
-    status_->subscribed = next == stage::shipping;
-    changed_.notify_all();
+  void enter(phase next) {
+    phase_ = next;
+    status_->subscribed = next == phase::shipping;
+    may_ship_.notify_all();
   }
 
-  // --- Hearing ------------------------------------------------------------------------------------------------------
+  // --- receiving
 
-  template <class Message>
-  static Message expect(bool now, std::optional<Message> decoded, const char* what) {
-    if (!now || !decoded) throw std::system_error(errc::malformed, what);
-    return *decoded;
-  }
-
-  awaitable<void> hear() {
+  awaitable<void> receive() {
     for (;;) {
       const frame_view frame = co_await channel_.receive();
       switch (static_cast<catchup::message>(frame.kind)) {
-        case catchup::message::subscribe:
-          // While searching: the follower has compacted what it was asked for.
-          subscription_ = expect(at_ == stage::idle || at_ == stage::searching,
-                                 catchup::subscribe_message::decode(frame.payload), "subscribe");
-          co_await answer();
-          break;
-        case catchup::message::probe_reply: {
-          const auto message =
-              expect(at_ == stage::searching, catchup::position_message::decode(frame.payload), "probe reply");
-          co_await compare(message.position);
-          break;
-        }
-        case catchup::message::ack:
-          hear_ack(expect(accepted_, catchup::position_message::decode(frame.payload), "ack").position);
-          break;
-        case catchup::message::fetch: {
-          const bool pulling = at_ == stage::shipping && subscription_.mode == catchup::mode::pull;
-          hear_fetch(expect(pulling && !fetch_, catchup::fetch_message::decode(frame.payload), "fetch"));
-          break;
-        }
+        case catchup::message::ack: on_ack(frame.payload); break;
+        case catchup::message::fetch: on_fetch(frame.payload); break;
+        case catchup::message::subscribe: co_await on_subscribe(frame.payload); break;
+        case catchup::message::probe_reply: co_await on_probe_reply(frame.payload); break;
         default: throw std::system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
     }
   }
 
-  // A follower acknowledges what it was sent, and never less than before.
-  void hear_ack(const position& durable) {
+  // A follower may acknowledge only records that were shipped, and never fewer than before.
+  void on_ack(bytes_view payload) {
+    const position durable = decode_catchup<catchup::position_message>(payload, "ack", reader_.has_value()).position;
     const bool possible = durable.index >= status_->acked.index && durable.index < reader_->next_index();
-    const bool ours = durable.index != shippable().index || durable == shippable() || rewinds_ != of_.log.rewinds();
+    const bool ours = durable.index != shippable().index || durable == shippable() || rewinds_ != log_.rewinds();
     if (!possible || !ours) throw std::system_error(errc::malformed, "ack of record " + std::to_string(durable.index));
-    status_->acked = durable;
+    note_acked(durable);
   }
 
-  void hear_fetch(const catchup::fetch_message& asked) {
+  void note_acked(const position& durable) {
+    status_->acked = durable;
+    if (options_.on_ack) options_.on_ack(*status_);
+  }
+
+  void on_fetch(bytes_view payload) {
+    const bool pulling = phase_ == phase::shipping && subscription_.mode == catchup::mode::pull;
+    const auto asked = decode_catchup<catchup::fetch_message>(payload, "fetch", pulling && !fetch_);
     constexpr duration longest = std::chrono::hours(1);
     const auto wait = static_cast<std::int64_t>(std::min<std::uint64_t>(asked.wait_ns, longest.count()));
     fetch_ = asked;
-    fetch_until_ = of_.env.now() + duration(wait);
-    changed_.notify_all();
-    if (fetch_until_ < timer_due_) timer_.cancel();  // keep_time() looks again
+    fetch_deadline_ = env_.now() + duration(wait);
+    may_ship_.notify_all();
+    if (fetch_deadline_ < timer_due_) timer_.cancel();  // wakes send_heartbeats()
   }
 
-  // --- Answering a subscription -------------------------------------------------------------------------------------
+  // --- answering a subscription
+
+  awaitable<void> on_subscribe(bytes_view payload) {
+    // A follower subscribes during a search if it has compacted the probed record.
+    const bool expected = phase_ == phase::idle || phase_ == phase::searching;
+    subscription_ = decode_catchup<catchup::subscribe_message>(payload, "subscribe", expected);
+    return answer();
+  }
 
   awaitable<void> answer() {
     status_->mode = subscription_.mode;
     fetch_.reset();
     const catchup::decision decided =
-        catchup::decide(subscription_, of_.log.base(), shippable(), shippable_at(subscription_.have.index));
+        catchup::decide(subscription_, log_.base(), shippable(), shippable_at(subscription_.have.index));
     differs_from_ = decided.differs_from;
     switch (decided.answer) {
       case catchup::answer::accept: {
-        accepted_ = true;
-        status_->acked = subscription_.have;
-        reader_.emplace(of_.log, subscription_.have.index + (mutated(mutant::ship_last_record_again) ? 0 : 1),
-                        of_.options.ship);
-        rewinds_ = of_.log.rewinds();
+        note_acked(subscription_.have);
+        reader_.emplace(log_, subscription_.have.index + 1, options_.ship);
+        rewinds_ = log_.rewinds();
         catchup::position_message accepted;
         accepted.position = subscription_.have;
-        co_await say(catchup::message::accepted, accepted);
-        co_await say_heartbeat();
-        enter(stage::shipping);
+        co_await send_catchup(channel_, catchup::message::accepted, accepted);
+        co_await send_heartbeat();
+        enter(phase::shipping);
         break;
       }
       case catchup::answer::search:
         search_.emplace(decided.lowest, decided.highest);
-        enter(stage::searching);
+        enter(phase::searching);
         co_await probe();
         break;
-      case catchup::answer::snapshot_required: enter(stage::sending_snapshot); break;
+      case catchup::answer::snapshot_required: enter(phase::sending_snapshot); break;
     }
   }
 
-  awaitable<void> compare(position theirs) {
+  awaitable<void> on_probe_reply(bytes_view payload) {
+    const position theirs =
+        decode_catchup<catchup::position_message>(payload, "probe reply", phase_ == phase::searching).position;
     const auto expected = search_->next_probe();
     if (!expected || theirs.index != *expected) throw std::system_error(errc::malformed, "probe reply");
-    if (*expected < of_.log.base().index) {  // compacted since it was asked for: begin again with what is kept now
-      co_await answer();
-      co_return;
-    }
+    if (*expected < log_.base().index) return answer();  // compacted since the probe: restart the search
     const bool agree = shippable_at(*expected) == theirs;
     if (agree) common_ = theirs;
     search_->answer(*expected, agree);
-    co_await probe();
+    return probe();
   }
 
   awaitable<void> probe() {
     if (const auto index = search_->next_probe()) {
       catchup::probe_message message;
       message.index = *index;
-      co_await say(catchup::message::probe, message);
+      co_await send_catchup(channel_, catchup::message::probe, message);
     } else if (!search_->common()) {
       differs_from_ = search_->differs_from();
-      enter(stage::sending_snapshot);
-    } else if (shippable_at(common_.index) != common_) {  // compacted or cut off since it was compared
+      enter(phase::sending_snapshot);
+    } else if (shippable_at(common_.index) != common_) {  // compacted or truncated since it was compared
       co_await answer();
     } else {
-      co_await say_diverged(common_);
+      co_await send_diverged(common_);
     }
   }
 
-  awaitable<void> say_diverged(position common) {
+  awaitable<void> send_diverged(position common) {
     catchup::diverged_message message;
     message.common = common;
     message.source_epoch = shippable().epoch;
-    enter(stage::idle);  // before it is said: the follower subscribes anew as soon as it has repaired its log
-    return say(catchup::message::diverged, message);
+    enter(phase::idle);  // first, because the follower may subscribe again before the send completes
+    return send_catchup(channel_, catchup::message::diverged, message);
   }
 
-  // --- Shipping -----------------------------------------------------------------------------------------------------
+  // --- shipping
 
   awaitable<void> ship() {
     for (;;) {
-      if (at_ == stage::sending_snapshot) {
+      if (phase_ == phase::sending_snapshot) {
         co_await send_snapshot();
         continue;
       }
       const bool pulling = subscription_.mode == catchup::mode::pull;
-      if (at_ != stage::shipping || (pulling && !fetch_)) {
-        const std::error_code ec = co_await changed_.wait();
+      if (phase_ != phase::shipping || (pulling && !fetch_)) {
+        const std::error_code ec = co_await may_ship_.wait();
         if (ec) throw std::system_error(ec);
         continue;
       }
       const record_batch batch = next_batch();
-      if (at_ != stage::shipping) continue;  // compaction has passed the follower by
+      if (phase_ != phase::shipping) continue;  // the follower's next record was compacted
       if (batch.empty()) {
-        const std::error_code ec = co_await of_.log.readable(reader_->next_index(), of_.options.ship);
-        if (ec) throw std::system_error(ec, of_.log.directory());
+        const std::error_code ec = co_await log_.readable(reader_->next_index(), options_.ship);
+        if (ec) throw std::system_error(ec, log_.directory());
         continue;
       }
       if (pulling) {
         fetch_.reset();
-        if (of_.env.now() >= next_beat_) co_await say_heartbeat();
+        if (env_.now() >= next_heartbeat_) co_await send_heartbeat();
       }
-      // The bytes go from the log's memory or mapping to the socket; the batch holds them for as long.
+      // The batch keeps the log's chunk or mapping alive while the socket sends from it.
       co_await channel_.send(static_cast<std::uint8_t>(catchup::message::records), 0, batch.bytes(),
                              frame_flag::self_checked);
     }
   }
 
-  // Never suspends, so that what it finds is what a heartbeat said in the same turn names.
+  // Never suspends, so that a heartbeat that is sent right afterwards covers the batch.
   record_batch next_batch() {
     reading_ = reader_->next_index();
     try {
-      // A cursor knows its place by the last record that it read; before, this session does.
-      if (rewinds_ != of_.log.rewinds()) {
-        rewinds_ = of_.log.rewinds();
-        const index_t last = reading_ - 1;
-        const bool unread = last == subscription_.have.index && last >= of_.log.base().index;
-        if (unread && of_.log.position_at(last) != subscription_.have) {
-          throw std::system_error(errc::diverged, "the source's log was rewound behind record " + std::to_string(last));
-        }
-      }
+      if (rewinds_ != log_.rewinds()) check_rewind();
       const std::size_t limit = frame_limit();
-      std::size_t most = std::min(of_.options.max_batch_bytes, limit);
+      std::size_t most = std::min(options_.max_batch_bytes, limit);
       if (fetch_) most = static_cast<std::size_t>(std::min<std::uint64_t>(fetch_->max_bytes, most));
+      if (fetch_ && options_.max_fetch_records != 0) most = bytes_of_next(options_.max_fetch_records, most);
       record_batch batch = reader_->try_next(most);
       if (batch.bytes().size() > limit) {
         throw std::system_error(errc::frame_too_large, "record " + std::to_string(batch.first()) + " takes " +
@@ -291,50 +271,69 @@ class source_session {
       return batch;
     } catch (const std::system_error& error) {
       if (error.code() != errc::compacted) throw;
-      enter(stage::sending_snapshot);
+      enter(phase::sending_snapshot);
       return {};
     }
   }
 
-  // Heartbeats of push, and the answers to fetches for which no record came in time.
-  awaitable<void> keep_time() {
+  // A cursor detects a rewind by the last record that it read. Until it has read one, the subscription serves instead.
+  void check_rewind() {
+    rewinds_ = log_.rewinds();
+    const index_t last = reader_->next_index() - 1;
+    const bool unread = last == subscription_.have.index && last >= log_.base().index;
+    if (unread && log_.position_at(last) != subscription_.have) {
+      throw std::system_error(errc::diverged, "record " + std::to_string(last) + " was truncated at the source");
+    }
+  }
+
+  [[nodiscard]] std::size_t bytes_of_next(std::size_t records, std::size_t max_bytes) const {
+    const record_batch ahead = basic_cursor<Env>(*reader_).try_next(max_bytes);
+    return ahead.count() <= records ? max_bytes : ahead.up_to(ahead.first() + records - 1).bytes().size();
+  }
+
+  // Sends periodic heartbeats in push mode. In pull mode, answers a fetch for which no record came in time.
+  awaitable<void> send_heartbeats() {
     for (;;) {
-      const time_point now = of_.env.now();
+      const time_point now = env_.now();
       const bool pushing = subscription_.mode == catchup::mode::push;
-      if (pushing && mutated(mutant::send_no_heartbeats)) next_beat_ = now + heartbeat_interval();
-      if (at_ == stage::shipping &&
-          (pushing ? now >= next_beat_ : fetch_ && now >= fetch_until_ && nothing_to_ship())) {
+      if (heartbeat_is_due(now)) {
         fetch_.reset();
-        co_await say_heartbeat();
+        co_await send_heartbeat();
         continue;
       }
       timer_due_ = now + heartbeat_interval();
-      if (pushing && at_ == stage::shipping) timer_due_ = next_beat_;
-      if (fetch_ && fetch_until_ > now) timer_due_ = std::min(timer_due_, fetch_until_);
+      if (pushing && phase_ == phase::shipping) timer_due_ = next_heartbeat_;
+      if (fetch_ && fetch_deadline_ > now) timer_due_ = std::min(timer_due_, fetch_deadline_);
       timer_.expires_at(timer_due_);
       (void)co_await timer_.wait();
     }
   }
 
-  // --- Snapshots ----------------------------------------------------------------------------------------------------
+  [[nodiscard]] bool heartbeat_is_due(time_point now) const {
+    if (phase_ != phase::shipping) return false;
+    if (subscription_.mode == catchup::mode::push) return now >= next_heartbeat_;
+    return fetch_ && now >= fetch_deadline_ && nothing_to_ship();
+  }
+
+  // --- snapshots
 
   awaitable<void> send_snapshot() {
     std::optional<snapshot_image> image;
-    if (of_.snapshots) image = of_.snapshots->latest();
+    if (snapshots_) image = snapshots_->latest();
     if (image && (image->upto.index == 0 || shippable_at(image->upto.index) != image->upto)) image.reset();
-    if (!image && of_.log.base() == position{}) {  // nothing is missing here: the follower can begin anew
-      co_await say_diverged(position{});
+    if (!image && log_.base() == position{}) {  // this log is complete, so the follower can start empty
+      co_await send_diverged(position{});
       co_return;
     }
-    if (!image) throw std::system_error(errc::snapshot_required, why_no_record_helps());
+    if (!image) throw std::system_error(errc::snapshot_required, missing_snapshot_text());
 
     catchup::snapshot_message announced;
     announced.upto = image->upto;
     announced.size = image->bytes.size();
     announced.differs_from = differs_from_;
     announced.source_epoch = shippable().epoch;
-    co_await say(catchup::message::snapshot, announced);
-    const std::size_t most = std::max<std::size_t>(std::min(of_.options.max_batch_bytes, frame_limit()), 1);
+    co_await send_catchup(channel_, catchup::message::snapshot, announced);
+    const std::size_t most = std::max<std::size_t>(std::min(options_.max_batch_bytes, frame_limit()), 1);
     bytes_view rest = image->bytes;
     while (!rest.empty()) {
       const bytes_view chunk = rest.first(std::min(rest.size(), most));
@@ -343,39 +342,41 @@ class source_session {
     }
     catchup::position_message end;
     end.position = image->upto;
-    enter(stage::idle);  // before the end is said: the follower subscribes anew as soon as it hears it
-    co_await say(catchup::message::snapshot_end, end);
+    enter(phase::idle);  // first, because the follower may subscribe again before the send completes
+    co_await send_catchup(channel_, catchup::message::snapshot_end, end);
   }
 
-  [[nodiscard]] std::string why_no_record_helps() const {
+  [[nodiscard]] std::string missing_snapshot_text() const {
     std::string why = "follower " + status_->address;
     if (differs_from_ != 0) why += ", whose records differ from " + std::to_string(differs_from_) + " on,";
-    return why + " cannot be served from record " + std::to_string(of_.log.first_index()) +
+    return why + " cannot be served from record " + std::to_string(log_.first_index()) +
            " on, the first that is kept, and there is no snapshot";
   }
 
-  const source_parts<Env>& of_;
+  Env& env_;
+  basic_append_log<Env>& log_;
+  const source_options& options_;
+  snapshot_provider* const snapshots_;
   basic_channel<Env>& channel_;
   const std::shared_ptr<follower_list> followers_;
   const follower_list::iterator status_;
 
-  stage at_ = stage::idle;
-  wait_list changed_;                        // at_ or fetch_
+  phase phase_ = phase::idle;
+  wait_list may_ship_;                       // notified when phase_ or fetch_ changes
   catchup::subscribe_message subscription_;  // the latest
-  bool accepted_ = false;                    // some subscription was; reader_ is there from then on
   std::optional<basic_cursor<Env>> reader_;
   index_t reading_ = 0;                               // the first record of the batch that is or was being read
-  std::uint64_t rewinds_ = 0;                         // of the log, when it was last made sure that reader_ continues
+  std::uint64_t rewinds_ = 0;                         // the log's rewinds() when reader_ was last checked
   std::optional<catchup::divergence_search> search_;  // while searching
   position common_;                                   // the highest position that agreed, when there is one
   index_t differs_from_ = 0;                          // while sending_snapshot, see snapshot_message
 
-  std::optional<catchup::fetch_message> fetch_;  // pull: asked and not answered
-  time_point fetch_until_{};
-  time_point next_beat_{};
+  std::optional<catchup::fetch_message> fetch_;  // pull: the unanswered fetch
+  time_point fetch_deadline_{};
+  time_point next_heartbeat_{};
   time_point timer_due_{};
   typename Env::timer timer_;
-  task_group tasks_;  // last: its coroutines use the rest
+  task_group tasks_;  // last, because its coroutines use the other members
 };
 
 }  // namespace lockstep::detail

@@ -1,7 +1,6 @@
-// The handshake over a channel's state: who is there, and whether the two sides want each other.
+// A channel's handshake: the two sides exchange their identities, and each accepts or refuses the other.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
 #include "lockstep/frame/detail/channel_state.hpp"
 #include "lockstep/frame/hello.hpp"
 
@@ -12,8 +11,7 @@
 
 namespace lockstep::detail {
 
-/// Why a hello could not be had, with a text that names the peer. An empty reason for the peer means that telling it
-/// makes no sense.
+/// A failed handshake, with a text that names the peer. If `reason_for_peer` is empty, no refusal is sent.
 struct handshake_error {
   handshake_error(std::error_code what, std::string for_us, std::string for_peer = {})
       : code(what), text(std::move(for_us)), reason_for_peer(std::move(for_peer)) {}
@@ -33,7 +31,7 @@ void send_hello(State& self, const channel_identity& ours, hello::step_t step, e
   message.purpose = self.options.purpose;
   message.cause = cause;
   message.reason = std::move(reason);
-  if (self.reason_for_sender(0)) return;  // the reads tell
+  if (self.reason_for_sender(0)) return;  // the next read reports the error
   encode_hello(self.raw_output(), message);
   self.write();
 }
@@ -54,7 +52,7 @@ awaitable<decoded_hello> read_hello(State& self) {
   }
 }
 
-/// @return what is wrong with the hello, if anything.
+/// Returns an error if the hello is corrupt, is a refusal, or is not the expected step.
 template <class State>
 std::optional<handshake_error> find_fault(State& self, const decoded_hello& found, hello::step_t expected) {
   const std::string peer = "peer at " + self.peer.address;
@@ -79,11 +77,11 @@ std::optional<handshake_error> find_fault(State& self, const decoded_hello& foun
   return std::nullopt;
 }
 
-/// @return why this side does not want the peer, if so.
+/// Returns this side's reason to refuse the peer, if it has one.
 template <class State>
 std::optional<handshake_error> find_objection(State& self, const channel_identity& ours, const hello& theirs) {
   const std::string peer = "peer at " + self.peer.address;
-  if (theirs.cluster != ours.cluster && !mutated(mutant::skip_cluster_check)) {
+  if (theirs.cluster != ours.cluster) {
     return handshake_error(errc::wrong_cluster,
                            peer + " belongs to cluster '" + theirs.cluster + "', this node to '" + ours.cluster + "'",
                            "this node belongs to cluster '" + ours.cluster + "', not '" + theirs.cluster + "'");
@@ -93,12 +91,12 @@ std::optional<handshake_error> find_objection(State& self, const channel_identit
     return handshake_error(errc::wrong_node, peer + " carries this node's own id " + their_id,
                            "this node carries id " + their_id + " too");
   }
-  // Where the stream knows who the peer is (TLS), it may not say otherwise.
+  // If the stream authenticates the peer (TLS), the claimed id must match its certificate.
   if constexpr (requires { self.stream.may_be(theirs.node); }) {
     if (!self.stream.may_be(theirs.node)) {
       const std::string name = "'" + self.stream.certified_name() + "'";
       return handshake_error(errc::wrong_node,
-                             peer + " says that it is node " + their_id + ", and its certificate names " + name,
+                             peer + " claims to be node " + their_id + ", and its certificate names " + name,
                              "the certificate names " + name + ", not node " + their_id);
     }
   }
@@ -115,8 +113,8 @@ std::optional<handshake_error> find_objection(State& self, const channel_identit
   return std::nullopt;
 }
 
-/// Tells the peer why, and lets it read that before the connection goes: bytes still unread when a socket is closed
-/// would make the peer lose ours.
+/// Sends the refusal, and reads until the peer closes. Closing a socket with unread bytes resets the connection, and
+/// the peer would lose the refusal.
 template <class State>
 awaitable<void> refuse(State& self, const channel_identity& ours, const handshake_error& why) {
   if (!why.reason_for_peer.empty()) {
@@ -142,7 +140,6 @@ awaitable<void> shake_hands(State& self) {
   self.set_limit(
       saturating_add(self.env.now(), self.options.handshake_timeout), errc::timed_out,
       "peer at " + self.peer.address + " did not finish the handshake within " + std::to_string(limit.count()) + " ms");
-  if (mutated(mutant::skip_handshake_timeout)) self.lift_limit();
   channel_identity ours;
   ours.cluster = self.options.cluster;
   ours.node = self.options.node;

@@ -1,5 +1,5 @@
-// operation_memory: room for an asynchronous operation of which one is under way at a time, so that starting it
-// allocates nothing however many channels share the thread.
+// operation_memory: storage for one pending asynchronous operation at a time. Starting the operation allocates nothing,
+// however many channels share the thread.
 #pragma once
 
 #include <cstddef>

@@ -1,15 +1,14 @@
-// send_queue: the bytes that a channel has still to hand to its stream, in order, without I/O.
+// send_queue: a channel's unsent bytes, in order. No I/O.
 //
-//   [ moving ][ copied ][ reference ][ reference ] ...
+//   [ pinned ][ copied ][ reference ][ reference ] ...
 //
-// `moving` stays where it is while an asynchronous write reads it; `copied` grows by frames that were copied;
-// references are frames whose suspended senders still own the payload. While there are references, nothing is copied
-// behind them except from the first: the order of the calls is the order on the wire.
+// The pinned bytes keep their address while an asynchronous write reads them. Small frames are appended to the copied
+// bytes. A reference is a frame whose suspended sender still owns the payload. While references exist, only the first
+// of them may be copied, so frames go out in the order of the calls.
 #pragma once
 
-#include "lockstep/core/bytes.hpp"
-#include "lockstep/core/checksum.hpp"
-#include "lockstep/core/mutant.hpp"
+#include "lockstep/base/bytes.hpp"
+#include "lockstep/base/checksum.hpp"
 #include "lockstep/frame/codec.hpp"
 
 #include <algorithm>
@@ -22,13 +21,13 @@ namespace lockstep::detail {
 
 class send_queue {
  public:
-  /// A frame that is sent from its sender's memory, or a mark without bytes. Lies in the sender's frame.
+  /// A frame that is sent from its sender's memory, or an empty flush mark. Stored in the sender's coroutine.
   struct reference {
     std::array<std::byte, frame_header_bytes> header;
     std::size_t header_sent = 0;
     std::span<const bytes_view> parts;
     std::size_t part = 0;    ///< the first of `parts` that is not wholly sent
-    std::size_t offset = 0;  ///< of what is unsent in it
+    std::size_t offset = 0;  ///< the first unsent byte of that part
     std::size_t bytes = 0;   ///< unsent, header included
     std::size_t bytes_in_all = 0;
     reference* previous = nullptr;
@@ -63,18 +62,18 @@ class send_queue {
   };
 
   /// Bytes that this queue owns and that count against the limit.
-  [[nodiscard]] std::size_t owned_bytes() const noexcept { return moving_.size() - moved_ + copied_.size(); }
+  [[nodiscard]] std::size_t owned_bytes() const noexcept { return pinned_.size() - pinned_sent_ + copied_.size(); }
   [[nodiscard]] bool empty() const noexcept { return owned_bytes() == 0 && !first_; }
   [[nodiscard]] bool has_references() const noexcept { return first_ != nullptr; }
 
-  /// Copies one frame behind what was copied before. @pre no references.
+  /// Appends a copy of one frame. @pre The queue has no references.
   void copy_frame(const frame_header& header, std::span<const bytes_view> parts, std::size_t payload_bytes) {
     assert(!first_);
     std::byte* const to = copied_.extend(frame_header_bytes + payload_bytes);
     const bool unhashed = (header.flags & frame_flag::self_checked) != 0;
     std::uint64_t hash = 0;
     if (parts.size() == 1) {
-      // Hashed where it lies: bytes that were just written are slow to read.
+      // Hash the source, because bytes that were just written are slow to read.
       if (!unhashed) hash = xxh3_64(parts.front());
       if (payload_bytes != 0) std::memcpy(to + frame_header_bytes, parts.front().data(), payload_bytes);
     } else {
@@ -88,7 +87,7 @@ class send_queue {
     encode_frame_header(to, header, payload_bytes, hash);
   }
 
-  /// Appends bytes that are no frame (a handshake's). @pre no references.
+  /// Returns the buffer for bytes that are not a frame, such as a hello. @pre The queue has no references.
   [[nodiscard]] byte_buffer& copied() noexcept {
     assert(!first_);
     return copied_;
@@ -102,11 +101,11 @@ class send_queue {
     last_ = &added;
   }
 
-  /// Takes a reference out before its payload goes away. Of a frame that has begun to leave, the rest is copied, so
-  /// that the peer still receives whole frames.
+  /// Removes a reference before its payload becomes invalid. If the frame is partly sent, copies the rest, so that the
+  /// peer still receives whole frames.
   void withdraw(reference& gone) {
     if (!gone.queued) return;
-    if (gone.bytes != gone.bytes_in_all && !mutated(mutant::cancelled_send_leaves_half_a_frame)) {
+    if (gone.bytes != gone.bytes_in_all) {
       gone.for_each_piece([this](bytes_view piece) {
         copied_.append(piece);
         return true;
@@ -115,8 +114,8 @@ class send_queue {
     unlink(gone);
   }
 
-  /// Copies references from the front while they are no longer than `longest` and `limit` owned bytes are not exceeded,
-  /// and tells `done` of each.
+  /// Copies references from the front while each has at most `longest` bytes and the owned bytes stay within `limit`.
+  /// Calls `done` for each.
   template <class Done>
   void copy_references(std::size_t longest, std::size_t limit, Done done) {
     while (first_ && first_->bytes_in_all != 0 && first_->bytes == first_->bytes_in_all && first_->bytes <= longest &&
@@ -129,7 +128,7 @@ class send_queue {
     }
   }
 
-  /// The unsent bytes from the front on, as pieces. @return how many pieces there are; `total` is their size.
+  /// Fills `into` with the first unsent pieces, and sets `total` to their size. @return the number of pieces.
   std::size_t gather(std::span<bytes_view> into, std::size_t& total) const noexcept {
     std::size_t count = 0;
     total = 0;
@@ -138,46 +137,46 @@ class send_queue {
       total += piece.size();
       return count < into.size();
     };
-    if (moved_ < moving_.size() && !add(moving_.view().subspan(moved_))) return count;
+    if (pinned_sent_ < pinned_.size() && !add(pinned_.view().subspan(pinned_sent_))) return count;
     if (!copied_.empty() && !add(copied_.view())) return count;
     for (const reference* each = first_; each && count < into.size(); each = each->next) each->for_each_piece(add);
     return count;
   }
 
-  /// The first unsent bytes, moved to where they stay until sent() has taken them: never the sender's memory, which
-  /// the sender may want back at any time. Not empty unless the queue is.
+  /// Returns the first unsent bytes, which keep their address until sent() consumes them. They are never in a sender's
+  /// memory, since a sender may be cancelled at any time. The result is empty only if the queue is.
   bytes_view pin(std::size_t most_of_reference) {
-    if (moved_ == moving_.size()) {
-      moving_.clear();
-      moved_ = 0;
-      std::swap(moving_, copied_);
-      if (moving_.empty() && first_ && first_->bytes != 0) {
+    if (pinned_sent_ == pinned_.size()) {
+      pinned_.clear();
+      pinned_sent_ = 0;
+      std::swap(pinned_, copied_);
+      if (pinned_.empty() && first_ && first_->bytes != 0) {
         std::size_t room = most_of_reference;
         first_->for_each_piece([&](bytes_view piece) {
           const bytes_view taken = piece.first(std::min(piece.size(), room));
-          moving_.append(taken);
+          pinned_.append(taken);
           room -= taken.size();
           return room != 0;
         });
-        first_->take(moving_.size());
+        first_->take(pinned_.size());
       }
     }
-    return moving_.view().subspan(moved_);
+    return pinned_.view().subspan(pinned_sent_);
   }
 
-  /// `count` bytes from the front were handed over. Tells `done` of each reference that is finished by that.
+  /// Consumes `count` written bytes from the front. Calls `done` for each reference that this completes.
   template <class Done>
   void sent(std::size_t count, Done done) {
-    const std::size_t of_moving = std::min(count, moving_.size() - moved_);
-    moved_ += of_moving;
-    count -= of_moving;
-    if (moved_ != moving_.size()) return;
-    moving_.clear();
-    moved_ = 0;
+    const std::size_t of_pinned = std::min(count, pinned_.size() - pinned_sent_);
+    pinned_sent_ += of_pinned;
+    count -= of_pinned;
+    if (pinned_sent_ != pinned_.size()) return;
+    pinned_.clear();
+    pinned_sent_ = 0;
     if (count < copied_.size()) {
       if (count == 0) return;
-      std::swap(moving_, copied_);
-      moved_ = count;
+      std::swap(pinned_, copied_);
+      pinned_sent_ = count;
       return;
     }
     count -= copied_.size();
@@ -196,10 +195,10 @@ class send_queue {
     for (reference* each = first_; each; each = each->next) use(*each);
   }
 
-  /// Forgets everything, and tells `done` of each reference.
+  /// Drops all unsent frames, and calls `done` for each reference.
   template <class Done>
   void clear(Done done) {
-    // The bytes of `moving` may still be read by an asynchronous write.
+    // An asynchronous write may still read the pinned bytes.
     copied_.clear();
     while (first_) finish_first(done);
   }
@@ -218,8 +217,8 @@ class send_queue {
     gone.queued = false;
   }
 
-  byte_buffer moving_;
-  std::size_t moved_ = 0;  // bytes of moving_ that were sent
+  byte_buffer pinned_;
+  std::size_t pinned_sent_ = 0;  // bytes of pinned_ that were sent
   byte_buffer copied_;
   reference* first_ = nullptr;
   reference* last_ = nullptr;

@@ -13,19 +13,19 @@ namespace lockstep::detail {
 struct tail_chunk {
   std::unique_ptr<std::byte[]> data;
   std::size_t capacity = 0;
-  std::size_t used = 0;        ///< encoded; only grows
-  std::size_t written = 0;     ///< of `used`, handed to the file
-  std::size_t acked = 0;       ///< of `written`, as durable as the policy promises
-  std::uint64_t offset = 0;    ///< in the segment's file, of data[0]
-  position before;             ///< of the record before the chunk's first
-  position last;               ///< of the chunk's last record; of the newest chunk, as of its last write
+  std::size_t used = 0;        ///< bytes encoded; only grows
+  std::size_t written = 0;     ///< bytes written to the file; at most `used`
+  std::size_t acked = 0;       ///< bytes acknowledged; at most `written`
+  std::uint64_t offset = 0;    ///< file offset of data[0]
+  position before;             ///< the record before the chunk's first
+  position last;               ///< the chunk's last record; in the newest chunk, only as of its last write
   bool opens_segment = false;  ///< the chunk's first record is the first of a segment that is not yet created
 
   [[nodiscard]] index_t first_index() const noexcept { return before.index + 1; }
+  [[nodiscard]] bytes_view unwritten() const noexcept { return {data.get() + written, used - written}; }
 };
 
-/// The chunks in order. A reader holds a chunk by its shared_ptr; a chunk that left the tail and that nobody holds is
-/// used again.
+/// The chunks in order. A chunk that has left the tail is reused once no reader holds its shared_ptr.
 class hot_tail {
  public:
   using chunk_ptr = std::shared_ptr<tail_chunk>;
@@ -36,12 +36,12 @@ class hot_tail {
   [[nodiscard]] tail_chunk* back() noexcept { return chunks_.empty() ? nullptr : chunks_.back().get(); }
 
   /// Adds an empty chunk with room for at least `bytes`.
-  tail_chunk& add(std::size_t bytes, std::uint64_t offset, const position& before, bool opens_segment) {
+  tail_chunk& add(std::size_t bytes, std::uint64_t offset, const position& before) {
     chunk_ptr added = take(bytes);
     added->used = added->written = added->acked = 0;
     added->offset = offset;
     added->before = added->last = before;
-    added->opens_segment = opens_segment;
+    added->opens_segment = false;
     chunks_.push_back(std::move(added));
     return *chunks_.back();
   }
@@ -64,7 +64,7 @@ class hot_tail {
     chunks_.clear();
   }
 
-  /// The chunk that holds `index`, or null. An index beyond the last staged one is not to be asked for.
+  /// Returns the chunk that holds `index`, or null. `index` must not be beyond the last staged record.
   [[nodiscard]] const chunk_ptr* find(index_t index) const noexcept {
     const auto after = std::upper_bound(chunks_.begin(), chunks_.end(), index,
                                         [](index_t i, const chunk_ptr& chunk) { return i < chunk->first_index(); });

@@ -17,8 +17,8 @@ class segment_reader {
     marks_.push_back({base.index + 1, log_format::segment_header_bytes});
   }
 
-  /// The offset of record `index`, which must lie before `end`, the end of the records in the file.
-  /// @return 0 when the headers on the way are not sound.
+  /// Returns the offset of record `index`, or 0 if a header on the way is invalid.
+  /// The record must be before `end`, the offset where the file's records end.
   std::uint64_t offset_of(index_t index, std::uint64_t end) {
     const auto after = std::upper_bound(marks_.begin(), marks_.end(), index,
                                         [](index_t i, const mark& each) { return i < each.index; });
@@ -42,7 +42,7 @@ class segment_reader {
     std::uint64_t offset;
   };
   typename Env::mapping mapped_;
-  std::vector<mark> marks_;  // rising; the first is the segment's first record
+  std::vector<mark> marks_;  // ascending; the first is the segment's first record
 };
 
 }  // namespace lockstep::detail

@@ -1,4 +1,4 @@
-// Where a client can ask: at the addresses that it was given, and at those of the members that it has heard of.
+// The addresses that a client can try: those it was given, and those that members have reported.
 #pragma once
 
 #include "lockstep/env/env.hpp"

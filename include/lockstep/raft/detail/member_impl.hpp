@@ -7,23 +7,27 @@
 
 namespace lockstep::raft {
 
-template <environment Env, state_machine Machine>
-awaitable<std::unique_ptr<basic_member<Env, Machine>>> basic_member<Env, Machine>::open(Env& env, node_options options,
-                                                                                        Machine& machine,
-                                                                                        member_options with) {
-  std::unique_ptr<basic_member> made(new basic_member(env, std::move(with)));
-  made->machine_ = &machine;
-  made->sessions_.emplace(machine);
-  if constexpr (publishing_machine<Machine>) machine.changes().keep(made->options_.kept_changes);
-  made->node_ = co_await node_type::open(env, std::move(options), *made->sessions_);
-  made->serve_clients();
-  co_return made;
+template <environment Env>
+basic_member_base<Env>::basic_member_base(Env& env, member_options with,
+                                          std::unique_ptr<detail::node_engine<Env>> unopened, machine_access machine)
+    : basic_leader_route<Env>(env),
+      options_(std::move(with)),
+      machine_(std::move(machine)),
+      node_(std::move(unopened)),
+      commands_(env, *this, options_.session),
+      gate_(env.get_executor()) {
+  if (machine_.feed) machine_.feed->keep(options_.kept_changes);
+  serve_clients();
 }
 
-template <environment Env, state_machine Machine>
-void basic_member<Env, Machine>::serve_clients() {
+template <environment Env>
+basic_member_base<Env>::~basic_member_base() = default;
+
+template <environment Env>
+void basic_member_base<Env>::serve_clients() {
   for (const std::uint32_t method : {propose_method, change_method, transfer_method}) {
-    service_.on(method, [this, method](const rpc_request& in, rpc_reply& out) { return answer_led(method, in, out); });
+    service_.on(method,
+                [this, method](const rpc_request& in, rpc_reply& out) { return answer_as_leader(method, in, out); });
   }
   service_.on(find_leader_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
     write_value(out.body(), view());
@@ -34,46 +38,46 @@ void basic_member<Env, Machine>::serve_clients() {
                      [this](const rpc_request& in, rpc_item_writer& out) { return answer_watch(in, out); });
 }
 
-template <environment Env, state_machine Machine>
-void basic_member<Env, Machine>::serve_on(basic_server<Env>& by) {
+template <environment Env>
+void basic_member_base<Env>::serve_on(basic_server<Env>& by) {
   by.on(node_->purpose(), [this](basic_channel<Env>& from) { return node_->serve(from); });
   by.on(options_.client_purpose, service_, options_.clients);
 }
 
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::run() {
+template <environment Env>
+awaitable<void> basic_member_base<Env>::run() {
   task_group running(this->env().get_executor());
   running.spawn(node_->run());
   running.spawn(follow_leader());
   co_await running.join_passing_cancellation();
 }
 
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::close() {
-  if (std::exchange(closed_, true)) co_return;
+template <environment Env>
+awaitable<void> basic_member_base<Env>::close() {
+  if (!gate_.close()) co_return;
   first_failure failure;
   co_await failure.of(node_->close());
-  for (auto& [id, line] : lines_) co_await failure.of(line->close());
+  for (auto& [id, rpc] : connections_) co_await failure.of(rpc->close());
   failure.rethrow();
 }
 
-/// What the last leader was asked for and has not answered, its successor is asked for.
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::follow_leader() {
+/// Drops the connection to a deposed leader, so that its pending requests are retried at the new one.
+template <environment Env>
+awaitable<void> basic_member_base<Env>::follow_leader() {
   for (node_id before = 0;;) {
     const node_id leader = node_->core().leader();
     if (leader != before) {
-      if (const auto left = lines_.find(before); left != lines_.end()) left->second->reset();
+      if (const auto left = connections_.find(before); left != connections_.end()) left->second->reset();
       before = leader;
-      if (leader != 0 && leader != id()) (void)line_to(leader);
+      if (leader != 0 && leader != id()) (void)connection_to(leader);
     }
     const std::error_code closed = co_await node_->changed(time_point::max());
     if (closed) co_return;
   }
 }
 
-template <environment Env, state_machine Machine>
-group_view basic_member<Env, Machine>::view() const {
+template <environment Env>
+group_view basic_member_base<Env>::view() const {
   group_view seen;
   seen.leader = node_->core().leader();
   seen.term = node_->core().term();
@@ -81,10 +85,15 @@ group_view basic_member<Env, Machine>::view() const {
   return seen;
 }
 
-// --- to the leader --------------------------------------------------------------------------------------------------
+// --- requests to the leader
 
-template <environment Env, state_machine Machine>
-group_answer basic_member<Env, Machine>::answer_of_node(const std::error_code& error) {
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::apply(bytes_view command, duration limit) {
+  return commands_.apply(command, saturating_add(this->env().now(), limit));
+}
+
+template <environment Env>
+group_answer basic_member_base<Env>::answer_of_node(const std::error_code& error) {
   if (error == errc::closed) throw std::system_error(error, "this node is stopping");
   group_answer answer;
   answer.error = error == errc::overloaded ? make_error_code(errc::not_leader) : error;
@@ -92,13 +101,12 @@ group_answer basic_member<Env, Machine>::answer_of_node(const std::error_code& e
   return answer;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<group_answer> basic_member<Env, Machine>::ask_once(std::uint32_t method, bytes_view arguments,
-                                                             duration limit) {
-  // A node that has closed goes on believing in its last leader.
-  if (closed_) throw std::system_error(errc::closed, "this node is stopping");
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
+  // A closed node still reports its last leader.
+  if (gate_.is_closed()) throw std::system_error(errc::closed, "this node is stopping");
   const node_id leader = node_->core().leader();
-  if (leader == id()) co_return co_await lead(method, arguments, limit);
+  if (leader == id()) co_return co_await execute(method, arguments, limit);
   if (leader == 0) co_return answer_of_node(errc::not_leader);
   byte_buffer result;
   const rpc_status status = co_await call(leader, method, arguments, result, limit);
@@ -113,10 +121,10 @@ awaitable<group_answer> basic_member<Env, Machine>::ask_once(std::uint32_t metho
   co_return answer;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<bool> basic_member<Env, Machine>::find_leader(time_point deadline) {
+template <environment Env>
+awaitable<bool> basic_member_base<Env>::find_leader(time_point deadline) {
   if (node_->core().leader() != 0) {
-    // Who is known may not lead yet, or no longer, or have no room at the moment.
+    // Pause: the known leader may be not ready yet, deposed or overloaded.
     typename Env::timer pause(this->env());
     pause.expires_at(std::min(deadline, saturating_add(this->env().now(), std::chrono::milliseconds(20))));
     if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled, "raft member");
@@ -130,10 +138,10 @@ awaitable<bool> basic_member<Env, Machine>::find_leader(time_point deadline) {
   co_return true;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<group_answer> basic_member<Env, Machine>::lead(std::uint32_t method, bytes_view arguments, duration limit) {
-  if (method == change_method) co_return co_await lead_change(arguments, limit);
-  if (method == transfer_method) co_return co_await lead_transfer(arguments);
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::execute(std::uint32_t method, bytes_view arguments, duration limit) {
+  if (method == change_method) co_return co_await execute_change(arguments, limit);
+  if (method == transfer_method) co_return co_await execute_transfer(arguments);
   outcome done = co_await node_->propose(arguments, limit);
   group_answer answer = answer_of_node(done.error);
   answer.at = done.at;
@@ -141,8 +149,8 @@ awaitable<group_answer> basic_member<Env, Machine>::lead(std::uint32_t method, b
   co_return answer;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<group_answer> basic_member<Env, Machine>::lead_change(bytes_view arguments, duration limit) {
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::execute_change(bytes_view arguments, duration limit) {
   const std::optional<change_list> list = decode_changes(arguments);
   if (!list || list->changes.size() != 1) co_return answer_of_node(errc::malformed);
   const raft::change& one = list->changes.front();
@@ -168,8 +176,8 @@ awaitable<group_answer> basic_member<Env, Machine>::lead_change(bytes_view argum
   co_return answer;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<group_answer> basic_member<Env, Machine>::lead_transfer(bytes_view arguments) {
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::execute_transfer(bytes_view arguments) {
   field_reader from(arguments);
   const auto to = from.number<std::uint64_t>();
   if (!from.complete()) co_return answer_of_node(errc::malformed);
@@ -183,82 +191,82 @@ awaitable<group_answer> basic_member<Env, Machine>::lead_transfer(bytes_view arg
   co_return answer;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<std::error_code> basic_member<Env, Machine>::read_barrier(duration limit) {
+template <environment Env>
+awaitable<std::error_code> basic_member_base<Env>::read_barrier(duration limit) {
   const time_point deadline = saturating_add(this->env().now(), limit);
   for (;;) {
     const duration left = std::max<duration>(deadline - this->env().now(), std::chrono::milliseconds(1));
     const std::error_code refused = co_await node_->read_barrier(left);
     if (!refused || refused == errc::closed || refused == errc::wrong_node) co_return refused;
     if (this->env().now() >= deadline || node_->status().removed) co_return errc::not_leader;
-    const bool goes_on = co_await find_leader(deadline);
-    if (!goes_on) co_return errc::not_leader;
+    const bool retries = co_await find_leader(deadline);
+    if (!retries) co_return errc::not_leader;
   }
 }
 
-// --- to other members -----------------------------------------------------------------------------------------------
+// --- connections to other members
 
-template <environment Env, state_machine Machine>
-basic_rpc_client<Env>* basic_member<Env, Machine>::line_to(node_id to) {
+template <environment Env>
+basic_rpc_client<Env>* basic_member_base<Env>::connection_to(node_id to) {
   const auto& addresses = node_->core().members().addresses;
   const auto known = addresses.find(to);
   const std::optional<address> where = known == addresses.end() ? std::nullopt : address::parse(known->second);
   if (!where) return nullptr;
-  std::unique_ptr<basic_rpc_client<Env>>& line = lines_[to];
-  if (!line) {
+  std::unique_ptr<basic_rpc_client<Env>>& rpc = connections_[to];
+  if (!rpc) {
     rpc_client_options options({*where}, options_.client_purpose);
     options.channel = node_->hello();
     options.channel.purpose = options_.client_purpose;
     options.channel.expected_node = to;
     options.backoff_max = std::chrono::milliseconds(500);
-    line = std::make_unique<basic_rpc_client<Env>>(this->env(), std::move(options));
+    rpc = std::make_unique<basic_rpc_client<Env>>(this->env(), std::move(options));
   }
-  if (line->where() != *where) {
-    line->set_servers({*where});
-    line->prefer(*where);
+  if (rpc->where() != *where) {
+    rpc->set_servers({*where});
+    rpc->prefer(*where);
   }
-  line->connect();
-  return line.get();
+  rpc->connect();
+  return rpc.get();
 }
 
-template <environment Env, state_machine Machine>
-awaitable<rpc_status> basic_member<Env, Machine>::call(node_id to, std::uint32_t method, bytes_view arguments,
-                                                       byte_buffer& result, duration timeout) {
-  basic_rpc_client<Env>* const line = line_to(to);
-  if (!line) co_return rpc_status(errc::closed);
+template <environment Env>
+awaitable<rpc_status> basic_member_base<Env>::call(node_id to, std::uint32_t method, bytes_view arguments,
+                                                   byte_buffer& result, duration timeout) {
+  basic_rpc_client<Env>* const rpc = connection_to(to);
+  if (!rpc) co_return rpc_status(errc::closed);
   const time_point deadline = saturating_add(this->env().now(), timeout);
-  const auto peer = co_await line->connection(std::min(deadline, saturating_add(this->env().now(), connect_limit)));
+  const auto peer = co_await rpc->connection(std::min(deadline, saturating_add(this->env().now(), connect_limit)));
   const duration left = deadline - this->env().now();
   if (!peer || left <= duration(0)) co_return rpc_status(errc::closed);
   co_return co_await peer->call(method, arguments, result, left);
 }
 
-template <environment Env, state_machine Machine>
-std::string basic_member<Env, Machine>::trouble_with(node_id to) const {
-  constexpr unsigned some = 3;  // one that has just begun to lead may be busy with that
-  const auto found = lines_.find(to);
-  if (found == lines_.end() || found->second->is_connected() || found->second->failures() < some) return {};
+template <environment Env>
+std::string basic_member_base<Env>::trouble_with(node_id to) const {
+  constexpr unsigned tolerated = 3;  // a new leader may be too busy to accept at once
+  const auto found = connections_.find(to);
+  if (found == connections_.end() || found->second->is_connected() || found->second->failures() < tolerated) return {};
   return found->second->why_down();
 }
 
-// --- for others -----------------------------------------------------------------------------------------------------
+// --- serving clients
 
-template <environment Env, state_machine Machine>
-duration basic_member<Env, Machine>::limit_of(const rpc_request& in) const {
+template <environment Env>
+duration basic_member_base<Env>::limit_of(const rpc_request& in) const {
   if (in.deadline == time_point::max()) return call_limit;
-  // Before the caller gives up, so that it is told what is known.
+  // Time out before the caller does, so that it still gets an answer.
   return std::max<duration>(in.deadline - this->env().now(), std::chrono::milliseconds(1)) * 9 / 10;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::answer_led(std::uint32_t method, const rpc_request& in, rpc_reply& out) {
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out) {
   if (node_->core().leader() != id()) {
     out.fail(refused_not_leader, "this node does not lead");
     co_return;
   }
   std::optional<group_answer> done;
   try {
-    done.emplace(co_await lead(method, in.arguments, limit_of(in)));
+    done.emplace(co_await execute(method, in.arguments, limit_of(in)));
   } catch (const std::system_error& error) {
     if (error.code() != errc::closed) throw;
   }
@@ -280,25 +288,24 @@ awaitable<void> basic_member<Env, Machine>::answer_led(std::uint32_t method, con
   }
 }
 
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::answer_read(const rpc_request& in, rpc_reply& out) {
-  if constexpr (readable_machine<Machine>) {
-    const std::error_code late = co_await node_->read_barrier(limit_of(in));
-    if (late && !mutated(mutant::read_without_barrier)) {
-      out.fail(refused_not_leader, "this node has no leader");
-      co_return;
-    }
-    position at;
-    at.index = node_->applied();
-    field_writer(out.body()).at(at);
-    machine_->read(in.arguments, out.body());
-  } else {
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_reply& out) {
+  if (!machine_.read) {
     out.fail(refused_request, "this group's state machine answers commands only");
     co_return;
   }
+  const std::error_code late = co_await node_->read_barrier(limit_of(in));
+  if (late) {
+    out.fail(refused_not_leader, "this node has no leader");
+    co_return;
+  }
+  position at;
+  at.index = node_->applied();
+  field_writer(out.body()).at(at);
+  machine_.read(in.arguments, out.body());
 }
 
-// --- watches --------------------------------------------------------------------------------------------------------
+// --- watches
 
 namespace detail {
 
@@ -317,47 +324,48 @@ inline void write_batch(byte_buffer& to, const change_batch& from, const change_
 
 }  // namespace detail
 
-/// Completes when this node has applied what was committed before. Otherwise the client is to watch at another member.
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::be_current() {
+template <environment Env>
+basic_feed_watch<Env> basic_member_base<Env>::watch_feed(std::string topic) {
+  return basic_feed_watch<Env>(this->env(), *machine_.feed, std::move(topic), machine_.feed->last());
+}
+
+/// Waits until this node has applied everything committed so far. If it throws, the client tries another member.
+template <environment Env>
+awaitable<void> basic_member_base<Env>::catch_up() {
   const time_point asked = this->env().now();
   const std::error_code late = co_await read_barrier(call_limit);
   if (late) throw rpc_error(refused_not_leader, "this node has no leader");
-  current_at_ = asked;
+  caught_up_at_ = asked;
 }
 
-template <environment Env, state_machine Machine>
-awaitable<void> basic_member<Env, Machine>::answer_watch(const rpc_request& in, rpc_item_writer& out) {
-  if constexpr (publishing_machine<Machine>) {
-    constexpr duration silence = std::chrono::seconds(1);     // then the reader is told how far this node is
-    constexpr std::size_t long_item = std::size_t{64} << 10;  // what is read together is sent together
-    const std::optional<watch_request> asked = read_value<watch_request>(in.arguments);
-    if (!asked) throw rpc_error(refused_malformed, "malformed request");
-    co_await be_current();
-    change_feed& feed = machine_->changes();
-    index_t told = asked->after.value_or(feed.last());
-    basic_feed_watch<Env> watch(this->env(), feed, asked->topic, told);
-    byte_buffer item;
-    if (!asked->after) detail::begin_item(item, watch_item::gap, told);
-    for (;;) {
-      if (!item.empty()) co_await out.write(item.view());
-      item.clear();
-      std::shared_ptr<const change_batch> next = co_await watch.next_batch(saturating_add(this->env().now(), silence));
-      while (next) {
-        detail::write_batch(item, *next, watch.reader());
-        told = next->index;
-        next = item.size() < long_item ? watch.reader().read() : nullptr;
-      }
-      if (!item.empty()) continue;
-      if (this->env().now() - current_at_ >= silence) co_await be_current();
-      if (const index_t now = watch.reader().read_up_to(); now != told) {
-        detail::begin_item(item, watch_item::progress, now);
-        told = now;
-      }
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_watch(const rpc_request& in, rpc_item_writer& out) {
+  constexpr duration silence = std::chrono::seconds(1);     // an idle watch reports its progress this often
+  constexpr std::size_t long_item = std::size_t{64} << 10;  // batches share an item up to this size
+  if (!machine_.feed) throw rpc_error(refused_request, "this group's state machine publishes no changes");
+  const std::optional<watch_request> asked = read_value<watch_request>(in.arguments);
+  if (!asked) throw rpc_error(refused_malformed, "malformed request");
+  co_await catch_up();
+  change_feed& feed = *machine_.feed;
+  index_t reported = asked->after.value_or(feed.last());
+  basic_feed_watch<Env> changes(this->env(), feed, asked->topic, reported);
+  byte_buffer item;
+  if (!asked->after) detail::begin_item(item, watch_item::gap, reported);
+  for (;;) {
+    if (!item.empty()) co_await out.write(item.view());
+    item.clear();
+    std::shared_ptr<const change_batch> next = co_await changes.next_batch(saturating_add(this->env().now(), silence));
+    while (next) {
+      detail::write_batch(item, *next, changes.reader());
+      reported = next->index;
+      next = item.size() < long_item ? changes.reader().read() : nullptr;
     }
-  } else {
-    throw rpc_error(refused_request, "this group's state machine publishes no changes");
-    co_return;
+    if (!item.empty()) continue;
+    if (this->env().now() - caught_up_at_ >= silence) co_await catch_up();
+    if (const index_t now = changes.reader().read_up_to(); now != reported) {
+      detail::begin_item(item, watch_item::progress, now);
+      reported = now;
+    }
   }
 }
 

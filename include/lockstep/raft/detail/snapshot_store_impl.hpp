@@ -1,12 +1,11 @@
-// The bodies of raft/snapshot_store.hpp: the parts of a file, what is shared, the writer, the reader, the receiver, and
-// the store.
+// The bodies of raft/snapshot_store.hpp: verifying a file, publishing it, and the store's directory.
 #pragma once
 
 #include "lockstep/raft/snapshot_store.hpp"
 
 namespace lockstep::raft {
 
-// --- the parts of a file ----------------------------------------------------------------------------------------
+// --- the parts of a file
 
 template <environment Env>
 bool basic_snapshot_store<Env>::file_parts::load(std::uint64_t begin, std::uint64_t end) {
@@ -39,7 +38,7 @@ bool basic_snapshot_store<Env>::file_parts::load_block(std::uint64_t block) {
   skipped_ = snapshot_format::check_bytes;
   const auto previous = load_le<std::uint64_t>(buffer_.data());
   const bytes_view state = bytes().first(bytes().size() - snapshot_format::check_bytes);
-  return check() == snapshot_format::block_check(previous, state) || mutated(mutant::skip_block_check);
+  return check() == snapshot_format::block_check(previous, state);
 }
 
 template <environment Env>
@@ -60,7 +59,7 @@ index_t basic_snapshot_store<Env>::parse_name(std::string_view name, std::string
   return error == std::errc{} && end == name.data() + digits ? index : 0;
 }
 
-/// What the file of the snapshot at `index` says. Its blocks are not looked at.
+/// Verifies the header and trailer of the snapshot at `index`, but not its blocks.
 template <environment Env>
 auto basic_snapshot_store<Env>::examine(file_parts& parts, index_t index) -> entry {
   entry found;
@@ -83,7 +82,7 @@ auto basic_snapshot_store<Env>::examine(file_parts& parts, index_t index) -> ent
   return found;
 }
 
-// --- what is shared ---------------------------------------------------------------------------------------------
+// --- state shared with the writer and the receiver
 
 template <environment Env>
 void basic_snapshot_store<Env>::shared::throw_if_failed() const {
@@ -97,12 +96,11 @@ void basic_snapshot_store<Env>::shared::remove_quietly(const std::string& name) 
   if (env) env->remove(name, ignored);
 }
 
-// F1. Some file systems find out only now that there is no room (NFS, quotas): then the file is given up, and says
-// nothing about any other.
+// F1. Some file systems report a full disk only at the sync (NFS, quotas). That fails this file, but not the store.
 template <environment Env>
 awaitable<std::error_code> basic_snapshot_store<Env>::shared::sync(file_ptr of) {
   const std::error_code ec = co_await of->datasync(options.sync_where);
-  if (ec && !is_disk_full(ec) && !mutated(mutant::go_on_after_failed_snapshot_sync)) failure = ec;
+  if (ec && !is_disk_full(ec)) failure = ec;
   co_return ec;
 }
 
@@ -114,352 +112,32 @@ awaitable<std::error_code> basic_snapshot_store<Env>::shared::sync_directory() {
   co_return ec;
 }
 
-/// D1. `of`, written under the name `from`, becomes the snapshot that `info` tells of.
+/// D1. Syncs `of`, renames it from `from` to its final name, and lists it as the snapshot `info`.
 template <environment Env>
 awaitable<void> basic_snapshot_store<Env>::shared::publish(file_ptr of, std::string from, snapshot_info info) {
   const index_t index = info.id.at.index;
-  // Once it has its name, it is seen through.
+  // Cancellation must not separate the rename from the directory's sync.
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
-  std::error_code ec;
-  if (!mutated(mutant::publish_snapshot_before_sync)) ec = co_await sync(of);
+  std::error_code ec = co_await sync(of);
   if (!ec && !env) ec = errc::closed;
   if (!ec) env->rename(from, path(index, suffix), ec);
-  if (!ec && !mutated(mutant::skip_publish_directory_sync)) ec = co_await sync_directory();
+  if (!ec) ec = co_await sync_directory();
   co_await this_coro::throw_if_cancelled(throws);
   if (ec) throw std::system_error(ec, "cannot make a snapshot of " + from);
-  const auto behind =
+  const auto next =
       std::find_if(entries.begin(), entries.end(), [&](const entry& each) { return each.index >= index; });
   entry added;
   added.index = index;
   added.good = std::move(info);
-  if (behind != entries.end() && behind->index == index) {
-    *behind = std::move(added);
+  if (next != entries.end() && next->index == index) {
+    *next = std::move(added);
   } else {
-    entries.insert(behind, std::move(added));
+    entries.insert(next, std::move(added));
   }
 }
 
-// --- the writer -------------------------------------------------------------------------------------------------
-
-template <environment Env>
-basic_snapshot_store<Env>::writer::writer(passkey, std::shared_ptr<shared> of, position at, configuration config,
-                                          group_id group)
-    : of_(std::move(of)),
-      header_{of_->options.block_bytes, at, std::move(config), group},
-      path_(of_->path(at.index, log_files::temporary_suffix)) {
-  assert(!of_->writing && at.index != 0);
-  of_->writing = true;
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::writer::begin() {
-  std::error_code ec;
-  file_ = std::make_shared<file>(of_->env->open(path_, open_mode::truncate, ec));
-  if (ec) {
-    file_.reset();
-    throw std::system_error(ec, "cannot create " + path_);
-  }
-  byte_buffer encoded;
-  header_.encode(encoded);
-  check_ = load_le<std::uint64_t>(encoded.data() + encoded.size() - snapshot_format::check_bytes);
-  const bytes_view whole = encoded.view();
-  put({&whole, 1});
-}
-
-template <environment Env>
-awaitable<void> basic_snapshot_store<Env>::writer::write(bytes_view state) {
-  throw_if_over();
-  const std::size_t block = header_.block_bytes;
-  while (!state.empty()) {
-    const std::size_t taken = std::min(block - pending_.size(), state.size());
-    if (taken == block) {
-      put_block(state.first(taken));
-    } else {
-      pending_.append(state.first(taken));
-      if (pending_.size() == block) {
-        put_block(pending_.view());
-        pending_.clear();
-      }
-    }
-    state = state.subspan(taken);
-  }
-  if (end_ - synced_ < of_->options.sync_bytes) co_return;
-  const std::error_code ec = co_await of_->sync(file_);
-  if (ec) {
-    give_up();
-    throw std::system_error(ec, "cannot sync " + path_);
-  }
-  synced_ = end_;
-}
-
-template <environment Env>
-awaitable<snapshot_info> basic_snapshot_store<Env>::writer::finish() {
-  throw_if_over();
-  if (!pending_.empty()) put_block(pending_.view());
-  const snapshot_format::trailer trailer{end_ + snapshot_format::trailer_bytes, check_};
-  const auto encoded = trailer.encode();
-  const bytes_view whole(encoded);
-  put({&whole, 1});
-  const snapshot_info info{{header_.at, end_, check_}, header_.config, state_bytes_, header_.group};
-  try {
-    co_await of_->publish(file_, path_, info);
-  } catch (...) {
-    give_up();
-    throw;
-  }
-  file_.reset();
-  co_return info;
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::writer::put_block(bytes_view state) {
-  check_ = snapshot_format::block_check(check_, state);
-  state_bytes_ += state.size();
-  std::array<std::byte, snapshot_format::check_bytes> check;
-  store_le(check.data(), check_);
-  const std::array<bytes_view, 2> parts{state, bytes_view(check)};
-  put(parts);
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::writer::put(std::span<const bytes_view> parts) {
-  std::error_code ec;
-  file_->pwrite(end_, parts, ec);
-  if (ec) {
-    give_up();
-    throw std::system_error(ec, "cannot write " + path_);
-  }
-  for (const bytes_view part : parts) end_ += part.size();
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::writer::throw_if_over() const {
-  of_->throw_if_failed();
-  if (!file_) throw std::system_error(errc::closed, path_);
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::writer::give_up() noexcept {
-  if (!file_) return;
-  file_.reset();
-  of_->remove_quietly(path_);
-}
-
-// --- the reader -------------------------------------------------------------------------------------------------
-
-template <environment Env>
-bytes_view basic_snapshot_store<Env>::reader::load(std::uint64_t block) {
-  if (loaded_ == block) return parts_.bytes();
-  loaded_.reset();
-  const bool is_good = parts_.load_block(block);
-  const bool is_last = block + 1 == parts_.where().blocks();
-  if (!is_good || (is_last && parts_.check() != info_.id.checksum)) {
-    throw parts_.corrupt("the block at offset " + std::to_string(parts_.where().begin_of(block)) + " is damaged");
-  }
-  loaded_ = block;
-  return parts_.bytes();
-}
-
-template <environment Env>
-std::size_t basic_snapshot_store<Env>::reader::read(mutable_bytes into) {
-  const std::size_t block_bytes = parts_.header().block_bytes;
-  std::size_t done = 0;
-  while (done < into.size() && read_ < info_.state_bytes) {
-    const bytes_view encoded = load(read_ / block_bytes);
-    const bytes_view state = encoded.first(encoded.size() - snapshot_format::check_bytes).subspan(read_ % block_bytes);
-    const std::size_t taken = std::min(state.size(), into.size() - done);
-    std::memcpy(into.data() + done, state.data(), taken);
-    done += taken;
-    read_ += taken;
-  }
-  return done;
-}
-
-template <environment Env>
-bytes_view basic_snapshot_store<Env>::reader::chunk(std::uint64_t offset) {
-  assert(offset < info_.id.bytes);
-  const snapshot_format::geometry& where = parts_.where();
-  if (offset >= where.trailer_begin()) {
-    trailer_ = snapshot_format::trailer{info_.id.bytes, info_.id.checksum}.encode();
-    return bytes_view(trailer_).subspan(offset - where.trailer_begin());
-  }
-  if (offset < where.header_bytes) {
-    loaded_.reset();
-    const auto found = parts_.load_header(info_.id.bytes, info_.id.bytes);
-    if (found != file_parts::verdict::good) throw parts_.corrupt("its header is damaged");
-    return parts_.bytes().subspan(offset);
-  }
-  const std::uint64_t block = where.block_at(offset);
-  return load(block).subspan(offset - where.begin_of(block));
-}
-
-// --- the receiver -----------------------------------------------------------------------------------------------
-
-template <environment Env>
-basic_snapshot_store<Env>::receiver::receiver(passkey, std::shared_ptr<shared> of, const snapshot_id& id)
-    : of_(std::move(of)),
-      id_(id),
-      path_(of_->path(id.at.index, part_suffix)),
-      trailer_(snapshot_format::trailer{id.bytes, id.checksum}.encode()) {
-  assert(!of_->receiving);
-  of_->receiving = true;
-}
-
-// Opens what there is of it, or makes room for it. The trailer is there from the beginning: it says of what the rest
-// is.
-template <environment Env>
-void basic_snapshot_store<Env>::receiver::begin() {
-  std::error_code ec;
-  const auto opened = std::make_shared<file>(of_->env->open(path_, open_mode::create, ec));
-  if (ec) throw std::system_error(ec, "cannot open " + path_);
-  parts_.emplace(opened, path_);
-  try {
-    const std::uint64_t size = opened->size(ec);
-    if (ec) throw std::system_error(ec, "cannot read " + path_);
-    const auto trailer = size == id_.bytes ? parts_->load_trailer(size) : std::nullopt;
-    if (!trailer || (trailer->checksum != id_.checksum && !mutated(mutant::resume_another_snapshot))) {
-      opened->truncate(0, ec);
-      if (!ec) opened->allocate(0, id_.bytes, ec);
-      if (ec == std::errc::not_supported) ec.clear();  // P3
-      if (ec) throw std::system_error(ec, "cannot reserve " + path_);
-    }
-    put(trailer_begin(), trailer_);
-  } catch (...) {
-    give_up();
-    throw;
-  }
-}
-
-// F2. What a life before has written may be in the page cache only: what verifies is written once more.
-template <environment Env>
-awaitable<void> basic_snapshot_store<Env>::receiver::resume() {
-  constexpr std::uint64_t at_once = 1u << 20;
-  std::uint64_t paused = 0;
-  for (;;) {
-    try {
-      const std::uint64_t begin = verified_;
-      if (begin == trailer_begin() || verify_next(trailer_begin()) != file_parts::verdict::good) break;
-      if (!mutated(mutant::resume_without_rewrite)) put(begin, parts_->bytes());
-    } catch (...) {
-      give_up();
-      throw;
-    }
-    if (verified_ - paused < at_once) continue;
-    paused = verified_;
-    co_await asio::post(of_->env->get_executor(), use_awaitable);
-    of_->throw_if_failed();
-  }
-  offset_ = verified_;
-}
-
-/// Verifies the part that follows, if it ends before `end`.
-template <environment Env>
-auto basic_snapshot_store<Env>::receiver::verify_next(std::uint64_t end) -> typename file_parts::verdict {
-  using verdict = typename file_parts::verdict;
-  std::uint64_t part_end = 0;
-  if (verified_ == 0) {
-    const verdict found = parts_->load_header(end, id_.bytes);
-    if (found != verdict::good) return found;
-    if (parts_->header().at != id_.at) return verdict::bad;
-    part_end = parts_->where().header_bytes;
-  } else {
-    const std::uint64_t block = parts_->where().block_at(verified_);
-    part_end = parts_->where().end_of(block);
-    if (part_end > end) return verdict::incomplete;
-    if (!parts_->load_block(block)) return verdict::bad;
-  }
-  if (part_end == trailer_begin() && parts_->check() != id_.checksum) return verdict::bad;
-  verified_ = part_end;
-  return verdict::good;
-}
-
-/// Verifies what is written up to `end`, as far as parts end there. @return false when something is not good.
-template <environment Env>
-bool basic_snapshot_store<Env>::receiver::verify(std::uint64_t end) {
-  while (verified_ != end) {
-    const auto found = verify_next(end);
-    if (found == file_parts::verdict::incomplete) return end != trailer_begin();
-    if (found == file_parts::verdict::bad) return false;
-  }
-  return true;
-}
-
-template <environment Env>
-awaitable<void> basic_snapshot_store<Env>::receiver::write(std::uint64_t offset, bytes_view bytes) {
-  throw_if_over();
-  if (offset != offset_ || bytes.size() > id_.bytes - offset_) {
-    throw std::system_error(errc::malformed, path_ + ": " + std::to_string(bytes.size()) + " bytes at " +
-                                                 std::to_string(offset) + ", where those at " +
-                                                 std::to_string(offset_) + " of " + std::to_string(id_.bytes) +
-                                                 " were to follow");
-  }
-  const std::uint64_t before_trailer = trailer_begin() - std::min(offset, trailer_begin());
-  const bytes_view parts = bytes.first(std::min<std::uint64_t>(bytes.size(), before_trailer));
-  const bytes_view of_trailer = bytes.subspan(parts.size());
-  bool good = true;
-  try {
-    if (!parts.empty()) put(offset, parts);
-    offset_ += bytes.size();
-    good = verify(std::min(offset_, trailer_begin()));
-  } catch (...) {
-    give_up();
-    throw;
-  }
-  if (good && !of_trailer.empty()) {
-    const std::uint64_t begin = offset_ - of_trailer.size() - trailer_begin();
-    good = equal(of_trailer, bytes_view(trailer_).subspan(begin, of_trailer.size()));
-  }
-  if (!good) {
-    offset_ = verified_;
-    throw std::system_error(errc::corrupt, path_ + ": what arrived behind offset " + std::to_string(verified_) +
-                                               " does not belong to the snapshot that was offered");
-  }
-  if (offset_ - std::min(synced_, offset_) < of_->options.sync_bytes) co_return;
-  const file_ptr written = parts_->handle();
-  const std::error_code ec = co_await of_->sync(written);
-  if (is_disk_full(ec)) give_up();
-  if (ec) throw std::system_error(ec, "cannot sync " + path_);
-  synced_ = offset_;
-}
-
-template <environment Env>
-awaitable<snapshot_info> basic_snapshot_store<Env>::receiver::finish() {
-  throw_if_over();
-  assert(complete());
-  const snapshot_info info = parts_->info(id_.checksum);
-  const file_ptr written = parts_->handle();
-  try {
-    co_await of_->publish(written, path_, info);
-  } catch (const std::system_error& error) {
-    if (is_disk_full(error.code())) give_up();
-    throw;
-  }
-  parts_.reset();
-  co_return info;
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::receiver::put(std::uint64_t offset, bytes_view bytes) {
-  std::error_code ec;
-  parts_->handle()->pwrite(offset, {&bytes, 1}, ec);
-  if (ec) throw std::system_error(ec, "cannot write " + path_);
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::receiver::throw_if_over() const {
-  of_->throw_if_failed();
-  if (!parts_) throw std::system_error(errc::closed, path_);
-}
-
-template <environment Env>
-void basic_snapshot_store<Env>::receiver::give_up() noexcept {
-  if (!parts_) return;
-  parts_.reset();
-  of_->remove_quietly(path_);
-}
-
-// --- the store --------------------------------------------------------------------------------------------------
+// --- the store
 
 template <environment Env>
 auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_options options)
@@ -475,7 +153,7 @@ auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_o
   for (const std::string& name : names) {
     const index_t index = parse_name(name, suffix);
     if (index == 0) continue;
-    const std::string path = log_files::join(directory, name);
+    const std::string path = file_paths::join(directory, name);
     const auto opened = std::make_shared<file>(env.open(path, open_mode::read, ec));
     if (ec) throw std::system_error(ec, "cannot open " + path);
     file_parts parts(opened, path);
@@ -489,18 +167,14 @@ auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_o
     if (damaged) break;  // C7
     const index_t part = parse_name(name, part_suffix);
     const bool outdated = part != 0 && part <= newest;
-    if (!outdated && parse_name(name, log_files::temporary_suffix) == 0) continue;
-    env.remove(log_files::join(directory, name), ec);
-    if (ec) throw std::system_error(ec, "cannot remove " + log_files::join(directory, name));
+    if (!outdated && parse_name(name, file_paths::temporary_suffix) == 0) continue;
+    env.remove(file_paths::join(directory, name), ec);
+    if (ec) throw std::system_error(ec, "cannot remove " + file_paths::join(directory, name));
   }
-  // D2; also when the directory was there: whoever made it may have died before.
-  if (entries.empty() && !mutated(mutant::skip_snapshots_parent_sync)) {
-    ec = co_await env.sync_directory(log_files::parent(directory), options.sync_where);
-  }
+  // D2. Also needed for an existing directory: its creator may have crashed before this sync.
+  if (entries.empty()) ec = co_await env.sync_directory(file_paths::parent(directory), options.sync_where);
   // F2. A name may be in the cache only.
-  if (!ec && !mutated(mutant::trust_snapshot_names_at_open)) {
-    ec = co_await env.sync_directory(directory, options.sync_where);
-  }
+  if (!ec) ec = co_await env.sync_directory(directory, options.sync_where);
   if (ec) throw std::system_error(ec, "cannot sync " + directory);
   co_return store;
 }
@@ -508,10 +182,10 @@ auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_o
 template <environment Env>
 std::optional<snapshot_info> basic_snapshot_store<Env>::newest_before(index_t index) const {
   const std::vector<entry>& entries = shared_->entries;
-  const auto behind =
+  const auto next =
       std::find_if(entries.begin(), entries.end(), [&](const entry& each) { return each.index >= index; });
-  if (behind == entries.begin()) return std::nullopt;
-  const entry& found = *std::prev(behind);
+  if (next == entries.begin()) return std::nullopt;
+  const entry& found = *std::prev(next);
   if (!found.good) {
     throw std::system_error(errc::corrupt,
                             shared_->path(found.index, suffix) + ": " + found.damage + "; nothing was changed");

@@ -1,7 +1,6 @@
-// call_table: the calls that one side of a connection has under way, found by the ids in their answers.
+// call_table: the pending calls of one side of a connection, indexed by id.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
 #include "lockstep/rpc/format.hpp"
 
 #include <cassert>
@@ -11,8 +10,8 @@
 
 namespace lockstep::detail {
 
-/// Ids are made of a slot and a generation, so that an answer to an earlier call of the same slot finds nothing.
-/// The lowest free slot is taken. Allocates only while the number of calls under way reaches a new height.
+/// An id consists of a slot and a generation, so a late answer to an earlier call in the same slot matches nothing.
+/// Reuses the most recently freed slot, and allocates only when the number of pending calls reaches a new maximum.
 template <class Call>
 class call_table {
  public:
@@ -47,12 +46,11 @@ class call_table {
   [[nodiscard]] Call* find(std::uint64_t id) const noexcept {
     const std::size_t slot = id % rpc_slots;
     if (slot >= slots_.size()) return nullptr;
-    const bool earlier = slots_[slot].generation != id / rpc_slots;
-    if (earlier && !mutated(mutant::ignore_call_generation)) return nullptr;
+    if (slots_[slot].generation != id / rpc_slots) return nullptr;
     return slots_[slot].call;
   }
 
-  /// @return whether a call of this id was ever begun: an answer to another one is nonsense.
+  /// @return whether this id was ever issued. An answer with any other id violates the protocol.
   [[nodiscard]] bool knows(std::uint64_t id) const noexcept {
     const std::size_t slot = id % rpc_slots;
     return slot < slots_.size() && id / rpc_slots != 0 && id / rpc_slots <= slots_[slot].generation;
@@ -79,13 +77,13 @@ class call_table {
   std::size_t used_ = 0;
 };
 
-/// The other side's calls that are served here, found by their ids: at most one a slot.
+/// The peer's calls that this side is serving, indexed by id. Each slot holds at most one.
 template <class Served>
 class served_table {
  public:
   enum class place { vacant, taken_by_earlier, taken };
 
-  /// A later call of a slot means that its caller has given the earlier one up.
+  /// A later call in an occupied slot means that the caller has abandoned the earlier one.
   [[nodiscard]] place look(std::uint64_t id) const noexcept {
     const std::size_t slot = id % rpc_slots;
     if (slot >= slots_.size() || !slots_[slot].served) return place::vacant;
@@ -103,7 +101,7 @@ class served_table {
     if (find(id)) slots_[id % rpc_slots].served = nullptr;
   }
 
-  /// @return null when this call is not served (any more).
+  /// @return null if this call is not being served.
   [[nodiscard]] Served* find(std::uint64_t id) const noexcept {
     const std::size_t slot = id % rpc_slots;
     return slot < slots_.size() && slots_[slot].id == id ? slots_[slot].served : nullptr;

@@ -1,4 +1,4 @@
-// mesh's coroutines. See rpc/mesh.hpp.
+// The member functions of basic_mesh. rpc/mesh.hpp has the contract.
 #pragma once
 
 #include "lockstep/rpc/mesh.hpp"
@@ -7,7 +7,11 @@ namespace lockstep {
 
 template <environment Env>
 basic_mesh<Env>::basic_mesh(Env& env, mesh_options options)
-    : env_(env), options_(std::move(options)), dialling_(env.get_executor()), ended_(env.get_executor()) {
+    : env_(env),
+      options_(std::move(options)),
+      dialling_(env.get_executor()),
+      session_ended_(env.get_executor()),
+      gate_(env.get_executor()) {
   assert(options_.id != 0 && !options_.purpose.empty() && options_.purpose.size() <= max_purpose_bytes);
   if (options_.life == 0) options_.life = options_.channel.features;
   while (options_.life == 0) options_.life = env.random();
@@ -27,24 +31,24 @@ basic_mesh<Env>& basic_mesh<Env>::on_event(listener with) {
   return *this;
 }
 
-// --- who is connected -------------------------------------------------------------------------------------------
+// --- outgoing connections
 
 template <environment Env>
 void basic_mesh<Env>::set_members(const std::map<node_id, address>& members) {
-  if (closing_) return;
-  for (line& each : lines_) {
+  if (gate_.is_closed()) return;
+  for (route& each : routes_) {
     const auto found = members.find(each.member);
     if (found == members.end() || found->second != each.where) each.member = 0;
   }
-  forget_strangers();
+  drop_unused_routes();
   for (const auto& [id, where] : members) {
     if (id == options_.id || find(id)) continue;
-    line* const to = line_to(where);
+    route* const to = route_to(where);
     to->member = id;
     if (!to->over) {
       begin(*to);
     } else if (to->over->peer().node == id) {
-      tell(mesh_event::what::connected, *to, {}, "Connected to " + name_of(*to));
+      notify(mesh_event::what::connected, *to, {}, "Connected to " + name_of(*to));
     } else {
       to->over->abort();
     }
@@ -52,36 +56,36 @@ void basic_mesh<Env>::set_members(const std::map<node_id, address>& members) {
 }
 
 template <environment Env>
-auto basic_mesh<Env>::find(node_id member) const noexcept -> const line* {
+auto basic_mesh<Env>::find(node_id member) const noexcept -> const route* {
   const auto found =
-      std::find_if(lines_.begin(), lines_.end(), [member](const line& each) { return each.member == member; });
-  return found != lines_.end() && member != 0 ? &*found : nullptr;
+      std::find_if(routes_.begin(), routes_.end(), [member](const route& each) { return each.member == member; });
+  return found != routes_.end() && member != 0 ? &*found : nullptr;
 }
 
 template <environment Env>
-void basic_mesh<Env>::forget_strangers() {
-  std::erase_if(lines_, [this](const line& each) {
+void basic_mesh<Env>::drop_unused_routes() {
+  std::erase_if(routes_, [this](const route& each) {
     return each.member == 0 && !each.running && !each.is_own && !find(each.reached);
   });
 }
 
 template <environment Env>
-auto basic_mesh<Env>::line_to(const address& where) -> line* {
+auto basic_mesh<Env>::route_to(const address& where) -> route* {
   const auto found =
-      std::find_if(lines_.begin(), lines_.end(), [&where](const line& each) { return each.where == where; });
-  if (found != lines_.end()) return &*found;
-  line& made = lines_.emplace_back();
+      std::find_if(routes_.begin(), routes_.end(), [&where](const route& each) { return each.where == where; });
+  if (found != routes_.end()) return &*found;
+  route& made = routes_.emplace_back();
   made.where = where;
   return &made;
 }
 
 template <environment Env>
-void basic_mesh<Env>::begin(line& to) {
-  if (!std::exchange(to.running, true)) dialling_.spawn(keep(to));
+void basic_mesh<Env>::begin(route& to) {
+  if (!std::exchange(to.running, true)) dialling_.spawn(keep_connected(to));
 }
 
 template <environment Env>
-awaitable<void> basic_mesh<Env>::keep(line& to) {
+awaitable<void> basic_mesh<Env>::keep_connected(route& to) {
   backoff waits(options_.reconnect_least, options_.reconnect_most);
   typename Env::timer pause(env_);
   while (to.member != 0 || !to.waiting.empty()) {
@@ -94,13 +98,13 @@ awaitable<void> basic_mesh<Env>::keep(line& to) {
       error = thrown.code();
     }
     const bool was_connected = std::exchange(to.over, nullptr) != nullptr;
-    if (closing_) co_return;
+    if (gate_.is_closed()) co_return;
     if (was_connected && env_.now() - begun >= options_.reconnect_most) waits.reset();
-    if (was_connected)
+    if (was_connected) {
       lost(to, error);
-    else
+    } else {
       failed(to, error, refused);
-    if (!was_connected && mutated(mutant::dial_once)) break;
+    }
     pause.expires_after(waits.next(env_.random()));
     to.pause = &pause;
     (void)co_await pause.wait();
@@ -109,15 +113,15 @@ awaitable<void> basic_mesh<Env>::keep(line& to) {
   to.running = false;
 }
 
-// As long as the connection lasts. Nothing is heard over it but that the other side lives.
+// Runs until the connection ends. The peer sends only keepalives on it.
 template <environment Env>
-awaitable<void> basic_mesh<Env>::connect(line& to, std::string& refused) {
+awaitable<void> basic_mesh<Env>::connect(route& to, std::string& refused) {
   typename Env::stream stream = co_await env_.connect(to.where, options_.connect_timeout);
-  channel_options who = hello();
-  who.purpose = options_.purpose;
-  who.expected_node = to.member;
-  if (who.idle_timeout == duration(0)) who.idle_timeout = options_.silence_limit;
-  channel_type over(env_, std::move(stream), std::move(who));
+  channel_options dialling = hello();
+  dialling.purpose = options_.purpose;
+  dialling.expected_node = to.member;
+  if (dialling.idle_timeout == duration(0)) dialling.idle_timeout = options_.silence_limit;
+  channel_type over(env_, std::move(stream), std::move(dialling));
   try {
     (void)co_await over.handshake();
   } catch (const std::system_error& error) {
@@ -127,53 +131,53 @@ awaitable<void> basic_mesh<Env>::connect(line& to, std::string& refused) {
     throw;
   }
   connected(to, over);
-  while (!closing_) {
+  while (!gate_.is_closed()) {
     try {
       (void)co_await over.receive();
     } catch (const std::system_error&) {
-      if (!closing_) throw;
+      if (!gate_.is_closed()) throw;
     }
   }
-  co_await over.close();  // has begun
+  co_await over.close();  // joins the close that close() started
 }
 
 template <environment Env>
-void basic_mesh<Env>::connected(line& to, channel_type& over) {
+void basic_mesh<Env>::connected(route& to, channel_type& over) {
   const node_id there = over.peer().node;
-  if (to.member != 0 && to.member != there) throw std::system_error(errc::wrong_node);  // a member since a moment
+  if (to.member != 0 && to.member != there) throw std::system_error(errc::wrong_node);  // the members just changed
   to.over = &over;
   to.reached = there;
   to.trouble.clear();
   for (const waiting_frame& each : to.waiting) (void)over.try_send(each.kind, each.id, each.payload.view());
   to.waiting.clear();
   if (to.member == 0) return;
-  tell(mesh_event::what::connected, to, {}, "Connected to " + name_of(to));
+  notify(mesh_event::what::connected, to, {}, "Connected to " + name_of(to));
 }
 
 template <environment Env>
-void basic_mesh<Env>::lost(line& to, std::error_code error) {
+void basic_mesh<Env>::lost(route& to, std::error_code error) {
   if (to.member == 0) return;
   to.trouble = "Lost the connection to " + name_of(to) + ": " + error.message();
-  tell(mesh_event::what::lost, to, error, to.trouble);
+  notify(mesh_event::what::lost, to, error, to.trouble);
 }
 
 template <environment Env>
-void basic_mesh<Env>::failed(line& to, std::error_code error, const std::string& refused) {
+void basic_mesh<Env>::failed(route& to, std::error_code error, const std::string& refused) {
   if (to.member == 0) to.waiting.clear();
   if (to.is_own) return;
   std::string text = "Failed to connect to " + name_of(to) + ": " + (refused.empty() ? error.message() : refused);
   if (text == to.trouble) return;
   to.trouble = std::move(text);
-  tell(mesh_event::what::unreachable, to, error, to.trouble);
+  notify(mesh_event::what::unreachable, to, error, to.trouble);
 }
 
 template <environment Env>
-std::string basic_mesh<Env>::name_of(const line& to) {
+std::string basic_mesh<Env>::name_of(const route& to) {
   return (to.member != 0 ? "node " + std::to_string(to.member) + " at " : "") + to.where.to_string();
 }
 
 template <environment Env>
-void basic_mesh<Env>::tell(mesh_event::what is, const line& about, std::error_code error, std::string text) const {
+void basic_mesh<Env>::notify(mesh_event::what is, const route& about, std::error_code error, std::string text) const {
   mesh_event event;
   event.is = is;
   event.node = about.member;
@@ -183,31 +187,32 @@ void basic_mesh<Env>::tell(mesh_event::what is, const line& about, std::error_co
   for (const listener& each : listeners_) each(event);
 }
 
-// --- sending ----------------------------------------------------------------------------------------------------
+// --- sending
 
 template <environment Env>
 bool basic_mesh<Env>::post(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                            std::uint8_t flags) {
-  const line* const over = find(to);
+  const route* const over = find(to);
   return over && over->over && over->over->try_send(kind, id, parts, flags);
 }
 
 template <environment Env>
 void basic_mesh<Env>::post(const address& to, std::uint8_t kind, std::uint64_t id, bytes_view payload) {
-  if (closing_) return;
-  // However many strangers ask for answers elsewhere, those who are known get theirs.
-  const bool is_new = std::none_of(lines_.begin(), lines_.end(), [&to](const line& each) { return each.where == to; });
-  if (is_new && lines_.size() >= most_lines) forget_strangers();
-  if (is_new && lines_.size() >= most_lines) return;
-  line* const over = line_to(to);
+  if (gate_.is_closed()) return;
+  // The limit drops only frames for new addresses, so a flood of those cannot block known ones.
+  const bool is_new =
+      std::none_of(routes_.begin(), routes_.end(), [&to](const route& each) { return each.where == to; });
+  if (is_new && routes_.size() >= max_routes) drop_unused_routes();
+  if (is_new && routes_.size() >= max_routes) return;
+  route* const over = route_to(to);
   if (over->is_own) return;
-  // A member's other address: it would take a second connection for its new one, and end the first.
-  const line* const known = find(over->reached);
+  // For another address of a member, use the member's connection. It would drop that one if it accepted a second.
+  const route* const known = find(over->reached);
   if (channel_type* const open = over->over ? over->over : known ? known->over : nullptr) {
     (void)open->try_send(kind, id, payload);
     return;
   }
-  if (over->waiting.size() == most_waiting) over->waiting.erase(over->waiting.begin());
+  if (over->waiting.size() == max_waiting) over->waiting.erase(over->waiting.begin());
   waiting_frame& added = over->waiting.emplace_back();
   added.kind = kind;
   added.id = id;
@@ -218,7 +223,7 @@ void basic_mesh<Env>::post(const address& to, std::uint8_t kind, std::uint64_t i
 template <environment Env>
 awaitable<std::error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, std::uint64_t id,
                                                  std::span<const bytes_view> parts, std::uint8_t flags) {
-  const line* const over = find(to);
+  const route* const over = find(to);
   if (!over || !over->over) co_return std::make_error_code(std::errc::not_connected);
   std::error_code ended;
   try {
@@ -230,28 +235,29 @@ awaitable<std::error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, 
   co_return ended;
 }
 
-// --- hearing ----------------------------------------------------------------------------------------------------
+// --- incoming connections
 
 template <environment Env>
 awaitable<void> basic_mesh<Env>::serve(channel_type& from) {
   const node_id id = from.peer().node;
   if (id == 0) throw std::system_error(errc::wrong_node, "only nodes connect for this");
-  if (closing_) throw std::system_error(errc::closed);
-  if (const line* const back = find(id); back && back->pause) back->pause->cancel();  // it can be reached, it seems
+  if (gate_.is_closed()) throw std::system_error(errc::closed);
+  const gate::holder inside(gate_);
+  if (const route* const back = find(id); back && back->pause) back->pause->cancel();  // the node is up: dial it now
   const auto self = sessions_.insert(sessions_.end(), session{id, &from});
   std::exception_ptr ended;
   try {
     co_await wait_for_earlier(*self);
-    co_await hear(id, from);
+    co_await receive_from(id, from);
   } catch (...) {
     ended = std::current_exception();
   }
   sessions_.erase(self);
-  ended_.notify_all();
+  session_ended_.notify_all();
   if (ended) std::rethrow_exception(ended);
 }
 
-// A node has one connection at a time: those before are over, though this end may not know it.
+// Aborts the node's earlier sessions and waits for them. A node has one connection at a time, so they are stale.
 template <environment Env>
 awaitable<void> basic_mesh<Env>::wait_for_earlier(const session& self) {
   for (;;) {
@@ -259,12 +265,12 @@ awaitable<void> basic_mesh<Env>::wait_for_earlier(const session& self) {
                                       [&self](const session& each) { return each.from == self.from; });
     if (&*earlier == &self) co_return;
     earlier->over->abort();
-    if (const std::error_code ec = co_await ended_.wait()) throw std::system_error(ec);
+    if (const std::error_code ec = co_await session_ended_.wait()) throw std::system_error(ec);
   }
 }
 
 template <environment Env>
-awaitable<void> basic_mesh<Env>::hear(node_id from, channel_type& over) {
+awaitable<void> basic_mesh<Env>::receive_from(node_id from, channel_type& over) {
   for (;;) {
     const std::span<const frame_view> frames = co_await over.receive_batch();
     for (const frame_view& each : frames) {
@@ -291,21 +297,21 @@ channel_options basic_mesh<Env>::hello() const {
   return made;
 }
 
-// Who answers at a member's address is that member.
+// The process at a member's address is that member. Any other process with its id is refused.
 template <environment Env>
 std::optional<refusal> basic_mesh<Env>::admit(const peer_info& peer) const {
   if (peer.purpose != options_.purpose) return std::nullopt;
-  const line* const known = find(peer.node);
+  const route* const known = find(peer.node);
   if (!known || !known->over || known->over->peer().features == peer.features) return std::nullopt;
   return refusal(errc::wrong_node, "another process is connected as node " + std::to_string(peer.node) + ", at " +
                                        known->where.to_string());
 }
 
-// --- people, and the end ----------------------------------------------------------------------------------------
+// --- status and closing
 
 template <environment Env>
 bool basic_mesh<Env>::connected(node_id to) const noexcept {
-  const line* const known = find(to);
+  const route* const known = find(to);
   return known && known->over;
 }
 
@@ -314,14 +320,14 @@ bool basic_mesh<Env>::connected_process(node_id id, std::uint64_t life) const no
   const auto is_it = [id, life](const channel_type* over) {
     return over && over->peer().node == id && over->peer().features == life;
   };
-  return std::any_of(lines_.begin(), lines_.end(), [&](const line& each) { return is_it(each.over); }) ||
+  return std::any_of(routes_.begin(), routes_.end(), [&](const route& each) { return is_it(each.over); }) ||
          std::any_of(sessions_.begin(), sessions_.end(), [&](const session& each) { return is_it(each.over); });
 }
 
 template <environment Env>
 std::vector<mesh_peer> basic_mesh<Env>::status() const {
   std::vector<mesh_peer> made;
-  for (const line& each : lines_) {
+  for (const route& each : routes_) {
     if (each.member != 0) made.push_back({each.member, each.where, each.over != nullptr, each.trouble});
   }
   std::sort(made.begin(), made.end(), [](const mesh_peer& a, const mesh_peer& b) { return a.id < b.id; });
@@ -332,19 +338,27 @@ template <environment Env>
 awaitable<void> basic_mesh<Env>::close() {
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
-  closing_ = true;
-  // Politely: what was posted last may be what the others wait for.
+  gate_.close();
+  // Close gracefully: other nodes may be waiting for the last posted frames.
   task_group closers(env_.get_executor());
-  for (const line& each : lines_) {
+  for (const route& each : routes_) {
     if (each.over) closers.spawn(close_channel(each.over->share()));
   }
   co_await closers.join();
   for (const session& each : sessions_) each.over->abort();
-  while (!sessions_.empty()) (void)co_await ended_.wait_uncancellable();
+  co_await gate_.join();
   dialling_.cancel();
   co_await dialling_.join();
-  lines_.clear();
+  routes_.clear();
   co_await this_coro::throw_if_cancelled(throws);
+}
+
+template <environment Env>
+basic_mesh<Env>::~basic_mesh() = default;
+
+template <environment Env>
+awaitable<void> basic_mesh<Env>::close_channel(channel_type closing) {
+  co_await closing.close();
 }
 
 }  // namespace lockstep

@@ -1,11 +1,12 @@
-// peer_state: what a peer, its calls, its handlers and its reader share.
+// peer_state: the state that a peer shares with its calls, its handlers and its reader.
 //
-// The reader resumes callers and handlers on the spot, inside the turn that its read began: what they send before they
-// suspend leaves in one write, and a call that is answered at once costs no turn of the loop.
+// The reader resumes callers and handlers inline, from the read's completion handler. The frames that they send before
+// they suspend go out in one write, and a call that is answered at once costs no extra turn of the event loop.
+// peer_calls.hpp handles the answers to this side's calls, and peer_requests.hpp serves the other side's requests.
 #pragma once
 
-#include "lockstep/core/mutant.hpp"
-#include "lockstep/core/wait_list.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/wait_list.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/rpc/codec.hpp"
 #include "lockstep/rpc/detail/call_table.hpp"
@@ -36,47 +37,49 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
         service(served),
         options(with),
         executor(channel.get_executor()),
-        changed(executor),
+        work_ended(executor),
+        running(executor),
         alarm_(channel.environment(), [this](time_point now) { return sweep(now); }) {}
 
   channel_type channel;
   const rpc_service& service;
   const rpc_options options;
   const asio::any_io_executor executor;
-  wait_list changed;  ///< notified when something that close() or run() waits for may have happened
+  wait_list work_ended;  ///< notified when drained() or joined() may have become true
+  gate running;          ///< held by run()
 
-  // --- This side's calls ---
+  // --- this side's calls
 
   struct stream_call;
 
-  /// A call under way. Lies in its caller's frame, or in its stream.
+  /// A pending call. It is stored in its caller's frame or in its stream.
   struct call {
     std::uint64_t id = 0;  ///< 0: not in the table
     time_point deadline = never;
     byte_buffer* result = nullptr;
-    stream_call* stream = nullptr;  ///< itself, when it is one
+    stream_call* stream = nullptr;  ///< points to this object if the call is a stream
     parked* waiter = nullptr;
     rpc_status status;
     bool ended = false;
   };
 
   struct stream_call : call {
-    byte_buffer arriving;          ///< items as they come: u32 size, bytes
+    byte_buffer arriving;          ///< newly received items: u32 size, then the bytes
     byte_buffer current;           ///< items that are being read
-    std::size_t read = 0;          ///< bytes of `current` that were
+    std::size_t read = 0;          ///< consumed bytes of `current`
     std::size_t last_cost = 0;     ///< credit of the item that was read last
-    std::size_t used_credit = 0;   ///< of items that were read, not given back yet
-    std::int64_t open_credit = 0;  ///< what the server may still send
+    std::size_t used_credit = 0;   ///< consumed, but not yet returned to the server
+    std::int64_t open_credit = 0;  ///< bytes that the server may still send
   };
 
-  /// Why no call can be begun. @return an ok status when one can.
+  /// Returns the reason why a new call would be refused, or an ok status.
   [[nodiscard]] rpc_status reason_to_refuse() const {
     if (ended_ || said_goodbye_) return rpc_status(errc::closed);
     if (calls_.size() >= options.max_calls) return rpc_status(errc::overloaded);
     return rpc_status();
   }
 
-  /// The same in words that name the limit.
+  /// Like reason_to_refuse(), with a text that names the limit.
   [[nodiscard]] rpc_status refusal() const {
     rpc_status reason = reason_to_refuse();
     if (reason.code() != errc::overloaded) return reason;
@@ -86,23 +89,22 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
 
   void begin(call& added) {
     added.id = calls_.insert(added);
-    if (next_look_ == never) listen_for_peer();
+    if (next_check_ == never) start_liveness_checks();
   }
 
-  /// Takes the call out of the table; an answer that still comes is ignored.
+  /// Removes the call from the table. A late answer is ignored.
   void forget(call& gone) {
     if (gone.id == 0) return;
     calls_.erase(std::exchange(gone.id, 0));
-    if (closing_) changed.notify_all();
+    if (closing_) work_ended.notify_all();
   }
 
   void watch(call& of, time_point deadline) {
-    if (deadline != never && mutated(mutant::ignore_call_deadline)) deadline = never;
     of.deadline = deadline;
     if (deadline != never) alarm_.at(deadline);
   }
 
-  /// Tells the server that no answer is wanted any more.
+  /// Cancels the call at the server and forgets it.
   void abandon(call& gone) {
     if (gone.id == 0) return;
     if (!ended_) send_control({rpc_kind::cancel, {}, gone.id, 0});
@@ -116,9 +118,9 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     of.used_credit = 0;
   }
 
-  // --- Reading ---
+  // --- reading
 
-  /// Reads until the channel ends. @throws what it ended with; malformed.
+  /// Reads until the channel ends. @throws system_error with the channel's error, or with malformed.
   awaitable<void> read() {
     std::exception_ptr failure;
     auto use = [this, &failure](const frame_view& frame) {
@@ -138,18 +140,15 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     if (std::exchange(ended_, true)) return;
     alarm_.stop();
     parked::batch woken;
-    calls_.for_each([&](call& each) {
-      if (mutated(mutant::forget_calls_at_disconnect)) return;
-      end_call_later(each, rpc_status(errc::closed, !mutated(mutant::unknown_outcome_reported_as_failure)), woken);
-    });
+    calls_.for_each([&](call& each) { end_call_later(each, unknown_outcome(errc::closed), woken); });
     for (worker* const each : idle_) woken.add(each->idle, errc::closed);
     idle_.clear();
-    if (!woken.empty()) asio::post(executor, std::move(woken));
+    if (!woken.empty()) parked::post(executor, std::move(woken));
     interrupt_all([](const worker&) { return true; });
-    changed.notify_all();
+    work_ended.notify_all();
   }
 
-  // --- Closing ---
+  // --- closing
 
   void begin_closing() {
     if (std::exchange(closing_, true)) return;
@@ -162,13 +161,13 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     calls_.for_each([&](call& each) {
       if (!each.stream) return;
       send_control({rpc_kind::cancel, {}, each.id, 0});
-      end_call_later(each, rpc_status(errc::closed, true), woken);
+      end_call_later(each, unknown_outcome(errc::closed), woken);
     });
-    if (!woken.empty()) asio::post(executor, std::move(woken));
+    if (!woken.empty()) parked::post(executor, std::move(woken));
   }
 
   [[nodiscard]] bool drained() const noexcept {
-    // The peer's goodbye comes behind its last request: until then, one may have to be refused.
+    // The peer's goodbye follows its last request. Until it arrives, a request may still need a refusal.
     const bool nothing_left = calls_.size() == 0 && idle_.size() == workers_.size() && controls_.empty();
     return ended_ || drain_expired_ || (peer_closing_ && nothing_left);
   }
@@ -179,10 +178,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   [[nodiscard]] std::size_t requests() const noexcept { return workers_.size() - idle_.size(); }
   awaitable<void> join_alarm() { return alarm_.join(); }
 
-  bool running = false;  ///< run() is under way
-
  private:
-  // --- Messages that nobody waits for ---
+  // --- control messages
 
   struct control {
     rpc_kind kind;
@@ -191,8 +188,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     std::uint32_t number;
   };
 
-  // At once, or when the queue has room again: the reader must never wait for its own sends, or two readers could wait
-  // for each other.
+  // Sends now, or in the background once the queue has room. The reader must never wait for its own sends, or two
+  // readers could deadlock.
   void send_control(const control& message) {
     if (controls_.empty() && try_control(message)) return;
     if (ended_) return;
@@ -237,18 +234,18 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     ~controls_end() {
       if (self) finish();
     }
-    void operator()(std::exception_ptr) {  // only the channel's error, which the reader meets too
+    void operator()(std::exception_ptr) {  // only the channel's error, which the reader reports
       finish();
       self.reset();
     }
     void finish() {
       self->sending_controls_ = false;
       self->controls_.clear();
-      self->changed.notify_all();
+      self->work_ended.notify_all();
     }
   };
 
-  // --- The other side's calls ---
+  // --- the other side's calls
 
   enum class stop_t { no, by_caller, by_server };
 
@@ -258,7 +255,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
 
     peer_state& of;
     asio::cancellation_signal stop;
-    stop_t stopped = stop_t::no;  ///< serves nothing more after this request
+    stop_t stopped = stop_t::no;  ///< a stopped worker exits after this request
     parked* idle = nullptr;       ///< waits for its next request
 
     std::uint64_t id = 0;
@@ -297,58 +294,22 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     void finish() {
       self->served_.erase(place->id);
       self->workers_.erase(place);
-      self->changed.notify_all();
+      self->work_ended.notify_all();
     }
   };
 
-  void interrupt(worker& of, stop_t why) {
-    if (!of.handler || of.stopped != stop_t::no) return;
-    of.stopped = why;
-    served_.erase(of.id);
-    of.stop.emit(asio::cancellation_type::terminal);
-  }
+  void interrupt(worker& of, stop_t why);
 
   template <class Choose>
   void interrupt_all(Choose chosen) {
-    // A worker that ends inside emit() removes itself: step on before.
+    // Advance first: a worker that ends inside emit() erases itself.
     for (auto each = workers_.begin(); each != workers_.end();) {
       worker& next = *each++;
       if (chosen(next)) interrupt(next, stop_t::by_server);
     }
   }
 
-  awaitable<void> serve(worker& me) {
-    for (;;) {
-      try {
-        if (me.handler->unary) {
-          co_await me.handler->unary(me.request, me.reply);
-        } else {
-          co_await me.handler->stream(me.request, me);
-        }
-      } catch (const rpc_error& error) {
-        me.reply.fail(error.code(), error.what());
-      } catch (const std::exception& error) {
-        me.reply.fail(0, error.what());
-      } catch (...) {
-        me.reply.fail(0, "unknown exception");
-      }
-      if (me.stopped != stop_t::no) {
-        if (me.stopped == stop_t::by_server) send_control({rpc_kind::failure, rpc_cause::interrupted, me.id, 0});
-        co_return;
-      }
-      served_.erase(me.id);
-      if (!try_answer(me)) co_await answer(me);
-      if (me.stopped != stop_t::no || ended_) co_return;
-      me.handler = nullptr;
-      if (me.arguments.capacity() > most_kept_bytes) me.arguments = byte_buffer();
-      if (me.reply.body().capacity() > most_kept_bytes) me.reply.body() = byte_buffer();
-      idle_.push_back(&me);
-      if (closing_) changed.notify_all();
-      parked waiter;
-      co_await waiter.wait(executor, me.idle);
-      if (waiter.result()) co_return;
-    }
-  }
+  awaitable<void> serve(worker& me);
 
   struct encoded_answer {
     rpc_kind kind;
@@ -370,30 +331,10 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     }
   }
 
-  bool try_answer(worker& me) {
-    encoded_answer encoded;
-    encode(me, encoded);
-    if (me.reply.body().size() > channel.options().copy_bytes) return false;
-    return channel.try_send(static_cast<std::uint8_t>(encoded.kind), me.id, encoded.parts);
-  }
+  bool try_answer(worker& me);
+  awaitable<void> answer(worker& me);
 
-  awaitable<void> answer(worker& me) {
-    encoded_answer encoded;
-    encode(me, encoded);
-    try {
-      co_await channel.send(static_cast<std::uint8_t>(encoded.kind), me.id, encoded.parts);
-      co_return;
-    } catch (const std::system_error& error) {
-      if (error.code() != errc::frame_too_large) co_return;  // the reader meets it too
-    }
-    const std::size_t size = me.reply.body().size();
-    me.reply.reset();
-    me.reply.fail(0, "result exceeds the size limit of a frame: " + std::to_string(size) + " bytes, of " +
-                         std::to_string(channel.options().max_frame_bytes) + " allowed");
-    if (!try_answer(me)) send_control({rpc_kind::failure, rpc_cause::handler, me.id, 0});
-  }
-
-  // --- Incoming frames; false: no correct peer sends this ---
+  // --- incoming frames; these return false for a protocol violation
 
   bool handle(const frame_view& frame) {
     switch (static_cast<rpc_kind>(frame.kind)) {
@@ -409,122 +350,20 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     return false;
   }
 
-  bool handle_request(const frame_view& frame) {
-    const auto message = rpc_request_message::decode(frame.payload);
-    if (!message || frame.id / rpc_slots == 0) return false;
-    using place = typename served_table<worker>::place;
-    const place at = served_.look(frame.id);
-    if (at == place::taken) return false;
-    if (at == place::taken_by_earlier) interrupt(*served_.holder(frame.id), stop_t::by_caller);
+  bool handle_request(const frame_view& frame);
+  void start(std::uint64_t id, const rpc_request_message& message, const rpc_service::entry& handler);
 
-    const auto refuse = [&](rpc_cause cause, std::uint32_t limit = 0) {
-      send_control({rpc_kind::failure, cause, frame.id, limit});
-    };
-    if (closing_) return refuse(rpc_cause::closing), true;
-    const rpc_service::entry* const handler = service.find(message->method);
-    const bool wants_stream = message->credit != 0;
-    if (!handler || message->method == rpc_probe_method || static_cast<bool>(handler->stream) != wants_stream) {
-      return refuse(rpc_cause::unknown_method), true;
-    }
-    if (idle_.empty() && workers_.size() >= options.max_requests) {
-      return refuse(rpc_cause::overloaded, static_cast<std::uint32_t>(options.max_requests)), true;
-    }
-    start(frame.id, *message, *handler);
-    return true;
-  }
-
-  void start(std::uint64_t id, const rpc_request_message& message, const rpc_service::entry& handler) {
-    const bool fresh = idle_.empty();
-    const auto place = fresh ? workers_.emplace(workers_.end(), *this) : workers_.end();
-    worker& chosen = fresh ? *place : *idle_.back();
-    if (!fresh) idle_.pop_back();
-    chosen.id = id;
-    chosen.handler = &handler;
-    chosen.arguments.clear();
-    chosen.arguments.append(message.arguments);
-    chosen.reply.reset();
-    chosen.credit = message.credit;
-    chosen.request.method = message.method;
-    chosen.request.arguments = chosen.arguments.view();
-    chosen.request.peer = &channel.peer();
-    chosen.request.deadline =
-        message.time_left_ms == 0
-            ? time_point::max()
-            : saturating_add(channel.environment().now(), std::chrono::milliseconds(message.time_left_ms));
-    served_.insert(id, chosen);
-    if (fresh) {
-      asio::co_spawn(executor, serve(chosen),
-                     asio::bind_cancellation_slot(chosen.stop.slot(), worker_end(this->shared_from_this(), place)));
-    } else {
-      chosen.idle->resume_now({});
-    }
-  }
-
-  bool handle_reply(const frame_view& frame) {
-    call* const of = calls_.find(frame.id);
-    if (!of) return calls_.knows(frame.id);
-    if (of->stream) return false;
-    of->result->append(frame.payload);
-    end_call_now(*of, rpc_status());
-    return true;
-  }
-
-  bool handle_failure(const frame_view& frame) {
-    const auto message = rpc_failure_message::decode(frame.payload);
-    if (!message) return false;
-    call* const of = calls_.find(frame.id);
-    if (!of) return calls_.knows(frame.id);
-    switch (message->cause) {
-      case rpc_cause::handler:
-        end_call_now(*of, rpc_status(errc::remote_failure, message->code, std::string(message->text)));
-        break;
-      case rpc_cause::unknown_method: end_call_now(*of, rpc_status(errc::unknown_method)); break;
-      case rpc_cause::overloaded: end_call_now(*of, overloaded_there(message->code)); break;
-      case rpc_cause::closing: end_call_now(*of, rpc_status(errc::closed)); break;
-      case rpc_cause::interrupted: end_call_now(*of, rpc_status(errc::closed, true)); break;
-    }
-    return true;
-  }
-
-  bool handle_item(const frame_view& frame) {
-    call* const of = calls_.find(frame.id);
-    if (!of) return calls_.knows(frame.id);
-    stream_call* const stream = of->stream;
-    if (!stream || stream->open_credit <= 0) return false;
-    stream->open_credit -= static_cast<std::int64_t>(frame.payload.size() + rpc_item_overhead);
-    store_le<std::uint32_t>(stream->arriving.extend(4), static_cast<std::uint32_t>(frame.payload.size()));
-    stream->arriving.append(frame.payload);
-    if (stream->waiter) stream->waiter->resume_now({});
-    return true;
-  }
-
-  bool handle_end(const frame_view& frame) {
-    call* const of = calls_.find(frame.id);
-    if (!of) return calls_.knows(frame.id);
-    if (!of->stream || !frame.payload.empty()) return false;
-    end_call_now(*of, rpc_status());
-    return true;
-  }
-
-  bool handle_cancel(const frame_view& frame) {
-    if (worker* const of = served_.find(frame.id)) interrupt(*of, stop_t::by_caller);
-    return frame.payload.empty();
-  }
-
-  bool handle_credit(const frame_view& frame) {
-    const auto message = rpc_credit_message::decode(frame.payload);
-    if (!message) return false;
-    if (worker* const of = served_.find(frame.id)) {
-      of->credit += message->bytes;
-      if (of->credit > 0 && of->waiting_for_credit) of->waiting_for_credit->resume_now({});
-    }
-    return true;
-  }
+  bool handle_reply(const frame_view& frame);
+  bool handle_failure(const frame_view& frame);
+  bool handle_item(const frame_view& frame);
+  bool handle_end(const frame_view& frame);
+  bool handle_cancel(const frame_view& frame);
+  bool handle_credit(const frame_view& frame);
 
   bool handle_goodbye(const frame_view& frame) {
     peer_closing_ = true;
     say_goodbye();
-    changed.notify_all();
+    work_ended.notify_all();
     return frame.id == 0 && frame.payload.empty();
   }
 
@@ -533,91 +372,29 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     if (!std::exchange(said_goodbye_, true)) send_control({rpc_kind::goodbye, {}, 0, 0});
   }
 
-  static rpc_status overloaded_there(std::uint32_t limit) {
-    if (limit == 0) return rpc_status(errc::overloaded);  // a peer of an earlier version
-    return rpc_status(errc::overloaded, 0,
-                      "queue full: the peer works on " + std::to_string(limit) + " requests of this connection");
-  }
+  static rpc_status overloaded_there(std::uint32_t limit);
 
-  // --- Whether the peer is there ---
+  // --- liveness
 
-  void listen_for_peer() {
-    if (options.silence_limit <= duration(0) || ended_) return;
-    heard_ = channel.signs_of_life();
-    silent_looks_ = 0;
-    next_look_ = saturating_add(channel.environment().now(), options.silence_limit / looks);
-    alarm_.at(next_look_);
-  }
+  void start_liveness_checks();
 
-  // Silence is counted in looks, not by the clock: a process that was stopped itself must hear before it judges.
-  // @return false when the connection was given up.
-  bool look_for_peer(time_point now) {
-    next_look_ = never;
-    if (calls_.size() == 0) return true;
-    const std::uint64_t heard = channel.signs_of_life();
-    if (std::exchange(heard_, heard) != heard) {
-      silent_looks_ = 0;
-    } else if (++silent_looks_ == looks) {
-      channel.abort(errc::idle_timeout);
-      return false;
-    } else {
-      send_probe();
-    }
-    next_look_ = saturating_add(now, options.silence_limit / looks);
-    return true;
-  }
+  // Returns false if it aborted the connection. It counts silent checks instead of elapsed time, so that a process that
+  // was itself stopped reads its socket before it blames the peer.
+  bool check_liveness(time_point now);
 
-  void send_probe() {
-    call asked;  // gone from the table before the answer comes, which then means nothing but life
-    asked.id = calls_.insert(asked);
-    rpc_request_message message;
-    message.method = rpc_probe_method;
-    const auto prefix = message.encode_prefix();
-    // Without room for it, the peer has much to take, and shows that it lives by taking it.
-    (void)channel.try_send(static_cast<std::uint8_t>(rpc_kind::request), asked.id, prefix);
-    calls_.erase(asked.id);
-  }
+  void send_probe();
 
-  void end_call(call& of, rpc_status status) {
-    of.status = std::move(status);
-    of.ended = true;
-    forget(of);
-  }
+  // --- ending calls
 
-  void end_call_now(call& of, rpc_status status) {
-    end_call(of, std::move(status));
-    if (of.waiter) of.waiter->resume_now({});
-  }
+  static rpc_status unknown_outcome(errc code) { return rpc_status(code, /*unknown=*/true); }
 
-  void end_call_later(call& of, rpc_status status, parked::batch& woken) {
-    end_call(of, std::move(status));
-    if (of.waiter) woken.add(of.waiter, {});
-  }
+  void end_call(call& of, rpc_status status);
+  void end_call_now(call& of, rpc_status status);
+  void end_call_later(call& of, rpc_status status, parked::batch& woken);
+  time_point sweep(time_point now);
 
-  time_point sweep(time_point now) {
-    time_point earliest = never;
-    parked::batch woken;
-    calls_.for_each([&](call& each) {
-      if (now < each.deadline) {
-        earliest = std::min(earliest, each.deadline);
-        return;
-      }
-      send_control({rpc_kind::cancel, {}, each.id, 0});
-      const bool unknown = !mutated(mutant::unknown_outcome_reported_as_failure);
-      end_call_later(each, rpc_status(errc::timed_out, unknown), woken);
-    });
-    if (!woken.empty()) asio::post(executor, std::move(woken));
-    if (now >= next_look_ && !look_for_peer(now)) return never;
-    earliest = std::min(earliest, next_look_);
-    if (now < drain_until_) return std::min(earliest, drain_until_);
-    drain_until_ = never;
-    drain_expired_ = true;
-    changed.notify_all();
-    return earliest;
-  }
-
-  static constexpr int looks = 4;                           // in a silence_limit
-  static constexpr std::size_t most_kept_bytes = 64 << 10;  // of an idle worker's buffers
+  static constexpr int checks_per_limit = 4;               // liveness checks per silence_limit
+  static constexpr std::size_t max_kept_bytes = 64 << 10;  // an idle worker frees larger buffers
 
   alarm<Env> alarm_;
   call_table<call> calls_;
@@ -627,14 +404,17 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   std::deque<control> controls_;
   bool sending_controls_ = false;
   bool closing_ = false;       // close() was called here
-  bool said_goodbye_ = false;  // no call is begun any more
-  bool peer_closing_ = false;  // the peer said goodbye: it begins no call any more
+  bool said_goodbye_ = false;  // this side starts no more calls
+  bool peer_closing_ = false;  // the peer sent goodbye and starts no more calls
   bool ended_ = false;         // the channel has ended
   time_point drain_until_ = never;
   bool drain_expired_ = false;
-  time_point next_look_ = never;  // after the peer, while calls are under way
-  std::uint64_t heard_ = 0;       // the channel's signs_of_life() at the last look
-  int silent_looks_ = 0;
+  time_point next_check_ = never;    // liveness is checked only while calls are pending
+  std::uint64_t last_activity_ = 0;  // the channel's signs_of_life() at the last check
+  int silent_checks_ = 0;
 };
 
 }  // namespace lockstep::detail
+
+#include "lockstep/rpc/detail/peer_calls.hpp"
+#include "lockstep/rpc/detail/peer_requests.hpp"

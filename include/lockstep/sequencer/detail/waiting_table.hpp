@@ -1,5 +1,5 @@
-// waiting_table: those who wait for the answer to a submission, found by what they have submitted, by their deadlines,
-// and in the order in which they came. Pure. Each step costs the same however many wait, but log(n) for a deadline.
+// waiting_table: the calls that wait for the answer to a submission, indexed by message, by deadline and by age. Pure.
+// Adding or removing a deadline takes O(log n); everything else takes constant time.
 #pragma once
 
 #include "lockstep/sequencer/entry.hpp"
@@ -12,21 +12,21 @@
 
 namespace lockstep::sequencer::detail {
 
-/// The base of what is in the table. It lies in the frame of whoever waits, and stays where it is.
+/// The base class of a waiter. It is part of the waiting coroutine's frame and never moves.
 template <class Waiting, class Time>
 struct waiting_place {
   sender_id sender = 0;
   std::uint64_t n = 0;
   Time deadline{};
 
-  Waiting* older = nullptr;             // of all
-  Waiting* newer = nullptr;             // of all
+  Waiting* older = nullptr;             // among all waiters
+  Waiting* newer = nullptr;             // among all waiters
   Waiting* previous = nullptr;          // in its bucket, newer ones first
   Waiting* next = nullptr;              // in its bucket
-  std::size_t in_deadlines = SIZE_MAX;  // its index there; SIZE_MAX: it is not
+  std::size_t in_deadlines = SIZE_MAX;  // its index in the heap; SIZE_MAX: none
 };
 
-/// Thread safety: none. It allocates only when more wait than ever before.
+/// Thread safety: none. It allocates only when it has more waiters than ever before.
 template <class Waiting>
 class waiting_table {
  public:
@@ -51,16 +51,16 @@ class waiting_table {
   }
 
   [[nodiscard]] std::size_t size() const noexcept { return size_; }
-  /// The others are at its `newer`.
+  /// The other waiters follow by its `newer`.
   [[nodiscard]] Waiting* oldest() const noexcept { return oldest_; }
-  /// Some, and among them all who wait for this message, newer ones first: the others are at its `next`.
+  /// The bucket that holds all waiters for this message, and perhaps others. It is linked by `next`, newest first.
   [[nodiscard]] Waiting* some_of(sender_id sender, std::uint64_t n) noexcept {
     return size_ == 0 ? nullptr : bucket(sender, n);
   }
 
-  /// Who has the earliest deadline; null: nobody has one.
+  /// The waiter with the earliest deadline; null if none has one.
   [[nodiscard]] Waiting* earliest() const noexcept { return deadlines_.empty() ? nullptr : deadlines_.front(); }
-  /// It stays in the table, without a deadline.
+  /// Drops the deadline. The waiter stays in the table.
   void forget_deadline(Waiting& of) noexcept {
     const std::size_t at = std::exchange(of.in_deadlines, none);
     if (at == none) return;

@@ -1,4 +1,4 @@
-// durability_oracle: would a recovery from nothing but the durable bytes find this record?
+// durability_oracle: checks that recovery from the durable bytes alone would find a record.
 //
 //   struct durable_view {                                        // of a simulated disk
 //     std::vector<std::pair<std::string, durable_file>> list(const std::string& directory);
@@ -12,12 +12,12 @@
 //   … at each acknowledgement, before it is passed on …
 //   auto broken = oracle.must_hold(position);
 //
-// The bytes are judged by the library's own recovery (log/recovery.hpp), with all records of all segments read, except
-// that what stands behind the last good record is not measured against the in-flight limit.
+// The library's own recovery (log/recovery.hpp) judges the bytes. It sees every record of every segment, but does not
+// apply the in-flight limit to the bytes after the last good record.
 //
-// What was verified once is not read again, so that asking is cheap: of each segment whose file has changed the header
-// is read, the last verified record, and what is new behind that. When the first two have changed it is read again from
-// its beginning. Damage in the middle of verified bytes is seen after forget() only.
+// Verified bytes are not read again, so a check is cheap. For each changed segment the oracle reads the header, the
+// last verified record and the new bytes after it. If the header or that record has changed, it rereads the whole
+// segment. It notices damage in the middle of verified bytes only after forget().
 #pragma once
 
 #include "lockstep/log/directory.hpp"
@@ -37,18 +37,17 @@
 
 namespace lockstep::sim::check {
 
-/// One file's durable bytes: what a power loss now would leave of it for sure.
-/// `version` differs from every earlier one whenever the bytes have changed; it may be a number, a time, or the bytes
-/// themselves. `read` copies bytes from `offset` on, and returns how many there were up to the file's durable end, at
-/// most as many as fit.
+/// The bytes of one file that are certain to survive a power loss. `version` takes a new value whenever they change; it
+/// may be a number, a time, or the bytes themselves. `read` copies bytes from `offset` until the buffer is full or the
+/// durable end is reached, and returns their count.
 template <class F>
 concept durable_file_source = requires(F& file, std::uint64_t offset, mutable_bytes to) {
   { file.version() } -> std::equality_comparable;
   { file.read(offset, to) } -> std::convertible_to<std::size_t>;
 };
 
-/// Where durable files come from. `list` returns those of a directory that have a durable name there, each with its
-/// name, in any order; `version` changes with the names and with which files they mean.
+/// A source of durable files. `list` returns the files that have a durable name in a directory, with their names, in
+/// any order. `version` changes when a name changes or refers to another file.
 template <class T>
 concept durable_source = requires(T& source, const std::string& directory) {
   { source.list(directory).begin()->first } -> std::convertible_to<std::string>;
@@ -62,11 +61,11 @@ class durability_oracle {
  public:
   durability_oracle(Source& source, std::string directory) : source_(source), directory_(std::move(directory)) {}
 
-  /// What recovery would find now.
+  /// Returns the report that recovery would give now.
   const recovery_report& look() {
     bool changed = is_new(names_version(source_.version(directory_)), names_);
     if (changed) list();
-    if (reset_file_) {  // opening the log finishes the reset: whatever else is there does not count
+    if (reset_file_) {  // opening the log finishes the reset, so the other files do not count
       if (const std::optional<position> reset = read_position(*reset_file_)) {
         forget();
         report_ = recovery_report();
@@ -94,7 +93,7 @@ class durability_oracle {
     return report_.verdict == log_verdict::corrupt ? std::nullopt : std::optional(report_.last_good);
   }
 
-  /// What is wrong with acknowledging the record at `at` now; a record below the log's base counts as held.
+  /// Checks that the record at `at` may be acknowledged now. A record below the log's base counts as held.
   violation must_hold(const position& at) {
     look();
     const auto but_recovery = [&](const std::string& fails) {
@@ -118,7 +117,7 @@ class durability_oracle {
     names_.reset();
   }
 
-  /// How many bytes were asked of the source so far.
+  /// The number of bytes read from the source so far.
   [[nodiscard]] std::uint64_t bytes_read() const noexcept { return buffer_.bytes_read; }
 
  private:
@@ -126,7 +125,7 @@ class durability_oracle {
   using file_version = std::decay_t<decltype(std::declval<file_type&>().version())>;
   using names_version = std::decay_t<decltype(std::declval<Source&>().version(std::string()))>;
 
-  /// Whether this is another version than the last; `last` is nothing before the first.
+  /// Stores `now` in `last` and returns whether they differed.
   template <class Version>
   static bool is_new(Version now, std::optional<Version>& last) {
     if (last == now) return false;
@@ -146,16 +145,16 @@ class durability_oracle {
     }
   };
 
-  /// What was verified of one segment's file.
+  /// The verified part of one segment file.
   class segment {
    public:
     segment() = default;
     explicit segment(std::string name) : name_(std::move(name)) {}
 
-    /// To be read from now on, unless it is what was read already.
+    /// Sets the file to read. It is reread only if its version differs.
     void open(file_type file) { file_.emplace(std::move(file)); }
 
-    /// Reads what is new, and says what recovery has to know. @return whether there is anything new.
+    /// Reads the new bytes and updates image(). Returns false if the file is unchanged.
     bool refresh(index_t named, read_buffer& buffer) {
       if (!is_new(file_version(file_->version()), version_)) return false;
       segment_image& image = image_;
@@ -170,7 +169,7 @@ class durability_oracle {
       }
       if (!image.readable()) return true;
       if (!records_.empty() && !last_is_there(buffer)) forget_records(image.header);
-      read_on(buffer);
+      read_new_records(buffer);
       image.file_bytes = end_;
       image.scan = segment_scan{last(), end_, 0, stopped_by_};
       return true;
@@ -179,7 +178,7 @@ class durability_oracle {
     [[nodiscard]] const segment_image& image() const noexcept { return image_; }
     [[nodiscard]] const position& base() const noexcept { return base_; }
     [[nodiscard]] const position& last() const noexcept { return records_.empty() ? base_ : records_.back(); }
-    /// `index` lies in (base().index, last().index].
+    /// `index` must be in (base().index, last().index].
     [[nodiscard]] const position& at(index_t index) const { return records_[index - base_.index - 1]; }
 
     [[nodiscard]] std::string why_it_ends() const {
@@ -205,14 +204,14 @@ class durability_oracle {
              found.position() == last();
     }
 
-    void read_on(read_buffer& buffer) {
+    void read_new_records(read_buffer& buffer) {
       std::size_t size = first_read;
       for (;;) {
         const bytes_view bytes = buffer.read(*file_, end_, size);
         const std::size_t taken = take(bytes);
         end_ += taken;
         if (stopped_by_ != log_codec::record_verdict::incomplete || bytes.size() < size) return;
-        // The record at the end of what was read may be larger than that.
+        // The last record may extend past the bytes that were read.
         const bytes_view rest = bytes.subspan(taken);
         const auto header =
             rest.size() < log_format::record_header_bytes ? std::nullopt : log_codec::decode_header(rest.data());
@@ -235,13 +234,13 @@ class durability_oracle {
 
     std::string name_;
     std::optional<file_type> file_;
-    std::optional<file_version> version_;  // as read last
-    segment_image image_;                  // as read last
+    std::optional<file_version> version_;  // from the last read
+    segment_image image_;                  // from the last read
     std::vector<std::byte> page_;          // the used bytes of the header, as read last
     position base_;
-    std::vector<position> records_;                         // verified, behind base_ without gaps
+    std::vector<position> records_;                         // verified; they follow base_ without gaps
     std::uint64_t last_begins_ = 0;                         // where the last of records_ begins, if there is one
-    std::uint64_t end_ = log_format::segment_header_bytes;  // of records_
+    std::uint64_t end_ = log_format::segment_header_bytes;  // the offset after records_
     log_codec::record_verdict stopped_by_ = log_codec::record_verdict::incomplete;
   };
 
@@ -283,25 +282,25 @@ class durability_oracle {
     return segments_.empty() ? "" : ": " + segments_.rbegin()->second.why_it_ends();
   }
 
-  /// Where the log has a record `index`, or its base there; nothing below.
+  /// Returns the position of record `index`, which may be the log's base. Empty below the base.
   [[nodiscard]] std::optional<position> find(index_t index) const {
     if (index == report_.last_good.index) return report_.last_good;
-    auto behind = segments_.upper_bound(index);  // named by their first index
-    if (behind != segments_.begin()) return std::prev(behind)->second.at(index);
-    if (behind != segments_.end() && behind->second.base().index == index) return behind->second.base();
+    auto after = segments_.upper_bound(index);  // named by their first index
+    if (after != segments_.begin()) return std::prev(after)->second.at(index);
+    if (after != segments_.end() && after->second.base().index == index) return after->second.base();
     return std::nullopt;
   }
 
   Source& source_;
   std::string directory_;
-  std::optional<names_version> names_;   // of the files below
-  std::map<index_t, segment> segments_;  // by the first index that the name says
-  std::vector<segment_image> images_;    // of them, in their order
+  std::optional<names_version> names_;   // the directory version of the files below
+  std::map<index_t, segment> segments_;  // by the first index in the file name
+  std::vector<segment_image> images_;    // in the order of segments_
   std::optional<file_type> reset_file_;
   std::optional<file_type> watermark_file_;
-  std::optional<file_version> watermark_version_;  // as read last
-  position watermark_;                             // what it says
-  recovery_report report_;                         // as found last
+  std::optional<file_version> watermark_version_;  // from the last read
+  position watermark_;                             // the content of watermark_file_
+  recovery_report report_;                         // from the last look()
   read_buffer buffer_;
 };
 

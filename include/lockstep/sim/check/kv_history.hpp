@@ -1,8 +1,8 @@
-// kv_history: who asked what of a map, when, and what was answered. Pure.
+// kv_history: the requests that clients made to a key-value map, with their times and responses. Pure.
 //
 //   check::kv_history history;
 //   const auto op = history.put(client, "x", 17, now);
-//   history.done(op, now, commit_index);              // or failed(op, now); or nothing: nobody knows
+//   history.done(op, now, commit_index);              // or failed(op, now); no call: outcome unknown
 //   const auto got = history.get(client, "x", now);
 //   history.read(got, 17, now);
 //   auto broken = check_linearizable(history).broken();   // linearizability.hpp; or commit_order.hpp, which is linear
@@ -20,9 +20,9 @@
 
 namespace lockstep::sim::check {
 
-/// A value by a number that stands for it: a counter or a hash. No two writes of a key write the same one.
+/// Identifies a value, by a counter or a hash. No two writes of a key may use the same one.
 using value_id = std::uint64_t;
-/// What a key has before it is written and after it is erased.
+/// The value of a key before it is written and after it is erased.
 inline constexpr value_id absent = 0;
 
 inline constexpr moment never = std::numeric_limits<moment>::max();
@@ -30,9 +30,9 @@ inline constexpr moment never = std::numeric_limits<moment>::max();
 enum class kv_action { put, get, erase, compare_swap };
 
 enum class kv_outcome {
-  unknown,  ///< no answer, or one that says nothing: may take effect once, at any time after it was invoked, or never
-  done,     ///< as answered
-  failed,   ///< for sure without effect
+  unknown,  ///< no conclusive response: it may take effect once, at any time after its invocation, or never
+  done,     ///< took effect as the response states
+  failed,   ///< certainly had no effect
 };
 
 struct kv_operation {
@@ -45,8 +45,8 @@ struct kv_operation {
   bool swapped = false;        ///< of a compare_swap that is done
   moment invoked = 0;
   moment returned = never;  ///< `never` while unknown
-  /// Of a write: its place in the order of commits; of a get or a compare_swap that did not swap: the last commit of
-  /// the state it was answered from. 0: not known.
+  /// For a write, its place in the commit order. For a get or a compare_swap that did not swap, the last commit of the
+  /// state that served it. 0 if unknown.
   std::uint64_t commit = 0;
 
   [[nodiscard]] bool is_done() const noexcept { return outcome == kv_outcome::done; }
@@ -55,7 +55,7 @@ struct kv_operation {
     if (outcome == kv_outcome::failed || action == kv_action::get) return false;
     return action != kv_action::compare_swap || swapped || outcome == kv_outcome::unknown;
   }
-  /// Is done and says something of the map's state without changing it.
+  /// Whether it completed and observed the map without changing it.
   [[nodiscard]] bool only_observes() const noexcept { return is_done() && !writes(); }
 };
 
@@ -65,7 +65,7 @@ class kv_history {
  public:
   using op = std::size_t;
 
-  // --- asked ---
+  // --- invocations
   op put(std::uint64_t client, std::string_view key, value_id value, moment now) {
     return invoked(client, key, kv_action::put, absent, value, now);
   }
@@ -80,7 +80,7 @@ class kv_history {
     return invoked(client, key, kv_action::compare_swap, expected, value, now);
   }
 
-  // --- answered; an operation without an answer may have taken effect or not ---
+  // --- responses (an operation without one may or may not have taken effect)
   /// A put or an erase succeeded.
   void done(op which, moment now, std::uint64_t commit = 0) { answered(which, kv_outcome::done, now, commit); }
   /// A get returned `value`. @param state  the last commit of the state it was answered from.
@@ -93,14 +93,14 @@ class kv_history {
   }
   /// It had no effect and never will.
   void failed(op which, moment now) { answered(which, kv_outcome::failed, now, 0); }
-  /// The system's own record says that a write took effect at `commit`, whatever its client knows.
+  /// Reports that the system's own record shows the write at `commit`, whether or not its client knows.
   void committed(op which, std::uint64_t commit) { operations_[which].commit = commit; }
 
-  // --- looked at ---
+  // --- accessors
   [[nodiscard]] std::span<const kv_operation> operations() const noexcept { return operations_; }
   [[nodiscard]] std::size_t keys() const noexcept { return names_.size(); }
   [[nodiscard]] const std::string& key_name(std::size_t key) const { return names_[key]; }
-  /// The operations on a key as they were told.
+  /// The operations on a key, in the order in which they were recorded.
   [[nodiscard]] std::span<const op> of_key(std::size_t key) const { return by_key_[key]; }
 
  private:

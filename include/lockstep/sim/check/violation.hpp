@@ -1,12 +1,12 @@
-// violation: what a checker answers. Pure.
+// violation: the result of a checker. Pure.
 //
-// The checkers of this folder are told what happened in a run and say what of it breaks a promise. They do no I/O, read
-// no clock and keep no globals; times are whatever rises in the run: virtual nanoseconds, or a counter of events.
-// Verdicts and messages depend on what was told only, so that a seed that fails once fails always, in the same words.
-// Thread safety of all of them: none.
+// A test reports the events of a run to a checker, and the checker returns any guarantee that they break. Checkers do
+// no I/O, read no clock and keep no globals. Time is any increasing value, such as virtual nanoseconds or an event
+// count. Results depend only on the reported events, so a failing seed always fails with the same message. No checker
+// is thread-safe.
 #pragma once
 
-#include "lockstep/core/ids.hpp"
+#include "lockstep/base/ids.hpp"
 
 #include <cstdint>
 #include <optional>
@@ -17,7 +17,7 @@ namespace lockstep::sim::check {
 /// A broken promise as an English sentence that names the operation, or nothing.
 using violation = std::optional<std::string>;
 
-/// When something happened in a run; rises.
+/// The time of an event in a run, in any increasing unit.
 using moment = std::uint64_t;
 
 namespace detail {

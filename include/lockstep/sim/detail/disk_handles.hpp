@@ -1,4 +1,4 @@
-// What a program holds of a simulated disk: mappings and locks, the same for every environment that stands on one.
+// Mappings and locks on a simulated disk. Every environment that uses such a disk shares these types.
 #pragma once
 
 #include "lockstep/sim/detail/disk_state.hpp"
@@ -28,11 +28,11 @@ class disk_mapping {
   bytes_view bytes_;
 };
 
-/// See environment's lock(): released by the destructor; of an earlier life of the disk it holds nothing any more.
+/// See the environment's lock(). The destructor releases the lock, and so does a crash of the disk.
 class disk_lock {
  public:
   disk_lock() = default;
-  /// Asks for the lock. Afterwards held(), or `ec` and who holds it.
+  /// Tries to take the lock. On failure it sets `ec` and holder_pid().
   disk_lock(std::shared_ptr<disk_state> disk, const std::string& path, long pid, std::error_code& ec)
       : disk_(std::move(disk)), file_(disk_->lock(path, pid, holder_pid_, ec)) {}
   disk_lock(disk_lock&& other) noexcept

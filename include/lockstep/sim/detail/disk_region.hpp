@@ -19,7 +19,7 @@
 
 namespace lockstep::sim::detail {
 
-/// Address space of a file that is gone: its first `accessible` bytes are zeros, to be read and written.
+/// A reusable range of addresses. Its first `accessible` bytes are readable, writable and zero.
 struct address_space {
   std::byte* base = nullptr;
   std::uint64_t accessible = 0;
@@ -103,7 +103,7 @@ class disk_region {
     if (is_mapped_) forbid_beyond_end();
   }
 
-  /// From now on what lies beyond the last page can't be touched.
+  /// Returns the address for a mapping. From now on, access beyond the last page faults.
   std::byte* mapped() {
     if (!space_.base) space_ = address_space_pool::take();
     is_mapped_ = true;

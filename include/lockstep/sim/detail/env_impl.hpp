@@ -1,70 +1,93 @@
 // The bodies of sim::env. See sim/env.hpp.
 #pragma once
 
+#include "lockstep/sim/detail/decl.hpp"
 #include "lockstep/sim/env.hpp"
 
 namespace lockstep::sim {
 
-inline constexpr std::chrono::hours monotonic_begin{1};
-inline constexpr std::chrono::hours wall_begin{24 * 365 * 50};
-
-inline env::env(process& life, node& on, random_stream random)
-    : life_(life),
+LOCKSTEP_SIM_DECL env::env(process& owner, node& on, random_stream random)
+    : process_(owner),
       on_(on),
       disk_(on.storage.state_),
-      executor_(life.get_executor()),
+      executor_(owner.get_executor()),
       random_(random),
-      born_(life.in().elapsed()),
+      started_at_(owner.in().elapsed()),
       drift_ppm_(on.clock.drift_ppm) {
-  life_.descriptor_limit = on.descriptor_limit;
+  process_.descriptor_limit = on.descriptor_limit;
 }
 
-inline bool env::descriptors_left(std::size_t count) const { return on_.in().net().descriptors_left(life_, count); }
-
-inline wall_time env::wall_now() const noexcept {
-  return wall_time(wall_begin) + life_.in().elapsed() + on_.clock.wall_offset;
+LOCKSTEP_SIM_DECL bool env::descriptors_left(std::size_t count) const {
+  return on_.in().net().descriptors_left(process_, count);
 }
 
-inline void env::note(std::string text) const {
+LOCKSTEP_SIM_DECL wall_time env::wall_now() const noexcept {
+  return wall_time(wall_begin) + process_.in().elapsed() + on_.clock.wall_offset;
+}
+
+LOCKSTEP_SIM_DECL void env::note(std::string text) const {
   timeline_entry entry;
   entry.node = on_.name;
   entry.kind = "note";
   entry.text = std::move(text);
-  life_.in().note(std::move(entry));
+  process_.in().note(std::move(entry));
 }
 
-inline time_point env::local_time(duration world_time) const noexcept {
-  const duration lived = world_time - born_;
-  return time_point(monotonic_begin) + lived + lived / 1'000'000 * drift_ppm_ +
-         lived % 1'000'000 * drift_ppm_ / 1'000'000;
+LOCKSTEP_SIM_DECL time_point env::local_time(duration world_time) const noexcept {
+  const duration uptime = world_time - started_at_;
+  return time_point(monotonic_begin) + uptime + uptime / 1'000'000 * drift_ppm_ +
+         uptime % 1'000'000 * drift_ppm_ / 1'000'000;
 }
 
-inline duration env::world_time(time_point local) const noexcept {
+LOCKSTEP_SIM_DECL duration env::world_time(time_point local) const noexcept {
   if (local >= time_point(std::chrono::hours(24 * 365 * 100))) return duration::max();
-  const duration lived = local - time_point(monotonic_begin);
+  const duration uptime = local - time_point(monotonic_begin);
   const std::int64_t rate = 1'000'000 + drift_ppm_;
-  duration found = born_ + lived / rate * 1'000'000 + lived % rate * 1'000'000 / rate;
+  duration found = started_at_ + uptime / rate * 1'000'000 + uptime % rate * 1'000'000 / rate;
   while (local_time(found) < local) ++found;
   return found;
 }
 
-// --- Files -----------------------------------------------------------------------------------------------------------
+// --- timers
 
-/// A sync on its way: begun, ended, and then its coroutine resumed. Dropped unrun with its process's events, it
-/// destroys the coroutine.
+LOCKSTEP_SIM_DECL void env::timer::expires_at(time_point when) {
+  cancel();
+  when_ = when;
+}
+
+LOCKSTEP_SIM_DECL void env::timer::cancel() {
+  world::cancel(scheduled_);
+  waiting_.notify_all(asio::error::operation_aborted);
+}
+
+LOCKSTEP_SIM_DECL awaitable<std::error_code> env::timer::wait() {
+  if (!scheduled_) {
+    scheduled_ =
+        env_.process_.in().schedule(env_.world_time(when_).count(), &env_.process_, detail::event_kind::timer, [this] {
+          scheduled_ = nullptr;
+          waiting_.notify_all();
+        });
+  }
+  return waiting_.wait();
+}
+
+// --- files
+
+/// A sync in progress: it begins, ends, and then resumes its coroutine. If its process dies first, it destroys the
+/// coroutine.
 struct env::sync_job {
   std::shared_ptr<disk_state> disk;
   const machine& on;
-  process& life;
+  process& owner;
   disk_state::sync sync;
   std::error_code* result = nullptr;  // in the coroutine's frame, valid while waiting
   bool waiting = false;
   bool begun = false;
-  bool blocks = false;  // the process, until the sync has ended
+  bool blocks = false;  // the process is blocked until the sync ends
   lockstep::detail::held_handler handler;
 
   sync_job(std::shared_ptr<disk_state> of, const machine& at, process& asking)
-      : disk(std::move(of)), on(at), life(asking) {}
+      : disk(std::move(of)), on(at), owner(asking) {}
   sync_job(const sync_job&) = delete;
   ~sync_job() {
     if (begun && on.powered) (void)disk->end_sync(sync);  // the kernel ends what a dead process began
@@ -74,18 +97,18 @@ struct env::sync_job {
   void resume(std::error_code ec) {
     *result = ec;
     waiting = false;
-    if (blocks) life.blocked_until = nullptr;
+    if (blocks) owner.blocked_until = nullptr;
     handler.finish(true);
-    if (blocks) life.in().release_held(life);
+    if (blocks) owner.in().release_held(owner);
   }
 };
 
 template <class Begin>
 awaitable<std::error_code> env::run_sync(sync_on where, Begin begin) {
-  if (life_.dead()) co_return crashed_error();
+  if (process_.dead()) co_return crashed_error();
   std::error_code result;
   const node::sync_times times = on_.next_sync();
-  auto job = std::make_shared<sync_job>(disk_, on_, life_);
+  auto job = std::make_shared<sync_job>(disk_, on_, process_);
   job->result = &result;
   job->blocks = where == sync_on::caller;
   // The frame lets go of the job before it suspends: the job owns the frame.
@@ -93,27 +116,27 @@ awaitable<std::error_code> env::run_sync(sync_on where, Begin begin) {
     job->handler.hold(std::forward<decltype(handler)>(handler));
     job->waiting = true;
     const bool blocks = job->blocks;
-    const detail::event* const beginning = life_.in().schedule(
-        times.begin.count(), &life_, detail::event_kind::disk,
+    const detail::event* const beginning = process_.in().schedule(
+        times.begin.count(), &process_, detail::event_kind::disk,
         [end = times.end.count(), kept = std::exchange(job, nullptr), begins = std::move(begin)]() mutable {
           if (const std::error_code ec = begins(kept->sync)) return kept->resume(ec);
           kept->begun = true;
-          process& life = kept->life;
+          process& owner = kept->owner;
           const bool blocked = kept->blocks;
           const detail::event* const ends =
-              life.in().schedule(end, &life, detail::event_kind::disk, [ending = std::move(kept)] {
+              owner.in().schedule(end, &owner, detail::event_kind::disk, [ending = std::move(kept)] {
                 ending->begun = false;
                 ending->resume(ending->disk->end_sync(ending->sync));
               });
-          if (blocked) life.blocked_until = ends;
+          if (blocked) owner.blocked_until = ends;
         });
-    if (blocks) life_.blocked_until = beginning;
+    if (blocks) process_.blocked_until = beginning;
   };
   co_await asio::async_initiate<const asio::use_awaitable_t<>, void()>(initiate, use_awaitable);
   co_return result;
 }
 
-inline env::file env::open(const std::string& path, open_mode mode, std::error_code& ec) {
+LOCKSTEP_SIM_DECL env::file env::open(const std::string& path, open_mode mode, std::error_code& ec) {
   file result;
   if (dead(ec)) return result;
   if (!descriptors_left(1)) {
@@ -121,48 +144,94 @@ inline env::file env::open(const std::string& path, open_mode mode, std::error_c
     return result;
   }
   result.file_ = disk_->open(path, mode, ec);
-  if (result.file_) result.descriptor_ = life_.open_file;
+  if (result.file_) result.descriptor_ = process_.open_file;
   result.env_ = this;
   result.path_ = path;
   result.writable_ = mode != open_mode::read;
   return result;
 }
 
-inline void env::rename(const std::string& from, const std::string& to, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::rename(const std::string& from, const std::string& to, std::error_code& ec) {
   if (!dead(ec)) disk_->rename(from, to, ec);
 }
 
-inline void env::remove(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::remove(const std::string& path, std::error_code& ec) {
   if (!dead(ec)) disk_->remove(path, ec);
 }
 
-inline void env::create_directory(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::create_directory(const std::string& path, std::error_code& ec) {
   if (!dead(ec)) disk_->create_directory(path, ec);
 }
 
-inline std::vector<std::string> env::list(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::vector<std::string> env::list(const std::string& path, std::error_code& ec) {
   if (dead(ec)) return {};
   return disk_->list(path, ec);
 }
 
-inline awaitable<std::error_code> env::sync_directory(std::string path, sync_on where) {
+LOCKSTEP_SIM_DECL awaitable<std::error_code> env::sync_directory(std::string path, sync_on where) {
   return run_sync(where, [disk = disk_, named = std::move(path)](disk_state::sync& sync) {
     sync = disk->begin_sync_directory(named);
     return std::error_code();
   });
 }
 
-inline env::file_lock env::lock(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL env::file_lock env::lock(const std::string& path, std::error_code& ec) {
   if (dead(ec)) return {};
   return file_lock(disk_, path, on_.next_pid(), ec);
 }
 
-// --- Connections -----------------------------------------------------------------------------------------------------
+LOCKSTEP_SIM_DECL std::size_t env::file::pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const {
+  if (env_->dead(ec)) return 0;
+  return env_->disk_->pread(*file_->node, path_, offset, into, ec);
+}
 
-/// An attempt to connect; shared with the events that it is made of. Some of them outlive the process: `over` says so.
+LOCKSTEP_SIM_DECL void env::file::pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec) {
+  if (!env_->dead(ec)) ec = env_->disk_->pwrite(*file_->node, path_, offset, from, writable_);
+}
+
+LOCKSTEP_SIM_DECL awaitable<std::error_code> env::file::datasync(sync_on where) {
+  return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_](disk_state::sync& sync) {
+    sync = disk->begin_datasync(file->node, path);
+    return std::error_code();
+  });
+}
+
+LOCKSTEP_SIM_DECL awaitable<std::error_code> env::file::pwrite_datasync(std::uint64_t offset,
+                                                                        std::span<const bytes_view> from,
+                                                                        sync_on where) {
+  return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_, offset, from,
+                                writable = writable_](disk_state::sync& sync) {
+    const std::error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
+    if (!ec) sync = disk->begin_datasync(file->node, path);
+    return ec;
+  });
+}
+
+LOCKSTEP_SIM_DECL void env::file::truncate(std::uint64_t length, std::error_code& ec) {
+  if (!env_->dead(ec)) env_->disk_->truncate(*file_->node, path_, length, ec, writable_);
+}
+
+LOCKSTEP_SIM_DECL void env::file::allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+  if (!env_->dead(ec)) env_->disk_->allocate(*file_->node, path_, offset, length, ec, writable_);
+}
+
+LOCKSTEP_SIM_DECL env::mapping env::file::map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const {
+  if (env_->dead(ec)) return {};
+  const bytes_view bytes = env_->disk_->map(*file_->node, path_, offset, length, ec);
+  return ec ? env::mapping() : env::mapping(file_, bytes);
+}
+
+LOCKSTEP_SIM_DECL bool env::file::is_at(const std::string& path, bytes_view beginning) const {
+  std::error_code ec;
+  return env_->dead(ec) || env_->disk_->is_at(*file_, path, beginning);
+}
+
+// --- connections
+
+/// A connection attempt, shared by its events. Some of them outlive the process and must check `over` first.
 struct env::connecting : std::enable_shared_from_this<env::connecting> {
   network& net;
-  process& life;  // dangles when over
+  process& owner;  // dangles when over
   machine& from;
   machine* to;
   address where;
@@ -173,7 +242,7 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
   std::shared_ptr<detail::connection> made;
 
   connecting(network& on, process& of, machine& client, machine* server, address asked)
-      : net(on), life(of), from(client), to(server), where(std::move(asked)), done(of.get_executor()) {}
+      : net(on), owner(of), from(client), to(server), where(std::move(asked)), done(of.get_executor()) {}
 
   void end(std::error_code ec) {
     if (std::exchange(over, true)) return;
@@ -184,7 +253,7 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
   void begin(duration timeout) {
     const duration now = net.in().elapsed();
     const duration end = timeout > duration::max() - now ? duration::max() : now + timeout;
-    expiry = net.in().schedule(end.count(), &life, detail::event_kind::timer, [self = shared_from_this()] {
+    expiry = net.in().schedule(end.count(), &owner, detail::event_kind::timer, [self = shared_from_this()] {
       self->expiry = nullptr;
       self->end(errc::timed_out);
     });
@@ -197,22 +266,22 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
     if (over) return;
     const bool lost = !to->hears() || net.blocked(from, *to);
     detail::listener* const server = lost ? nullptr : net.listening(*to, where);
-    if (lost || (server && server->backlog.size() >= net.options.backlog)) return ask_again();
+    if (lost || (server && server->backlog.size() >= net.options.backlog)) return retry();
     std::shared_ptr<detail::connection> connection;
     if (server) {
       address server_at = where;
       if (!where.is_unix()) server_at.host = to->ip();
       connection =
-          std::make_shared<detail::connection>(net, from, life, *to, std::move(server_at), server->shared_from_this());
+          std::make_shared<detail::connection>(net, from, owner, *to, std::move(server_at), server->shared_from_this());
       net.opened(connection);
     }
-    net.in().schedule(net.arrival(*to, from), &life, detail::event_kind::delivery,
+    net.in().schedule(net.arrival(*to, from), &owner, detail::event_kind::delivery,
                       [self = shared_from_this(), connection = std::move(connection)]() mutable {
                         self->answered(std::move(connection));
                       });
   }
 
-  void ask_again() {
+  void retry() {
     net.in().schedule((net.in().elapsed() + net.options.resend).count(), nullptr, detail::event_kind::delivery,
                       [self = shared_from_this()] { self->arrive(); });
   }
@@ -222,7 +291,7 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
     const bool lost = net.blocked(*to, from);
     if (over || lost) {
       if (connection) connection->close(0);
-      if (lost) ask_again();
+      if (lost) retry();
       return;
     }
     if (connection) connection->answered();
@@ -231,14 +300,14 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
   }
 };
 
-inline awaitable<env::stream> env::connect(address where, duration timeout) {
+LOCKSTEP_SIM_DECL awaitable<env::stream> env::connect(address where, duration timeout) {
   struct attempt_in_frame {
     const std::shared_ptr<connecting> of;
     explicit attempt_in_frame(std::shared_ptr<connecting> begun) : of(std::move(begun)) {}
     attempt_in_frame(const attempt_in_frame&) = delete;
     ~attempt_in_frame() {
       of->over = true;
-      if (!of->life.dead()) world::cancel(of->expiry);
+      if (!of->owner.dead()) world::cancel(of->expiry);
       if (of->made) of->made->close(0);
     }
   };
@@ -247,7 +316,7 @@ inline awaitable<env::stream> env::connect(address where, duration timeout) {
   if (!descriptors_left(1)) {
     throw std::system_error(asio::error::no_descriptors, "cannot connect to " + where.to_string());
   }
-  const attempt_in_frame attempt(std::make_shared<connecting>(on_.in().net(), life_, on_, to, where));
+  const attempt_in_frame attempt(std::make_shared<connecting>(on_.in().net(), process_, on_, to, where));
   attempt.of->begin(timeout);
   std::error_code ec;
   while (!ec && !attempt.of->over) ec = co_await attempt.of->done.wait();
@@ -256,11 +325,9 @@ inline awaitable<env::stream> env::connect(address where, duration timeout) {
   co_return stream(std::exchange(attempt.of->made, nullptr), 0, executor_);
 }
 
-inline env::acceptor env::listen(const address& where, std::error_code& ec) {
+LOCKSTEP_SIM_DECL env::acceptor env::listen(const address& where, std::error_code& ec) {
   if (dead(ec)) return {};
-  return acceptor(on_.in().net(), life_, on_, where, ec);
+  return acceptor(on_.in().net(), process_, on_, where, ec);
 }
 
 }  // namespace lockstep::sim
-
-static_assert(lockstep::environment<lockstep::sim::env>);

@@ -1,4 +1,4 @@
-// event: something that will happen in a simulated world, and the memory in which it waits.
+// Events of a simulated world, their allocator and their queue.
 #pragma once
 
 #include <array>
@@ -15,7 +15,7 @@ namespace lockstep::sim {
 
 namespace detail {
 
-/// Blocks in a few sizes, each used again: in steady state no event costs an allocation.
+/// Recycles blocks of a few sizes, so that events need no allocation in steady state.
 class block_pool {
  public:
   block_pool() = default;
@@ -57,17 +57,17 @@ class block_pool {
 
 class event;
 
-/// In whose life events happen: a process. While it stands still they are held, and happen then in their order, before
-/// what comes later.
+/// The process that an event belongs to. While it is paused or blocked, its events are held. They run afterwards in
+/// their order, before any later event.
 struct event_owner {
   std::uint32_t number = 0;
   bool paused = false;
-  const event* blocked_until = nullptr;  ///< the one event that may happen: its thread is in a call until then
+  const event* blocked_until = nullptr;  ///< during a blocking call, the only event that may run
   std::deque<event*> held;
-  const event* releasing = nullptr;  ///< lets the first of those held happen
+  const event* releasing = nullptr;  ///< the queued event that runs the first held one
 };
 
-/// What an event is about: enters the trace hash.
+/// The kind of an event is part of the trace hash.
 enum class event_kind : std::uint8_t { cancelled, handler, timer, delivery, disk, world };
 
 class event {
@@ -115,7 +115,7 @@ class event_of final : public event {
   Function function_;
 };
 
-/// When an event happens. Equal times are settled by chance, and then by the order in which they were asked for.
+/// The time of an event. Ties are broken at random, and then by the order of scheduling.
 struct event_time {
   std::int64_t at = 0;  ///< virtual nanoseconds
   std::uint32_t tie = 0;
@@ -127,7 +127,7 @@ struct event_time {
   }
 };
 
-/// A heap with four children a node.
+/// A 4-ary min-heap.
 class event_queue {
  public:
   struct entry {

@@ -1,4 +1,4 @@
-// Words for the timeline, and how they are escaped. See sim/trace.hpp.
+// Formats, escapes and filters timeline entries. See sim/trace.hpp.
 #pragma once
 
 #include "lockstep/sim/world.hpp"
@@ -41,8 +41,8 @@ inline std::size_t utf8_length(std::string_view text) {
 
 inline constexpr std::string_view replacement_character = "\xef\xbf\xbd";
 
-/// `text` with `escape(out, character)` for each character of one byte that it writes otherwise (it returns whether it
-/// did), and the replacement character for what is no UTF-8.
+/// Copies `text`, with the replacement character for invalid UTF-8. `escape(out, character)` may write an ASCII
+/// character itself, and returns whether it did.
 template <class Escape>
 std::string escaped(std::string_view text, Escape escape) {
   std::string out;
@@ -58,7 +58,7 @@ std::string escaped(std::string_view text, Escape escape) {
   return out;
 }
 
-/// `text` as it stands between the quotes of a JSON string.
+/// Escapes `text` for a JSON string.
 inline std::string json_escaped(std::string_view text) {
   return escaped(text, [](std::string& out, char c) {
     if (c == '"' || c == '\\') {
@@ -74,7 +74,7 @@ inline std::string json_escaped(std::string_view text) {
   });
 }
 
-/// `text` as it stands in an XML element or attribute. XML has no way to write control characters.
+/// Escapes `text` for an XML element or attribute. XML cannot represent control characters.
 inline std::string xml_escaped(std::string_view text) {
   return escaped(text, [](std::string& out, char c) {
     if (c == '&') {
@@ -96,7 +96,7 @@ inline std::string xml_escaped(std::string_view text) {
   });
 }
 
-/// In the order of time: messages are kept when they are delivered, and stand where they were sent.
+/// Sorts by time. A message is recorded on delivery, but sorted by the time when it was sent.
 inline std::vector<const timeline_entry*> in_order_of_time(std::span<const timeline_entry> timeline) {
   std::vector<const timeline_entry*> sorted;
   for (const timeline_entry& each : timeline) sorted.push_back(&each);
@@ -115,8 +115,8 @@ inline std::size_t drop_before_last(std::vector<const timeline_entry*>& from, st
   });
 }
 
-/// Whether `before` says it already: a node's crash beside the fault that crashes it.
-inline bool says_the_same(const timeline_entry& note, const timeline_entry* before) {
+/// Whether `note` repeats `before`, as a node's crash repeats the fault that caused it.
+inline bool repeats(const timeline_entry& note, const timeline_entry* before) {
   return note.kind == "node" && before && before->kind == "fault" && before->node == note.node &&
          before->at == note.at && !note.text.starts_with("starts");
 }

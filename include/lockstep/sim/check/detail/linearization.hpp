@@ -1,17 +1,16 @@
 // linearization: looks for one order of a key's operations that explains all answers. Pure.
 //
-// The search of Wing and Gong, "Testing and verifying concurrent objects", 1993, with the cache of Lowe, "Testing for
-// linearizability", 2017: what was tried once (which operations took effect, and the value they left) is not tried
-// again.
+// This is the search of Wing and Gong, "Testing and verifying concurrent objects", 1993, with the cache of Lowe,
+// "Testing for linearizability", 2017: a state (the applied operations and the value they left) is visited only once.
 //
-// Operations of unknown outcome need not take effect, so that the search ends when all others have. They multiply the
-// orders; some things keep that small without losing one that matters:
-// - They are tried last: only when something is left to explain.
-// - One is of no use unless the next operation needs it: else it could come later, or never. So what follows it is no
-//   put or delete, and nothing that would have fit without it.
-// - Deletes of unknown outcome are alike but for when they may begin, so the earliest serves for all.
-// - Where fewer of them led nowhere, more of them lead nowhere.
-// And a value that only one operation writes is not overwritten while somebody has still to see it.
+// Operations with an unknown outcome need not take effect, so the search ends when all others are placed. They multiply
+// the number of orders. These rules prune the search without losing a solution:
+// - They are tried last, and only while a response is still unexplained.
+// - One is placed only if the next operation needs it; otherwise it could come later or never. So it is never followed
+//   by a put, a delete, or an operation that fits without it.
+// - Deletes with an unknown outcome differ only in their start time, so the earliest represents all.
+// - If a state is a dead end with some of them used, it is a dead end with more of them used.
+// In addition, a value with a single writer is not overwritten until all its readers are placed.
 #pragma once
 
 #include "lockstep/sim/check/kv_history.hpp"
@@ -29,7 +28,7 @@ enum class search_verdict { found, none, gave_up };
 
 class linearization_search {
  public:
-  /// @param operations  all of one key, in any order.
+  /// @param operations  All operations on one key, in any order.
   explicit linearization_search(std::span<const kv_operation> operations) {
     for (const kv_operation& each : operations) {
       if (each.is_done()) done_.push_back({each, none, none});
@@ -45,7 +44,7 @@ class linearization_search {
     open_taken_.resize((open_.size() + 63) / 64);
   }
 
-  /// @param steps  how many operations may be placed; what is left of them is returned in it.
+  /// @param steps  The budget of placements. Holds the remainder on return.
   search_verdict run(std::uint64_t& steps) {
     std::size_t from = 0;
     while (placed_.size() - open_placed_ < done_.size()) {
@@ -61,7 +60,7 @@ class linearization_search {
       } else if (placed_.empty()) {
         return search_verdict::none;
       }
-      from = take_back() + 1;
+      from = backtrack() + 1;
     }
     return search_verdict::found;
   }
@@ -71,7 +70,7 @@ class linearization_search {
   using words = std::vector<std::uint64_t>;
 
   struct step : kv_operation {
-    std::size_t written;   // the number of the value it leaves, when nobody else writes it
+    std::size_t written;   // the number of the value that it writes, if it is the only writer
     std::size_t observed;  // the number of the value that it must find, when one operation writes that
   };
 
@@ -88,7 +87,7 @@ class linearization_search {
 
   struct placement {
     std::size_t number;  // in done_, or done_.size() + number in open_
-    value_id value;      // before it, and so on
+    value_id value;      // this and the following fields restore the state before the placement
     value_id value_before;
     std::size_t value_number;
     std::size_t first;
@@ -102,7 +101,7 @@ class linearization_search {
     return write.action == kv_action::erase ? absent : write.value;
   }
 
-  /// Numbers the values that exactly one operation writes, and counts who must find them.
+  /// Numbers the values that have exactly one writer, and counts their readers.
   void number_values() {
     std::vector<value_id> values;
     for (const auto* some : {&done_, &open_}) {
@@ -138,7 +137,7 @@ class linearization_search {
     return number < done_.size() ? done_[number] : open_[number - done_.size()];
   }
 
-  /// Whether the operation can be the next to take effect, as far as values go.
+  /// Whether the current value allows the operation to take effect next.
   [[nodiscard]] bool fits(const step& next) const {
     if (!accepts(next, value_) || (unobserved_ && accepts(next, value_before_))) return false;
     if (number_ == none || !next.writes()) return true;
@@ -154,9 +153,9 @@ class linearization_search {
     return false;
   }
 
-  /// The first operation at or behind number `from` that can be next; none when there is none.
+  /// Returns the first operation at or after number `from` that can be next, or `none`.
   [[nodiscard]] std::size_t candidate(std::size_t from) const {
-    // What was invoked after another had returned comes after it.
+    // An operation invoked after another returned must be placed after it.
     moment latest = never;
     for (std::size_t i = first_; i < done_.size() && done_[i].invoked <= latest; ++i) {
       if (get(done_taken_, i)) continue;
@@ -195,8 +194,8 @@ class linearization_search {
     end_ = std::max(end_, number + 1);
   }
 
-  /// @return the number of the operation taken back.
-  std::size_t take_back() {
+  /// Undoes the last placement and returns the number of its operation.
+  std::size_t backtrack() {
     const placement last = placed_.back();
     placed_.pop_back();
     value_ = last.value;
@@ -214,7 +213,7 @@ class linearization_search {
     return last.number;
   }
 
-  /// Whether nothing like what is placed was tried before, with these of open_ or fewer; it is noted.
+  /// Records the current state. Returns false if it was tried before with the same operations of open_ or a subset.
   bool is_new() {
     words& sets = tried_[fingerprint()];
     const std::size_t size = open_taken_.size() + 1;  // a word in front, so that no set is empty
@@ -228,8 +227,8 @@ class linearization_search {
     return true;
   }
 
-  /// All that decides how it can go on, but for open_taken_: exact, not a hash. Everything before first_ is taken and
-  /// not written down.
+  /// An exact encoding of the search state, except for open_taken_. Operations before first_ are all placed and are
+  /// left out.
   [[nodiscard]] words fingerprint() const {
     words result{value_, first_ << 1 | (unobserved_ ? 1U : 0U), unobserved_ ? value_before_ : 0};
     const std::size_t begin = first_ / 64;
@@ -248,11 +247,11 @@ class linearization_search {
   words done_taken_;
   words open_taken_;
   std::size_t first_ = 0;             // the first of done_ that is not taken
-  std::size_t end_ = 0;               // behind the last of done_ that was ever taken
-  value_id value_ = absent;           // left by what is placed
-  value_id value_before_ = absent;    // left by what is placed before the last one
-  std::size_t number_ = none;         // of value_
-  std::vector<std::size_t> waiting_;  // by number of a value: how many of done_ that must find it are not placed
+  std::size_t end_ = 0;               // one past the last of done_ that was ever placed
+  value_id value_ = absent;           // the current value
+  value_id value_before_ = absent;    // the value before the last placement
+  std::size_t number_ = none;         // the number of value_
+  std::vector<std::size_t> waiting_;  // by value number: its readers in done_ that are not placed yet
   bool unobserved_ = false;           // the last one placed is of open_
   std::size_t open_placed_ = 0;
   std::vector<placement> placed_;

@@ -1,0 +1,71 @@
+// live_node without permission, without room and without watches, each in a user namespace of the test's own.
+#include "support/live_group.hpp"
+
+namespace lockstep::e2e {
+namespace {
+
+class live_limits : public testing::Test, protected live_group {
+ protected:
+  /// Starts all nodes, the first by `unshare FLAGS` after `setup`. @return false: this system does not allow that.
+  bool start_confined(const std::string& flags, const std::string& setup) {
+    if (run({"unshare", flags, "sh", "-ec", setup}).code != 0) return false;
+    start(1, {}, {"unshare", flags, "sh", "-ec", setup + "; exec \"$@\"", "sh"});
+    start(2);
+    start(3);
+    return true;
+  }
+};
+
+TEST_F(live_limits, what_cannot_be_read_is_named_stops_nothing_else_and_is_not_deleted) {
+  if (!start_confined("-U", "true")) GTEST_SKIP() << "no user namespaces";
+  settle("mkdir node1/closed; echo 1 >node1/closed/f");
+  shell("echo s >secret; chmod 0 secret node1/closed; mv secret node1; echo ok >node1/next");
+  expect_status("secret: skipped, cannot be read: Permission denied");
+  EXPECT_TRUE(comes_true([&] { return read(2, "next") == "ok\n"; }));
+  ASSERT_TRUE(start_confined("-U", "true"));
+  expect_status("closed/f: skipped, cannot be read");
+  settle("chmod 700 node1/secret node1/closed");
+  EXPECT_EQ(shell("cat node2/secret node2/closed/f"), "s\n1\n");
+  for (const auto& each : history()) EXPECT_NE(each["action"], "deleted");
+}
+
+TEST_F(live_limits, a_read_only_folder_is_filled_and_removed) {
+  if (!start_confined("-U", "true")) GTEST_SKIP() << "no user namespaces";
+  settle("mkdir -p top/d/e; echo 1 >top/d/e/f; chmod -R a-w top/d; mv top node2");
+  EXPECT_EQ(read(1, "top/d/e/f"), "1\n");
+  settle("mv node2/top .; chmod -R u+w top");
+  EXPECT_EQ(shell("ls node1"), "");
+}
+
+TEST_F(live_limits, a_node_without_room_reports_how_much_it_lacks_and_gets_the_other_files) {
+  if (!start_confined("-Urm", "mount -t tmpfs -o size=160M small " + directory()))
+    GTEST_SKIP() << "no mount namespaces";
+  const std::string inside = "/proc/" + std::to_string(node(1).pid()) + "/root" + directory();
+  shell("yes | head -c 170M >big; mv big node2");
+  expect_status("big: skipped, needs [0-9.]+ MiB more: No space left");
+  write(2, "small", "ok");
+  EXPECT_TRUE(comes_true(
+      [&] { return shell("ls -A " + inside + "/node1") == "small\n" && shell("ls node3") == "big\nsmall\n"; }));
+  shell("cmp node2/big node3/big; rm node2/big");
+  EXPECT_EQ(ctl({"wait"}).code, 0);
+  EXPECT_EQ(shell("find " + inside + "/.replication/node1/stage -size +1"), "");
+
+  // Another program takes the last byte, for a while.
+  shell("! cat /dev/zero >" + inside + "/filler; echo new >node2/small");
+  expect_status("No space left|no room");
+  shell("rm " + inside + "/filler");
+  EXPECT_EQ(ctl({"wait"}).code, 0);
+  EXPECT_EQ(shell("diff -r node3 " + inside + "/node1; cat node3/small"), "new\n");
+}
+
+TEST_F(live_limits, with_too_few_watches_a_node_names_the_sysctl_and_polls) {
+  if (!start_confined("-Ur", "echo 1 >/proc/sys/user/max_inotify_watches")) GTEST_SKIP() << "no user namespaces";
+  settle("mkdir node1/d; echo 1 >node2/old");
+  expect_status("sysctl fs.inotify.max_user_watches");
+  shell("mv node1/old node1/d/new");
+  EXPECT_TRUE(comes_true([&] { return read(3, "d/new") == "1\n"; }));
+  expect_equal();
+}
+
+}  // namespace
+}  // namespace lockstep::e2e

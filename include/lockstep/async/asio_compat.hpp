@@ -1,0 +1,72 @@
+// Hides the differences between Asio's versions, from 1.22.1 (Debian 12) to the newest.
+//
+// Names that moved out of `asio::experimental` are available in `lockstep` with every version.
+//
+// clang with Asio 1.22 needs -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1, in every unit of the program (CMake's
+// target, Conan and pkg-config set them).
+//
+// g++ 12 silently miscompiles some coroutines at every -O level, with or without lockstep, and they crash with SIGILL
+// or SIGSEGV. g++ 13 and clang are not affected. Two habits avoid the bug:
+// - Name what you await before you test it: `const bool done = co_await ask();`, then `if (done)`.
+// - Name an aggregate that holds a string or a vector, and a lambda that captures one, before the expression with the
+//   `co_await`: `const options with{.a = text};`, then `co_await f(with);`.
+#pragma once
+
+#include "lockstep/base/language.hpp"
+
+// Must precede Asio, which chooses its allocator by a standard library macro. All units of a program must agree.
+#include <version>
+
+#include <asio/version.hpp>
+static_assert(ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or newer");
+
+#include <asio/any_io_executor.hpp>
+#ifndef ASIO_HAS_CO_AWAIT
+#error "Asio finds no coroutines: clang with Asio 1.22 needs -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1"
+#include <the error above>
+#endif
+#include <asio/associated_cancellation_slot.hpp>
+#include <asio/async_result.hpp>
+#include <asio/awaitable.hpp>
+#include <asio/bind_cancellation_slot.hpp>
+#include <asio/buffer.hpp>
+#include <asio/cancellation_signal.hpp>
+#include <asio/co_spawn.hpp>
+#include <asio/detached.hpp>
+#include <asio/error.hpp>
+#include <asio/execution_context.hpp>
+#include <asio/post.hpp>
+#include <asio/redirect_error.hpp>
+#include <asio/this_coro.hpp>
+#include <asio/use_awaitable.hpp>
+
+#if ASIO_VERSION >= 102300
+#include <asio/as_tuple.hpp>
+#else
+#include <asio/experimental/as_tuple.hpp>
+#endif
+
+#include <system_error>
+
+#if defined(__GNUC__) && !defined(__clang__) && __GNUC__ < 13
+// At -O2, g++ 12 wrongly warns about every coroutine frame that Asio allocates. The warning stays off for the whole
+// unit, because it also affects the program's own coroutines.
+#pragma GCC diagnostic ignored "-Wmismatched-new-delete"
+#endif
+
+namespace lockstep {
+
+using asio::awaitable;
+using asio::use_awaitable;
+namespace this_coro = asio::this_coro;
+
+#if ASIO_VERSION >= 102300
+using asio::as_tuple;
+#else
+using asio::experimental::as_tuple;
+#endif
+
+/// Returns whether `ec` is Asio's error for a cancelled operation.
+inline bool is_cancelled(const std::error_code& ec) noexcept { return ec == asio::error::operation_aborted; }
+
+}  // namespace lockstep

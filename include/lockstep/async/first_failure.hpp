@@ -1,0 +1,34 @@
+// first_failure: runs every step, even if some fail, and keeps the first exception.
+//
+//   first_failure failure;
+//   co_await failure.of(server.close());
+//   co_await failure.of(store.close());
+//   failure.rethrow();
+#pragma once
+
+#include "lockstep/async/asio_compat.hpp"
+
+#include <exception>
+#include <utility>
+
+namespace lockstep {
+
+class first_failure {
+ public:
+  /// Runs `step` and catches its exception, if any.
+  awaitable<void> of(awaitable<void> step);
+
+  /// Rethrows the exception of the first step that failed. Does nothing if all steps succeeded.
+  void rethrow() const {
+    if (kept_) std::rethrow_exception(kept_);
+  }
+
+ private:
+  std::exception_ptr kept_;
+};
+
+}  // namespace lockstep
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/async/detail/first_failure_impl.hpp"
+#endif

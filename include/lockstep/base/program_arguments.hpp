@@ -1,0 +1,38 @@
+// program_arguments: the command line of a small program, as run(argc, argv, work) passes it on.
+#pragma once
+
+#include <charconv>
+#include <cstddef>
+#include <cstdint>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <vector>
+
+namespace lockstep {
+
+/// The arguments after the program's name.
+struct program_arguments : std::vector<std::string> {
+  using vector::vector;
+
+  /// Whether `word` is the only argument.
+  [[nodiscard]] bool is(std::string_view word) const { return size() == 1 && front() == word; }
+
+  /// Parses the argument at index `at`, counted from 0.
+  /// @throws invalid_argument if it is missing or is not a number of this type.
+  template <class Number = std::uint64_t>
+  [[nodiscard]] Number number(std::size_t at) const {
+    const std::string expected = "argument " + std::to_string(at + 1) + " must be a number";
+    if (at >= size()) throw std::invalid_argument(expected + ", and is missing");
+    const std::string& text = (*this)[at];
+    Number value{};
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+    if (error != std::errc() || end != text.data() + text.size()) {
+      throw std::invalid_argument(expected + ", not '" + text + "'");
+    }
+    return value;
+  }
+};
+
+}  // namespace lockstep

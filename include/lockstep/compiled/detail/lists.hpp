@@ -1,0 +1,41 @@
+// The templates that are compiled once for an environment. `how` is `template` or `extern template`.
+#pragma once
+
+// NOLINTBEGIN(bugprone-macro-parentheses): the arguments are keywords and types
+
+#define LOCKSTEP_DETAIL_BLOCKS(how, Env) \
+  how class basic_append_log<Env>;       \
+  how class basic_channel<Env>;          \
+  how class basic_cursor<Env>;           \
+  how class basic_file_cursor<Env>;      \
+  how class basic_follower<Env>;         \
+  how class basic_link<Env>;             \
+  how class basic_log_reader<Env>;       \
+  how class basic_mesh<Env>;             \
+  how class basic_rpc_client<Env>;       \
+  how class basic_rpc_peer<Env>;         \
+  how class basic_rpc_stream<Env>;       \
+  how class basic_server<Env>;           \
+  how class basic_source<Env>
+
+#define LOCKSTEP_DETAIL_RAFT(how, Env)                                                                                 \
+  how class node_storage::basic_state_file<Env, raft::hard_state>;                                                     \
+  how class raft::core<raft::detail::node_log_view<Env>>;                                                              \
+  how class raft::detail::node_engine<Env>;                                                                            \
+  how class raft::basic_snapshot_store<Env>;                                                                           \
+  how class raft::basic_client<Env>;                                                                                   \
+  how class raft::basic_feed_watch<Env>;                                                                               \
+  how class raft::basic_leader_route<Env>;                                                                             \
+  how class raft::basic_member_base<Env>;                                                                              \
+  how class raft::basic_watch<Env>;                                                                                    \
+  how awaitable<void> raft::detail::serve_member(Env&, raft::basic_member_base<Env>&, raft::detail::node_engine<Env>&, \
+                                                 const std::string&)
+
+#define LOCKSTEP_DETAIL_SEQUENCER(how, Env) \
+  how class election::basic_elector<Env>;   \
+  how class membership::basic_node<Env>;    \
+  how class sequencer::basic_member<Env>;   \
+  how class sequencer::basic_node<Env>;     \
+  how class sequencer::basic_submitter<Env>
+
+// NOLINTEND(bugprone-macro-parentheses)

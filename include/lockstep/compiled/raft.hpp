@@ -1,0 +1,11 @@
+// A part of lockstep/compiled.hpp: Raft.
+#pragma once
+
+#include "lockstep/compiled/detail/lists.hpp"
+#include "lockstep/raft.hpp"
+
+namespace lockstep {
+
+LOCKSTEP_DETAIL_RAFT(template, real::env);
+
+}  // namespace lockstep

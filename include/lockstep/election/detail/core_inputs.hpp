@@ -1,0 +1,226 @@
+// election::core: construction, the dispatch of inputs, accessors and invariants.
+#pragma once
+
+#include "lockstep/election/core.hpp"
+
+namespace lockstep::election {
+
+inline core::core(const core_options& options, quorums::majority members, hard_state stored, instant now)
+    : options_(options),
+      members_(std::move(members)),
+      hard_(stored),
+      stored_hard_(stored),
+      now_(now),
+      random_state_(options.seed) {
+  round_ = splitmix64(random_state_);  // so that a late answer to an earlier incarnation matches no request
+  state_.emplace<waiting>().until = now;
+  set_peers();
+}
+
+// --- inputs
+
+inline void core::begin(instant now) {
+  now_ = std::max(now_, now);
+  effects_.clear();
+}
+
+inline const effects& core::done() {
+  if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
+  return effects_;
+}
+
+inline const effects& core::tick(instant now) {
+  begin(now);
+  if (leading* const lead = std::get_if<leading>(&state_)) {
+    if (options_.majority_gate && !hears_majority()) {
+      step_down("as leader it did not hear from a majority");
+    } else if (now_ >= lead->heartbeat_due) {
+      lead->heartbeat_due = now_ + options_.heartbeat_interval;
+      for (const peer& each : peers_) send(each.id, message_type::heartbeat);
+    }
+  } else if (const waiting* const wait = std::get_if<waiting>(&state_)) {
+    if (now_ < wait->until) return done();
+    if (!wait->asked || !may_campaign()) {
+      probe_for_leader("it asks who leads");
+    } else {
+      if (wait->for_node != 0) passed_over_.insert(wait->for_node);
+      campaign("it did not hear from a leader");
+    }
+  } else if (const campaigning* const candidate = std::get_if<campaigning>(&state_)) {
+    if (now_ < candidate->until) return done();
+    if (candidate->claims)
+      abandon_campaign("a majority did not agree to it in time");
+    else
+      conclude();
+  }
+  return done();
+}
+
+inline const effects& core::receive(const message& in, instant now) {
+  begin(now);
+  if (in.epoch >= max_epoch) return done();  // a correct node never gets that far
+  peer* const from = find_peer(in.from);
+  if (!from) {
+    if (in.type == message_type::probe) on_probe(in);
+    return done();
+  }
+  from->reachable = true;
+  seen_ = std::max(seen_, in.epoch);
+  switch (in.type) {
+    case message_type::probe: on_probe(in); break;
+    case message_type::election: on_election(in); break;
+    case message_type::answer: on_answer(in); break;
+    case message_type::claim: on_claim(in); break;
+    case message_type::consent: on_consent(in); break;
+    case message_type::coordinator:
+    case message_type::heartbeat: on_leader_message(in); break;
+    case message_type::heartbeat_reply: on_heartbeat_reply(in); break;
+  }
+  return done();
+}
+
+inline const effects& core::suspect(node_id other, std::string_view why, instant now) {
+  begin(now);
+  on_unreachable(other, "node " + std::to_string(other) + " is suspected: " + std::string(why));
+  return done();
+}
+
+inline const effects& core::connected(node_id other, instant now) {
+  begin(now);
+  if (peer* const found = find_peer(other)) {
+    found->reachable = true;
+    announce_to(other);
+  }
+  return done();
+}
+
+inline const effects& core::disconnected(node_id other, instant now) {
+  begin(now);
+  on_unreachable(other, "the connection with node " + std::to_string(other) + " is lost");
+  return done();
+}
+
+inline const effects& core::change_members(quorums::majority members, instant now) {
+  begin(now);
+  const quorums::majority before = std::exchange(members_, std::move(members));
+  set_peers();
+  const bool is_member = members_.contains(options_.id);
+  const node_id followed = leads() ? 0 : leader();
+  if (followed != 0 && !members_.contains(followed)) {
+    emit(event::what::leader_lost, followed, hard_.epoch);
+    probe_for_leader("its leader is no longer a member");
+  } else if (leads() && !is_member) {
+    step_down("it is no longer a member");
+  } else if (std::holds_alternative<campaigning>(state_) && !is_member) {
+    probe_for_leader("it is no longer a member");
+  } else {
+    for (const peer& each : peers_) {
+      if (!before.contains(each.id)) announce_to(each.id);
+    }
+    conclude_if_all_answered();
+  }
+  return done();
+}
+
+inline const effects& core::hear_of_epoch(epoch_t epoch, instant now) {
+  begin(now);
+  if (epoch >= max_epoch) return done();
+  seen_ = std::max(seen_, epoch);
+  if (leads() && epoch > hard_.epoch) step_down("epoch " + std::to_string(epoch) + " was begun elsewhere");
+  return done();
+}
+
+// --- accessors
+
+inline election::role core::role() const noexcept {
+  if (leads()) return role::leader;
+  if (std::holds_alternative<following>(state_)) return role::follower;
+  return std::holds_alternative<campaigning>(state_) ? role::candidate : role::joining;
+}
+
+inline node_id core::leader() const noexcept {
+  if (leads()) return options_.id;
+  const following* const follower = std::get_if<following>(&state_);
+  return follower ? follower->leader : 0;
+}
+
+inline instant core::deadline() const noexcept {
+  if (const waiting* const wait = std::get_if<waiting>(&state_)) return wait->until;
+  if (const campaigning* const candidate = std::get_if<campaigning>(&state_)) return candidate->until;
+  if (const leading* const lead = std::get_if<leading>(&state_)) return lead->heartbeat_due;
+  return instant::max();
+}
+
+inline core_status core::status() const {
+  core_status result;
+  result.id = options_.id;
+  result.role = role();
+  result.leader = leader();
+  result.epoch = hard_.epoch;
+  result.members = members_;
+  result.last_change = last_change_;
+  for (const peer& each : peers_) {
+    result.peers.push_back({each.id, each.reachable, leads() && now_ - each.heard < options_.election_timeout});
+  }
+  return result;
+}
+
+inline std::string core::broken_rule() const {
+  if (hard_ != stored_hard_) return "a change of its hard state is missing from the effects";
+  const std::size_t others = members_.size() - (members_.contains(options_.id) ? 1 : 0);
+  if (peers_.size() != others) return "it does not know all other members";
+  for (const peer& each : peers_) {
+    if (each.id == options_.id || !members_.contains(each.id)) return "a peer is not another member";
+  }
+  if (const node_id known = leader(); known != 0) {
+    if (hard_.epoch == 0) return "it has a leader in epoch 0";
+    if (!members_.contains(known)) return "the leader is not a member";
+    if (!passed_over_.empty()) return "a higher node is passed over while there is a leader";
+  }
+  if (leads() && hard_.agreed != options_.id) return "it leads an epoch that it has not agreed to lead";
+  if (!options_.majority_gate && !leads() && leader() != 0 && hard_.agreed != leader()) {
+    return "it follows two leaders of one epoch";
+  }
+  const campaigning* const candidate = std::get_if<campaigning>(&state_);
+  if (candidate && !members_.contains(options_.id)) return "the candidate is not a member";
+  if (candidate && candidate->claims && hard_.agreed != options_.id) return "it claims an epoch that it gave away";
+  if (candidate && candidate->claims && !options_.majority_gate) return "it claims an epoch without a gate";
+  return {};
+}
+
+inline bool core::outranked_by(const message& in) const {
+  return std::tuple(in.priority, in.from) > std::tuple(options_.priority.value_or(options_.id), options_.id);
+}
+
+inline bool core::hears_majority() const {
+  return members_.vote([this](node_id id) -> std::optional<bool> {
+    const auto found = std::find_if(peers_.begin(), peers_.end(), [id](const peer& each) { return each.id == id; });
+    return found == peers_.end() || now_ - found->heard < options_.election_timeout;
+  }) == quorums::vote_result::won;
+}
+
+inline bool core::is_majority(const quorums::id_set& nodes) const {
+  return members_.vote([&](node_id id) { return std::optional(nodes.contains(id)); }) == quorums::vote_result::won;
+}
+
+inline void core::set_peers() {
+  const std::vector<peer> before = std::exchange(peers_, {});
+  for (const node_id id : members_) {
+    if (id == options_.id) continue;
+    const auto known = std::find_if(before.begin(), before.end(), [id](const peer& each) { return each.id == id; });
+    peers_.push_back(known != before.end() ? *known : peer{id, true, now_});
+  }
+}
+
+inline auto core::find_peer(node_id id) -> peer* {
+  const auto at = std::lower_bound(peers_.begin(), peers_.end(), id,
+                                   [](const peer& each, node_id wanted) { return each.id < wanted; });
+  return at != peers_.end() && at->id == id ? &*at : nullptr;
+}
+
+inline instant core::jittered_deadline(instant timeout) {
+  const auto half = std::max<std::uint64_t>(static_cast<std::uint64_t>(timeout.count()) / 2, 1);
+  return now_ + timeout + instant(static_cast<std::int64_t>(splitmix64(random_state_) % half));
+}
+
+}  // namespace lockstep::election

@@ -1,0 +1,241 @@
+// The function bodies of lockstep/env/posix_file.hpp. See base/detail/linkage.hpp.
+#pragma once
+
+#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/env/detail/disk_call.hpp"
+#include "lockstep/env/posix_file.hpp"
+
+#include <sys/ioctl.h>
+#include <sys/statvfs.h>
+#include <sys/uio.h>
+#include <sys/vfs.h>
+
+namespace lockstep::real {
+
+namespace detail {
+
+// Some file systems (VirtualBox's shared folders, squashfs) cannot sync a directory and return EINVAL. That counts as
+// success, since they offer nothing better. A directory that can be entered but not read (mode 0711) needs sync(2).
+LOCKSTEP_DECL std::error_code sync_directory(const std::string& path) {
+  const descriptor directory = descriptor::open(path.c_str(), O_RDONLY | O_DIRECTORY);
+  if (!directory.is_open() && errno == EACCES && ::access(path.c_str(), X_OK) == 0) {
+    ::sync();
+    return {};
+  }
+  if (!directory.is_open() || (::fsync(directory.get()) != 0 && errno != EINVAL)) return last_error();
+  return {};
+}
+
+/// Returns whether `path` names the open file `fd`. It does not once the file is removed, replaced or moved.
+inline bool is_at(int fd, const std::string& path) noexcept {
+  struct stat opened {};
+  struct stat named {};
+  return ::fstat(fd, &opened) == 0 && ::stat(path.c_str(), &named) == 0 && opened.st_ino == named.st_ino &&
+         opened.st_dev == named.st_dev;
+}
+
+struct directory_sync {
+  const std::string& path;
+  std::error_code operator()() const { return sync_directory(path); }
+};
+
+inline int open_flags(open_mode mode) noexcept {
+  switch (mode) {
+    case open_mode::read: return O_RDONLY;
+    case open_mode::read_write: return O_RDWR;
+    case open_mode::create: return O_RDWR | O_CREAT;
+    case open_mode::create_new: return O_RDWR | O_CREAT | O_EXCL;
+    case open_mode::truncate: return O_RDWR | O_CREAT | O_TRUNC;
+  }
+  return O_RDONLY;
+}
+
+/// Disables copy-on-write on btrfs, where an overwritten block would take new space despite a reservation. This works
+/// only on an empty file. It also disables btrfs's checksums, which leaves the log's own.
+inline void overwrite_in_place([[maybe_unused]] int new_file) noexcept {
+#ifdef __linux__
+  constexpr long btrfs = 0x9123683E;
+  constexpr int no_copy_on_write = 0x00800000;  // FS_NOCOW_FL of linux/fs.h, which defines macros like BLOCK_SIZE
+  struct statfs on {};
+  if (::fstatfs(new_file, &on) != 0 || on.f_type != btrfs) return;
+  int flags = 0;
+  if (::ioctl(new_file, _IOR('f', 1, long), &flags) != 0) return;
+  flags |= no_copy_on_write;
+  (void)::ioctl(new_file, _IOW('f', 2, long), &flags);  // fails unless the file is empty
+#endif
+}
+
+}  // namespace detail
+
+LOCKSTEP_DECL mapping mapping::of(int fd, std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+  mapping result;
+  ec.clear();
+  if (length == 0) return result;
+  static const auto page = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
+  const std::uint64_t before = offset % page;
+  void* const base = ::mmap(nullptr, length + before, PROT_READ, MAP_SHARED, fd, static_cast<off_t>(offset - before));
+  if (base == MAP_FAILED) {
+    ec = detail::last_error();
+    return result;
+  }
+  result.base_ = base;
+  result.mapped_ = length + before;
+  result.bytes_ = {static_cast<const std::byte*>(base) + before, length};
+  return result;
+}
+
+LOCKSTEP_DECL file file::open(const std::string& path, open_mode mode, const asio::any_io_executor& executor,
+                              disk_threads& disk, std::error_code& ec) {
+  file result;
+  result.fd_ = detail::descriptor::open(path.c_str(), detail::open_flags(mode), 0644);
+  ec = result.is_open() ? std::error_code() : detail::last_error();
+  if (!ec && mode != open_mode::read && mode != open_mode::read_write) detail::overwrite_in_place(result.fd_.get());
+  result.executor_ = executor;
+  result.disk_ = &disk;
+  return result;
+}
+
+LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const {
+  ec.clear();
+  std::size_t done = 0;
+  while (done < into.size()) {
+    const ssize_t got = ::pread(fd_.get(), into.data() + done, into.size() - done, static_cast<off_t>(offset + done));
+    if (got < 0 && errno == EINTR) continue;
+    if (got < 0) ec = detail::last_error();
+    if (got <= 0) break;
+    done += static_cast<std::size_t>(got);
+  }
+  return done;
+}
+
+struct file::write_and_sync {
+  int fd;
+  std::uint64_t offset;
+  std::span<const bytes_view> from;
+
+  std::error_code operator()() const {
+    if (const std::error_code ec = write_all(fd, offset, from)) return ec;
+    return ::fdatasync(fd) == 0 ? std::error_code() : detail::last_error();
+  }
+};
+
+LOCKSTEP_DECL awaitable<std::error_code> file::datasync(sync_on where) { return pwrite_datasync(0, {}, where); }
+
+LOCKSTEP_DECL awaitable<std::error_code> file::pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from,
+                                                               sync_on where) {
+  const write_and_sync job{fd_.get(), offset, from};
+  if (where == sync_on::caller) co_return job();
+  co_return co_await detail::run_on_disk_thread(executor_, *disk_, job);
+}
+
+LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+#ifdef FALLOC_FL_KEEP_SIZE
+  // A profiler's signals can interrupt every attempt. The call then counts as not supported.
+  for (int tries = 0; tries < 10; ++tries) {
+    const int rc = ::fallocate(fd_.get(), FALLOC_FL_KEEP_SIZE, static_cast<off_t>(offset), static_cast<off_t>(length));
+    ec = rc == 0 ? std::error_code() : detail::last_error();
+    if (ec != std::errc::interrupted) break;
+  }
+  if (ec == std::errc::operation_not_supported || ec == std::errc::function_not_supported ||
+      ec == std::errc::interrupted) {
+    ec = std::make_error_code(std::errc::not_supported);
+  }
+#else
+  (void)offset, (void)length;
+  ec = std::make_error_code(std::errc::not_supported);
+#endif
+}
+
+LOCKSTEP_DECL std::uint64_t file::size(std::error_code& ec) const {
+  struct stat status {};
+  if (::fstat(fd_.get(), &status) != 0) {
+    ec = detail::last_error();
+    return 0;
+  }
+  ec.clear();
+  return static_cast<std::uint64_t>(status.st_size);
+}
+
+LOCKSTEP_DECL bool file::is_at(const std::string& path, bytes_view beginning) const {
+  std::array<std::byte, 16> there;
+  std::error_code ec;
+  assert(beginning.size() <= there.size());
+  const std::size_t got = pread(0, mutable_bytes(there).first(beginning.size()), ec);
+  return detail::is_at(fd_.get(), path) && (ec || equal(beginning, bytes_view(there).first(got)));
+}
+
+LOCKSTEP_DECL std::optional<std::uint64_t> file::free_space() const noexcept {
+  struct statvfs status {};
+  if (::fstatvfs(fd_.get(), &status) != 0) return std::nullopt;
+  return std::uint64_t{status.f_bavail} * status.f_frsize;
+}
+
+LOCKSTEP_DECL std::error_code file::write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from) {
+  constexpr std::size_t most = 64;
+  std::size_t skip = 0;  // bytes of from.front() that are written already
+  while (!from.empty()) {
+    if (from.front().empty()) {  // an empty write would look like a failed one
+      from = from.subspan(1);
+      continue;
+    }
+    std::array<iovec, most> gather;
+    std::size_t count = 0;
+    for (; count < std::min(from.size(), most); ++count) {
+      gather[count] = {const_cast<std::byte*>(from[count].data()), from[count].size()};
+    }
+    gather[0].iov_base = static_cast<std::byte*>(gather[0].iov_base) + skip;
+    gather[0].iov_len -= skip;
+    const ssize_t wrote = ::pwritev(fd, gather.data(), static_cast<int>(count), static_cast<off_t>(offset));
+    if (wrote < 0 && errno == EINTR) continue;
+    if (wrote < 0) return detail::last_error();
+    offset += static_cast<std::uint64_t>(wrote);
+    skip += static_cast<std::size_t>(wrote);
+    while (!from.empty() && skip >= from.front().size()) {
+      skip -= from.front().size();
+      from = from.subspan(1);
+    }
+    if (wrote == 0 && !from.empty()) return std::make_error_code(std::errc::io_error);
+  }
+  return {};
+}
+
+LOCKSTEP_DECL file_lock file_lock::acquire(const std::string& path, std::error_code& ec) {
+  file_lock result;
+  detail::descriptor fd = detail::descriptor::open(path.c_str(), O_RDWR | O_CREAT, 0644);
+  ec = fd.is_open() ? std::error_code() : detail::last_error();
+  if (ec) return result;
+  if (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
+    ec = errno == EWOULDBLOCK ? make_error_code(errc::log_locked) : detail::last_error();
+    result.holder_pid_ = read_pid(fd.get());
+    return result;
+  }
+  const std::string pid = std::to_string(::getpid()) + "\n";
+  // A full disk may have no room for the first holder's pid. The lock is valid without it.
+  const ssize_t wrote = ::pwrite(fd.get(), pid.data(), pid.size(), 0);
+  if (wrote < 0 && !is_disk_full(detail::last_error())) ec = detail::last_error();
+  if (!ec && ::ftruncate(fd.get(), std::max<ssize_t>(wrote, 0)) != 0) ec = detail::last_error();
+  if (ec) return result;
+  result.holder_pid_ = ::getpid();
+  result.fd_ = std::move(fd);
+  detail::descriptor_reserve::of_process().keep(reserved_descriptors);
+  return result;
+}
+
+LOCKSTEP_DECL bool file_lock::is_at(const std::string& path) const noexcept { return detail::is_at(fd_.get(), path); }
+
+LOCKSTEP_DECL void file_lock::release() noexcept {
+  if (!held()) return;
+  if (::getpid() == holder_pid_) (void)::flock(fd_.get(), LOCK_UN);
+  fd_.reset();
+  detail::descriptor_reserve::of_process().release(reserved_descriptors);
+}
+
+LOCKSTEP_DECL long file_lock::read_pid(int fd) {
+  std::array<char, 32> text{};
+  const ssize_t got = ::pread(fd, text.data(), text.size(), 0);
+  long pid = 0;
+  if (got > 0) std::from_chars(text.data(), text.data() + got, pid);
+  return pid;
+}
+
+}  // namespace lockstep::real

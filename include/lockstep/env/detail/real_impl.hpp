@@ -1,0 +1,182 @@
+// The function bodies of lockstep/env/real.hpp. See base/detail/linkage.hpp.
+#pragma once
+
+#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/env/detail/posix_file_impl.hpp"
+#include "lockstep/env/detail/socket_impl.hpp"
+#include "lockstep/env/real.hpp"
+
+#include <filesystem>
+
+namespace lockstep::real {
+
+LOCKSTEP_DECL env::env(asio::any_io_executor executor, env_options options)
+    : executor_(std::move(executor)),
+      disk_(options.disk_threads),
+      names_(executor_),
+      random_state_(options.seed),
+      encryption_(std::move(options.encryption)) {
+  if (random_state_ == 0 && ::getrandom(&random_state_, sizeof random_state_, 0) != sizeof random_state_) {
+    throw std::system_error(errno, std::system_category(), "getrandom");
+  }
+}
+
+LOCKSTEP_DECL env::~env() = default;
+
+LOCKSTEP_DECL acceptor env::listen(const address& where, std::error_code& ec) {
+  acceptor listening = acceptor::listen(executor_, where, ec);
+  if (encryption_) listening.encrypt(encryption_);
+  return listening;
+}
+
+LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {
+  std::error_code ec;
+  const std::filesystem::path found = std::filesystem::absolute(path, ec);
+  return ec || path.empty() ? path : found.string();
+}
+
+LOCKSTEP_DECL void env::create_directory(const std::string& path, std::error_code& ec) {
+  std::filesystem::create_directory(path, ec);
+}
+
+LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, std::error_code& ec) {
+  std::vector<std::string> names;
+  std::filesystem::directory_iterator entry(path, ec);
+  for (; !ec && entry != std::filesystem::directory_iterator(); entry.increment(ec)) {
+    names.push_back(entry->path().filename().string());
+  }
+  return names;
+}
+
+LOCKSTEP_DECL awaitable<std::error_code> env::sync_directory(const std::string& path, sync_on where) {
+  const detail::directory_sync sync{path};
+  if (where == sync_on::caller) co_return sync();
+  co_return co_await detail::run_on_disk_thread(executor_, disk_, sync);
+}
+
+LOCKSTEP_DECL timer::timer(env& of) : timer_(of.get_executor()) {}
+
+LOCKSTEP_DECL void timer::expires_at(time_point when) { timer_.expires_at(when); }
+
+LOCKSTEP_DECL void timer::expires_after(duration after) { timer_.expires_after(after); }
+
+LOCKSTEP_DECL void timer::cancel() { timer_.cancel(); }
+
+LOCKSTEP_DECL awaitable<std::error_code> timer::wait() {
+  std::error_code ec;
+  co_await timer_.async_wait(asio::redirect_error(use_awaitable, ec));
+  co_return ec;
+}
+
+// --- connecting
+
+namespace detail {
+
+using stream_endpoint = asio::generic::stream_protocol::endpoint;
+
+// Shared with handlers that may still be queued when connect() returns.
+struct connecting {
+  explicit connecting(const asio::any_io_executor& executor)
+      : socket(executor), limit(executor), progress(executor, time_point::max()) {}
+  generic_socket socket;
+  std::shared_ptr<encrypted_socket> encrypted;  // owns the socket during the handshake
+  asio::steady_timer limit;
+  asio::steady_timer progress;  // never expires; cancelled when a lookup is done, and when `expired` becomes true
+  unsigned step = 0;
+  bool expired = false;
+
+  // Aborts the current step at `when`, unless the next step has begun by then.
+  static void expire_at(const std::shared_ptr<connecting>& attempt, time_point when) {
+    attempt->expired = false;
+    attempt->limit.expires_at(when);
+    attempt->limit.async_wait([attempt, step = ++attempt->step](std::error_code ec) {
+      if (ec || step != attempt->step) return;
+      attempt->expired = true;
+      attempt->progress.cancel();
+      std::error_code ignored;
+      (attempt->encrypted ? attempt->encrypted->socket() : attempt->socket).close(ignored);
+    });
+  }
+
+  static awaitable<std::error_code> connect(std::shared_ptr<connecting> attempt, stream_endpoint to, time_point until) {
+    std::error_code ec;
+    attempt->socket.close(ec);
+    attempt->socket.open(to.protocol(), ec);
+    if (ec) co_return ec;
+    close_on_exec(attempt->socket.native_handle());
+    expire_at(attempt, until);
+    co_await attempt->socket.async_connect(to, asio::redirect_error(use_awaitable, ec));
+    if (attempt->expired) co_return errc::timed_out;
+    if (ec || to.protocol().family() != AF_UNIX) co_return ec;
+    // If the listener's queue is full, Asio before 1.22.2 reports this error, but later versions report success.
+    std::error_code not_connected;
+    (void)attempt->socket.remote_endpoint(not_connected);
+    if (not_connected) ec = asio::error::no_buffer_space;
+    co_return ec;
+  }
+};
+
+struct stop_on_exit {
+  std::shared_ptr<connecting> attempt;
+  explicit stop_on_exit(std::shared_ptr<connecting> of) : attempt(std::move(of)) {}
+  stop_on_exit(const stop_on_exit&) = delete;
+  ~stop_on_exit() { attempt->limit.cancel(); }
+};
+
+inline constexpr duration least_share = std::chrono::milliseconds(250);
+
+// If there is no time to try every address, starts at a random one, so that later attempts reach all of them.
+inline void rotate_if_too_many(std::vector<stream_endpoint>& candidates, duration timeout, env& source) {
+  if (candidates.size() <= static_cast<std::size_t>(std::max(timeout / least_share, duration::rep{1}))) return;
+  const std::uint64_t first = source.random() % candidates.size();
+  std::rotate(candidates.begin(), candidates.begin() + static_cast<std::ptrdiff_t>(first), candidates.end());
+}
+
+}  // namespace detail
+
+LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeout) {
+  const auto attempt = std::make_shared<detail::connecting>(executor_);
+  const detail::stop_on_exit stop(attempt);
+  const time_point deadline = saturating_add(now(), timeout);
+
+  std::error_code ec;
+  std::vector<detail::stream_endpoint> candidates;
+  if (where.is_unix()) {
+    const auto endpoint = detail::unix_endpoint(where.path, ec);
+    if (!ec) candidates.push_back(endpoint);
+  } else if (const auto ip = asio::ip::make_address(where.host, ec); !ec) {
+    candidates.emplace_back(asio::ip::tcp::endpoint(ip, where.port));
+  } else {
+    detail::connecting::expire_at(attempt, deadline);
+    const auto lookup = names_.begin(where.host, where.port, {attempt, &attempt->progress});
+    co_await attempt->progress.async_wait(asio::redirect_error(use_awaitable, ec));
+    if (lookup->done) ec = lookup->error;
+    if (attempt->expired) ec = errc::timed_out;
+    for (const auto& each : lookup->found) candidates.emplace_back(each);
+    detail::rotate_if_too_many(candidates, timeout, *this);
+  }
+  for (std::size_t left = candidates.size(); left > 0; --left) {
+    const duration share = std::max((deadline - now()) / static_cast<duration::rep>(left), detail::least_share);
+    const time_point until = std::min(saturating_add(now(), share), deadline);
+    ec = co_await detail::connecting::connect(attempt, candidates[candidates.size() - left], until);
+    if (!ec || is_cancelled(ec) || now() >= deadline) break;
+  }
+  if (ec) throw std::system_error(ec, "cannot connect to " + where.to_string());
+  stream connected(std::move(attempt->socket));
+  if (!encryption_) co_return std::move(connected);
+  connected.encrypt(*encryption_, encryption::side::client);
+  // At the deadline, closing the socket aborts the handshake.
+  attempt->encrypted = connected.encrypted();
+  detail::connecting::expire_at(attempt, deadline);
+  std::exception_ptr failure;
+  try {
+    co_await connected.shake_hands();
+  } catch (const std::system_error&) {
+    failure = std::current_exception();
+  }
+  if (attempt->expired) throw std::system_error(errc::timed_out, "cannot connect to " + where.to_string());
+  if (failure) std::rethrow_exception(failure);
+  co_return std::move(connected);
+}
+
+}  // namespace lockstep::real

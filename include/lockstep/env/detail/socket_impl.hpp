@@ -1,0 +1,184 @@
+// The function bodies of lockstep/env/socket.hpp. See base/detail/linkage.hpp.
+#pragma once
+
+#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/env/socket.hpp"
+
+namespace lockstep::real {
+
+namespace detail {
+
+/// @return an empty endpoint and `ec` name_too_long for a path that does not fit into a socket's address.
+inline asio::generic::stream_protocol::endpoint unix_endpoint(const std::string& path, std::error_code& ec) {
+  if (path.size() >= sizeof(sockaddr_un::sun_path)) {
+    ec = asio::error::name_too_long;
+    return {};
+  }
+  ec.clear();
+  return asio::local::stream_protocol::endpoint(path);
+}
+
+/// Keeps child processes from inheriting the socket and holding its port after this process exits. Asio opens sockets
+/// without SOCK_CLOEXEC, so a fork() by another thread just before this call can still leak one.
+inline void close_on_exec(int socket) noexcept { (void)::fcntl(socket, F_SETFD, FD_CLOEXEC); }
+
+/// Enables TCP keepalive. Without it, a side that only reads never notices that the peer's host has lost power or its
+/// network. After 30 s of silence the system probes every 10 s, and gives up after 3 unanswered probes.
+inline void watch_for_vanished_host(int tcp_socket) noexcept {
+  const auto set = [tcp_socket](int level, int name, int value) {
+    (void)::setsockopt(tcp_socket, level, name, &value, sizeof value);
+  };
+  set(IPPROTO_TCP, TCP_KEEPIDLE, 30);
+  set(IPPROTO_TCP, TCP_KEEPINTVL, 10);
+  set(IPPROTO_TCP, TCP_KEEPCNT, 3);
+  set(SOL_SOCKET, SO_KEEPALIVE, 1);
+}
+
+struct start_handshake {
+  const std::shared_ptr<encrypted_socket>& with;
+  template <class Handler>
+  void operator()(Handler handler) const {
+    with->shake_hands(complete_later(with, std::move(handler)));
+  }
+};
+
+}  // namespace detail
+
+LOCKSTEP_DECL stream::stream(detail::generic_socket socket) : socket_(std::move(socket)) {
+  detail::close_on_exec(socket_.native_handle());
+  const int on = 1;
+  const bool is_tcp = ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0;
+  if (is_tcp) detail::watch_for_vanished_host(socket_.native_handle());
+  std::error_code ignored;
+  socket_.native_non_blocking(true, ignored);
+}
+
+LOCKSTEP_DECL void stream::encrypt(encryption& by, encryption::side as) {
+  encrypted_ = by.begin(std::move(socket_), as);
+}
+
+LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, std::error_code& ec) {
+  if (encrypted_) {
+    ec = asio::error::would_block;
+    return 0;
+  }
+  constexpr std::size_t most = 64;
+  std::array<iovec, most> parts;
+  std::size_t count = 0;
+  for (const bytes_view each : gather) {
+    if (count == most) break;
+    // Skip empty buffers: a call that sends nothing would look like a full stream.
+    if (!each.empty()) parts[count++] = {const_cast<std::byte*>(each.data()), each.size()};
+  }
+  msghdr message{};
+  message.msg_iov = parts.data();
+  message.msg_iovlen = count;
+  const int fd = socket_.native_handle();
+  constexpr int flags = MSG_NOSIGNAL | MSG_DONTWAIT;
+  ssize_t sent = 0;
+  do {
+    // Small frames are copied into a single part, for which send() is cheaper than sendmsg().
+    sent = count == 1 ? ::send(fd, parts[0].iov_base, parts[0].iov_len, flags) : ::sendmsg(fd, &message, flags);
+  } while (sent < 0 && errno == EINTR);
+  if (sent < 0) {
+    ec.assign(errno, asio::error::get_system_category());  // as the stream's other calls report it
+    return 0;
+  }
+  ec.clear();
+  return static_cast<std::size_t>(sent);
+}
+
+LOCKSTEP_DECL void stream::shutdown_send(std::error_code& ec) {
+  lowest_layer().shutdown(asio::socket_base::shutdown_send, ec);
+}
+
+LOCKSTEP_DECL void stream::close() {
+  std::error_code ignored;
+  lowest_layer().close(ignored);
+}
+
+LOCKSTEP_DECL std::string stream::remote_address() const {
+  std::error_code ec;
+  const auto endpoint = (encrypted_ ? encrypted_->socket() : socket_).remote_endpoint(ec);
+  if (ec) return "disconnected";
+  const address remote = detail::to_address(endpoint);
+  return remote == address() ? "unix:(unnamed)" : remote.to_string();
+}
+
+LOCKSTEP_DECL awaitable<void> stream::shake_hands() {
+  if (!encrypted_) co_return;
+  const std::shared_ptr<encrypted_socket> with = encrypted_;
+  const std::string peer = remote_address();
+  std::error_code ec;
+  auto token = asio::redirect_error(use_awaitable, ec);
+  const detail::start_handshake begin{with};
+  (void)co_await asio::async_initiate<decltype(token), void(std::error_code, std::size_t)>(begin, token);
+  if (ec) throw std::system_error(ec, "no encrypted connection to " + peer);
+}
+
+LOCKSTEP_DECL acceptor::acceptor(acceptor&& other) noexcept
+    : socket_(std::move(other.socket_)),
+      unix_path_(std::exchange(other.unix_path_, {})),
+      encryption_(std::move(other.encryption_)) {}
+
+LOCKSTEP_DECL acceptor::~acceptor() { close(); }
+
+LOCKSTEP_DECL acceptor acceptor::listen(const asio::any_io_executor& executor, const address& where,
+                                        std::error_code& ec) {
+  acceptor result(executor);
+  asio::generic::stream_protocol::endpoint endpoint;
+  if (where.is_unix()) {
+    endpoint = detail::unix_endpoint(where.path, ec);
+    if (ec) return result;
+    remove_stale(executor, endpoint, where.path);
+  } else {
+    const auto ip = asio::ip::make_address(where.host == "localhost" ? "127.0.0.1" : where.host, ec);
+    if (ec) return result;
+    endpoint = asio::ip::tcp::endpoint(ip, where.port);
+  }
+  result.socket_.open(endpoint.protocol(), ec);
+  if (!ec) detail::close_on_exec(result.socket_.native_handle());
+  if (!ec && !where.is_unix()) result.socket_.set_option(asio::socket_base::reuse_address(true), ec);
+  if (!ec) result.socket_.bind(endpoint, ec);
+  if (!ec) result.unix_path_ = where.path;
+  if (!ec) result.socket_.listen(asio::socket_base::max_listen_connections, ec);
+  return result;
+}
+
+LOCKSTEP_DECL awaitable<stream> acceptor::accept() {
+  detail::generic_socket peer(socket_.get_executor());
+  co_await socket_.async_accept(peer, use_awaitable);
+  stream accepted(std::move(peer));
+  if (encryption_) accepted.encrypt(*encryption_, encryption::side::server);
+  co_return std::move(accepted);
+}
+
+LOCKSTEP_DECL address acceptor::local_address() const {
+  std::error_code ec;
+  const auto endpoint = socket_.local_endpoint(ec);
+  return ec ? address() : detail::to_address(endpoint);
+}
+
+LOCKSTEP_DECL void acceptor::close() {
+  std::error_code ignored;
+  socket_.close(ignored);
+  if (!unix_path_.empty()) ::unlink(std::exchange(unix_path_, {}).c_str());
+}
+
+LOCKSTEP_DECL acceptor::acceptor(const asio::any_io_executor& executor) : socket_(executor) {}
+
+LOCKSTEP_DECL void acceptor::remove_stale(const asio::any_io_executor& executor,
+                                          const asio::generic::stream_protocol::endpoint& endpoint,
+                                          const std::string& path) {
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) != 0 || !S_ISSOCK(status.st_mode)) return;
+  detail::generic_socket probe(executor);
+  std::error_code ec;
+  probe.open(endpoint.protocol(), ec);
+  if (!ec) detail::close_on_exec(probe.native_handle());
+  if (!ec) probe.non_blocking(true, ec);
+  if (!ec) probe.connect(endpoint, ec);
+  if (ec == asio::error::connection_refused) ::unlink(path.c_str());
+}
+
+}  // namespace lockstep::real

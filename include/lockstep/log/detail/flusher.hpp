@@ -1,0 +1,445 @@
+// log_flusher: writes staged records to the active segment, syncs them as the policy asks, and acknowledges them.
+//
+//   notify_staged() wakes run() -> flush() writes and syncs one group -> acknowledge() resumes the callers of durable()
+//
+// It owns the log's coroutines, and lets only one of them change files at a time. The first I/O error fails the log.
+#pragma once
+
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/log/detail/segment_set.hpp"
+#include "lockstep/log/detail/staging.hpp"
+
+#include <deque>
+#include <exception>
+#include <memory>
+
+namespace lockstep::detail {
+
+/// The callers that wait in a log.
+struct log_waiters {
+  explicit log_waiters(const asio::any_io_executor& executor)
+      : index_acked(executor), more_staged(executor), more_acked(executor), stopped(executor), inside(executor) {}
+
+  void notify_readers(std::error_code ec = {}) {
+    more_staged.notify_all(ec);
+    more_acked.notify_all(ec);
+  }
+
+  wait_list index_acked;  ///< durable()
+  wait_list more_staged;  ///< readable() with visibility::staged
+  wait_list more_acked;   ///< readable() with visibility::durable
+  wait_list stopped;      ///< failed()
+  gate inside;            ///< held by every waiting caller; closed when close() begins
+};
+
+template <environment Env>
+class log_flusher {
+ public:
+  log_flusher(Env& env, const log_options& options, locked_directory<Env>& directory, segment_set<Env>& segments,
+              log_staging& staging, log_waiters& waiters)
+      : env_(env),
+        options_(options),
+        directory_(directory),
+        segments_(segments),
+        staging_(staging),
+        waiters_(waiters),
+        tasks_(env.get_executor()),
+        has_work_(env.get_executor()),
+        task_ended_(env.get_executor()),
+        full_segment_synced_(env.get_executor()),
+        sync_timer_(env),
+        check_timer_(env),
+        files_(env.get_executor()) {}
+
+  /// Spawns the coroutines, once the log is recovered.
+  void start();
+  /// Implements basic_append_log::close().
+  awaitable<void> close();
+
+  /// The last record that a completed datasync covers.
+  [[nodiscard]] const position& synced() const noexcept { return synced_; }
+  [[nodiscard]] bool is_running() const noexcept { return !failure_ && !waiters_.inside.is_closed(); }
+  /// Whether close() has released the files.
+  [[nodiscard]] bool is_closed() const noexcept { return files_.is_closed(); }
+
+  void notify_staged() {
+    has_work_.notify_one();
+    waiters_.more_staged.notify_all();
+  }
+  /// Writes a full chunk at once, while it is in the processor's cache, if the policy acknowledges without a sync.
+  /// @throws system_error: log_failed.
+  void write_early(tail_chunk& full);
+
+  /// Runs `change` as a task of the log, when no other task changes files. If `change` returns an error, the log fails
+  /// and the error is thrown. If it throws, the log continues. A cancelled caller stops waiting, but `change` goes on.
+  awaitable<void> run_exclusive(awaitable<std::error_code> change);
+
+  // --- only inside run_exclusive(), or before start()
+
+  /// Makes all staged records durable, whatever the policy.
+  awaitable<std::error_code> flush_and_sync();
+  /// Hides the records after `last` from readers. `still_synced` becomes synced().
+  void rewind_to(const position& last, const position& still_synced);
+  /// Continues after `last`, which is durable and ends the active segment.
+  void resume_after(const position& last);
+
+  // --- failure
+
+  /// F1: after a failed write or sync the disk's content is unknown, and a retry would prove nothing.
+  void fail(std::error_code ec);
+  [[nodiscard]] const std::error_code& failure() const noexcept { return failure_; }
+  [[nodiscard]] std::string failure_text() const {
+    return failure_ ? directory_.path() + " (" + failure_.message() + ")" : directory_.path();
+  }
+  void throw_unless_running() const;
+
+ private:
+  using file = typename Env::file;
+
+  struct full_segment {
+    std::shared_ptr<file> opened;
+    position last;
+  };
+  // Each keeps a file open until it is synced, so a slow disk must slow the writer down.
+  static constexpr std::size_t max_full_segments = 8;
+  static constexpr duration check_interval = std::chrono::seconds(1);
+
+  using task_result = std::optional<std::exception_ptr>;  // set when the task has ended
+
+  // Tasks, joined by close().
+  awaitable<void> run();
+  awaitable<void> sync_periodically();
+  awaitable<void> sync_full_segments();
+  awaitable<void> check_periodically();
+  awaitable<void> run_change(awaitable<std::error_code> change, std::shared_ptr<task_result> result);
+  awaitable<void> final_flush();
+
+  // The caller holds files_.
+  awaitable<std::error_code> flush();
+  awaitable<std::error_code> roll_over(hot_tail::chunk_ptr first);
+  awaitable<std::error_code> sync_active();
+
+  void acknowledge(std::uint64_t bytes);
+  void mark_synced(const position& upto);
+  void notify_stopped();
+  [[noreturn]] void fail_and_throw(std::error_code ec);
+
+  Env& env_;
+  const log_options& options_;
+  locked_directory<Env>& directory_;
+  segment_set<Env>& segments_;
+  log_staging& staging_;
+  log_waiters& waiters_;
+
+  position synced_;
+  std::uint64_t dirty_bytes_ = 0;           // sync_policy::interval: written but not yet synced
+  std::deque<full_segment> full_segments_;  // sync_policy::never: not yet synced
+  std::error_code failure_;
+
+  task_group tasks_;
+  wait_list has_work_;
+  wait_list task_ended_;
+  wait_list full_segment_synced_;
+  typename Env::timer sync_timer_;
+  typename Env::timer check_timer_;
+  gate files_;  // a lock: held by the task that changes files
+};
+
+// --- from staged to acknowledged
+
+template <environment Env>
+awaitable<void> log_flusher<Env>::run() {
+  for (;;) {
+    while (!staging_.has_unwritten() && is_running()) (void)co_await has_work_.wait_uncancellable();
+    if (!is_running()) co_return;
+    {
+      if (!files_.empty()) co_await files_.join();
+      const gate::holder exclusive(files_);
+      const std::error_code ec = co_await flush();
+      if (ec) fail(ec);
+    }
+    // The callers that were just acknowledged may append again first, which makes the next group larger.
+    co_await asio::post(env_.get_executor(), use_awaitable);
+  }
+}
+
+// Writes the records that are staged now, as one group for each segment.
+template <environment Env>
+awaitable<std::error_code> log_flusher<Env>::flush() {
+  if (failure_) co_return failure_;
+  std::error_code ec;
+  const index_t upto = staging_.last().index;
+  while (staging_.written().index < upto) {
+    if (staging_.first_unwritten()->opens_segment) ec = co_await roll_over(staging_.first_unwritten());
+    if (ec) co_return ec;
+
+    const std::shared_ptr<file> target = segments_.active();
+    write_group group = staging_.next_group();
+    const std::uint64_t bytes = group.end - group.begin;
+    const std::uint64_t write_end = segments_.pad_write(group.begin, group.end, group.buffers);
+    if (options_.sync == sync_policy::always) {
+      ec = co_await target->pwrite_datasync(group.begin, group.buffers, options_.sync_where);
+    } else {
+      target->pwrite(group.begin, group.buffers, ec);
+    }
+    if (!ec) ec = segments_.check_in_place();
+    if (ec) co_return ec;
+
+    segments_.mark_written(group.end, write_end);
+    staging_.mark_written(std::move(group));
+    acknowledge(bytes);
+  }
+  if (dirty_bytes_ > options_.max_unsynced_bytes / 2) ec = co_await sync_active();
+  co_return ec;
+}
+
+// Acknowledges all written records, after a write of `bytes`.
+template <environment Env>
+void log_flusher<Env>::acknowledge(std::uint64_t bytes) {
+  if (options_.sync == sync_policy::interval) {
+    dirty_bytes_ += bytes;
+  } else {
+    staging_.release(bytes);
+  }
+  if (options_.sync == sync_policy::always) mark_synced(staging_.written());
+  staging_.mark_acked();
+  waiters_.index_acked.notify_up_to(staging_.acked().index);
+  waiters_.more_acked.notify_all();
+}
+
+template <environment Env>
+void log_flusher<Env>::mark_synced(const position& upto) {
+  if (upto.index <= synced_.index) return;
+  synced_ = upto;
+  directory_.write_watermark(synced_);
+}
+
+template <environment Env>
+void log_flusher<Env>::write_early(tail_chunk& full) {
+  if (options_.sync == sync_policy::always || !files_.empty()) return;
+  const bool is_next = staging_.written().index == full.before.index || full.written != 0;
+  const bytes_view bytes = full.unwritten();
+  if (!is_next || full.opens_segment || bytes.empty()) return;
+  std::error_code ec;
+  segments_.active()->pwrite(full.offset + full.written, {&bytes, 1}, ec);
+  if (!ec) ec = segments_.check_in_place();
+  if (ec) {
+    fail(ec);
+    throw_unless_running();
+  }
+  const std::uint64_t end = full.offset + full.used;
+  segments_.mark_written(end, end);
+  staging_.mark_written(full);
+  acknowledge(bytes.size());
+}
+
+// Activates the segment that begins with the chunk `first`. All earlier records are written.
+template <environment Env>
+awaitable<std::error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first) {
+  std::error_code ec;
+  if (options_.sync == sync_policy::interval) ec = co_await sync_active();
+  if (ec) co_return ec;
+  while (full_segments_.size() >= max_full_segments && !failure_) {
+    (void)co_await full_segment_synced_.wait_uncancellable();
+  }
+  if (failure_) co_return failure_;
+
+  const segment_header header = segments_.next_header(first->before);
+  ec = co_await segments_.publish_next(header);
+  if (ec) co_return ec;
+  if (options_.sync == sync_policy::never) {
+    full_segments_.push_back({segments_.active(), staging_.written()});
+    if (full_segments_.size() == 1) tasks_.spawn(sync_full_segments());
+  }
+  segments_.activate_next(header);
+  first->opens_segment = false;
+  co_return ec;
+}
+
+// --- syncing later
+
+template <environment Env>
+awaitable<std::error_code> log_flusher<Env>::sync_active() {
+  const position upto = staging_.written();
+  if (synced_.index == upto.index) co_return std::error_code();
+  const std::shared_ptr<file> target = segments_.active();
+  const std::uint64_t bytes = std::exchange(dirty_bytes_, 0);
+  const std::error_code ec = co_await target->datasync(options_.sync_where);
+  if (ec) co_return ec;
+  staging_.release(bytes);
+  mark_synced(upto);
+  co_return ec;
+}
+
+template <environment Env>
+awaitable<void> log_flusher<Env>::sync_periodically() {
+  while (is_running()) {
+    sync_timer_.expires_after(options_.sync_interval);
+    (void)co_await sync_timer_.wait();
+    co_await files_.join();
+    if (!is_running()) co_return;
+    const gate::holder exclusive(files_);
+    const std::error_code ec = co_await sync_active();
+    if (ec) fail(ec);
+  }
+}
+
+// Even sync_policy::never syncs full segments, oldest first, so that the next open() has little to scan.
+template <environment Env>
+awaitable<void> log_flusher<Env>::sync_full_segments() {
+  while (!full_segments_.empty() && !failure_) {
+    const full_segment oldest = full_segments_.front();
+    std::error_code ec = co_await oldest.opened->datasync(sync_on::disk_thread);
+    if (!ec) ec = co_await env_.sync_directory(directory_.path(), sync_on::disk_thread);
+    if (ec) {
+      fail(ec);
+    } else {
+      mark_synced(oldest.last);
+      full_segments_.pop_front();
+    }
+    full_segment_synced_.notify_all();
+  }
+}
+
+template <environment Env>
+awaitable<std::error_code> log_flusher<Env>::flush_and_sync() {
+  std::error_code ec = co_await flush();
+  if (!ec && options_.sync == sync_policy::never) {
+    while (!full_segments_.empty() && !failure_) (void)co_await full_segment_synced_.wait_uncancellable();
+    if (failure_) co_return failure_;
+    ec = co_await directory_.sync();
+  }
+  if (!ec) ec = co_await sync_active();
+  co_return ec;
+}
+
+// --- other changes of files
+
+template <environment Env>
+awaitable<void> log_flusher<Env>::run_exclusive(awaitable<std::error_code> change) {
+  throw_unless_running();
+  const gate::holder inside(waiters_.inside);
+  const auto result = std::make_shared<task_result>();
+  tasks_.spawn(run_change(std::move(change), result));
+  const auto has_ended = [&result] { return result->has_value(); };
+  const std::error_code ec = co_await task_ended_.wait_until(has_ended);
+  if (ec) throw std::system_error(ec);
+  if (**result) std::rethrow_exception(**result);
+}
+
+template <environment Env>
+awaitable<void> log_flusher<Env>::run_change(awaitable<std::error_code> change, std::shared_ptr<task_result> result) {
+  try {
+    co_await files_.join();
+    const gate::holder exclusive(files_);
+    const std::error_code ec = co_await std::move(change);
+    if (ec) fail_and_throw(ec);
+    result->emplace();
+  } catch (...) {
+    result->emplace(std::current_exception());
+  }
+  task_ended_.notify_all();
+}
+
+template <environment Env>
+void log_flusher<Env>::rewind_to(const position& last, const position& still_synced) {
+  staging_.rewind_to(last);
+  synced_ = still_synced;
+  dirty_bytes_ = 0;
+  waiters_.notify_readers();
+}
+
+template <environment Env>
+void log_flusher<Env>::resume_after(const position& last) {
+  staging_.resume_at(last, segments_.back().end);
+  synced_ = last;
+  directory_.write_watermark(synced_);
+}
+
+// --- failure
+
+// Notices a lost directory while nothing is written.
+template <environment Env>
+awaitable<void> log_flusher<Env>::check_periodically() {
+  while (is_running()) {
+    check_timer_.expires_after(check_interval);
+    (void)co_await check_timer_.wait();
+    co_await files_.join();
+    if (!is_running()) co_return;
+    if (const std::error_code ec = segments_.check_in_place()) fail(ec);
+  }
+}
+
+template <environment Env>
+void log_flusher<Env>::fail(std::error_code ec) {
+  if (failure_) return;
+  failure_ = segments_.directory_is_lost() ? make_error_code(errc::directory_lost) : ec;
+  waiters_.index_acked.notify_all(errc::log_failed);
+  waiters_.notify_readers(errc::log_failed);
+  notify_stopped();
+}
+
+template <environment Env>
+void log_flusher<Env>::fail_and_throw(std::error_code ec) {
+  fail(ec);
+  throw std::system_error(failure_ == errc::directory_lost ? failure_ : ec, directory_.path());
+}
+
+template <environment Env>
+void log_flusher<Env>::throw_unless_running() const {
+  if (failure_) throw std::system_error(errc::log_failed, failure_text());
+  if (waiters_.inside.is_closed()) throw std::system_error(errc::closed, directory_.path());
+}
+
+// --- starting and closing
+
+template <environment Env>
+void log_flusher<Env>::start() {
+  tasks_.spawn(run());
+  if constexpr (checks_file_names<Env>) {
+    segments_.enable_checks();
+    tasks_.spawn(check_periodically());
+  }
+  if (options_.sync == sync_policy::interval) tasks_.spawn(sync_periodically());
+}
+
+template <environment Env>
+void log_flusher<Env>::notify_stopped() {
+  has_work_.notify_all();
+  waiters_.stopped.notify_all();
+  sync_timer_.cancel();
+  check_timer_.cancel();
+}
+
+template <environment Env>
+awaitable<void> log_flusher<Env>::final_flush() {
+  co_await files_.join();
+  const gate::holder exclusive(files_);
+  if (failure_ && staging_.acked().index == staging_.last().index) co_return;
+  const std::error_code ec = co_await flush_and_sync();
+  if (ec) fail_and_throw(ec);
+}
+
+template <environment Env>
+awaitable<void> log_flusher<Env>::close() {
+  if (is_closed()) co_return;
+  const bool was_open = waiters_.inside.close();
+  notify_stopped();
+  if (was_open) tasks_.spawn(final_flush());
+  std::exception_ptr thrown;
+  try {
+    co_await tasks_.join();
+  } catch (...) {
+    thrown = std::current_exception();  // rethrown when everything is released
+  }
+  files_.close();
+  waiters_.index_acked.notify_all(errc::closed);
+  waiters_.notify_readers(errc::closed);
+  segments_.release();
+  directory_.release();
+  if (!waiters_.inside.empty()) co_await waiters_.inside.join();
+  if (thrown) std::rethrow_exception(thrown);
+}
+
+}  // namespace lockstep::detail

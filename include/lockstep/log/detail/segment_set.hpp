@@ -1,0 +1,437 @@
+// segment_set: the segment files of a log, oldest first. The last one is active: the flusher writes to it. Records that
+// are staged beyond it have a prepared file, which has its disk space but not yet its header and its name.
+//
+// Only one of the coroutines here may run at a time (log_flusher::run_exclusive). They return the file system's error.
+#pragma once
+
+#include "lockstep/log/detail/locked_directory.hpp"
+#include "lockstep/log/detail/segment_reader.hpp"
+
+#include <algorithm>
+#include <deque>
+#include <memory>
+
+namespace lockstep::detail {
+
+/// The first bytes of every segment. A file that was emptied in place and then written again begins with zeros.
+inline bytes_view segment_mark() noexcept {
+  static const auto mark = [] {
+    std::array<std::byte, sizeof(log_format::segment_magic)> bytes;
+    store_le(bytes.data(), log_format::segment_magic);
+    return bytes;
+  }();
+  return mark;
+}
+
+/// Returns `wanted` zeros, but at most 64 KiB.
+inline bytes_view zero_block(std::uint64_t wanted) noexcept {
+  static constexpr std::array<std::byte, 64 << 10> zeros{};
+  return bytes_view(zeros).first(std::min<std::uint64_t>(zeros.size(), wanted));
+}
+
+template <environment Env>
+class segment_set {
+ public:
+  using file = typename Env::file;
+  using reader = segment_reader<Env>;
+
+  struct segment {
+    segment(const segment_header& with, std::uint64_t bytes) : header(with), end(bytes) {}
+    segment_header header;
+    std::uint64_t end;             ///< file offset after the last written record
+    std::weak_ptr<reader> mapped;  ///< alive while the segment has readers
+  };
+
+  /// The active file or a prepared one.
+  struct writable_file {
+    std::shared_ptr<file> opened;  ///< shared with a sync in progress
+    std::string path;
+    std::uint64_t reserved = 0;  ///< disk space is allocated up to here
+    std::uint64_t size = 0;      ///< includes the zeros or stale records after the last record
+    bool recycled = false;
+  };
+
+  segment_set(Env& env, locked_directory<Env>& directory, const log_options& options)
+      : env_(env), directory_(directory), options_(options) {}
+
+  [[nodiscard]] std::size_t size() const noexcept { return segments_.size(); }
+  [[nodiscard]] const segment& operator[](std::size_t number) const noexcept { return segments_[number]; }
+  [[nodiscard]] const segment& front() const noexcept { return segments_.front(); }
+  [[nodiscard]] const segment& back() const noexcept { return segments_.back(); }
+  [[nodiscard]] auto begin() const noexcept { return segments_.begin(); }
+  [[nodiscard]] auto end() const noexcept { return segments_.end(); }
+  /// Returns the number of the segment that holds `index`, which must be in the log.
+  [[nodiscard]] std::size_t find(index_t index) const noexcept;
+  /// Maps a segment, or shares its mapping. @throws system_error
+  std::shared_ptr<reader> map(std::size_t number);
+  [[nodiscard]] std::string path_of(const segment_header& header) const { return directory_.path(name_of(header)); }
+
+  // --- appending
+
+  [[nodiscard]] const std::shared_ptr<file>& active() const noexcept { return active_.opened; }
+  /// The file that the next staged record will be written to.
+  [[nodiscard]] writable_file& newest_file() noexcept { return prepared_.empty() ? active_ : prepared_.back(); }
+  /// Allocates at least `bytes` of the file, so that a full disk fails an append instead of a write (P4).
+  std::error_code reserve(writable_file& target, std::uint64_t bytes);
+  /// Opens a recycled or new file, under a temporary name, for the segment that begins with `first_index`.
+  writable_file open_next(index_t first_index, std::error_code& ec);
+  /// Reserves `bytes` of `next` and makes it the newest file. Removes it on an error.
+  std::error_code prepare(writable_file next, std::uint64_t bytes);
+  /// May add zeros to the buffers of a write to [from, to) of the active file. Returns where the write then ends.
+  std::uint64_t pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers) const;
+  /// Notes a successful write to the active file.
+  void mark_written(std::uint64_t records_end, std::uint64_t write_end) noexcept {
+    active_.size = std::max(active_.size, write_end);
+    segments_.back().end = records_end;
+  }
+
+  // --- rolling over to the oldest prepared file, in this order
+
+  [[nodiscard]] segment_header next_header(const position& base) const;
+  awaitable<std::error_code> publish_next(const segment_header& header);
+  void activate_next(const segment_header& header);
+
+  // --- rewriting and removing
+
+  /// Writes a segment with just `records` under its temporary name, and adapts `header` to the new file.
+  /// Readers that have mapped the file that it will replace are not affected.
+  awaitable<std::error_code> write_replacement(segment_header& header, bytes_view records,
+                                               std::shared_ptr<file>& opened);
+  /// Removes the segments after `number`, and replaces that one by the file from write_replacement().
+  awaitable<std::error_code> replace_from(std::size_t number, segment_header header, std::uint64_t bytes,
+                                          std::shared_ptr<file> opened);
+  awaitable<std::error_code> remove_oldest();
+  /// Replaces all segments by an empty one that follows `start`. The set looks like that before the first suspension.
+  awaitable<std::error_code> reset(position start);
+
+  // --- opening and closing
+
+  /// Adopts the segments of a directory that is not corrupt, without a torn tail, and makes them durable.
+  awaitable<std::error_code> recover(const log_directory& found, const recovery_report& report);
+  void release() {
+    active_.opened.reset();
+    prepared_.clear();
+  }
+
+  // --- noticing a lost directory (D4): files without a name are lost, even if their syncs succeed
+
+  /// Enables the checks, unless is_at() does not work on this file system.
+  void enable_checks() { checks_enabled_ = is_in_place(); }
+  [[nodiscard]] bool directory_is_lost() const { return checks_enabled_ && !directory_.is_in_place(); }
+  /// Returns errc::directory_lost if the directory or the active file is gone. Trusts a check younger than `max_age`.
+  /// No other coroutine may be changing files.
+  [[nodiscard]] std::error_code check_in_place(duration max_age = std::chrono::milliseconds(10));
+
+ private:
+  static std::string name_of(const segment_header& header) { return log_files::segment_name(header.first_index()); }
+  [[nodiscard]] bool syncs() const noexcept { return options_.sync != sync_policy::never; }
+  [[nodiscard]] std::uint64_t in_flight_limit() const noexcept {
+    if (!syncs()) return 0;
+    return std::max<std::uint64_t>(options_.max_unsynced_bytes, log_format::record_bytes(options_.max_payload_bytes));
+  }
+  [[nodiscard]] segment_header new_header(const position& base) const;
+  [[nodiscard]] bool is_in_place() const;
+  [[nodiscard]] bool can_reopen(const log_directory& found, const recovery_report& report) const;
+  void activate(std::shared_ptr<file> opened, const segment_header& header, std::uint64_t bytes);
+  awaitable<std::error_code> rewrite(segment_header header, bytes_view records);
+  awaitable<std::error_code> reopen(const segment_image& image);
+
+  Env& env_;
+  locked_directory<Env>& directory_;
+  const log_options& options_;
+  std::deque<segment> segments_;
+  writable_file active_;
+  std::deque<writable_file> prepared_;
+  bool checks_enabled_ = false;
+  time_point last_check_ = time_point::min();
+  std::array<std::byte, log_format::segment_header_bytes> header_page_{};
+};
+
+template <environment Env>
+std::size_t segment_set<Env>::find(index_t index) const noexcept {
+  const auto after = std::upper_bound(segments_.begin(), segments_.end(), index,
+                                      [](index_t i, const segment& each) { return i <= each.header.base.index; });
+  return static_cast<std::size_t>(after - segments_.begin()) - 1;
+}
+
+template <environment Env>
+auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
+  segment& wanted = segments_[number];
+  std::shared_ptr<reader> mapped = wanted.mapped.lock();
+  if (mapped && mapped->bytes().size() >= wanted.end) return mapped;
+  std::error_code ec;
+  const bool is_active = number + 1 == segments_.size();
+  const std::string name = path_of(wanted.header);
+  const file opened = env_.open(name, open_mode::read, ec);
+  typename Env::mapping bytes;
+  // The active file is mapped as far as it may grow, but read only as far as it was written.
+  if (!ec) bytes = opened.map(0, is_active ? std::max(wanted.end, options_.segment_bytes) : wanted.end, ec);
+  if (ec) throw std::system_error(ec, "cannot read " + name);
+  mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base);
+  wanted.mapped = mapped;
+  return mapped;
+}
+
+// --- appending
+
+template <environment Env>
+std::error_code segment_set<Env>::reserve(writable_file& target, std::uint64_t bytes) {
+  std::error_code ec;
+  std::uint64_t upto = std::max(bytes, std::min(target.reserved + options_.reserve_bytes, options_.segment_bytes));
+  target.opened->allocate(target.reserved, upto - target.reserved, ec);
+  if (is_disk_full(ec) && upto != bytes) {
+    upto = bytes;
+    target.opened->allocate(target.reserved, upto - target.reserved, ec);
+  }
+  if (ec == std::errc::not_supported) {  // P3
+    ec.clear();
+    for (std::uint64_t at = std::max(target.reserved, target.size); at < upto && !ec;) {
+      const bytes_view zeros = zero_block(upto - at);
+      target.opened->pwrite(at, {&zeros, 1}, ec);
+      if (!ec) target.size = at += zeros.size();
+    }
+    if (is_disk_full(ec) && target.size >= bytes) {
+      ec.clear();
+      upto = target.size;
+    }
+  }
+  if (!ec) target.reserved = upto;
+  return ec;
+}
+
+template <environment Env>
+auto segment_set<Env>::open_next(index_t first_index, std::error_code& ec) -> writable_file {
+  writable_file next;
+  next.path = directory_.path(log_files::numbered(first_index, file_paths::temporary_suffix));
+  next.recycled = directory_.reuse_recycled(next.path, ec);
+  const open_mode mode = next.recycled ? open_mode::read_write : open_mode::truncate;
+  if (!ec) next.opened = std::make_shared<file>(env_.open(next.path, mode, ec));
+  if (!ec && next.recycled) next.reserved = next.size = next.opened->size(ec);
+  return next;
+}
+
+template <environment Env>
+std::error_code segment_set<Env>::prepare(writable_file next, std::uint64_t bytes) {
+  std::error_code ec;
+  if (bytes > next.reserved) ec = reserve(next, bytes);
+  if (std::error_code ignored; ec) {
+    env_.remove(next.path, ignored);
+  } else {
+    prepared_.push_back(std::move(next));
+  }
+  return ec;
+}
+
+// A datasync costs 50 % more if the file grows. So a small write extends the file for the writes that follow it.
+template <environment Env>
+std::uint64_t segment_set<Env>::pad_write(std::uint64_t from, std::uint64_t to,
+                                          std::vector<bytes_view>& buffers) const {
+  const bool is_small = (to - from) * 16 <= options_.prewrite_bytes;
+  if (!syncs() || to <= active_.size || !is_small || !prepared_.empty()) return to;
+  const std::uint64_t zeros_end = std::min(to + options_.prewrite_bytes, active_.reserved);
+  while (to < zeros_end) {
+    buffers.push_back(zero_block(zeros_end - to));
+    to += buffers.back().size();
+  }
+  return to;
+}
+
+// --- rolling over
+
+template <environment Env>
+segment_header segment_set<Env>::new_header(const position& base) const {
+  segment_header header;
+  header.base = base;
+  header.created_ns = static_cast<std::uint64_t>(env_.wall_now().time_since_epoch().count());
+  return header;
+}
+
+template <environment Env>
+segment_header segment_set<Env>::next_header(const position& base) const {
+  segment_header header = new_header(base);
+  if (syncs()) header.flags |= log_format::predecessor_sealed;
+  if (prepared_.front().recycled) header.flags |= log_format::recycled;
+  header.previous_first = back().header.first_index();
+  header.predecessor_bytes = back().end;
+  header.in_flight_limit = back().header.in_flight_limit;
+  return header;
+}
+
+// D1: the header is synced before the file gets its name. The file stays in prepared_, because appends may reserve more
+// of it meanwhile.
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::publish_next(const segment_header& header) {
+  const std::shared_ptr<file> opened = prepared_.front().opened;
+  header.encode(header_page_);
+  const bytes_view page(header_page_);
+  std::error_code ec;
+  if (syncs()) {
+    ec = co_await opened->pwrite_datasync(0, std::span(&page, 1), options_.sync_where);
+  } else {
+    opened->pwrite(0, {&page, 1}, ec);
+  }
+  if (!ec) env_.rename(prepared_.front().path, path_of(header), ec);
+  if (!ec && syncs()) ec = co_await directory_.sync();
+  if (!ec) ec = check_in_place(duration::zero());  // the full segment is never checked again
+  co_return ec;
+}
+
+template <environment Env>
+void segment_set<Env>::activate_next(const segment_header& header) {
+  const writable_file& next = prepared_.front();
+  activate(next.opened, header, log_format::segment_header_bytes);
+  active_.reserved = next.reserved;
+  active_.size = std::max(active_.size, next.size);
+  prepared_.pop_front();
+}
+
+template <environment Env>
+void segment_set<Env>::activate(std::shared_ptr<file> opened, const segment_header& header, std::uint64_t bytes) {
+  active_.opened = std::move(opened);
+  active_.path = path_of(header);
+  active_.reserved = active_.size = bytes;
+  segments_.emplace_back(header, bytes);
+}
+
+// --- rewriting and removing
+
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::write_replacement(segment_header& header, bytes_view records,
+                                                               std::shared_ptr<file>& opened) {
+  header.flags &= ~log_format::recycled;
+  header.in_flight_limit = in_flight_limit();
+  header.encode(header_page_);
+  const std::array<bytes_view, 2> content{bytes_view(header_page_), records};
+  co_return co_await directory_.write_temporary(name_of(header), content, &opened);
+}
+
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::replace_from(std::size_t number, segment_header header,
+                                                          std::uint64_t bytes, std::shared_ptr<file> opened) {
+  std::error_code ec;
+  while (segments_.size() > number + 1) {
+    ec = co_await directory_.remove_and_sync(name_of(back().header));
+    if (ec) co_return ec;
+    segments_.pop_back();
+  }
+  ec = co_await directory_.publish(name_of(header));
+  if (ec) co_return ec;
+  segments_.pop_back();
+  activate(std::move(opened), header, bytes);
+  co_return ec;
+}
+
+// Adds a segment with just `records`, in a new file.
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::rewrite(segment_header header, bytes_view records) {
+  std::shared_ptr<file> opened;
+  std::error_code ec = co_await write_replacement(header, records, opened);
+  if (!ec) ec = co_await directory_.publish(name_of(header));
+  if (!ec) activate(std::move(opened), header, log_format::segment_header_bytes + records.size());
+  co_return ec;
+}
+
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::remove_oldest() {
+  const segment oldest = std::move(segments_.front());
+  segments_.pop_front();  // first, so that a reader gets errc::compacted instead of a missing file
+  // A file that is still mapped must not be overwritten.
+  if (directory_.can_recycle() && oldest.mapped.expired()) return directory_.recycle(oldest.header.first_index());
+  return directory_.remove_and_sync(name_of(oldest.header));
+}
+
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::reset(position start) {
+  const segment_header header = new_header(start);
+  segments_.clear();
+  segments_.emplace_back(header, log_format::segment_header_bytes);  // a placeholder until the file exists
+  std::error_code ec = directory_.remove_segments();
+  if (!ec) ec = co_await directory_.sync();
+  if (!ec) ec = co_await rewrite(header, bytes_view());
+  if (!ec) segments_.pop_front();
+  co_return ec;
+}
+
+// --- opening
+
+// F2: after a failed sync, the page cache may hold records that the disk does not. So the unsealed segments are
+// rewritten and synced before anything is acknowledged on top of them.
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::recover(const log_directory& found, const recovery_report& report) {
+  std::error_code ec;
+  directory_.adopt_recycled(found.recycled);
+  for (const std::string& name : found.leftovers) {
+    env_.remove(directory_.path(name), ec);
+    if (ec) co_return ec;
+  }
+  const std::size_t first_unsealed = found.segments.size() - count_unsealed(found.segments, found.watermark);
+  for (std::size_t i = 0; i < first_unsealed; ++i) {
+    segments_.emplace_back(*found.segments[i].header, found.segments[i + 1].header->predecessor_bytes);
+  }
+  if (can_reopen(found, report)) co_return co_await reopen(found.segments.back());
+
+  for (std::size_t count = found.segments.size(); count > report.kept_segments && !ec; --count) {
+    ec = co_await directory_.remove_and_sync(found.segments[count - 1].file);
+  }
+  for (std::size_t i = first_unsealed; i < report.kept_segments && !ec; ++i) {
+    const segment_image& image = found.segments[i];
+    segment_header header = *image.header;
+    if (i > first_unsealed) {
+      header.flags |= log_format::predecessor_sealed;
+      header.predecessor_bytes = back().end;
+    }
+    const file opened = env_.open(directory_.path(image.file), open_mode::read, ec);
+    typename Env::mapping mapped;
+    if (!ec) mapped = opened.map(0, std::min(image.file_bytes, image.scan->good_bytes), ec);
+    if (ec) co_return ec;
+    const std::size_t page = std::min(mapped.bytes().size(), log_format::segment_header_bytes);
+    ec = co_await rewrite(header, mapped.bytes().subspan(page));
+  }
+  co_return ec;
+}
+
+// No rewrite is needed if a successful sync has covered the whole log, and the last header suits the present options.
+template <environment Env>
+bool segment_set<Env>::can_reopen(const log_directory& found, const recovery_report& report) const {
+  if (report.verdict != log_verdict::clean || report.last_good != found.watermark) return false;
+  if (count_unsealed(found.segments, found.watermark) != 1) return false;
+  const segment_header& header = *found.segments.back().header;
+  if (header.base == report.last_good) return false;
+  return syncs() ? header.in_flight_limit >= in_flight_limit() : header.in_flight_limit == 0;
+}
+
+// Continues in the last segment's file. It keeps its prewritten zeros, whose space the next appends reserve again.
+template <environment Env>
+awaitable<std::error_code> segment_set<Env>::reopen(const segment_image& image) {
+  std::error_code ec;
+  auto opened = std::make_shared<file>(env_.open(directory_.path(image.file), open_mode::read_write, ec));
+  // Nothing is left to sync, unless these files were copied a moment ago.
+  if (!ec) ec = co_await opened->datasync(options_.sync_where);
+  if (!ec) ec = co_await directory_.sync();
+  if (ec) co_return ec;
+  activate(std::move(opened), *image.header, image.scan->good_bytes);
+  active_.size = std::max(active_.size, image.file_bytes);
+  co_return ec;
+}
+
+// --- noticing a lost directory
+
+template <environment Env>
+bool segment_set<Env>::is_in_place() const {
+  if constexpr (checks_file_names<Env>) {
+    return directory_.is_in_place() && active_.opened->is_at(active_.path, segment_mark());
+  }
+  return true;
+}
+
+template <environment Env>
+std::error_code segment_set<Env>::check_in_place(duration max_age) {
+  if (!checks_enabled_) return {};
+  const time_point now = env_.now();
+  if (now < saturating_add(last_check_, max_age)) return {};
+  if (!is_in_place()) return errc::directory_lost;
+  last_check_ = now;
+  return {};
+}
+
+}  // namespace lockstep::detail

@@ -1,0 +1,130 @@
+// The members of basic_append_log that remove records: truncation, compaction and reset. Each orders its steps so that
+// a crash between any two leaves a log that open() accepts.
+#pragma once
+
+#include "lockstep/log/append_log.hpp"
+
+namespace lockstep {
+
+// --- truncation
+
+template <environment Env>
+awaitable<void> basic_append_log<Env>::truncate_suffix(index_t keep) {
+  return flusher_.run_exclusive(remove_after(keep));
+}
+
+template <environment Env>
+awaitable<std::error_code> basic_append_log<Env>::remove_after(index_t keep) {
+  const gate::holder rejecting_appends(rewinding_);
+  // After this sync no durable() waits for a record that is removed, and the watermark may name any record.
+  std::error_code ec = co_await flusher_.flush_and_sync();
+  if (ec || keep >= last().index) co_return ec;
+  if (keep < base().index) throw_error(errc::compacted, "truncating before the start of");
+
+  constexpr std::size_t begin = log_format::segment_header_bytes;
+  const position kept = *position_at(keep);
+  const std::size_t number = keep == base().index ? 0 : segments_.find(keep);
+  const auto mapped = segments_.map(number);
+  segment_header header = segments_[number].header;
+  const std::uint64_t end = keep == header.base.index ? begin : mapped->offset_of(keep + 1, segments_[number].end);
+  if (end == 0) throw std::system_error(errc::corrupt, segments_.path_of(header));
+
+  // The shortened segment is written first, because it may not fit on the disk.
+  std::shared_ptr<typename Env::file> shortened;
+  ec = co_await segments_.write_replacement(header, mapped->bytes().subspan(begin, end - begin), shortened);
+  throw_if_disk_full(ec, "cannot truncate");
+  // The watermark must never name a record that is gone.
+  if (!ec) ec = co_await directory_.store_watermark(kept);
+  if (ec) co_return ec;
+
+  ++rewinds_;
+  flusher_.rewind_to(kept, kept);
+  ec = co_await segments_.replace_from(number, header, end, std::move(shortened));
+  if (!ec) flusher_.resume_after(kept);
+  co_return ec;
+}
+
+// Rejects a change that has not begun. The log does not fail.
+template <environment Env>
+void basic_append_log<Env>::throw_if_disk_full(std::error_code ec, const char* action) const {
+  if (is_disk_full(ec)) throw std::system_error(ec, action + (" log " + directory()) + directory_.shortage());
+}
+
+// --- compaction
+
+template <environment Env>
+awaitable<index_t> basic_append_log<Env>::compact_prefix(index_t first_kept) {
+  co_await flusher_.run_exclusive(remove_before(first_kept));
+  co_return first_index();
+}
+
+// D3: the oldest segment goes first, and each removal is durable before the next, so that a crash leaves no gap.
+template <environment Env>
+awaitable<std::error_code> basic_append_log<Env>::remove_before(index_t first_kept) {
+  // The new first segment needs a durable header. Under sync_policy::never it is synced with its first record.
+  const index_t synced_with_header = options_.sync == sync_policy::never ? 1 : 0;
+  std::error_code ec;
+  while (!ec && segments_.size() > 1) {
+    const index_t last_removed = segments_[1].header.base.index;
+    if (last_removed >= first_kept) break;
+    if (last_removed + synced_with_header > synced().index) break;
+    ec = co_await segments_.remove_oldest();
+  }
+  co_return ec;
+}
+
+template <environment Env>
+awaitable<index_t> basic_append_log<Env>::apply_retention(retention limits, index_t replaceable) {
+  std::uint64_t bytes = size_bytes();
+  const auto now = env_.wall_now().time_since_epoch();
+  index_t first_kept = first_index();
+  for (std::size_t i = 0; i + 1 < segments_.size(); ++i) {
+    // A segment's last record was written before its successor was created.
+    const segment_header& successor = segments_[i + 1].header;
+    const duration age = now - duration(static_cast<std::int64_t>(successor.created_ns));
+    const bool too_large = limits.max_bytes != 0 && bytes > limits.max_bytes;
+    const bool too_old = limits.max_age.count() != 0 && age > limits.max_age;
+    if ((!too_large && !too_old) || successor.base.index > replaceable) break;
+    bytes -= segments_[i].end;
+    first_kept = successor.first_index();
+  }
+  co_return co_await compact_prefix(first_kept);
+}
+
+// --- reset
+
+template <environment Env>
+awaitable<void> basic_append_log<Env>::reset(position start) {
+  return flusher_.run_exclusive(remove_all(start));
+}
+
+// The intent is durable before any segment is removed, so that open() can finish a reset that a crash interrupts.
+template <environment Env>
+awaitable<std::error_code> basic_append_log<Env>::remove_all(position start) {
+  const gate::holder rejecting_appends(rewinding_);
+  std::error_code ec = co_await flusher_.flush_and_sync();
+  if (ec) co_return ec;
+  const std::string intent(log_files::reset_intent);
+  const auto bytes = detail::encoded_watermark(start);
+  const bytes_view content(bytes);
+  ec = co_await directory_.write_temporary(intent, std::span(&content, 1));
+  throw_if_disk_full(ec, "cannot reset");
+  if (!ec) ec = co_await directory_.publish(intent);
+  if (!ec) ec = co_await start_empty(start);
+  if (!ec) ec = co_await directory_.remove_and_sync(intent);
+  co_return ec;
+}
+
+template <environment Env>
+awaitable<std::error_code> basic_append_log<Env>::start_empty(position start) {
+  const position nothing_synced;
+  std::error_code ec = co_await directory_.store_watermark(nothing_synced);
+  if (ec) co_return ec;
+  ++rewinds_;
+  flusher_.rewind_to(start, nothing_synced);
+  ec = co_await segments_.reset(start);
+  if (!ec) flusher_.resume_after(start);
+  co_return ec;
+}
+
+}  // namespace lockstep

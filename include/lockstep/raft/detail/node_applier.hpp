@@ -1,0 +1,147 @@
+// node_applier: applies committed records to the state machine, and completes the proposals and reads that wait for
+// them. No other part of the node touches the state machine.
+#pragma once
+
+#include "lockstep/raft/detail/node_context.hpp"
+#include "lockstep/raft/detail/node_machine.hpp"
+#include "lockstep/raft/detail/node_pending.hpp"
+
+#include <asio/post.hpp>
+
+#include <memory>
+
+namespace lockstep::raft::detail {
+
+template <environment Env>
+class node_applier {
+ public:
+  node_applier(node_context<Env>& context, std::unique_ptr<any_machine> machine)
+      : node_(context), machine_(std::move(machine)) {}
+
+  /// Applies records until the node stops.
+  awaitable<void> run();
+
+  [[nodiscard]] const position& applied() const noexcept { return applied_; }
+  /// Whether the state machine may be read, and includes the record at `index`.
+  [[nodiscard]] bool has_applied(index_t index) const noexcept { return applied_.index >= index && !restoring_; }
+  /// The configuration at applied().
+  [[nodiscard]] const configuration& members() const noexcept { return members_; }
+  /// The total size of the payloads that this process has applied.
+  [[nodiscard]] std::uint64_t applied_bytes() const noexcept { return applied_bytes_; }
+
+  // --- pending calls
+
+  [[nodiscard]] pending_proposals& proposals() noexcept { return proposals_; }
+  [[nodiscard]] pending_reads& reads() noexcept { return reads_; }
+  /// Waits for the record at `index` to be applied, or for `until`. It may return earlier.
+  awaitable<void> wait_for(index_t index, time_point until) {
+    node_.deadlines.at(until);
+    return node_.index_applied.wait_as(numbered_wait{index});
+  }
+  /// Ends the proposals after `index`, whose records are leaving the log. Their outcome is unknown: another node that
+  /// has the records may still be elected and commit them (paper, figure 8).
+  void abandon_proposals_after(index_t index) {
+    proposals_.fail_after(index, errc::timed_out);
+    node_.index_applied.notify_all();
+  }
+  void release_reads(const std::vector<released_read>& released) {
+    for (const released_read& each : released) reads_.release(each);
+    if (!released.empty()) node_.read_released.notify_all();
+  }
+
+  // --- snapshots
+
+  /// Writes the state at applied(). Applying continues meanwhile.
+  awaitable<void> save(snapshot_sink& to) { return machine_->snapshot(to); }
+  /// Replaces the state. Nothing is applied meanwhile, and nothing after a failure.
+  awaitable<void> restore(snapshot_source& from, const snapshot_info& info);
+
+ private:
+  // For wait_list::wait_as(). A cancelled caller throws at its next co_await.
+  struct numbered_wait {
+    std::uint64_t number;
+    std::optional<std::error_code> begin() { return std::nullopt; }
+    std::exception_ptr end(std::error_code) { return nullptr; }
+  };
+
+  void apply_batch(index_t limit);
+  void apply(const record& next);
+  void seek(index_t index) {
+    place_ = {};
+    place_.next = index;
+  }
+
+  node_context<Env>& node_;
+  std::unique_ptr<any_machine> machine_;
+  position applied_;
+  configuration members_;
+  std::uint64_t applied_bytes_ = 0;
+  bool restoring_ = false;  // the state machine does not match applied_
+  typename basic_append_log<Env>::read_place place_;
+  byte_buffer result_;  // reused for each record
+  pending_proposals proposals_;
+  pending_reads reads_;
+};
+
+template <environment Env>
+awaitable<void> node_applier<Env>::run() {
+  seek(applied_.index + 1);
+  while (!node_.stopped()) {
+    const index_t limit = node_.core->applicable();
+    if (node_.must_store_group()) {
+      co_await node_.store_group();
+    } else if (applied_.index < limit && !restoring_) {
+      apply_batch(limit);
+      node_.storage.commits().note(applied_, node_.clock.last_ns());
+      node_.notify_changed();
+      node_.index_applied.notify_up_to(applied_.index);
+      co_await asio::post(node_.env.get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
+    } else {
+      (void)co_await node_.wait_for_change();
+    }
+  }
+}
+
+template <environment Env>
+void node_applier<Env>::apply_batch(index_t limit) {
+  const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
+  const index_t verify_up_to = node_.options.witness ? 0 : node_.storage.last_at_open();
+  lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
+  for (const record each : batch) {
+    if (each.index > limit) return seek(each.index);
+    verifier.verify(each, node_.log().directory());
+    apply(each);
+  }
+}
+
+template <environment Env>
+void node_applier<Env>::apply(const record& next) {
+  result_.clear();
+  const std::optional<std::uint64_t> time_ns = timestamp_of(next.payload);
+  if (next.kind == data_record && time_ns && !node_.options.witness) {
+    entry command;
+    command.at = next.position();
+    command.time_ns = *time_ns;
+    command.payload = next.payload.subspan(timestamp_bytes);
+    machine_->apply(command, result_);
+  } else if (next.kind == config_record) {
+    if (auto config = decode_configuration(next.payload)) members_ = std::move(*config);
+  }
+  applied_ = next.position();
+  applied_bytes_ += next.payload.size();
+  machine_->on_applied(next.index);
+  proposals_.complete(applied_, result_.view());
+}
+
+template <environment Env>
+awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot_info& info) {
+  restoring_ = true;
+  if (!node_.options.witness) co_await machine_->restore(from);
+  restoring_ = false;
+  applied_ = info.id.at;
+  members_ = info.config;
+  seek(info.id.at.index + 1);
+  machine_->on_restored(applied_.index);
+}
+
+}  // namespace lockstep::raft::detail

@@ -1,0 +1,119 @@
+// Opening, running and closing a Raft node. See raft/node.hpp.
+#pragma once
+
+#include "lockstep/driver/log_tasks.hpp"
+#include "lockstep/raft/node.hpp"
+
+#include <exception>
+
+namespace lockstep::raft::detail {
+
+template <environment Env>
+node_engine<Env>::node_engine(Env& env, node_options options, std::unique_ptr<any_machine> machine)
+    : node_(env, std::move(options), *this),
+      applier_(node_, std::move(machine)),
+      snapshots_(node_, applier_),
+      links_(node_, snapshots_) {}
+
+template <environment Env>
+node_engine<Env>::~node_engine() {
+  node_.driver.callers().abandon();  // pending calls must not touch the applier, which is destroyed before the gate
+}
+
+// --- opening
+
+template <environment Env>
+awaitable<void> node_engine<Env>::open_directory() {
+  node_storage<Env>& files = node_.storage;
+  co_await files.open_identity();
+  std::exception_ptr failure;
+  try {
+    co_await load();
+    co_return;
+  } catch (...) {
+    failure = std::current_exception();
+  }
+  try {
+    if (files.has_log()) co_await files.log().close();
+  } catch (const std::system_error&) {
+    // The failure to open is the better report.
+  }
+  const std::optional<std::system_error> damage = as_damage(failure);
+  if (!damage) std::rethrow_exception(failure);
+  const salvaged_state found = files.salvage();
+  if (!files.can_rebuild(found)) std::rethrow_exception(failure);
+  co_await files.begin_rebuild(found);
+  throw refill_begun(*damage);  // this call cannot start over: the state machine may hold part of a snapshot
+}
+
+template <environment Env>
+awaitable<void> node_engine<Env>::load() {
+  node_storage<Env>& files = node_.storage;
+  co_await files.open_data();
+  const std::optional<snapshot_info> newest = files.snapshots().newest();
+  if (newest) co_await snapshots_.restore(newest->id.at.index);
+  co_await files.prepare_log(newest);
+  node_.start_core(files.recover(newest, node_.clock));
+  files.check_founders(core().members());
+}
+
+// --- running
+
+template <environment Env>
+awaitable<void> node_engine<Env>::run() {
+  auto& driver = node_.driver;
+  const gate::holder inside(driver.callers());
+  const auto persisted = [this]() -> const effects& { return node_.core->persisted(node_.now()); };
+  driver.spawn(lockstep::detail::report_durable_records(driver, log(), persisted));
+  driver.spawn(lockstep::detail::stop_on_log_failure(driver, log()));
+  driver.spawn(applier_.run());
+  driver.spawn(snapshots_.run());
+  driver.spawn(links_.run());
+  driver.spawn(publish_moves());
+
+  std::optional<std::system_error> damage;
+  salvaged_state found;
+  try {
+    co_await driver.run();
+    co_return;
+  } catch (const std::system_error& error) {
+    found.last = log().last().index;
+    if (!core().members().voters.incoming.empty()) found.members = core().members();
+    if (error.code() != errc::corrupt || !node_.storage.can_rebuild(found)) throw;
+    damage = error;
+  }
+  co_await node_.storage.begin_rebuild(found);
+  throw refill_begun(*damage);
+}
+
+template <environment Env>
+awaitable<void> node_engine<Env>::serve(channel_type& from) {
+  return links_.serve(from);
+}
+
+template <environment Env>
+channel_options node_engine<Env>::hello() const {
+  return links_.hello();
+}
+
+// --- closing
+
+template <environment Env>
+awaitable<void> node_engine<Env>::close() {
+  return node_.driver.close();
+}
+
+template <environment Env>
+void node_engine<Env>::on_stop() {
+  node_.deadlines.stop();
+  node_.wake_callers();
+}
+
+template <environment Env>
+awaitable<void> node_engine<Env>::release() {
+  co_await links_.close();
+  co_await node_.deadlines.join();
+  co_await log().close();
+}
+
+}  // namespace lockstep::raft::detail

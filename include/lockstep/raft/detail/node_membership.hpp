@@ -1,0 +1,173 @@
+// The calls that change the members of a Raft group. Each passes its input to reconfigure(). See raft/node.hpp.
+#pragma once
+
+#include "lockstep/raft/node.hpp"
+
+#include <cassert>
+
+namespace lockstep::raft::detail {
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::reconfigure(change_input input, duration limit, const change_error& why) {
+  const gate::holder inside(node_.driver.callers());
+  const time_point until = node_.deadline_after(limit);
+  co_await node_.wait_while_busy();
+  std::error_code refused;
+  step_result result;
+  node_.step(result, [&]() -> const effects& { return input(refused); });
+  assert(result.performed || node_.stopped());
+  if (!result.performed) co_return errc::closed;
+  if (refused || why != change_error::none) co_return refused;
+  if (result.append_error && log().failure()) throw std::system_error(*result.append_error);
+  if (result.append_error) co_return errc::overloaded;
+  co_return co_await wait_for_configuration(core().members_index(), until);
+}
+
+// Waits until the configuration that this leader has just appended is committed. A deposed leader may never learn the
+// outcome, and returns timed_out.
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::wait_for_configuration(index_t index, time_point until) {
+  const term_t term = core().term();
+  for (;;) {
+    if (const std::error_code ec = node_.expired(until)) co_return ec;
+    const bool is_committed = core().commit() >= index;
+    if (index > log().base().index) {
+      const std::optional<position> found = log().position_at(index);
+      // Another node may still commit a truncated record, unless its replacement is committed.
+      if (!found || found->epoch != term) co_return is_committed ? errc::not_leader : errc::timed_out;
+    }
+    if (is_committed && core().members_index() == index) {
+      co_return core().members().auto_leave ? errc::timed_out : std::error_code();
+    }
+    if (!node_.leads() || core().term() != term) co_return errc::timed_out;
+    if (is_committed) {
+      index = core().members_index();  // the configuration that leaves the joint one
+    } else {
+      (void)co_await node_.wait_for_change(until);
+    }
+  }
+}
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::change_members(change_list changes, duration limit, change_error& why) {
+  auto input = [this, &why, list = std::move(changes)](std::error_code& refused) -> const effects& {
+    return node_.core->change_members(list, refused, why);
+  };
+  return reconfigure(std::move(input), limit, why);
+}
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::leave_joint(duration limit, change_error& why) {
+  const auto input = [this, &why](std::error_code& refused) -> const effects& {
+    return node_.core->leave_joint(refused, why);
+  };
+  return reconfigure(input, limit, why);
+}
+
+// --- single changes
+
+inline const effects& no_effects() {
+  static const effects none;
+  return none;
+}
+
+/// The caller may know an older configuration. add() must not demote a voter, and promote() must not add a member.
+inline change_error check_single_change(const configuration& members, const change& one) {
+  if (one.type == change_type::add_learner && members.voters.contains(one.node)) return change_error::votes_already;
+  if (one.type == change_type::add_voter && !members.is_member(one.node)) return change_error::not_a_member;
+  return change_error::none;
+}
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::change_one(change wanted, duration limit, change_error& why) {
+  auto input = [this, &why, one = std::move(wanted)](std::error_code& refused) -> const effects& {
+    why = node_.leads() ? check_single_change(core().members(), one) : change_error::none;
+    if (why != change_error::none) return no_effects();
+    change_list list;
+    list.changes.push_back(one);
+    return node_.core->change_members(list, refused, why);
+  };
+  return reconfigure(std::move(input), limit, why);
+}
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::add(node_id id, std::string address, duration limit, change_error& why) {
+  return change_one({change_type::add_learner, id, std::move(address)}, limit, why);
+}
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::remove(node_id id, duration limit, change_error& why) {
+  return change_one({change_type::remove, id, ""}, limit, why);
+}
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::promote(node_id id, duration limit, change_error& why) {
+  const gate::holder inside(node_.driver.callers());
+  const time_point until = node_.deadline_after(limit);
+  const index_t wanted = core().commit();
+  while (!node_.stopped() && is_lagging(id, wanted)) {
+    if (node_.env.now() >= until) {
+      why = change_error::not_caught_up;
+      co_return std::error_code();
+    }
+    (void)co_await node_.wait_for_change(until);
+  }
+  auto promoting = change_one({change_type::add_voter, id, ""}, until - node_.env.now(), why);
+  co_return co_await std::move(promoting);
+}
+
+// Only the leader knows a learner's progress. Other nodes return false.
+template <environment Env>
+bool node_engine<Env>::is_lagging(node_id learner, index_t wanted) const {
+  const progress* const known = core().progress_of(learner);
+  if (!known || core().members().voters.contains(learner)) return false;
+  return known->match() < wanted || !connected(learner);
+}
+
+// --- addresses
+
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::change_address(node_id id, std::string address, duration limit,
+                                                            change_error& why) {
+  auto input = [this, &why, id, where = std::move(address)](std::error_code& refused) -> const effects& {
+    why = node_.leads() && !core().members().is_member(id) ? change_error::not_a_member : change_error::none;
+    if (why != change_error::none) return no_effects();
+    change_list list;
+    list.changes.push_back(moved_to(core().members(), id, where));
+    return node_.core->change_members(list, refused, why);
+  };
+  return reconfigure(std::move(input), limit, why);
+}
+
+// Returns the addresses from move_members() that the configuration does not have yet.
+template <environment Env>
+change_list node_engine<Env>::unpublished_moves() const {
+  const configuration& members = core().members();
+  change_list list;
+  for (const auto& [id, where] : node_.storage.moves()) {
+    const auto known = members.addresses.find(id);
+    const bool is_published = known != members.addresses.end() && known->second == where;
+    if (!is_published && members.is_member(id)) list.changes.push_back(moved_to(members, id, where));
+  }
+  return list;
+}
+
+// The leader proposes those addresses. Every node deletes its file of moves once they are committed.
+template <environment Env>
+awaitable<void> node_engine<Env>::publish_moves() {
+  while (!node_.stopped() && !node_.storage.moves().empty()) {
+    const change_list moves = unpublished_moves();
+    if (moves.changes.empty() && node_.members_are_committed() && core().commit() != 0) {
+      co_await node_.storage.forget_moves();
+    } else if (!moves.changes.empty() && node_.leads()) {
+      change_error why{};
+      auto publishing = change_members(moves, node_.options.core.election_timeout, why);
+      (void)co_await std::move(publishing);
+      (void)co_await node_.wait_for_change(node_.deadline_after(node_.options.core.heartbeat_interval));
+    } else {
+      (void)co_await node_.wait_for_change();
+    }
+  }
+}
+
+}  // namespace lockstep::raft::detail

@@ -1,0 +1,68 @@
+// The reports of a Raft node: the outcome of a proposal, its status, and damage. See raft/node.hpp.
+#pragma once
+
+#include "lockstep/env/env.hpp"
+#include "lockstep/raft/core.hpp"
+
+#include <optional>
+#include <string>
+#include <system_error>
+#include <vector>
+
+namespace lockstep::raft {
+
+/// The outcome of a proposal.
+struct outcome {
+  /// - No error: the command was applied.
+  /// - not_leader, overloaded, record_too_large, closed, or a disk error: it was not applied, and never will be.
+  /// - timed_out: the outcome is unknown.
+  std::error_code error;
+  node_id leader = 0;  ///< the leader, as far as this node knows; 0: unknown
+  position at;         ///< the position of the command's record, if it was applied
+  byte_buffer result;  ///< the result of apply(), if it was applied
+
+  [[nodiscard]] bool ok() const noexcept { return !error; }
+};
+
+/// A node's view of another member, for monitoring. Plain data.
+struct member_status {
+  node_id id = 0;
+  std::string address;
+  bool votes = false;
+  bool connected = false;
+  std::optional<duration> silent_for;  ///< the time since its last message to this node; empty: none has arrived
+  std::string trouble;                 ///< why the last attempt to connect to it failed; empty: it succeeded
+  progress::state_t state = progress::state_t::probe;  ///< only the leader knows this and the following fields
+  index_t match = 0;
+  index_t lag = 0;  ///< how many records are not known to be durable there
+};
+
+/// The state of a node, for monitoring. Plain data.
+struct node_status {
+  core_status core;  ///< role, leader, term, commit, quorum, the reason for the last election, and more
+  std::string cluster;
+  group_id group = 0;   ///< the group that this node's data belongs to, see name_of(); 0: no leader has named it yet
+  bool is_new = false;  ///< open() created the directory
+  /// Why this node cannot work at the moment, for example a full disk. Empty: it can. A permanent failure of the log
+  /// or the disk ends run() instead.
+  std::string trouble;
+  bool removed = false;  ///< this node knows that it is no longer a member
+  std::string refused;   ///< the last refusal between this node and another, with its reason; empty: none
+  bool witness = false;
+  index_t first = 0;     ///< the first record in the log
+  index_t durable = 0;   ///< the last record that is durable here
+  index_t applied = 0;   ///< the last record that the state machine has applied
+  index_t snapshot = 0;  ///< the last record that the newest snapshot covers; 0: there is no snapshot
+  index_t refill = 0;    ///< after damage, this node does not vote until it has the records up to here; otherwise 0
+  /// The time since the last message from a leader. Empty: none has arrived, or this node leads.
+  std::optional<duration> leader_silent_for;
+  std::vector<member_status> members;  ///< all other members
+};
+
+/// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:
+/// its next open() starts empty, and keeps the damaged files. Code: corrupt.
+struct refill_begun : std::system_error {
+  explicit refill_begun(const std::system_error& damage) : system_error(damage) {}
+};
+
+}  // namespace lockstep::raft

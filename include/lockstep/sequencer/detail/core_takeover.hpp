@@ -1,0 +1,125 @@
+// sequencer::core: the takeover. A new leader collects the ends of the other logs, adopts the best order, and leads
+// once that order is durable locally.
+#pragma once
+
+#include "lockstep/sequencer/core.hpp"
+
+namespace lockstep::sequencer {
+
+template <core_log Log>
+void core<Log>::begin_takeover() {
+  taking_over& takeover = state_.template emplace<taking_over>();
+  takeover.until = now_ + options_.takeover_limit;
+  restart_comparison();
+  send_takeover();
+  if (options_.members.size() == 1) choose_order();
+}
+
+template <core_log Log>
+void core<Log>::send_takeover() {
+  taking_over& takeover = *as_taking_over();
+  takeover.ask_due = now_ + options_.heartbeat_interval;
+  for (const node_id id : options_.members) {
+    const auto answered = [id](const auto& each) { return each.id == id; };
+    if (id != options_.id && std::none_of(takeover.answers.begin(), takeover.answers.end(), answered)) {
+      send(id, message_type::takeover);
+    }
+  }
+}
+
+template <core_log Log>
+void core<Log>::tick_takeover() {
+  const taking_over& takeover = *as_taking_over();
+  if (now_ >= takeover.until) {
+    // The source may have failed.
+    if (takeover.source != 0) return begin_takeover();
+    choose_order();
+  }
+  if (as_taking_over() && takeover.source == 0 && now_ >= takeover.ask_due) send_takeover();
+}
+
+template <core_log Log>
+void core<Log>::on_takeover(const message& in) {
+  if (in.from != hard_.leader) return;
+  message& answer = send(in.from, message_type::takeover_answer);
+  answer.at = log_.acked();
+  answer.accepted = hard_.accepted;
+}
+
+template <core_log Log>
+void core<Log>::on_takeover_answer(const message& in) {
+  taking_over* const takeover = as_taking_over();
+  if (!takeover || takeover->source != 0) return;
+  const auto known = [&in](const auto& each) { return each.id == in.from; };
+  if (std::any_of(takeover->answers.begin(), takeover->answers.end(), known)) return;
+  takeover->answers.push_back({in.from, in.accepted, in.at});
+  const std::size_t enough = options_.quorum_acks ? options_.members.quorum() : options_.members.size();
+  if (takeover->answers.size() + 1 >= enough) choose_order();
+}
+
+// Chooses the longest order of the latest epoch among the nodes that have answered. With quorum_acks they are a
+// majority, so that order contains every message that any node has delivered.
+template <core_log Log>
+void core<Log>::choose_order() {
+  taking_over& takeover = *as_taking_over();
+  if (options_.quorum_acks && takeover.answers.size() + 1 < options_.members.quorum()) {
+    takeover.until = now_ + options_.takeover_limit;
+    return;
+  }
+  typename taking_over::member best{options_.id, hard_.accepted, last_};
+  for (const auto& each : takeover.answers) {
+    const bool is_later = std::pair(each.accepted, each.last.index) > std::pair(best.accepted, best.last.index);
+    if (is_later) best = each;
+  }
+  takeover.source = best.id;
+  takeover.target = best.last;
+  takeover.until = now_ + options_.takeover_limit;
+  if (best.id == options_.id) return;
+  comparison_.start = best.last;
+  compare_position(best.last);
+  truncate_conflict();
+  if (needs_fetch()) fetch_missing();
+}
+
+template <core_log Log>
+void core<Log>::try_finish_takeover() {
+  const taking_over& takeover = *as_taking_over();
+  if (takeover.source == 0 || last_ != takeover.target) return;
+  if (durable_ != last_.index) return;
+  become_leader();
+}
+
+template <core_log Log>
+void core<Log>::become_leader() {
+  hard_.accepted = hard_.epoch;
+  leading& lead = state_.template emplace<leading>();
+  lead.start = last_;
+  for (const node_id id : options_.members) {
+    if (id != options_.id) lead.peers.push_back({id, 0, now_});
+  }
+  restart_comparison();
+  bound_ = lead.bound_sent = delivered_;
+  for (std::size_t i = 0; i < undelivered_.size(); ++i) {
+    senders_.number(undelivered_[i].sender, undelivered_[i].n);
+  }
+  // If the previous leader's clock was ahead, log time continues from there instead of waiting for this clock.
+  const std::uint64_t last_ns = last_time_ns();
+  if (last_ns > wall_ns_ + static_cast<std::uint64_t>((now_ - wall_at_).count())) {
+    wall_ns_ = last_ns;
+    wall_at_ = now_;
+  }
+  lead.heartbeat_due = now_ + options_.heartbeat_interval;
+  broadcast(last_, last_.index, ack_policy::always);
+}
+
+// A follower accepts the epoch only when the leader's initial order is durable here, without conflicting records. A
+// later takeover treats this log as the order of the accepted epoch.
+template <core_log Log>
+void core<Log>::accept_epoch() {
+  if (!comparison_.start) return;
+  const bool has_all = !comparison_.differs_from && comparison_.matched >= comparison_.start->index;
+  if (!has_all) return;
+  if (durable_ >= comparison_.start->index) hard_.accepted = hard_.epoch;
+}
+
+}  // namespace lockstep::sequencer

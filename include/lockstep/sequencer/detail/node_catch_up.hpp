@@ -1,0 +1,137 @@
+// log_transfer: copies another member's log when this node is far behind, and serves this node's log to others.
+#pragma once
+
+#include "lockstep/async/first_failure.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/catchup/follower.hpp"
+#include "lockstep/catchup/source.hpp"
+#include "lockstep/rpc/backoff.hpp"
+#include "lockstep/sequencer/node_options.hpp"
+#include "lockstep/sequencer/program.hpp"
+
+#include <string>
+#include <vector>
+
+namespace lockstep::sequencer::detail {
+
+template <environment Env>
+class log_transfer {
+ public:
+  using channel_type = basic_channel<Env>;
+
+  log_transfer(Env& env, const node_options& options, basic_append_log<Env>& log, program& events)
+      : env_(env), options_(options), log_(log), program_(events), source_(env, log, shipping(options)) {}
+
+  /// The node whose log is being copied; 0: none.
+  [[nodiscard]] node_id copies_from() const noexcept { return from_; }
+  /// Makes one attempt, and backs off if it fails. The next core decides whether another attempt is needed.
+  awaitable<void> catch_up(node_id from);
+  /// Backs off, for longer each time that the same record arrives damaged.
+  awaitable<void> back_off_after_damage();
+
+  awaitable<void> serve(channel_type& to, gate& callers);
+  void abort_served() {
+    for (channel_type* const each : served_) each->abort();
+  }
+
+ private:
+  // Ends the connection when this log has everything that the source had at its last heartbeat.
+  class until_caught_up final : public follower_events {
+   public:
+    explicit until_caught_up(channel_type& over) : over_(over) {}
+    void caught_up(const position&) override {
+      done = true;
+      over_.abort();
+    }
+    bool done = false;
+
+   private:
+    channel_type& over_;
+  };
+
+  static source_options shipping(const node_options& options) {
+    source_options made;
+    made.ship = visibility::staged;  // as the leader's messages do
+    made.max_batch_bytes = options.max_batch_bytes;
+    made.heartbeat_interval = options.core.heartbeat_interval;
+    return made;
+  }
+  awaitable<void> copy_log_of(node_id from);
+  awaitable<void> back_off();
+
+  Env& env_;
+  const node_options& options_;
+  basic_append_log<Env>& log_;
+  program& program_;
+  basic_source<Env> source_;
+  std::vector<channel_type*> served_;
+  node_id from_ = 0;
+  index_t damaged_after_ = 0;  // the log's end when damaged records last arrived
+  backoff waits_{std::chrono::milliseconds(20), std::chrono::seconds(1)};
+};
+
+template <environment Env>
+awaitable<void> log_transfer<Env>::catch_up(node_id from) {
+  const asio::cancellation_state caller = co_await this_coro::cancellation_state;
+  from_ = from;
+  program_.catching_up(from);
+  std::string trouble;
+  try {
+    co_await copy_log_of(from);
+    waits_.reset();
+  } catch (const std::system_error& error) {
+    if (caller.cancelled() != asio::cancellation_type::none || log_.failure()) throw;
+    trouble = error.what();
+  }
+  if (!trouble.empty()) co_await back_off();
+  from_ = 0;
+  program_.caught_up(trouble);
+}
+
+template <environment Env>
+awaitable<void> log_transfer<Env>::copy_log_of(node_id from) {
+  const std::optional<address> where = address::parse(options_.members.at(from));
+  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(from));
+  auto stream = co_await env_.connect(*where, options_.connect_timeout);
+  channel_options hello = options_.channel;
+  hello.cluster = options_.cluster;
+  hello.node = options_.core.id;
+  hello.expected_node = from;
+  hello.purpose = catch_up_purpose;
+  if (hello.idle_timeout == duration(0)) hello.idle_timeout = options_.core.heartbeat_interval * 10;
+  channel_type over(env_, std::move(stream), std::move(hello));
+  (void)co_await over.handshake();
+  until_caught_up events(over);
+  basic_follower<Env> follower(env_, log_, events);
+  try {
+    co_await follower.run(over);
+  } catch (const std::system_error&) {
+    if (!events.done) throw;
+  }
+}
+
+template <environment Env>
+awaitable<void> log_transfer<Env>::back_off_after_damage() {
+  if (std::exchange(damaged_after_, log_.last().index) != log_.last().index) waits_.reset();
+  return back_off();
+}
+
+template <environment Env>
+awaitable<void> log_transfer<Env>::back_off() {
+  typename Env::timer timer(env_);
+  timer.expires_after(waits_.next(env_.random()));
+  (void)co_await timer.wait();
+}
+
+template <environment Env>
+awaitable<void> log_transfer<Env>::serve(channel_type& to, gate& callers) {
+  const gate::holder inside(callers);
+  served_.push_back(&to);
+  first_failure failure;
+  co_await failure.of(source_.serve(to));
+  if (inside.owner_is_gone()) co_return;
+  std::erase(served_, &to);
+  failure.rethrow();
+}
+
+}  // namespace lockstep::sequencer::detail

@@ -1,0 +1,99 @@
+// checkpoint_file: spares a starting node the replay of its whole log. If the file is missing, damaged or from another
+// history, the node replays the log instead.
+//
+//   DIR/checkpoint = magic u64 | epoch, index, chain u64 of the last delivered message | table of senders | check u64
+//
+// `check` is the XXH3-64 of the bytes before it.
+#pragma once
+
+#include "lockstep/env/replace_file.hpp"
+#include "lockstep/log/append_log.hpp"
+#include "lockstep/sequencer/node_options.hpp"
+
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace lockstep::sequencer {
+
+namespace checkpoint_format {
+inline constexpr std::string_view file_name = "checkpoint";
+inline constexpr std::uint64_t magic = 0x32504351'4b434f4c;  // "LOCKQCP2"
+}  // namespace checkpoint_format
+
+namespace detail {
+
+template <environment Env>
+class checkpoint_file {
+ public:
+  checkpoint_file(Env& env, const node_options& options, basic_append_log<Env>& log)
+      : env_(env),
+        options_(options),
+        log_(log),
+        path_(file_paths::join(options.directory, checkpoint_format::file_name)) {}
+
+  [[nodiscard]] stored_state read();
+  [[nodiscard]] bool is_due(index_t delivered) const {
+    return delivered >= index_ + options_.checkpoint_after && env_.now() >= not_before_;
+  }
+  /// Encodes `senders` before it suspends. @throws system_error, except for a full disk: see trouble().
+  awaitable<void> write(index_t delivered, const sender_table& senders);
+  [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
+
+ private:
+  Env& env_;
+  const node_options& options_;
+  basic_append_log<Env>& log_;
+  const std::string path_;
+  index_t index_ = 0;        // of the last durable checkpoint
+  time_point not_before_{};  // set when the disk was full
+  std::string trouble_;
+};
+
+template <environment Env>
+awaitable<void> checkpoint_file<Env>::write(index_t delivered, const sender_table& senders) {
+  if (delivered > log_.last().index) co_return;  // the log is being truncated
+  const std::optional<position> at = log_.position_at(delivered);
+  if (!at || delivered == index_) co_return;
+  byte_buffer bytes;
+  field_writer(bytes).number(checkpoint_format::magic).at(*at);
+  senders.encode(bytes);
+  field_writer(bytes).number(xxh3_64(bytes.view()));
+  const std::error_code ec = co_await replace_file(env_, path_, bytes.view());
+  if (is_disk_full(ec)) {
+    not_before_ = env_.now() + std::chrono::seconds(10);
+    trouble_ = "cannot write " + path_ + ": " + ec.message();
+    co_return;
+  }
+  if (ec) throw std::system_error(ec, "cannot write " + path_);
+  trouble_.clear();
+  index_ = delivered;
+}
+
+template <environment Env>
+stored_state checkpoint_file<Env>::read() {
+  index_ = 0;
+  stored_state found;
+  std::error_code ec;
+  const auto file = env_.open(path_, open_mode::read, ec);
+  if (ec == std::errc::no_such_file_or_directory) return found;
+  std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
+  if (!ec) bytes.resize(file.pread(0, bytes, ec));
+  if (ec) throw std::system_error(ec, "cannot read " + path_);
+  if (bytes.size() < sizeof(std::uint64_t)) return found;
+  const bytes_view content = bytes_view(bytes).first(bytes.size() - sizeof(std::uint64_t));
+  if (load_le<std::uint64_t>(content.data() + content.size()) != xxh3_64(content)) return found;
+  field_reader from(content);
+  const bool known = from.number<std::uint64_t>() == checkpoint_format::magic;
+  const position at = from.at();
+  std::optional<sender_table> senders = sender_table::decode(from, options_.core.senders);
+  if (!known || !senders || !from.complete() || at.index > log_.last().index) return found;
+  if (log_.position_at(at.index) != at) return found;
+  found.delivered = index_ = at.index;
+  found.senders = std::move(senders);
+  return found;
+}
+
+}  // namespace detail
+
+}  // namespace lockstep::sequencer

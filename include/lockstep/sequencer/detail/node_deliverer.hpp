@@ -1,0 +1,95 @@
+// deliverer: reads ordered messages from the log and gives each to the program once.
+#pragma once
+
+#include "lockstep/log/append_log.hpp"
+#include "lockstep/log/verified_records.hpp"
+#include "lockstep/sequencer/program.hpp"
+
+#include <algorithm>
+#include <vector>
+
+namespace lockstep::sequencer::detail {
+
+template <environment Env>
+class deliverer {
+ public:
+  /// @param log  was just opened.
+  deliverer(basic_append_log<Env>& log, program& to) : log_(log), program_(to), last_old_(log.last().index) {}
+
+  /// The last message that the program has. After a restart it may be ahead of the core.
+  [[nodiscard]] const position& last() const noexcept { return last_; }
+  void start_after(const position& kept) { last_ = kept; }
+
+  void deliver_up_to(index_t end);
+  /// Notifies the program that the log is about to drop the messages after `keep`.
+  void announce_truncation(index_t keep);
+  /// Notes that these records have arrived early.
+  void note_held_back(const record_batch& records);
+
+  [[nodiscard]] lockstep::detail::record_verifier verifier(const record_batch& batch, const position& before) const {
+    return {batch, before, last_old_};
+  }
+
+ private:
+  struct held_range {
+    index_t first = 0;
+    index_t last = 0;
+  };
+
+  [[nodiscard]] bool was_held_back(index_t index);
+
+  basic_append_log<Env>& log_;
+  program& program_;
+  const index_t last_old_;  // the log's last record when it was opened
+  position last_;
+  typename basic_append_log<Env>::read_place place_;
+  std::vector<held_range> held_back_;
+};
+
+template <environment Env>
+void deliverer<Env>::deliver_up_to(index_t end) {
+  while (last_.index < end) {
+    if (place_.next != last_.index + 1) {
+      place_ = {};
+      place_.next = last_.index + 1;
+    }
+    const record_batch batch = log_.read(place_, std::size_t{64} << 10);
+    if (batch.empty()) throw std::system_error(errc::corrupt, "message " + std::to_string(end) + " is not durable");
+    auto records = verifier(batch, last_);
+    for (const record each : batch) {
+      if (each.index > end) break;
+      records.verify(each, log_.directory());
+      sequencer::delivered next;
+      next.at = each.position();
+      next.message = *decode_entry(each.payload);
+      next.held_back = was_held_back(each.index);
+      last_ = next.at;
+      program_.deliver(next);
+    }
+  }
+}
+
+template <environment Env>
+void deliverer<Env>::announce_truncation(index_t keep) {
+  if (log_.last().index > keep) program_.truncating(keep + 1, log_.last().index);
+  if (last_.index <= keep) return;
+  last_ = *log_.position_at(keep);
+  program_.taken_back(keep);
+}
+
+template <environment Env>
+void deliverer<Env>::note_held_back(const record_batch& records) {
+  constexpr std::size_t max_ranges = 1000;
+  if (held_back_.size() < max_ranges) held_back_.push_back({records.first(), records.last()});
+  program_.held_back(records.first(), records.last(), log_.last().index + 1);
+}
+
+template <environment Env>
+bool deliverer<Env>::was_held_back(index_t index) {
+  if (held_back_.empty()) return false;
+  std::erase_if(held_back_, [index](const held_range& each) { return each.last < index; });
+  return std::any_of(held_back_.begin(), held_back_.end(),
+                     [index](const held_range& each) { return each.first <= index; });
+}
+
+}  // namespace lockstep::sequencer::detail

@@ -1,0 +1,224 @@
+// node: a member of a group that delivers all senders' messages in one order. Runs the sequencer core on a log.
+// sequencer/core.hpp has the guarantees. sequencer/member.hpp assembles a node with its connections and election.
+//
+//   struct chat final : sequencer::program {
+//     void deliver(const sequencer::delivered& next) override { … }
+//     bool post(const sequencer::message& of) override {
+//       return mesh.post(of.to, static_cast<std::uint8_t>(mesh_kind::sequencer), 0, encoded_message(of).parts());
+//     }
+//   };
+//   sequencer::node_options options;
+//   options.core.id = 1;
+//   options.cluster = "chat";
+//   options.directory = "/var/lib/chat";
+//   options.members = {{1, "10.0.0.1:5001"}, {2, "10.0.0.2:5001"}, {3, "10.0.0.3:5001"}};
+//   auto node = co_await sequencer::node::open(env, options, program);
+//   mesh.on(mesh_kind::sequencer, [&](node_id from, const frame_view& frame) { return node->hear(from, frame); });
+//   server.on(sequencer::catch_up_purpose, [&](lockstep::channel& from) { return node->serve(from); });
+//   group.spawn(node->run());
+//   ...
+//   node->lead(epoch);  or  node->follow(leader, epoch);   // the election's result; leader 0: there is none
+//   const sequencer::outcome done = co_await node->submit(message, 2s);
+//
+// The node owns only the connections for catching up: messages leave through program::post() and arrive through hear().
+// It refuses submissions while it waits for its disk, catches up, or backs off after damaged records.
+//
+// Limits, besides those of the core: a program that forgets its last message gets messages again (see
+// node_options::has), and the log is never compacted.
+#pragma once
+
+#include "lockstep/driver/driver.hpp"
+#include "lockstep/env/real.hpp"
+#include "lockstep/sequencer/codec.hpp"
+#include "lockstep/sequencer/core.hpp"
+#include "lockstep/sequencer/detail/node_catch_up.hpp"
+#include "lockstep/sequencer/detail/node_checkpoint.hpp"
+#include "lockstep/sequencer/detail/node_deliverer.hpp"
+#include "lockstep/sequencer/detail/node_outbox.hpp"
+#include "lockstep/sequencer/detail/node_submissions.hpp"
+#include "lockstep/sequencer/node_options.hpp"
+#include "lockstep/sequencer/program.hpp"
+#include "lockstep/storage/node_directory.hpp"
+#include "lockstep/storage/state_file.hpp"
+
+#include <array>
+#include <memory>
+#include <optional>
+#include <system_error>
+#include <vector>
+
+/// "LOCKQST1"; the words are epoch, leader, accepted epoch.
+template <>
+struct lockstep::node_storage::state_layout<lockstep::sequencer::hard_state> {
+  static constexpr std::uint64_t magic = 0x31545351'4b434f4c;
+  using words = std::array<std::uint64_t, 3>;
+
+  static words encode(const sequencer::hard_state& of) noexcept { return {of.epoch, of.leader, of.accepted}; }
+  static sequencer::hard_state decode(const words& from) noexcept { return {from[0], from[1], from[2]}; }
+  static bool may_follow(const sequencer::hard_state& next, const sequencer::hard_state& now) noexcept {
+    const bool same_epoch = next.epoch == now.epoch && (now.leader == 0 || next.leader == now.leader);
+    return (next.epoch > now.epoch || same_epoch) && next.accepted >= now.accepted;
+  }
+};
+
+namespace lockstep::sequencer {
+
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_node : lockstep::detail::core_host<effects> {
+ public:
+  using log_type = basic_append_log<Env>;
+  using channel_type = basic_channel<Env>;
+  /// The log as the core sees it.
+  struct log_view {
+    log_type* log = nullptr;
+
+    [[nodiscard]] position base() const { return log->base(); }
+    [[nodiscard]] position last() const { return log->last(); }
+    [[nodiscard]] position acked() const { return log->acked(); }
+    [[nodiscard]] std::optional<position> position_at(index_t index) { return log->position_at(index); }
+  };
+  using core_type = sequencer::core<log_view>;
+
+  /// Opens or creates the directory. Does not call the program.
+  /// @param env, around  outlive the node.
+  /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), log_locked (the text names the
+  ///   holder's pid), corrupt (nothing was changed), or the file system's error.
+  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& around);
+  basic_node(const basic_node&) = delete;
+  basic_node& operator=(const basic_node&) = delete;
+  virtual ~basic_node() = default;
+
+  /// Takes part until close(). Call it once. First it delivers the earlier messages that the program does not have.
+  /// @throws the reason for a stop: an error of the disk or the program; diverged: nodes have broken the protocol.
+  /// Cancellation: the node stops taking part, and this returns. close() must still be called.
+  awaitable<void> run();
+
+  /// Stops taking part, ends all waiting calls and serve(), and closes the log. Idempotent, and allowed in any state.
+  /// The node may be destroyed as soon as one call has returned, even if others have not.
+  /// Cancellation: not honoured.
+  /// @throws system_error: the file system's error, if the last messages could not be made durable.
+  awaitable<void> close();
+
+  // --- the election's results
+
+  /// Makes this node the leader of `epoch`. No other node may lead that epoch, and this one must not have led it before
+  /// a restart.
+  /// @return no error: the node takes over, now or when it has caught up, and calls program::led_by() or
+  ///   program::refused_leader(); stale_epoch: it knows a later epoch or another leader, and nothing happens; closed.
+  std::error_code lead(epoch_t epoch);
+  /// Follows another node. @param leader  0: there is none; if this node led, it takes no more messages in that epoch.
+  /// @return as lead(); wrong_node: `leader` is this node, or is no member.
+  std::error_code follow(node_id leader, epoch_t epoch);
+
+  // --- messages
+
+  /// Receives a frame that another node's program has posted. Fits a mesh's handler. Never suspends.
+  /// @throws system_error: malformed. The frame has no effect; close its connection.
+  awaitable<void> hear(node_id from, const frame_view& frame);
+  /// Receives a decoded message. @param of  is copied if the node must keep it.
+  void receive(const message& of);
+
+  /// Submits a message for ordering, on any node. If the leader changes before the outcome is known, the node submits
+  /// it to the new leader too. sequencer/session.hpp numbers and retries the messages of one sender.
+  /// @param of     its payload must stay valid until this completes.
+  /// @param limit  how long to wait for the outcome.
+  /// @throws system_error: as try_submit(). Cancellation: as a timeout: it may still be ordered.
+  awaitable<outcome> submit(submission of, duration limit);
+  /// Submits without waiting, which is the cheapest way. program::answered() gets the answer.
+  /// @param of  copied.
+  /// @return false, and nothing has happened: the node waits for its disk, catches up or is closed, or the log has no
+  ///   room. Try again later.
+  /// @throws system_error: record_too_large; malformed: n is 0.
+  bool try_submit(const submission& of);
+
+  /// Sends this node's log to a node that is far behind. Register it with the server under catch_up_purpose.
+  awaitable<void> serve(channel_type& from);
+
+  // --- state
+
+  /// The last message that the program was given.
+  [[nodiscard]] const position& delivered() const noexcept { return deliverer_.last(); }
+  /// Log time, for submission::since_ns of a new sender.
+  [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return core_->log_time_ns(); }
+  [[nodiscard]] node_status status() const;
+  /// The log, for reading only. Up to delivered().index it holds the order.
+  [[nodiscard]] log_type& log() noexcept { return *log_; }
+  [[nodiscard]] const core_type& core() const noexcept { return *core_; }
+  /// Whether the core's effects are all performed. Until then log() may differ from what core() assumes.
+  [[nodiscard]] bool settled() const noexcept { return !driver_.busy(); }
+
+ private:
+  using state_file = node_storage::basic_state_file<Env, hard_state>;
+  struct files {
+    typename Env::file_lock lock;
+    std::unique_ptr<state_file> hard;
+    std::unique_ptr<log_type> log;
+  };
+  struct leader_epoch {
+    node_id leader = 0;
+    epoch_t epoch = 0;
+    bool operator==(const leader_epoch&) const = default;
+  };
+  struct known_leaders {
+    std::optional<leader_epoch> elected;  // the last result of the election that a core has accepted
+    std::optional<leader_epoch> pending;  // a later result that waits for the driver
+    leader_epoch reported;                // to the program
+  };
+
+  // Opening, running and closing: detail/node_lifetime.hpp.
+  basic_node(Env& env, node_options options, program& around, files& opened);
+  awaitable<void> start_core(stored_state stored);
+  awaitable<void> restore();
+  awaitable<void> start();
+  awaitable<void> write_checkpoints();
+  void on_stop() override;
+  awaitable<void> release() override;
+
+  // Inputs and effects: detail/node_steps.hpp.
+  std::error_code on_election(leader_epoch next);
+  std::error_code step_leader(leader_epoch next);
+  void step_pending_leader();
+  void step_message(const message& of);
+  void resubmit();
+  [[nodiscard]] instant deadline() const override { return core_->deadline(); }
+  const effects& tick() override { return core_->tick(driver_.now()); }
+  [[nodiscard]] bool must_persist(const effects& decided) const override;
+  awaitable<void> persist(const effects& decided) override;
+  awaitable<void> write(const effects& decided, std::vector<record_batch> records);
+  void append(const effects& decided, const std::vector<record_batch>& records);
+  void perform(const effects& decided) override;
+  void deliver_and_answer(const effects& decided);
+  awaitable<void> replace_core(const effects& last);
+  void report_leader();
+
+  Env& env_;
+  const node_options options_;
+  program& program_;
+  typename Env::file_lock lock_;
+  std::unique_ptr<state_file> hard_;
+  std::unique_ptr<log_type> log_;
+  log_view log_view_;
+  std::optional<core_type> core_;
+  bool log_lacks_records_ = false;  // the core counts records that arrived damaged
+  std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
+  known_leaders leaders_;
+
+  detail::outbox<Env> outbox_;
+  detail::deliverer<Env> deliverer_;
+  detail::submissions<Env> submissions_;
+  detail::log_transfer<Env> transfer_;
+  detail::checkpoint_file<Env> checkpoint_;
+  wait_list checkpoint_due_;
+  lockstep::detail::driver<Env, effects> driver_;
+};
+
+using node = basic_node<real::env>;
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_node<real::env>;
+#endif
+
+}  // namespace lockstep::sequencer
+
+#include "lockstep/sequencer/detail/node_lifetime.hpp"
+#include "lockstep/sequencer/detail/node_steps.hpp"

@@ -1,0 +1,62 @@
+// The options and the status of a sequencer node.
+#pragma once
+
+#include "lockstep/frame/channel_options.hpp"
+#include "lockstep/log/options.hpp"
+#include "lockstep/sequencer/core.hpp"
+
+#include <map>
+#include <string>
+
+namespace lockstep::sequencer {
+
+/// The purpose of the connections over which a node catches up.
+inline constexpr const char* catch_up_purpose = "sequencer";
+
+struct node_options {
+  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  node_options() {
+    core.max_undelivered_bytes = 16u << 20;
+    log.max_unsynced_bytes = 64u << 20;
+  }
+
+  core_options core;      ///< the id, times and limits; `members` and `seed` are filled in
+  std::string cluster;    ///< at most max_cluster_bytes long; the same on every member
+  std::string directory;  ///< created if missing; its parent must exist
+
+  /// The server addresses of all nodes, including this one. The same on every node.
+  std::map<node_id, std::string> members;
+
+  /// The delivered::at of the last message that the program has kept from an earlier run. The node delivers the
+  /// messages after it as soon as they are certain again. Empty: it delivers all messages again. If that message is no
+  /// longer in the order, the node calls program::taken_back(0).
+  position has;
+
+  /// `max_payload_bytes` must be the same on every node, and must fit a frame of the program's connections. A node that
+  /// meets a message above its limit stops. A message too large for a frame blocks every message after it.
+  log_options log;
+  std::size_t max_batch_bytes = 256 << 10;   ///< of records in one message, except for a larger record
+  std::uint64_t checkpoint_after = 100'000;  ///< a starting node replays at most this many messages
+  /// Sizes and times of catch-up connections. The identity is filled in, except `features`. A mesh recognizes its
+  /// members' processes by that field, so set this to mesh.hello() if a mesh admits the connections.
+  channel_options channel;
+  duration connect_timeout = std::chrono::seconds(1);
+};
+
+/// A node's state, for monitoring. Plain data.
+struct node_status {
+  sequencer::role role = role::follower;
+  node_id leader = 0;  ///< 0: none is known
+  epoch_t epoch = 0;
+  epoch_t accepted = 0;              ///< see hard_state
+  position delivered;                ///< two nodes that agree on this one have delivered the same
+  index_t last = 0;                  ///< the last record of the log
+  index_t durable = 0;               ///< the last one that is durable here
+  std::uint64_t held_back = 0;       ///< bytes
+  node_id catching_up = 0;           ///< the node whose log is being copied; 0: none
+  std::map<node_id, index_t> acked;  ///< on a leader: each follower's acknowledged index in this epoch
+  /// A disk error that does not stop the node, such as no room for a checkpoint. Empty if there is none.
+  std::string trouble;
+};
+
+}  // namespace lockstep::sequencer
