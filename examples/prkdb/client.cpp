@@ -1,0 +1,85 @@
+#include "prkdb/client.hpp"
+
+#include "prkdb/core/config.hpp"
+#include "prkdb/node/protocol.hpp"
+
+#include <lockstep/rpc/client.hpp>
+
+namespace lockstep::prkdb {
+namespace {
+
+error error_of(const rpc_status& ended, bool changes_data) {
+  if (ended.code() == errc::remote_failure && ended.remote_code() != 0) {
+    const std::size_t end = ended.text().find('\n');
+    return {static_cast<fault>(ended.remote_code()), ended.text().substr(end + 1), ended.text().substr(0, end)};
+  }
+  if (ended.code() == errc::frame_too_large) return {fault::too_large, ended.message()};
+  if (changes_data && (ended.outcome_unknown() || ended.code() == errc::remote_failure))
+    return {fault::outcome_unknown, ended.message()};
+  return {fault::unavailable, ended.text().empty() ? ended.code().message() : ended.text()};
+}
+
+page page_in(std::string_view packed) {
+  std::string scratch;
+  return from_bytes<page>(unpack(packed, scratch));
+}
+
+}  // namespace
+
+client::client(env& in, std::string_view addresses, client_options options)
+    : env_(in),
+      options_(std::move(options)),
+      addresses_(addresses_in("address", addresses)),
+      connections_(addresses_.size()) {}
+
+client::connection client::connection_to(std::size_t node) {
+  if (!connections_[node]) {
+    rpc_client_options with;
+    with.where = {addresses_[node]};
+    with.channel = channel_for(client_purpose);
+    with.waits_for_server = false;
+    connections_[node] = std::make_shared<basic_rpc_client<env>>(env_, std::move(with));
+  }
+  return connections_[node];
+}
+
+awaitable<std::string> client::call(method what, std::string arguments, duration wait) {
+  byte_buffer request(4 + options_.token.size() + arguments.size());
+  field_writer(request).text(options_.token);
+  request.append(as_bytes(arguments));
+  byte_buffer result;
+  const time_point deadline = saturating_add(saturating_add(env_.now(), options_.timeout), wait);
+  constexpr duration pause = std::chrono::milliseconds(25);
+  for (std::size_t attempts = 1;; ++attempts) {
+    const std::size_t node = current_;
+    const connection over = connection_to(node);
+    const duration left = std::max(deadline - env_.now(), pause);
+    const rpc_status ended = co_await over->call(static_cast<std::uint32_t>(what), request.view(), result, left);
+    if (ended.ok()) co_return as_text(result.view());
+    const error why = error_of(ended, what == method::write || what == method::promote);
+    if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
+    const bool may_retry = why.kind() == fault::unavailable || why.kind() == fault::not_leader;
+    if (current_ == node && (may_retry || why.kind() == fault::outcome_unknown))
+      current_ = (node + 1) % addresses_.size();
+    if (!may_retry || addresses_.size() == 1 || deadline - env_.now() < 2 * pause) throw error(why);
+    if (attempts % addresses_.size() == 0) co_await sleep_for(env_, pause);
+  }
+}
+
+awaitable<write_token> client::write(const write_batch& batch) {
+  const std::string answer = co_await call(method::write, to_bytes(batch));
+  co_return from_bytes<write_token>(answer);
+}
+
+awaitable<page> client::scan(const scan_request& asked) {
+  const duration wait = asked.fresh.after == beginning ? duration(0) : asked.fresh.wait;
+  const std::string answer = co_await call(method::scan, to_bytes(asked), wait);
+  co_return page_in(answer);
+}
+
+awaitable<page> client::changes(const changes_request& asked) {
+  const std::string answer = co_await call(method::changes, to_bytes(asked), asked.wait);
+  co_return page_in(answer);
+}
+
+}  // namespace lockstep::prkdb

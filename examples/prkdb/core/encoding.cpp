@@ -1,0 +1,38 @@
+#include "prkdb/core/encoding.hpp"
+
+#include <zstd.h>
+
+namespace lockstep::prkdb {
+
+std::string compress(std::string_view bytes) {
+  std::string made(ZSTD_compressBound(bytes.size()), '\0');
+  const std::size_t size = ZSTD_compress(made.data(), made.size(), bytes.data(), bytes.size(), 1);
+  if (ZSTD_isError(size) != 0) throw std::runtime_error(std::string("zstd: ") + ZSTD_getErrorName(size));
+  made.resize(size);
+  return made;
+}
+
+std::string pack(std::string_view bytes) {
+  if (bytes.size() >= compress_from_bytes) {
+    const std::string smaller = compress(bytes);
+    if (smaller.size() < bytes.size()) return '\2' + smaller;
+  }
+  std::string plain(1, '\1');
+  plain += bytes;
+  return plain;
+}
+
+std::string_view unpack(std::string_view packed, std::string& scratch) {
+  if (packed.starts_with('\1')) return packed.substr(1);
+  if (packed.starts_with('\2')) {
+    packed.remove_prefix(1);
+    const auto size = ZSTD_getFrameContentSize(packed.data(), packed.size());  // errors are the largest numbers
+    if (size <= max_message_bytes) {
+      scratch.resize(size);
+      if (ZSTD_decompress(scratch.data(), size, packed.data(), packed.size()) == size) return scratch;
+    }
+  }
+  throw std::system_error(errc::malformed, "not a record of this version of PrkDB");
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,51 @@
+#include "prkdb/core/snapshot.hpp"
+
+#include <lockstep/base/checksum.hpp>
+
+#include <asio/post.hpp>
+
+namespace lockstep::prkdb {
+
+awaitable<void> yield() {
+  const auto executor = co_await this_coro::executor;
+  co_await asio::post(executor, use_awaitable);
+}
+
+awaitable<void> write_block(raft::snapshot_sink& to, bytes_view content) {
+  byte_buffer head;
+  field_writer(head).number(static_cast<std::uint32_t>(content.size())).number(xxh3_64(content));
+  co_await to.write(head.view());
+  if (!content.empty()) co_await to.write(content);
+  co_await yield();
+}
+
+awaitable<void> read_block(raft::snapshot_source& from, byte_buffer& content) {
+  std::array<std::byte, 12> head{};
+  co_await raft::read_whole(from, head);
+  const std::size_t length = load_le<std::uint32_t>(head.data());
+  if (length <= max_message_bytes) {
+    content.resize(length);
+    co_await raft::read_whole(from, mutable_bytes(content.data(), length));
+    if (xxh3_64(content.view()) == load_le<std::uint64_t>(head.data() + 4)) co_return;
+  }
+  throw std::system_error(errc::corrupt, "a block has a wrong checksum");
+}
+
+awaitable<state_summary> read_summary(raft::snapshot_source& from) {
+  byte_buffer block;
+  co_await read_block(from, block);
+  const std::string_view text = as_text(block.view());
+  if (!text.starts_with(snapshot_magic))
+    throw std::system_error(errc::corrupt, "not a snapshot of this version of PrkDB");
+  co_return from_bytes<state_summary>(text.substr(snapshot_magic.size()));
+}
+
+awaitable<std::size_t> mapped_source::read(mutable_bytes into) {
+  co_await yield();
+  const std::size_t count = std::min(into.size(), rest_.size());
+  std::copy_n(rest_.begin(), count, into.begin());
+  rest_ = rest_.subspan(count);
+  co_return count;
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,33 @@
+// A snapshot is a row of blocks. The first has snapshot_magic and the state_summary, the others have keys and entries
+// (texts), and the last is empty.
+//
+//   | length u32 | XXH3-64 of the content | content |
+#pragma once
+
+#include "prkdb/core/state.hpp"
+
+namespace lockstep::prkdb {
+
+inline constexpr std::string_view snapshot_magic = "PRKDBSN1";
+
+awaitable<void> write_block(raft::snapshot_sink& to, bytes_view content);
+/// @throws system_error: corrupt, truncated.
+awaitable<void> read_block(raft::snapshot_source& from, byte_buffer& content);
+/// Reads the first block. @throws as read_block().
+awaitable<state_summary> read_summary(raft::snapshot_source& from);
+
+/// Reads bytes in memory, and lets other coroutines run in between.
+class mapped_source final : public raft::snapshot_source {
+ public:
+  explicit mapped_source(bytes_view bytes) : rest_(bytes) {}
+  awaitable<std::size_t> read(mutable_bytes into) override;
+  [[nodiscard]] bool has_ended() const noexcept { return rest_.empty(); }
+
+ private:
+  bytes_view rest_;
+};
+
+/// Lets other coroutines run.
+awaitable<void> yield();
+
+}  // namespace lockstep::prkdb

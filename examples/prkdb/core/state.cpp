@@ -1,0 +1,141 @@
+#include "prkdb/core/state.hpp"
+
+#include "prkdb/core/keys.hpp"
+#include "prkdb/core/snapshot.hpp"
+
+namespace lockstep::prkdb {
+namespace {
+
+// The summary sorts first, and the indexes of rejected records next.
+std::string rejection_key(index_t index) { return storage_key(internal_collection, std::to_string(index)); }
+std::string summary_key() { return storage_key(internal_collection, {}); }
+
+std::string stored_entry(const mutation& by, index_t version) {
+  if (by.value.empty() && by.history.empty()) return {};
+  std::array<std::byte, 12> head{};
+  store_le(head.data(), version);
+  store_le(head.data() + 8, static_cast<std::uint32_t>(by.history.size()));
+  std::string made;
+  made.reserve(head.size() + by.history.size() + by.value.size());
+  made.append(as_text(head)).append(by.history).append(by.value);
+  return made;
+}
+
+void count_changes(const std::vector<mutation>& all, counts& in) {
+  for (const mutation& each : all) {
+    if (each.collection == internal_collection) continue;
+    const auto found = in.find(each.collection);
+    ++(found != in.end() ? found->second : in[std::string(each.collection)]);
+  }
+}
+
+}  // namespace
+
+entry entry::of(std::string_view stored) {
+  field_reader from(as_bytes(stored));
+  return {from.number<index_t>(), from.text(), as_text(from.rest())};
+}
+
+state::state(std::unique_ptr<engine> in) : engine_(std::move(in)) {
+  const std::string_view kept = engine_->get(summary_key());
+  if (kept.empty()) {
+    engine_->clear();  // a crash may have interrupted restore()
+  } else {
+    summary_ = from_bytes<state_summary>(kept);
+  }
+}
+
+/// The summary changes only if the engine takes the commit.
+template <class Change>
+void state::commit(Change change) {
+  if (!engine_->outlives_process()) return change(summary_);
+  state_summary next = summary_;
+  change(next);
+  engine_->put(summary_key(), to_bytes(next));
+  engine_->commit();
+  summary_ = std::move(next);
+}
+
+entry state::find(std::string_view collection, std::string_view key) {
+  return entry::of(engine_->get(storage_key(collection, key)));
+}
+
+void state::apply(const raft::entry& next, byte_buffer& result) {
+  if (next.at.index <= at().index) return;
+  const std::vector<mutation>& all = reader_.read(next.payload);
+  const auto fails = [this](const mutation& each) {
+    return each.if_version && find(each.collection, each.key).version != *each.if_version;
+  };
+  if (std::any_of(all.begin(), all.end(), fails)) {
+    engine_->put(rejection_key(next.at.index), "!");
+    commit([&](state_summary& now) { now.at = next.at; });
+    return result.append(as_bytes("!"));
+  }
+  for (const mutation& each : all)
+    engine_->put(storage_key(each.collection, each.key), stored_entry(each, next.at.index));
+  commit([&](state_summary& now) {
+    now.at = next.at;
+    count_changes(all, now.changes);
+  });
+  if (next.at.index > counted_after) count_changes(all, counted);
+}
+
+void state::begin_epoch(const position& at, claim by) {
+  commit([&](state_summary& now) {
+    now.at = at;
+    now.leaders.latest = std::move(by);
+    now.leaders.epochs.push_back(at);
+  });
+}
+
+bool state::was_rejected(index_t index) { return !engine_->get(rejection_key(index)).empty(); }
+
+void state::forget_rejections(index_t before) {
+  const std::string end = rejection_key(before);
+  const auto all = engine_->view_from(rejection_key(0));
+  for (std::string_view key, value; all->next(key, value) && key < end;) {
+    engine_->put(std::string(key), {});
+    engine_->commit();
+  }
+}
+
+awaitable<void> state::snapshot(raft::snapshot_sink& to) {
+  const auto all = engine_->view_from(summary_key() + '\0');
+  const std::string head = std::string(snapshot_magic) + to_bytes(summary_);
+  engine_->flush();
+  co_await write_block(to, as_bytes(head));
+  byte_buffer block;
+  do {
+    block.clear();
+    for (std::string_view key, value; block.size() < (64 << 10) && all->next(key, value);)
+      field_writer(block).text(key).text(value);
+    co_await write_block(to, block.view());
+  } while (!block.empty());
+}
+
+awaitable<void> state::restore(raft::snapshot_source& from) {
+  const state_summary restored = co_await read_summary(from);
+  if (is_whole_ && restored.at.index <= at().index) co_return;
+  clear();
+  is_whole_ = false;
+  byte_buffer block;
+  do {
+    co_await read_block(from, block);
+    for (field_reader entries(block.view()); entries.good() && entries.left() != 0;) {
+      std::string key(entries.text());
+      engine_->put(std::move(key), std::string(entries.text()));
+    }
+    engine_->commit();
+  } while (!block.empty());
+  commit([&](state_summary& now) { now = restored; });
+  is_whole_ = true;
+}
+
+void state::clear() {
+  engine_->clear();
+  summary_ = {};
+  is_whole_ = true;
+  ++generation_;
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,193 @@
+// A member of a Raft group. Its "sync" is a read barrier each poll interval, which proves how fresh its state is.
+
+#include "prkdb/node/node.hpp"
+
+#include <lockstep/async/first_failure.hpp>
+#include <lockstep/raft/node.hpp>
+
+#include <fmt/format.h>
+
+namespace lockstep::prkdb {
+namespace {
+
+class cluster_replicator final : public replicator {
+ public:
+  explicit cluster_replicator(node& of) : node_(of), tasks_(of.in.get_executor()) {}
+
+  awaitable<void> open() override {
+    raft_ = co_await raft_type::open(node_.in, options(), node_.data);
+    if (!node_.is_in_step()) {  // RocksDB has kept records that the log has not
+      co_await raft_->close();
+      raft_.reset();
+      node_.data.clear();
+      raft_ = co_await raft_type::open(node_.in, options(), node_.data);
+    }
+    node_.data.counted_after = log().last().index;
+    generation_ = node_.data.generation();
+  }
+
+  channel_options hello() override { return raft_->hello(); }
+
+  void serve_on(basic_server<env>& listener) override {
+    listener.on(raft_->purpose(), [this](basic_channel<env>& from) { return raft_->serve(from); });
+    listener.reserve(raft_->purpose(), 2 * node_.config.members.size());
+  }
+
+  awaitable<void> run() override {
+    tasks_.spawn(raft_->run());
+    tasks_.spawn(observe());
+    tasks_.spawn(keep_syncing());
+    co_await tasks_.join();
+  }
+
+  awaitable<void> close() override {
+    (void)co_await raft_->hand_over(node_.config.timing.election_timeout);
+    first_failure failure;
+    co_await failure.of(raft_->close());
+    tasks_.cancel();
+    failure.rethrow();
+  }
+
+  change_log& log() override { return raft_->log(); }
+  bytes_view payload_of(const record& one) override { return one.payload.subspan(sizeof(std::uint64_t)); }  // log time
+
+  // The state does not see the records of elections.
+  position applied() override {
+    const position& own = node_.data.at();
+    return raft_->applied() <= own.index ? own : log().position_at(raft_->applied()).value_or(own);
+  }
+
+  std::uint64_t database() override { return raft_->core().group(); }
+  bool leads() override { return raft_->core().role() == raft::role::leader; }
+  std::string leader_address() override { return member(raft_->core().leader()).address; }
+
+  awaitable<std::optional<position>> commit(bytes_view record) override {
+    const time_point deadline = node_.request_deadline();
+    for (;;) {
+      const raft::outcome done = co_await raft_->propose(record, node_.config.timing.request_timeout);
+      if (done.ok() && done.result.empty()) co_return done.at;
+      if (done.ok()) co_return std::nullopt;
+      if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, leader_address());
+      if (done.error == errc::timed_out)
+        throw error(fault::outcome_unknown, "no quorum has acknowledged the write; outcome unknown");
+      if (done.error != errc::overloaded || node_.in.now() >= deadline)
+        throw error(fault::unavailable, "cannot write: " + done.error.message());
+      co_await sleep_for(node_.in, std::chrono::milliseconds(10));
+    }
+  }
+
+  awaitable<void> barrier() override {
+    const std::error_code late = co_await raft_->read_barrier(node_.config.timing.request_timeout);
+    if (late) throw error(fault::unavailable, no_leader);
+  }
+
+  awaitable<void> promote() override { throw error(fault::invalid, "a cluster elects its leader by itself"); }
+  awaitable<standing> meet(const standing& /*other*/) override { co_return standing(); }
+
+  void describe(node_status& into) override {
+    const raft::node_status now = raft_->status();
+    into.epoch = now.core.term;
+    into.fenced = is_cut_off_;
+    into.state.connected = now.core.leader != 0 && into.state.connected;
+    into.health.outbox_drift = now.core.commit - std::min(now.core.commit, now.applied);
+    std::string troubles;
+    for (const raft::member_status& each : now.members) {
+      const bool is_heard = each.connected && each.silent_for && *each.silent_for < node_.config.timing.request_timeout;
+      if (leads()) into.followers[member(each.id).id] = {is_heard, each.lag};
+      if (!each.connected && !each.trouble.empty()) troubles += "; " + member(each.id).id + ": " + each.trouble;
+    }
+    if (!now.refused.empty()) troubles += "; " + now.refused;
+    if (now.core.leader == 0) into.health.error = (is_cut_off_ ? "fenced: " : "") + (no_leader + troubles);
+    if (!now.trouble.empty()) into.health.error = now.trouble;
+  }
+
+ private:
+  using raft_type = raft::basic_node<env, state>;
+  static constexpr const char* no_leader = "no leader with a quorum can be reached";
+
+  [[nodiscard]] raft::node_options options() const {
+    raft::node_options made;
+    made.core.id = member_number(node_.config.self_node.id);
+    made.core.election_timeout = node_.config.timing.election_timeout;
+    made.core.heartbeat_interval = made.core.election_timeout / 10;
+    made.cluster = channel_for("").cluster;
+    made.purpose = "raft " + node_.config.partition.text();
+    made.channel.max_frame_bytes = max_message_bytes;
+    made.directory = node_.directory / "raft";
+    for (const replica_node& each : node_.config.members) made.members[member_number(each.id)] = each.address;
+    made.log = node_.kept.for_log();
+    made.keep_log_bytes = node_.kept.retain_bytes;
+    made.snapshot_after_bytes = node_.kept.retain_bytes / 2 + 1;
+    return made;
+  }
+
+  [[nodiscard]] replica_node member(node_id number) const {
+    for (const replica_node& each : node_.config.members) {
+      if (member_number(each.id) == number) return each;
+    }
+    return {std::to_string(number), ""};
+  }
+
+  void note_leader(node_id before, node_id now) {
+    if (before == raft_->core().id() && node_.is_running) {
+      is_cut_off_ = true;
+      node_.split_brain("this node has lost the lead, and refuses writes: " + raft_->status().core.last_change);
+    }
+    if (now != 0) {
+      is_cut_off_ = false;
+      node_.inform(fmt::format("{} leads in term {}", member(now).id, raft_->core().term()));
+    }
+    new_leader_.notify_all();
+  }
+
+  awaitable<void> observe() {
+    node_id leader = 0;
+    for (index_t applied = raft_->applied();;) {
+      if (const node_id now = raft_->core().leader(); now != leader) note_leader(std::exchange(leader, now), now);
+      if (const index_t before = std::exchange(applied, raft_->applied()); before != applied) {
+        const bool was_replaced = std::exchange(generation_, node_.data.generation()) != node_.data.generation();
+        node_.counted.snapshots_received += was_replaced ? 1 : 0;
+        if (!was_replaced) node_.counted.batch_size.observe(static_cast<double>(applied - before));
+        node_.has_applied();
+      }
+      const std::error_code closed = co_await raft_->changed(time_point::max());
+      if (closed) co_return;
+    }
+  }
+
+  awaitable<void> keep_syncing() {
+    const replication_timing& timing = node_.config.timing;
+    if (raft_->core().leader() == 0) (void)co_await new_leader_.wait(node_.request_deadline());
+    while (node_.is_running) {
+      const time_point asked = node_.in.now();
+      const std::error_code late = co_await raft_->read_barrier(timing.request_timeout);
+      if (!node_.is_running) break;
+      node_.sync.connected = !late;
+      duration wait = timing.follower_poll_interval;
+      if (late) {
+        if (raft_->core().leader() != 0) node_.sync.failures = 0;  // no election will end this wait
+        wait = node_.failed(node_.sync, error_type::connection_error, no_leader);
+      } else {
+        node_.counted.sync_seconds.observe(seconds_of(node_.in.now() - asked));
+        node_.sync.succeeded(node_.in.wall_now());
+        node_.sync.was_equal(asked);
+        if (node_.data.is_whole()) node_.data.forget_rejections(log().first_index());
+        node_.state_changed.notify_all();
+      }
+      (void)co_await new_leader_.wait(node_.in.now() + wait);
+    }
+  }
+
+  node& node_;
+  std::unique_ptr<raft_type> raft_;
+  bool is_cut_off_ = false;  // it has led, and knows no leader since
+  std::uint64_t generation_ = 0;
+  timed_waits<env> new_leader_{node_.in};
+  task_group tasks_;
+};
+
+}  // namespace
+
+std::unique_ptr<replicator> make_cluster_replicator(node& of) { return std::make_unique<cluster_replicator>(of); }
+
+}  // namespace lockstep::prkdb

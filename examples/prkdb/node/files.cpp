@@ -1,0 +1,130 @@
+#include "prkdb/node/files.hpp"
+
+#include "prkdb/core/error.hpp"
+
+#include <lockstep/env/replace_file.hpp>
+#include <lockstep/storage/node_directory.hpp>
+
+#include <filesystem>
+
+namespace lockstep::prkdb {
+namespace {
+
+constexpr bool has_real_files = std::is_same_v<env, real::env>;
+
+std::string make_directory(env& in, const std::string& path) {
+  if (!has_real_files) return path.empty() ? "prkdb-" + std::to_string(in.random()) : path;
+  if (!path.empty()) {
+    std::filesystem::create_directories(path);
+    return absolute_path(in, path);
+  }
+  std::string made = std::filesystem::temp_directory_path() / "prkdb-XXXXXX";
+  if (::mkdtemp(made.data()) == nullptr) throw std::system_error(errno, std::system_category(), "cannot make " + made);
+  return made;
+}
+
+}  // namespace
+
+node_directory::node_directory(env& in, const std::string& path)
+    : env_(in),
+      is_temporary_(path.empty()),
+      path_(make_directory(in, path)),
+      lock_(lockstep::node_storage::lock_node_directory(in, path_)) {}
+
+node_directory::~node_directory() {
+  std::error_code ignored;
+  if (is_temporary_ && has_real_files) std::filesystem::remove_all(path_, ignored);
+}
+
+awaitable<void> node_directory::require_layout(std::string layout) const {
+  const auto found = map("layout");
+  for (const std::string& name : names()) {
+    const bool is_unfinished = name.ends_with(".tmp") && (name.starts_with("snapshot") || name.starts_with("lost-"));
+    if (found && is_unfinished) remove(name);
+    if (!found && (name == "log" || name == "raft" || name == "snapshot")) {
+      throw error(fault::invalid, path_ + " holds another program's data; choose an empty directory");
+    }
+  }
+  if (found && as_text(found->bytes) != layout) {
+    throw error(fault::invalid, path_ + " was made as '" + std::string(as_text(found->bytes)) +
+                                    "', and cannot be used as '" + layout + "'");
+  }
+  std::error_code ec;
+  if (!found) {
+    const std::string parent = log_files::parent(path_);
+    ec = co_await env_.sync_directory(parent, sync_on::disk_thread);
+    if (!ec) ec = co_await replace_file(env_, *this / "layout", as_bytes(layout));
+  }
+  if (ec) throw std::system_error(ec, "cannot write to " + path_);
+  co_await sync();  // the last process may have died between a rename and its sync
+}
+
+std::vector<std::string> node_directory::names() const {
+  std::error_code ec;
+  std::vector<std::string> all = env_.list(path_, ec);
+  if (ec) throw std::system_error(ec, "cannot list " + path_);
+  return all;
+}
+
+std::shared_ptr<const mapped_file> node_directory::map(std::string_view name) const {
+  const auto made = std::make_shared<mapped_file>();
+  std::error_code ec;
+  made->file = env_.open(*this / name, open_mode::read, ec);
+  if (ec == std::errc::no_such_file_or_directory) return nullptr;
+  const std::uint64_t size = ec ? 0 : made->file.size(ec);
+  if (size != 0) made->mapping = made->file.map(0, size, ec);
+  if (ec) throw std::system_error(ec, "cannot read " + *this / name);
+  if (size != 0) made->bytes = made->mapping.bytes();
+  return made;
+}
+
+void node_directory::remove(std::string_view name) const {
+  std::error_code ec;
+  env_.remove(*this / name, ec);
+  if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot remove " + *this / name);
+}
+
+awaitable<void> node_directory::sync() const {
+  const std::error_code ec = co_await env_.sync_directory(path_, sync_on::disk_thread);
+  if (ec) throw std::system_error(ec, "cannot sync " + path_);
+}
+
+new_file::new_file(const node_directory& in, const std::string& name) : in_(in), name_(name + ".tmp") {
+  std::error_code ec;
+  file_ = in_.env_.open(in_ / name_, open_mode::truncate, ec);
+  check(ec);
+}
+
+void new_file::check(const std::error_code& ec) {
+  if (!ec) return;
+  file_ = {};
+  in_.remove(name_);
+  throw std::system_error(ec, "cannot write " + in_ / name_);
+}
+
+awaitable<void> new_file::write(bytes_view bytes) {
+  std::error_code ec;
+  file_.pwrite(size_, {&bytes, 1}, ec);
+  check(ec);
+  size_ += bytes.size();
+  if (size_ - synced_ >= (8 << 20)) co_await sync();  // one long sync would delay the log's
+}
+
+awaitable<void> new_file::sync() {
+  const std::error_code ec = co_await file_.datasync(sync_on::disk_thread);
+  check(ec);
+  synced_ = size_;
+}
+
+awaitable<void> new_file::publish(std::string name) {
+  const std::error_code ec = co_await publish_file(in_.env_, in_ / name_, in_ / name);
+  check(ec);
+}
+
+record verified_record(const basic_append_log<env>& of, bytes_view records, const position& before) {
+  record found;
+  if (log_codec::decode_record(records, before, found) == log_codec::record_verdict::ok) return found;
+  throw std::system_error(errc::corrupt, of.directory() + ": record " + std::to_string(before.index + 1));
+}
+
+}  // namespace lockstep::prkdb

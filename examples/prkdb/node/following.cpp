@@ -1,0 +1,167 @@
+#include "prkdb/node/following.hpp"
+
+#include "common/exit_codes.hpp"
+
+#include <lockstep/catchup/follower.hpp>
+
+#include <fmt/format.h>
+
+namespace lockstep::prkdb {
+namespace {
+
+error_type type_of(const std::error_code& code) {
+  if (is_disk_full(code) || code == std::errc::io_error || code == errc::record_too_large)
+    return error_type::apply_failed;
+  const bool is_network = code.category() != lockstep_category() || code == errc::closed || code == errc::timed_out ||
+                          code == errc::idle_timeout || code == errc::truncated || code == errc::not_lockstep;
+  return is_network ? error_type::connection_error : error_type::sync_failed;
+}
+
+follower_options catch_up_options(const replication_config& config) {
+  follower_options made;
+  made.mode = config.mode == delivery::push ? catchup::mode::push : catchup::mode::pull;
+  made.poll_interval = config.timing.follower_poll_interval;
+  if (config.mode == delivery::long_poll) made.long_poll = made.poll_interval;
+  return made;
+}
+
+}  // namespace
+
+following::following(node& of, journal& kept)
+    : node_(of), journal_(kept), leaders_(addresses_in("leader_address", *of.config.leader_address)) {
+  journal_.applies = visibility::staged;
+  journal_.on_applied = [this] { note_applied(); };
+}
+
+void following::stop() {
+  is_stopped_ = true;
+  if (channel_) channel_->abort();
+  node_.state_changed.notify_all();
+}
+
+awaitable<void> following::run() {
+  while (!is_stopped_) {
+    failure failures;
+    const std::size_t first = current_;
+    for (std::size_t i = 0; i < leaders_.size() && !is_stopped_; ++i)
+      co_await attempt((first + i) % leaders_.size(), failures);
+    if (is_stopped_) break;
+    const time_point next = node_.in.now() + node_.failed(node_.sync, failures.type, failures.text);
+    while (!is_stopped_ && node_.in.now() < next) co_await node_.wait_for_change(next);
+  }
+}
+
+awaitable<void> following::attempt(std::size_t leader, failure& failures) {
+  failure now;
+  shared_.reset();
+  try {
+    co_await follow(leader);
+  } catch (const error& why) {
+    now = {error_type::sync_failed, why.what()};
+  } catch (const std::system_error& why) {
+    if (journal_.has_failed()) throw;
+    now = {type_of(why.code()),
+           why.code() == asio::error::eof ? "it has closed the connection" : examples::describe(why)};
+  }
+  if (std::exchange(node_.sync.connected, false)) failures = {};  // those before this connection are history
+  channel_.reset();
+  snapshot_.reset();
+  node_.directory.remove(std::string(journal::received_name) + ".tmp");
+  if (failures.text.empty() || now.type == error_type::apply_failed) failures.type = now.type;
+  if (now.type != error_type::apply_failed) now.text = "leader " + leaders_[leader].to_string() + ": " + now.text;
+  failures.text += (failures.text.empty() ? "" : "; ") + now.text;
+}
+
+awaitable<lineage> following::greet() {
+  (void)co_await channel_->handshake();
+  const replication_config& config = node_.config;
+  const std::string said = to_bytes(
+      greeting{config.access.own_token(), config.self_node.id, config.partition, node_.data.summary().leaders.latest});
+  co_await channel_->send(greeting_frame, 0, as_bytes(said));
+  const frame_view frame = co_await channel_->receive();
+  const auto answer = from_bytes<welcome>(as_text(frame.payload));
+  if (!answer.refusal.empty()) throw error(fault::unavailable, answer.refusal);
+  co_return answer.leaders;
+}
+
+/// Connects again at once after a rewind.
+awaitable<void> following::follow(std::size_t leader) {
+  channel_options options = channel_for(follow_purpose);
+  options.handshake_timeout = options.idle_timeout = node_.config.timing.request_timeout;
+  while (!is_stopped_) {
+    if (shared_) co_await journal_.rewind(*shared_);
+    co_await journal_.settle();
+    heard_.clear();
+    syncs_.clear();
+    env::stream stream = co_await node_.in.connect(leaders_[leader], options.handshake_timeout);
+    if (is_stopped_) break;
+    channel_.emplace(node_.in, std::move(stream), options);
+    leaders_epochs_ = co_await greet();
+    current_ = leader;
+    shared_ = node_.data.summary().leaders.last_shared(leaders_epochs_);
+    if (shared_ && *shared_ < journal_.log().last().index) continue;
+    shared_.reset();
+    node_.sync.connected = true;
+    node_.inform("following " + leaders_epochs_.latest.leader + " at " + leader_address());
+    fetch_begun();
+    basic_follower<env> copy(node_.in, journal_.log(), *this, catch_up_options(node_.config));
+    try {
+      co_await copy.run(*channel_);
+    } catch (const std::system_error&) {
+      if (!shared_) throw;
+    }
+  }
+}
+
+std::uint64_t following::behind() const { return leaders_epochs_.writes_between(node_.data.at().index, leader_last_); }
+
+void following::heartbeat_heard(index_t source_last) {
+  leader_last_ = source_last;
+  if (!heard_.empty() && heard_.back().index == source_last) heard_.pop_back();
+  heard_.push_back({source_last, node_.in.now()});
+  if (source_last <= journal_.log().last().index) note_sync(source_last);
+  note_applied();
+}
+
+void following::received(index_t first, index_t last, std::size_t /*bytes*/) {
+  leader_last_ = std::max(leader_last_, last);
+  if (const std::uint64_t writes = leaders_epochs_.writes_between(first - 1, last))
+    node_.counted.batch_size.observe(static_cast<double>(writes));
+  note_sync(last);
+}
+
+void following::note_sync(index_t last) {
+  if (journal_.trouble().empty())
+    syncs_.push_back({last, node_.config.mode == delivery::pull ? fetched_at_ : node_.in.now()});
+}
+
+void following::note_applied() {
+  const index_t applied = node_.data.at().index;
+  for (; !heard_.empty() && heard_.front().index <= applied; heard_.pop_front())
+    node_.sync.was_equal(heard_.front().at);
+  for (; !syncs_.empty() && syncs_.front().index <= applied; syncs_.pop_front()) {
+    node_.counted.sync_seconds.observe(seconds_of(node_.in.now() - syncs_.front().at));
+    if (node_.sync.connected) node_.sync.succeeded(node_.in.wall_now());
+  }
+}
+
+awaitable<void> following::diverged(position common, index_t /*first_lost*/, index_t /*last_lost*/,
+                                    std::string /*saved_to*/) {
+  shared_ = common.index;
+  co_return;
+}
+
+awaitable<void> following::snapshot_begin(position upto, std::uint64_t size) {
+  node_.inform(fmt::format("the leader no longer keeps the next record; receiving a snapshot of {} bytes", size));
+  leader_last_ = std::max(leader_last_, upto.index);
+  snapshot_.emplace(node_.directory, journal::received_name);
+  co_return;
+}
+
+awaitable<void> following::snapshot_end() {
+  co_await journal_.install(*snapshot_);
+  snapshot_.reset();
+  ++node_.counted.snapshots_received;
+}
+
+}  // namespace lockstep::prkdb

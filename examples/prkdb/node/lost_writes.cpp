@@ -1,0 +1,95 @@
+#include "prkdb/node/lost_writes.hpp"
+
+#include "prkdb/core/snapshot.hpp"
+
+#include <fmt/format.h>
+
+namespace lockstep::prkdb {
+namespace {
+
+struct lost_files {
+  lost_files(const node_directory& in, const std::string& name)
+      : lines(in, name + ".jsonl"), unsent(in, name + ".unsent") {}
+
+  awaitable<void> add(std::vector<item>& all) {
+    count += all.size();
+    std::string text;
+    for (const item& each : all) text += each.line() + "\n";
+    co_await lines.write(as_bytes(text));
+    std::erase_if(all, [](const item& each) { return each.history.empty(); });
+    const std::string block = to_bytes(all);
+    co_await write_block(unsent, as_bytes(block));
+  }
+
+  new_file lines;
+  new_file unsent;
+  std::uint64_t count = 0;
+};
+
+awaitable<void> send_lost_file(node& of, const std::string& name) {
+  const auto file = of.directory.map(name);
+  if (!file) co_return;
+  client leader(of.in, of.role->leader_address(), of.as_client());
+  byte_buffer block;
+  for (mapped_source from(file->bytes); !from.has_ended();) {
+    co_await read_block(from, block);
+    (void)co_await leader.call(method::merge, std::string(as_text(block.view())));
+  }
+  of.directory.remove(name);
+}
+
+}  // namespace
+
+awaitable<void> save_lost_writes(node& of, index_t shared) {
+  change_log& log = of.role->log();
+  const std::string name = "lost-" + write_token::of(log.last()).text();
+  lost_files files(of.directory, name);
+
+  // Writes that the log has dropped are found in the state, by their version.
+  const index_t base = log.base().index;
+  scan_request entries;
+  entries.with_history = true;
+  for (bool has_more = shared < base; has_more;) {
+    page got = of.read_entries(entries);
+    std::erase_if(got.items, [&](const item& each) { return each.version <= shared || each.version > base; });
+    co_await files.add(got.items);
+    entries.resume = got.resume;
+    has_more = got.has_more;
+  }
+  const changes_request records{.collection = {}, .limit = 1000, .with_history = true};
+  for (position after = log.position_at(std::max(shared, base)).value(); after != log.last();) {
+    page got = of.read_changes(records, after);
+    co_await files.add(got.items);
+    after = got.token.at(of.config.partition);
+  }
+
+  co_await files.lines.sync();
+  co_await files.unsent.sync();
+  co_await files.lines.publish(name + ".jsonl");
+  co_await files.unsent.publish(name + ".unsent");
+  of.counted.lost_writes += files.count;
+  of.warn(fmt::format(
+      "the last record in common with the leader is {}; {} later changes of this node are saved in {}.jsonl", shared,
+      files.count, of.directory / name));
+}
+
+awaitable<void> keep_sending_lost_writes(node& of) {
+  for (sync_record sending;;) {
+    duration wait = std::chrono::seconds(1);
+    try {
+      const std::vector<std::string> names = of.directory.names();
+      for (const std::string& name : names) {
+        const bool is_unsent = name.starts_with("lost-") && name.ends_with(".unsent");
+        if (is_unsent && (of.sync.connected || of.role->leads())) co_await send_lost_file(of, name);
+      }
+      sending.succeeded({});
+    } catch (const std::runtime_error& why) {
+      if (!of.is_running) throw;
+      wait = of.failed(sending, error_type::sync_failed,
+                       std::string("cannot hand lost writes to the leader: ") + why.what());
+    }
+    co_await sleep_for(of.in, wait);
+  }
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,58 @@
+// The protocols on a node's port, in the encoding of lockstep/base/values.hpp.
+//
+// Purpose "client" is rpc. Arguments follow the bearer token (a text). A failure has the fault as its code, and as its
+// text the leader's address, a newline and the message.
+//
+//   method    right      arguments         result
+//   write     write      write_batch       write_token
+//   scan      read       scan_request      pack() of a page
+//   changes   read       changes_request   pack() of a page
+//   state, health  none                    JSON
+//   promote   replicate
+//   merge     replicate  vector<item>
+//   meet      replicate  standing          standing
+//
+// Purpose "follow" is a greeting and a welcome, each in a frame of greeting_frame, and then lockstep's catch-up.
+#pragma once
+
+#include "prkdb/core/encoding.hpp"
+#include "prkdb/core/lineage.hpp"
+#include "prkdb/core/token.hpp"
+
+#include <lockstep/frame/channel_options.hpp>
+
+namespace lockstep::prkdb {
+
+inline constexpr const char* client_purpose = "client";
+inline constexpr const char* follow_purpose = "follow";
+inline constexpr std::uint8_t greeting_frame = 64;
+
+enum class method : std::uint32_t { write = 1, scan, changes, state, health, promote, merge, meet };
+
+struct standing {
+  claim latest;
+  bool leads = false;
+};
+
+struct greeting {
+  std::string token;
+  std::string id;
+  partition of;
+  claim latest;
+};
+
+struct welcome {
+  std::string refusal;  ///< empty: catch-up follows
+  lineage leaders;
+};
+
+inline channel_options channel_for(const char* purpose) {
+  channel_options made;
+  made.cluster = "prkdb";
+  made.purpose = purpose;
+  made.max_frame_bytes = max_message_bytes;
+  made.keepalive = std::chrono::seconds(1);
+  return made;
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,52 @@
+// replicator: orders a node's records and applies them to its state: as a leader with followers, or by Raft.
+#pragma once
+
+#include "prkdb/core/status.hpp"
+#include "prkdb/environment.hpp"
+#include "prkdb/node/protocol.hpp"
+
+#include <lockstep/log/append_log.hpp>
+#include <lockstep/rpc/server.hpp>
+
+namespace lockstep::prkdb {
+
+class node;
+using change_log = basic_append_log<env>;
+
+class replicator {
+ public:
+  virtual ~replicator() = default;
+
+  virtual awaitable<void> open() = 0;
+  virtual channel_options hello() = 0;
+  virtual void serve_on(basic_server<env>& listener) = 0;
+  /// Runs until close(), or a failure of the disk.
+  virtual awaitable<void> run() = 0;
+  virtual awaitable<void> close() = 0;
+
+  virtual change_log& log() = 0;
+  /// The mutations in a data record of the log.
+  virtual bytes_view payload_of(const record& one) = 0;
+  virtual position applied() = 0;
+  /// Distinguishes this database from those of other regions.
+  virtual std::uint64_t database() = 0;
+
+  virtual bool leads() = 0;
+  /// Empty: not known.
+  virtual std::string leader_address() = 0;
+  /// Completes when the record is acknowledged and applied here. @return nothing: it was rejected. @throws error.
+  virtual awaitable<std::optional<position>> commit(bytes_view record) = 0;
+  /// Completes when the state has all acknowledged writes. @throws error.
+  virtual awaitable<void> barrier() = 0;
+  virtual awaitable<void> promote() = 0;
+  /// Takes note of another node's standing, and returns this node's.
+  virtual awaitable<standing> meet(const standing& other) = 0;
+
+  /// Fills in epoch, fenced, followers, a follower's drift, and the error of a node that cannot do its work.
+  virtual void describe(node_status& into) = 0;
+};
+
+std::unique_ptr<replicator> make_log_replicator(node& of);
+std::unique_ptr<replicator> make_cluster_replicator(node& of);
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,86 @@
+#include "prkdb/node/service.hpp"
+
+#include "common/output.hpp"
+
+namespace lockstep::prkdb {
+namespace {
+
+template <class T>
+T argument(bytes_view bytes) {
+  std::optional<T> value = read_value<T>(bytes);
+  if (!value) throw error(fault::invalid, "the request is malformed, or of a later version of PrkDB");
+  return std::move(*value);
+}
+
+awaitable<void> answer_write(node& self, bytes_view in, byte_buffer& out) {
+  const auto batch = argument<write_batch>(in);
+  const write_token written = co_await self.write(batch);
+  write_value(out, written);
+}
+
+template <class Request, awaitable<page> (node::*Read)(const Request&)>
+awaitable<void> answer_read(node& self, bytes_view in, byte_buffer& out) {
+  const auto asked = argument<Request>(in);
+  const page found = co_await (self.*Read)(asked);
+  out.append(as_bytes(pack(to_bytes(found))));
+}
+
+template <nlohmann::ordered_json (node_status::*Part)() const>
+awaitable<void> answer_status(node& self, bytes_view /*in*/, byte_buffer& out) {
+  out.append(as_bytes(examples::json_text((self.status().*Part)())));
+  co_return;
+}
+
+awaitable<void> answer_promote(node& self, bytes_view /*in*/, byte_buffer& /*out*/) { return self.running().promote(); }
+
+awaitable<void> answer_merge(node& self, bytes_view in, byte_buffer& /*out*/) {
+  const auto items = argument<std::vector<item>>(in);
+  co_await self.merge(items);
+}
+
+awaitable<void> answer_meet(node& self, bytes_view in, byte_buffer& out) {
+  const auto theirs = argument<standing>(in);
+  const standing own = co_await self.running().meet(theirs);
+  write_value(out, own);
+}
+
+struct served_method {
+  method number;
+  std::optional<right> needs;
+  awaitable<void> (*answer)(node&, bytes_view, byte_buffer&);
+};
+
+constexpr std::array<served_method, 8> served_methods{{
+    {method::write, right::write, answer_write},
+    {method::scan, right::read, answer_read<scan_request, &node::scan>},
+    {method::changes, right::read, answer_read<changes_request, &node::changes>},
+    {method::state, std::nullopt, answer_status<&node_status::state_json>},
+    {method::health, std::nullopt, answer_status<&node_status::health_json>},
+    {method::promote, right::replicate, answer_promote},
+    {method::merge, right::replicate, answer_merge},
+    {method::meet, right::replicate, answer_meet},
+}};
+
+awaitable<void> answer_call(node& self, const served_method& called, const rpc_request& in, rpc_reply& out) {
+  try {
+    field_reader from(in.arguments);
+    const std::string_view token = from.text();
+    if (called.needs) self.config.access.require(*called.needs, token);
+    co_await called.answer(self, from.rest(), out.body());
+  } catch (const error& why) {
+    out.fail(static_cast<std::uint32_t>(why.kind()), why.leader() + "\n" + why.what());
+  }
+}
+
+}  // namespace
+
+rpc_service service_of(node& self) {
+  rpc_service made;
+  for (const served_method& each : served_methods) {
+    made.on(static_cast<std::uint32_t>(each.number),
+            [&self, &each](const rpc_request& in, rpc_reply& out) { return answer_call(self, each, in, out); });
+  }
+  return made;
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,196 @@
+// A leader's writes. One that depends on a stored entry is planned from the applied state, and carries the entry's
+// version as its condition. If another write has come between, each node rejects the record, and it is planned again.
+
+#include "prkdb/node/node.hpp"
+
+#include <fmt/format.h>
+
+namespace lockstep::prkdb {
+namespace {
+
+// With the limit of its bytes, this lets a record's changes fit into one message.
+constexpr std::size_t max_batch_changes = 4096;
+
+std::string_view value_of(const write_op& one) { return one.value ? std::string_view(*one.value) : std::string_view(); }
+
+std::vector<std::string> keys_of(const write_batch& batch) {
+  std::vector<std::string> keys;
+  for (const write_op& each : batch) keys.push_back(storage_key(each.collection, each.key));
+  std::sort(keys.begin(), keys.end());
+  if (std::adjacent_find(keys.begin(), keys.end()) != keys.end())
+    throw error(fault::invalid, "the batch has a key twice");
+  return keys;
+}
+
+}  // namespace
+
+const strategy& node::strategy_of(std::string_view collection) const {
+  static const strategy of_unregistered;
+  const collection_type* const type = types.find(collection);
+  return type != nullptr ? type->conflicts : of_unregistered;
+}
+
+bool node::keeps_history(std::string_view collection) const {
+  return !config.regions.empty() || strategy_of(collection).by != strategy::rule::keep_leader;
+}
+
+/// @return whether the batch depends on what is stored.
+bool node::check(const write_batch& batch) {
+  if (batch.empty()) throw error(fault::invalid, "the batch is empty");
+  if (batch.size() > max_batch_changes) throw error(fault::too_large, "the batch has more than 4,096 changes");
+  bool depends = batch.size() > 1;
+  for (const write_op& each : batch) {
+    const collection_type& type = types.require(each.collection);
+    check_key(each.key);
+    check_partition(each.key);
+    if (each.value) check_document(*each.value);
+    if (type.check) type.check(each.key, each.value ? json::parse(*each.value) : json::object());
+    depends = depends || each.if_version || !each.keeps_fields_in.empty() || keeps_history(each.collection);
+  }
+  return depends;
+}
+
+awaitable<write_token> node::write(const write_batch& batch) {
+  require_leader();
+  std::optional<position> at;
+  if (check(batch)) {
+    const std::vector<std::string> keys = keys_of(batch);
+    const planner plan = [&](byte_buffer& record) {
+      for (const write_op& each : batch) plan_write(each, record);
+    };
+    at = co_await commit_in_turn(keys, plan);
+  } else {
+    byte_buffer record(256);
+    append_mutation(record, {batch[0].collection, batch[0].key, value_of(batch[0]), {}, {}});
+    at = co_await commit(record);
+  }
+  co_return write_token::of(*at, config.partition);
+}
+
+awaitable<void> node::write_internal(std::string key, std::string value) {
+  byte_buffer record;
+  append_mutation(record, {internal_collection, key, value, {}, {}});
+  (void)co_await commit(record);
+}
+
+void node::plan_write(const write_op& one, byte_buffer& record) {
+  const entry old = data.find(one.collection, one.key);
+  const index_t version = old.value.empty() ? 0 : old.version;
+  if (one.if_version && *one.if_version != version) {
+    throw error(fault::version_mismatch,
+                fmt::format("{} {} {}", one.collection, one.key.substr(0, 200),
+                            version == 0 ? "does not exist" : fmt::format("exists with version {}", version)));
+  }
+  std::string value(value_of(one));
+  if (one.value && version != 0 && !one.keeps_fields_in.empty()) {
+    value = keep_unknown_fields(old.value, value, one.keeps_fields_in);
+    check_document(value);
+  }
+  std::string history;
+  if (keeps_history(one.collection)) {
+    key_history past = key_history::of(old.value, old.history, old.version, role->database());
+    const auto now = static_cast<std::uint64_t>(std::max<std::int64_t>(in.wall_now().time_since_epoch().count(), 1));
+    const claim& leader = data.summary().leaders.latest;  // none in a cluster, which loses no write
+    past.write({now, fmt::format("{:x}/{}/{}", role->database(), leader.epoch, leader.leader), value, {}}, old.value,
+               strategy_of(one.collection));
+    history = past.bytes();
+  }
+  append_mutation(record, {one.collection, one.key, value, history, old.version});
+}
+
+awaitable<void> node::merge(const std::vector<item>& theirs) {
+  std::map<std::string, key_history> histories;
+  for (const item& each : theirs) {
+    check_name("collection", each.collection);
+    check_key(each.key);
+    check_partition(each.key);
+    histories[storage_key(each.collection, each.key)].merge(key_history::of(each.value, each.history, 0, 0));
+  }
+  std::vector<std::string> keys;
+  for (const auto& [key, history] : histories) keys.push_back(key);
+  std::size_t taken = 0;
+  std::uint64_t conflicts = 0;
+  const planner plan = [&](byte_buffer& record) {
+    conflicts = 0;
+    for (taken = 0; taken < std::min(keys.size(), max_batch_changes) && record.size() < page_bytes; ++taken) {
+      conflicts += plan_merge(keys[taken], histories[keys[taken]], record) ? 1 : 0;
+    }
+  };
+  while (!keys.empty()) {
+    (void)co_await commit_in_turn(keys, plan);
+    counted.conflicts += conflicts;
+    keys.erase(keys.begin(), keys.begin() + static_cast<std::ptrdiff_t>(taken));
+  }
+}
+
+/// @return whether it has met a concurrent write.
+bool node::plan_merge(std::string_view stored_key, const key_history& theirs, byte_buffer& record) {
+  const auto [collection, key] = split_storage_key(stored_key);
+  const entry old = data.find(collection, key);
+  key_history past = key_history::of(old.value, old.history, old.version, role->database());
+  if (!past.merge(theirs)) return false;
+  std::string value;
+  try {
+    value = past.resolve(strategy_of(collection));
+  } catch (const std::exception& why) {
+    warn(fmt::format("{} {}: the conflict strategy has failed, so the last write wins: {}", collection, key,
+                     why.what()));
+    value = past.resolve(last_write());
+  }
+  if (!value.empty()) check_document(value);
+  append_mutation(record, {collection, key, value, past.bytes(), old.version});
+  return past.concurrent.size() > 1;
+}
+
+/// @param record  is packed in place.
+awaitable<std::optional<position>> node::commit(byte_buffer& record) {
+  if (record.size() > max_record_bytes) throw error(fault::too_large, "the batch is longer than 32 MiB");
+  const std::string packed = pack(as_text(record.view()));
+  record.clear();
+  record.append(as_bytes(packed));
+  return running().commit(record.view());
+}
+
+awaitable<position> node::commit_planned(const planner& plan) {
+  const time_point deadline = request_deadline();
+  for (bool is_confirmed = false; in.now() < deadline;) {
+    require_leader();
+    byte_buffer record;
+    bool is_refused = false;
+    try {
+      plan(record);
+    } catch (const error& why) {
+      if (why.kind() != fault::version_mismatch || is_confirmed) throw;
+      is_refused = true;
+    }
+    if (is_refused) {  // only by a state that is known to be the latest
+      co_await role->barrier();
+      is_confirmed = true;
+      continue;
+    }
+    if (record.empty()) co_return role->applied();
+    const std::optional<position> at = co_await commit(record);
+    if (at) co_return *at;
+  }
+  throw error(fault::unavailable, "other writes keep changing the key; nothing was written");
+}
+
+/// Writes to one key take turns, so that they do not fill the log with rejected records.
+awaitable<position> node::commit_in_turn(const std::vector<std::string>& keys, const planner& plan) {
+  const auto is_busy = [this](const std::string& key) { return busy_keys_.contains(key); };
+  while (std::any_of(keys.begin(), keys.end(), is_busy)) (void)co_await keys_freed_.wait();
+  busy_keys_.insert(keys.begin(), keys.end());
+  position at;
+  std::exception_ptr failure;
+  try {
+    at = co_await commit_planned(plan);
+  } catch (...) {  // not in a destructor: a simulated crash may destroy the node before this frame
+    failure = std::current_exception();
+  }
+  for (const std::string& each : keys) busy_keys_.erase(each);
+  keys_freed_.notify_all();
+  if (failure) std::rethrow_exception(failure);
+  co_return at;
+}
+
+}  // namespace lockstep::prkdb

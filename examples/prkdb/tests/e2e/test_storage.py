@@ -1,0 +1,136 @@
+"""What the directory keeps after kill -9, damage and an upgrade."""
+
+import itertools
+import os
+import random
+import re
+import shutil
+import subprocess
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPException
+from pathlib import Path
+
+from nodes import BIN, EXAMPLE, UNSHARE, Node, Test, elected, needs_namespaces, until
+
+
+class Storage(Test):
+    def check_kills_lose_nothing(self, nodes):
+        keys, acknowledged = itertools.count(), []
+
+        def write(to):
+            try:
+                while True:
+                    to.put(key := next(keys), padding="x" * 500)
+                    acknowledged.append(str(key))
+            except (OSError, HTTPException):
+                pass  # killed
+            except AssertionError:  # a busy machine has caused an election
+                write(elected(nodes))
+
+        for turn in range(1, 4):
+            leader = elected(nodes)
+            with ThreadPoolExecutor() as pool:
+                for _ in range(4):
+                    pool.submit(write, leader)
+                until(lambda: len(acknowledged) > 150 * turn)
+                for each in nodes:
+                    each.kill()
+            for each in nodes:
+                each.start()
+        last = elected(nodes).put("last")
+        for each in nodes:
+            records = each.records(after=last)
+            self.assertLessEqual(set(acknowledged), set(records))
+            self.assertEqual(each.status()["changes_applied"], len(records))
+
+    def test_kills_lose_and_repeat_nothing_on_disk_or_in_rocksdb(self):
+        leader = self.leader("--storage", "rocksdb", "--retain", "64k", "--sync-on", "loop")
+        followers = [
+            self.follower(leader, "--storage", kind, "--retain", "64k", name=kind) for kind in ("disk", "rocksdb")
+        ]
+        self.check_kills_lose_nothing([leader, *followers])
+        self.assertEqual(self.follower(leader, "--storage", "rocksdb").records(after=leader.put(0)), leader.records())
+
+    def test_kills_lose_and_repeat_nothing_in_a_cluster_on_rocksdb(self):
+        self.check_kills_lose_nothing(self.cluster("--storage", "rocksdb", "--retain", "64k"))
+
+    @unittest.skipIf(b"__asan_init" in (BIN / "prkdb").read_bytes(), "AddressSanitizer keeps freed memory")
+    def test_rocksdb_holds_more_than_the_process_has_in_memory(self):
+        leader = self.leader("--storage", "rocksdb", "--sync", "never", "--retain", "16M")
+        for key in range(1200):
+            leader.put(key, padding="x" * 250_000)
+        self.assertEqual(len(leader.http("GET", "/collections/order/0").json()["padding"]), 250_000)
+        memory = re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{leader.process.pid}/status").read_text())
+        self.assertLess(int(memory[1]), 150_000, "KiB, for 300 MB of records")
+
+    def test_a_damaged_or_missing_snapshot_is_reported_and_nothing_is_changed(self):
+        leader = self.leader("--retain", "16k")
+        for key in range(100):
+            leader.put(key, padding="x" * 1000)
+        until(lambda: leader.http("GET", "/replication/changes").status == 410)
+        leader.stop()
+        snapshot = leader.data / "snapshot"
+        whole = snapshot.read_bytes()
+        for damaged in whole[:-1], whole[:500] + b"!" + whole[501:], b"":
+            snapshot.write_bytes(damaged)
+            self.assertIn(str(snapshot), self.cli(*leader.command("leader"), code=7))
+        snapshot.unlink()
+        self.assertIn("is missing", self.cli(*leader.command("leader"), code=7))
+        snapshot.write_bytes(whole)
+        self.assertEqual(len(leader.start().records()), 100)
+
+    def test_the_storage_can_be_changed_at_a_start(self):
+        leader = self.leader()
+        for key, kind in enumerate(("rocksdb", "disk", "rocksdb")):
+            leader.put(key)
+            leader.stop()
+            self.assertEqual(len(leader.start("leader", "--storage", kind).records()), key + 1)
+
+    def test_a_database_in_memory_leaves_nothing_behind_also_when_it_is_not_closed(self):
+        (temporary := self.root / "temporary").mkdir()
+        for http, code in ("0", 0), (self.leader().api, 5):
+            done = subprocess.run(
+                [BIN / "prkdb", "demo", "--once", "--port", "0", "--http", http, "--metrics", "0"],
+                env={**os.environ, "TMPDIR": str(temporary)},
+                capture_output=True,
+                text=True,
+            )
+            self.assertEqual((done.returncode, os.listdir(temporary)), (code, []), done.stderr)
+
+    @needs_namespaces
+    def test_a_follower_with_a_full_disk_says_so_and_skips_nothing(self):
+        leader = self.leader()
+        for kind in "disk", "rocksdb":
+            follower = Node(self, kind)
+            small = f'mkdir {kind} && mount -t tmpfs -o size=100m none {kind} && exec "$@"'
+            follower.start(
+                "follower",
+                "--leader",
+                leader.address,
+                "--storage",
+                kind,
+                "--retain",
+                "256k",
+                under=(*UNSHARE, "--mount", "sh", "-c", small, "sh"),
+            )
+            follower.records(after=leader.put(0))
+            ballast = Path(f"/proc/{follower.process.pid}/root{follower.data}/ballast")
+            self.assertRaises(OSError, ballast.write_bytes, bytes(100 << 20))
+            os.truncate(ballast, ballast.stat().st_size - 200_000)
+            *_, last = [
+                leader.put(f"{kind}-{key}", padding=random.Random(key).randbytes(20_000).hex()) for key in range(100)
+            ]
+            follower.complains("No space left")
+            self.assertGreater(follower.metric("sync_errors_total", "apply_failed"), 0)
+            ballast.unlink()
+            self.assertTrue(follower.records(after=last) == leader.records())
+
+    def test_a_directory_of_format_1_opens(self):
+        shutil.unpack_archive(EXAMPLE.parents[1] / "tests/released/prkdb-1.tar.xz", self.root)
+        records = Node(self, "lead").start("leader").records()
+        self.assertEqual(records, {str(key): {"padding": "x" * 100 * key} for key in range(1, 60)})
+
+
+if __name__ == "__main__":
+    unittest.main()
