@@ -51,8 +51,9 @@ bool readable::is_ready() const {
 void readable::watch() {
   auto wanted = request::none;
   for (;;) {
-    const bool is_there = wanted == request::input ? is_ready() : wanted == request::foreground && is_in_foreground();
-    if (is_there) {
+    // Asked once a turn: with two answers, an `fg` between them would be neither reported nor looked for again.
+    const bool is_away = wanted != request::none && !is_in_foreground();
+    if (!is_away && (wanted == request::foreground || (wanted == request::input && is_ready()))) {
       wanted = request::none;
       asio::post(ready_.get_executor(), [weak = std::weak_ptr(self_)] {
         const std::shared_ptr<readable*> self = weak.lock();
@@ -61,9 +62,7 @@ void readable::watch() {
         (*self)->wake();
       });
     }
-    // No event tells a process that it is in the foreground again.
-    const bool is_away = wanted != request::none && !is_in_foreground();
-    const int milliseconds = is_away ? 200 : -1;
+    const int milliseconds = is_away ? 200 : -1;  // no event tells a process that it is in the foreground again
     std::array<pollfd, 2> both{{{requests_[0], POLLIN, 0}, {fd_, POLLIN, 0}}};
     (void)::poll(both.data(), wanted == request::none || is_away ? 1 : 2, milliseconds);
     if (both[0].revents != 0 && ::read(requests_[0], &wanted, 1) == 0) return;
