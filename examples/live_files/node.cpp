@@ -60,7 +60,6 @@ awaitable<void> node::run() {
 }
 
 awaitable<void> node::close() {
-  if (std::exchange(closed_, true)) co_return;
   looking_.cancel();
   first_failure failure;
   co_await failure.of(looking_.join());

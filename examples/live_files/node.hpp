@@ -30,7 +30,7 @@ class node {
 
   /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
-  /// Idempotent.
+  /// Call it once.
   awaitable<void> close();
 
   /// Returns the callbacks for an HTTP server. The node must outlive that server.
@@ -62,7 +62,6 @@ class node {
   watcher watcher_;
   std::unique_ptr<server> server_;
   task_group looking_;
-  bool closed_ = false;
 };
 
 }  // namespace lockstep::live_files

@@ -10,6 +10,7 @@
 // Limits: a node may have acted on a request that it did not answer.
 #pragma once
 
+#include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/base/errors.hpp"
@@ -20,7 +21,6 @@
 #include <exception>
 #include <functional>
 #include <map>
-#include <memory>
 #include <utility>
 
 namespace lockstep {
@@ -58,7 +58,6 @@ class basic_mesh_calls {
     bool is_answered = false;
     bool is_lost = false;
   };
-  using table = std::map<std::uint64_t, waiting*>;
 
   void fail_calls_to(node_id gone);
   awaitable<void> on_question(node_id from, const frame_view& frame);
@@ -70,11 +69,10 @@ class basic_mesh_calls {
   const std::uint8_t question_kind_;
   const std::uint8_t answer_kind_;
   handler answers_;
-  // The frames of ask() share the table, because an executor that shuts down may destroy them after this object.
-  const std::shared_ptr<table> waiting_ = std::make_shared<table>();
+  std::map<std::uint64_t, waiting*> waiting_;
   std::uint64_t last_ = 0;
   task_group answering_;
-  bool closing_ = false;
+  gate callers_;
 };
 
 using mesh_calls = basic_mesh_calls<real::env>;
@@ -84,7 +82,12 @@ using mesh_calls = basic_mesh_calls<real::env>;
 template <environment Env>
 basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::uint8_t question_kind,
                                         std::uint8_t answer_kind)
-    : env_(env), mesh_(over), question_kind_(question_kind), answer_kind_(answer_kind), answering_(env.get_executor()) {
+    : env_(env),
+      mesh_(over),
+      question_kind_(question_kind),
+      answer_kind_(answer_kind),
+      answering_(env.get_executor()),
+      callers_(env.get_executor()) {
   mesh_.on(question_kind, [this](node_id from, const frame_view& frame) { return on_question(from, frame); });
   mesh_.on(answer_kind, [this](node_id from, const frame_view& frame) { return on_answer(from, frame); });
   mesh_.on_event([this](const mesh_event& event) {
@@ -95,18 +98,21 @@ basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::ui
 template <environment Env>
 awaitable<std::error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view question, byte_buffer& answer,
                                                       duration limit) {
-  if (closing_) co_return errc::closed;
+  if (callers_.is_closed()) co_return errc::closed;
   struct entry {
-    entry(std::shared_ptr<table> in, std::uint64_t number, waiting& one) : of(std::move(in)), id(number) {
-      of->emplace(id, &one);
+    entry(basic_mesh_calls& in, waiting& one) : of(in), inside(in.callers_), id(++in.last_) {
+      of.waiting_.emplace(id, &one);
     }
     entry(const entry&) = delete;
-    ~entry() { of->erase(id); }
-    const std::shared_ptr<table> of;
+    ~entry() {
+      if (!inside.owner_is_gone()) of.waiting_.erase(id);
+    }
+    basic_mesh_calls& of;
+    const gate::holder inside;
     const std::uint64_t id;
   };
   waiting self(env_, whom, answer);
-  const entry listed(waiting_, ++last_, self);
+  const entry listed(*this, self);
   if (!mesh_.post(whom, question_kind_, listed.id, question)) co_return std::make_error_code(std::errc::not_connected);
   self.until.expires_after(limit);
   (void)co_await self.until.wait();
@@ -120,7 +126,7 @@ awaitable<std::error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view q
 /// @param gone  0 fails the calls to all nodes.
 template <environment Env>
 void basic_mesh_calls<Env>::fail_calls_to(node_id gone) {
-  for (const auto& [id, each] : *waiting_) {
+  for (const auto& [id, each] : waiting_) {
     if (gone != 0 && each->asked != gone) continue;
     each->is_lost = true;
     each->until.cancel();
@@ -129,8 +135,8 @@ void basic_mesh_calls<Env>::fail_calls_to(node_id gone) {
 
 template <environment Env>
 awaitable<void> basic_mesh_calls<Env>::on_answer(node_id from, const frame_view& frame) {
-  const auto found = waiting_->find(frame.id);
-  if (found == waiting_->end() || found->second->asked != from) co_return;  // too late
+  const auto found = waiting_.find(frame.id);
+  if (found == waiting_.end() || found->second->asked != from) co_return;  // too late
   found->second->answer.append(frame.payload);
   found->second->is_answered = true;
   found->second->until.cancel();
@@ -138,7 +144,7 @@ awaitable<void> basic_mesh_calls<Env>::on_answer(node_id from, const frame_view&
 
 template <environment Env>
 awaitable<void> basic_mesh_calls<Env>::on_question(node_id from, const frame_view& frame) {
-  if (closing_ || !answers_) co_return;
+  if (callers_.is_closed() || !answers_) co_return;
   byte_buffer question;
   question.append(frame.payload);
   answering_.spawn(answer(from, frame.id, std::move(question)));
@@ -157,7 +163,7 @@ awaitable<void> basic_mesh_calls<Env>::answer(node_id from, std::uint64_t id, by
 
 template <environment Env>
 awaitable<void> basic_mesh_calls<Env>::close() {
-  closing_ = true;
+  callers_.close();
   fail_calls_to(0);
   co_await answering_.join();
 }
