@@ -6,7 +6,3 @@
 #include "lockstep/sequencer/member.hpp"
 #include "lockstep/sequencer/node.hpp"
 #include "lockstep/sequencer/session.hpp"
-
-// Not needed here, but programs may rely on getting them.
-#include "lockstep/log/directory.hpp"
-#include "lockstep/raft/hard_state_file.hpp"

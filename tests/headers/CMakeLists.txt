@@ -1,6 +1,6 @@
 # What every public header promises, checked by check.sh. Label: headers.
 
-foreach(check IN ITEMS pure floors moved asio_version asio_moved names)
+foreach(check IN ITEMS pure floors moved old_names asio_version asio_moved names)
   add_test(NAME headers.${check} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/check.sh" ${check})
 endforeach()
 # What one compiler finds in its own headers, the other one finds too; that takes minutes.

@@ -6,6 +6,7 @@
 #   check.sh pure                the headers of pure.txt include no Asio
 #   check.sh floors              a header includes nothing from a floor above its own (floors.txt)
 #   check.sh moved               each old path of moved.txt forwards to the new one
+#   check.sh old_names           names that released headers offered still come with the same include
 #   check.sh asio_version        only async/asio_compat.hpp knows Asio's versions
 #   check.sh asio_moved          async/asio_compat.hpp takes each name from where newer versions of Asio have it
 #   check.sh refusals COMPILER   what lacks C++20 or coroutines is told so, and nothing else
@@ -47,6 +48,19 @@ check_moved() {
     if grep -rnF "#include \"$old\"" "$include" "$include/../examples"; then fail "include $new instead"; fi
   done < <(moved)
   echo "$(moved | wc -l) old paths forward"
+}
+
+check_old_names() {
+  need_compiler g++
+  local header state
+  while read -r header state; do
+    printf '%s\n' "#include <lockstep/$header>" 'using namespace lockstep;' \
+      "static_assert(raft::stored_hard_state<$state>::magic != raft::stored_hard_state<raft::hard_state>::magic);" \
+      'void use(raft::hard_state_file&, raft::node_identity&, raft::majority&) { (void)log_files::join("a", "b"); }' |
+      g++ "${flags[@]}" -fsyntax-only -x c++ - || fail "$header no longer offers a released name"
+  done <<<'election/elector.hpp election::stored_state
+sequencer/sequencer.hpp sequencer::hard_state'
+  echo "released names come with the same includes"
 }
 
 count_headers() {
@@ -204,7 +218,7 @@ check_names() {
 
 case $#:${1:-} in
   2:alone | 2:two_units | 2:refusals) "check_$1" "$2" ;;
-  1:pure | 1:floors | 1:moved | 1:asio_version | 1:asio_moved | 1:names) "check_$1" ;;
+  1:pure | 1:floors | 1:moved | 1:old_names | 1:asio_version | 1:asio_moved | 1:names) "check_$1" ;;
   3:compile_alone) compile_alone "$2" "$3" ;;
-  *) fail "usage: $0 alone|two_units|refusals COMPILER, or $0 pure|floors|moved|asio_version|asio_moved|names" ;;
+  *) fail "usage: $0 alone|two_units|refusals COMPILER, or $0 pure|floors|moved|old_names|asio_version|asio_moved|names" ;;
 esac

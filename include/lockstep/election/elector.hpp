@@ -28,6 +28,9 @@
 #include "lockstep/storage/node_directory.hpp"
 #include "lockstep/storage/state_file.hpp"
 
+// Not needed here, but programs may rely on getting it.
+#include "lockstep/raft/hard_state_file.hpp"
+
 #include <algorithm>
 #include <functional>
 #include <memory>
@@ -181,6 +184,10 @@ struct lockstep::node_storage::state_layout<lockstep::election::stored_state> {
            (next.hard.epoch > epoch || (next.hard.epoch == epoch && (agreed == 0 || next.hard.agreed == agreed)));
   }
 };
+/// The earlier name of this layout.
+template <>
+struct lockstep::raft::stored_hard_state<lockstep::election::stored_state>
+    : node_storage::state_layout<election::stored_state> {};
 
 // --- implementation
 

@@ -41,6 +41,9 @@
 #include "lockstep/storage/node_directory.hpp"
 #include "lockstep/storage/state_file.hpp"
 
+// Not needed here, but programs may rely on getting it.
+#include "lockstep/raft/hard_state_file.hpp"
+
 #include <array>
 #include <memory>
 #include <optional>
@@ -60,6 +63,10 @@ struct lockstep::node_storage::state_layout<lockstep::sequencer::hard_state> {
     return (next.epoch > now.epoch || same_epoch) && next.accepted >= now.accepted;
   }
 };
+/// The earlier name of this layout.
+template <>
+struct lockstep::raft::stored_hard_state<lockstep::sequencer::hard_state>
+    : node_storage::state_layout<sequencer::hard_state> {};
 
 namespace lockstep::sequencer {
 
