@@ -18,9 +18,13 @@ function(lockstep_add_compiled name)
   target_compile_features(lockstep_${name} PUBLIC cxx_std_20)
 endfunction()
 
-lockstep_add_compiled(compiled compiled/blocks compiled/raft compiled/sequencer)
-target_link_libraries(lockstep_compiled PUBLIC lockstep::lockstep)
-target_compile_definitions(lockstep_compiled PUBLIC LOCKSTEP_SEPARATE_COMPILATION)
+# A program without Raft and the sequencer needs only this third of the work.
+lockstep_add_compiled(compiled_blocks compiled/blocks)
+target_link_libraries(lockstep_compiled_blocks PUBLIC lockstep::lockstep)
+target_compile_definitions(lockstep_compiled_blocks PUBLIC LOCKSTEP_SEPARATE_COMPILATION)
+
+lockstep_add_compiled(compiled compiled/raft compiled/sequencer)
+target_link_libraries(lockstep_compiled PUBLIC lockstep_compiled_blocks)
 
 lockstep_add_compiled(compiled_sim sim/compiled/blocks sim/compiled/consensus sim/compiled/simulator)
 target_link_libraries(lockstep_compiled_sim PUBLIC lockstep_compiled)

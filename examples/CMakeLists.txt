@@ -20,21 +20,17 @@ if(LOCKSTEP_STATIC)
   list(APPEND editor_libraries tinfo bsd md)
 endif()
 
+# lockstep_examples_basics is for the programs without Raft and the sequencer, which need not wait for those to compile.
 file(GLOB common_sources CONFIGURE_DEPENDS common/*.cpp)
-if(common_sources)
-  add_library(lockstep_examples_common STATIC ${common_sources})
-  lockstep_join_files(lockstep_examples_common)
-  set(common_scope PUBLIC)
-else()
-  add_library(lockstep_examples_common INTERFACE)
-  set(common_scope INTERFACE)
-endif()
-target_include_directories(lockstep_examples_common ${common_scope} "${CMAKE_CURRENT_SOURCE_DIR}")
-target_include_directories(lockstep_examples_common SYSTEM ${common_scope} "${libedit_INCLUDE_DIR}")
-target_compile_definitions(lockstep_examples_common ${common_scope} LOCKSTEP_VERSION="${PROJECT_VERSION}")
-target_link_libraries(
-  lockstep_examples_common ${common_scope} lockstep_compiled lockstep::tls CLI11::CLI11 ${log_libraries}
-                           nlohmann_json::nlohmann_json ${editor_libraries})
+add_library(lockstep_examples_basics STATIC ${common_sources})
+lockstep_join_files(lockstep_examples_basics)
+target_include_directories(lockstep_examples_basics PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}")
+target_include_directories(lockstep_examples_basics SYSTEM PUBLIC "${libedit_INCLUDE_DIR}")
+target_compile_definitions(lockstep_examples_basics PUBLIC LOCKSTEP_VERSION="${PROJECT_VERSION}")
+target_link_libraries(lockstep_examples_basics PUBLIC lockstep_compiled_blocks lockstep::tls CLI11::CLI11 ${log_libraries}
+                                                      nlohmann_json::nlohmann_json ${editor_libraries})
+add_library(lockstep_examples_common INTERFACE)
+target_link_libraries(lockstep_examples_common INTERFACE lockstep_examples_basics lockstep_compiled)
 
 # Gives the programs that begin with run(argc, argv, ...) their TLS flags.
 add_library(lockstep_examples_encrypted OBJECT EXCLUDE_FROM_ALL encrypted.cpp)
