@@ -74,6 +74,7 @@ std::uint64_t client::say(std::string_view text) {
   queued_at_.push_back(env_.now());
   if (queued_at_.size() == 1) patience_.cancel();
   const std::uint64_t which = ++last_queued_;
+  // submitter_.run(), which run_connection() spawns, sends it through submit() below.
   (void)submitter_.say(encode(content).view(), [this, which](const sequencer::fate& of) {
     if (of.is == sequencer::fate::what::ordered) last_ordered_ = env_.now();
     events_.on_outcome(which, to_outcome(of));

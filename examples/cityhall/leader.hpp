@@ -35,7 +35,7 @@ class basic_leader {
         store_(store),
         events_(std::move(events)),
         source_(env, store.log(), source_options(), &store),
-        open_batch_(std::make_shared<group_commit>()),
+        open_batch_(std::make_shared<pending_batch>()),
         batch_started_(env.get_executor()),
         batch_done_(env.get_executor()),
         tasks_(env.get_executor()) {
@@ -105,8 +105,8 @@ class basic_leader {
   static constexpr std::size_t room_for_new_file = 2 * log_format::segment_header_bytes;
 
   // A batch and its result, shared by the requests that wait for it.
-  struct group_commit {
-    write_batch entries;
+  struct pending_batch {
+    write_batch changes;
     bool done = false;
     std::error_code failure;
     position at;
@@ -119,12 +119,12 @@ class basic_leader {
       throw rpc_error(refused_too_large, "key or value too large: at most " + std::to_string(max_key_bytes) + " and " +
                                              std::to_string(max_value_bytes) + " bytes");
     }
-    while (open_batch_->entries.full()) {
+    while (open_batch_->changes.full()) {
       const std::error_code ec = co_await batch_done_.wait();  // woken by commit_batches(), which opens a new batch
       if (ec) throw std::system_error(ec);
     }
-    const std::shared_ptr<group_commit> batch = open_batch_;
-    batch->entries.add({op, request.key, request.value});
+    const std::shared_ptr<pending_batch> batch = open_batch_;
+    batch->changes.add({op, request.key, request.value});
     batch_started_.notify_one();
     while (!batch->done) {
       const std::error_code ec = co_await batch_done_.wait();  // woken by commit_batches() after each batch
@@ -159,14 +159,14 @@ class basic_leader {
 
   awaitable<void> commit_batches() {
     for (;;) {
-      while (open_batch_->entries.count() == 0) {
+      while (open_batch_->changes.count() == 0) {
         const std::error_code ec = co_await batch_started_.wait();  // woken by answer_write()
         if (ec) throw std::system_error(ec);
       }
-      const std::shared_ptr<group_commit> batch = std::exchange(open_batch_, std::make_shared<group_commit>());
+      const std::shared_ptr<pending_batch> batch = std::exchange(open_batch_, std::make_shared<pending_batch>());
       std::error_code failure;
       try {
-        batch->at = store_.log().append(epoch_, batch->entries.payload());
+        batch->at = store_.log().append(epoch_, batch->changes.payload());
         // Woken by the log's flusher, when the record is as safe as the sync policy promises.
         co_await store_.log().durable(batch->at.index);
         // Woken by basic_store::apply_new(). From then on a read sees the batch.
@@ -180,7 +180,7 @@ class basic_leader {
       batch_done_.notify_all();
       if (store_.log().failure()) throw std::system_error(errc::log_failed, store_.failure_text());
       if (failure && !is_transient(failure)) throw std::system_error(failure, store_.directory());
-      report_refusal(failure, batch->entries.payload().size());
+      report_refusal(failure, batch->changes.payload().size());
     }
   }
 
@@ -224,8 +224,8 @@ class basic_leader {
   epoch_t epoch_ = 0;
   std::error_code refusal_;  // why the last batch failed, if it did
   std::size_t refused_bytes_ = 0;
-  std::shared_ptr<group_commit> open_batch_;
-  wait_list batch_started_;  // open_batch_ has an entry
+  std::shared_ptr<pending_batch> open_batch_;
+  wait_list batch_started_;  // open_batch_ has a change
   wait_list batch_done_;     // a batch was committed or has failed
   std::optional<basic_server<Env>> for_clients_;
   std::optional<basic_server<Env>> for_replicas_;

@@ -124,7 +124,8 @@ class driver {
 
   // --- waiting
 
-  /// Notified whenever the driver becomes ready, that is after each step, and when it stops.
+  /// Notified whenever the driver becomes ready, that is after each step, and when it stops. A host may notify it
+  /// too, for a change outside its core.
   [[nodiscard]] wait_list& stepped() noexcept { return stepped_; }
   /// Waits until `holds()` after a step. @return no error; closed: the driver has stopped; operation_aborted.
   template <class Condition>

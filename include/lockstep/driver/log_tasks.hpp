@@ -13,7 +13,7 @@ awaitable<void> report_durable_records(Driver& to, Log& log, Input persisted) {
   position reported = log.acked();
   while (!to.stopped()) {
     if (to.busy() || (log.acked() == reported && log.last() == reported)) {
-      (void)co_await to.stepped().wait();
+      (void)co_await to.stepped().wait();  // woken after each step, which may have appended
     } else if (log.acked() != reported) {
       reported = log.acked();
       to.step(persisted);

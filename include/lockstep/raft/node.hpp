@@ -167,7 +167,7 @@ class node_engine : lockstep::detail::core_host<effects> {
 
   // node_steps.hpp
   [[nodiscard]] std::error_code check_room(bytes_view command) const;
-  [[nodiscard]] std::error_code submit(bytes_view command);
+  [[nodiscard]] std::error_code step_proposal(bytes_view command);
   [[nodiscard]] instant deadline() const override;
   const effects& tick() override;
   [[nodiscard]] bool must_persist(const effects& decided) const override;

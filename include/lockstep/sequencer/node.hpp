@@ -192,7 +192,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   const effects& tick() override { return core_->tick(driver_.now()); }
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
-  awaitable<void> write(const effects& decided, std::vector<record_batch> records);
+  awaitable<void> persist_copies(const effects& decided, std::vector<record_batch> records);
   void append(const effects& decided, const std::vector<record_batch>& records);
   void perform(const effects& decided) override;
   void deliver_and_answer(const effects& decided);

@@ -97,7 +97,7 @@ awaitable<void> node_applier<Env>::run() {
       node_.index_applied.notify_up_to(applied_.index);
       co_await asio::post(node_.env.get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
-      (void)co_await node_.wait_for_change();
+      (void)co_await node_.wait_for_change();  // woken by the step that commits a record
     }
   }
 }

@@ -31,7 +31,7 @@ awaitable<outcome> node_engine<Env>::propose(bytes_view command, duration limit)
   if (result.error) co_return result;
 
   if (node_.driver.busy()) co_await node_.wait_while_busy();
-  result.error = submit(command);
+  result.error = step_proposal(command);
   if (!result.error) {
     pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
     while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
@@ -51,7 +51,7 @@ std::error_code node_engine<Env>::check_room(bytes_view command) const {
 
 // On success, the command is the last record of the log.
 template <environment Env>
-std::error_code node_engine<Env>::submit(bytes_view command) {
+std::error_code node_engine<Env>::step_proposal(bytes_view command) {
   std::error_code refused;
   step_result result;
   node_.step(result, [&]() -> const effects& { return node_.core->propose(data_record, command, refused); });

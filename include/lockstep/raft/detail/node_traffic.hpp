@@ -52,7 +52,7 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
     if (via.must_announce_group() && !via.refused()) co_await via.announce_group();
     const append_plan plan = node_.driver.busy() || via.refused() ? append_plan() : node_.core->next_append(peer.id);
     if (plan.send == append_plan::what::nothing) {
-      (void)co_await node_.wait_for_change();
+      (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
     } else if (plan.send == append_plan::what::snapshot) {
       co_await peer.snapshot.send(via.channel());
     } else {

@@ -1,4 +1,14 @@
 // A sequencer node's inputs, and the effects that they cause. See sequencer/node.hpp and driver/driver.hpp.
+//
+// A message that is submitted at a follower travels like this. The decisions are in core_numbering.hpp.
+//
+//   follower  submit()                  this file             step; the outbox forwards it
+//   leader    receive()                 this file             step; number() orders it, perform() appends its record
+//   leader    outbox::run()             node_outbox.hpp       sends the record
+//   follower  receive()                 this file             step; perform() appends the record
+//   both      report_durable_records()  driver/log_tasks.hpp  step; the follower acknowledges
+//   leader    receive()                 this file             step; update_bound() finds what a majority has
+//   both      deliver_and_answer()      this file             delivers up to that bound, and wakes submit()
 #pragma once
 
 #include "lockstep/sequencer/node.hpp"
@@ -140,11 +150,11 @@ awaitable<void> basic_node<Env>::persist(const effects& decided) {
   std::vector<record_batch> records;
   records.reserve(decided.append.size());
   for (const record_batch& each : decided.append) records.push_back(each.copy());
-  return write(decided, std::move(records));
+  return persist_copies(decided, std::move(records));
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::write(const effects& decided, std::vector<record_batch> records) {
+awaitable<void> basic_node<Env>::persist_copies(const effects& decided, std::vector<record_batch> records) {
   // Queued messages would describe records that are gone, or come from a deposed leader.
   if (decided.truncate || decided.persist->epoch != hard_->state().epoch) outbox_.clear();
   if (decided.truncate) {
@@ -175,7 +185,7 @@ void basic_node<Env>::append(const effects& decided, const std::vector<record_ba
 template <environment Env>
 void basic_node<Env>::perform(const effects& decided) {
   if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
-  if (!must_persist(decided)) append(decided, decided.append);
+  if (!must_persist(decided)) append(decided, decided.append);  // otherwise persist() has appended them
   if (core_->role() == role::retired || log_lacks_records_) return driver_.exclusively(replace_core(decided));
   outbox_.send(decided);
   deliver_and_answer(decided);
