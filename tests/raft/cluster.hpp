@@ -329,7 +329,8 @@ class cluster : public core_test::core_cluster<node, message, effects> {
   void carry_out(node& at, const effects& of) {
     require(of.broken.empty(), "node ", at.id, ": ", of.broken);
     require(of.lost == 0, "node ", at.id, " has lost acknowledged records, up to ", of.lost);
-    const effects doing = of;  // a copy, because adopt() below is another input
+    // NOLINTNEXTLINE(performance-unnecessary-copy-initialization): the next input overwrites the core's effects
+    const effects doing = of;
     if (doing.persist) at.hard = *doing.persist;
     const index_t first_lost = doing.truncate.value_or(at.log.last().index) + 1;
     const std::optional<position> was = at.log.position_at(first_lost);

@@ -231,6 +231,7 @@ class cluster : public core_test::core_cluster<node, message, effects> {
 
   void drive(node_id id, const effects& of) override {
     node& at = nodes.at(id);
+    // NOLINTNEXTLINE(performance-unnecessary-copy-initialization): the next input overwrites the core's effects
     const effects doing = of;
     std::vector<packet> sent;
     for (const message& each : doing.send) sent.push_back({each, std::string(as_text(each.payload))});

@@ -166,7 +166,6 @@ TEST(sequencer_tails, a_node_stops_when_its_leader_lacks_a_delivered_message) {
   say(c, 1, 7, 1, 2);
   message liar = c.made(message_type::records, 1, 3);
   liar.at = {1, 2, 12345};
-  std::string broken;
   EXPECT_THROW(c.receive(liar), rule_broken);
   EXPECT_EQ(c[3].role(), role::retired);
   EXPECT_EQ(c.last(3), 2u);

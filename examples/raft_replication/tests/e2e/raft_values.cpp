@@ -96,7 +96,6 @@ TEST(raft_values, what_get_prints_in_a_script_is_what_put_was_given) {
 TEST(raft_values, keys_are_listed_exported_and_imported) {
   raft_group from(1);
   from.start(1);
-  const std::string odd_key("\0\xff key\n", 7);
   std::string script;
   for (int i = 0; i < 500; ++i) script += "PUT user/" + std::to_string(i) + " " + std::string(300, 'v') + "\n";
   from.node(1).write(script + "PUT other \"\\x00\\xff\"\nPUT \"\\x00\\xff key\\x0a\" ''\nPUT last 1\n");
