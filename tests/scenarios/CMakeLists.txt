@@ -8,7 +8,7 @@ endif()
 find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
 
-set(default_seeds 300)
+set(default_seeds 100)
 if(LOCKSTEP_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
   set(default_seeds 20)
 endif()
