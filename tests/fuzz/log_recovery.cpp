@@ -217,7 +217,7 @@ struct written_log {
           break;
         case 2: bytes.resize(at); break;
         case 3: files.erase(files.begin() + static_cast<std::ptrdiff_t>(number)); break;
-        case 4: append(bytes, from.take(how)); break;
+        default: append(bytes, from.take(how)); break;
       }
       changed = true;
     }
