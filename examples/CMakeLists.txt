@@ -1,5 +1,5 @@
 # Drop a folder and it is built:
-#   examples/common/*.cpp           into lockstep_examples_common (flags, logging, signals, exit codes)
+#   examples/common/*.cpp           into lockstep_examples_basics (flags, logging, signals, exit codes)
 #   examples/<name>/CMakeLists.txt  is added
 #   examples/<name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
 # The target lockstep_examples builds every program below.
