@@ -223,5 +223,23 @@ TEST_F(catchup_push_faults, a_source_whose_log_is_reset_ahead_of_the_follower_se
   expect_equal(source, follower);
 }
 
+// The source is idle, so no record shows the gap.
+TEST_F(catchup_push_faults, a_follower_whose_program_resets_or_truncates_the_log_subscribes_again) {
+  leader source(in, source_disk);
+  replica follower(in, follower_disk);
+  source.at.append(10);
+  for (const bool resets : {true, false}) {
+    {
+      connection link(in, source, follower);
+      ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
+      in.run(resets ? follower.log().reset(position{}) : follower.log().truncate_suffix(4));
+      ASSERT_TRUE(link.ends());
+      EXPECT_EQ(link.following.error(), errc::log_rewound);
+    }
+    ASSERT_TRUE(catch_up(in, source, follower));
+    expect_equal(source, follower);
+  }
+}
+
 }  // namespace
 }  // namespace lockstep::test

@@ -44,6 +44,7 @@ enum class errc {
   // New codes go at the end, so that existing values do not change.
   directory_lost,  ///< a directory in use, or files in it, were removed, replaced or truncated
   session_lost,    ///< a session has ended, and it is no longer known which of its commands were applied
+  log_rewound,     ///< other code has truncated or reset a log while a follower was appending to it
 };
 
 namespace detail {
@@ -78,6 +79,7 @@ class category final : public std::error_category {
       case errc::snapshot_required: return "source no longer keeps these records, a snapshot is required";
       case errc::directory_lost: return "the directory or its files were removed, replaced or cut short meanwhile";
       case errc::session_lost: return "the session has ended";
+      case errc::log_rewound: return "the log was truncated or reset meanwhile";
     }
     return "unknown lockstep error " + std::to_string(value);
   }

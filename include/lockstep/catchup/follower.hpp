@@ -18,7 +18,8 @@
 // Limits:
 // - The follower does not choose the source, and checks only its epoch. Under repair::save_and_truncate, a source that
 //   misreports its history can make the follower truncate its log.
-// - While run() is active, no other code may append to the log, truncate it or reset it.
+// - While run() is active, no other code may append to the log. A truncation or reset by other code ends run() at the
+//   source's next message, at the latest its heartbeat.
 // - A snapshot replaces the whole log of a follower that is too far behind. The dropped records can no longer be
 //   compared with the source's.
 // - A crash between a snapshot's end and the log's reset leaves both. The program must compare them when it starts.
@@ -53,6 +54,7 @@ class basic_follower {
   ///   - diverged: this log has records that the source does not, and repair is not allowed;
   ///   - stale_epoch: the source's epoch is older than this log's;
   ///   - snapshot_required: the source has no snapshot, and has compacted the missing records or shares none;
+  ///   - log_rewound: other code has truncated or reset the log; the next run() continues from its new end;
   ///   - malformed or corrupt: the source sent data that does not continue this log;
   ///   - remote_failure: the source failed; the text has its error.
   ///

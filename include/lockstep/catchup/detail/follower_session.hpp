@@ -89,6 +89,7 @@ class follower_session {
     for (;;) {
       const frame_view frame = co_await channel_.receive();
       progress_->last_contact = env_.wall_now();
+      check_not_rewound();
       switch (static_cast<catchup::message>(frame.kind)) {
         case catchup::message::records: {  // the hot path, so it has no coroutine of its own
           check_requested(frame.payload);
@@ -120,11 +121,17 @@ class follower_session {
     catchup::subscribe_message message;
     message.have = log_.last();
     message.base = subscribed_base_ = log_.base().index;
+    subscribed_rewinds_ = log_.rewinds();
     message.mode = options_.mode;
     message.max_frame_bytes = channel_.options().max_frame_bytes;
     acknowledged_ = message.have.index;
     progress_->lag.has(acknowledged_);
     co_await send_catchup(channel_, catchup::message::subscribe, message);
+  }
+
+  // The source continues after the records that it has sent. If it is idle, no record would reveal that they are gone.
+  void check_not_rewound() const {
+    if (log_.rewinds() != subscribed_rewinds_) throw std::system_error(errc::log_rewound, log_.directory());
   }
 
   void on_accepted(bytes_view payload) {
@@ -355,8 +362,9 @@ class follower_session {
   const std::shared_ptr<follower_progress> progress_;
 
   phase phase_ = phase::subscribing;
-  index_t subscribed_base_ = 0;  // the base in the latest subscription
-  index_t acknowledged_ = 0;     // the index in the latest acknowledgement or subscription
+  index_t subscribed_base_ = 0;           // the base in the latest subscription
+  std::uint64_t subscribed_rewinds_ = 0;  // the log's rewinds() at that time
+  index_t acknowledged_ = 0;              // the index in the latest acknowledgement or subscription
   wait_list records_staged_;
 
   fetch_state fetch_ = fetch_state::due;
