@@ -144,6 +144,7 @@ struct effects {
   std::string refused;  ///< if not empty: why this node rejects the sender as leader; close the connection
   index_t lost = 0;     ///< if not 0: the log ends before this acknowledged index; the node must stop
   std::string broken;   ///< if not empty: the group has violated a Raft invariant; the node must stop
+  index_t apply = 0;    ///< last: apply the records up to this index, which is the core's applicable()
 
   void clear() {
     persist.reset();
@@ -156,6 +157,7 @@ struct effects {
     refused.clear();
     lost = 0;
     broken.clear();
+    apply = 0;
   }
 };
 

@@ -1,6 +1,7 @@
 // raft::core: dispatches ticks, messages and lost connections, and lets an idle group go quiet.
 //
-// Every input starts with begin(), which clears the effects, and ends with done(), which adds a changed hard state.
+// Every input starts with begin(), which clears the effects, and ends with done(), which adds a changed hard state and
+// the index to apply.
 #pragma once
 
 #include "lockstep/raft/core.hpp"
@@ -19,6 +20,7 @@ void core<Log>::begin(instant now) {
 template <core_log Log>
 const effects& core<Log>::done() {
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
+  effects_.apply = applicable();
   return effects_;
 }
 

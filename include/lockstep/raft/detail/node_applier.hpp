@@ -20,6 +20,8 @@ class node_applier {
 
   /// Applies records until the node stops.
   awaitable<void> run();
+  /// Lets run() apply the records up to `index`. The end of the current step wakes it.
+  void apply_up_to(index_t index) noexcept { limit_ = index; }
 
   [[nodiscard]] const position& applied() const noexcept { return applied_; }
   /// Whether the state machine may be read, and includes the record at `index`.
@@ -74,6 +76,7 @@ class node_applier {
   node_context<Env>& node_;
   std::unique_ptr<any_machine> machine_;
   position applied_;
+  index_t limit_ = 0;  // the last record that is committed and durable
   configuration members_;
   std::uint64_t applied_bytes_ = 0;
   bool restoring_ = false;  // the state machine does not match applied_
@@ -87,7 +90,7 @@ template <environment Env>
 awaitable<void> node_applier<Env>::run() {
   seek(applied_.index + 1);
   while (!node_.stopped()) {
-    const index_t limit = node_.core->applicable();
+    const index_t limit = limit_;
     if (node_.must_store_group()) {
       co_await node_.store_group();
     } else if (applied_.index < limit && !restoring_) {

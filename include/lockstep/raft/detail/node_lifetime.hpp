@@ -55,6 +55,7 @@ awaitable<void> node_engine<Env>::load() {
   co_await files.prepare_log(newest);
   node_.start_core(files.recover(newest, node_.clock));
   files.check_founders(core().members());
+  applier_.apply_up_to(core().applicable());
 }
 
 // --- running

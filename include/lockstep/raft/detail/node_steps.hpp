@@ -70,6 +70,7 @@ void node_engine<Env>::perform(const effects& decided) {
   step_result& result = wanted ? *wanted : unused;
   stop_if_broken(decided);
   applier_.release_reads(decided.reads);
+  applier_.apply_up_to(decided.apply);
   append(decided, result);
   result.performed = true;
   result.offer_accepted = decided.offer_accepted;
