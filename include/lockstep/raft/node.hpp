@@ -24,7 +24,7 @@
 // - A command that is proposed again may be applied twice. raft/sessions.hpp prevents that.
 // - Without read_barrier(), a read of the state machine may be stale.
 //
-// To follow a proposal through the code, start in raft/detail/node_steps.hpp.
+// To follow a proposal through the code, read raft/detail/node_replication.hpp.
 #pragma once
 
 #include "lockstep/env/real.hpp"
@@ -165,17 +165,19 @@ class node_engine : lockstep::detail::core_host<effects> {
   void on_stop() override;
   awaitable<void> release() override;
 
-  // node_steps.hpp
+  // node_replication.hpp
   [[nodiscard]] std::error_code check_room(bytes_view command) const;
   [[nodiscard]] std::error_code step_proposal(bytes_view command);
+  void perform(const effects& decided) override;
+  void append(const effects& decided, step_result& result);
+
+  // node_steps.hpp
   [[nodiscard]] instant deadline() const override;
   const effects& tick() override;
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> write_and_truncate(const effects& decided);
-  void perform(const effects& decided) override;
   void stop_if_broken(const effects& decided);
-  void append(const effects& decided, step_result& result);
   void on_append_error(const effects& decided, const step_result& result);
   void adopt(const record_batch& records, const step_result& result);
 
@@ -248,4 +250,5 @@ extern template class detail::node_engine<real::env>;
 #include "lockstep/raft/detail/node_calls.hpp"
 #include "lockstep/raft/detail/node_lifetime.hpp"
 #include "lockstep/raft/detail/node_membership.hpp"
+#include "lockstep/raft/detail/node_replication.hpp"
 #include "lockstep/raft/detail/node_steps.hpp"

@@ -290,6 +290,7 @@ class core {
   void expect_delivery(const entry& in, node_id asked_by);
   void broadcast(const position& at, index_t last, ack_policy acks);
   message& records_message(node_id to, const position& at, index_t last);
+  void on_records(const message& in);
   void acknowledge(ack_policy when);
   void on_ack(const message& in);
   void update_bound();
@@ -297,7 +298,6 @@ class core {
 
   // --- detail/core_comparison.hpp
   void restart_comparison();
-  void on_records(const message& in);
   void compare_position(const position& theirs);
   void truncate_conflict();
   void truncate_after(index_t keep);

@@ -182,20 +182,22 @@ class basic_node : lockstep::detail::core_host<effects> {
   void on_stop() override;
   awaitable<void> release() override;
 
-  // Inputs and effects: detail/node_steps.hpp.
+  // The path of a message: detail/node_ordering.hpp.
+  void step_message(const message& of);
+  void perform(const effects& decided) override;
+  void append(const effects& decided, const std::vector<record_batch>& records);
+  void deliver_and_answer(const effects& decided);
+
+  // Changes of leader: detail/node_steps.hpp.
   std::error_code on_election(leader_epoch next);
   std::error_code step_leader(leader_epoch next);
   void step_pending_leader();
-  void step_message(const message& of);
   void resubmit();
   [[nodiscard]] instant deadline() const override { return core_->deadline(); }
   const effects& tick() override { return core_->tick(driver_.now()); }
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> persist_copies(const effects& decided, std::vector<record_batch> records);
-  void append(const effects& decided, const std::vector<record_batch>& records);
-  void perform(const effects& decided) override;
-  void deliver_and_answer(const effects& decided);
   awaitable<void> replace_core(const effects& last);
   void report_leader();
 
@@ -228,4 +230,5 @@ extern template class basic_node<real::env>;
 }  // namespace lockstep::sequencer
 
 #include "lockstep/sequencer/detail/node_lifetime.hpp"
+#include "lockstep/sequencer/detail/node_ordering.hpp"
 #include "lockstep/sequencer/detail/node_steps.hpp"

@@ -1,12 +1,10 @@
 // node_applier: applies committed records to the state machine, and completes the proposals and reads that wait for
-// them. No other part of the node touches the state machine.
+// them. No other part of the node touches the state machine. run() is in node_replication.hpp.
 #pragma once
 
 #include "lockstep/raft/detail/node_context.hpp"
 #include "lockstep/raft/detail/node_machine.hpp"
 #include "lockstep/raft/detail/node_pending.hpp"
-
-#include <asio/post.hpp>
 
 #include <memory>
 
@@ -85,56 +83,6 @@ class node_applier {
   pending_proposals proposals_;
   pending_reads reads_;
 };
-
-template <environment Env>
-awaitable<void> node_applier<Env>::run() {
-  seek(applied_.index + 1);
-  while (!node_.stopped()) {
-    const index_t limit = limit_;
-    if (node_.must_store_group()) {
-      co_await node_.store_group();
-    } else if (applied_.index < limit && !restoring_) {
-      apply_batch(limit);
-      node_.storage.commits().note(applied_, node_.clock.last_ns());
-      node_.notify_changed();
-      node_.index_applied.notify_up_to(applied_.index);
-      co_await asio::post(node_.env.get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
-    } else {
-      (void)co_await node_.wait_for_change();  // woken by the step that commits a record
-    }
-  }
-}
-
-template <environment Env>
-void node_applier<Env>::apply_batch(index_t limit) {
-  const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
-  const index_t verify_up_to = node_.options.witness ? 0 : node_.storage.last_at_open();
-  lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
-  for (const record each : batch) {
-    if (each.index > limit) return seek(each.index);
-    verifier.verify(each, node_.log().directory());
-    apply(each);
-  }
-}
-
-template <environment Env>
-void node_applier<Env>::apply(const record& next) {
-  result_.clear();
-  const std::optional<std::uint64_t> time_ns = timestamp_of(next.payload);
-  if (next.kind == data_record && time_ns && !node_.options.witness) {
-    entry command;
-    command.at = next.position();
-    command.time_ns = *time_ns;
-    command.payload = next.payload.subspan(timestamp_bytes);
-    machine_->apply(command, result_);
-  } else if (next.kind == config_record) {
-    if (auto config = decode_configuration(next.payload)) members_ = std::move(*config);
-  }
-  applied_ = next.position();
-  applied_bytes_ += next.payload.size();
-  machine_->on_applied(next.index);
-  proposals_.complete(applied_, result_.view());
-}
 
 template <environment Env>
 awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot_info& info) {

@@ -80,7 +80,7 @@ class node_context {
     result_ = &result;
     driver.step(input);
   }
-  /// The step for a message of another node.
+  /// The step for a message of another node. It is in node_replication.hpp.
   void receive(step_result& result, const message& in);
   /// @throws system_error: closed. Cancellation: not honoured, because the effects point into the caller's message.
   awaitable<void> wait_until_performed(const step_result& result);
@@ -164,20 +164,6 @@ void node_context<Env>::start_core(stored_state stored) {
   log_view_.log = &log();
   log_view_.witness = options.witness;
   core.emplace(settings, log_view_, std::move(stored), now());
-}
-
-// A read can fail for a while, for example without memory or file descriptors. That costs only the connection.
-template <environment Env>
-void node_context<Env>::receive(step_result& result, const message& in) {
-  step(result, [&]() -> const effects& {
-    try {
-      return core->receive(in, now());
-    } catch (const std::system_error& error) {
-      if (error.code() == errc::corrupt) throw;
-      result.read_error = error;
-      return core->disconnected(in.from, now());  // also persists a term that the message has begun
-    }
-  });
 }
 
 // Unlike driver.wait_until_ready(), this throws when it is cancelled, as all waits of the node's calls do.

@@ -1,7 +1,6 @@
 // Opening, running and closing a Raft node. See raft/node.hpp.
 #pragma once
 
-#include "lockstep/driver/log_tasks.hpp"
 #include "lockstep/raft/node.hpp"
 
 #include <exception>

@@ -3,7 +3,7 @@
 // Every node dials every other member, so a pair usually has two connections, and one is enough. A node receives on
 // all of them. It sends on the primary: the one that it opened itself, if there is one.
 //
-// This file opens and closes connections. node_traffic.hpp sends and receives on them.
+// This file opens and closes connections. node_replication.hpp sends and receives on them.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
@@ -75,10 +75,12 @@ class node_links {
   [[nodiscard]] member_status status_of(node_id id, index_t last) const;
   [[nodiscard]] bool is_removed() const;
 
-  // node_traffic.hpp
+  // node_replication.hpp
   awaitable<void> ship(remote& peer, connection& via);
   message read_append(remote& peer, const append_plan& plan);
   awaitable<void> receive(remote& peer, connection& via);
+
+  // node_traffic.hpp
   void after_message(remote& peer, connection& via, const message& in, const step_result& result);
   awaitable<void> on_snapshot_frame(remote& peer, connection& via, const frame_view& frame);
   void on_group_notice(remote& peer, connection& via, const frame_view& frame);

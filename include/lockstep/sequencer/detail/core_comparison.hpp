@@ -4,8 +4,6 @@
 
 #include "lockstep/sequencer/core.hpp"
 
-#include <tuple>
-
 namespace lockstep::sequencer {
 
 // The node whose log this one is compared with; 0: none.
@@ -31,36 +29,6 @@ void core<Log>::restart_comparison() {
 }
 
 // --- receiving records
-
-template <core_log Log>
-void core<Log>::on_records(const message& in) {
-  if (in.from != source()) return;
-  const auto known = [this] { return std::tuple(last_.index, comparison_.matched, comparison_.differs_from); };
-  const auto before = known();
-  if (role() == role::follower) {
-    if (!comparison_.start) {
-      comparison_.start = in.start;
-      compare_position(in.start);
-    }
-    bound_ = std::max(bound_, in.bound);
-  }
-  compare_position(in.at);
-  if (!in.records.empty() && in.records.first() == in.at.index + 1) comparison_.source_has(in.records.last());
-  comparison_.source_has(in.index);
-  truncate_conflict();
-  accept_records(in.at, in.records);
-  release_held();
-  if (role() == role::retired) return;
-  if (role() == role::follower) {
-    accept_epoch();
-    acknowledge(in.wants_ack ? ack_policy::always : ack_policy::on_progress);
-  }
-  // Fetch more at once only after progress. Otherwise records that overflow the holdback would be fetched in a loop.
-  const bool progressed = comparison_.finish_fetch(in.at.index) && known() != before;
-  if (progressed && as_taking_over()) as_taking_over()->until = now_ + options_.takeover_limit;
-  if (progressed && needs_fetch()) fetch_missing();
-  schedule_fetch();
-}
 
 // `theirs` is a record or the base of the source's log.
 template <core_log Log>

@@ -80,15 +80,6 @@ const effects& core<Log>::follow(node_id leader, epoch_t epoch, instant now, std
 }
 
 template <core_log Log>
-const effects& core<Log>::persisted(instant now) {
-  begin(now);
-  if (role() != role::follower) return done();
-  accept_epoch();
-  acknowledge(ack_policy::on_progress);
-  return done();
-}
-
-template <core_log Log>
 const effects& core<Log>::tick(instant now) {
   begin(now);
   if (role() == role::retired) return done();

@@ -1,8 +1,9 @@
-// sequencer::core: the path of a message, in order, from submit() to its delivery and its answer. A follower appends
-// the broadcast records in on_records(), in core_comparison.hpp.
+// sequencer::core: the path of a message, in order, from submit() to its delivery and its answer.
 #pragma once
 
 #include "lockstep/sequencer/core.hpp"
+
+#include <tuple>
 
 namespace lockstep::sequencer {
 
@@ -116,7 +117,47 @@ message& core<Log>::records_message(node_id to, const position& at, index_t last
   return made;
 }
 
-// --- the followers acknowledge
+// --- the followers append and acknowledge
+
+// core_comparison.hpp has the steps that truncate a conflict, hold back early records and fetch a gap.
+template <core_log Log>
+void core<Log>::on_records(const message& in) {
+  if (in.from != source()) return;
+  const auto known = [this] { return std::tuple(last_.index, comparison_.matched, comparison_.differs_from); };
+  const auto before = known();
+  if (role() == role::follower) {
+    if (!comparison_.start) {
+      comparison_.start = in.start;
+      compare_position(in.start);
+    }
+    bound_ = std::max(bound_, in.bound);
+  }
+  compare_position(in.at);
+  if (!in.records.empty() && in.records.first() == in.at.index + 1) comparison_.source_has(in.records.last());
+  comparison_.source_has(in.index);
+  truncate_conflict();
+  accept_records(in.at, in.records);
+  release_held();
+  if (role() == role::retired) return;
+  if (role() == role::follower) {
+    accept_epoch();
+    acknowledge(in.wants_ack ? ack_policy::always : ack_policy::on_progress);
+  }
+  // Fetch more at once only after progress. Otherwise records that overflow the holdback would be fetched in a loop.
+  const bool progressed = comparison_.finish_fetch(in.at.index) && known() != before;
+  if (progressed && as_taking_over()) as_taking_over()->until = now_ + options_.takeover_limit;
+  if (progressed && needs_fetch()) fetch_missing();
+  schedule_fetch();
+}
+
+template <core_log Log>
+const effects& core<Log>::persisted(instant now) {
+  begin(now);
+  if (role() != role::follower) return done();
+  accept_epoch();
+  acknowledge(ack_policy::on_progress);
+  return done();
+}
 
 template <core_log Log>
 void core<Log>::acknowledge(ack_policy when) {

@@ -20,6 +20,7 @@ class deliverer {
   [[nodiscard]] const position& last() const noexcept { return last_; }
   void start_after(const position& kept) { last_ = kept; }
 
+  /// Gives the program the messages up to `end`. It is in node_ordering.hpp.
   void deliver_up_to(index_t end);
   /// Notifies the program that the log is about to drop the messages after `keep`.
   void announce_truncation(index_t keep);
@@ -45,29 +46,6 @@ class deliverer {
   typename basic_append_log<Env>::read_place place_;
   std::vector<held_range> held_back_;
 };
-
-template <environment Env>
-void deliverer<Env>::deliver_up_to(index_t end) {
-  while (last_.index < end) {
-    if (place_.next != last_.index + 1) {
-      place_ = {};
-      place_.next = last_.index + 1;
-    }
-    const record_batch batch = log_.read(place_, std::size_t{64} << 10);
-    if (batch.empty()) throw std::system_error(errc::corrupt, "message " + std::to_string(end) + " is not durable");
-    auto records = verifier(batch, last_);
-    for (const record each : batch) {
-      if (each.index > end) break;
-      records.verify(each, log_.directory());
-      sequencer::delivered next;
-      next.at = each.position();
-      next.message = *decode_entry(each.payload);
-      next.held_back = was_held_back(each.index);
-      last_ = next.at;
-      program_.deliver(next);
-    }
-  }
-}
 
 template <environment Env>
 void deliverer<Env>::announce_truncation(index_t keep) {

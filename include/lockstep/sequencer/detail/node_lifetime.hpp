@@ -1,7 +1,6 @@
 // How a sequencer node opens, starts its tasks and closes. See sequencer/node.hpp.
 #pragma once
 
-#include "lockstep/driver/log_tasks.hpp"
 #include "lockstep/sequencer/node.hpp"
 
 #include <algorithm>
