@@ -23,7 +23,7 @@ class file {
   }
 
   /// Returns the next message if it continues the order.
-  std::optional<stored_message> next() {
+  std::optional<ordered_message> next() {
     std::string line;
     if (!trouble_.empty() || !std::getline(from_, line)) {
       if (from_.bad()) throw std::system_error(errno, std::generic_category(), "cannot read " + path_);
@@ -38,7 +38,7 @@ class file {
       return std::nullopt;
     }
     const index_t expected = last_.index + 1;
-    std::optional<stored_message> found = parse_json(line);
+    std::optional<ordered_message> found = parse_json(line);
     if (!found)
       trouble_ = fmt::format("line {} is not a message", expected);
     else if (found->at.index != expected)
@@ -69,10 +69,10 @@ std::string first_difference(std::deque<file>& files) {
   std::string difference;
   for (bool more = true; more && difference.empty();) {
     more = false;
-    std::optional<stored_message> first;
+    std::optional<ordered_message> first;
     const file* first_of = nullptr;
     for (file& each : files) {
-      const std::optional<stored_message> next = each.next();
+      const std::optional<ordered_message> next = each.next();
       if (!next) continue;
       more = true;
       if (!first) {

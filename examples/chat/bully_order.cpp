@@ -56,7 +56,7 @@ class bully_order final : public order, private sequencer::receiver {
     if (done.status) result = sequencer::answer{of.sender, of.n, *done.status, done.index};
     co_return result;
   }
-  [[nodiscard]] std::vector<stored_message> read(index_t first, std::size_t max_bytes) override {
+  [[nodiscard]] std::vector<ordered_message> read(index_t first, std::size_t max_bytes) override {
     return read_log(first, member_->node().delivered().index, max_bytes);
   }
   [[nodiscard]] index_t loaded() const override { return loaded_; }
@@ -75,8 +75,8 @@ class bully_order final : public order, private sequencer::receiver {
 
  private:
   // Reads the log's messages up to `last`, delivered or not.
-  [[nodiscard]] std::vector<stored_message> read_log(index_t first, index_t last, std::size_t max_bytes) {
-    std::vector<stored_message> found;
+  [[nodiscard]] std::vector<ordered_message> read_log(index_t first, index_t last, std::size_t max_bytes) {
+    std::vector<ordered_message> found;
     sequencer::node::log_type& log = member_->node().log();
     if (first <= log.base().index || first > last) return found;
     if (place_.next != first) {
@@ -92,7 +92,7 @@ class bully_order final : public order, private sequencer::receiver {
       const bool is_sound = log_codec::decode_record(rest, before, verified) == log_codec::record_verdict::ok;
       const std::optional<sequencer::entry> entry = sequencer::decode_entry(each.payload);
       if (!is_sound || !entry) throw std::system_error(errc::corrupt, fmt::format("message {}", each.index));
-      found.push_back(to_stored_message(each.position(), *entry));
+      found.push_back(to_ordered_message(each.position(), *entry));
       before = each.position();
       rest = rest.subspan(log_format::record_bytes(each.payload.size()));
     }
@@ -178,7 +178,7 @@ class bully_order final : public order, private sequencer::receiver {
     if (log_.ordering->should_log(spdlog::level::debug)) {
       log_.ordering->debug("Delivering seq_no={}{}", next.at.index, next.held_back ? " from buffer" : "");
     }
-    listener_.deliver(to_stored_message(next.at, next.message));
+    listener_.deliver(to_ordered_message(next.at, next.message));
   }
   // Saves the messages that are about to be truncated. With quorum acks they were never delivered.
   void truncating(index_t first, index_t last) override {
@@ -187,7 +187,7 @@ class bully_order final : public order, private sequencer::receiver {
     const std::string path = options_.directory + "/left_order.jsonl";
     index_t saved = 0;
     for (index_t next = first; next <= last;) {
-      const std::vector<stored_message> some = read_log(next, last, 1 << 20);
+      const std::vector<ordered_message> some = read_log(next, last, 1 << 20);
       if (some.empty()) break;
       save_messages(path, some);
       saved += some.size();

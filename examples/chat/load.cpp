@@ -208,8 +208,8 @@ struct reader {
 
   void take(const ordered_message& each, std::uint64_t id) {
     found.last = each.at;
-    const std::optional<std::uint64_t> which = parse_load_text(each.content.text);
-    if (each.content.client != id || !which || *which >= seen.size()) return;  // from another client
+    const std::optional<std::uint64_t> which = parse_load_text(each.text);
+    if (each.client != id || !which || *which >= seen.size()) return;  // from another client
     const index_t number = of.messages()[*which].number;
     if (seen[*which]) {
       constexpr const char* text =

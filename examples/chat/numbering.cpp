@@ -28,14 +28,14 @@ sequencer::submit_status status_of(sequencer::sender_table::what is) {
 }
 
 /// Builds the message that follows `before`, and advances the log time `time_ns`.
-stored_message number(const position& before, epoch_t term, std::uint64_t said_ns, const sequencer::submission& of,
-                      std::uint64_t& time_ns) {
+ordered_message number(const position& before, epoch_t term, std::uint64_t said_ns, const sequencer::submission& of,
+                       std::uint64_t& time_ns) {
   sequencer::entry message;
   message.sender = of.sender;
   message.n = of.n;
   message.time_ns = std::max(said_ns, time_ns);
   message.payload = of.payload;
-  stored_message made = to_stored_message({term, before.index + 1, 0}, message);
+  ordered_message made = to_ordered_message({term, before.index + 1, 0}, message);
   made.at.chain = chain_of(before, made);
   time_ns = std::max(time_ns + 1, message.time_ns);  // as the table of senders does
   return made;
@@ -84,7 +84,7 @@ void numbering::deliver(const raft::entry& from, const sequencer::submission& of
   const bool continues = !stretches_.empty() && from.at.index == last_at_ + 1 &&
                          last_.index - stretches_.back().before.index < longest_stretch;
   if (!continues) stretches_.push_back({from.at.index, last_, time_ns});
-  const stored_message next = number(last_, from.at.epoch, from.time_ns, of, time_ns);
+  const ordered_message next = number(last_, from.at.epoch, from.time_ns, of, time_ns);
   senders_.deliver({of.sender, of.n, next.time_ns, {}}, next.at.index);
   last_ = next.at;
   last_at_ = from.at.index;
@@ -92,8 +92,8 @@ void numbering::deliver(const raft::entry& from, const sequencer::submission& of
   listener_.deliver(next);
 }
 
-std::vector<stored_message> numbering::read(append_log& log, index_t first, std::size_t max_bytes) {
-  std::vector<stored_message> found;
+std::vector<ordered_message> numbering::read(append_log& log, index_t first, std::size_t max_bytes) {
+  std::vector<ordered_message> found;
   if (first == 0 || first > last_.index) return found;
   auto from = std::upper_bound(stretches_.begin(), stretches_.end(), first,
                                [](index_t number, const stretch& each) { return number <= each.before.index; });
@@ -112,7 +112,7 @@ std::vector<stored_message> numbering::read(append_log& log, index_t first, std:
         const bytes_view payload = each.payload.subspan(std::min(each.payload.size(), sizeof(std::uint64_t)));
         const std::optional<sequencer::submission> submitted = decode_submission(payload);
         if (!submitted) throw std::system_error(errc::corrupt, fmt::format("message {}", before.index + 1));
-        stored_message next =
+        ordered_message next =
             number(before, each.epoch, load_le<std::uint64_t>(each.payload.data()), *submitted, time_ns);
         before = next.at;
         if (next.at.index < first) continue;

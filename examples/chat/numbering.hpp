@@ -40,7 +40,7 @@ class numbering {
   [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return senders_.time_ns(); }
 
   /// See order::read(). @param log  the log that this machine is applied from.
-  [[nodiscard]] std::vector<stored_message> read(append_log& log, index_t first, std::size_t max_bytes);
+  [[nodiscard]] std::vector<ordered_message> read(append_log& log, index_t first, std::size_t max_bytes);
 
  private:
   // A run of consecutive log records that are all messages.

@@ -39,7 +39,7 @@ class order_listener {
  public:
   /// Delivers the next message, or repeats an earlier one. If the listener has a different message at that number, that
   /// one and all after it are no longer in the order.
-  virtual void deliver(const stored_message& next) = 0;
+  virtual void deliver(const ordered_message& next) = 0;
   /// The messages after `keep` are no longer in the order; {} removes all.
   virtual void truncate(const position& keep) = 0;
   /// The order's files lack the messages that the listener has from an earlier run. Delivery restarts at the first.
@@ -79,7 +79,7 @@ class order {
 
   /// Reads about `max_bytes` of delivered messages from number `first` on, and at least one if there is any.
   /// @throws system_error: corrupt.
-  [[nodiscard]] virtual std::vector<stored_message> read(index_t first, std::size_t max_bytes) = 0;
+  [[nodiscard]] virtual std::vector<ordered_message> read(index_t first, std::size_t max_bytes) = 0;
 
   /// The number of the last message that was on disk at the start.
   [[nodiscard]] virtual index_t loaded() const = 0;

@@ -125,11 +125,16 @@ std::optional<std::vector<client_status>> decode_clients(bytes_view bytes) {
   return if_complete(from, std::move(found));
 }
 
+void encode_event(byte_buffer& to, const ordered_message& of) {
+  field_writer write(to);
+  write.number(static_cast<std::uint8_t>(event_kind::ordered_message)).at(of.at).number(of.time_ns);
+  write.number(of.client).text(of.text);
+}
+
 void encode_event(byte_buffer& to, const event& of) {
   field_writer write(to);
   if (const ordered_message* const ordered = std::get_if<ordered_message>(&of)) {
-    write.number(static_cast<std::uint8_t>(event_kind::ordered_message)).at(ordered->at).number(ordered->time_ns);
-    write.number(ordered->content.client).text(ordered->content.text);
+    encode_event(to, *ordered);
   } else if (const truncated* const back = std::get_if<truncated>(&of)) {
     write.number(static_cast<std::uint8_t>(event_kind::truncated)).number(back->keep);
   } else {
@@ -147,9 +152,9 @@ std::optional<std::vector<event>> decode_events(bytes_view item) {
       ordered_message ordered;
       ordered.at = from.at();
       ordered.time_ns = from.number<std::uint64_t>();
-      ordered.content.client = from.number<std::uint64_t>();
-      ordered.content.text = from.text();
-      found.emplace_back(ordered);
+      ordered.client = from.number<std::uint64_t>();
+      ordered.text = from.text();
+      found.emplace_back(std::move(ordered));
     } else if (kind == event_kind::truncated) {
       found.emplace_back(truncated{from.number<std::uint64_t>()});
     } else if (kind == event_kind::status) {

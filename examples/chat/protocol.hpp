@@ -1,7 +1,6 @@
 // The protocol between a client and a node: rpc with the purpose "chat" and the cluster "chat". Pure.
 //
-// A client sends a `message`. Listeners receive it with its number as an `ordered_message`. Nodes keep it as a
-// `stored_message` (record.hpp).
+// A client sends a `message`. With its number it is an `ordered_message`, which nodes keep and listeners receive.
 //
 //   status   no arguments; the reply is a node_status
 //   submit   a message of a sequencer::session; the reply is a sequencer::answer, also when it is not ordered now
@@ -99,11 +98,16 @@ struct node_status {
   std::vector<client_status> clients;
 };
 
-/// A message with its place in the order: an event of listen. Its text is a view into the item.
+/// A message with its place in the order.
 struct ordered_message {
   position at;                ///< at.index is its number: seq
   std::uint64_t time_ns = 0;  ///< wall clock of the leader that numbered it
-  message content;
+  std::uint64_t client = 0;
+  std::string text;
+  sequencer::sender_id sender = 0;  ///< of its submission, as is n; listeners do not receive these two
+  std::uint64_t n = 0;
+
+  friend bool operator==(const ordered_message&, const ordered_message&) = default;
 };
 /// The messages after number `keep` have left the order, and others replace them. Never sent with quorum acks.
 struct truncated {
@@ -137,6 +141,7 @@ void encode(byte_buffer& to, const std::vector<client_status>& of);
 std::optional<std::vector<client_status>> decode_clients(bytes_view bytes);
 
 void encode_event(byte_buffer& to, const event& of);
+void encode_event(byte_buffer& to, const ordered_message& of);
 /// All events of an item, in order. @return nothing when it is malformed.
 std::optional<std::vector<event>> decode_events(bytes_view item);
 

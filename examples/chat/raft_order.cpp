@@ -72,7 +72,7 @@ class raft_order final : public order {
     co_return told;
   }
 
-  [[nodiscard]] std::vector<stored_message> read(index_t first, std::size_t max_bytes) override {
+  [[nodiscard]] std::vector<ordered_message> read(index_t first, std::size_t max_bytes) override {
     // The applied records no longer change. Reading needs a mutable log only to cache file offsets.
     return numbering_.read(const_cast<append_log&>(member_->node().log()), first, max_bytes);
   }

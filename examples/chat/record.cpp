@@ -1,7 +1,5 @@
 #include "chat/record.hpp"
 
-#include "chat/protocol.hpp"
-
 #include "common/output.hpp"
 
 #include <lockstep/base/checksum.hpp>
@@ -104,9 +102,9 @@ class line_scanner {
   bool good_ = true;
 };
 
-std::optional<stored_message> parse_plain_line(std::string_view line) {
+std::optional<ordered_message> parse_plain_line(std::string_view line) {
   line_scanner from(line);
-  stored_message found;
+  ordered_message found;
   from.skip("{\"seq\":");
   found.at.index = from.number();
   from.skip(",\"term\":");
@@ -162,9 +160,9 @@ std::string quoted(const std::string& text) {
 
 }  // namespace
 
-stored_message to_stored_message(const position& at, const sequencer::entry& of) {
+ordered_message to_ordered_message(const position& at, const sequencer::entry& of) {
   const message content = decode_message(of.payload).value_or(message{0, as_text(of.payload)});
-  stored_message made;
+  ordered_message made;
   made.at = at;
   made.time_ns = of.time_ns;
   made.client = content.client;
@@ -174,7 +172,7 @@ stored_message to_stored_message(const position& at, const sequencer::entry& of)
   return made;
 }
 
-std::uint64_t chain_of(const position& before, const stored_message& of) {
+std::uint64_t chain_of(const position& before, const ordered_message& of) {
   sequencer::entry head;
   head.sender = of.sender;
   head.n = of.n;
@@ -188,7 +186,7 @@ std::uint64_t chain_of(const position& before, const stored_message& of) {
                           xxh3_64(payload.view()));
 }
 
-void append_json(std::string& to, const stored_message& of) {
+void append_json(std::string& to, const ordered_message& of) {
   fmt::format_to(
       std::back_inserter(to),
       R"({{"seq":{},"term":{},"time":"{}","client":{},"text":{},"sender":"{:016x}","n":{},"chain":"{:016x}"}})"
@@ -196,9 +194,9 @@ void append_json(std::string& to, const stored_message& of) {
       of.at.index, of.at.epoch, format_time(of.time_ns), of.client, quoted(of.text), of.sender, of.n, of.at.chain);
 }
 
-void save_messages(const std::string& path, const std::vector<stored_message>& of) {
+void save_messages(const std::string& path, const std::vector<ordered_message>& of) {
   std::string lines;
-  for (const stored_message& each : of) append_json(lines, each);
+  for (const ordered_message& each : of) append_json(lines, each);
   const int file = ::open(path.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0644);
   const off_t before = file < 0 ? -1 : ::lseek(file, 0, SEEK_END);
   bool is_saved = before >= 0;
@@ -214,9 +212,9 @@ void save_messages(const std::string& path, const std::vector<stored_message>& o
   if (!is_saved) throw std::system_error(error, std::generic_category(), "cannot save messages in " + path);
 }
 
-std::optional<stored_message> parse_json(std::string_view line) {
-  if (std::optional<stored_message> plain = parse_plain_line(line)) return plain;
-  stored_message found;
+std::optional<ordered_message> parse_json(std::string_view line) {
+  if (std::optional<ordered_message> plain = parse_plain_line(line)) return plain;
+  ordered_message found;
   try {
     const nlohmann::json from = nlohmann::json::parse(line);
     found.at.index = from.at("seq").get<std::uint64_t>();

@@ -34,8 +34,6 @@ class borrowed_bytes {
   const std::size_t bytes_;
 };
 
-event to_event(const stored_message& of) { return ordered_message{of.at, of.time_ns, message{of.client, of.text}}; }
-
 }  // namespace
 
 room::room(real::env& env, transcript& written)
@@ -76,7 +74,7 @@ void room::print(const std::function<void()>& write) {
   spdlog::warn("{}; messages are still written to {}", why, transcript_.path());
 }
 
-void room::deliver(const stored_message& next) {
+void room::deliver(const ordered_message& next) {
   if (next.at.index <= last_.index) {
     const bool is_other = next.at.index == last_.index ? next.at != last_ : transcript_.has_other(next.at);
     if (!is_other) {
@@ -94,7 +92,7 @@ void room::deliver(const stored_message& next) {
   if (transcript_.last().index + 1 == next.at.index) transcript_.append(next);
   last_ = next.at;
   byte_buffer bytes;
-  encode_event(bytes, to_event(next));
+  encode_event(bytes, next);
   recent_bytes_ += bytes.size();
   recent_.emplace_back(as_text(bytes.view()));
   constexpr std::size_t most_recent = 4 << 20;
@@ -170,9 +168,9 @@ awaitable<void> room::update_transcript() {
   if (!failed) failed = transcript_.flush();
   while (!failed && transcript_.last().index < last_.index) {
     constexpr std::size_t some = 256 << 10;
-    const std::vector<stored_message> missing = order_->read(transcript_.last().index + 1, some);
+    const std::vector<ordered_message> missing = order_->read(transcript_.last().index + 1, some);
     if (missing.empty()) break;  // the log is being read
-    for (const stored_message& each : missing) transcript_.append(each);
+    for (const ordered_message& each : missing) transcript_.append(each);
     failed = transcript_.flush();
     co_await asio::post(env_.get_executor(), use_awaitable);  // lets other coroutines run
   }
@@ -276,8 +274,8 @@ void room::add_events(listener& to, byte_buffer& item) {
   const index_t last = last_.index;
   const index_t oldest = last + 1 - recent_.size();
   if (to.next < oldest) {
-    for (const stored_message& each : order_->read(to.next, enough)) {
-      encode_event(item, to_event(each));
+    for (const ordered_message& each : order_->read(to.next, enough)) {
+      encode_event(item, each);
       to.next = each.at.index + 1;
     }
     return;

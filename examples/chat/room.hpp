@@ -47,7 +47,7 @@ class room final : public order_listener {
   void fail(std::string why);
   [[nodiscard]] const std::string& failure() const noexcept { return failure_; }
 
-  void deliver(const stored_message& next) override;
+  void deliver(const ordered_message& next) override;
   void truncate(const position& keep) override;
   void begin_again(bool elsewhere) override;
   void status_changed() override;

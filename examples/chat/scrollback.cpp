@@ -11,7 +11,7 @@
 namespace lockstep::chat {
 
 std::string to_line(const ordered_message& of) {
-  return fmt::format("[seq={}] node_{}: {}", of.at.index, of.content.client, printable(of.content.text));
+  return fmt::format("[seq={}] node_{}: {}", of.at.index, of.client, printable(of.text));
 }
 
 std::string to_line(const outcome& of) {
@@ -74,11 +74,11 @@ void scrollback::on_outcome(std::uint64_t which, const outcome& of) {
 }
 
 void scrollback::heard(const ordered_message& of) {
-  entry added{of.at.index, of.content.client, std::string(of.content.text), look::message};
+  entry added{of.at.index, of.client, of.text, look::message};
   for (auto each = own_.begin(); each != own_.end(); ++each) {
     const bool is_here = each->result.number == of.at.index;  // of those that were ordered only
     if (!is_here) continue;
-    if (each->text == of.content.text) {
+    if (each->text == of.text) {
       added.as = look::own;
       own_.erase(each);
       break;

@@ -58,7 +58,7 @@ void transcript::scan() {
     rest += next;
     std::size_t begin = 0;
     for (std::size_t end = 0; continues && (end = rest.find('\n', begin)) != std::string::npos; begin = end + 1) {
-      const std::optional<stored_message> found = parse_json(std::string_view(rest).substr(begin, end - begin));
+      const std::optional<ordered_message> found = parse_json(std::string_view(rest).substr(begin, end - begin));
       continues = found && found->at.index == last_.index + 1 && chain_of(last_, *found) == found->at.chain;
       if (!continues) break;
       ends_.push_back(offset_of(ends_.size() + 1) + end + 1 - begin);
@@ -94,7 +94,7 @@ bool transcript::has_other(const position& at) {
   return !read_bytes(ends_[at.index - 1] - chain.size(), found) && found != chain;
 }
 
-void transcript::append(const stored_message& next) {
+void transcript::append(const ordered_message& next) {
   assert(next.at.index == last_.index + 1);
   append_json(unwritten_, next);
   ends_.push_back(written_ + unwritten_.size());
@@ -134,7 +134,7 @@ void transcript::cut(index_t keep) {
   if (keep == 0) return;
   std::string line(end - offset_of(keep), '\0');
   const bool is_read = !read_bytes(offset_of(keep), line);
-  const std::optional<stored_message> found = parse_json(std::string_view(line).substr(0, line.size() - 1));
+  const std::optional<ordered_message> found = parse_json(std::string_view(line).substr(0, line.size() - 1));
   if (!is_read || !found || found->at.index != keep) return forget();
   last_ = found->at;
 }

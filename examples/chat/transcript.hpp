@@ -33,7 +33,7 @@ class transcript {
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
 
   /// @param next  follows last().
-  void append(const stored_message& next);
+  void append(const ordered_message& next);
   /// Drops the messages after `keep`.
   void truncate(index_t keep);
   /// Writes the appended messages. After a failure the file ends with the last complete line, which becomes last().

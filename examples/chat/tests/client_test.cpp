@@ -32,7 +32,7 @@ struct recorder final : client_events {
     if (const auto* const less = std::get_if<truncated>(&what)) {
       return texts.push_back("only up to " + std::to_string(less->keep));
     }
-    texts.emplace_back(std::get<ordered_message>(what).content.text);
+    texts.emplace_back(std::get<ordered_message>(what).text);
     numbers.push_back(std::get<ordered_message>(what).at.index);
   }
   void cluster(const node_status& of) override { seen = of; }
@@ -140,7 +140,7 @@ TEST_F(chat_client, receives_earlier_messages_on_request) {
   EXPECT_THAT(events.texts, ElementsAre("two", "three"));
   std::vector<std::string> before;
   const std::function<void(const ordered_message&)> add = [&](const ordered_message& each) {
-    before.emplace_back(each.content.text);
+    before.emplace_back(each.text);
   };
   EXPECT_EQ(test::run(io, me.history(100, add)), 0u);
   EXPECT_THAT(before, ElementsAre("one", "two", "three"));
@@ -205,7 +205,7 @@ TEST_F(chat_client, at_a_node_that_lags_hears_nothing_twice_and_gets_the_history
   test::run(io, me.wait_until_connected());
   std::vector<std::string> before;
   const std::function<void(const ordered_message&)> add = [&](const ordered_message& each) {
-    before.emplace_back(each.content.text);
+    before.emplace_back(each.text);
   };
   EXPECT_EQ(test::run(io, me.history(100, add)), 2u);
   EXPECT_THAT(before, ElementsAre("one"));

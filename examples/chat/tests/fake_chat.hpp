@@ -154,8 +154,8 @@ class fake_node {
       for (; next <= order_.all.size(); ++next) {
         ordered_message more;
         more.at = order_.at(next);
-        more.content.client = order_.all[next - 1].client;
-        more.content.text = order_.all[next - 1].text;
+        more.client = order_.all[next - 1].client;
+        more.text = order_.all[next - 1].text;
         encode_event(item, more);
       }
       if (item.size() != 0) {

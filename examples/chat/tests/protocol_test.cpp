@@ -22,7 +22,7 @@ TEST(chat_protocol, an_item_holds_several_events) {
   byte_buffer item;
   encode_event(item, truncated{4});
   encode_event(item, some_status());
-  encode_event(item, ordered_message{{2, 5, 9}, 77, {101, "Hello"}});
+  encode_event(item, ordered_message{{2, 5, 9}, 77, 101, "Hello"});
   const auto events = decode_events(item.view());
   ASSERT_TRUE(events);
   ASSERT_EQ(events->size(), 3u);
@@ -33,8 +33,8 @@ TEST(chat_protocol, an_item_holds_several_events) {
   EXPECT_EQ(status.clients, some_status().clients);
   const ordered_message& last = std::get<ordered_message>(events->at(2));
   EXPECT_EQ(last.at, (position{2, 5, 9}));
-  EXPECT_EQ(last.content.client, 101u);
-  EXPECT_EQ(last.content.text, "Hello");
+  EXPECT_EQ(last.client, 101u);
+  EXPECT_EQ(last.text, "Hello");
 }
 
 TEST(chat_protocol, bytes_that_end_too_early_are_refused) {

@@ -19,8 +19,8 @@ struct chat_scrollback : testing::Test {
   void hear(index_t number, std::uint64_t client, std::string_view text) {
     ordered_message more;
     more.at.index = number;
-    more.content.client = client;
-    more.content.text = text;
+    more.client = client;
+    more.text = text;
     shown.heard(more);
   }
   [[nodiscard]] std::vector<std::string> rows(std::size_t width = 80, std::size_t count = 10) const {

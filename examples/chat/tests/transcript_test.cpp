@@ -35,8 +35,8 @@ class chat_transcript : public testing::Test {
     return (directory_ / name).string();
   }
 
-  static stored_message after(const position& before, const std::string& text) {
-    stored_message made;
+  static ordered_message after(const position& before, const std::string& text) {
+    ordered_message made;
     made.at = {before.epoch + (before.index % 3 == 0 ? 1 : 0), before.index + 1, 0};
     made.time_ns = 1'729'514'098'000'000'007 + before.index;
     made.client = 9999;
@@ -83,7 +83,7 @@ TEST_F(chat_transcript, a_message_is_a_human_readable_line) {
 }
 
 TEST_F(chat_transcript, what_was_written_is_read_again) {
-  const stored_message one = after(position(), "✓ \\ \t");
+  const ordered_message one = after(position(), "✓ \\ \t");
   std::string json;
   append_json(json, one);
   json.pop_back();
@@ -93,7 +93,7 @@ TEST_F(chat_transcript, what_was_written_is_read_again) {
 
 TEST_F(chat_transcript, what_a_terminal_would_obey_or_hide_is_escaped) {
   const std::string text = "é ✓ \x7f \u009b31m \u202egnp.exe \u2066 \u200b \U000e0041";
-  const stored_message one = after(position(), text);
+  const ordered_message one = after(position(), text);
   std::string json;
   append_json(json, one);
   EXPECT_THAT(json, HasSubstr(R"("text":"é ✓ \u007f \u009b31m \u202egnp.exe \u2066 \u200b \udb40\udc41",)"));
@@ -199,8 +199,8 @@ TEST_F(chat_transcript, it_can_be_set_aside) {
 }
 
 TEST_F(chat_transcript, messages_that_leave_the_order_are_appended_to_those_saved_before) {
-  const stored_message one = after(position(), "a");
-  const stored_message two = after(one.at, "b");
+  const ordered_message one = after(position(), "a");
+  const ordered_message two = after(one.at, "b");
   save_messages(path("left"), {one});
   save_messages(path("left"), {two});
   EXPECT_EQ(texts("left"), (std::vector<std::string>{"a", "b"}));
