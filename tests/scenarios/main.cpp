@@ -213,6 +213,7 @@ struct command_line {
   request asked;
   std::vector<std::string> without;
   std::string only;
+  std::size_t ranges = mutant_options().ranges;
   bool lists = false, tries_mutants = false, ablates = false, markdown = false;
 };
 
@@ -248,6 +249,9 @@ void add_options(CLI::App& app, command_line& given) {
   app.add_flag("--mutants", given.tries_mutants,
                "Report the seeds and faults that kill each mutant, trying up to --seeds (2000) per scenario; "
                "--mutant selects one mutant or block");
+  app.add_option("--ranges", given.ranges, "With --mutants: search for each in this many ranges of seeds (3)")
+      ->check(CLI::Range(1, 100))
+      ->needs("--mutants");
   app.add_flag("--ablate", given.ablates,
                "With --mutants: also list the mutants that survive without each fault family")
       ->needs("--mutants");
@@ -269,6 +273,7 @@ int dispatch(const std::string& program, const CLI::App& app, command_line& give
     if (std::none_of(lockstep::mutants.begin(), lockstep::mutants.end(), is_of_block))
       (void)chosen_mutant(given.asked.mutant);
     options.only = given.asked.mutant;
+    options.ranges = given.ranges;
     options.shrinks_all = given.asked.json || given.ablates;
     const table_format format = given.asked.json ? table_format::json
                                 : given.markdown ? table_format::markdown
