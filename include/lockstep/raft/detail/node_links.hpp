@@ -80,7 +80,7 @@ class node_links {
   message read_append(remote& peer, const append_plan& plan);
   awaitable<void> receive(remote& peer, connection& via);
 
-  // node_traffic.hpp
+  // node_other_frames.hpp
   void after_message(remote& peer, connection& via, const message& in, const step_result& result);
   awaitable<void> on_snapshot_frame(remote& peer, connection& via, const frame_view& frame);
   void on_group_notice(remote& peer, connection& via, const frame_view& frame);
@@ -310,4 +310,4 @@ bool node_links<Env>::is_removed() const {
 
 }  // namespace lockstep::raft::detail
 
-#include "lockstep/raft/detail/node_traffic.hpp"
+#include "lockstep/raft/detail/node_other_frames.hpp"
