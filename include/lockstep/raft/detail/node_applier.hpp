@@ -64,7 +64,7 @@ class node_applier {
     std::exception_ptr end(std::error_code) { return nullptr; }
   };
 
-  void apply_batch(index_t limit);
+  void apply_batch();
   void apply(const record& next);
   void seek(index_t index) {
     place_ = {};

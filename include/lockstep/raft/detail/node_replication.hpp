@@ -247,11 +247,10 @@ template <environment Env>
 awaitable<void> node_applier<Env>::run() {
   seek(applied_.index + 1);
   while (!node_.stopped()) {
-    const index_t limit = limit_;
     if (node_.must_store_group()) {
       co_await node_.store_group();
-    } else if (applied_.index < limit && !restoring_) {
-      apply_batch(limit);
+    } else if (applied_.index < limit_ && !restoring_) {
+      apply_batch();
       node_.storage.commits().note(applied_, node_.clock.last_ns());
       node_.notify_changed();
       node_.index_applied.notify_up_to(applied_.index);
@@ -263,12 +262,12 @@ awaitable<void> node_applier<Env>::run() {
 }
 
 template <environment Env>
-void node_applier<Env>::apply_batch(index_t limit) {
+void node_applier<Env>::apply_batch() {
   const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
   const index_t verify_up_to = node_.options.witness ? 0 : node_.storage.last_at_open();
   lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
   for (const record each : batch) {
-    if (each.index > limit) return seek(each.index);
+    if (each.index > limit_) return seek(each.index);
     verifier.verify(each, node_.log().directory());
     apply(each);
   }
