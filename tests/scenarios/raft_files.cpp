@@ -237,6 +237,24 @@ awaitable<bool> bring(sim::env& on, store_type::receiver& to, const announced& f
   co_return true;
 }
 
+/// Tries again after an error, as a careless caller would. The second sync may succeed though the data is lost.
+awaitable<snapshot_info> finish_arrival(store_type::receiver& of) {
+  std::exception_ptr failure;
+  try {
+    co_return co_await of.finish();
+  } catch (const std::system_error& error) {
+    if (error.code() != std::errc::io_error) throw;
+    failure = std::current_exception();
+  }
+  try {
+    (void)co_await of.finish();
+  } catch (const std::system_error&) {
+    std::rethrow_exception(failure);
+  }
+  must(false, "a received snapshot was finished though a sync of it has failed (F1)");
+  co_return snapshot_info();
+}
+
 awaitable<void> receive(sim::env& on, store_type& store, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
@@ -250,7 +268,7 @@ awaitable<void> receive(sim::env& on, store_type& store, model& know, std::uint6
     const auto receiver = co_await store.receive(from->id);
     const bool complete = co_await bring(on, *receiver, *from, know, random);
     if (complete) {
-      const snapshot_info info = co_await receiver->finish();
+      const snapshot_info info = co_await finish_arrival(*receiver);
       must(info.id == from->id, "another snapshot has arrived than was announced");
       know.finished(from->id.at.index);
       know.arriving.reset();
