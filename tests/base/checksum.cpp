@@ -2,8 +2,10 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
+#include <random>
 #include <vector>
 
 namespace lockstep {
@@ -59,6 +61,43 @@ TEST(checksum, of_parts_is_that_of_the_whole) {
   }
   EXPECT_EQ(xxh3_64(std::span<const bytes_view>(&whole, 1)), vectors.back().checksum);
 }
+
+// Compares `checksum` with xxHash's own code: at every length up to three blocks, whole and cut at seeded places.
+template <class Checksum>
+void expect_checksums_of_xxhash(Checksum checksum) {
+  const std::vector<std::byte> bytes = sanity_bytes(3300);
+  std::minstd_rand random(1);
+  for (std::size_t length = 241; length <= 3200; ++length) {
+    const bytes_view whole = bytes_view(bytes).subspan(length % 67, length);
+    const std::uint64_t expected = XXH3_64bits(whole.data(), whole.size());
+    ASSERT_EQ(checksum({&whole, 1}, length), expected) << length << " bytes";
+
+    std::vector<std::vector<std::byte>> copies;  // apart, so that reading past a part gives other bytes
+    for (bytes_view rest = whole; !rest.empty(); rest = rest.subspan(copies.back().size())) {
+      const bytes_view part = rest.first(std::min<std::size_t>(random() % (length % 2 ? 40 : 1500), rest.size()));
+      copies.emplace_back(part.begin(), part.end());
+    }
+    if (length % 3 == 0) copies.emplace_back();
+    const std::vector<bytes_view> parts(copies.begin(), copies.end());
+    ASSERT_EQ(checksum(parts, length), expected) << length << " bytes in " << parts.size() << " parts";
+  }
+}
+
+TEST(checksum, of_long_inputs_is_that_of_xxhash) {
+  expect_checksums_of_xxhash([](std::span<const bytes_view> parts, std::size_t) { return xxh3_64(parts); });
+}
+
+#ifdef LOCKSTEP_DETAIL_WIDE_CHECKSUM
+TEST(checksum, is_the_same_with_avx2) {
+  if (!__builtin_cpu_supports("avx2")) GTEST_SKIP() << "this processor has no AVX2";
+  expect_checksums_of_xxhash(&detail::wide_checksum::with_avx2);
+}
+
+TEST(checksum, is_the_same_with_avx512) {
+  if (!__builtin_cpu_supports("avx512f")) GTEST_SKIP() << "this processor has no AVX-512";
+  expect_checksums_of_xxhash(&detail::wide_checksum::with_avx512);
+}
+#endif
 
 TEST(checksum, of_a_length_known_when_compiling_is_the_same) {
   const std::vector<std::byte> bytes = sanity_bytes(48);

@@ -1,7 +1,10 @@
 // The checksum of every format: XXH3-64 (https://github.com/Cyan4973/xxHash, doc/xxhash_spec.md).
 //
-// Only this header includes xxHash. It prefers one-shot calls: an XXH3_state_t in a coroutine frame would be
-// misaligned, and streaming costs three to four times as much on small inputs.
+// Only this header calls xxHash. It prefers one-shot calls: an XXH3_state_t in a coroutine frame would be misaligned,
+// and streaming costs three to four times as much on small inputs.
+//
+// On x86-64, inputs above 240 bytes use AVX2 or AVX-512 if the processor has it, whatever the compiler's flags. The
+// checksums are the same. Define LOCKSTEP_NO_CPU_DISPATCH in every unit to leave the choice to the flags.
 //
 // It inlines xxHash (XXH_INLINE_ALL), which makes xxhash.h rename its types for the rest of the unit: XXH3_state_t
 // becomes XXH_INLINE_XXH3_state_t. A program that passes such types between its units must include lockstep either in
@@ -9,12 +12,8 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
-
-#ifndef XXH_INLINE_ALL
-#define XXH_INLINE_ALL
-#endif
-#include <xxhash.h>
-static_assert(XXH_VERSION_NUMBER >= 800, "lockstep needs xxHash 0.8.0 or newer: XXH3 gave other checksums before");
+#include "lockstep/base/detail/wide_checksum.hpp"
+#include "lockstep/base/detail/xxhash.hpp"
 
 #include <cstdint>
 #include <span>
@@ -22,7 +21,15 @@ static_assert(XXH_VERSION_NUMBER >= 800, "lockstep needs xxHash 0.8.0 or newer: 
 namespace lockstep {
 
 /// XXH3-64 of `bytes` with seed 0. Detects accidents, not attackers.
-inline std::uint64_t xxh3_64(bytes_view bytes) noexcept { return XXH3_64bits(bytes.data(), bytes.size()); }
+inline std::uint64_t xxh3_64(bytes_view bytes) noexcept {
+#ifdef LOCKSTEP_DETAIL_WIDE_CHECKSUM
+  if (bytes.size() >= detail::wide_checksum::min_bytes && detail::wide_checksum::is_supported()) {
+    const bytes_view whole = bytes;  // a copy, so that a short input stays in registers
+    return detail::wide_checksum::with_widest({&whole, 1}, whole.size());
+  }
+#endif
+  return XXH3_64bits(bytes.data(), bytes.size());
+}
 
 /// XXH3-64 of N bytes. With N known at compile time, it takes a few multiplications and no call.
 template <std::size_t N>
@@ -30,9 +37,16 @@ template <std::size_t N>
   return XXH3_64bits(bytes, N);
 }
 
-/// XXH3-64 of the concatenation of `parts`. Several parts need the slower streaming interface.
+/// XXH3-64 of the concatenation of `parts`.
 inline std::uint64_t xxh3_64(std::span<const bytes_view> parts) noexcept {
   if (parts.size() == 1) return xxh3_64(parts.front());
+#ifdef LOCKSTEP_DETAIL_WIDE_CHECKSUM
+  std::size_t bytes = 0;
+  for (const bytes_view part : parts) bytes += part.size();
+  if (bytes >= detail::wide_checksum::min_bytes && detail::wide_checksum::is_supported()) {
+    return detail::wide_checksum::with_widest(parts, bytes);
+  }
+#endif
   XXH3_state_t state;  // aligned, because this function is not a coroutine
   XXH3_64bits_reset(&state);
   for (const bytes_view part : parts) XXH3_64bits_update(&state, part.data(), part.size());
