@@ -234,7 +234,7 @@ TEST_F(rpc_client_test, chooses_the_first_server_that_will_do_or_else_the_first_
   named_server first(*this, "first");
   named_server second(*this, "second");
   for (const char* const wanted : {"second", "third"}) {
-    client_type client(env, options({"missing", "first", "second"}));
+    client_type client(env, options({"missing", "first", "first", "second"}));  // a repeated address counts once
     std::vector<std::string> asked;
     const auto is_wanted = [&](client_type::peer_type& server) -> awaitable<bool> {
       byte_buffer name;

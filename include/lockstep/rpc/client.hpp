@@ -219,7 +219,9 @@ auto basic_rpc_client<Env>::as_servers(const std::vector<address>& from, const s
   if (from.empty()) throw std::invalid_argument("rpc_client: no address was given");
   std::vector<server> made;
   for (const address& where : from) {
-    const auto same = std::find_if(known.begin(), known.end(), [&](const server& each) { return each.where == where; });
+    const auto is_same = [&](const server& each) { return each.where == where; };
+    if (std::any_of(made.begin(), made.end(), is_same)) continue;  // go_on() would return to the first of the two
+    const auto same = std::find_if(known.begin(), known.end(), is_same);
     made.push_back({where, same == known.end() ? std::string() : same->last_error});
   }
   return made;
@@ -381,8 +383,9 @@ template <class Env>
 void basic_rpc_client<Env>::set_servers(const std::vector<address>& where) {
   state& self = *state_;
   self.servers = as_servers(where, self.servers);
-  const auto current = std::find(where.begin(), where.end(), self.outgoing.report().where);
-  self.current = static_cast<std::size_t>(current - where.begin());
+  const auto is_current = [&](const server& each) { return each.where == self.outgoing.report().where; };
+  const auto current = std::find_if(self.servers.begin(), self.servers.end(), is_current);
+  self.current = static_cast<std::size_t>(current - self.servers.begin());
 }
 
 template <class Env>
