@@ -46,6 +46,10 @@ static_assert(ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or 
 #include <asio/experimental/as_tuple.hpp>
 #endif
 
+#if ASIO_VERSION < 103700 && defined(ASIO_HAS_STD_COROUTINE) && !defined(ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING)
+#define LOCKSTEP_DETAIL_KNOWS_ASIO_FRAMES 1  // recycled_frames.hpp extends Asio's private promise type
+#endif
+
 #include <system_error>
 
 #if defined(__GNUC__) && !defined(__clang__) && __GNUC__ < 13

@@ -8,6 +8,7 @@
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/async/detail/held_handler.hpp"
 #include "lockstep/async/detail/wait_registry.hpp"
+#include "lockstep/async/recycled_frames.hpp"
 
 #include <cstdint>
 #include <exception>
@@ -82,8 +83,7 @@ class wait_list : detail::wait_registry::member {
   ///     operation_aborted. It returns the exception for wait_as() to throw, or null.
   template <class How>
   awaitable<void> wait_as(How how) {
-    return asio::async_initiate<const asio::use_awaitable_t<>, void(std::exception_ptr)>(
-        start_as<How>(*this, std::move(how)), use_awaitable);
+    return detail::initiate_wait<void(std::exception_ptr)>(start_as<How>(*this, std::move(how)));
   }
 
   /// Resumes the longest waiting coroutine, if any. @return whether there was one.
@@ -227,6 +227,9 @@ class wait_list : detail::wait_registry::member {
   asio::any_io_executor executor_;
   list waiting_;
 };
+
+template <>
+inline constexpr bool recycles_frames<wait_list> = true;
 
 }  // namespace lockstep
 

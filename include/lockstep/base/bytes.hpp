@@ -3,6 +3,7 @@
 // Views do not own their bytes. A function that returns a `bytes_view` documents how long it stays valid.
 #pragma once
 
+#include "lockstep/base/detail/block_cache.hpp"
 #include "lockstep/base/language.hpp"
 
 #include <cstddef>
@@ -33,37 +34,36 @@ inline bool equal(bytes_view a, bytes_view b) noexcept {
 }
 
 /// A growable byte array that leaves new bytes uninitialised and keeps its capacity when cleared,
-/// so that a buffer in steady state neither allocates nor zeroes.
+/// so that a buffer in steady state neither allocates nor zeroes. The memory of a small one is reused when it is gone.
 class byte_buffer {
  public:
   byte_buffer() = default;
   explicit byte_buffer(std::size_t capacity) { reserve(capacity); }
   byte_buffer(byte_buffer&& other) noexcept
-      : data_(std::move(other.data_)),
+      : data_(std::exchange(other.data_, nullptr)),
         size_(std::exchange(other.size_, 0)),
         capacity_(std::exchange(other.capacity_, 0)) {}
   byte_buffer& operator=(byte_buffer&& other) noexcept {
-    data_ = std::move(other.data_);
+    if (this == &other) return *this;
+    release();
+    data_ = std::exchange(other.data_, nullptr);
     size_ = std::exchange(other.size_, 0);
     capacity_ = std::exchange(other.capacity_, 0);
     return *this;
   }
+  ~byte_buffer() { release(); }
 
-  [[nodiscard]] std::byte* data() noexcept { return data_.get(); }
-  [[nodiscard]] const std::byte* data() const noexcept { return data_.get(); }
+  [[nodiscard]] std::byte* data() noexcept { return data_; }
+  [[nodiscard]] const std::byte* data() const noexcept { return data_; }
   [[nodiscard]] std::size_t size() const noexcept { return size_; }
   [[nodiscard]] std::size_t capacity() const noexcept { return capacity_; }
   [[nodiscard]] bool empty() const noexcept { return size_ == 0; }
-  [[nodiscard]] bytes_view view() const noexcept { return {data_.get(), size_}; }
+  [[nodiscard]] bytes_view view() const noexcept { return {data_, size_}; }
 
   void clear() noexcept { size_ = 0; }
 
   void reserve(std::size_t capacity) {
-    if (capacity <= capacity_) return;
-    std::unique_ptr<std::byte[]> grown(new std::byte[capacity]);
-    if (size_ != 0) std::memcpy(grown.get(), data_.get(), size_);
-    data_ = std::move(grown);
-    capacity_ = capacity;
+    if (capacity > capacity_) reallocate(capacity);
   }
 
   /// Sets the size; bytes beyond the old size are uninitialised.
@@ -76,7 +76,7 @@ class byte_buffer {
   std::byte* extend(std::size_t count) {
     const std::size_t old_size = size_;
     resize(size_ + count);
-    return data_.get() + old_size;
+    return data_ + old_size;
   }
 
   /// Appends a copy of `bytes`, which must not overlap this buffer.
@@ -87,16 +87,29 @@ class byte_buffer {
   /// Drops the first `count` bytes and moves the rest to the front.
   void consume(std::size_t count) noexcept {
     size_ -= count;
-    if (size_ != 0) std::memmove(data_.get(), data_.get() + count, size_);
+    if (size_ != 0) std::memmove(data_, data_ + count, size_);
   }
 
  private:
   void grow_to(std::size_t size) {
     if (size <= capacity_) return;
-    reserve(size > capacity_ * 2 ? size : capacity_ * 2);
+    const std::size_t doubled = capacity_ == 0 ? detail::block_cache::step_bytes : capacity_ * 2;
+    reallocate(size > doubled ? size : doubled);
   }
 
-  std::unique_ptr<std::byte[]> data_;
+  [[gnu::noinline]] void reallocate(std::size_t capacity) {
+    auto* const grown = static_cast<std::byte*>(detail::block_cache::allocate(capacity));
+    if (size_ != 0) std::memcpy(grown, data_, size_);
+    release();
+    data_ = grown;
+    capacity_ = capacity;
+  }
+
+  void release() noexcept {
+    if (data_) detail::block_cache::free(data_, capacity_);
+  }
+
+  std::byte* data_ = nullptr;
   std::size_t size_ = 0;
   std::size_t capacity_ = 0;
 };

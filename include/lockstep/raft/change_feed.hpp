@@ -18,6 +18,7 @@
 // that asks for dropped changes gets a gap.
 #pragma once
 
+#include "lockstep/base/detail/block_cache.hpp"
 #include "lockstep/base/ids.hpp"
 
 #include <algorithm>
@@ -64,7 +65,12 @@ class change_feed {
   /// The state machine calls this in apply(). Only readers of all topics see a change with an empty topic.
   void publish(std::string_view topic, std::string_view body) {
     pending_bytes_ += topic.size() + body.size() + sizeof(published_change);
-    pending_.push_back({std::string(topic), std::string(body)});
+    if (!pending_) pending_ = std::make_shared<change_batch>();
+    if (published_ == pending_->changes.size()) pending_->changes.emplace_back();
+    published_change& next = pending_->changes[published_];
+    overwrite(next.topic, topic);
+    overwrite(next.body, body);
+    ++published_;
   }
 
   /// The node calls this after each record. The changes published since the last call belong to `index`.
@@ -87,7 +93,7 @@ class change_feed {
   using readers = std::multimap<std::string, change_reader*, std::less<>>;  // by topic
 
   struct kept_batch {
-    std::shared_ptr<const change_batch> what;
+    std::shared_ptr<change_batch> what;
     std::size_t bytes = 0;
   };
 
@@ -95,15 +101,23 @@ class change_feed {
     while (bytes_ > most_bytes_ && kept_.size() > 1) {
       complete_after_ = kept_.front().what->index;
       bytes_ -= kept_.front().bytes;
+      if (!pending_ && kept_.front().what.use_count() == 1) pending_ = std::move(kept_.front().what);
       kept_.pop_front();
     }
   }
+  // Reuses the memory of `text`, unless much of it would stay unused: only sizes count towards most_bytes_.
+  static void overwrite(std::string& text, std::string_view with) {
+    if (text.capacity() > 2 * with.size() + 32) std::string().swap(text);
+    text.assign(with);
+  }
   void wake(std::string_view topic, index_t before);
 
-  std::vector<published_change> pending_;  // published by the record that is being applied
+  // The batch of the record that is being applied. It may be a dropped one: only its first published_ changes count.
+  std::shared_ptr<change_batch> pending_;
+  std::size_t published_ = 0;
   std::size_t pending_bytes_ = 0;
-  std::deque<kept_batch> kept_;  // sorted by index
-  std::size_t bytes_ = 0;        // the size of kept_
+  std::deque<kept_batch, lockstep::detail::cached_allocator<kept_batch>> kept_;  // sorted by index
+  std::size_t bytes_ = 0;                                                        // the size of kept_
   std::size_t most_bytes_ = default_kept_bytes;
   index_t last_ = 0;
   index_t complete_after_ = 0;
@@ -162,11 +176,14 @@ concept publishing_machine = requires(M& machine) {
 // --- implementation
 
 inline void change_feed::applied(index_t index) {
-  if (pending_.empty()) {
+  if (published_ == 0) {
     last_ = index;
     return;
   }
-  const auto batch = std::make_shared<const change_batch>(change_batch{index, std::exchange(pending_, {})});
+  const std::shared_ptr<change_batch> batch = std::move(pending_);
+  batch->index = index;
+  batch->changes.resize(std::exchange(published_, 0));
+  if (batch->changes.capacity() > 2 * batch->changes.size()) batch->changes.shrink_to_fit();
   const std::size_t size = std::exchange(pending_bytes_, 0);
   if (size > longest_batch) {
     kept_.clear();
@@ -185,7 +202,7 @@ inline void change_feed::applied(index_t index) {
 }
 
 inline void change_feed::restored(index_t index) {
-  pending_.clear();
+  published_ = 0;
   pending_bytes_ = 0;
   kept_.clear();
   bytes_ = 0;

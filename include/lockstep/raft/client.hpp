@@ -15,6 +15,7 @@
 // Limits. After a timeout the client may not know whether its command was applied (group_answer::outcome_unknown).
 #pragma once
 
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/command_session.hpp"
 #include "lockstep/raft/detail/known_members.hpp"
@@ -307,3 +308,8 @@ awaitable<void> basic_client<Env>::close() {
 }
 
 }  // namespace lockstep::raft
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::detail::client_route<Env>> = true;
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_client<Env>> = true;

@@ -2,6 +2,7 @@
 // dissertation, section 6.3). raft/sessions.hpp is the group's side.
 #pragma once
 
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/raft/detail/command_window.hpp"
 #include "lockstep/raft/group_calls.hpp"
@@ -124,12 +125,15 @@ group_answer basic_command_session<Env>::window_full(std::size_t queued_before) 
 template <environment Env>
 awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, time_point deadline) {
   const std::size_t before = window_.queued();
-  const std::uint64_t number = co_await window_.enter(deadline);
+  std::uint64_t number = window_.try_enter();
+  if (number == 0) number = co_await window_.enter(deadline);
   const typename detail::command_window<Env>::number mine(window_, number);
   if (mine.value() == 0) co_return window_full(before);
   for (;;) {
-    group_answer ready = co_await ensure_session(deadline);
-    if (!ready.ok()) co_return ready;
+    if (session_ == 0) {
+      group_answer ready = co_await ensure_session(deadline);
+      if (!ready.ok()) co_return ready;
+    }
     session_command sent;
     sent.session = session_;
     sent.sequence = mine.value();
@@ -140,9 +144,7 @@ awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, ti
     if (!answer.ok()) co_return answer;
     const session_response response = *decode_session_response(answer.result.view());
     if (response.status == session_status::done) {
-      byte_buffer body;
-      body.append(response.body);
-      answer.result = std::move(body);
+      answer.result.consume(answer.result.size() - response.body.size());  // the status before the body
       co_return answer;
     }
     const bool is_gone = response.status == session_status::unknown_session;
@@ -194,3 +196,6 @@ awaitable<void> basic_command_session<Env>::end(time_point deadline) {
 }
 
 }  // namespace lockstep::raft
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_command_session<Env>> = true;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/fields.hpp"
@@ -126,3 +127,6 @@ awaitable<group_answer> basic_leader_route<Env>::transfer(node_id to, duration l
 }
 
 }  // namespace lockstep::raft
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_leader_route<Env>> = true;

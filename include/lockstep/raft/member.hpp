@@ -20,6 +20,7 @@
 
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/gate.hpp"
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/client.hpp"
 #include "lockstep/raft/command_session.hpp"
@@ -115,11 +116,17 @@ class basic_member_base : basic_leader_route<Env> {
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
  private:
+  struct member_connection {
+    std::unique_ptr<basic_rpc_client<Env>> rpc;
+    std::string aimed_at;  // the member's address, as the configuration spelled it
+  };
+
   static constexpr duration connect_limit = std::chrono::milliseconds(100);
   static constexpr duration call_limit = std::chrono::seconds(2);
 
   awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
+  awaitable<group_answer> forward(node_id leader, std::uint32_t method, bytes_view arguments, duration limit);
   awaitable<group_answer> execute(std::uint32_t method, bytes_view arguments, duration limit);
   awaitable<group_answer> execute_change(bytes_view arguments, duration limit);
   awaitable<group_answer> execute_transfer(bytes_view arguments);
@@ -141,7 +148,7 @@ class basic_member_base : basic_leader_route<Env> {
   const std::unique_ptr<detail::node_engine<Env>> node_;
   rpc_service service_;
   basic_command_session<Env> commands_;
-  std::map<node_id, std::unique_ptr<basic_rpc_client<Env>>> connections_;
+  std::map<node_id, member_connection> connections_;
   time_point caught_up_at_{};  // for watches: when this node last had every committed record
   gate gate_;
 };
@@ -211,5 +218,8 @@ template <state_machine Machine>
 using member = basic_member<real::env, Machine>;
 
 }  // namespace lockstep::raft
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_member_base<Env>> = true;
 
 #include "lockstep/raft/detail/member_impl.hpp"

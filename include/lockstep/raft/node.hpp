@@ -27,6 +27,7 @@
 // To follow a proposal through the code, read raft/detail/node_replication.hpp.
 #pragma once
 
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/raft/detail/node_links.hpp"
 #include "lockstep/raft/node_options.hpp"
@@ -246,6 +247,9 @@ extern template class detail::node_engine<real::env>;
 #endif
 
 }  // namespace lockstep::raft
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::detail::node_engine<Env>> = true;
 
 #include "lockstep/raft/detail/node_calls.hpp"
 #include "lockstep/raft/detail/node_lifetime.hpp"

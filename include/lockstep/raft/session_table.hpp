@@ -12,6 +12,7 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
+#include "lockstep/base/detail/block_cache.hpp"
 #include "lockstep/base/fields.hpp"
 #include "lockstep/base/ids.hpp"
 #include "lockstep/raft/session_command.hpp"
@@ -20,6 +21,7 @@
 #include <cassert>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <iterator>
 #include <map>
 #include <optional>
@@ -70,11 +72,18 @@ class session_table {
   static std::optional<session_table> decode(bytes_view bytes);
 
  private:
+  template <class T>
+  using allocator = lockstep::detail::cached_allocator<T>;
+  // Empty if the response was too long to keep.
+  using kept_response = std::optional<std::basic_string<char, std::char_traits<char>, allocator<char>>>;
+
   struct session {
     index_t used = 0;           // the last entry that used it
     std::uint64_t used_ns = 0;  // its log time
     std::uint64_t acknowledged = 0;
-    std::map<std::uint64_t, std::optional<std::string>> responses;  // by sequence; nothing: it was too long to keep
+    // By sequence.
+    std::map<std::uint64_t, kept_response, std::less<>, allocator<std::pair<const std::uint64_t, kept_response>>>
+        responses;
   };
 
   session* use(session_id id, std::uint64_t acknowledged);
@@ -127,9 +136,10 @@ inline std::optional<session_table::known_answer> session_table::answer_to(const
 }
 
 inline void session_table::keep_response(const session_command& command, bytes_view response) {
-  std::optional<std::string> kept;
+  kept_response kept;
   if (response.size() <= limits_.max_response_bytes) kept = as_text(response);
-  sessions_.at(command.session).responses.emplace(command.sequence, std::move(kept));
+  auto& responses = sessions_.at(command.session).responses;
+  responses.emplace_hint(responses.end(), command.sequence, std::move(kept));
 }
 
 inline session_status session_table::keep_alive(const keep_session_alive& kept) {

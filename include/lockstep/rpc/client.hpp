@@ -14,6 +14,7 @@
 #pragma once
 
 #include "lockstep/async/gate.hpp"
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/rpc/backoff.hpp"
@@ -89,6 +90,11 @@ class basic_rpc_client {
   ///   gives the reason.
   /// Cancellation: throws operation_aborted.
   awaitable<std::shared_ptr<peer_type>> connection(time_point deadline);
+  /// Like connection(), but neither connects nor waits. @return null if no connection takes calls now.
+  [[nodiscard]] std::shared_ptr<peer_type> open_connection() const {
+    std::shared_ptr<peer_type> found = state_->usable();
+    return found && found->is_open() ? found : nullptr;
+  }
 
   /// Tries the servers in turn until `accepts` returns true. If it accepts none, the client returns to the first
   /// reachable one. With a single address, `accepts` is not called. The connection may break while `accepts` uses it.
@@ -173,6 +179,9 @@ class basic_rpc_client {
   task_group tasks_;
   bool begun_ = false;
 };
+
+template <class Env>
+inline constexpr bool recycles_frames<basic_rpc_client<Env>> = true;
 
 using rpc_client = basic_rpc_client<real::env>;
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp

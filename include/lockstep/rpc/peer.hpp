@@ -18,6 +18,7 @@
 // - A cancelled handler may not stop at once.
 #pragma once
 
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/rpc/detail/peer_state.hpp"
 
 #include <algorithm>
@@ -155,6 +156,9 @@ class basic_rpc_peer {
 
   std::shared_ptr<state> state_;
 };
+
+template <class Env, class Stream>
+inline constexpr bool recycles_frames<basic_rpc_peer<Env, Stream>> = true;
 
 using rpc_peer = basic_rpc_peer<real::env>;
 using rpc_stream = basic_rpc_stream<real::env>;

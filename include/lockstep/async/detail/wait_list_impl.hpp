@@ -17,13 +17,12 @@ LOCKSTEP_DECL awaitable<std::error_code> wait_list::wait() {
 }
 
 LOCKSTEP_DECL awaitable<void> wait_list::wait_at(place& at) {
-  return asio::async_initiate<const asio::use_awaitable_t<>, void()>(start_waiting{this, &at, true}, use_awaitable);
+  return detail::initiate_wait<void()>(start_waiting{this, &at, true});
 }
 
 LOCKSTEP_DECL awaitable<std::error_code> wait_list::wait_uncancellable() {
   place self;
-  co_await asio::async_initiate<const asio::use_awaitable_t<>, void()>(start_waiting{this, &self, false},
-                                                                       use_awaitable);
+  co_await detail::initiate_wait<void()>(start_waiting{this, &self, false});
   co_return self.result();
 }
 

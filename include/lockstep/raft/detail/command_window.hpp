@@ -2,12 +2,13 @@
 #pragma once
 
 #include "lockstep/async/gate.hpp"
+#include "lockstep/base/detail/block_cache.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/env/env.hpp"
 
 #include <cstdint>
+#include <deque>
 #include <list>
-#include <set>
 #include <system_error>
 #include <utility>
 
@@ -38,10 +39,13 @@ class command_window {
   command_window(Env& env, std::uint32_t size) : env_(env), size_(size), gate_(env.get_executor()) {}
   command_window(const command_window&) = delete;
 
+  /// Returns the next number like enter(), or 0 if the caller would have to wait.
+  std::uint64_t try_enter() { return queue_.empty() && has_room() ? take() : 0; }
+
   /// Waits for the next number, which the caller must hold in a `number`. Returns 0 at `deadline`.
   /// Cancellation: throws operation_aborted.
   awaitable<std::uint64_t> enter(time_point deadline) {
-    if (queue_.empty() && has_room()) co_return take();
+    if (const std::uint64_t at_once = try_enter(); at_once != 0) co_return at_once;
     waiting self(*this);
     self.woken.expires_at(deadline);
     const std::error_code ended = co_await self.woken.wait();
@@ -51,9 +55,7 @@ class command_window {
 
   [[nodiscard]] std::uint32_t size() const noexcept { return size_; }
   /// Every command up to this number has ended.
-  [[nodiscard]] std::uint64_t acknowledged() const noexcept {
-    return in_flight_.empty() ? last_ : *in_flight_.begin() - 1;
-  }
+  [[nodiscard]] std::uint64_t acknowledged() const noexcept { return acknowledged_; }
   /// The number of callers that wait in enter().
   [[nodiscard]] std::size_t queued() const noexcept { return queue_.size(); }
 
@@ -75,15 +77,16 @@ class command_window {
     typename std::list<waiting*>::iterator place;
   };
 
-  [[nodiscard]] bool has_room() const { return in_flight_.empty() || last_ + 1 < *in_flight_.begin() + size_; }
+  [[nodiscard]] bool has_room() const { return in_flight_.empty() || in_flight_.size() < size_; }
 
   std::uint64_t take() {
-    in_flight_.insert(in_flight_.end(), ++last_);
-    return last_;
+    in_flight_.push_back(true);
+    return acknowledged_ + in_flight_.size();
   }
 
   void leave(std::uint64_t value) {
-    in_flight_.erase(value);
+    in_flight_[value - acknowledged_ - 1] = false;
+    for (; !in_flight_.empty() && !in_flight_.front(); in_flight_.pop_front()) ++acknowledged_;
     while (!queue_.empty() && has_room()) {
       waiting* const next = queue_.front();
       queue_.pop_front();
@@ -95,8 +98,8 @@ class command_window {
 
   Env& env_;
   const std::uint32_t size_;
-  std::uint64_t last_ = 0;
-  std::set<std::uint64_t> in_flight_;
+  std::uint64_t acknowledged_ = 0;
+  std::deque<bool, lockstep::detail::cached_allocator<bool>> in_flight_;  // for each number after acknowledged_
   std::list<waiting*> queue_;
   gate gate_;
 };

@@ -57,7 +57,7 @@ awaitable<void> basic_member_base<Env>::close() {
   if (!gate_.close()) co_return;
   first_failure failure;
   co_await failure.of(node_->close());
-  for (auto& [id, rpc] : connections_) co_await failure.of(rpc->close());
+  for (auto& [id, to] : connections_) co_await failure.of(to.rpc->close());
   failure.rethrow();
 }
 
@@ -67,7 +67,7 @@ awaitable<void> basic_member_base<Env>::follow_leader() {
   for (node_id before = 0;;) {
     const node_id leader = node_->core().leader();
     if (leader != before) {
-      if (const auto left = connections_.find(before); left != connections_.end()) left->second->reset();
+      if (const auto left = connections_.find(before); left != connections_.end()) left->second.rpc->reset();
       before = leader;
       if (leader != 0 && leader != id()) (void)connection_to(leader);
     }
@@ -106,7 +106,12 @@ awaitable<group_answer> basic_member_base<Env>::ask_once(std::uint32_t method, b
   // A closed node still reports its last leader.
   if (gate_.is_closed()) throw std::system_error(errc::closed, "this node is stopping");
   const node_id leader = node_->core().leader();
-  if (leader == id()) co_return co_await execute(method, arguments, limit);
+  return leader == id() ? execute(method, arguments, limit) : forward(leader, method, arguments, limit);
+}
+
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::forward(node_id leader, std::uint32_t method, bytes_view arguments,
+                                                        duration limit) {
   if (leader == 0) co_return answer_of_node(errc::not_leader);
   byte_buffer result;
   const rpc_status status = co_await call(leader, method, arguments, result, limit);
@@ -210,9 +215,13 @@ template <environment Env>
 basic_rpc_client<Env>* basic_member_base<Env>::connection_to(node_id to) {
   const auto& addresses = node_->core().members().addresses;
   const auto known = addresses.find(to);
-  const std::optional<address> where = known == addresses.end() ? std::nullopt : address::parse(known->second);
+  if (known == addresses.end()) return nullptr;
+  if (const auto made = connections_.find(to); made != connections_.end() && made->second.aimed_at == known->second) {
+    return made->second.rpc.get();
+  }
+  const std::optional<address> where = address::parse(known->second);
   if (!where) return nullptr;
-  std::unique_ptr<basic_rpc_client<Env>>& rpc = connections_[to];
+  auto& [rpc, aimed_at] = connections_[to];
   if (!rpc) {
     rpc_client_options options({*where}, options_.client_purpose);
     options.channel = node_->hello();
@@ -226,6 +235,7 @@ basic_rpc_client<Env>* basic_member_base<Env>::connection_to(node_id to) {
     rpc->prefer(*where);
   }
   rpc->connect();
+  aimed_at = known->second;
   return rpc.get();
 }
 
@@ -234,6 +244,12 @@ awaitable<rpc_status> basic_member_base<Env>::call(node_id to, std::uint32_t met
                                                    byte_buffer& result, duration timeout) {
   basic_rpc_client<Env>* const rpc = connection_to(to);
   if (!rpc) co_return rpc_status(errc::closed);
+  if (const auto open = rpc->open_connection(); open && timeout > duration(0)) {
+    rpc_status status = co_await open->call(method, arguments, result, timeout);
+    // A call may be refused without suspending. A caller that retries in a loop must not starve the connection.
+    if (!status.ok()) co_await asio::post(this->env().get_executor(), use_awaitable);
+    co_return status;
+  }
   const time_point deadline = saturating_add(this->env().now(), timeout);
   const auto peer = co_await rpc->connection(std::min(deadline, saturating_add(this->env().now(), connect_limit)));
   const duration left = deadline - this->env().now();
@@ -245,8 +261,9 @@ template <environment Env>
 std::string basic_member_base<Env>::trouble_with(node_id to) const {
   constexpr unsigned tolerated = 3;  // a new leader may be too busy to accept at once
   const auto found = connections_.find(to);
-  if (found == connections_.end() || found->second->is_connected() || found->second->failures() < tolerated) return {};
-  return found->second->why_down();
+  if (found == connections_.end()) return {};
+  const basic_rpc_client<Env>& rpc = *found->second.rpc;
+  return rpc.is_connected() || rpc.failures() < tolerated ? std::string() : rpc.why_down();
 }
 
 // --- serving clients
