@@ -87,6 +87,10 @@ if(allocation_sources AND NOT LOCKSTEP_SANITIZE)
   lockstep_add_tests(lockstep_allocation_tests unit 120 ${allocation_sources})
   target_compile_options(lockstep_allocation_tests PRIVATE "$<$<CONFIG:Release>:-O2>")  # what is promised is of a release
   set_target_properties(lockstep_allocation_tests PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
+  if(LOCKSTEP_BUILD_EXAMPLES)
+    target_sources(lockstep_allocation_tests PRIVATE ../examples/raft_replication/tests/allocation/put.cpp)
+    target_link_libraries(lockstep_allocation_tests PRIVATE raft_replication)
+  endif()
 endif()
 
 file(GLOB examples_sources CONFIGURE_DEPENDS ../examples/*/tests/*.cpp)

@@ -177,9 +177,19 @@ void encode(byte_buffer& to, const request& asked) {
   fields.number(asked.node).text(asked.address);
 }
 
-std::optional<request> decode_request(bytes_view bytes) {
+namespace {
+
+struct request_fields {
+  verb what = verb::status;
+  std::string_view key, value, address;
+  std::optional<std::string_view> expected;
+  node_id node = 0;
+  bool stale = false;
+};
+
+std::optional<request_fields> read_request(bytes_view bytes) {
   field_reader from(bytes);
-  request found;
+  request_fields found;
   found.what = static_cast<verb>(from.number<std::uint8_t>());
   const auto flags = from.number<std::uint8_t>();
   found.key = from.text();
@@ -191,6 +201,35 @@ std::optional<request> decode_request(bytes_view bytes) {
   found.stale = (flags & 1U) != 0;
   if ((flags & 2U) != 0) found.expected = expected;
   return found;
+}
+
+}  // namespace
+
+std::optional<request> decode_request(bytes_view bytes) {
+  const std::optional<request_fields> read = read_request(bytes);
+  if (!read) return std::nullopt;
+  request found;
+  found.what = read->what;
+  found.key = read->key;
+  found.value = read->value;
+  found.expected = read->expected;
+  found.node = read->node;
+  found.address = read->address;
+  found.stale = read->stale;
+  return found;
+}
+
+write_view::write_view(verb asked, std::string_view key, std::string_view value,
+                       std::optional<std::string_view> expected)
+    : what(asked), wanted{raft::kv::operation::cas, key, value, expected} {
+  if (what == verb::put) wanted.op = raft::kv::operation::put;
+  if (what == verb::del) wanted.op = raft::kv::operation::del;
+}
+
+std::optional<write_view> decode_write(bytes_view bytes) {
+  const std::optional<request_fields> read = read_request(bytes);
+  if (!read || (read->what != verb::put && read->what != verb::del && read->what != verb::cas)) return std::nullopt;
+  return write_view(read->what, read->key, read->value, read->expected);
 }
 
 void encode(byte_buffer& to, const reply& answer) {

@@ -6,6 +6,8 @@
 //   text      | length u32 | that many bytes |            integers are little-endian
 #pragma once
 
+#include "raft_replication/kv_codec.hpp"
+
 #include <lockstep/base/bytes.hpp>
 #include <lockstep/base/ids.hpp>
 
@@ -54,6 +56,16 @@ struct request {
   friend bool operator==(const request&, const request&) = default;
 };
 
+/// A put, del or cas. It does not own its texts.
+struct write_view {
+  /// @param of  a put, del or cas; must outlive the view.
+  explicit write_view(const request& of) : write_view(of.what, of.key, of.value, of.expected) {}
+  write_view(verb asked, std::string_view key, std::string_view value, std::optional<std::string_view> expected);
+
+  verb what;
+  raft::kv::command wanted;
+};
+
 enum class reply_code : std::uint8_t {
   ok = 0,
   absent = 1,           ///< get, del: there is no such key
@@ -80,6 +92,8 @@ std::string_view name_of(reply_code code) noexcept;
 
 void encode(byte_buffer& to, const request& asked);
 std::optional<request> decode_request(bytes_view bytes);
+/// Like decode_request() without copying. @return a view into `bytes`; nothing unless they are a put, del or cas.
+std::optional<write_view> decode_write(bytes_view bytes);
 void encode(byte_buffer& to, const reply& answer);
 std::optional<reply> decode_reply(bytes_view bytes);
 

@@ -38,15 +38,16 @@ class machine {
   void apply(const entry& next, byte_buffer& to) {
     const std::optional<command> wanted = decode_command(next.payload);
     if (!wanted) return encode(to, result{outcome::malformed, 0, {}});
-    const item* const now = find(wanted->key);
+    const auto place = items_.lower_bound(wanted->key);
+    const item* const now = place != items_.end() && place->first == wanted->key ? &place->second : nullptr;
     result answer = now ? result{outcome::ok, now->revision, now->value} : result{outcome::absent, 0, {}};
     if (wanted->op == operation::cas && (now ? wanted->expected != now->value : wanted->expected.has_value())) {
       answer.is = outcome::differs;
     } else if (wanted->op == operation::put || wanted->op == operation::cas) {
-      change(wanted->key, item{std::string(wanted->value), next.at.index});
+      put(now ? place : insert(place, wanted->key), wanted->value, next.at.index);
       answer = {outcome::ok, next.at.index, {}};
     } else if (wanted->op == operation::del && now) {
-      change(wanted->key, std::nullopt);
+      erase(place);
       answer = {outcome::ok, 0, {}};
     }
     encode(to, answer);
@@ -92,16 +93,32 @@ class machine {
   }
 
  private:
-  void change(std::string_view of, std::optional<item> now) {
-    const std::string key(of);
-    const auto place = items_.find(key);
-    for (pairs_view* const each : views_) each->keep(key, place == items_.end() ? nullptr : &place->second);
-    if (watch_) watch_(key, now ? &*now : nullptr);
-    if (now) {
-      items_.insert_or_assign(key, std::move(*now));
+  pairs::iterator insert(pairs::iterator before, std::string_view key) {
+    const auto added = items_.emplace_hint(before, key, item());
+    keep_in_views(added->first, nullptr);  // a view keeps only a key's first state, so put() adds nothing to it
+    return added;
+  }
+
+  void put(pairs::iterator place, std::string_view value, index_t revision) {
+    item& now = place->second;
+    keep_in_views(place->first, &now);
+    if (now.value.capacity() < value.size() || now.value.capacity() > 2 * value.size() + 32) {
+      std::string(value).swap(now.value);
     } else {
-      items_.erase(place);
+      now.value.assign(value);
     }
+    now.revision = revision;
+    if (watch_) watch_(place->first, &now);
+  }
+
+  void erase(pairs::iterator place) {
+    keep_in_views(place->first, &place->second);
+    if (watch_) watch_(place->first, nullptr);
+    items_.erase(place);
+  }
+
+  void keep_in_views(const std::string& key, const item* old) {
+    for (pairs_view* const each : views_) each->keep(key, old);
   }
 
   /// Takes whole pairs off the front. @return whether the last was the snapshot's end.

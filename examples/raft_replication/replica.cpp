@@ -273,10 +273,18 @@ awaitable<void> replica::observe() {
 awaitable<void> replica::answer_ask(const rpc_request& in, rpc_reply& out) {
   field_reader from(in.arguments);
   const auto limit = std::chrono::milliseconds(from.number<std::uint32_t>());
-  std::optional<request> asked = decode_request(from.rest());
-  if (!asked) throw rpc_error(refused_malformed, "malformed request");
-  const reply answer = co_await carry_out(std::move(*asked), limit);
+  const reply answer = co_await carry_out_encoded(from.rest(), limit);
   encode(out.body(), answer);
+}
+
+// A write works on the bytes themselves, which must stay valid until it completes.
+awaitable<reply> replica::carry_out_encoded(bytes_view bytes, duration limit) {
+  if (const std::optional<write_view> asked = decode_write(bytes)) {
+    return finish(asked->what, /*changes=*/true, write(*asked, env_.now() + limit));
+  }
+  std::optional<request> asked = decode_request(bytes);
+  if (!asked) throw rpc_error(refused_malformed, "malformed request");
+  return carry_out(std::move(*asked), limit);
 }
 
 awaitable<void> replica::answer_watch(const rpc_request& in, rpc_item_writer& out) {

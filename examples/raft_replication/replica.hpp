@@ -6,6 +6,7 @@
 #include "raft_replication/store.hpp"
 
 #include <lockstep/async/gate.hpp>
+#include <lockstep/async/recycled_frames.hpp>
 #include <lockstep/raft/member.hpp>
 #include <lockstep/rpc/server.hpp>
 
@@ -99,8 +100,10 @@ class replica {
  private:
   replica(real::env& env, replica_options options, event_handler on_event);
 
+  awaitable<reply> carry_out_encoded(bytes_view bytes, duration limit);
+  awaitable<reply> finish(verb what, bool changes, awaitable<reply> work);
   awaitable<reply> dispatch(request asked, time_point deadline);
-  awaitable<reply> write(const request& asked, time_point deadline);
+  awaitable<reply> write(write_view asked, time_point deadline);
   awaitable<reply> read(const request& asked, time_point deadline);
   awaitable<reply> catch_up(time_point deadline);
   awaitable<reply> list_some(std::string prefix, time_point deadline);
@@ -148,3 +151,6 @@ class replica {
 std::string_view name_of(raft::role role) noexcept;
 
 }  // namespace lockstep::raft_replication
+
+template <>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft_replication::replica> = true;

@@ -24,9 +24,14 @@ duration left_until(time_point deadline, time_point now) { return std::max<durat
 awaitable<reply> replica::carry_out(request asked, duration limit) {
   const verb what = asked.what;
   const bool changes = asked.changes();
+  return finish(what, changes, dispatch(std::move(asked), env_.now() + limit));
+}
+
+// Runs a request's work, and counts its outcome.
+awaitable<reply> replica::finish(verb what, bool changes, awaitable<reply> work) {
   reply answer;
   try {
-    answer = co_await dispatch(std::move(asked), env_.now() + limit);
+    answer = co_await std::move(work);
   } catch (const std::system_error& error) {
     if (error.code() != errc::closed) throw;
     answer.code = changes ? reply_code::outcome_unknown : reply_code::failed;
@@ -41,7 +46,7 @@ awaitable<reply> replica::dispatch(request asked, time_point deadline) {
   switch (asked.what) {
     case verb::put:
     case verb::del:
-    case verb::cas: co_return co_await write(asked, deadline);
+    case verb::cas: co_return co_await write(write_view(asked), deadline);
     case verb::get: co_return co_await read(asked, deadline);
     case verb::add:
     case verb::promote:
@@ -92,22 +97,15 @@ reply replica::to_reply(const raft::group_answer& answer) const {
   return made;
 }
 
-awaitable<reply> replica::write(const request& asked, time_point deadline) {
-  raft::kv::command wanted;
-  wanted.op = asked.what == verb::put   ? raft::kv::operation::put
-              : asked.what == verb::del ? raft::kv::operation::del
-                                        : raft::kv::operation::cas;
-  wanted.key = asked.key;
-  wanted.value = asked.value;
-  if (asked.expected) wanted.expected = *asked.expected;
+awaitable<reply> replica::write(write_view asked, time_point deadline) {
   reply answer;
-  if (!wanted.sound()) {
+  if (!asked.wanted.sound()) {
     answer.code = reply_code::refused;
     answer.words = "a key has from 1 byte to 64 KiB, a value at most 3 MiB";
     co_return answer;
   }
   byte_buffer command;
-  encode(command, wanted);
+  encode(command, asked.wanted);
   const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()));
   answer = to_reply(done);
   if (!done.ok()) co_return answer;
