@@ -2,6 +2,7 @@
 #pragma once
 
 #include "common/exit_codes.hpp"
+#include "load/options.hpp"
 #include "raft_replication/asking.hpp"
 
 #include <nlohmann/json.hpp>
@@ -21,6 +22,7 @@ struct ctl_command {
   bool absent = false;
   request asked;
   std::string file;  ///< get, export, import: "-" is standard input or output; empty: none was named
+  load::options bench;
 };
 
 /// Options for a connection to the first of `endpoints` that answers.
@@ -37,6 +39,7 @@ awaitable<void> reach(real::env& env, rpc_client& nodes, const ctl_command& comm
 /// Sends `command.asked` to the endpoint that reach() chooses.
 awaitable<reply> ask_any(real::env& env, const ctl_command& command);
 
+examples::exit_code exit_code_of(const reply& answer);
 nlohmann::ordered_json as_json(const ctl_command& command, const reply& answer);
 
 // --- commands that need more than one request
@@ -50,5 +53,8 @@ awaitable<void> list_keys(real::env& env, const ctl_command& command, examples::
 awaitable<void> export_pairs(real::env& env, const ctl_command& command, examples::exit_code& code);
 /// Puts the pairs that export_pairs() wrote.
 awaitable<void> import_pairs(real::env& env, const ctl_command& command, examples::exit_code& code);
+
+/// Measures the group; see load::bench().
+void bench(const ctl_command& command);
 
 }  // namespace lockstep::raft_replication

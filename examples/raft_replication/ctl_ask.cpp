@@ -10,6 +10,7 @@
 namespace lockstep::raft_replication {
 
 using namespace std::chrono_literals;
+using examples::exit_code;
 using json = nlohmann::ordered_json;
 
 rpc_client_options connection_to(const ctl_command& command, std::vector<address> endpoints) {
@@ -46,6 +47,19 @@ awaitable<reply> ask_any(real::env& env, const ctl_command& command) {
   co_await reach(env, nodes, command, command.asked.needs_leader());
   reply answer = co_await ask(nodes, command.asked, left_until(env, deadline));
   co_return answer;
+}
+
+exit_code exit_code_of(const reply& answer) {
+  switch (answer.code) {
+    case reply_code::ok: return exit_code::ok;
+    case reply_code::absent:
+    case reply_code::differs:
+    case reply_code::refused: return exit_code::negative;
+    case reply_code::no_leader: return exit_code::unreachable;
+    case reply_code::outcome_unknown: return exit_code::outcome_unknown;
+    case reply_code::failed: break;
+  }
+  return exit_code::failure;
 }
 
 json as_json(const ctl_command& command, const reply& answer) {

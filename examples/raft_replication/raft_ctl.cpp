@@ -3,6 +3,7 @@
 #include "common/converse.hpp"
 #include "common/encryption.hpp"
 #include "common/value_argument.hpp"
+#include "load/flags.hpp"
 #include "raft_replication/ctl.hpp"
 #include "raft_replication/kv_codec.hpp"
 #include "raft_replication/tables.hpp"
@@ -26,19 +27,6 @@ bool parse_table_or_json(std::string_view text) {
     throw std::invalid_argument(fmt::format("'{}': expected table or json", text));
   }
   return text == "json";
-}
-
-exit_code exit_code_of(const reply& answer) {
-  switch (answer.code) {
-    case reply_code::ok: return exit_code::ok;
-    case reply_code::absent:
-    case reply_code::differs:
-    case reply_code::refused: return exit_code::negative;
-    case reply_code::no_leader: return exit_code::unreachable;
-    case reply_code::outcome_unknown: return exit_code::outcome_unknown;
-    case reply_code::failed: break;
-  }
-  return exit_code::failure;
 }
 
 awaitable<void> carry_out(real::env& env, const ctl_command& command, exit_code& code) {
@@ -200,6 +188,21 @@ void add_group_commands(const subcommands& all, ctl_command& command) {
   all.add("snapshot", "Take a snapshot on the endpoint, and compact its log.", verb::snapshot, "");
 }
 
+void add_bench_command(program& p, ctl_command& command, const CLI::Option& timeout) {
+  CLI::App& measuring = p.add_command(
+      p.root(), "bench", load::description,
+      {{"ten seconds of puts and gets", "raft_ctl --endpoints H:P,H:P,H:P bench"},
+       {"only puts, for a script", "raft_ctl --endpoints H:P,H:P,H:P -o json bench --clients 256 --reads 0"}},
+      [&] {
+        if (command.endpoints.empty()) throw usage_error("--endpoints is required");
+        command.keeps_trying = timeout.count() != 0;
+        bench(command);
+        return exit_code::ok;
+      });
+  load::add_flags(p, measuring, command.bench, {.most_bytes = raft::kv::max_value_bytes});
+  measuring.add_flag("--stale", command.asked.stale, "Gets read the endpoint's own copy, which may lag");
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -228,5 +231,6 @@ int main(int argc, char** argv) {
   add_key_commands(all, p, command, given);
   add_bulk_commands(all, command);
   add_group_commands(all, command);
+  add_bench_command(p, command, *timeout);
   return p.run(argc, argv);
 }
