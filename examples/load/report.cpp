@@ -54,6 +54,7 @@ double per_second(std::uint64_t count, const result& measured) {
 
 /// Three digits: "87.2us", "1.25ms", "10.0s".
 std::string rounded(nanoseconds time) {
+  if (time == nanoseconds(0)) return "0s";
   double value = in_microseconds(time);
   const char* unit = "us";
   for (const char* const larger : {"ms", "s"}) {
@@ -81,7 +82,7 @@ std::string summary(const std::string& server, const options& load, const result
   lines.add("Errors", measured.failed());
   std::string text = lines.text();
   for (const auto& [code, kind] : measured.errors) {
-    text += fmt::format("  {} like: {}\n", kind.count, examples::escape(kind.first));
+    text += fmt::format("  {} such as: {}\n", kind.count, examples::escape(kind.first));
   }
   return text;
 }

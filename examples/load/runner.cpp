@@ -106,8 +106,10 @@ awaitable<void> runner::sweep_with(client& one, sweep_kind kind, std::uint64_t k
 }
 
 awaitable<result> runner::measure() {
+  result_.interrupted = signal_.has_come();
+  if (result_.interrupted) co_return result_;
+
   const time_point start = env_.now();
-  last_end_ = start;
   for (const auto& each : clients_) measuring_.spawn(measure_with(*each, start + options_.length));
 
   examples::status_line& line = examples::status_line::standard_error();
@@ -131,7 +133,9 @@ awaitable<result> runner::measure() {
 
 awaitable<void> runner::measure_with(client& one, time_point deadline) {
   std::string key;
-  for (time_point began = env_.now(); began < deadline && !signal_.has_come(); began = last_end_) {
+  last_end_ = env_.now();
+  while (last_end_ < deadline && !signal_.has_come()) {
+    const time_point began = last_end_;  // this client has just set it; saves a reading of the clock
     spell_key(key, random_() % options_.keys);
     const bool reads = random_() % 100 < options_.read_percent;
     try {
