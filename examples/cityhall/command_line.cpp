@@ -3,6 +3,7 @@
 #include "cityhall/positions.hpp"
 #include "cityhall/records.hpp"
 #include "common/value_argument.hpp"
+#include "load/flags.hpp"
 
 namespace lockstep::cityhall {
 
@@ -110,6 +111,12 @@ void add_client(program& to, client_command& command) {
   watch.add_option("prefix", command.key);
   add_question(to, client, "status", "Show the status of a running node.", "cityhall client --addr H:P status", command,
                status_method);
+  CLI::App& bench =
+      to.add_command(client, "bench", load::description,
+                     {{"ten seconds of puts and gets, at the leader", "cityhall client --addr H:P bench"},
+                      {"only puts, for a script", "cityhall client --addr H:P -o json bench --clients 256 --reads 0"}},
+                     [&] { return run_bench(command); });
+  load::add_flags(to, bench, command.bench, {.most_bytes = max_value_bytes});
 }
 
 void add_verify(program& to, verify_command& command) {

@@ -4,6 +4,7 @@
 #include "cityhall/protocol.hpp"
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
+#include "load/options.hpp"
 
 #include <lockstep/base/address.hpp>
 #include <lockstep/catchup/follower_options.hpp>
@@ -59,8 +60,11 @@ struct client_command {
   std::string file;  ///< get: where the value goes; empty: it is printed
   std::uint64_t limit = 0;
   position min_position;
+  load::options bench;
 };
 /// Asks the node at command.addr, and prints its answer.
 examples::exit_code run_client(const client_command& command, method which);
+/// Measures the leader at command.addr; see load::bench().
+examples::exit_code run_bench(const client_command& command);
 
 }  // namespace lockstep::cityhall

@@ -33,9 +33,10 @@ struct change_request {
   std::string_view key;
   std::string_view value;
 
+  void encode(byte_buffer& to) const { field_writer(to).text(key).text(value); }
   [[nodiscard]] byte_buffer encode() const {
     byte_buffer bytes;
-    field_writer(bytes).text(key).text(value);
+    encode(bytes);
     return bytes;
   }
   static std::optional<change_request> decode(bytes_view bytes) noexcept {
@@ -67,9 +68,10 @@ struct get_request {
   std::string_view key;
   position min_position;  ///< answer from a state that holds this record; index 0: from any
 
+  void encode(byte_buffer& to) const { field_writer(to).text(key).at(min_position); }
   [[nodiscard]] byte_buffer encode() const {
     byte_buffer bytes;
-    field_writer(bytes).text(key).at(min_position);
+    encode(bytes);
     return bytes;
   }
   static std::optional<get_request> decode(bytes_view bytes) noexcept {
