@@ -29,8 +29,9 @@ target_compile_definitions(prkdb_simulated PUBLIC PRKDB_SIMULATED)
 target_compile_options(prkdb_simulated PRIVATE "${lockstep_quick_to_compile}")
 lockstep_join_files(prkdb_simulated)
 
-add_executable(prkdb program/client_commands.cpp program/demo.cpp program/main.cpp program/node_commands.cpp)
-target_link_libraries(prkdb PRIVATE prkdb_library)
+add_executable(prkdb program/bench.cpp program/client_commands.cpp program/demo.cpp program/main.cpp
+                     program/node_commands.cpp)
+target_link_libraries(prkdb PRIVATE prkdb_library lockstep_examples_load)
 lockstep_join_files(prkdb)
 
 add_executable(prkdb_replication replication.cpp)

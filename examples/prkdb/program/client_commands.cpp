@@ -1,11 +1,15 @@
-// prkdb put, get, del, scan, watch, state, health and promote.
+// prkdb put, get, del, scan, watch, state, health, promote and bench.
 
 #include "common/converse.hpp"
 #include "common/logging.hpp"
 #include "common/value_argument.hpp"
+#include "load/bench.hpp"
+#include "load/flags.hpp"
 #include "prkdb/node/protocol.hpp"
+#include "prkdb/program/bench.hpp"
 #include "prkdb/program/commands.hpp"
 
+#include <fmt/format.h>
 #include <unistd.h>
 
 namespace lockstep::prkdb {
@@ -23,6 +27,7 @@ struct client_flags {
   std::optional<write_token> since;
   std::uint64_t limit = UINT64_MAX;
   bool resyncs = false;
+  load::options bench;
 
   [[nodiscard]] std::shared_ptr<endpoint> database(env& in) const {
     std::vector<std::shared_ptr<endpoint>> parts;
@@ -144,6 +149,14 @@ awaitable<void> run_promote(env& in, const client_flags& flags) {
   co_await run_state(in, flags);
 }
 
+void run_bench(const client_flags& flags) {
+  check_name("collection", flags.collection);
+  check_key(flags.bench.prefix);
+  const bench_target target{fmt::format("{}, collection {}", fmt::join(flags.addresses, " and "), flags.collection),
+                            flags.collection, flags.fresh};
+  load::bench(flags.bench, flags.format, [&](env& in) { return bench_connection_to(flags.database(in), target); });
+}
+
 write_token parse_token(std::string_view text) try { return write_token::parse(text); } catch (const error& why) {
   throw std::invalid_argument(why.what());
 }
@@ -153,10 +166,16 @@ class client_command {
  public:
   client_command(program& to, const char* name, const char* description, const example& shown,
                  awaitable<void> (*work)(env&, const client_flags&))
+      : client_command(to, name, description, shown,
+                       [work](const client_flags& given) { run_client([&](env& in) { return work(in, given); }); }) {}
+
+  /// For a command that runs its own event loop.
+  client_command(program& to, const char* name, const char* description, const example& shown,
+                 const std::function<void(const client_flags&)>& work)
       : app(to.add_command(to.root(), name, description, {shown}, action_of([given = flags, work] {
                              if (given->options.timeout == duration(0)) given->options.timeout = duration::max();
                              given->fresh.wait = given->options.timeout;
-                             run_client([&](env& in) { return work(in, *given); });
+                             work(*given);
                            }))) {
     add_repeated(app, "--addr", flags->addresses, "HOST:PORT[,...]", "Nodes to try; repeat the flag for each partition")
         ->envname("PRKDB_ADDR")
@@ -230,6 +249,15 @@ void add_client_commands(program& to) {
                               {"as JSON", "prkdb health -o json"}, run_health);
   const client_command promote(to, "promote", "Make a follower the leader.",
                                {"when the leader is lost", "prkdb promote --addr localhost:8081"}, run_promote);
+
+  const client_command bench(to, "bench", load::description,
+                             {"ten seconds of puts and gets", "prkdb bench --addr localhost:8080"}, run_bench);
+  load::add_flags(to, bench.app, bench.flags->bench, {empty_bench_record.size(), max_value_bytes});
+  bench.flags->collection = "bench";
+  bench.app.add_option("--collection", bench.flags->collection, "The only collection that is written")
+      ->type_name("NAME")
+      ->capture_default_str();
+  bench.app.add_flag("--latest", bench.flags->fresh.latest, "Gets see all acknowledged writes");
 }
 
 }  // namespace lockstep::prkdb

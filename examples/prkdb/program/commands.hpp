@@ -10,6 +10,8 @@ void add_demo_command(examples::program& to);
 void add_node_commands(examples::program& to);
 void add_client_commands(examples::program& to);
 
+examples::exit_code exit_code_of(fault kind);
+
 /// `work` as a command's action, whose errors become exit codes.
 examples::program::action action_of(std::function<void()> work);
 

@@ -6,7 +6,6 @@
 namespace lockstep::prkdb {
 using namespace examples;
 
-namespace {
 exit_code exit_code_of(fault kind) {
   switch (kind) {
     case fault::version_mismatch:
@@ -18,7 +17,6 @@ exit_code exit_code_of(fault kind) {
     default: return exit_code::usage;
   }
 }
-}  // namespace
 
 program::action action_of(std::function<void()> work) {
   return [work = std::move(work)] {

@@ -43,6 +43,20 @@ class Commands(Test):
         self.cli("leader", "--storage", "memory", "--listen", leader.address, code=5)
         self.cli("leader", "--data-dir", leader.data, "--listen", other.address, code=6)
 
+    def test_bench_measures_and_leaves_the_records_as_they_were(self):
+        leader = self.leader("--collection", "order")
+        leader.cli("put", "order", "bench/0", "{}")
+        self.assertIn("registered: order", leader.cli("bench", code=2))
+        self.assertIn("--value-size", leader.cli("bench", "--value-size", "7", code=2))
+        flags = ("--collection", "order", "--duration", "300ms", "--keys", "20", "-o", "json")
+        result = json.loads(leader.cli("bench", *flags))
+        self.assertGreater(min(result["put"]["count"], result["get"]["count"]), 0)
+        self.assertEqual((result["errors"], result["misses"]), (0, 0))
+        self.assertEqual(leader.cli("scan", "order"), "bench/0\t{}")
+        written = leader.cli("watch", "order", "--since", "0", "--limit", "2").splitlines()[1]
+        self.assertEqual(len(written.split("\t")[2]), result["value_bytes"])
+        self.assertIn(leader.address, self.follower(leader).cli("bench", *flags, code=3))
+
     def test_a_terminal_gets_no_control_characters(self):
         leader = self.leader()
         leader.cli("put", "order", "\x1b[2J", '{"note": "\u009b2J"}')
