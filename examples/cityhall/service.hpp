@@ -3,6 +3,7 @@
 
 #include "cityhall/protocol.hpp"
 #include "cityhall/store.hpp"
+#include "cityhall/watch.hpp"
 
 #include <lockstep/rpc/peer.hpp>
 #include <lockstep/rpc/server.hpp>
@@ -85,11 +86,11 @@ template <environment Env>
 awaitable<void> answer_watch(basic_store<Env>& store, const rpc_request& in, rpc_item_writer& out) {
   const scan_request request = decode_or_refuse<scan_request>(in.arguments);
   const std::string prefix(request.prefix);
-  basic_cursor<Env> reader(store.log(), store.log().acked().index + 1);
+  basic_watch<Env> watch(store, prefix);
   std::vector<change_item> changes;
   byte_buffer item;
   for (;;) {
-    const record_batch records = co_await reader.next(std::size_t{256} << 10);
+    const record_batch records = co_await watch.next();
     for (const record each : records) {
       if (each.kind != data_record) continue;
       const std::optional<write_batch_view> batch = write_batch_view::parse(each.payload);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "cityhall/history.hpp"
+#include "cityhall/idle_watches.hpp"
 #include "cityhall/lineage.hpp"
 #include "cityhall/snapshot_files.hpp"
 
@@ -71,6 +72,17 @@ class store_locked : public std::runtime_error {
 template <environment Env>
 class basic_store : public snapshot_provider {
  public:
+  /// A place from which to read the log.
+  struct log_mark {
+    log_mark(const position& last_read, std::uint64_t log_rewinds) : after(last_read), rewinds(log_rewinds) {
+      place.next = after.index + 1;
+    }
+
+    position after;
+    std::uint64_t rewinds;  ///< `place` is valid while the log's rewinds() equals this
+    typename basic_append_log<Env>::read_place place;
+  };
+
   /// Opens or creates the directory and applies what its log holds.
   /// @throws store_locked, store_corrupt, system_error.
   static awaitable<std::unique_ptr<basic_store>> open(Env& env, std::string directory, store_options options);
@@ -98,6 +110,14 @@ class basic_store : public snapshot_provider {
   [[nodiscard]] bool passed_over_snapshot() const noexcept { return passed_over_snapshot_; }
   /// The error of the latest attempt to write a snapshot, if it failed. The log keeps growing meanwhile.
   [[nodiscard]] const std::error_code& snapshot_failure() const noexcept { return snapshot_failure_; }
+
+  [[nodiscard]] bool is_closed() const noexcept { return snapshot_gate_.is_closed(); }
+
+  /// The store wakes a watch when it applies a change of its keys, and all watches when it rebuilds its state or
+  /// closes.
+  [[nodiscard]] idle_watches& watches() noexcept { return watches_; }
+  /// Where the records begin that are being applied, or that will be applied next.
+  [[nodiscard]] const log_mark& applying() const noexcept { return applying_; }
 
   /// Called with each record after it was applied.
   std::function<void(const record&)> on_applied;
@@ -211,6 +231,7 @@ class basic_store : public snapshot_provider {
   awaitable<void> close() {
     snapshot_gate_.close();
     applied_.notify_all(errc::closed);
+    watches_.wake_all();
     snapshot_due_.notify_all();
     retry_.cancel();
     co_await snapshot_gate_.join();
@@ -235,7 +256,6 @@ class basic_store : public snapshot_provider {
     const gate::holder inside;
   };
 
-  [[nodiscard]] bool is_closed() const noexcept { return snapshot_gate_.is_closed(); }
   [[nodiscard]] bool is_writing_snapshot() const noexcept { return !snapshot_gate_.empty(); }
 
   void throw_if(const std::error_code& ec) const {
@@ -302,6 +322,8 @@ class basic_store : public snapshot_provider {
   std::optional<frozen_state> frozen_;  // set while a snapshot is written
   history_id history_ = 0;              // the content of D/history
   typename basic_append_log<Env>::read_place place_;
+  log_mark applying_{position{}, 0};
+  idle_watches watches_;
   std::uint64_t rewinds_ = 0;
   std::uint64_t applied_bytes_ = 0;           // the size of all applied records
   std::uint64_t snapshot_applied_bytes_ = 0;  // applied_bytes_ at the last snapshot

@@ -108,6 +108,7 @@ void basic_store<Env>::load_snapshot() {
 /// @return false if the log neither continues the snapshot nor begins with the first record.
 template <environment Env>
 bool basic_store<Env>::rebuild() {
+  watches_.wake_all();
   rewinds_ = log_->rewinds();
   rewind_pending_ = false;
   load_snapshot();
@@ -137,15 +138,18 @@ awaitable<void> basic_store<Env>::start_over() {
 
 template <environment Env>
 void basic_store<Env>::apply_new() {
-  const auto keep_old = [this](std::string_view key, const std::string* value) {
+  const auto before_change = [this](std::string_view key, const std::string* value) {
     if (frozen_) frozen_->before_change(key, value);
+    watches_.wake(key);
   };
   for (;;) {
+    applying_ = log_mark(state_.at(), rewinds_);
+    applying_.place = place_;
     const record_batch records = log_->read(place_, std::size_t{1} << 20);
     if (records.empty()) return;
     applied_bytes_ += records.bytes().size();
     for (const record each : records) {
-      const apply_verdict verdict = state_.apply(each, keep_old);
+      const apply_verdict verdict = state_.apply(each, before_change);
       if (verdict != apply_verdict::ok) {
         throw store_corrupt("record " + std::to_string(each.index) + " in " + directory_ + ": " + explain(verdict));
       }

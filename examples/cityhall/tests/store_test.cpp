@@ -1,4 +1,5 @@
 #include "cityhall/store.hpp"
+#include "cityhall/watch.hpp"
 
 #include "faulty_env.hpp"
 #include "run.hpp"
@@ -228,6 +229,57 @@ TEST(cityhall_store, has_its_present_state_for_a_snapshot_while_none_was_written
   ASSERT_TRUE(image);
   EXPECT_EQ(image->upto, last);
   EXPECT_EQ(decode_snapshot(image->bytes), leader.state());
+}
+
+using watch = basic_watch<faulty_env>;
+
+awaitable<void> note_next(watch& of, index_t& first) {
+  const record_batch records = co_await of.next();
+  first = records.first();
+}
+
+/// A watch that waits at the end of the log.
+struct idle_watch {
+  idle_watch(node& at, const std::string& prefix)
+      : reader(at.at(), prefix), next(test::start(at.io, note_next(reader, first))) {
+    test::poll(at.io);
+  }
+
+  watch reader;
+  index_t first = 0;  // of the records that it has read
+  test::started<void> next;
+};
+
+TEST(cityhall_watch, does_not_read_changes_of_other_keys_even_if_they_are_compacted) {
+  faulty_disk disk;
+  node leader(disk, node::compacting_options());
+  idle_watch users(leader, "user:");
+  leader.write("other", 20);
+  ASSERT_TRUE(leader.run_until([&] { return leader.at().log().base().index != 0; }));
+  EXPECT_FALSE(users.next.done());
+  const position changed = leader.write("user:");
+  ASSERT_TRUE(leader.run_until([&] { return users.next.done(); }));
+  EXPECT_EQ(users.first, changed.index);
+}
+
+TEST(cityhall_watch, ends_when_a_record_that_it_has_skipped_is_truncated) {
+  faulty_disk disk;
+  node replica(disk);
+  const position kept = replica.write("other");
+  idle_watch users(replica, "user:");
+  replica.write("other", 3);
+  test::run(replica.io, replica.at().log().truncate_suffix(kept.index));
+  ASSERT_TRUE(replica.run_until([&] { return users.next.done(); }));
+  EXPECT_EQ(users.next.error(), errc::diverged);
+}
+
+TEST(cityhall_watch, ends_when_the_store_closes) {
+  faulty_disk disk;
+  node leader(disk);
+  idle_watch users(leader, "user:");
+  test::run(leader.io, leader.at().close());
+  ASSERT_TRUE(leader.run_until([&] { return users.next.done(); }));
+  EXPECT_EQ(users.next.error(), errc::closed);
 }
 
 TEST(cityhall_store, notifies_readers_of_a_position_that_a_later_leader_replaced) {
