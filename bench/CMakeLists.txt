@@ -2,6 +2,7 @@
 # bench/raft/*.cpp, bench/sequencer/*.cpp
 #                    into lockstep_bench_raft and _sequencer, programs of their own since they start processes
 # bench/peers/*.cpp  into lockstep_bench_peers, where RocksDB and LevelDB are installed
+# bench/growth/      scripts that run the example programs
 
 find_package(benchmark REQUIRED)
 
@@ -31,6 +32,12 @@ endforeach()
 add_test(NAME lockstep_bench_sequencer COMMAND lockstep_bench_sequencer --clients=16 --seconds=0.1 --rounds=1
                                                --leader-timeout=10000)
 set_tests_properties(lockstep_bench_sequencer PROPERTIES LABELS e2e TIMEOUT 120)
+if(TARGET cityhall AND NOT LOCKSTEP_SANITIZE)
+  add_test(NAME lockstep_bench_growth COMMAND python3 "${CMAKE_CURRENT_SOURCE_DIR}/growth/run.py"
+                                              "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" --quick=1000
+                                              "--filter=small|/cityhall|messages")
+  set_tests_properties(lockstep_bench_growth PROPERTIES LABELS e2e TIMEOUT 300)
+endif()
 
 file(GLOB peer_sources CONFIGURE_DEPENDS peers/*.cpp)
 if(peer_sources)
