@@ -1,0 +1,59 @@
+#!/usr/bin/env python3
+"""Measures lockstep and the systems that it replaces in turns, with the same durability, and prints the ratios."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import statistics
+import sys
+from pathlib import Path
+
+BENCH = Path(__file__).resolve().parent.parent
+sys.path += [str(BENCH), str(BENCH / "prkdb")]
+
+from contests import Contest, Setting, contests
+
+
+def spread(ratios: list[float]) -> str:
+    return f"{statistics.median(ratios):.3g} ({min(ratios):.3g}–{max(ratios):.3g})"
+
+
+def measure(contest: Contest, turn: int) -> tuple[float, float]:
+    """Returns our rate and the peer's. The two go first in turns."""
+    if turn % 2 == 0:
+        return contest.ours(), contest.theirs()
+    theirs = contest.theirs()
+    return contest.ours(), theirs
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", type=Path, help="the folder with lockstep's programs and benchmarks")
+    parser.add_argument("peers", type=Path, help="the folder with the programs built from go/")
+    parser.add_argument("--filter", default="", metavar="REGEX", help="only the rows that it matches")
+    parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
+    parser.add_argument("--seconds", type=float, default=3, help="duration of each measurement of a group")
+    given = parser.parse_args()
+
+    os.environ["PATH"] = f"{given.peers.resolve()}{os.pathsep}{os.environ['PATH']}"
+    setting = Setting(given.programs.resolve(), given.peers.resolve(), given.seconds)
+    chosen = [each for each in contests(setting) if re.search(given.filter, each.name)]
+    if not chosen:
+        parser.error("--filter matches no row")
+    rates: dict[str, list[tuple[float, float]]] = {each.name: [] for each in chosen}
+    for turn in range(given.rounds):
+        for each in chosen:
+            ours, theirs = measure(each, turn)
+            print(f"round {turn + 1}: {each.name}: {ours:,.0f} and {theirs:,.0f} a second", file=sys.stderr)
+            rates[each.name].append((ours, theirs))
+
+    print("\n| lockstep | peer | load | lockstep, a second | peer, a second | ratio |\n|---|---|---|---|---|---|")
+    for each in chosen:
+        ours, theirs = (statistics.median(side) for side in zip(*rates[each.name]))
+        print(f"| {each.name} | {ours:,.0f} | {theirs:,.0f} | {spread([a / b for a, b in rates[each.name]])} |")
+
+
+if __name__ == "__main__":
+    main()

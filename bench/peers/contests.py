@@ -1,0 +1,130 @@
+"""The rows of compare.py: what each side runs. Every measurement starts its own processes, with empty directories."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import tempfile
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Callable, Iterator
+
+from run import find_pairs
+from systems import ALL, System, until
+
+VALUE_BYTES = 256
+KEYS = 10_000
+
+
+@dataclass
+class Contest:
+    name: str  # the first three cells of its row
+    ours: Callable[[], float]  # each returns writes a second
+    theirs: Callable[[], float]
+
+
+def output_of(*command: object) -> Any:
+    return json.loads(subprocess.check_output(list(map(str, command)), timeout=600))
+
+
+def addresses(ports: list[int]) -> list[str]:
+    return [f"127.0.0.1:{each}" for each in ports]
+
+
+class RaftNodes(System):
+    elects = True
+
+    def command(self, port: int) -> list[str]:
+        peers = ",".join(f"{each}=127.0.0.1:{each}" for each in self.ports)
+        flags = f"--id {port} --listen 127.0.0.1:{port} --peer {peers} --data-dir {port} --no-shell"
+        return [str(self.programs / "raft_node"), *flags.split()]
+
+    def ctl(self, *arguments: object) -> Any:
+        endpoints = ",".join(addresses(self.ports))
+        return output_of(self.programs / "raft_ctl", "--endpoints", endpoints, "--timeout=30s", "-ojson", *arguments)
+
+
+@dataclass
+class Setting:
+    programs: Path
+    peers: Path
+    seconds: float
+
+    @contextmanager
+    def running(self, kind: Callable[[Path, Path], System]) -> Iterator[Any]:
+        with tempfile.TemporaryDirectory() as root, closing(kind(self.programs, Path(root))) as system:
+            os.sync()
+            system.open()
+            yield system
+
+    def go_program(self, clients: int) -> list[str]:
+        return [str(self.peers / "peers"), f"-clients={clients}", f"-bytes={VALUE_BYTES}", f"-seconds={self.seconds}"]
+
+    def raft_node(self, clients: int) -> float:
+        with self.running(RaftNodes) as group:
+            group.ctl("put", "ready", "yes")
+            load = f"--clients {clients} --reads 0 --value-size {VALUE_BYTES} --keys {KEYS}"
+            return float(group.ctl("bench", *load.split(), f"--duration={self.seconds * 1000:.0f}ms")["ops_per_second"])
+
+    def etcd(self, clients: int) -> float:
+        with self.running(ALL["etcd"]) as group:
+            leader = until(lambda: [port for port in group.ports if group.leads(port)])
+            return float(output_of(*self.go_program(clients), "etcd", *addresses(leader[:1]))["rate"])
+
+    def raft_block(self, clients: int) -> float:
+        load = f"--sync --clients={clients} --bytes={VALUE_BYTES} --seconds={self.seconds} --rounds=1 --output=json"
+        with tempfile.TemporaryDirectory() as root:
+            command = ["env", f"LOCKSTEP_BENCH_DIR={root}", self.programs / "lockstep_bench_raft", *load.split()]
+            return float(output_of(*command)["rows"][0]["per_second"])
+
+    def hashicorp(self, clients: int) -> float:
+        program = self.go_program(clients)
+
+        class Members(System):
+            elects = True
+
+            def command(self, port: int) -> list[str]:
+                return [*program, "raft", str(port), *addresses([port, *self.ports])]
+
+        with self.running(Members) as group:
+            until(lambda: any(each.poll() is not None for each in group.processes.values()))
+            printed = (group.root / "output").read_text()
+        if found := re.search(r'^\{"rate".*', printed, re.MULTILINE):
+            return float(json.loads(found[0])["rate"])
+        raise RuntimeError(f"hashicorp/raft has failed:\n{printed}")
+
+    def database(self, name: str, clients: int) -> float:
+        with self.running(ALL[name]) as system:
+            load = "--clients", clients, "--seconds", self.seconds
+            return float(system.client("load", system.settle()[0], *load)["rate"])
+
+    def log(self, pair_name: str, side_name: str) -> float:
+        pairs, problems = find_pairs(str(self.programs), f"^{pair_name}$")
+        if not pairs:
+            raise RuntimeError(f"{pair_name} was not built: {problems}")
+        side = pairs[0].sides[side_name]
+        with tempfile.TemporaryDirectory() as root:
+            if measured := side.measure(root):
+                return float(measured[0])
+        raise RuntimeError(f"{pair_name}: {side.error}")
+
+
+def contests(of: Setting) -> Iterator[Contest]:
+    def load(clients: int) -> str:
+        return "1 client" if clients == 1 else f"{clients} clients"
+
+    for n in 1, 16, 64, 256:
+        yield Contest(f"`raft_node` | etcd | {load(n)}", partial(of.raft_node, n), partial(of.etcd, n))
+    for n in 1, 16, 64:
+        yield Contest(f"Raft block | hashicorp/raft | {load(n)}", partial(of.raft_block, n), partial(of.hashicorp, n))
+    for name, ours, theirs in ("PrkDB cluster | NATS", "prkdb-cluster", "nats"), ("PrkDB | Redis", "prkdb", "redis"):
+        yield Contest(f"{name} | {load(64)}", partial(of.database, ours, 64), partial(of.database, theirs, 64))
+    for name, pair in (
+        ("RocksDB | 64 writers", "peers/rocksdb_sync/64"),
+        ("LevelDB's log | 1 writer, no sync", "peers/leveldb/100B"),
+    ):
+        yield Contest(f"log | {name}", partial(of.log, pair, "lockstep"), partial(of.log, pair, "peer"))
