@@ -4,6 +4,7 @@
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/gate.hpp"
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/async/uncancellable.hpp"
 #include "lockstep/async/wait_list.hpp"
