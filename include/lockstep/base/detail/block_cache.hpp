@@ -103,7 +103,9 @@ struct cached_allocator {
 
   // NOLINTBEGIN(bugprone-sizeof-expression): T may be a pointer
   [[nodiscard]] T* allocate(std::size_t count) { return static_cast<T*>(block_cache::allocate(count * sizeof(T))); }
-  void deallocate(T* memory, std::size_t count) noexcept { block_cache::free(memory, count * sizeof(T)); }
+  void deallocate(T* memory, std::size_t count) noexcept {
+    block_cache::free(static_cast<void*>(memory), count * sizeof(T));
+  }
   // NOLINTEND(bugprone-sizeof-expression)
 
   friend bool operator==(const cached_allocator&, const cached_allocator&) noexcept { return true; }
