@@ -11,6 +11,7 @@
 #include "lockstep/env/name_lookups.hpp"
 #include "lockstep/env/posix_file.hpp"
 #include "lockstep/env/socket.hpp"
+#include "lockstep/env/space_reclaimer.hpp"
 
 #include <sys/random.h>
 #include <asio/ip/tcp.hpp>
@@ -67,13 +68,9 @@ class env {
     return file::open(path, mode, executor_, disk_, ec);
   }
 
-  void rename(const std::string& from, const std::string& to, std::error_code& ec) {
-    ec = std::rename(from.c_str(), to.c_str()) == 0 ? std::error_code() : detail::last_error();
-  }
-
-  void remove(const std::string& path, std::error_code& ec) {
-    ec = std::remove(path.c_str()) == 0 ? std::error_code() : detail::last_error();
-  }
+  /// These two return before the space of a large removed or replaced file is free; see env/space_reclaimer.hpp.
+  void rename(const std::string& from, const std::string& to, std::error_code& ec);
+  void remove(const std::string& path, std::error_code& ec);
 
   /// Returns `path` unchanged if the working directory no longer exists.
   [[nodiscard]] std::string absolute(const std::string& path) const;
@@ -90,6 +87,7 @@ class env {
   asio::any_io_executor executor_;
   disk_threads disk_;
   name_lookups names_;
+  detail::space_reclaimer reclaimer_;
   std::uint64_t random_state_;
   std::shared_ptr<encryption> encryption_;
 };

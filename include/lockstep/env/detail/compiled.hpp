@@ -14,6 +14,7 @@
 #include "lockstep/env/detail/real_impl.hpp"
 #include "lockstep/env/detail/run_impl.hpp"
 #include "lockstep/env/detail/socket_impl.hpp"
+#include "lockstep/env/detail/space_reclaimer_impl.hpp"
 #include "lockstep/env/detail/stop_signal_impl.hpp"
 #include "lockstep/env/timed_waits.hpp"
 

@@ -29,6 +29,18 @@ LOCKSTEP_DECL acceptor env::listen(const address& where, std::error_code& ec) {
   return listening;
 }
 
+LOCKSTEP_DECL void env::rename(const std::string& from, const std::string& to, std::error_code& ec) {
+  detail::descriptor replaced = reclaimer_.hold(to);
+  ec = std::rename(from.c_str(), to.c_str()) == 0 ? std::error_code() : detail::last_error();
+  reclaimer_.reclaim(std::move(replaced), to);
+}
+
+LOCKSTEP_DECL void env::remove(const std::string& path, std::error_code& ec) {
+  detail::descriptor removed = reclaimer_.hold(path);
+  ec = std::remove(path.c_str()) == 0 ? std::error_code() : detail::last_error();
+  reclaimer_.reclaim(std::move(removed), path);
+}
+
 LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {
   std::error_code ec;
   const std::filesystem::path found = std::filesystem::absolute(path, ec);
@@ -50,8 +62,15 @@ LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, std::e
 
 LOCKSTEP_DECL awaitable<std::error_code> env::sync_directory(const std::string& path, sync_on where) {
   const detail::directory_sync sync{path};
-  if (where == sync_on::caller) co_return sync();
-  co_return co_await detail::run_on_disk_thread(executor_, disk_, sync);
+  const auto began = detail::space_reclaimer::clock::now();
+  std::error_code ec;
+  if (where == sync_on::caller) {
+    ec = sync();
+  } else {
+    ec = co_await detail::run_on_disk_thread(executor_, disk_, sync);
+  }
+  if (!ec) reclaimer_.on_directory_synced(path, began);
+  co_return ec;
 }
 
 LOCKSTEP_DECL timer::timer(env& of) : timer_(of.get_executor()) {}
