@@ -54,6 +54,16 @@ void basic_append_log<Env>::throw_if_disk_full(std::error_code ec, const char* a
 
 template <environment Env>
 awaitable<index_t> basic_append_log<Env>::compact_prefix(index_t first_kept) {
+  // Appends are not acknowledged during a change of files, so a long compaction lets them through in between.
+  constexpr std::uint64_t bytes_at_once = 128 << 20;
+  const std::size_t at_once =
+      std::max<std::uint64_t>(bytes_at_once / std::max<std::uint64_t>(options_.segment_bytes, 1), 1);
+  while (segments_.size() > at_once + 1 && segments_[at_once].header.first_index() < first_kept) {
+    const index_t part = segments_[at_once].header.first_index();
+    co_await flusher_.run_exclusive(remove_before(part));
+    if (first_index() < part) break;
+    co_await asio::post(env_.get_executor(), use_awaitable);
+  }
   co_await flusher_.run_exclusive(remove_before(first_kept));
   co_return first_index();
 }
