@@ -262,7 +262,9 @@ std::optional<snapshot_image> basic_store<Env>::latest() {
     image.owner = kept;
   } else {
     // The log still begins with the first record, so the applied state is as durable as a snapshot.
-    if (state_.at().index == 0) return std::nullopt;
+    // Encoding a large one would stop the writers. Without a snapshot, the replica starts empty and reads the log.
+    constexpr std::uint64_t most_encoded_bytes = 2 << 20;
+    if (state_.at().index == 0 || snapshot_bytes(state_) > most_encoded_bytes) return std::nullopt;
     const auto encoded = std::make_shared<byte_buffer>(encode_snapshot(state_));
     image.upto = state_.at();
     image.bytes = encoded->view();

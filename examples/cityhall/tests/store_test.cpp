@@ -231,6 +231,15 @@ TEST(cityhall_store, has_its_present_state_for_a_snapshot_while_none_was_written
   EXPECT_EQ(decode_snapshot(image->bytes), leader.state());
 }
 
+TEST(cityhall_store, does_not_stop_its_writers_to_encode_a_large_state) {
+  faulty_disk disk;
+  store_options options;
+  options.log.sync_where = sync_on::caller;
+  node leader(disk, options);
+  (void)leader.write(std::string(60'000, 'k'), 40);
+  EXPECT_FALSE(leader.at().latest());
+}
+
 using watch = basic_watch<faulty_env>;
 
 awaitable<void> note_next(watch& of, index_t& first) {
