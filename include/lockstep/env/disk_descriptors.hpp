@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cerrno>
 #include <cstddef>
@@ -27,18 +28,18 @@ class descriptor_reserve {
     const std::lock_guard lock(mutex_);
     wanted_ += count;
     if (idle_ < 0) idle_ = ::open("/", O_RDONLY | O_CLOEXEC);
-    while (kept_.size() < wanted_ && idle_ >= 0) {
+    while (kept_.size() < target() && idle_ >= 0) {
       const int fd = ::fcntl(idle_, F_DUPFD_CLOEXEC, 0);
       if (fd < 0) break;
       kept_.push_back(fd);
     }
-    missing_ = kept_.size() < wanted_;
+    missing_ = kept_.size() < target();
   }
   void release(std::size_t count) noexcept {
     const std::lock_guard lock(mutex_);
     wanted_ -= count;
-    while (kept_.size() > wanted_) close_last();
-    missing_ = kept_.size() < wanted_;
+    while (kept_.size() > target()) close_last();
+    missing_ = kept_.size() < target();
   }
 
   /// Like open(2), but uses a reserved descriptor if no other is free.
@@ -56,6 +57,9 @@ class descriptor_reserve {
 
  private:
   descriptor_reserve() = default;
+
+  // Few directories create a file at the same moment, so a process with thousands of logs needs no more.
+  [[nodiscard]] std::size_t target() const noexcept { return std::min<std::size_t>(wanted_, 64); }
 
   void close_last() noexcept {
     ::close(kept_.back());
@@ -76,10 +80,10 @@ class descriptor_reserve {
 
   bool refill(int fd) noexcept {
     const std::lock_guard lock(mutex_);
-    if (kept_.size() >= wanted_ || idle_ < 0 || ::dup2(idle_, fd) < 0) return false;
+    if (kept_.size() >= target() || idle_ < 0 || ::dup2(idle_, fd) < 0) return false;
     ::fcntl(fd, F_SETFD, FD_CLOEXEC);
     kept_.push_back(fd);  // keep() made room for it
-    missing_ = kept_.size() < wanted_;
+    missing_ = kept_.size() < target();
     return true;
   }
 
