@@ -18,6 +18,8 @@ class first_failure {
   /// Runs `step` and catches its exception, if any.
   awaitable<void> of(awaitable<void> step);
 
+  [[nodiscard]] bool has_failed() const noexcept { return kept_ != nullptr; }
+
   /// Rethrows the exception of the first step that failed. Does nothing if all steps succeeded.
   void rethrow() const {
     if (kept_) std::rethrow_exception(kept_);

@@ -11,8 +11,8 @@
 //   corruption. Records are never silently wrong, missing or reordered.
 // - After a failed write or sync the log fails permanently (errc::log_failed). It does not retry and acknowledges
 //   nothing more. Acknowledged records stay readable.
-// - The log also fails if its directory is removed, replaced or emptied (errc::directory_lost). It checks every second,
-//   and before an acknowledgement if the last check is 10 ms old.
+// - The log also fails if its directory is removed, replaced or emptied (errc::directory_lost). It checks every second
+//   (log_options::check_interval), and before an acknowledgement if the last check is 10 ms old.
 // - A directory has one writer. Readers of the files need no lock (log/directory.hpp).
 //
 // Limits:

@@ -3,6 +3,7 @@
 
 #include "lockstep/env/env.hpp"
 #include "lockstep/log/format.hpp"
+#include "lockstep/log/shared_sync.hpp"
 
 #include <cstdint>
 
@@ -26,14 +27,20 @@ struct log_options {
   sync_policy sync = sync_policy::always;
   duration sync_interval = std::chrono::milliseconds(100);
   sync_on sync_where = sync_on::disk_thread;
+  /// Shares the syncs of sync_policy::always with other logs; see log/journal.hpp. It must outlive the log.
+  shared_sync* journal = nullptr;
+  /// How often an idle log checks that its directory still exists.
+  duration check_interval = std::chrono::seconds(1);
 
   std::uint64_t segment_bytes = 64 << 20;  ///< a segment file's size; a larger record gets a segment of its own
   /// Limits the bytes that are staged but not yet synced (under sync_policy::never: not yet written). Appends beyond it
   /// fail with errc::overloaded.
   std::uint64_t max_unsynced_bytes = 16 << 20;
   std::size_t max_payload_bytes = 8 << 20;
-  std::size_t chunk_bytes = 256 << 10;    ///< a staging buffer's size; one write can cover many
-  std::size_t hot_tail_bytes = 4 << 20;   ///< the newest records kept in memory for readers
+  std::size_t chunk_bytes = 256 << 10;   ///< a staging buffer's size; one write can cover many
+  std::size_t hot_tail_bytes = 4 << 20;  ///< the newest records kept in memory for readers
+  /// For thousands of logs in one process: staging buffers begin small, and are freed after an idle check_interval.
+  bool shrinks_when_idle = false;
   std::uint64_t reserve_bytes = 4 << 20;  ///< disk space is reserved in steps of this
   /// A small write is followed by this many zeros, so that the file does not grow with every sync. 0 disables this.
   std::uint64_t prewrite_bytes = 1 << 20;

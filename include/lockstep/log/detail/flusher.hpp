@@ -103,7 +103,6 @@ class log_flusher {
   };
   // Each keeps a file open until it is synced, so a slow disk must slow the writer down.
   static constexpr std::size_t max_full_segments = 8;
-  static constexpr duration check_interval = std::chrono::seconds(1);
 
   using task_result = std::optional<std::exception_ptr>;  // set when the task has ended
 
@@ -120,6 +119,7 @@ class log_flusher {
   awaitable<std::error_code> roll_over(hot_tail::chunk_ptr first);
   awaitable<std::error_code> sync_active();
 
+  [[nodiscard]] bool uses_journal() const noexcept { return options_.journal && options_.sync == sync_policy::always; }
   void acknowledge(std::uint64_t bytes);
   void mark_synced(const position& upto);
   void notify_stopped();
@@ -178,7 +178,10 @@ awaitable<std::error_code> log_flusher<Env>::flush() {
     write_group group = staging_.next_group();
     const std::uint64_t bytes = group.end - group.begin;
     const std::uint64_t write_end = segments_.pad_write(group.begin, group.end, group.buffers);
-    if (options_.sync == sync_policy::always) {
+    if (uses_journal()) {
+      target->pwrite(group.begin, group.buffers, ec);
+      if (!ec) ec = co_await options_.journal->make_durable(segments_.active_path(), group.begin, group.buffers);
+    } else if (options_.sync == sync_policy::always) {
       ec = co_await target->pwrite_datasync(group.begin, group.buffers, options_.sync_where);
     } else {
       target->pwrite(group.begin, group.buffers, ec);
@@ -238,6 +241,7 @@ void log_flusher<Env>::write_early(tail_chunk& full) {
 template <environment Env>
 awaitable<std::error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first) {
   std::error_code ec;
+  if (uses_journal()) ec = co_await options_.journal->release(directory_.path());
   if (options_.sync == sync_policy::interval) ec = co_await sync_active();
   if (ec) co_return ec;
   while (full_segments_.size() >= max_full_segments && !failure_) {
@@ -305,6 +309,7 @@ awaitable<void> log_flusher<Env>::sync_full_segments() {
 template <environment Env>
 awaitable<std::error_code> log_flusher<Env>::flush_and_sync() {
   std::error_code ec = co_await flush();
+  if (!ec && uses_journal()) ec = co_await options_.journal->release(directory_.path());
   if (!ec && options_.sync == sync_policy::never) {
     while (!full_segments_.empty() && !failure_) (void)co_await full_segment_synced_.wait_uncancellable();
     if (failure_) co_return failure_;
@@ -359,15 +364,17 @@ void log_flusher<Env>::resume_after(const position& last) {
 
 // --- failure
 
-// Notices a lost directory while nothing is written.
+// Notices a lost directory while nothing is written, and frees the memory of an idle log.
 template <environment Env>
 awaitable<void> log_flusher<Env>::check_periodically() {
   while (is_running()) {
-    check_timer_.expires_after(check_interval);
+    const position before = staging_.last();
+    check_timer_.expires_after(options_.check_interval);
     (void)co_await check_timer_.wait();
     co_await files_.join();
     if (!is_running()) co_return;
     if (const std::error_code ec = segments_.check_in_place()) fail(ec);
+    if (options_.shrinks_when_idle && staging_.last() == before) staging_.free_memory();
   }
 }
 

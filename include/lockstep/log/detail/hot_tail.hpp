@@ -30,7 +30,9 @@ class hot_tail {
  public:
   using chunk_ptr = std::shared_ptr<tail_chunk>;
 
-  explicit hot_tail(std::size_t chunk_bytes) : chunk_bytes_(chunk_bytes) {}
+  /// @param begins_small  the first chunks are smaller than `chunk_bytes`, each four times the one before.
+  explicit hot_tail(std::size_t chunk_bytes, bool begins_small = false)
+      : chunk_bytes_(chunk_bytes), begins_small_(begins_small) {}
 
   [[nodiscard]] const std::vector<chunk_ptr>& chunks() const noexcept { return chunks_; }
   [[nodiscard]] tail_chunk* back() noexcept { return chunks_.empty() ? nullptr : chunks_.back().get(); }
@@ -64,6 +66,12 @@ class hot_tail {
     chunks_.clear();
   }
 
+  /// Like clear(), but keeps no chunks for reuse.
+  void free_memory() {
+    chunks_.clear();
+    spare_.clear();
+  }
+
   /// Returns the chunk that holds `index`, or null. `index` must not be beyond the last staged record.
   [[nodiscard]] const chunk_ptr* find(index_t index) const noexcept {
     const auto after = std::upper_bound(chunks_.begin(), chunks_.end(), index,
@@ -85,7 +93,8 @@ class hot_tail {
       }
     }
     auto made = std::make_shared<tail_chunk>();
-    made->capacity = std::max(bytes, chunk_bytes_);
+    const std::size_t grown = chunks_.empty() ? 1024 : 4 * chunks_.back()->capacity;
+    made->capacity = std::max(bytes, begins_small_ ? std::min(grown, chunk_bytes_) : chunk_bytes_);
     made->data.reset(new std::byte[made->capacity]);
     return made;
   }
@@ -97,6 +106,7 @@ class hot_tail {
   }
 
   std::size_t chunk_bytes_;
+  bool begins_small_;
   std::vector<chunk_ptr> chunks_;
   std::vector<chunk_ptr> spare_;
 };

@@ -12,7 +12,7 @@ basic_append_log<Env>::basic_append_log(passkey, Env& env, std::string directory
       options_(options),
       directory_(env, std::move(directory), options_),
       segments_(env, directory_, options_),
-      staging_(options.chunk_bytes, options.hot_tail_bytes),
+      staging_(options.chunk_bytes, options.hot_tail_bytes, options.shrinks_when_idle),
       waiters_(env.get_executor()),
       flusher_(env, options_, directory_, segments_, staging_, waiters_),
       rewinding_(env.get_executor()) {}
@@ -27,6 +27,10 @@ auto basic_append_log<Env>::open(Env& env, std::string directory, log_options op
   directory = absolute_path(env, std::move(directory));
   auto log = std::make_unique<basic_append_log>(passkey(), env, directory, options);
   log->directory_.lock();
+  if (options.journal) {  // it may hold writes of an earlier log in this directory, which has failed
+    const std::error_code kept = co_await options.journal->release(directory);
+    if (kept) log->throw_error(kept, "cannot recover");
+  }
 
   open_result result;
   log_directory found = log_directory::read(env, directory);

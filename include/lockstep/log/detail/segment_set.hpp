@@ -69,6 +69,7 @@ class segment_set {
   // --- appending
 
   [[nodiscard]] const std::shared_ptr<file>& active() const noexcept { return active_.opened; }
+  [[nodiscard]] const std::string& active_path() const noexcept { return active_.path; }
   /// The file that the next staged record will be written to.
   [[nodiscard]] writable_file& newest_file() noexcept { return prepared_.empty() ? active_ : prepared_.back(); }
   /// Allocates at least `bytes` of the file, so that a full disk fails an append instead of a write (P4).
@@ -123,6 +124,13 @@ class segment_set {
   [[nodiscard]] std::error_code check_in_place(duration max_age = std::chrono::milliseconds(10));
 
  private:
+  using header_bytes = std::array<std::byte, log_format::segment_header_bytes>;
+
+  bytes_view encoded(const segment_header& header) {
+    header_page_ = std::make_unique<header_bytes>();
+    header.encode(*header_page_);
+    return *header_page_;
+  }
   static std::string name_of(const segment_header& header) { return log_files::segment_name(header.first_index()); }
   [[nodiscard]] bool syncs() const noexcept { return options_.sync != sync_policy::never; }
   [[nodiscard]] std::uint64_t in_flight_limit() const noexcept {
@@ -144,7 +152,7 @@ class segment_set {
   std::deque<writable_file> prepared_;
   bool checks_enabled_ = false;
   time_point last_check_ = time_point::min();
-  std::array<std::byte, log_format::segment_header_bytes> header_page_{};
+  std::unique_ptr<header_bytes> header_page_;  // only while it is being written
 };
 
 template <environment Env>
@@ -226,6 +234,7 @@ std::error_code segment_set<Env>::prepare(writable_file next, std::uint64_t byte
 template <environment Env>
 std::uint64_t segment_set<Env>::pad_write(std::uint64_t from, std::uint64_t to,
                                           std::vector<bytes_view>& buffers) const {
+  if (options_.journal) return to;  // this file is seldom synced
   const bool is_small = (to - from) * 16 <= options_.prewrite_bytes;
   if (!syncs() || to <= active_.size || !is_small || !prepared_.empty()) return to;
   const std::uint64_t zeros_end = std::min(to + options_.prewrite_bytes, active_.reserved);
@@ -262,14 +271,14 @@ segment_header segment_set<Env>::next_header(const position& base) const {
 template <environment Env>
 awaitable<std::error_code> segment_set<Env>::publish_next(const segment_header& header) {
   const std::shared_ptr<file> opened = prepared_.front().opened;
-  header.encode(header_page_);
-  const bytes_view page(header_page_);
+  const bytes_view page = encoded(header);
   std::error_code ec;
   if (syncs()) {
     ec = co_await opened->pwrite_datasync(0, std::span(&page, 1), options_.sync_where);
   } else {
     opened->pwrite(0, {&page, 1}, ec);
   }
+  header_page_.reset();
   if (!ec) env_.rename(prepared_.front().path, path_of(header), ec);
   if (!ec && syncs()) ec = co_await directory_.sync();
   if (!ec) ec = check_in_place(duration::zero());  // the full segment is never checked again
@@ -300,9 +309,10 @@ awaitable<std::error_code> segment_set<Env>::write_replacement(segment_header& h
                                                                std::shared_ptr<file>& opened) {
   header.flags &= ~log_format::recycled;
   header.in_flight_limit = in_flight_limit();
-  header.encode(header_page_);
-  const std::array<bytes_view, 2> content{bytes_view(header_page_), records};
-  co_return co_await directory_.write_temporary(name_of(header), content, &opened);
+  const std::array<bytes_view, 2> content{encoded(header), records};
+  const std::error_code ec = co_await directory_.write_temporary(name_of(header), content, &opened);
+  header_page_.reset();
+  co_return ec;
 }
 
 template <environment Env>

@@ -23,7 +23,8 @@ struct write_group {
 /// Invariant: acked() <= written() <= last(). Only rewind_to() lowers them.
 class log_staging {
  public:
-  log_staging(std::size_t chunk_bytes, std::size_t hot_tail_bytes) : tail_(chunk_bytes), kept_bytes_(hot_tail_bytes) {}
+  log_staging(std::size_t chunk_bytes, std::size_t hot_tail_bytes, bool begins_small = false)
+      : tail_(chunk_bytes, begins_small), kept_bytes_(hot_tail_bytes) {}
 
   [[nodiscard]] const position& last() const noexcept { return last_; }
   [[nodiscard]] const position& written() const noexcept { return written_; }
@@ -122,6 +123,11 @@ class log_staging {
 
   /// Lowers unsynced_bytes().
   void release(std::uint64_t bytes) noexcept { unsynced_bytes_ -= bytes; }
+
+  /// Drops all chunks, if their records are acknowledged. Readers then use the files.
+  void free_memory() {
+    if (acked_ == last_) tail_.free_memory();
+  }
 
   // --- truncating and opening
 

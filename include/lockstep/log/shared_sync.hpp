@@ -1,0 +1,29 @@
+// shared_sync: what a log asks of a journal that it shares with other logs. log/journal.hpp implements it.
+#pragma once
+
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/bytes.hpp"
+
+#include <cstdint>
+#include <span>
+#include <string>
+#include <system_error>
+
+namespace lockstep {
+
+/// A log makes one call at a time, from its own executor. The arguments stay valid until the call completes.
+/// Cancellation: not honoured.
+class shared_sync {
+ public:
+  /// Makes `written` durable, which the caller has just written at `offset` of the file `path`. Until release(), the
+  /// caller writes to no other segment, and does not sync, rename or rewrite this one.
+  virtual awaitable<std::error_code> make_durable(const std::string& path, std::uint64_t offset,
+                                                  std::span<const bytes_view> written) = 0;
+  /// Makes the log in `directory` durable by itself, and voids the journal's copies of its bytes.
+  virtual awaitable<std::error_code> release(const std::string& directory) = 0;
+
+ protected:
+  ~shared_sync() = default;
+};
+
+}  // namespace lockstep
