@@ -57,6 +57,17 @@ TEST(raft_quiet, a_group_does_not_go_quiet_while_a_member_lags) {
   EXPECT_TRUE(c.run_until([&] { return all_quiet(c); }, 10s));
 }
 
+TEST(raft_quiet, if_configured_a_group_goes_quiet_without_a_silent_member) {
+  core_options options = quiescing();
+  options.quiesce_without_silent_members = true;
+  cluster c(3, options);
+  c.elect(1);
+  c.crash(3);
+  EXPECT_TRUE(c.run_until([&] { return all_quiet(c); }, 10s));
+  c.crash(2);
+  EXPECT_TRUE(c.run_until([&] { return c[1].role() != role::leader; }, 10s));
+}
+
 TEST(raft_quiet, a_proposal_wakes_the_group) {
   quiet_cluster c;
   EXPECT_TRUE(c.propose(1, "a"));

@@ -91,6 +91,9 @@ struct core_options {
   /// never. The leader announces that heartbeats stop, and the followers stop expecting them. The driver must then call
   /// disconnected() promptly, because nothing else shows a follower that a quiet leader is gone.
   instant quiesce_after{};
+  /// The group also goes quiet while members have been silent for an election timeout, for example on a machine that is
+  /// down. The leader's probe on a new connection to such a member ends the quiet state.
+  bool quiesce_without_silent_members = false;
 
   inflights_limits in_flight;                       ///< limits the unacknowledged appends to each follower
   std::uint64_t max_uncommitted_bytes = 64u << 20;  ///< more proposals are refused as overloaded

@@ -139,6 +139,7 @@ bool core<Log>::may_quiesce() const {
   if (options_.quiesce_after == instant() || now_ - lead.active < options_.quiesce_after) return false;
   if (commit_ != last_index_ || durable_ != last_index_ || !lead.reads.empty() || lead.transfer_to != 0) return false;
   return std::all_of(lead.peers.begin(), lead.peers.end(), [&](const peer& each) {
+    if (options_.quiesce_without_silent_members && now_ - each.heard >= options_.election_timeout) return true;
     return each.progress.match() == last_index_ && each.round == lead.round;
   });
 }
