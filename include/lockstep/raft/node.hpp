@@ -73,6 +73,8 @@ class node_engine : lockstep::detail::core_host<effects> {
   /// @throws system_error with the reason why the connection ended. wrong_cluster: the other node belongs to a
   ///   separately founded group. diverged: it leads, but lacks records that are committed here.
   awaitable<void> serve(channel_type& from);
+  /// Like serve(), for a channel that another member has opened with node_options::connect.
+  awaitable<void> serve_opened(any_channel& from);
 
   /// Returns the handshake options for the server that accepts the other members. They reject a second process that
   /// uses the id of a connected member. Do not use them after the node is destroyed.

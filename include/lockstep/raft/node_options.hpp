@@ -1,12 +1,15 @@
 // node_options: the settings of a Raft node. See raft/node.hpp.
 #pragma once
 
+#include "lockstep/frame/any_channel.hpp"
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/log/options.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
+#include <functional>
 #include <map>
+#include <memory>
 #include <string>
 
 namespace lockstep::raft {
@@ -52,6 +55,9 @@ struct node_options {
   /// election timeout, and also a missing idle_timeout for the connections that it opens.
   channel_options channel;
   std::size_t max_batch_bytes = 256 << 10;  ///< limits the records in one message; a larger record is sent alone
+  /// If set, the node gets its channel to a member from here, and ignores the member's address and `channel`.
+  /// raft/host.hpp uses this to share connections.
+  std::function<awaitable<std::unique_ptr<any_channel>>(node_id member)> connect;
   duration connect_timeout = std::chrono::seconds(1);
   duration reconnect_least = std::chrono::milliseconds(20);
   duration reconnect_most = std::chrono::seconds(1);

@@ -2,7 +2,7 @@
 // once, and announces this node's group (raft/group_id.hpp) before any message.
 #pragma once
 
-#include "lockstep/frame/channel.hpp"
+#include "lockstep/frame/any_channel.hpp"
 #include "lockstep/raft/codec.hpp"
 #include "lockstep/raft/detail/node_context.hpp"
 
@@ -18,10 +18,10 @@ enum class opened_by : std::uint8_t { this_node, peer };
 template <environment Env>
 class node_connection {
  public:
-  node_connection(node_context<Env>& context, basic_channel<Env>& over, opened_by opener)
+  node_connection(node_context<Env>& context, any_channel& over, opened_by opener)
       : node_(context), channel_(over), opener_(opener), message_queued_(context.env.get_executor()) {}
 
-  [[nodiscard]] basic_channel<Env>& channel() const noexcept { return channel_; }
+  [[nodiscard]] any_channel& channel() const noexcept { return channel_; }
   [[nodiscard]] bool is_outbound() const noexcept { return opener_ == opened_by::this_node; }
 
   // --- messages
@@ -60,7 +60,7 @@ class node_connection {
   }
 
   node_context<Env>& node_;
-  basic_channel<Env>& channel_;
+  any_channel& channel_;
   opened_by opener_;
   std::optional<group_id> announced_;
   group_id peer_group_ = 0;
@@ -74,7 +74,7 @@ void node_connection<Env>::send(const message& out) {
   if (refused_) return;
   if (queue_.empty() && try_announce_group()) {
     const encoded_words words = encode_message(out);
-    if (channel_.try_send(static_cast<std::uint8_t>(out.type), 0, words.view(), frame_flags_of(out.type))) return;
+    if (channel_.try_send(static_cast<std::uint8_t>(out.type), words.view(), frame_flags_of(out.type))) return;
   }
   if (queue_.size() == max_queued) return channel_.abort();
   queue_.push_back(out);
@@ -91,7 +91,7 @@ awaitable<void> node_connection<Env>::send_queued() {
     if (must_announce_group()) co_await announce_group();
     const message& next = queue_.front();
     const encoded_words words = encode_message(next);
-    co_await channel_.send(static_cast<std::uint8_t>(next.type), 0, words.view(), frame_flags_of(next.type));
+    co_await channel_.send(static_cast<std::uint8_t>(next.type), words.view(), frame_flags_of(next.type));
     queue_.pop_front();
   }
 }
@@ -99,7 +99,7 @@ awaitable<void> node_connection<Env>::send_queued() {
 template <environment Env>
 bool node_connection<Env>::try_announce_group() {
   if (!must_announce_group()) return true;
-  if (!channel_.try_send(group_notice::kind, 0, new_notice().encode().view())) return false;
+  if (!channel_.try_send(group_notice::kind, new_notice().encode().view())) return false;
   announced_ = node_.group();
   return true;
 }
@@ -108,14 +108,14 @@ template <environment Env>
 awaitable<void> node_connection<Env>::announce_group() {
   announced_ = node_.group();
   const encoded_words words = new_notice().encode();
-  co_await channel_.send(group_notice::kind, 0, words.view());
+  co_await channel_.send(group_notice::kind, words.view());
 }
 
 template <environment Env>
 void node_connection<Env>::announce_removal(index_t index) {
   group_notice notice = new_notice();
   notice.removed = index;
-  if (understands_notices()) (void)channel_.try_send(group_notice::kind, 0, notice.encode().view());
+  if (understands_notices()) (void)channel_.try_send(group_notice::kind, notice.encode().view());
 }
 
 template <environment Env>
@@ -125,7 +125,7 @@ void node_connection<Env>::refuse(errc cause, const std::string& why) {
   notice.code = static_cast<std::uint64_t>(cause);
   const encoded_words words = notice.encode();
   const std::array<bytes_view, 2> parts{words.view(), as_bytes(why)};
-  const bool sent = understands_notices() && channel_.try_send(group_notice::kind, 0, parts);
+  const bool sent = understands_notices() && channel_.try_send(group_notice::kind, parts);
   if (!sent) channel_.abort();
 }
 

@@ -92,6 +92,11 @@ awaitable<void> node_engine<Env>::serve(channel_type& from) {
 }
 
 template <environment Env>
+awaitable<void> node_engine<Env>::serve_opened(any_channel& from) {
+  return links_.serve(from);
+}
+
+template <environment Env>
 channel_options node_engine<Env>::hello() const {
   return links_.hello();
 }

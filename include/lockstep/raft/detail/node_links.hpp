@@ -7,6 +7,7 @@
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
+#include "lockstep/frame/channel.hpp"
 #include "lockstep/raft/detail/node_connection.hpp"
 #include "lockstep/raft/detail/node_snapshot_transfer.hpp"
 #include "lockstep/rpc/backoff.hpp"
@@ -31,6 +32,7 @@ class node_links {
   /// Keeps the connections in line with the configuration and the group's id, until the node stops.
   awaitable<void> run();
   awaitable<void> serve(basic_channel<Env>& from);
+  awaitable<void> serve(any_channel& from);
   [[nodiscard]] channel_options hello() const;
   /// Aborts all connections, and waits until they have ended.
   awaitable<void> close();
@@ -68,9 +70,10 @@ class node_links {
   void dial_new_members();
   void abort_foreign_connections();
   awaitable<void> dial(remote& peer);
+  awaitable<std::unique_ptr<any_channel>> connect(const remote& peer);
   [[nodiscard]] channel_options hello_to(node_id id) const;
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
-  awaitable<void> run_connection(remote& peer, basic_channel<Env>& over, opened_by opener);
+  awaitable<void> run_connection(remote& peer, any_channel& over, opened_by opener);
   void report_disconnect(node_id id);
   [[nodiscard]] member_status status_of(node_id id, index_t last) const;
   [[nodiscard]] bool is_removed() const;
@@ -145,14 +148,10 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
   while (!node_.stopped() && node_.core->members().is_member(peer.id)) {
     std::optional<time_point> connected_at;
     try {
-      const std::optional<address> where = address::parse(peer.where);
-      if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(peer.id));
-      auto stream = co_await env.connect(*where, options.connect_timeout);
-      basic_channel<Env> over(env, std::move(stream), hello_to(peer.id));
-      (void)co_await over.handshake();
+      const std::unique_ptr<any_channel> over = co_await connect(peer);
       peer.trouble.clear();
       connected_at = env.now();
-      co_await run_connection(peer, over, opened_by::this_node);
+      co_await run_connection(peer, *over, opened_by::this_node);
     } catch (const std::system_error& error) {
       peer.trouble = error.what();
       if (error.code() == errc::corrupt) node_.driver.fail(std::current_exception());  // the data to send is damaged
@@ -164,6 +163,22 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
     (void)co_await peer.reconnect->wait();
   }
   peer.reconnect.reset();
+}
+
+template <environment Env>
+awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& peer) {
+  const node_options& options = node_.options;
+  if (options.connect) {
+    std::unique_ptr<any_channel> provided = co_await options.connect(peer.id);
+    if (const auto refused = admit(provided->peer())) throw std::system_error(refused->cause, refused->reason);
+    co_return provided;
+  }
+  const std::optional<address> where = address::parse(peer.where);
+  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(peer.id));
+  auto stream = co_await node_.env.connect(*where, options.connect_timeout);
+  basic_channel<Env> over(node_.env, std::move(stream), hello_to(peer.id));
+  (void)co_await over.handshake();
+  co_return std::make_unique<channel_adaptor<basic_channel<Env>>>(std::move(over));
 }
 
 // --- handshakes
@@ -211,8 +226,17 @@ std::optional<refusal> node_links<Env>::admit(const peer_info& peer) const {
 
 template <environment Env>
 awaitable<void> node_links<Env>::serve(basic_channel<Env>& from) {
+  channel_adaptor<basic_channel<Env>&> adapted(from);
+  co_await serve(adapted);
+}
+
+template <environment Env>
+awaitable<void> node_links<Env>::serve(any_channel& from) {
   if (from.peer().node == 0) throw std::system_error(errc::wrong_node, "only members may open a Raft connection");
   if (node_.stopped()) throw std::system_error(errc::closed);
+  if (node_.options.connect) {  // no handshake has checked this
+    if (const auto refused = admit(from.peer())) throw std::system_error(refused->cause, refused->reason);
+  }
   remote& peer = remote_of(from.peer().node);
   if (peer.reconnect) peer.reconnect->cancel();  // the peer is up, so dial it now
   // The peer opens one connection at a time, so its earlier ones are dead.
@@ -223,7 +247,7 @@ awaitable<void> node_links<Env>::serve(basic_channel<Env>& from) {
 }
 
 template <environment Env>
-awaitable<void> node_links<Env>::run_connection(remote& peer, basic_channel<Env>& over, opened_by opener) {
+awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over, opened_by opener) {
   const gate::holder inside(connections_);
   peer.incarnation = over.peer().features;
   std::list<connection>& all = peer.connections;

@@ -134,7 +134,7 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       node_.core->sent(peer.id, peer.shipped.index, out.records.bytes().size(), plan);
       const encoded_words words = encode_message(out);
       const std::array<bytes_view, 2> parts{words.view(), out.records.bytes()};
-      co_await via.channel().send(static_cast<std::uint8_t>(out.type), 0, parts, frame_flags_of(out.type));
+      co_await via.channel().send(static_cast<std::uint8_t>(out.type), parts, frame_flags_of(out.type));
     }
   }
 }

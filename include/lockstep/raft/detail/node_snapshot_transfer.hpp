@@ -7,7 +7,7 @@
 //                    <──           done, after the installation
 #pragma once
 
-#include "lockstep/frame/channel.hpp"
+#include "lockstep/frame/any_channel.hpp"
 #include "lockstep/raft/codec.hpp"
 #include "lockstep/raft/detail/node_snapshots.hpp"
 
@@ -25,7 +25,7 @@ class snapshot_sender {
 
   /// Sends the newest snapshot. Reports only a failure to the core, which learns of success from the follower's
   /// acknowledgement.
-  awaitable<void> send(basic_channel<Env>& over);
+  awaitable<void> send(any_channel& over);
   /// Takes an `accepted`, `refused` or `done` frame, from any connection with the follower.
   void on_reply(const frame_view& frame);
 
@@ -55,15 +55,15 @@ class snapshot_recipient {
   snapshot_recipient(node_context<Env>& context, node_snapshots<Env>& snapshots)
       : node_(context), snapshots_(snapshots), partial_lock_(context.env.get_executor()) {}
 
-  awaitable<void> accept(const snapshot_offer& offer, basic_channel<Env>& over);
-  awaitable<void> refuse(const snapshot_offer& offer, basic_channel<Env>& over);
-  awaitable<void> on_chunk(const snapshot_chunk& chunk, basic_channel<Env>& over);
+  awaitable<void> accept(const snapshot_offer& offer, any_channel& over);
+  awaitable<void> refuse(const snapshot_offer& offer, any_channel& over);
+  awaitable<void> on_chunk(const snapshot_chunk& chunk, any_channel& over);
 
  private:
   class write_lock;
 
-  static awaitable<void> send_done(std::uint64_t checksum, basic_channel<Env>& over);
-  static awaitable<void> send(snapshot_frame kind, encoded_words words, basic_channel<Env>& over);
+  static awaitable<void> send_done(std::uint64_t checksum, any_channel& over);
+  static awaitable<void> send(snapshot_frame kind, encoded_words words, any_channel& over);
   awaitable<void> install() { return uncancellable(snapshots_.install(std::move(partial_))); }
 
   node_context<Env>& node_;
@@ -75,7 +75,7 @@ class snapshot_recipient {
 // --- sending
 
 template <environment Env>
-awaitable<void> snapshot_sender<Env>::send(basic_channel<Env>& over) {
+awaitable<void> snapshot_sender<Env>::send(any_channel& over) {
   const std::optional<snapshot_info> newest = node_.storage.snapshots().newest();
   if (!newest) {
     const std::system_error gap(errc::corrupt, "no snapshot covers the records before the log");
@@ -87,7 +87,7 @@ awaitable<void> snapshot_sender<Env>::send(basic_channel<Env>& over) {
   reply_.reset();
   offered_ = id.checksum;
   const byte_buffer offer = encode_offer(reader->info());
-  co_await over.send(static_cast<std::uint8_t>(message_type::snapshot_offer), 0, offer.view());
+  co_await over.send(static_cast<std::uint8_t>(message_type::snapshot_offer), offer.view());
 
   while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   if (is_wanted() && reply_->kind == snapshot_frame::accepted) {
@@ -98,7 +98,7 @@ awaitable<void> snapshot_sender<Env>::send(basic_channel<Env>& over) {
       const encoded_words words = chunk.encode();
       const std::array<bytes_view, 2> parts{words.view(), reader->chunk(chunk.offset)};
       reply_.reset();
-      co_await over.send(static_cast<std::uint8_t>(snapshot_frame::chunk), 0, parts, snapshot_chunk::frame_flags);
+      co_await over.send(static_cast<std::uint8_t>(snapshot_frame::chunk), parts, snapshot_chunk::frame_flags);
       chunk.offset += parts[1].size();
     }
     while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
@@ -164,7 +164,7 @@ class snapshot_recipient<Env>::write_lock {
 };
 
 template <environment Env>
-awaitable<void> snapshot_recipient<Env>::accept(const snapshot_offer& offer, basic_channel<Env>& over) {
+awaitable<void> snapshot_recipient<Env>::accept(const snapshot_offer& offer, any_channel& over) {
   snapshot_id id;
   id.at = offer.announced.at;
   id.bytes = offer.bytes;
@@ -190,7 +190,7 @@ awaitable<void> snapshot_recipient<Env>::accept(const snapshot_offer& offer, bas
 }
 
 template <environment Env>
-awaitable<void> snapshot_recipient<Env>::on_chunk(const snapshot_chunk& chunk, basic_channel<Env>& over) {
+awaitable<void> snapshot_recipient<Env>::on_chunk(const snapshot_chunk& chunk, any_channel& over) {
   if (!partial_lock_.empty()) co_await partial_lock_.join();
   if (!partial_ || partial_->id().checksum != chunk.checksum) co_return;  // that transfer was abandoned
   {
@@ -209,22 +209,22 @@ awaitable<void> snapshot_recipient<Env>::on_chunk(const snapshot_chunk& chunk, b
 }
 
 template <environment Env>
-awaitable<void> snapshot_recipient<Env>::refuse(const snapshot_offer& offer, basic_channel<Env>& over) {
+awaitable<void> snapshot_recipient<Env>::refuse(const snapshot_offer& offer, any_channel& over) {
   snapshot_refused refused;
   refused.checksum = offer.checksum;
   return send(snapshot_frame::refused, refused.encode(), over);
 }
 
 template <environment Env>
-awaitable<void> snapshot_recipient<Env>::send_done(std::uint64_t checksum, basic_channel<Env>& over) {
+awaitable<void> snapshot_recipient<Env>::send_done(std::uint64_t checksum, any_channel& over) {
   snapshot_done done;
   done.checksum = checksum;
   return send(snapshot_frame::done, done.encode(), over);
 }
 
 template <environment Env>
-awaitable<void> snapshot_recipient<Env>::send(snapshot_frame kind, encoded_words words, basic_channel<Env>& over) {
-  co_await over.send(static_cast<std::uint8_t>(kind), 0, words.view());
+awaitable<void> snapshot_recipient<Env>::send(snapshot_frame kind, encoded_words words, any_channel& over) {
+  co_await over.send(static_cast<std::uint8_t>(kind), words.view());
 }
 
 }  // namespace lockstep::raft::detail

@@ -1,0 +1,56 @@
+// any_channel: frames to and from one peer, whatever carries them: a connection, or a share of one (mux/).
+#pragma once
+
+#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/frame/channel_options.hpp"
+#include "lockstep/frame/codec.hpp"
+
+#include <cstdint>
+#include <span>
+#include <utility>
+
+namespace lockstep {
+
+/// The calls behave as those of basic_channel after its handshake. Frames have the id 0.
+class any_channel {
+ public:
+  virtual ~any_channel() = default;
+
+  virtual awaitable<void> send(std::uint8_t kind, bytes_view payload, std::uint8_t flags = frame_flag::none) = 0;
+  virtual awaitable<void> send(std::uint8_t kind, std::span<const bytes_view> parts,
+                               std::uint8_t flags = frame_flag::none) = 0;
+  virtual bool try_send(std::uint8_t kind, std::span<const bytes_view> parts,
+                        std::uint8_t flags = frame_flag::none) = 0;
+  bool try_send(std::uint8_t kind, bytes_view payload, std::uint8_t flags = frame_flag::none) {
+    return try_send(kind, std::span<const bytes_view>(&payload, 1), flags);
+  }
+  virtual awaitable<frame_view> receive() = 0;
+  virtual void abort() noexcept = 0;
+  [[nodiscard]] virtual const peer_info& peer() const noexcept = 0;
+};
+
+/// A basic_channel as an any_channel. @tparam Channel  a reference type if the adaptor does not own the channel.
+template <class Channel>
+class channel_adaptor final : public any_channel {
+ public:
+  explicit channel_adaptor(Channel over) : channel_(std::forward<Channel>(over)) {}
+
+  using any_channel::try_send;
+  awaitable<void> send(std::uint8_t kind, bytes_view payload, std::uint8_t flags) override {
+    return channel_.send(kind, 0, payload, flags);
+  }
+  awaitable<void> send(std::uint8_t kind, std::span<const bytes_view> parts, std::uint8_t flags) override {
+    return channel_.send(kind, 0, parts, flags);
+  }
+  bool try_send(std::uint8_t kind, std::span<const bytes_view> parts, std::uint8_t flags) override {
+    return channel_.try_send(kind, 0, parts, flags);
+  }
+  awaitable<frame_view> receive() override { return channel_.receive(); }
+  void abort() noexcept override { channel_.abort(); }
+  [[nodiscard]] const peer_info& peer() const noexcept override { return channel_.peer(); }
+
+ private:
+  Channel channel_;
+};
+
+}  // namespace lockstep
