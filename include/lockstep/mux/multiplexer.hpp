@@ -1,0 +1,297 @@
+// multiplexer: one connection for each pair of machines, which the subchannels of several threads share.
+//
+//   thread 1:  subchannels ── lane ──┐
+//   thread 2:  subchannels ── lane ──┴── multiplexer ══ one channel for each other machine
+//
+// The machine with the lower id dials. Keepalives on the connection stand for all its subchannels: when it is lost,
+// they all fail. mux/format.hpp has the protocol, and raft/host.hpp is the user.
+#pragma once
+
+#include "lockstep/async/gate.hpp"
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/frame/channel.hpp"
+#include "lockstep/mux/lane.hpp"
+#include "lockstep/rpc/backoff.hpp"
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+namespace lockstep::mux {
+
+/// The connection to another machine, for monitoring. Plain data.
+struct machine_status {
+  node_id id = 0;
+  address where;
+  bool connected = false;
+  std::string trouble;  ///< why the last connection, or the last attempt to connect, has failed
+};
+
+struct multiplexer_options {
+  multiplexer_options() {}
+
+  /// This machine's identity, with `features` that distinguish this process, and the sizes.
+  channel_options channel;
+  duration silence_limit = std::chrono::seconds(2);  ///< a connection is dropped after this much silence
+  duration connect_timeout = std::chrono::seconds(1);
+  duration reconnect_least = std::chrono::milliseconds(20);
+  duration reconnect_most = std::chrono::seconds(1);
+};
+
+/// Thread safety: none; use it on the environment's executor only. The lanes may run on any threads.
+template <environment Env>
+class basic_multiplexer {
+ public:
+  using inbox = std::shared_ptr<detail::mailbox<wire_event>>;
+
+  /// @param lanes  each lane's inbox(); at least one.
+  basic_multiplexer(Env& env, multiplexer_options options, std::vector<inbox> lanes);
+  basic_multiplexer(const basic_multiplexer&) = delete;
+  ~basic_multiplexer() { has_output_->close(); }
+
+  /// Keeps a connection to that machine from now on, or changes its address.
+  void set_machine(node_id id, address where);
+  /// Stops dialling that machine, and drops its connection.
+  void forget_machine(node_id id);
+
+  /// The server's handshake options. They reject a second process that uses the id of a connected machine.
+  [[nodiscard]] channel_options hello() const;
+  /// Carries the subchannels of an accepted connection until it ends. Use it as a server's session.
+  awaitable<void> serve(basic_channel<Env>& from);
+
+  [[nodiscard]] std::vector<machine_status> status() const;
+
+  /// Aborts all connections, and waits until they have ended. Idempotent. Cancellation: not honoured.
+  awaitable<void> close();
+
+ private:
+  struct connection {
+    connection(basic_channel<Env> over, std::shared_ptr<wire> shared)
+        : channel(std::move(over)), queue(std::move(shared)), has_output(channel.get_executor()) {}
+    basic_channel<Env> channel;
+    const std::shared_ptr<wire> queue;
+    wait_list has_output;
+  };
+  struct machine {
+    std::optional<address> where;
+    std::weak_ptr<connection> current;
+    bool dialling = false;
+    std::string trouble;
+  };
+
+  // Frames of this size keep the receiver's buffer small, and let it begin while the sender writes.
+  static constexpr std::size_t frame_bytes = std::size_t{128} << 10;
+
+  awaitable<void> dial(node_id id);
+  awaitable<void> run_connection(basic_channel<Env>& over);
+  awaitable<void> write(connection& to);
+  awaitable<void> read(connection& from);
+  awaitable<void> watch(connection& open);
+  void tell_lanes(wire_event::what is, const connection& about, std::error_code error = {});
+
+  Env& env_;
+  const multiplexer_options options_;
+  const std::vector<inbox> lanes_;
+  const std::shared_ptr<detail::mailbox<node_id>> has_output_;
+  std::map<node_id, machine> machines_;  // never shrinks, so references stay valid
+  task_group dialling_;
+  gate connections_;
+};
+
+// --- connecting
+
+template <environment Env>
+basic_multiplexer<Env>::basic_multiplexer(Env& env, multiplexer_options options, std::vector<inbox> lanes)
+    : env_(env),
+      options_(std::move(options)),
+      lanes_(std::move(lanes)),
+      has_output_(std::make_shared<detail::mailbox<node_id>>(env.get_executor(),
+                                                             [this](node_id to) {
+                                                               const auto open = machines_[to].current.lock();
+                                                               if (open) open->has_output.notify_one();
+                                                             })),
+      dialling_(env.get_executor()),
+      connections_(env.get_executor()) {}
+
+template <environment Env>
+void basic_multiplexer<Env>::set_machine(node_id id, address where) {
+  if (id == options_.channel.node) return;
+  machine& other = machines_[id];
+  other.where = std::move(where);
+  if (options_.channel.node < id && !std::exchange(other.dialling, true)) dialling_.spawn(dial(id));
+}
+
+template <environment Env>
+void basic_multiplexer<Env>::forget_machine(node_id id) {
+  machine& other = machines_[id];
+  other.where.reset();
+  if (const auto open = other.current.lock()) open->channel.abort();
+}
+
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::dial(node_id id) {
+  machine& other = machines_[id];
+  backoff delays(options_.reconnect_least, options_.reconnect_most);
+  typename Env::timer pause(env_);
+  while (other.where && !connections_.is_closed()) {
+    const time_point begun = env_.now();
+    try {
+      auto stream = co_await env_.connect(*other.where, options_.connect_timeout);
+      channel_options dialling = options_.channel;
+      dialling.expected_node = id;
+      basic_channel<Env> over(env_, std::move(stream), std::move(dialling));
+      (void)co_await over.handshake();
+      if (other.where) co_await run_connection(over);
+    } catch (const std::system_error& error) {
+      other.trouble = error.what();
+    }
+    if (connections_.is_closed()) break;
+    if (env_.now() - begun >= options_.reconnect_most) delays.reset();
+    pause.expires_after(delays.next(env_.random()));
+    (void)co_await pause.wait();
+  }
+  other.dialling = false;
+}
+
+template <environment Env>
+channel_options basic_multiplexer<Env>::hello() const {
+  channel_options made = options_.channel;
+  made.purpose.clear();
+  made.admit = [this](const peer_info& peer) -> std::optional<refusal> {
+    const auto known = machines_.find(peer.node);
+    const auto open = known == machines_.end() ? nullptr : known->second.current.lock();
+    if (open && peer.purpose == options_.channel.purpose && open->queue->peer.features != peer.features) {
+      return refusal(errc::wrong_node, "another process is connected as node " + std::to_string(peer.node) +
+                                           ": either two nodes use this id, or the node has just restarted");
+    }
+    return options_.channel.admit ? options_.channel.admit(peer) : std::nullopt;
+  };
+  return made;
+}
+
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::serve(basic_channel<Env>& from) {
+  if (from.peer().node == 0 || from.peer().node > options_.channel.node) {
+    throw std::system_error(errc::wrong_node, "only a machine with a lower id may open this connection");
+  }
+  co_await run_connection(from);
+}
+
+// --- open connections
+
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::run_connection(basic_channel<Env>& over) {
+  if (connections_.is_closed()) throw std::system_error(errc::closed);
+  const gate::holder inside(connections_);
+  machine& other = machines_[over.peer().node];
+  if (const auto earlier = other.current.lock()) earlier->channel.abort();  // the peer dials one at a time
+  const auto queue = std::make_shared<wire>(over.peer(), over.options().max_frame_bytes, has_output_);
+  const auto here = std::make_shared<connection>(over.share(), queue);
+  other.current = here;
+  other.trouble.clear();
+  tell_lanes(wire_event::what::connected, *here);
+  std::system_error ended(errc::closed);
+  try {
+    task_group tasks(env_.get_executor());
+    tasks.spawn(read(*here));
+    tasks.spawn(write(*here));
+    tasks.spawn(watch(*here));
+    co_await tasks.join_passing_cancellation();
+  } catch (const std::system_error& error) {
+    ended = error;
+  }
+  queue->close();
+  tell_lanes(wire_event::what::lost, *here, ended.code());
+  if (other.current.lock() == here) other.trouble = ended.what();
+  throw std::system_error(ended);
+}
+
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::write(connection& to) {
+  for (byte_buffer taken;;) {
+    if (to.queue->take(taken)) tell_lanes(wire_event::what::has_room, to);
+    if (taken.empty()) {
+      const std::error_code cancelled = co_await to.has_output.wait();
+      if (cancelled) throw std::system_error(cancelled);
+    }
+    for (bytes_view rest = taken.view(); !rest.empty();) {
+      std::size_t bytes = 0;
+      for (bytes_view ahead = rest; const std::optional<segment> next = take_segment(ahead);) {
+        if (bytes != 0 && bytes + next->encoded.size() > std::min(frame_bytes, to.queue->max_segment_bytes)) break;
+        bytes += next->encoded.size();
+      }
+      co_await to.channel.send(segments_kind, 0, rest.first(bytes));
+      rest = rest.subspan(bytes);
+    }
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::read(connection& from) {
+  std::vector<byte_buffer> by_lane(lanes_.size());
+  for (;;) {
+    const std::span<const frame_view> frames = co_await from.channel.receive_batch();
+    for (const frame_view& frame : frames) {
+      bytes_view rest = frame.payload;
+      while (const std::optional<segment> next = take_segment(rest)) {
+        by_lane[lane_of(next->header.key, lanes_.size())].append(next->encoded);
+      }
+      if (frame.kind != segments_kind || !rest.empty()) {
+        throw std::system_error(errc::malformed, "from node " + std::to_string(from.queue->peer.node));
+      }
+    }
+    for (std::size_t i = 0; i < lanes_.size(); ++i) {
+      if (!by_lane[i].empty()) lanes_[i]->push({wire_event::what::received, from.queue, std::move(by_lane[i]), {}});
+    }
+  }
+}
+
+// Not the channel's idle_timeout, which a server would apply to its clients too. Counting checks instead of time keeps
+// a pause of this process from looking like the peer's silence.
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::watch(connection& open) {
+  constexpr int checks = 4;
+  typename Env::timer timer(env_);
+  for (int silent = 0; silent < checks;) {
+    const std::uint64_t before = open.channel.signs_of_life();
+    (void)open.channel.try_send(segments_kind, 0, bytes_view());
+    timer.expires_after(options_.silence_limit / checks);
+    const std::error_code cancelled = co_await timer.wait();
+    if (cancelled) throw std::system_error(cancelled);
+    silent = open.channel.signs_of_life() == before ? silent + 1 : 0;
+  }
+  throw std::system_error(errc::idle_timeout, "peer at " + open.queue->peer.address);
+}
+
+template <environment Env>
+void basic_multiplexer<Env>::tell_lanes(wire_event::what is, const connection& about, std::error_code error) {
+  for (const inbox& each : lanes_) each->push({is, about.queue, {}, error});
+}
+
+// --- status and closing
+
+template <environment Env>
+std::vector<machine_status> basic_multiplexer<Env>::status() const {
+  std::vector<machine_status> all;
+  for (const auto& [id, other] : machines_) {
+    if (other.where) all.push_back({id, *other.where, !other.current.expired(), other.trouble});
+  }
+  return all;
+}
+
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::close() {
+  const bool throws = co_await this_coro::throw_if_cancelled();
+  co_await this_coro::throw_if_cancelled(false);
+  connections_.close();
+  for (const auto& each : machines_) {
+    if (const auto open = each.second.current.lock()) open->channel.abort();
+  }
+  dialling_.cancel();
+  co_await dialling_.join();
+  co_await connections_.join();
+  co_await this_coro::throw_if_cancelled(throws);
+}
+
+}  // namespace lockstep::mux

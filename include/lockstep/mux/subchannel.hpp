@@ -1,0 +1,208 @@
+// subchannel: ordered frames over a share of a connection, with flow control of its own. A subchannel whose receiver
+// stalls holds up no other. mux/lane.hpp opens and accepts them.
+#pragma once
+
+#include "lockstep/async/wait_list.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/frame/any_channel.hpp"
+#include "lockstep/mux/wire.hpp"
+
+#include <array>
+#include <list>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+
+namespace lockstep::mux {
+
+class subchannel;
+
+/// Senders that wait, in the order of their calls.
+struct sender_queue {
+  explicit sender_queue(const asio::any_io_executor& executor) : changed(executor) {}
+
+  /// Shares the queue, because a simulated crash destroys frames and channels in any order.
+  class place {
+   public:
+    explicit place(std::shared_ptr<sender_queue> in) : of_(std::move(in)) {
+      at_ = of_->places.insert(of_->places.end(), this);
+    }
+    place(const place&) = delete;
+    ~place() {
+      of_->places.erase(at_);
+      of_->changed.notify_all();
+    }
+    [[nodiscard]] bool is_first() const noexcept { return of_->places.front() == this; }
+
+   private:
+    std::shared_ptr<sender_queue> of_;
+    std::list<const place*>::iterator at_;
+  };
+
+  std::list<const place*> places;
+  wait_list changed;
+};
+
+/// One lane's end of a connection.
+struct port {
+  port(std::shared_ptr<wire> shared, const asio::any_io_executor& executor)
+      : over(std::move(shared)), senders(std::make_shared<sender_queue>(executor)) {}
+
+  const std::shared_ptr<wire> over;
+  const std::shared_ptr<sender_queue> senders;                          ///< those that wait for room on the wire
+  std::map<std::pair<std::uint32_t, std::uint32_t>, subchannel*> open;  ///< by key and stream
+};
+
+/// Frames that have not been received are lost when either side aborts. The destructor aborts.
+/// Thread safety: none; use it on its lane's executor only.
+class subchannel final : public any_channel {
+ public:
+  subchannel(std::shared_ptr<port> on, std::uint32_t key, std::uint32_t stream)
+      : port_(std::move(on)),
+        key_(key),
+        stream_(stream),
+        senders_(std::make_shared<sender_queue>(port_->senders->changed.get_executor())),
+        has_input_(senders_->changed.get_executor()) {
+    port_->open.emplace(std::pair(key, stream), this);
+  }
+  subchannel(const subchannel&) = delete;
+  ~subchannel() override { abort(); }
+
+  using any_channel::try_send;
+  awaitable<void> send(std::uint8_t kind, bytes_view payload, std::uint8_t flags) override {
+    return send_frame(data_header(kind, flags), payload, {});
+  }
+  awaitable<void> send(std::uint8_t kind, std::span<const bytes_view> parts, std::uint8_t flags) override {
+    return send_frame(data_header(kind, flags), {}, parts);
+  }
+  bool try_send(std::uint8_t kind, std::span<const bytes_view> parts, std::uint8_t flags) override {
+    const std::size_t bytes = segment_bytes(parts);
+    const bool must_queue = !senders_->places.empty() || (is_large(bytes) && !port_->senders->places.empty());
+    return !must_queue && bytes <= port_->over->max_segment_bytes && try_append(data_header(kind, flags), parts);
+  }
+  awaitable<frame_view> receive() override;
+  void abort() noexcept override {
+    if (!ended_) send_control(operation::close);
+    end(errc::closed);
+  }
+  [[nodiscard]] const peer_info& peer() const noexcept override { return port_->over->peer; }
+
+  // --- for the lane
+
+  void send_control(operation op, bytes_view payload = {}) {
+    (void)port_->over->try_append({key_, stream_, op, 0, 0}, {&payload, 1});
+  }
+  void on_segment(const segment& in);
+  /// Makes pending and later operations fail with `why`. Only the first call has an effect.
+  void end(std::error_code why) noexcept;
+
+ private:
+  static bool is_large(std::size_t bytes) noexcept { return bytes > wire::small_segment_bytes; }
+  [[nodiscard]] segment_header data_header(std::uint8_t kind, std::uint8_t flags) const noexcept {
+    return {key_, stream_, operation::data, kind, flags};
+  }
+  bool try_append(const segment_header& header, std::span<const bytes_view> parts) {
+    if (ended_ || uncredited_ >= window_bytes || !port_->over->try_append(header, parts)) return false;
+    uncredited_ += segment_bytes(parts);
+    return true;
+  }
+  awaitable<void> send_frame(segment_header header, bytes_view payload, std::span<const bytes_view> parts);
+  void throw_if_ended(std::error_code cancelled = {}) const {
+    if (cancelled || ended_) throw std::system_error(cancelled ? cancelled : ended_, "peer at " + peer().address);
+  }
+
+  const std::shared_ptr<port> port_;
+  const std::uint32_t key_;
+  const std::uint32_t stream_;
+  std::error_code ended_;
+
+  std::size_t uncredited_ = 0;  // bytes sent for which the peer has given no credit yet
+  const std::shared_ptr<sender_queue> senders_;
+
+  byte_buffer arrived_;
+  byte_buffer reading_;       // keeps the last received frame valid while more arrive
+  bytes_view unread_;         // the rest of reading_
+  std::size_t held_ = 0;      // bytes that have arrived and are not credited yet
+  std::size_t consumed_ = 0;  // the part of them that was received
+  wait_list has_input_;
+};
+
+}  // namespace lockstep::mux
+
+template <>
+inline constexpr bool lockstep::recycles_frames<lockstep::mux::subchannel> = true;
+
+namespace lockstep::mux {
+
+// Sends `parts`, or `payload` if `parts` is empty.
+inline awaitable<void> subchannel::send_frame(segment_header header, bytes_view payload,
+                                              std::span<const bytes_view> parts) {
+  if (parts.empty()) parts = std::span<const bytes_view>(&payload, 1);
+  if (try_send(header.kind, parts, header.flags)) co_return;
+  throw_if_ended();
+  const std::size_t bytes = segment_bytes(parts);
+  if (bytes > port_->over->max_segment_bytes) {
+    throw std::system_error(errc::frame_too_large, std::to_string(bytes) + " bytes for peer at " + peer().address);
+  }
+  const sender_queue::place here(senders_);
+  while (!here.is_first() || uncredited_ >= window_bytes) {
+    const std::error_code cancelled = co_await senders_->changed.wait();
+    throw_if_ended(cancelled);
+  }
+  const sender_queue::place on_wire(port_->senders);
+  while ((is_large(bytes) && !on_wire.is_first()) || !try_append(header, parts)) {
+    const std::error_code cancelled = co_await port_->senders->changed.wait();
+    throw_if_ended(cancelled);
+  }
+}
+
+inline awaitable<frame_view> subchannel::receive() {
+  throw_if_ended();
+  while (unread_.empty()) {
+    reading_ = std::exchange(arrived_, byte_buffer());  // an idle subchannel keeps no buffer
+    unread_ = reading_.view();
+    if (!unread_.empty()) break;
+    wait_list::place waiting;
+    co_await has_input_.wait_at(waiting);
+    throw_if_ended(waiting.result());
+  }
+  const segment next = *take_segment(unread_);
+  consumed_ += next.encoded.size();
+  if (consumed_ >= window_bytes / 4) {
+    std::array<std::byte, sizeof(std::uint32_t)> credit;
+    store_le(credit.data(), static_cast<std::uint32_t>(consumed_));
+    send_control(operation::credit, credit);
+    held_ -= std::exchange(consumed_, 0);
+  }
+  co_return frame_view{next.header.kind, next.header.flags, 0, next.payload()};
+}
+
+inline void subchannel::on_segment(const segment& in) {
+  const operation op = in.header.op;
+  const std::size_t credit = op == operation::credit ? load_le<std::uint32_t>(in.payload().data()) : 0;
+  if (op == operation::close) {
+    end(asio::error::eof);
+  } else if (op == operation::data && held_ < window_bytes) {
+    held_ += in.encoded.size();
+    arrived_.append(in.encoded);
+    has_input_.notify_one();
+  } else if (op == operation::credit && credit <= uncredited_) {
+    uncredited_ -= credit;
+    senders_->changed.notify_all();
+  } else {
+    send_control(operation::close);
+    end(errc::malformed);
+  }
+}
+
+inline void subchannel::end(std::error_code why) noexcept {
+  if (ended_) return;
+  ended_ = why;
+  port_->open.erase({key_, stream_});
+  has_input_.notify_all();
+  senders_->changed.notify_all();
+  if (!senders_->places.empty()) port_->senders->changed.notify_all();
+}
+
+}  // namespace lockstep::mux
