@@ -1,7 +1,7 @@
 // lockstep: framed transport, calls, a checksummed log, catch-up and Raft as C++20 coroutines on standalone Asio.
 //
-// Includes everything except the simulator (lockstep/sim.hpp). Each folder has an umbrella of its own:
-// lockstep/log.hpp, lockstep/frame.hpp, …
+// Includes everything except the simulator (lockstep/sim.hpp), and the host of many groups with its parts
+// (lockstep/raft/host.hpp). Each folder has an umbrella of its own: lockstep/log.hpp, lockstep/frame.hpp, …
 #pragma once
 
 #include "lockstep/catchup.hpp"

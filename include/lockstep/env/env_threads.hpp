@@ -1,0 +1,46 @@
+// env_threads: threads that each run an io_context with a real::env, for blocks that use several cores (raft/host.hpp).
+#pragma once
+
+#include "lockstep/env/real.hpp"
+
+#include <asio/executor_work_guard.hpp>
+#include <asio/io_context.hpp>
+
+#include <cstddef>
+#include <list>
+#include <thread>
+#include <vector>
+
+namespace lockstep::real {
+
+/// Close the blocks that use these environments before the destructor, which stops and joins the threads.
+class env_threads {
+ public:
+  /// @param first  the caller's environment, which counts as the first of `count`.
+  env_threads(env& first, std::size_t count, const env_options& options = {}) : all_{&first} {
+    while (all_.size() < count) all_.push_back(&others_.emplace_back(options).environment);
+  }
+
+  /// Use each environment on its own executor only.
+  [[nodiscard]] const std::vector<env*>& all() const noexcept { return all_; }
+
+ private:
+  struct running {
+    explicit running(const env_options& options) : environment(io.get_executor(), options) {}
+    running(const running&) = delete;
+    ~running() {
+      io.stop();
+      thread.join();
+    }
+
+    asio::io_context io{1};
+    asio::executor_work_guard<asio::io_context::executor_type> idle{io.get_executor()};
+    env environment;
+    std::thread thread{[this] { io.run(); }};
+  };
+
+  std::list<running> others_;
+  std::vector<env*> all_;
+};
+
+}  // namespace lockstep::real

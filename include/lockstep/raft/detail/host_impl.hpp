@@ -1,0 +1,131 @@
+// The bodies of raft/host.hpp.
+#pragma once
+
+#include "lockstep/raft/host.hpp"
+
+namespace lockstep::raft {
+
+// --- opening
+
+template <environment Env>
+basic_host_base<Env>::basic_host_base(Env& env, host_options options, typename hosted::factory make)
+    : env_(env),
+      options_(std::move(options)),
+      make_(std::move(make)),
+      failures_(std::make_shared<lockstep::detail::mailbox<std::exception_ptr>>(env.get_executor(),
+                                                                                [this](const std::exception_ptr& why) {
+                                                                                  if (!failure_) failure_ = why;
+                                                                                  stopped_.notify_all();
+                                                                                })),
+      stopped_(env.get_executor()),
+      closing_(env.get_executor()),
+      callers_(env.get_executor()) {}
+
+template <environment Env>
+awaitable<void> basic_host_base<Env>::start(std::vector<Env*> threads) {
+  constexpr std::size_t longest_name = max_cluster_bytes - std::string_view("/4294967295").size();
+  if (options_.id == 0 || options_.cluster.size() > longest_name) {
+    throw std::system_error(
+        std::make_error_code(std::errc::invalid_argument),
+        "a host needs an id other than 0, and a cluster name of at most " + std::to_string(longest_name) + " bytes");
+  }
+  journal_ = co_await basic_journal<Env>::open(env_, options_.directory, options_.journal);
+  options_.directory = journal_->root();
+  options_.group.log.journal = journal_.get();
+
+  if (threads.empty()) threads.push_back(&env_);
+  std::vector<typename mux::basic_multiplexer<Env>::inbox> lanes;
+  for (Env* const each : threads) {
+    threads_.push_back(std::make_unique<detail::host_thread<Env>>(*each, options_, make_, failures_));
+    lanes.push_back(threads_.back()->lane().inbox());
+  }
+  connections_.emplace(env_, connection_options(), std::move(lanes));
+}
+
+template <environment Env>
+mux::multiplexer_options basic_host_base<Env>::connection_options() {
+  const node_options& group = options_.group;
+  mux::multiplexer_options made;
+  made.channel = group.channel;
+  made.channel.cluster = options_.cluster;
+  made.channel.node = options_.id;
+  made.channel.features = process_features(env_.random());
+  made.channel.purpose = options_.purpose;
+  made.silence_limit = 2 * group.core.election_timeout;
+  made.connect_timeout = group.connect_timeout;
+  made.reconnect_least = group.reconnect_least;
+  made.reconnect_most = group.reconnect_most;
+  return made;
+}
+
+template <environment Env>
+void basic_host_base<Env>::serve_on(basic_server<Env>& by) {
+  constexpr std::size_t spare = 8;  // for later machines, and for connections that are being replaced
+  by.on(options_.purpose, [this](basic_channel<Env>& from) { return connections_->serve(from); });
+  by.reserve(options_.purpose, options_.machines.size() + spare);
+}
+
+// --- running
+
+template <environment Env>
+awaitable<void> basic_host_base<Env>::run() {
+  const gate::holder inside(callers_);
+  for (const auto& [id, where] : options_.machines) set_machine(id, where);
+  const auto has_stopped = [this] { return failure_ || callers_.is_closed(); };
+  (void)co_await stopped_.wait_until(has_stopped);
+  if (failure_) std::rethrow_exception(failure_);
+}
+
+template <environment Env>
+awaitable<void> basic_host_base<Env>::add(group_number group, std::vector<node_id> founders) {
+  const gate::holder inside(callers_);
+  if (callers_.is_closed()) throw std::system_error(errc::closed, "group " + std::to_string(group));
+  detail::host_thread<Env>& on = thread_of(group);
+  co_await run_on(on.executor(), on.add(group, std::move(founders)));
+}
+
+template <environment Env>
+awaitable<void> basic_host_base<Env>::remove(group_number group) {
+  const gate::holder inside(callers_);
+  detail::host_thread<Env>& on = thread_of(group);
+  if (!callers_.is_closed()) co_await run_on(on.executor(), on.remove(group));
+}
+
+template <environment Env>
+awaitable<outcome> basic_host_base<Env>::propose(group_number group, bytes_view command, duration limit) {
+  const gate::holder inside(callers_);
+  detail::host_thread<Env>& on = thread_of(group);
+  co_return co_await run_on(on.executor(), on.propose(group, command, limit));
+}
+
+template <environment Env>
+awaitable<std::error_code> basic_host_base<Env>::with_hosted(group_number group,
+                                                             typename detail::host_thread<Env>::work use) {
+  const gate::holder inside(callers_);
+  detail::host_thread<Env>& on = thread_of(group);
+  co_return co_await run_on(on.executor(), on.with(group, use));
+}
+
+// --- closing
+
+// The connections go first, so that the other machines elect new leaders while this one closes its files.
+template <environment Env>
+awaitable<void> basic_host_base<Env>::close() {
+  const bool throws = co_await this_coro::throw_if_cancelled();
+  co_await this_coro::throw_if_cancelled(false);
+  first_failure steps;
+  if (callers_.close()) {
+    const gate::holder inside(closing_);
+    stopped_.notify_all();
+    co_await steps.of(connections_->close());
+    for (const auto& each : threads_) co_await steps.of(run_on(each->executor(), each->close()));
+    co_await callers_.join();
+    co_await steps.of(journal_->close());
+  } else {
+    co_await closing_.join();
+  }
+  co_await this_coro::throw_if_cancelled(throws);
+  steps.rethrow();
+}
+
+}  // namespace lockstep::raft

@@ -1,0 +1,46 @@
+// host_options: the settings of a host of many Raft groups. See raft/host.hpp.
+#pragma once
+
+#include "lockstep/base/address.hpp"
+#include "lockstep/log/journal.hpp"
+#include "lockstep/raft/node_options.hpp"
+
+#include <cstdint>
+#include <map>
+#include <string>
+
+namespace lockstep::raft {
+
+/// Names a group on all hosts of a cluster.
+using group_number = std::uint32_t;
+
+/// The default purpose of the connections between hosts.
+inline constexpr const char* host_purpose = "raft.groups";
+
+struct host_options {
+  /// Makes a group small while it is idle. A few busy groups are faster with the sizes of a plain node_options.
+  host_options() {
+    group.core.quiesce_after = std::chrono::milliseconds(500);
+    group.core.quiesce_without_silent_members = true;
+    group.snapshot_after_bytes = group.keep_log_bytes = group.log.segment_bytes = 16 << 20;
+    group.log.reserve_bytes = 256 << 10;
+    group.log.chunk_bytes = 64 << 10;
+    group.log.hot_tail_bytes = 1 << 20;
+    group.log.shrinks_when_idle = true;
+    group.log.check_interval = std::chrono::seconds(30);
+  }
+
+  node_id id = 0;         ///< this machine's id, which is its node id in every group; not 0
+  std::string cluster;    ///< the same on every machine; at most 53 bytes long
+  std::string directory;  ///< created if missing; its parent must exist
+  /// The addresses of the machines, which may include this one. Unlike a group's members, they are not stored.
+  std::map<node_id, address> machines;
+  std::string purpose = host_purpose;
+
+  /// For each group's node. The host sets core.id, cluster, directory, members, connect and log.journal. It uses
+  /// `channel` and the times of reconnecting for its own connections too.
+  node_options group;
+  journal_options journal;
+};
+
+}  // namespace lockstep::raft

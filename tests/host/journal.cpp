@@ -1,0 +1,181 @@
+#include "lockstep/log/journal.hpp"
+
+#include "host/hosts.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::test {
+namespace {
+
+// Two logs and their journal, on a machine that can lose power.
+struct journaled_logs {
+  using log_type = basic_append_log<sim::env>;
+
+  journaled_logs() {
+    options.log.segment_bytes = 16 << 10;
+    options.checkpoint_bytes = 32 << 10;
+  }
+
+  awaitable<void> open_and_wait(sim::env& on) {
+    const auto shared = co_await basic_journal<sim::env>::open(on, root, options);
+    log_options with;
+    with.journal = shared.get();
+    with.segment_bytes = 64 << 10;
+    with.shrinks_when_idle = true;
+    const auto first = co_await log_type::open(on, root + "/a", with);
+    const auto second = co_await log_type::open(on, root + "/b", with);
+    if (!first.log || !second.log) throw std::runtime_error(first.report.reason + second.report.reason);
+    env = &on;
+    journal = shared.get();
+    a = first.log.get();
+    b = second.log.get();
+    wait_list forever(on.get_executor());
+    (void)co_await forever.wait();
+  }
+
+  /// @return why it could not open; empty if it could.
+  std::string restart(const sim::power_cut& cut = {}) {
+    machine.lose_power(cut);
+    a = nullptr;
+    machine.start([this](sim::env& on) { return open_and_wait(on); });
+    world.run_until([this] { return a || !machine.running(); }, 60s);
+    return a ? "" : machine.failure_text();
+  }
+
+  void run(awaitable<void> work) { finish(world, *env, std::move(work)); }
+  void append(log_type& to, const std::string& text, epoch_t epoch = 1) {
+    run(to.durable(to.append(epoch, as_bytes(text)).index));
+  }
+  static std::string text_of(log_type& log) {
+    std::string all;
+    lockstep::detail::for_each_verified(log, [&](const record& each) { all += as_text(each.payload); });
+    return all;
+  }
+
+  std::string root = "/data";
+  journal_options options;
+  sim::env* env = nullptr;
+  basic_journal<sim::env>* journal = nullptr;
+  log_type *a = nullptr, *b = nullptr;
+  sim::world world{1};
+  sim::node& machine = world.add_node("machine");
+};
+
+TEST(journal, acknowledged_records_survive_a_power_loss_across_segments_and_checkpoints) {
+  journaled_logs c;
+  c.options.direct_bytes = 2000;
+  ASSERT_EQ(c.restart(), "");
+  std::string expected;
+  for (std::uint64_t seed = 1; seed <= 12; ++seed) {
+    for (std::size_t i = 0; i < seed * 9; ++i) {
+      const std::string text(i % 10 == 3 ? 3000 : 500, static_cast<char>('a' + i % 26));
+      c.append(*c.a, text);
+      c.append(*c.b, "b");
+      expected += text;
+      ASSERT_LT(c.journal->log().size_bytes(), 80U << 10);
+    }
+    ASSERT_EQ(c.restart(seed % 2 == 0 ? sim::power_cut() : sim::power_cut::seeded(seed)), "");
+    ASSERT_TRUE(c.text_of(*c.a) == expected) << seed;
+    ASSERT_EQ(c.b->last().index, c.a->last().index);
+  }
+}
+
+TEST(journal, a_log_that_has_freed_its_memory_reads_and_appends_as_before) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "1");
+  journaled_logs::log_type::read_place place;
+  ASSERT_EQ(c.a->read(place, 100).last(), 1U);
+  ASSERT_GT(place.source.use_count(), 1);
+  c.world.run_for(3s);
+  EXPECT_EQ(place.source.use_count(), 1);  // only this reader keeps the chunk
+  c.append(*c.a, "2");
+  EXPECT_EQ(as_text((*c.a->read(place, 100).begin()).payload), "2");
+  EXPECT_EQ(c.text_of(*c.a), "12");
+}
+
+TEST(journal, truncated_and_reset_records_do_not_return) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  for (const char* const text : {"1", "2", "3"}) {
+    c.append(*c.a, text);
+    c.append(*c.b, text);
+  }
+  c.run(c.a->truncate_suffix(1));
+  c.append(*c.a, "x", 2);
+  c.run(c.b->reset(position()));
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "1x");
+  EXPECT_EQ(c.text_of(*c.b), "");
+}
+
+TEST(journal, a_copy_of_the_root_restores_its_own_logs) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "kept");
+  c.machine.lose_power({});
+  sim::disk& disk = c.machine.storage;
+  for (const std::string& path : disk.files()) disk.replace("/copy" + path.substr(c.root.size()), *disk.bytes(path));
+  disk.lose(c.root);
+  c.root = "/copy";
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "kept");
+}
+
+TEST(journal, after_close_the_logs_do_not_need_it) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "kept");
+  c.run(c.a->close());
+  c.run(c.b->close());
+  c.run(c.journal->close());
+  c.machine.storage.lose("/data/journal");
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "kept");
+}
+
+TEST(journal, a_failed_sync_of_a_segment_fails_all_logs_and_loses_nothing) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "kept");
+  c.machine.storage.inject({.kinds = {sim::op_kind::datasync}, .path_contains = "/a/"});
+  EXPECT_EQ(error_of([&] { c.run(c.a->sync()); }), std::errc::io_error);
+  EXPECT_EQ(error_of([&] { c.append(*c.b, "refused"); }), errc::log_failed);
+  EXPECT_EQ(error_of([&] { c.run(c.journal->close()); }), std::errc::io_error);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "kept");
+}
+
+TEST(journal, without_room_for_a_copy_the_segment_is_synced) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.machine.storage.inject({.kinds = {sim::op_kind::allocate},
+                            .path_contains = "journal",
+                            .error = sim::disk_error(ENOSPC),
+                            .how_often = sim::times::from_then_on});
+  c.append(*c.a, "kept");
+  EXPECT_EQ(c.journal->log().last().index, 0U);
+  c.machine.storage.clear_faults();
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "kept");
+}
+
+TEST(journal, damage_keeps_it_closed) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  for (int i = 0; i < 40; ++i) c.append(*c.a, std::string(500, 'x'));
+  c.machine.storage.flip_bit("/data/journal/" + log_files::segment_name(1), log_format::segment_header_bytes + 200);
+  EXPECT_NE(c.restart().find("corrupt"), std::string::npos);
+}
+
+TEST(journal, a_log_outside_its_root_is_refused) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  log_options with;
+  with.journal = c.journal;
+  const auto open = [&] { (void)finish(c.world, *c.env, journaled_logs::log_type::open(*c.env, "/data2", with)); };
+  EXPECT_EQ(error_of(open), std::errc::invalid_argument);
+}
+
+}  // namespace
+}  // namespace lockstep::test
