@@ -17,7 +17,7 @@ if(LOCKSTEP_BUILD_EXAMPLES AND NOT LOCKSTEP_SANITIZE)
                                           "$<TARGET_FILE:lock_service>" "$<TARGET_FILE:simulated_locks>"
                                           "${PROJECT_SOURCE_DIR}")
   set_tests_properties(docs.lock_service PROPERTIES LABELS e2e TIMEOUT 300)
-  foreach(example IN ITEMS replicated_counter ordered_lines job_queue thermometer)
+  foreach(example IN ITEMS replicated_counter ordered_lines job_queue thermometer sharded_kv)
     add_test(NAME docs.${example} COMMAND "${PROJECT_SOURCE_DIR}/examples/${example}/check.sh"
                                           "$<TARGET_FILE:${example}>")
     set_tests_properties(docs.${example} PROPERTIES LABELS e2e TIMEOUT 300)

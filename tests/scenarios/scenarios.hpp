@@ -24,6 +24,7 @@ sim::scenario raft_files();       // raft_files.cpp
 sim::scenario raft_group();       // raft.cpp
 sim::scenario raft_snapshots();   // raft_snapshots.cpp
 sim::scenario service_clients();  // service_clients.cpp
+sim::scenario sharded_store();    // sharded_kv.cpp
 sim::scenario election_cores();   // election_core.cpp
 sim::scenario elections();        // election.cpp
 sim::scenario sequencer_cores();  // sequencer_core.cpp
@@ -32,10 +33,10 @@ sim::scenario partitions();       // partition.cpp
 sim::scenario canary();           // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),  damaged_log(),    lost_directory(), framed_messages(), remote_calls(),
-          crowded_server(), catch_up(),       city_hall(),      raft_cores(),      raft_sessions(),
-          raft_files(),     raft_group(),     raft_snapshots(), service_clients(), sequencer_cores(),
-          one_order(),      election_cores(), elections(),      partitions(),      canary()};
+  return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(), remote_calls(),   crowded_server(),
+          catch_up(),       city_hall(),       raft_cores(),      raft_sessions(),   raft_files(),     raft_group(),
+          raft_snapshots(), service_clients(), sequencer_cores(), one_order(),       election_cores(), elections(),
+          partitions(),     sharded_store(),   canary()};
 }
 
 /// Waits on the node's own clock.

@@ -1,0 +1,118 @@
+// A client of the sharded store. It remembers each shard's leader, and has one connection to each machine.
+#pragma once
+
+#include "raft_replication/kv_codec.hpp"
+#include "sharded_kv/protocol.hpp"
+
+#include <lockstep/base/fields.hpp>
+#include <lockstep/rpc/client.hpp>
+
+#include <map>
+#include <string>
+#include <vector>
+
+namespace lockstep::sharded_kv {
+
+struct answer {
+  verdict is = verdict::not_done;
+  raft::kv::outcome outcome = raft::kv::outcome::ok;  ///< if it is done
+  std::string text;                                   ///< the value if it is done, otherwise the reason
+};
+
+/// Thread safety: none; use it on the environment's executor only. Calls may overlap.
+template <environment Env>
+class client {
+ public:
+  /// @param machines  all machines of the store; not empty.
+  client(Env& env, const std::string& cluster, const std::map<node_id, address>& machines) : env_(env) {
+    for (const auto& [id, where] : machines) {
+      rpc_client_options options({where}, client_purpose, cluster);
+      options.channel.expected_node = id;
+      options.waits_for_server = false;
+      machines_.try_emplace(id, env, std::move(options));
+    }
+  }
+
+  /// Retries for up to `limit`, but never sends a change again that may have been applied.
+  awaitable<answer> ask(raft::kv::command wanted, duration limit) {
+    byte_buffer request;
+    encode(request, wanted);
+    const time_point deadline = saturating_add(env_.now(), limit);
+    node_id to = leaders_.empty() ? 0 : leader_of(wanted.key);
+    for (std::size_t attempts = 1;; ++attempts) {
+      if (!machines_.contains(to)) to = machines_.begin()->first;
+      node_id leader = 0;
+      answer got = co_await ask_once(to, request.view(), deadline, leader);
+      if (got.is == verdict::unknown && wanted.op == raft::kv::operation::get) got.is = verdict::not_done;
+      const bool follows_hint = leader != 0 && (leader != to || got.is == verdict::done);
+      to = follows_hint ? leader : next_after(to);
+      if (!leaders_.empty()) leader_of(wanted.key) = to;
+      if (got.is != verdict::not_done || env_.now() >= deadline) co_return got;
+      if (attempts % machines_.size() == 0) co_await pause();
+    }
+  }
+
+  /// Returns each shard's leader as `machine` knows it. @throws system_error
+  awaitable<std::vector<node_id>> leaders(node_id machine, duration limit) {
+    byte_buffer reply;
+    const rpc_status status = co_await machines_.at(machine).call(status_method, bytes_view(), reply, limit);
+    if (!status.ok()) throw std::runtime_error(status.message());
+    std::vector<node_id> all;
+    for (field_reader from(reply.view()); from.left() >= sizeof(node_id);) all.push_back(from.number<node_id>());
+    co_return all;
+  }
+
+  awaitable<void> close() {
+    for (auto& each : machines_) co_await each.second.close();
+  }
+
+ private:
+  node_id& leader_of(std::string_view key) {
+    return leaders_[shard_of(key, static_cast<std::uint32_t>(leaders_.size()))];
+  }
+
+  [[nodiscard]] node_id next_after(node_id machine) const {
+    const auto next = machines_.upper_bound(machine);
+    return (next == machines_.end() ? machines_.begin() : next)->first;
+  }
+
+  awaitable<answer> ask_once(node_id machine, bytes_view request, time_point deadline, node_id& leader) {
+    constexpr duration least_attempt = std::chrono::milliseconds(100);
+    constexpr std::uint32_t most_shards = 1 << 20;
+    byte_buffer reply;
+    const duration left = std::max(deadline - env_.now(), least_attempt);
+    const rpc_status status = co_await machines_.at(machine).call(ask_method, request, reply, left);
+    answer got;
+    if (!status.ok()) {
+      if (status.outcome_unknown()) got.is = verdict::unknown;
+      got.text = status.message();
+      co_return got;
+    }
+    field_reader from(reply.view());
+    got.is = static_cast<verdict>(from.number<std::uint8_t>());
+    leader = from.number<node_id>();
+    const auto shards = from.number<std::uint32_t>();
+    const bytes_view rest = from.rest();
+    const auto result = raft::kv::decode_result(rest);
+    if (shards == 0 || shards > most_shards || got.is > verdict::refused || (got.is == verdict::done && !result)) {
+      throw std::system_error(errc::malformed, "the answer of machine " + std::to_string(machine));
+    }
+    leaders_.resize(shards);
+    if (got.is == verdict::done) got.outcome = result->is;
+    got.text = got.is == verdict::done ? result->value : as_text(rest);
+    co_return got;
+  }
+
+  awaitable<void> pause() {
+    typename Env::timer timer(env_);
+    timer.expires_after(std::chrono::milliseconds(50));
+    const std::error_code cancelled = co_await timer.wait();
+    if (cancelled) throw std::system_error(cancelled);
+  }
+
+  Env& env_;
+  std::map<node_id, basic_rpc_client<Env>> machines_;
+  std::vector<node_id> leaders_;  // by shard; empty until the first answer
+};
+
+}  // namespace lockstep::sharded_kv

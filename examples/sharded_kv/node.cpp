@@ -1,0 +1,53 @@
+// sharded_kv node: runs one machine of the store.
+#include "common/ready.hpp"
+#include "common/run.hpp"
+#include "sharded_kv/program.hpp"
+#include "sharded_kv/store.hpp"
+
+#include <lockstep/env/env_threads.hpp>
+
+namespace lockstep::sharded_kv {
+namespace {
+
+void require_descriptors(std::uint32_t shards) {
+  const std::size_t needed = std::size_t{7} * shards + 256;
+  const std::size_t limit = real::raise_descriptor_limit();
+  if (limit >= needed) return;
+  throw examples::usage_error(fmt::format("{} shards need {} open files, and ulimit -Hn is {}", shards, needed, limit));
+}
+
+awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& given) {
+  store_options options;
+  options.host.id = given.id;
+  options.host.cluster = given.cluster;
+  options.host.machines = given.machines;
+  options.host.directory = given.data_dir.empty() ? fmt::format("sharded_kv-{}", given.id) : given.data_dir;
+  options.shards = given.shards;
+
+  const address& where = given.machines.at(given.id);
+  std::error_code refused;
+  real::acceptor listening = env.listen(where, refused);
+  if (refused) throw examples::cannot_listen(where.to_string(), refused);
+  const examples::data_directory data = examples::open_data_directory(options.host.directory);
+
+  const real::env_threads threads(env, given.threads);
+  const auto machine = co_await store<real::env>::open(env, options, std::move(listening), threads.all());
+  const std::function<void()> on_ready = [&] { examples::print_ready({{"listen", where}}, data); };
+  const std::function<awaitable<void>()> close = [&] { return machine->close(); };
+  first_failure steps;
+  co_await steps.of(signal.run_until(machine->run(on_ready), close));
+  co_await steps.of(machine->close());  // run() is skipped after an early signal
+  steps.rethrow();
+}
+
+}  // namespace
+
+examples::exit_code run_node(const command_line& given) {
+  if (!given.machines.contains(given.id))
+    throw examples::usage_error(fmt::format("--id {} is not in --machines", given.id));
+  require_descriptors(given.shards);
+  examples::run_to_end([&](real::env& env, stop_signal& signal) { return serve(env, signal, given); });
+  return examples::exit_code::ok;
+}
+
+}  // namespace lockstep::sharded_kv

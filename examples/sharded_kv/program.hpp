@@ -1,0 +1,40 @@
+// The commands of the program sharded_kv, and their arguments.
+#pragma once
+
+#include "common/exit_codes.hpp"
+#include "common/output.hpp"
+#include "load/options.hpp"
+#include "raft_replication/kv_codec.hpp"
+
+#include <lockstep/env/env.hpp>
+
+#include <map>
+#include <string>
+
+namespace lockstep::sharded_kv {
+
+struct command_line {
+  std::string cluster = "sharded_kv";
+  std::map<node_id, address> machines;
+
+  // node
+  node_id id = 0;
+  std::string data_dir;
+  std::uint32_t shards = 16;
+  std::size_t threads = 1;
+
+  // the client's commands
+  duration timeout = std::chrono::seconds(10);
+  examples::output_format format = examples::output_format::text;
+  std::string key;
+  std::string value;
+  std::string file;
+  load::options bench;
+};
+
+examples::exit_code run_node(const command_line& given);
+examples::exit_code ask(const command_line& given, raft::kv::operation op);
+examples::exit_code print_status(const command_line& given);
+examples::exit_code bench(const command_line& given);
+
+}  // namespace lockstep::sharded_kv

@@ -1,0 +1,156 @@
+// One machine of the sharded store: a raft::host with a group for each shard, and a server for clients.
+#pragma once
+
+#include "raft_replication/kv.hpp"
+#include "sharded_kv/protocol.hpp"
+
+#include <lockstep/raft/host.hpp>
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace lockstep::sharded_kv {
+
+struct store_options {
+  store_options() {}
+
+  raft::host_options host;  ///< every shard has a member on each of its machines
+  std::uint32_t shards = 16;
+  duration request_limit = std::chrono::seconds(2);
+};
+
+template <environment Env>
+class store {
+ public:
+  using host_type = raft::basic_host<Env, raft::kv::machine>;
+
+  /// The cluster's name includes the number of shards. So a directory or a machine with another number, whose keys are
+  /// in other shards, is refused.
+  static awaitable<std::unique_ptr<store>> open(Env& env, store_options options, typename Env::acceptor listening,
+                                                std::vector<Env*> threads) {
+    const std::string name = options.host.cluster;
+    options.host.cluster += " in " + std::to_string(options.shards) + " shards";
+    std::unique_ptr<host_type> opened = co_await host_type::open(env, options.host, std::move(threads));
+    std::unique_ptr<store> made(new store(env, std::move(options), std::move(opened), std::move(listening), name));
+    co_return made;
+  }
+
+  /// Opens the shards, calls `on_ready`, and serves until close() or a failure. Closes everything before it returns.
+  awaitable<void> run(const std::function<void()>& on_ready) {
+    first_failure steps;
+    co_await steps.of(add_shards());
+    task_group serving(env_.get_executor());
+    if (!steps.has_failed()) {
+      serving.spawn(server_.run());
+      on_ready();
+      co_await steps.of(host_->run());
+    }
+    co_await steps.of(close());
+    co_await steps.of(serving.join());
+    steps.rethrow();
+  }
+
+  awaitable<void> close() {
+    first_failure steps;
+    co_await steps.of(host_->close());
+    co_await steps.of(server_.close());
+    steps.rethrow();
+  }
+
+ private:
+  using node_type = typename host_type::node_type;
+  using group_work = std::function<awaitable<void>(node_type&, raft::kv::machine&)>;
+
+  store(Env& env, store_options options, std::unique_ptr<host_type> opened, typename Env::acceptor listening,
+        const std::string& name)
+      : env_(env), options_(std::move(options)), host_(std::move(opened)), server_(env, std::move(listening), hello()) {
+    service_.on(ask_method, [this](const rpc_request& in, rpc_reply& out) { return answer(in, out); });
+    service_.on(status_method, [this](const rpc_request&, rpc_reply& out) { return list_leaders(out); });
+    host_->serve_on(server_);
+    channel_options to_clients;
+    to_clients.cluster = name;
+    to_clients.node = options_.host.id;
+    server_.as(to_clients).on(client_purpose, service_);
+  }
+
+  [[nodiscard]] server_options hello() const {
+    server_options serving;
+    serving.channel = host_->hello();
+    return serving;
+  }
+
+  awaitable<void> add_shards() {
+    std::vector<node_id> founders;
+    for (const auto& each : options_.host.machines) founders.push_back(each.first);
+    try {
+      for (std::uint32_t shard = 0; shard < options_.shards; ++shard) co_await host_->add(shard, founders);
+    } catch (const std::system_error& error) {
+      if (error.code() != errc::closed) throw;
+    }
+  }
+
+  awaitable<void> answer(const rpc_request& in, rpc_reply& out) {
+    const std::optional<raft::kv::command> asked = raft::kv::decode_command(in.arguments);
+    raft::outcome done;
+    if (!asked) {
+      done.error = errc::malformed;
+    } else if (asked->op == raft::kv::operation::get) {
+      const group_work look_up = [&](node_type& node, raft::kv::machine& pairs) {
+        return read(node, pairs, asked->key, done);
+      };
+      const std::error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
+      if (absent) done.error = absent;
+    } else {
+      done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, options_.request_limit);
+    }
+    field_writer(out.body())
+        .number(static_cast<std::uint8_t>(verdict_on(done.error)))
+        .number(done.leader)
+        .number(options_.shards);
+    if (done.ok()) {
+      out.body().append(done.result.view());
+    } else {
+      out.body().append(as_bytes(done.error.message()));
+    }
+  }
+
+  // Runs on the shard's thread.
+  awaitable<void> read(node_type& node, const raft::kv::machine& pairs, std::string_view key,
+                       raft::outcome& done) const {
+    done.error = co_await node.read_barrier(options_.request_limit);
+    done.leader = node.core().leader();
+    if (done.error) co_return;
+    const raft::kv::item* const found = pairs.find(key);
+    encode(done.result, found ? raft::kv::result{raft::kv::outcome::ok, found->revision, found->value}
+                              : raft::kv::result{raft::kv::outcome::absent, 0, {}});
+  }
+
+  static verdict verdict_on(const std::error_code& error) {
+    if (!error) return verdict::done;
+    if (error == errc::timed_out) return verdict::unknown;
+    return error == errc::malformed || error == errc::record_too_large ? verdict::refused : verdict::not_done;
+  }
+
+  awaitable<void> list_leaders(rpc_reply& out) {
+    node_id leader = 0;
+    const group_work look = [&leader](node_type& node, raft::kv::machine&) -> awaitable<void> {
+      leader = node.core().leader();
+      co_return;
+    };
+    for (std::uint32_t shard = 0; shard < options_.shards; ++shard) {
+      const std::error_code absent = co_await host_->with(shard, look);
+      field_writer(out.body()).number(absent ? 0 : leader);
+    }
+  }
+
+  Env& env_;
+  const store_options options_;
+  const std::unique_ptr<host_type> host_;
+  rpc_service service_;
+  basic_server<Env> server_;
+};
+
+}  // namespace lockstep::sharded_kv
