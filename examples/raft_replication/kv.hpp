@@ -2,6 +2,7 @@
 #pragma once
 
 #include "raft_replication/kv_codec.hpp"
+#include "raft_replication/kv_shortcuts.hpp"
 #include "raft_replication/kv_view.hpp"
 
 #include <lockstep/base/errors.hpp>
@@ -38,7 +39,7 @@ class machine {
   void apply(const entry& next, byte_buffer& to) {
     const std::optional<command> wanted = decode_command(next.payload);
     if (!wanted) return encode(to, result{outcome::malformed, 0, {}});
-    const auto place = items_.lower_bound(wanted->key);
+    const auto place = shortcuts_.lower_bound(wanted->key);
     const item* const now = place != items_.end() && place->first == wanted->key ? &place->second : nullptr;
     result answer = now ? result{outcome::ok, now->revision, now->value} : result{outcome::absent, 0, {}};
     if (wanted->op == operation::cas && (now ? wanted->expected != now->value : wanted->expected.has_value())) {
@@ -81,6 +82,7 @@ class machine {
   awaitable<void> restore(snapshot_source& from) {
     for (pairs_view* const each : views_) each->lose();
     items_.clear();
+    shortcuts_.clear();
     byte_buffer bytes;
     bool ended = false;
     for (std::size_t count = 1; count != 0;) {
@@ -102,18 +104,14 @@ class machine {
   void put(pairs::iterator place, std::string_view value, index_t revision) {
     item& now = place->second;
     keep_in_views(place->first, &now);
-    if (now.value.capacity() < value.size() || now.value.capacity() > 2 * value.size() + 32) {
-      std::string(value).swap(now.value);
-    } else {
-      now.value.assign(value);
-    }
-    now.revision = revision;
+    now.set(value, revision);
     if (watch_) watch_(place->first, &now);
   }
 
   void erase(pairs::iterator place) {
     keep_in_views(place->first, &place->second);
     if (watch_) watch_(place->first, nullptr);
+    shortcuts_.forget(place->first);
     items_.erase(place);
   }
 
@@ -138,6 +136,7 @@ class machine {
 
   watcher watch_;
   pairs items_;
+  shortcuts shortcuts_{items_};
   std::list<pairs_view*> views_;
 };
 

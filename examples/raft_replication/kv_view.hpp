@@ -16,6 +16,16 @@ namespace lockstep::raft::kv {
 struct item {
   std::string value;
   std::uint64_t revision = 0;
+
+  /// Reuses the memory of `value`, unless much of it would stay unused.
+  void set(std::string_view to, std::uint64_t at) {
+    if (value.capacity() < to.size() || value.capacity() > 2 * to.size() + 32) {
+      std::string(to).swap(value);
+    } else {
+      value.assign(to);
+    }
+    revision = at;
+  }
 };
 
 using pairs = std::map<std::string, item, std::less<>>;
