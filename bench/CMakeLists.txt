@@ -1,6 +1,6 @@
 # bench/*.cpp        into lockstep_bench (Google Benchmark)
-# bench/raft/*.cpp, bench/sequencer/*.cpp
-#                    into lockstep_bench_raft and _sequencer, programs of their own since they start processes
+# bench/groups/*.cpp, bench/raft/*.cpp, bench/sequencer/*.cpp
+#                    into lockstep_bench_groups, _raft and _sequencer, programs of their own since they start processes
 # bench/peers/*.cpp  into lockstep_bench_peers, where RocksDB and LevelDB are installed
 # bench/growth/      scripts that run the example programs
 
@@ -19,7 +19,7 @@ if(bench_sources)
   target_link_libraries(lockstep_bench PRIVATE lockstep::lockstep benchmark::benchmark_main)
 endif()
 
-foreach(group IN ITEMS raft sequencer)
+foreach(group IN ITEMS groups raft sequencer)
   find_package(CLI11 REQUIRED)
   find_package(nlohmann_json REQUIRED)
   file(GLOB group_sources CONFIGURE_DEPENDS ${group}/*.cpp)
