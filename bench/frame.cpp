@@ -3,9 +3,7 @@
 // Echo: both processes share one processor, so the result excludes the time to wake an idle processor.
 // Pipelined: each process has its own processor.
 
-#include <poll.h>
 #include <sys/epoll.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cstring>
@@ -14,37 +12,10 @@
 
 #include "common.hpp"
 #include "lockstep/frame/channel.hpp"
+#include "workloads.hpp"
 
 namespace lockstep::bench {
 namespace {
-
-constexpr std::size_t echo_warm_up = 2'000;
-constexpr std::size_t echo_rounds = 20'000;
-constexpr std::size_t pipelined_payload = 100;
-constexpr std::size_t pipelined_frames = 8'000'000;
-constexpr std::size_t pipelined_warm_up = 200'000;
-
-/// The other side of a measurement, in a process of its own on `processor`.
-class other_side {
- public:
-  template <class Work>
-  other_side(unsigned processor, Work work) : child_(::fork()) {
-    if (child_ < 0) throw_errno("fork");
-    if (child_ != 0) return;
-    pin_to(processor);
-    try {
-      work();
-    } catch (const std::exception&) {
-      ::_exit(1);
-    }
-    ::_exit(0);
-  }
-  other_side(const other_side&) = delete;
-  ~other_side() { ::waitpid(child_, nullptr, 0); }
-
- private:
-  pid_t child_;
-};
 
 void make_non_blocking(int fd) { ::fcntl(fd, F_SETFL, ::fcntl(fd, F_GETFL) | O_NONBLOCK); }
 
@@ -159,13 +130,6 @@ void receive_raw(int fd, std::size_t bytes) {
     got += static_cast<std::size_t>(more);
   }
   write_all(fd, "d", 1);
-}
-
-void wait_for_answer(int fd) {
-  pollfd waited{fd, POLLIN, 0};
-  ::poll(&waited, 1, -1);
-  char byte = 0;
-  if (::recv(fd, &byte, 1, 0) != 1) throw_errno("recv");
 }
 
 constexpr std::size_t wire_frame = frame_header_bytes + pipelined_payload;

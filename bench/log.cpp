@@ -15,20 +15,12 @@
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/directory.hpp"
+#include "workloads.hpp"
 
 namespace lockstep::bench {
 namespace {
 
 // --- Append without sync
-
-// These sizes count encoded bytes. Together they fit into one segment of the default size.
-constexpr std::size_t warm_up_bytes = 8 << 20;  // exceeds the hot tail, so that its memory is reused afterwards
-constexpr std::size_t timed_bytes = 48 << 20;
-
-std::size_t timed_records(std::size_t payload_bytes) { return timed_bytes / log_format::record_bytes(payload_bytes); }
-std::size_t warm_up_records(std::size_t payload_bytes) {
-  return warm_up_bytes / log_format::record_bytes(payload_bytes);
-}
 
 // Writes as many bytes as the encoded records have, through a 256 KiB buffer into a growing file.
 measurement append_limit(std::size_t payload_bytes) {

@@ -26,12 +26,10 @@
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/log/cursor.hpp"
 #include "raft_member.hpp"
+#include "workloads.hpp"
 
 namespace lockstep::bench {
 namespace {
-
-constexpr std::size_t chunk_bytes = 256 << 10;
-constexpr std::uint64_t shipped_bytes = std::uint64_t{256} << 20;
 
 // --- Two processes
 
