@@ -11,6 +11,15 @@ from lab import Lab, cost_of, free_addresses, memory_bytes, port_of, processor_s
 from puts import Data, Server, disturbance
 from tables import Figure, Figures
 
+INSPECTIONS = {
+    "cityhall verify": ["cityhall", "verify", "leader", "replica"],
+    "lockstep-log verify": ["lockstep-log", "verify", "leader/log"],
+    "lockstep-log verify --quick": ["lockstep-log", "verify", "--quick", "leader/log"],
+    "lockstep-log diff --verify": ["lockstep-log", "diff", "--verify", "leader/log", "replica/log"],
+    "lockstep-log dump": ["lockstep-log", "dump", "leader/log"],
+    "lockstep-log dump -o json": ["lockstep-log", "dump", "-o", "json", "leader/log"],
+}
+
 
 class Node(Server):
     def __init__(self, lab: Lab, role: str, name: str, address: str, *flags: object) -> None:
@@ -65,8 +74,8 @@ def stored(lab: Lab, data: Data) -> Figures:
     yield Figure("new replica, memory", memory_bytes(replica.process), "B")
     lab.stop(replica.process)
     lab.stop(leader.process)
-    yield Figure("`lockstep-log verify`, CPU", lab.cost("lockstep-log", "verify", "leader/log").processor_seconds, "s")
-    yield Figure("`lockstep-log dump`, CPU", lab.cost("lockstep-log", "dump", "leader/log").processor_seconds, "s")
+    for name, words in INSPECTIONS.items():
+        yield Figure(f"`{name}`, CPU", lab.cost(*words).processor_seconds, "s")
 
     leader = Leader(lab, *data.log_flags())
     yield Figure("start, CPU", processor_seconds(leader.process), "s")
@@ -93,6 +102,11 @@ def snapshots(lab: Lab, data: Data) -> Figures:
 def clients(lab: Lab, count: int) -> Figures:
     leader = Leader(lab)
     yield Figure("cityhall", puts.seconds_per_put(leader, [leader.process], count, count), "s")
+
+
+def requests(lab: Lab, count: int) -> Figures:
+    leader = Leader(lab)
+    yield Figure("cityhall", puts.seconds_per_put(leader, [leader.process], count, puts.CONNECTIONS), "s")
 
 
 def watches(lab: Lab, count: int) -> Figures:

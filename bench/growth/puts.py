@@ -13,6 +13,7 @@ from lab import Lab, Process, cost_of, has_socket, processor_seconds
 from tables import Figure, Figures
 
 KEYS = 100
+CONNECTIONS = 40  # where many requests are in flight
 
 
 @dataclass(frozen=True)

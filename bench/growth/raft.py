@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 import puts
-from lab import Lab, free_addresses, processor_seconds
+from lab import Lab, cost_of, free_addresses, processor_seconds
 from puts import Data, Server, disturbance
 from tables import Figure, Figures
 
@@ -96,12 +96,27 @@ def stored(lab: Lab, data: Data) -> Figures:
     follower.wait_for(leader)
     yield Figure("start of a follower, CPU", processor_seconds(follower.process), "s")
 
+    lab.stop(follower.process)
+    leader.fill(Data(max(data.puts // 2, 1), data.keys, data.value_bytes))
+    with cost_of(leader.process) as sending:
+        follower.start_again()
+        follower.wait_for(leader)
+    yield Figure("follower back after half as much again, CPU", processor_seconds(follower.process), "s")
+    yield Figure("leader's memory meanwhile", sending.peak_bytes, "B")
+
 
 def clients(lab: Lab, count: int) -> Figures:
     nodes = Group(lab).settle()
     processes = [node.process for node in nodes]
     for role, node in zip(["the leader", "a follower"], nodes):
         yield Figure(f"raft_node through {role}", puts.seconds_per_put(node, processes, count, count), "s")
+
+
+def requests(lab: Lab, count: int) -> Figures:
+    nodes = Group(lab).settle()
+    processes = [node.process for node in nodes]
+    for role, node in zip(["the leader", "a follower"], nodes):
+        yield Figure(f"raft_node through {role}", puts.seconds_per_put(node, processes, count, puts.CONNECTIONS), "s")
 
 
 def watches(lab: Lab, count: int) -> Figures:

@@ -20,7 +20,7 @@ import chat
 import cityhall
 import raft
 from lab import Failure, Lab
-from puts import Data
+from puts import CONNECTIONS, Data
 from tables import HIGHEST_RATIO, Figure, Figures, table
 
 
@@ -60,6 +60,9 @@ def experiments(divisor: int) -> Iterator[Experiment]:
     counts = [count for count in (1, 10, 100, 1000) if count <= max(1000 // divisor, 10)]
     for name, clients in ("cityhall", cityhall.clients), ("raft", raft.clients), ("chat", chat.clients):
         yield Experiment(f"clients/{name}", "CPU of all nodes for a put or message", counts, "clients", clients)
+    in_flight = [max(count // divisor, CONNECTIONS) for count in (1000, 10_000)]
+    for name, requests in ("cityhall", cityhall.requests), ("raft", raft.requests):
+        yield Experiment(f"requests/{name}", "CPU of all nodes for a put", in_flight, "requests in flight", requests)
     for name, watches in ("cityhall", cityhall.watches), ("raft", raft.watches):
         yield Experiment(f"watches/{name}", "leader's CPU for a put", counts, "watches of other keys", watches)
     yield Experiment("chat/messages", "chat, 3 nodes", tenfold(100_000), "messages of 100 B", chat.stored)
