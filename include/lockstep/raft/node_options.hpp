@@ -56,7 +56,7 @@ struct node_options {
   channel_options channel;
   std::size_t max_batch_bytes = 256 << 10;  ///< limits the records in one message; a larger record is sent alone
   /// If set, the node gets its channel to a member from here, and ignores the member's address and `channel`.
-  /// raft/host.hpp uses this to share connections.
+  /// Both ends of such a channel must fail soon after its peer does. raft/host.hpp uses this to share connections.
   std::function<awaitable<std::unique_ptr<any_channel>>(node_id member)> connect;
   duration connect_timeout = std::chrono::seconds(1);
   duration reconnect_least = std::chrono::milliseconds(20);

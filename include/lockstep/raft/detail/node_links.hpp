@@ -1,7 +1,8 @@
 // node_links: the connections of a Raft node with the other members.
 //
 // Every node dials every other member, so a pair usually has two connections, and one is enough. A node receives on
-// all of them. It sends on the primary: the one that it opened itself, if there is one.
+// all of them. It sends on the primary: the one that it opened itself, if there is one. Over node_options::connect a
+// pair keeps only one connection, to save memory. If both have dialled, that of the lower id stays.
 //
 // This file opens and closes connections. node_replication.hpp sends and receives on them.
 #pragma once
@@ -71,6 +72,7 @@ class node_links {
   void abort_foreign_connections();
   awaitable<void> dial(remote& peer);
   awaitable<std::unique_ptr<any_channel>> connect(const remote& peer);
+  [[nodiscard]] bool yields_to(const remote& peer) const { return node_.options.connect && peer.id < node_.id(); }
   [[nodiscard]] channel_options hello_to(node_id id) const;
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
   awaitable<void> run_connection(remote& peer, any_channel& over, opened_by opener);
@@ -146,10 +148,15 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
   const node_options& options = node_.options;
   backoff delays(options.reconnect_least, options.reconnect_most);
   while (!node_.stopped() && node_.core->members().is_member(peer.id)) {
+    if (options.connect && !peer.connections.empty()) {
+      (void)co_await primary_changed_.wait();
+      continue;
+    }
     std::optional<time_point> connected_at;
     try {
       const std::unique_ptr<any_channel> over = co_await connect(peer);
       peer.trouble.clear();
+      if (yields_to(peer) && !peer.connections.empty()) continue;
       connected_at = env.now();
       co_await run_connection(peer, *over, opened_by::this_node);
     } catch (const std::system_error& error) {
@@ -241,7 +248,7 @@ awaitable<void> node_links<Env>::serve(any_channel& from) {
   if (peer.reconnect) peer.reconnect->cancel();  // the peer is up, so dial it now
   // The peer opens one connection at a time, so its earlier ones are dead.
   for (connection& each : peer.connections) {
-    if (!each.is_outbound()) each.channel().abort();
+    if (!each.is_outbound() || yields_to(peer)) each.channel().abort();
   }
   co_await run_connection(peer, from, opened_by::peer);
 }

@@ -198,8 +198,8 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
       throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
     }
     while (!node_.log().has_room_for(in->records.bytes().size())) co_await node_.log().make_room();
-    // Only an outbound connection times out soon enough to reveal that a quiet leader has failed.
-    if (!peer.connections.front().is_outbound()) in->quiet = false;
+    // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.
+    if (!peer.connections.front().is_outbound() && !node_.options.connect) in->quiet = false;
 
     if (node_.driver.busy()) co_await node_.wait_while_busy();
     step_result result;
