@@ -110,6 +110,9 @@ inline record_walk walk_records(bytes_view bytes, index_t first, index_t end, st
       break;
     }
     if (walk.bytes != 0 && walk.bytes + header->total_bytes() > max_bytes) break;
+    // In a mapped segment each header is a cache miss that depends on the one before. Neighbours often have one size.
+    const std::size_t ahead = walk.bytes + 8 * header->total_bytes();
+    if (ahead < bytes.size()) __builtin_prefetch(bytes.data() + ahead);
     walk.bytes += header->total_bytes();
     ++walk.next;
     walk.chain = header->chain;
