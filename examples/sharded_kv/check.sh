@@ -27,10 +27,10 @@ end() { # ID SIGNAL: has the machine's exit code
 }
 until_healthy() {
   for _ in $(seq 300); do
-    if kv status >status; then return 0; fi
+    if kv status >health; then return 0; fi
     sleep 0.2
   done
-  fail "not healthy: $(cat status)"
+  fail "not healthy: $(cat health)"
 }
 put_all() { # VALUE
   for key in $(seq 60); do kv put "key$key" "$1$key" >/dev/null; done
