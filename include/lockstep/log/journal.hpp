@@ -51,7 +51,6 @@ class basic_journal final : public shared_sync {
   /// @throws system_error: log_locked, corrupt, or the file system's error.
   static awaitable<std::unique_ptr<basic_journal>> open(Env& env, std::string root, journal_options options = {});
   basic_journal(const basic_journal&) = delete;
-  virtual ~basic_journal() = default;
 
   /// Call it after closing the logs. Empties the journal, unless it has failed. Idempotent.
   /// @throws system_error: the file system's error. The next open() then restores the logs.
