@@ -28,11 +28,13 @@ struct layout {
 };
 constexpr layout layouts[] = {{"three processes", 3, 1}, {"three hosts, one process", 3, 3}, {"one member", 1, 1}};
 
+enum class syncing : std::uint8_t { off, shared, separate };
+
 struct shape {
   layout on = layouts[0];
   std::uint32_t groups = 1;
   std::size_t threads = 1;
-  bool sync = true;
+  syncing sync = syncing::shared;
 };
 
 awaitable<void> pause(real::env& env, duration how_long) {
@@ -98,7 +100,8 @@ struct cluster {
     options.machines = addresses;
     if (of.groups == 1) options.group = raft::node_options();  // the sizes that suit one busy group
     options.group.core.priority = id == 1 ? 100 : 0;
-    options.group.log.sync = of.sync ? sync_policy::always : sync_policy::never;
+    options.group.log.sync = of.sync == syncing::off ? sync_policy::never : sync_policy::always;
+    if (of.sync == syncing::separate) options.journal.direct_bytes = 0;
     return options;
   }
 
@@ -224,7 +227,7 @@ struct run_options {
   std::uint32_t groups = 0;
   std::size_t threads = 2;
   std::size_t clients = 1024;
-  bool sync = false;
+  syncing sync = syncing::off;
   double seconds = 0;
   std::size_t rounds = 3;
 };
@@ -266,7 +269,10 @@ int run(int argc, char** argv) {
   busy->add_option("--threads", with.threads, "threads of each host")->check(CLI::PositiveNumber);
   busy->add_option("--clients", with.clients, "proposals in flight, in all groups together")
       ->check(CLI::PositiveNumber);
-  busy->add_flag("--sync", with.sync, "sync each proposal on a quorum before answering it");
+  busy->add_flag_callback(
+      "--sync", [&] { with.sync = syncing::shared; }, "sync each proposal on a quorum first");
+  busy->add_flag_callback(
+      "--separate-syncs", [&] { with.sync = syncing::separate; }, "the same without the journal");
   busy->add_option("--rounds", with.rounds, "number of rounds; medians are printed")->check(CLI::PositiveNumber);
   CLI11_PARSE(app, argc, argv);
   if (with.groups == 0) with.groups = *idle ? 1000 : 16;
@@ -275,7 +281,7 @@ int run(int argc, char** argv) {
   if (*busy) {
     print_busy(with);
   } else {
-    cluster all({layouts[0], with.groups, 1, true});
+    cluster all({layouts[0], with.groups, 1, syncing::shared});
     node on;
     on.run(measure_idle(on, all, with.seconds));
     all.here.clear();
