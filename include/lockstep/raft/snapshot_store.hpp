@@ -76,7 +76,7 @@ struct snapshot_info {
 
 struct snapshot_options {
   std::uint32_t block_bytes = 64u << 10;  ///< at most snapshot_format::max_block_bytes
-  std::uint64_t sync_bytes = 8u << 20;    ///< sync after this many bytes, so that the log's syncs are not delayed
+  std::uint64_t sync_bytes = 1u << 20;    ///< sync after this many bytes, so that the log's syncs are not delayed
   sync_on sync_where = sync_on::disk_thread;
 };
 

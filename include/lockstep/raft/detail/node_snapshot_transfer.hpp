@@ -100,6 +100,8 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over) {
       reply_.reset();
       co_await over.send(static_cast<std::uint8_t>(snapshot_frame::chunk), parts, snapshot_chunk::frame_flags);
       chunk.offset += parts[1].size();
+      // A send to a fast follower does not suspend.
+      if (parts[1].size() >= snapshot_bytes_per_turn) co_await asio::post(node_.env.get_executor(), use_awaitable);
     }
     while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   }

@@ -50,11 +50,28 @@ class node_snapshots {
 
 // --- taking
 
+/// A proposal takes several turns of the event loop, and each turn may have to wait for this much of a snapshot.
+inline constexpr std::size_t snapshot_bytes_per_turn = 64 << 10;
+
 template <environment Env>
 struct node_snapshots<Env>::file_sink final : snapshot_sink {
   explicit file_sink(typename store_type::writer& to) : file(to) {}
-  awaitable<void> write(bytes_view bytes) override { return file.write(bytes); }
+  awaitable<void> write(bytes_view bytes) override {
+    bytes_since_yield += bytes.size();
+    return bytes_since_yield < snapshot_bytes_per_turn ? file.write(bytes) : write_and_yield(bytes);
+  }
+  awaitable<void> write_and_yield(bytes_view bytes) {
+    const auto executor = co_await this_coro::executor;
+    while (!bytes.empty()) {
+      const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * snapshot_bytes_per_turn));
+      co_await file.write(piece);
+      co_await asio::post(executor, use_awaitable);
+      bytes = bytes.subspan(piece.size());
+    }
+    bytes_since_yield = 0;
+  }
   typename store_type::writer& file;
+  std::size_t bytes_since_yield = 0;
 };
 
 template <environment Env>
