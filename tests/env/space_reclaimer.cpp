@@ -3,8 +3,11 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
+#include <sched.h>
 #include <sys/mman.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 
 #include <filesystem>
 #include <fstream>
@@ -29,10 +32,10 @@ struct space_reclaimer_test : testing::Test {
     reclaimer.reclaim(std::move(held), name);
   }
   void report_sync() { reclaimer.on_directory_synced(directory.path(), space_reclaimer::clock::now()); }
-  [[nodiscard]] bool becomes_pending(std::size_t count) const {
+  [[nodiscard]] bool drains_to(std::size_t count) const {
     const auto deadline = space_reclaimer::clock::now() + std::chrono::seconds(30);
-    while (reclaimer.pending() != count && space_reclaimer::clock::now() < deadline) std::this_thread::yield();
-    return reclaimer.pending() == count;
+    while (reclaimer.pending() > count && space_reclaimer::clock::now() < deadline) std::this_thread::yield();
+    return reclaimer.pending() <= count;
   }
   // An O_PATH descriptor does not count as a reader.
   [[nodiscard]] descriptor observe() const { return descriptor::open(path.c_str(), O_PATH); }
@@ -49,13 +52,13 @@ struct space_reclaimer_test : testing::Test {
 
 TEST_F(space_reclaimer_test, a_removed_file_is_shrunk_once_its_directory_is_synced) {
   const descriptor observed = observe();
-  {
-    const descriptor probe = descriptor::open(path.c_str(), O_RDWR);
-    if (::fcntl(probe.get(), F_SETLEASE, F_WRLCK) != 0) GTEST_SKIP() << "this file system has no leases";
-  }
+  constexpr long ext4 = 0xEF53, tmpfs = 0x01021994;
+  struct statfs on {};
+  ASSERT_EQ(::statfs(path.c_str(), &on), 0);
+  if (on.f_type != ext4 && on.f_type != tmpfs) GTEST_SKIP() << "files may be closed whole here";
   remove(path);
   report_sync();
-  ASSERT_TRUE(becomes_pending(0));
+  ASSERT_TRUE(drains_to(0));
   EXPECT_EQ(size_of(observed), 0U);
 }
 
@@ -65,7 +68,7 @@ TEST_F(space_reclaimer_test, a_file_stays_whole_if_its_removal_is_not_durable) {
   remove(path);
   reclaimer.on_directory_synced(directory.path(), too_early);
   reclaimer.on_directory_synced("/another", space_reclaimer::clock::now());
-  ASSERT_TRUE(becomes_pending(0));
+  ASSERT_TRUE(drains_to(0));
   EXPECT_EQ(size_of(observed), bytes);
 }
 
@@ -77,10 +80,38 @@ TEST_F(space_reclaimer_test, a_mapped_file_stays_whole_and_holds_up_no_other) {
   remove(path);
   remove(directory.file("later"));
   report_sync();
-  ASSERT_TRUE(becomes_pending(1) || reclaimer.pending() == 0);  // 0 without leases
+  ASSERT_TRUE(drains_to(1));
   EXPECT_EQ(size_of(observed), bytes);
   ::munmap(mapped, bytes);
-  EXPECT_TRUE(becomes_pending(0));
+  EXPECT_TRUE(drains_to(0));
+}
+
+TEST_F(space_reclaimer_test, a_mapped_file_stays_whole_on_overlayfs) {
+  for (const char* const name : {"lower", "upper", "work", "merged"})
+    std::filesystem::create_directory(directory.file(name));
+  const std::string merged = directory.file("merged");
+  const std::string layers = "lowerdir=" + directory.file("lower") + ",upperdir=" + directory.file("upper") +
+                             ",workdir=" + directory.file("work");
+  bool is_mounted = false;
+  std::thread([&] {  // the mount exists for this thread only
+    is_mounted = ::unshare(CLONE_NEWNS) == 0 && ::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0 &&
+                 ::mount("overlay", merged.c_str(), "overlay", 0, layers.c_str()) == 0;
+    if (!is_mounted) return;
+    const std::string name = merged + "/large";
+    write(name);
+    const descriptor observed = descriptor::open(name.c_str(), O_PATH);
+    void* const mapped =
+        ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, descriptor::open(name.c_str(), O_RDONLY).get(), 0);
+    EXPECT_NE(mapped, MAP_FAILED);
+    remove(name);
+    reclaimer.on_directory_synced(merged, space_reclaimer::clock::now());
+    EXPECT_TRUE(drains_to(0));
+    EXPECT_EQ(size_of(observed), bytes);
+    ::munmap(mapped, bytes);
+    ::umount2(merged.c_str(), MNT_DETACH);
+  })
+      .join();
+  if (!is_mounted) GTEST_SKIP() << "this user may not mount an overlay";
 }
 
 TEST_F(space_reclaimer_test, a_file_that_keeps_a_name_is_left_alone) {

@@ -8,12 +8,22 @@
 
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/vfs.h>
 
 #include <algorithm>
 #include <csignal>
 #include <system_error>
 
 namespace lockstep::real::detail {
+
+// Not so on overlayfs, where a mapping refers to the underlying file, or on a network file system.
+inline bool leases_reveal_all_readers(int file) noexcept {
+  constexpr std::uint32_t ext4 = 0xEF53, xfs = 0x58465342, btrfs = 0x9123683E, tmpfs = 0x01021994;
+  struct statfs on {};
+  if (::fstatfs(file, &on) != 0) return false;
+  const auto type = static_cast<std::uint32_t>(on.f_type);
+  return type == ext4 || type == xfs || type == btrfs || type == tmpfs;
+}
 
 LOCKSTEP_DECL space_reclaimer::~space_reclaimer() {
   {
@@ -66,6 +76,7 @@ LOCKSTEP_DECL std::size_t space_reclaimer::pending() const {
 // lease only if there is no such reader. Where leases do not work, the file is closed whole.
 LOCKSTEP_DECL auto space_reclaimer::shrink([[maybe_unused]] int file) noexcept -> progress {
 #ifdef F_SETLEASE
+  if (!leases_reveal_all_readers(file)) return progress::done;
   (void)::fcntl(file, F_SETSIG, SIGURG);  // the default for a broken lease, SIGIO, would end the process
   if (::fcntl(file, F_SETLEASE, F_WRLCK) != 0) return errno == EAGAIN ? progress::must_wait : progress::done;
   (void)::fcntl(file, F_SETLEASE, F_UNLCK);
