@@ -177,7 +177,8 @@ awaitable<std::error_code> log_flusher<Env>::flush() {
     const std::shared_ptr<file> target = segments_.active();
     write_group group = staging_.next_group();
     const std::uint64_t bytes = group.end - group.begin;
-    const std::uint64_t write_end = segments_.pad_write(group.begin, group.end, group.buffers);
+    const std::uint64_t write_end =
+        uses_journal() ? group.end : segments_.pad_write(group.begin, group.end, group.buffers);
     if (uses_journal()) {
       target->pwrite(group.begin, group.buffers, ec);
       if (!ec) ec = co_await options_.journal->make_durable(segments_.active_path(), group.begin, group.buffers);

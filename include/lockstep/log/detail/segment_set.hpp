@@ -234,7 +234,6 @@ std::error_code segment_set<Env>::prepare(writable_file next, std::uint64_t byte
 template <environment Env>
 std::uint64_t segment_set<Env>::pad_write(std::uint64_t from, std::uint64_t to,
                                           std::vector<bytes_view>& buffers) const {
-  if (options_.journal) return to;  // this file is seldom synced
   const bool is_small = (to - from) * 16 <= options_.prewrite_bytes;
   if (!syncs() || to <= active_.size || !is_small || !prepared_.empty()) return to;
   const std::uint64_t zeros_end = std::min(to + options_.prewrite_bytes, active_.reserved);
