@@ -26,7 +26,7 @@ class mailbox : public std::enable_shared_from_this<mailbox<Item>> {
     const std::lock_guard lock(mutex_);  // also covers the post, so that nothing is posted after close()
     if (closed_) return;
     items_.push_back(std::move(item));
-    if (!std::exchange(scheduled_, true)) asio::post(executor_, [self = this->shared_from_this()] { self->deliver(); });
+    if (items_.size() == 1) asio::post(executor_, [self = this->shared_from_this()] { self->deliver(); });
   }
 
   /// Drops the pending and all later items. Make the first call on the executor, or while that does not run.
@@ -39,7 +39,6 @@ class mailbox : public std::enable_shared_from_this<mailbox<Item>> {
   void deliver() {
     {
       const std::lock_guard lock(mutex_);
-      scheduled_ = false;
       std::swap(items_, taken_);
     }
     for (Item& each : taken_) {
@@ -51,10 +50,9 @@ class mailbox : public std::enable_shared_from_this<mailbox<Item>> {
   const asio::any_io_executor executor_;
   const std::function<void(Item&)> take_;
   std::mutex mutex_;
-  std::vector<Item> items_;
+  std::vector<Item> items_;  // while it is not empty, deliver() is posted
   std::vector<Item> taken_;  // used on the executor only
-  bool scheduled_ = false;
-  bool closed_ = false;  // written on the executor only
+  bool closed_ = false;      // written on the executor only
 };
 
 }  // namespace lockstep::detail
