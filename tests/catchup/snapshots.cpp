@@ -52,6 +52,7 @@ TEST_F(catchup_snapshot, replaces_the_records_that_retention_has_removed) {
   ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
   ASSERT_EQ(follower.events.snapshots.size(), 1u);
   EXPECT_EQ(follower.events.snapshots[0], source.snapshots.bytes);
+  EXPECT_EQ(source.snapshots.reported_as_sent, source.snapshots.bytes);
   EXPECT_EQ(follower.log().base(), source.at.at(150));
   EXPECT_EQ(follower.events.records, 51u);
   EXPECT_TRUE(follower.events.divergences.empty());

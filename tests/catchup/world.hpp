@@ -221,6 +221,7 @@ class snapshots_of final : public snapshot_provider {
  public:
   std::optional<position> upto;
   std::string bytes = std::string(1000, 's');
+  std::string reported_as_sent;
   unsigned asked = 0;
 
   std::optional<snapshot_image> latest() override {
@@ -231,6 +232,7 @@ class snapshots_of final : public snapshot_provider {
     image.upto = *upto;
     image.bytes = as_bytes(*owner);
     image.owner = owner;
+    image.on_sent = [this](bytes_view piece) { reported_as_sent += as_text(piece); };
     return image;
   }
 };

@@ -103,6 +103,31 @@ std::string content_of(const std::string& path) {
   return {std::istreambuf_iterator<char>(from), {}};
 }
 
+// --- mappings
+
+std::size_t mapped_kib() {
+  std::ifstream status("/proc/self/smaps_rollup");
+  std::size_t kib = 0;
+  for (std::string word; status >> word && word != "Rss:";) continue;
+  status >> kib;
+  return kib;
+}
+
+using mappings = posix_file_test;
+
+TEST_F(mappings, an_unloaded_part_leaves_the_page_tables_and_stays_readable) {
+  const std::string content = std::string(16 << 20, 'x') + "end";
+  file opened = open_new();
+  ASSERT_FALSE(write(opened, content));
+  std::error_code ec;
+  const mapping mapped = opened.map(5, content.size() - 5, ec);
+  ASSERT_TRUE(as_text(mapped.bytes()) == std::string_view(content).substr(5));
+  const std::size_t loaded = mapped_kib();
+  mapped.unload(mapped.bytes().subspan(7));
+  EXPECT_LT(mapped_kib() + (8 << 10), loaded);
+  EXPECT_TRUE(as_text(mapped.bytes()) == std::string_view(content).substr(5));
+}
+
 // --- disk threads
 
 using on_disk_thread = posix_file_test;

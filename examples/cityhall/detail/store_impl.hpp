@@ -260,6 +260,9 @@ std::optional<snapshot_image> basic_store<Env>::latest() {
     image.upto = summary->at;
     image.bytes = kept->bytes();
     image.owner = kept;
+    if constexpr (requires { kept->unload(image.bytes); }) {
+      image.on_sent = [kept](bytes_view piece) { kept->unload(piece); };
+    }
   } else {
     // The log still begins with the first record, so the applied state is as durable as a snapshot.
     // Encoding a large one would stop the writers. Without a snapshot, the replica starts empty and reads the log.

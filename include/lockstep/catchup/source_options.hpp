@@ -33,6 +33,7 @@ struct snapshot_image {
   position upto;     ///< a record in the source's log, or its base
   bytes_view bytes;  ///< valid as long as `owner` lives
   std::shared_ptr<const void> owner;
+  std::function<void(bytes_view)> on_sent;  ///< optional; is called with each piece of `bytes` after it was sent
 };
 
 /// Supplies the snapshot for followers that the log can no longer serve.

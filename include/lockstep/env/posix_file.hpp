@@ -60,6 +60,9 @@ class mapping {
 
   /// Valid until this mapping is destroyed or assigned to.
   [[nodiscard]] bytes_view bytes() const noexcept { return bytes_; }
+  /// Takes a part of bytes() out of the page tables; it stays readable. The destructor takes time for each page that
+  /// is still there, so call this while reading a large file once.
+  void unload(bytes_view part) const noexcept;
 
  private:
   void unmap() noexcept {

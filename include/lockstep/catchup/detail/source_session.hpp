@@ -249,8 +249,12 @@ class source_session {
       // The batch keeps the log's chunk or mapping alive while the socket sends from it.
       co_await channel_.send(static_cast<std::uint8_t>(catchup::message::records), 0, batch.bytes(),
                              frame_flag::self_checked);
+      if (ends_turn(batch.bytes().size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
   }
+
+  // A send to a fast follower does not suspend, so a long transfer would stop the log's writers.
+  static bool ends_turn(std::size_t sent_bytes) noexcept { return sent_bytes >= std::size_t{64} << 10; }
 
   // Never suspends, so that a heartbeat that is sent right afterwards covers the batch.
   record_batch next_batch() {
@@ -338,7 +342,9 @@ class source_session {
     while (!rest.empty()) {
       const bytes_view chunk = rest.first(std::min(rest.size(), most));
       co_await channel_.send(static_cast<std::uint8_t>(catchup::message::snapshot_chunk), 0, chunk);
+      if (image->on_sent) image->on_sent(chunk);
       rest = rest.subspan(chunk.size());
+      if (ends_turn(chunk.size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
     catchup::position_message end;
     end.position = image->upto;

@@ -67,6 +67,14 @@ inline void overwrite_in_place([[maybe_unused]] int new_file) noexcept {
 
 }  // namespace detail
 
+LOCKSTEP_DECL void mapping::unload(bytes_view part) const noexcept {
+  if (part.empty()) return;
+  auto* const base = static_cast<std::byte*>(base_);
+  const auto offset = static_cast<std::size_t>(part.data() - base);
+  const std::size_t before = offset % static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
+  (void)::madvise(base + offset - before, before + part.size(), MADV_DONTNEED);
+}
+
 LOCKSTEP_DECL mapping mapping::of(int fd, std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
   mapping result;
   ec.clear();
