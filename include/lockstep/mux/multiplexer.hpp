@@ -82,6 +82,8 @@ class basic_multiplexer {
 
   // Frames of this size keep the receiver's buffer small, and let it begin while the sender writes.
   static constexpr std::size_t frame_bytes = std::size_t{128} << 10;
+  // A woken writer waits for this many turns of the loop, so that the other groups' segments join its write.
+  static constexpr int gathering_turns = 3;
 
   awaitable<void> dial(node_id id);
   awaitable<void> run_connection(basic_channel<Env>& over);
@@ -214,6 +216,7 @@ awaitable<void> basic_multiplexer<Env>::write(connection& to) {
     if (taken.empty()) {
       const std::error_code cancelled = co_await to.has_output.wait();
       if (cancelled) throw std::system_error(cancelled);
+      for (int turn = 0; turn < gathering_turns; ++turn) co_await asio::post(env_.get_executor(), use_awaitable);
     }
     for (bytes_view rest = taken.view(); !rest.empty();) {
       std::size_t bytes = 0;
