@@ -160,6 +160,23 @@ TEST(journal, without_room_for_a_copy_the_segment_is_synced) {
   EXPECT_EQ(c.text_of(*c.a), "kept");
 }
 
+TEST(journal, a_full_disk_at_a_release_loses_nothing) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "kept");
+  c.append(*c.b, "too");
+  c.machine.storage.inject({.kinds = {sim::op_kind::allocate, sim::op_kind::pwrite},
+                            .path_contains = "journal",
+                            .error = sim::disk_error(ENOSPC),
+                            .how_often = sim::times::from_then_on});
+  EXPECT_EQ(error_of([&] { c.run(c.a->truncate_suffix(0)); }), std::errc::no_space_on_device);
+  EXPECT_EQ(error_of([&] { c.append(*c.b, "refused"); }), errc::log_failed);
+  c.machine.storage.clear_faults();
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "kept");
+  EXPECT_EQ(c.text_of(*c.b), "too");
+}
+
 TEST(journal, damage_keeps_it_closed) {
   journaled_logs c;
   ASSERT_EQ(c.restart(), "");

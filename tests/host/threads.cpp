@@ -8,6 +8,7 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <set>
 
 namespace lockstep::test {
@@ -15,6 +16,7 @@ namespace {
 
 using namespace std::chrono_literals;
 using real_host = raft::host<tape>;
+using group_work = std::function<awaitable<void>(real_host::node_type&, tape&)>;
 
 struct real_machine {
   real_machine(asio::io_context& io, const raft::host_options& options, std::size_t count)
@@ -46,21 +48,38 @@ awaitable<void> commit_on_any(std::list<real_machine>& all, raft::group_number g
   }
 }
 
-TEST(host_threads, machines_with_different_numbers_of_threads_replicate_all_groups) {
-  constexpr raft::group_number groups = 6;
+// Machine n has n threads.
+struct host_threads : testing::Test {
+  static constexpr raft::group_number groups = 6;
+
+  void open(node_id never_leads = 0) {
+    options.cluster = "test";
+    for (node_id id = 1; id <= 3; ++id)
+      options.machines[id] = address::unix_socket(directory.file(std::to_string(id) + ".socket"));
+    for (options.id = 1; options.id <= 3; ++options.id) {
+      options.directory = directory.file(std::to_string(options.id));
+      options.group.core.priority = options.id == never_leads ? 0 : 100;
+      all.emplace_back(io, options, options.id);
+      for (raft::group_number group = 0; group < groups; ++group) run(io, all.back().groups->add(group, {1, 2, 3}));
+    }
+  }
+  void TearDown() override {
+    for (real_machine& each : all) {
+      run(io, each.groups->close());
+      run(io, each.listening->close());
+      for (started<void>& task : each.running)
+        EXPECT_TRUE(run_until(io, [&] { return task.done(); }) && !task.failed());
+    }
+  }
+
   const temporary_directory directory;
   asio::io_context io;
   raft::host_options options;
-  options.cluster = "test";
-  for (node_id id = 1; id <= 3; ++id)
-    options.machines[id] = address::unix_socket(directory.file(std::to_string(id) + ".socket"));
   std::list<real_machine> all;
-  for (options.id = 1; options.id <= 3; ++options.id) {
-    options.directory = directory.file(std::to_string(options.id));
-    all.emplace_back(io, options, options.id);
-    for (raft::group_number group = 0; group < groups; ++group) run(io, all.back().groups->add(group, {1, 2, 3}));
-  }
+};
 
+TEST_F(host_threads, machines_with_different_numbers_of_threads_replicate_all_groups) {
+  open();
   std::vector<started<void>> writers;
   for (raft::group_number group = 0; group < groups; ++group) {
     writers.push_back(start(io, commit_on_any(all, group, std::string(30'000, 'x'), 20)));
@@ -71,8 +90,7 @@ TEST(host_threads, machines_with_different_numbers_of_threads_replicate_all_grou
                 !each.failed());
 
   std::set<std::thread::id> threads;
-  const std::function<awaitable<void>(real_host::node_type&, tape&)> check = [&](real_host::node_type& node,
-                                                                                 tape& state) -> awaitable<void> {
+  const group_work check = [&](real_host::node_type& node, tape& state) -> awaitable<void> {
     const std::error_code late = co_await node.read_barrier(20s);
     EXPECT_FALSE(late) << late.message();
     EXPECT_EQ(state.text.size(), 600'000U);
@@ -81,12 +99,40 @@ TEST(host_threads, machines_with_different_numbers_of_threads_replicate_all_grou
   for (raft::group_number group = 0; group < groups; ++group)
     EXPECT_FALSE(run(io, all.back().groups->with(group, check)));
   EXPECT_EQ(threads.size(), 3U);
+}
 
-  for (real_machine& each : all) {
-    run(io, each.groups->close());
-    run(io, each.listening->close());
-    for (started<void>& task : each.running) EXPECT_TRUE(run_until(io, [&] { return task.done(); }) && !task.failed());
-  }
+// A documented limit.
+TEST_F(host_threads, a_stuck_thread_keeps_its_quiet_leadership) {
+  options.group.core.election_timeout = 500ms;
+  open(1);  // on the other machines, group 1 does not share the first thread
+  std::atomic<node_id> stuck = 0;
+  std::atomic<bool> may_continue = false;
+  const group_work stick = [&](real_host::node_type& node, tape&) -> awaitable<void> {
+    const raft::core_status status = node.core().status();
+    if (status.role != raft::role::leader || !status.quiet) co_return;
+    stuck = status.leader;
+    may_continue.wait(false);
+  };
+  auto asked = all.begin();
+  auto sticking = start(io, asked->groups->with(1, stick));
+  const auto ask_in_turns = [&] {
+    if (sticking.done()) {
+      if (++asked == all.end()) asked = all.begin();
+      sticking = start(io, asked->groups->with(1, stick));
+    }
+    return stuck != 0;
+  };
+  EXPECT_TRUE(run_until(io, ask_in_turns));
+
+  run_for(io, 6 * options.group.core.election_timeout);
+  const group_work check = [&](real_host::node_type& node, tape&) -> awaitable<void> {
+    EXPECT_EQ(node.core().leader(), stuck.load());
+    co_return;
+  };
+  EXPECT_FALSE(run(io, all.front().groups->with(1, check)));
+  may_continue = true;
+  may_continue.notify_all();
+  EXPECT_TRUE(run_until(io, [&] { return sticking.done(); }));
 }
 
 }  // namespace
