@@ -63,6 +63,16 @@ class other_process {
   pid_t child_;
 };
 
+/// Calls `run`. If that throws, prints the error and returns 1.
+inline int run_program(const char* name, int (*run)(int, char**), int argc, char** argv) {
+  try {
+    return run(argc, argv);
+  } catch (const std::exception& error) {
+    std::fprintf(stderr, "%s: %s\n", name, error.what());
+    return 1;
+  }
+}
+
 /// @param sorted  must not be empty.
 inline double percentile(const std::vector<float>& sorted, double part) {
   const auto at = static_cast<std::size_t>(static_cast<double>(sorted.size()) * part);

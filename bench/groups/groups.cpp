@@ -5,7 +5,6 @@
 #include <atomic>
 #include <cstdio>
 #include <fstream>
-#include <iostream>
 #include <list>
 
 #include "common.hpp"
@@ -35,6 +34,7 @@ struct shape {
   std::uint32_t groups = 1;
   std::size_t threads = 1;
   syncing sync = syncing::shared;
+  bool plain_sizes = false;  // those of a raft::node, which suit a busy group
 };
 
 awaitable<void> pause(real::env& env, duration how_long) {
@@ -98,7 +98,7 @@ struct cluster {
     options.cluster = "bench";
     options.directory = directory.path() + "/" + std::to_string(id);
     options.machines = addresses;
-    if (of.groups == 1) options.group = raft::node_options();  // the sizes that suit one busy group
+    if (of.plain_sizes) options.group = raft::node_options();
     options.group.core.priority = id == 1 ? 100 : 0;
     options.group.log.sync = of.sync == syncing::off ? sync_policy::never : sync_policy::always;
     if (of.sync == syncing::separate) options.journal.direct_bytes = 0;
@@ -122,6 +122,11 @@ struct cluster {
   }
   awaitable<void> close() {
     for (machine& each : here) co_await each.close();
+  }
+  [[nodiscard]] double processor_seconds() const {
+    double sum = other_process::own_processor_seconds();
+    for (const other_process& each : others) sum += each.processor_seconds();
+    return sum;
   }
   [[nodiscard]] host& leader() const { return *here.front().groups; }
 
@@ -201,7 +206,12 @@ awaitable<double> count_applied(const cluster& all) {
   co_return static_cast<double>(sum);
 }
 
-awaitable<void> measure_busy(node& on, cluster& all, std::size_t clients, double seconds, double& per_second) {
+/// One value for each round.
+struct rounds_of {
+  std::vector<double> per_second, cores;
+};
+
+awaitable<void> measure_busy(node& on, cluster& all, std::size_t clients, double seconds, rounds_of& into) {
   const real::env_threads threads(on.env, all.of.threads);
   co_await all.open(on.env, threads.all());
   co_await all.start(on.env);
@@ -212,10 +222,12 @@ awaitable<void> measure_busy(node& on, cluster& all, std::size_t clients, double
   const auto lasts = std::chrono::duration_cast<duration>(std::chrono::duration<double>(seconds));
   co_await pause(on.env, lasts / 2);
   const stopwatch watch;
+  const double used = all.processor_seconds();
   const double before = co_await count_applied(all);
   co_await pause(on.env, lasts);
   const double after = co_await count_applied(all);
-  per_second = (after - before) / watch.seconds();
+  into.per_second.push_back((after - before) / watch.seconds());
+  into.cores.push_back((all.processor_seconds() - used) / watch.seconds());
   under.ended = true;
   first_failure steps;
   co_await steps.of(loads.join());
@@ -230,6 +242,8 @@ struct run_options {
   syncing sync = syncing::off;
   double seconds = 0;
   std::size_t rounds = 3;
+  std::string layout;
+  bool plain_sizes = false;
 };
 
 double median(std::vector<double> of) {
@@ -238,23 +252,29 @@ double median(std::vector<double> of) {
 }
 
 void print_busy(const run_options& with) {
-  std::printf("%-26s %12s %18s %18s %8s\n", "commands a second", "one group", "groups, 1 thread", "groups, threads",
-              "ratio");
+  std::printf("%-26s %16s %16s %16s  %s\n", "commands a second (cores)", "one group", "groups, 1 thread",
+              "groups, threads", "ratio (range)");
   for (const layout& each : layouts) {
-    const shape shapes[] = {
-        {each, 1, 1, with.sync}, {each, with.groups, 1, with.sync}, {each, with.groups, with.threads, with.sync}};
-    std::vector<double> rates[3], ratios;
+    if (!with.layout.empty() && with.layout != each.name) continue;
+    const shape shapes[] = {{each, 1, 1, with.sync, true},
+                            {each, with.groups, 1, with.sync, with.plain_sizes},
+                            {each, with.groups, with.threads, with.sync, with.plain_sizes}};
+    rounds_of measured[3];
+    std::vector<double> ratios;
     for (std::size_t round = 0; round < with.rounds; ++round) {
       for (std::size_t i = 0; i < 3; ++i) {
         cluster all(shapes[i]);  // forks before this process has threads
         node on(each.in_this_process);
-        on.run(measure_busy(on, all, with.clients, with.seconds, rates[i].emplace_back()));
+        on.run(measure_busy(on, all, with.clients, with.seconds, measured[i]));
         all.here.clear();
       }
-      ratios.push_back(rates[2].back() / rates[0].back());
+      ratios.push_back(measured[2].per_second.back() / measured[0].per_second.back());
     }
-    std::printf("%-26s %12.0f %18.0f %18.0f %8.2f\n", each.name, median(rates[0]), median(rates[1]), median(rates[2]),
-                median(ratios));
+    std::printf("%-26s", each.name);
+    for (const rounds_of& column : measured)
+      std::printf(" %9.0f (%.2f)", median(column.per_second), median(column.cores));
+    std::sort(ratios.begin(), ratios.end());
+    std::printf("  %.2f (%.2f-%.2f)\n", median(ratios), ratios.front(), ratios.back());
   }
 }
 
@@ -273,6 +293,10 @@ int run(int argc, char** argv) {
       "--sync", [&] { with.sync = syncing::shared; }, "sync each proposal on a quorum first");
   busy->add_flag_callback(
       "--separate-syncs", [&] { with.sync = syncing::separate; }, "the same without the journal");
+  busy->add_flag("--plain-sizes", with.plain_sizes, "give each of the many groups the buffers of a plain raft::node");
+  std::vector<std::string> names;
+  for (const layout& each : layouts) names.emplace_back(each.name);
+  busy->add_option("--layout", with.layout, "measure only this row")->check(CLI::IsMember(names));
   busy->add_option("--rounds", with.rounds, "number of rounds; medians are printed")->check(CLI::PositiveNumber);
   CLI11_PARSE(app, argc, argv);
   if (with.groups == 0) with.groups = *idle ? 1000 : 16;
@@ -293,10 +317,5 @@ int run(int argc, char** argv) {
 }  // namespace lockstep::bench
 
 int main(int argc, char** argv) {
-  try {
-    return lockstep::bench::run(argc, argv);
-  } catch (const std::exception& error) {
-    std::cerr << "lockstep_bench_groups: " << error.what() << "\n";
-    return 1;
-  }
+  return lockstep::bench::run_program("lockstep_bench_groups", lockstep::bench::run, argc, argv);
 }

@@ -298,10 +298,5 @@ int run(int argc, char** argv) {
 }  // namespace lockstep::bench
 
 int main(int argc, char** argv) {
-  try {
-    return lockstep::bench::run(argc, argv);
-  } catch (const std::exception& error) {
-    std::cerr << "lockstep_bench_raft: " << error.what() << "\n";
-    return 1;
-  }
+  return lockstep::bench::run_program("lockstep_bench_raft", lockstep::bench::run, argc, argv);
 }
