@@ -18,6 +18,7 @@ from live_files.systems import free_ports  # noqa: E402
 from prkdb.systems import until  # noqa: E402
 
 Process = subprocess.Popen[bytes]
+counts_kernel = True  # in processor_seconds()
 
 
 class Failure(Exception):
@@ -33,8 +34,8 @@ def port_of(address: str) -> str:
 
 
 def processor_seconds(*processes: Process) -> float:
-    """Counts all threads, in user space and in the kernel. The clock's id is that of clock_getcpuclockid(3)."""
-    return sum(time.clock_gettime(~each.pid << 3 | 2) for each in processes)
+    """Counts all threads. The clock's id is that of clock_getcpuclockid(3), or its sibling for user space alone."""
+    return sum(time.clock_gettime(~each.pid << 3 | (2 if counts_kernel else 1)) for each in processes)
 
 
 def memory_bytes(process: Process) -> int:
@@ -73,6 +74,29 @@ def cost_of(process: Process) -> Iterator[Cost]:
         ended.set()
         sampler.join()
     cost.processor_seconds = processor_seconds(process) - before
+
+
+@contextmanager
+def bare_syncs(path: Path) -> Iterator[list[float]]:
+    """Overwrites and syncs one byte each 5 ms until the block ends. Collects how long each took."""
+    seconds: list[float] = []
+    ended = threading.Event()
+
+    def sample(file: int) -> None:
+        while not seconds or not ended.wait(0.005):
+            began = time.monotonic()
+            os.pwrite(file, b"x", 0)
+            os.fdatasync(file)
+            seconds.append(time.monotonic() - began)
+
+    with open(path, "wb") as opened:
+        sampler = threading.Thread(target=sample, args=[opened.fileno()])
+        sampler.start()
+        try:
+            yield seconds
+        finally:
+            ended.set()
+            sampler.join()
 
 
 class Lab:
@@ -153,6 +177,16 @@ class Lab:
             return condition()
 
         until(holds)
+
+    def until_idle(self) -> None:
+        """Waits until the processes have finished their background work, such as snapshots and freeing files."""
+
+        def is_idle() -> bool:
+            before, seconds = processor_seconds(*self.running), self.load_seconds / 3
+            time.sleep(seconds)
+            return processor_seconds(*self.running) - before < seconds / 25
+
+        self.until(is_idle)
 
     def disk_bytes(self, name: str) -> int:
         # du tolerates files that a running node removes meanwhile.

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Iterator
 
-from lab import Lab, Process, cost_of, has_socket, processor_seconds
+from lab import Lab, Process, bare_syncs, cost_of, has_socket, processor_seconds
 from tables import Figure, Figures
 
 KEYS = 100
@@ -56,14 +56,15 @@ class Server:
 
 @contextmanager
 def disturbance(leader: Server, when: str, into: list[Figure]) -> Iterator[None]:
-    """One client puts without a pause while the block runs. Adds its worst put and the leader's peak memory."""
+    """One client puts without a pause while the block runs. Adds its worst put, the disk's worst sync, and memory."""
     before = leader.applied()
     puts = leader.start_puts("--clients", 1, "--keys", 1, "--duration", "1d")
     leader.lab.until(lambda: leader.applied() > before + 5)
-    with cost_of(leader.process) as cost:
+    with cost_of(leader.process) as cost, bare_syncs(leader.lab.root / "synced") as syncs:
         yield
     puts.terminate()
     into.append(Figure(f"worst put {when}", leader.count_and_worst_seconds(puts)[1], "s"))
+    into.append(Figure(f"worst bare sync {when}", max(syncs), "s"))
     into.append(Figure(f"leader's memory {when}", cost.peak_bytes, "B"))
 
 

@@ -78,10 +78,12 @@ def stored(lab: Lab, data: Data) -> Figures:
     leader = group.settle()[0]
     yield Figure("leader's disk", lab.disk_bytes(f"node{leader.number}"), "B")
     leader.ask("snapshot")  # so that the next one replaces a snapshot of the same size
+    lab.until_idle()
     yield from puts.at_rest(leader)
     with disturbance(leader, "during a snapshot", figures):
         leader.ask("snapshot")
 
+    lab.until_idle()
     address = free_addresses(1)[0]
     joining = Node(lab, 4, address, "--join", *flags)
     with disturbance(leader, "while a member joins by snapshot", figures):

@@ -18,6 +18,7 @@ from typing import Callable, Iterator
 
 import chat
 import cityhall
+import lab as laboratory
 import raft
 from lab import Failure, Lab
 from puts import CONNECTIONS, Data
@@ -89,6 +90,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--quick", type=int, nargs="?", const=10, default=1, choices=[10, 100, 1000], metavar="DIVISOR",
                         help="divide the sizes by 10, or by 100 or 1000")
     parser.add_argument("--filter", default="", metavar="REGEX", help="only the experiments whose name matches")
+    parser.add_argument("--user-time", action="store_true", help="leave the kernel's time out of the CPU figures")
     parser.add_argument("--list", action="store_true", help="print the names and sizes, and measure nothing")
     parser.add_argument("--directory", type=Path, help="where the nodes keep their data; by default TMPDIR")
     arguments = parser.parse_args()
@@ -111,6 +113,7 @@ def main() -> int:
         signal.signal(number, lambda received, _: sys.exit(128 + received))  # unwinds, and so closes the Lab
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    laboratory.counts_kernel = not arguments.user_time
     new_lab = partial(Lab, arguments.programs.resolve(), arguments.directory, {1: 3, 10: 1}.get(arguments.quick, 0.1))
 
     print(f"Each step is ten times the work, so 10x is linear. ! marks a ratio above {HIGHEST_RATIO}.\n", flush=True)
