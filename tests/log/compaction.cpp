@@ -55,6 +55,26 @@ TEST_P(append_log_prefix, compaction_removes_the_oldest_first_and_each_durably_b
   process.close();
 }
 
+TEST(append_log_compaction, acknowledges_appends_between_its_steps) {
+  faulty_disk disk;
+  log_process writer(disk);
+  writer.opened().write_up_to(95);
+  writer.close();
+  log_options options = small_options();
+  options.segment_bytes = 64 << 20;  // a step then removes two segments, however small they are
+  log_process process(disk, options);
+  process.opened();
+
+  auto compaction = start(process.io, process.log->compact_prefix(75));
+  ASSERT_TRUE(run_until(process.io, [&] { return process.log->first_index() > 1; }));
+  process.write_up_to(96);
+  EXPECT_LT(process.log->first_index(), 71u);
+  ASSERT_TRUE(run_until(process.io, [&] { return compaction.done(); }));
+  EXPECT_EQ(compaction.result(), 71u);
+  process.close();
+  EXPECT_EQ(recovered(disk, options), numbered(71, 96));
+}
+
 TEST(append_log_compaction, keeps_a_segment_whose_successor_would_not_survive_as_the_first) {
   faulty_disk disk;
   const log_options never = small_options(sync_policy::never);
