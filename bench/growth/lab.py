@@ -11,13 +11,14 @@ import time
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Callable, Iterator
+from typing import Callable, Iterator, TypeVar
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 from live_files.systems import free_ports  # noqa: E402
 from prkdb.systems import until  # noqa: E402
 
 Process = subprocess.Popen[bytes]
+Sample = TypeVar("Sample")
 counts_kernel = True  # in processor_seconds()
 
 
@@ -57,46 +58,45 @@ class Cost:
 
 
 @contextmanager
-def cost_of(process: Process) -> Iterator[Cost]:
-    """Measures a process until the block ends. The block must not reap it."""
-    cost, ended = Cost(peak_bytes=memory_bytes(process)), threading.Event()
+def sampled(measure: Callable[[], Sample], interval_seconds: float) -> Iterator[list[Sample]]:
+    """Measures at once, and then on another thread until the block ends."""
+    samples, ended = [measure()], threading.Event()
 
-    def sample() -> None:
-        while not ended.wait(0.01):
-            cost.peak_bytes = max(cost.peak_bytes, memory_bytes(process))
+    def repeat() -> None:
+        while not ended.wait(interval_seconds):
+            samples.append(measure())
 
-    before = processor_seconds(process)
-    sampler = threading.Thread(target=sample)
+    sampler = threading.Thread(target=repeat)
     sampler.start()
     try:
-        yield cost
+        yield samples
     finally:
         ended.set()
         sampler.join()
+
+
+@contextmanager
+def cost_of(process: Process) -> Iterator[Cost]:
+    """Measures a process until the block ends. The block must not reap it."""
+    cost, before = Cost(), processor_seconds(process)
+    with sampled(lambda: memory_bytes(process), 0.01) as memory:
+        yield cost
     cost.processor_seconds = processor_seconds(process) - before
+    cost.peak_bytes = max(memory)
 
 
 @contextmanager
 def bare_syncs(path: Path) -> Iterator[list[float]]:
     """Overwrites and syncs one byte each 5 ms until the block ends. Collects how long each took."""
-    seconds: list[float] = []
-    ended = threading.Event()
 
-    def sample(file: int) -> None:
-        while not seconds or not ended.wait(0.005):
-            began = time.monotonic()
-            os.pwrite(file, b"x", 0)
-            os.fdatasync(file)
-            seconds.append(time.monotonic() - began)
+    def sync(file: int) -> float:
+        began = time.monotonic()
+        os.pwrite(file, b"x", 0)
+        os.fdatasync(file)
+        return time.monotonic() - began
 
-    with open(path, "wb") as opened:
-        sampler = threading.Thread(target=sample, args=[opened.fileno()])
-        sampler.start()
-        try:
-            yield seconds
-        finally:
-            ended.set()
-            sampler.join()
+    with open(path, "wb") as opened, sampled(lambda: sync(opened.fileno()), 0.005) as seconds:
+        yield seconds
 
 
 class Lab:
