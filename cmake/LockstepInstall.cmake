@@ -19,9 +19,10 @@ configure_package_config_file(
   cmake/lockstepConfig.cmake.in "${PROJECT_BINARY_DIR}/lockstepConfig.cmake"
   INSTALL_DESTINATION "${lockstep_cmake_dir}"
   NO_SET_AND_CHECK_MACRO)
+# Programs written for an earlier version keep working (docs/versions.md), so 0.2 satisfies a request for 0.1.
 write_basic_package_version_file(
   "${PROJECT_BINARY_DIR}/lockstepConfigVersion.cmake"
-  COMPATIBILITY SameMinorVersion
+  COMPATIBILITY SameMajorVersion
   ARCH_INDEPENDENT)
 install(
   FILES "${PROJECT_BINARY_DIR}/lockstepConfig.cmake"

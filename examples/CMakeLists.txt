@@ -26,7 +26,6 @@ add_library(lockstep_examples_basics STATIC ${common_sources})
 lockstep_join_files(lockstep_examples_basics)
 target_include_directories(lockstep_examples_basics PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}")
 target_include_directories(lockstep_examples_basics SYSTEM PUBLIC "${libedit_INCLUDE_DIR}")
-target_compile_definitions(lockstep_examples_basics PUBLIC LOCKSTEP_VERSION="${PROJECT_VERSION}")
 target_link_libraries(lockstep_examples_basics PUBLIC lockstep_compiled_blocks lockstep::tls CLI11::CLI11 ${log_libraries}
                                                       nlohmann_json::nlohmann_json ${editor_libraries})
 add_library(lockstep_examples_common INTERFACE)

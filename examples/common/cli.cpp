@@ -10,15 +10,12 @@
 #include <fmt/format.h>
 #include <unistd.h>
 #include <lockstep/env/descriptors.hpp>
+#include <lockstep/version.hpp>
 
 #include "common/arguments.hpp"
 #include "common/logging.hpp"
 #include "common/signals.hpp"
 #include "common/terminal.hpp"
-
-#ifndef LOCKSTEP_VERSION
-#define LOCKSTEP_VERSION "unknown"
-#endif
 
 namespace lockstep::examples {
 namespace {
@@ -177,8 +174,7 @@ int run_main(int argc, const char* const* argv, const std::function<exit_code()>
 program::program(std::string name, std::string description, std::vector<example> examples, action run)
     : app_(std::move(description), std::move(name)) {
   app_.footer(exit_code_help());
-  app_.set_version_flag("--version",
-                        fmt::format("{} {} (lockstep {})", app_.get_name(), LOCKSTEP_VERSION, LOCKSTEP_VERSION),
+  app_.set_version_flag("--version", fmt::format("{0} {1} (lockstep {1})", app_.get_name(), LOCKSTEP_VERSION_STRING),
                         "Print the version and exit");
   add_parsed(app_, "--log-level", log_level_, parse_log_level, fmt::format("{{{}}}", log_level_names),
              "How much to log on standard error")

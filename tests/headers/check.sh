@@ -196,6 +196,7 @@ check_refusals() {
   need_compiler "$1"
   local header count=0
   for header in $(cd "$include" && echo lockstep.hpp lockstep/*.hpp); do
+    [ "$header" != lockstep/version.hpp ] || continue # macros, for any standard
     expect_refusal "$header" "lockstep needs C++20: compile with -std=c++20" "$1" -std=c++17 -DASIO_STANDALONE
     count=$((count + 1))
   done

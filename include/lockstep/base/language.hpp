@@ -4,6 +4,8 @@
 // and -std=c++20. CMake's target lockstep::lockstep and Conan set that flag; pkg-config does not.
 #pragma once
 
+#include "lockstep/version.hpp"
+
 #if __cplusplus <= 201703L
 #error "lockstep needs C++20: compile with -std=c++20"
 // A missing header is fatal, so no further errors follow.
