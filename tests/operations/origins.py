@@ -1,0 +1,97 @@
+"""Where the text comes from, for each log call whose arguments do not show all of it."""
+
+from dataclasses import dataclass
+
+REFUSED = "Refused connections"
+SECTIONS = {
+    "common": "All programs",
+    "members": "All programs",
+    "cityhall": "CityHall",
+    "chat": "Chat",
+    "raft_replication": "Raft cluster",
+    "prkdb": "PrkDB",
+    "live_files": "Live files",
+    "lockstep_log": "lockstep-log",
+}
+
+
+@dataclass(frozen=True)
+class Origin:
+    """Each match of `anchor` in the files begins an expression. Its text, put into `frame`, is logged."""
+
+    files: str  # a pattern, from the repository's root
+    anchor: str
+    frame: str = "{}"
+    section: str = ""  # of the page, if it is not that of the call's program
+
+
+SERVER_EVENTS = [
+    Origin("include/lockstep/frame/detail/handshake.hpp", r"return handshake_error\((?!refused)", section=REFUSED),
+    Origin("include/lockstep/frame/detail/handshake.hpp", r'"peer at " \+ self.peer.address \+', section=REFUSED),
+    Origin("include/lockstep/frame/detail/channel_state.hpp", r'"peer at "', "{}: ", REFUSED),
+    Origin("include/lockstep/**/*.hpp", r"return refusal\(errc::", section=REFUSED),
+    Origin("examples/*/*.cpp", r"return refusal\(errc::", section=REFUSED),
+    Origin("include/lockstep/rpc/server.hpp", r'text = "this node has', section=REFUSED),
+    Origin("include/lockstep/rpc/server.hpp", r"notify\(server_event_kind::accept_failed", section=REFUSED),
+]
+UNREACHABLE = [Origin("include/lockstep/rpc/detail/mesh_impl.hpp", r'text = "Failed')]
+RAFT_TROUBLE = "include/lockstep/raft/detail/node_context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
+
+# The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
+# texts of other calls.
+ORIGINS: dict[tuple[str, str], list[Origin]] = {
+    ("common/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r"trouble = std::string\(")],
+    ("members/registrar.cpp", '"{}", why_outside()'): [
+        Origin("examples/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
+    ],
+    ("cityhall/node_program.hpp", 'level, "{}", text'): [],
+    ("cityhall/leader.hpp", "event.text"): SERVER_EVENTS,
+    ("cityhall/replica.hpp", "event.text"): SERVER_EVENTS,
+    ("cityhall/replica.hpp", '"disconnected from'): [Origin("examples/cityhall/replica.hpp", r'return "this replica')],
+    ("cityhall/replica.hpp", "error.what()"): [
+        Origin("examples/cityhall/detail/store_impl.hpp", r'"cannot write " \+ history_path', "{}/history")
+    ],
+    ("cityhall/note_keeper.hpp", '"{}", error.what()'): [
+        Origin("examples/cityhall/status.cpp", r'"cannot write "', "{}/status.json")
+    ],
+    ("chat/conversation.cpp", "is_up ?"): [
+        Origin("examples/chat/conversation.cpp", r'return (in_short \? "no connection"|"connect)')
+    ],
+    ("chat/narrator.cpp", '"{}", text'): UNREACHABLE,
+    ("chat/raft_order.cpp", '"{}", examples::escape(what.text)'): UNREACHABLE,
+    ("chat/neighbours.cpp", '"{}", examples::escape(each)'): [
+        Origin("examples/chat/neighbours.cpp", r"\b(found|now)\.push_back\(")
+    ],
+    ("chat/room.cpp", '"{} {}", transcript_.path(), trouble'): [Origin("examples/chat/room.cpp", r'changed = "')],
+    ("prkdb/node/node.cpp", "examples::escape(text)"): [],
+    ("prkdb/node/node.cpp", '"split brain: " + what'): [],
+    ("prkdb/node/node.cpp", "of.last_error"): [
+        Origin("examples/prkdb/node/lost_writes.cpp", r"of\.failed\("),
+        Origin("examples/prkdb/node/*.?pp", r"no_leader ="),
+    ],
+    ("prkdb/node/log_replicator.cpp", "why_fenced()"): [
+        Origin("examples/prkdb/node/log_replicator.cpp", r'fmt::format\("{} leads since', "split brain: {}")
+    ],
+    ("prkdb/replication_manager.cpp", "self->why_stopped"): [
+        Origin("examples/prkdb/replication_manager.cpp", r"why_stopped =")
+    ],
+    ("live_files/node.cpp", "watcher::too_few_watches"): [
+        Origin("examples/live_files/watcher.hpp", r"too_few_watches =")
+    ],
+    ("live_files/node.cpp", '"{}", now'): [
+        Origin("examples/live_files/status.cpp", r"return escape\(options_.folder\)"),
+        Origin(*RAFT_TROUBLE, "No space left on device"),
+        Origin(*RAFT_TROUBLE, "Disk quota exceeded"),
+    ],
+}
+
+# The other lines that name a level of warning or above, by their beginning. None of them adds a text.
+LEVEL_USES = (
+    '{"warn", level_enum::warn}',
+    '{"error", level_enum::err}',
+    "case level_enum::warn:",
+    "events.warning = log_at(",
+    "made_.log_level =",
+    "spdlog::set_level(",
+    "spdlog::log(",
+)

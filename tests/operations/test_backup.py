@@ -1,0 +1,111 @@
+"""Each backup of the page restores its system after all nodes are lost."""
+
+import json
+import re
+
+import page
+from harness import Case, main, shell
+from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
+
+
+class Backup(Case):
+    def begin(self, system: System) -> None:
+        system.start()
+        system.put("saved")
+        system.expect("saved")
+
+    def check(self, system: System) -> None:
+        system.put("later")
+        system.expect("saved")
+        system.expect("later")
+
+    def restore_leader_from_copy(self, system: System) -> None:
+        self.begin(system)
+        system.stop(2)
+        self.follow("archive", data=system.data(2), backup="backup")
+        system.start(2)
+        system.lose()
+        self.follow("unpack", data=system.data(1), backup="backup")
+        system.start()
+        self.check(system)
+
+    def restore_group_from_one_node(self, system: System) -> None:
+        self.begin(system)
+        system.stop(1)  # the lowest id, which wins no bully election
+        self.follow("archive", data=system.data(1), backup="backup")
+        system.lose()
+        self.output("rm", "-r", str(system.data(1)))
+        self.follow("unpack", data=system.data(1), backup="backup")
+        system.start(1, 2)
+        system.await_leaders()
+        system.start(3)
+        self.check(system)
+
+    def test_cityhall(self) -> None:
+        self.restore_leader_from_copy(CityHall(self))
+
+    def test_cityhall_while_it_runs(self) -> None:
+        system = CityHall(self)
+        self.begin(system)
+        readme = (page.SOURCE / "examples/cityhall/README.md").read_text()
+        (self.root / "D").symlink_to(system.data(1))
+        self.output(*shell(re.findall(r"## Backups\n.*?```sh\n(.*?)```", readme, re.S)[0]))
+        system.lose()
+        (self.root / "B").rename(system.data(1))
+        system.start()
+        self.check(system)
+
+    def test_chat(self) -> None:
+        self.restore_group_from_one_node(Chat(self))
+
+    def test_chat_with_quorum(self) -> None:
+        self.restore_group_from_one_node(Chat(self, "--majority-gate", "--quorum-acks"))
+
+    def test_chat_on_raft(self) -> None:
+        self.restore_group_from_one_node(Chat(self, "--election", "raft"))
+
+    def test_sharded_kv(self) -> None:
+        self.restore_group_from_one_node(Sharded(self))
+
+    def test_prkdb(self) -> None:
+        self.restore_leader_from_copy(Prkdb(self))
+
+    def test_prkdb_cluster(self) -> None:
+        self.restore_group_from_one_node(PrkdbCluster(self))
+
+    def test_prkdb_export(self) -> None:
+        old, new = PrkdbCluster(self), Prkdb(self)
+        self.begin(old)
+        odd = ["--", "other", "-clé 1"]
+        value = '{"n":18446744073709551615,"text":"é\\n"}'
+        self.output("prkdb", "put", "--addr", old.nodes(), *odd, value)
+        self.follow("prkdb-export", http=old.http(2), backup="backup")
+        old.lose()
+        new.start()
+        self.follow("prkdb-import", nodes=new.nodes(), backup="backup")
+        self.check(new)
+        restored = self.output("prkdb", "get", "--addr", new.address(1), *odd)
+        self.assertEqual(json.loads(restored), json.loads(value))
+
+    def test_raft(self) -> None:
+        system = Raft(self)
+        self.begin(system)
+        self.follow("raft-export", nodes=system.nodes(), backup="backup")
+        system.lose()
+        system.start()
+        system.await_leaders()
+        self.follow("raft-import", nodes=system.nodes(), backup="backup")
+        self.check(system)
+
+    def test_live_files(self) -> None:
+        system = Live(self)
+        self.begin(system)
+        self.follow("live-archive", nodes=system.nodes(), folder=system.folder(2), backup="backup")
+        system.lose()
+        system.start()
+        self.follow("live-unpack", folder=system.folder(3), backup="backup")
+        self.check(system)
+
+
+if __name__ == "__main__":
+    main()

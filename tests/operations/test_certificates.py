@@ -1,0 +1,82 @@
+"""Certificates and their authority are replaced under running nodes, with the page's commands."""
+
+import re
+import shutil
+
+import page
+from harness import Case, main, shell, until
+from systems import Chat, CityHall, Live, PrkdbCluster, Raft, Sharded, System
+
+NAMES = "node-1", "node-2", "node-3", "ann"
+
+
+class Certificates(Case):
+    def setUp(self) -> None:
+        super().setUp()
+        self.output(*shell(re.findall(r"```sh\n(.*?)```", (page.SOURCE / "docs/tls.md").read_text(), re.S)[0]))
+        self.environment["LOCKSTEP_TLS_CA"] = "ca.pem"
+
+    def use(self, name: str) -> None:
+        self.environment.update(LOCKSTEP_TLS_CERT=f"{name}.pem", LOCKSTEP_TLS_KEY=f"{name}.key")
+
+    def start(self, system: System) -> System:
+        for node in system.founders:
+            self.use(f"node-{node}")
+            system.start(node)
+        self.use("ann")
+        return system
+
+    def test_the_authority_is_replaced_without_a_restart(self) -> None:
+        chat = Chat(self, "--election", "raft")
+        systems = [self.start(each) for each in (CityHall(self), chat, Raft(self), PrkdbCluster(self), Sharded(self))]
+        live = self.start(Live(self))
+
+        def serve(key: str) -> None:
+            for system in systems:
+                system.put(key)
+            until(lambda: live.succeeds(f"live_ctl --endpoints {live.nodes()} verify"))
+
+        serve("old")
+        for suffix in "pem", "key":
+            shutil.copy(self.root / f"ann.{suffix}", self.root / f"former.{suffix}")
+        self.follow("authority-add")
+        self.follow("issue", name="node-1")
+        serve("mixed")
+        for name in NAMES[1:]:
+            self.follow("issue", name=name)
+        self.follow("authority-drop")
+        serve("new")
+        self.use("former")
+        for system in systems[0], systems[2], systems[3]:  # the other clients retry until they time out
+            self.assertFalse(system.try_put("former", "x"))
+        self.assertFalse(live.succeeds(f"live_ctl --endpoints {live.nodes()} verify"))
+
+    def test_an_expired_node_keeps_its_connections_and_serves_no_client_until_it_is_renewed(self) -> None:
+        system = self.start(CityHall(self))
+        system.put("before")
+        system.expect("before")
+        self.follow("expiry", file="ca.pem")
+        self.follow("expiry", file="node-2.pem")
+        self.output(*shell(page.block("issue").replace("-days 365", "-days 0"), name="node-2"))
+        self.assertEqual(self.attempt(*shell(page.block("expiry"), file="node-2.pem")).returncode, 1)
+        until(lambda: "value-of-before" not in system.read(2, "before"))
+        until(lambda: "alert certificate expired" in system.log(2))
+        system.put("expired")
+        until(lambda: "synced segment 2" in system.log(2))
+        self.follow("issue", name="node-2")
+        system.expect("expired")
+
+    def test_a_node_keeps_the_old_pair_until_both_files_are_copied(self) -> None:
+        system = self.start(CityHall(self))
+        system.put("before")
+        self.follow("issue", name="renewed")
+        (self.root / "renewed.key").rename(self.root / "node-1.key")
+        system.put("between")
+        self.assertIn("the last certificate stays in use", system.log(1))
+        self.follow("issue", name="node-1")
+        system.put("after")
+        self.assertIn("renewed certificates are in use", system.log(1))
+
+
+if __name__ == "__main__":
+    main()

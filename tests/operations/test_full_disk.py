@@ -1,0 +1,124 @@
+"""Node 1 of each system has a small disk that runs full. It shows what the page says, and recovers."""
+
+import base64
+import itertools
+import os
+import random
+import subprocess
+import sys
+from collections.abc import Callable
+
+from harness import Case, main, skip_all, until
+from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
+
+NO_SPACE = "No space left on device"
+
+
+def noise(size: int) -> str:
+    return base64.b64encode(random.randbytes(size * 3 // 4), b"_.").decode()
+
+
+class FullDisk(Case):
+    acknowledged = "before"  # the last such write before there is room again
+
+    def fill(self, system: System) -> None:
+        disk = system.data(1)
+        disk.mkdir()
+        self.output("mount", "-t", "tmpfs", "-o", "size=48m", "none", str(disk))
+        self.addCleanup(self.output, "umount", "--lazy", str(disk))
+        system.start()
+        system.put("before")
+        system.expect("before")
+        self.follow("reserve", size="28M", reserve=disk / "reserve")
+        self.assertIn(NO_SPACE, self.attempt("dd", "if=/dev/zero", f"of={disk}/filling", "bs=1M").stderr)
+
+    def write_until(self, system: System, symptom: Callable[[], bool], size: int = 1_500_000) -> None:
+        """Uses up the space that the log has reserved."""
+        keys = (f"large-{number}" for number in itertools.count())
+
+        def write() -> bool:
+            key = next(keys)
+            if system.try_put(key, f"value-of-{key}-{noise(size)}"):
+                self.acknowledged = key
+            return symptom()
+
+        until(write)
+
+    def make_room(self, system: System, restart: bool = False) -> None:
+        (system.data(1) / "reserve").unlink()
+        if restart:
+            system.start(1)
+        system.put("after")
+        for key in "before", self.acknowledged, "after":
+            system.expect(key)
+        self.assertIsNone(system.running[1].poll())
+
+    def test_cityhall(self) -> None:
+        system = CityHall(self)
+        self.fill(system)
+        status = f"cityhall client --addr {system.address(1)} status"
+        self.write_until(system, lambda: "disk full" in system.answer(status))
+        self.make_room(system)
+
+    def test_chat(self) -> None:
+        system = Chat(self)
+        self.fill(system)
+        system.writer = 3
+        self.write_until(system, lambda: system.running[1].poll() == 70)
+        self.assertIn(NO_SPACE, system.log(1).splitlines()[-1])
+        system.put("meanwhile")
+        self.make_room(system, restart=True)
+
+    def test_chat_on_raft(self) -> None:
+        system = Chat(self, "--election", "raft")
+        self.fill(system)
+        system.writer = 3
+        for _ in range(3):
+            until(lambda: system.try_put("large", noise(1_500_000)))
+        until(lambda: "are added when writing works again" in system.log(1))
+        system.put("meanwhile")
+        self.make_room(system)
+
+    def test_raft(self) -> None:
+        system = Raft(self)
+        self.fill(system)
+        self.write_until(system, lambda: NO_SPACE in system.log(1))
+        self.make_room(system)
+
+    def prkdb(self, system: System) -> None:
+        self.fill(system)
+        self.write_until(system, lambda: NO_SPACE in system.answer(f"prkdb health --addr {system.address(1)}"))
+        self.make_room(system)
+
+    def test_prkdb(self) -> None:
+        self.prkdb(Prkdb(self))
+
+    def test_prkdb_cluster(self) -> None:
+        self.prkdb(PrkdbCluster(self))
+
+    def test_live_files(self) -> None:
+        system = Live(self)
+        self.fill(system)
+        system.writer = 2
+        for number in range(45):  # small files travel in the log
+            system.try_put(f"small-{number}", noise(100_000))
+        until(lambda: NO_SPACE in system.log(1))
+        self.assertIn(f"skipped, {NO_SPACE}", system.answer(f"live_ctl --endpoints {system.nodes()} status"))
+        self.make_room(system)
+
+    def test_sharded_kv(self) -> None:
+        system = Sharded(self)
+        self.fill(system)
+        system.lose(2)  # now a write needs node 1
+        system.await_leaders()
+        self.write_until(system, lambda: not system.try_put("large", noise(100_000)), 100_000)
+        self.make_room(system, restart=system.running[1].poll() is not None)
+
+
+if __name__ == "__main__":
+    if "OPERATIONS_HAS_NAMESPACE" not in os.environ:
+        if subprocess.run(["unshare", "--mount", "mount", "-t", "tmpfs", "none", "/tmp"]).returncode != 0:
+            skip_all("cannot mount a tmpfs in a mount namespace; this needs root")
+        os.environ["OPERATIONS_HAS_NAMESPACE"] = "1"
+        os.execvp("unshare", ["unshare", "--mount", sys.executable, *sys.argv])
+    main()
