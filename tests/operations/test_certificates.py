@@ -27,8 +27,9 @@ class Certificates(Case):
         return system
 
     def test_the_authority_is_replaced_without_a_restart(self) -> None:
+        cityhall, raft, prkdb = CityHall(self), Raft(self), PrkdbCluster(self)
         chat = Chat(self, "--election", "raft")
-        systems = [self.start(each) for each in (CityHall(self), chat, Raft(self), PrkdbCluster(self), Sharded(self))]
+        systems = [self.start(each) for each in (cityhall, raft, prkdb, chat, Sharded(self))]
         live = self.start(Live(self))
 
         def serve(key: str) -> None:
@@ -45,9 +46,14 @@ class Certificates(Case):
         for name in NAMES[1:]:
             self.follow("issue", name=name)
         self.follow("authority-drop")
+        self.use("node-3")
+        raft.stop(3)  # its connections to the other nodes are new
+        raft.start(3)
+        self.use("ann")
         serve("new")
+        raft.expect("new", 3)
         self.use("former")
-        for system in systems[0], systems[2], systems[3]:  # the other clients retry until they time out
+        for system in cityhall, raft, prkdb:  # the other clients retry until they time out
             self.assertFalse(system.try_put("former", "x"))
         self.assertFalse(live.succeeds(f"live_ctl --endpoints {live.nodes()} verify"))
 
