@@ -1,64 +1,78 @@
 #!/usr/bin/env bash
-# Creates and tests the Conan package with a private Conan, against the system's Asio and xxHash.
-# Exits 77 (skipped) where PyPI or the tools to reach it are missing.
+# Creates the checkout's package and the generated one with a private Conan, and builds a consumer of each (see
+# README.md). Only pip uses the network, to get Conan from PyPI. Exits 77 (skipped) where that is not possible.
 set -euo pipefail
+# shellcheck source=registries/tests/support.sh
+. "$(dirname "$0")/../registries/tests/support.sh"
 
-here=$(cd "$(dirname "$0")" && pwd)
-scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
+get_conan() {
+  step "get Conan"
+  python3 -m venv "$scratch/venv" || skip "python3 cannot make a virtual environment (Debian: python3-venv)"
+  "$scratch/venv/bin/pip" --disable-pip-version-check install --quiet --no-compile --retries 1 --timeout 60 \
+    'conan>=2.0.9,<3' || skip "pip cannot install Conan (is PyPI reachable?)"
+  export PATH=$scratch/venv/bin:$PATH CONAN_HOME=$scratch/home
+  unset CONAN_DEFAULT_PROFILE PYTHONDONTWRITEBYTECODE # without bytecode every command compiles Conan again
 
-skip() {
-  echo "skipped: $*"
-  exit 77
+  conan remote remove conancenter
+  # A release archive comes from this cache, by its hash. Without "origin" in the list, its URL is never contacted.
+  mkdir -p "$scratch/sources/s"
+  cp "$archive" "$scratch/sources/s/$(sha256sum <"$archive" | cut -d ' ' -f 1)"
+  cat >"$CONAN_HOME/global.conf" <<CONF
+core.sources:download_cache=$scratch/sources
+core.sources:download_urls=["file://$scratch/sources/none/"]
+tools.build:jobs=1
+tools.cmake.cmaketoolchain:generator=Ninja
+CONF
+
+  conan profile detect
+  sed -i 's/^build_type=.*/build_type=Debug/' "$CONAN_HOME/profiles/default"
+  printf '[platform_tool_requires]\ncmake/%s\n' "$(cmake --version | grep -m 1 -oE '[0-9]+([.][0-9]+)+')" \
+    >>"$CONAN_HOME/profiles/default"
+  # The stand-ins claim the versions that ConanCenter's recipe pins.
+  local reference
+  for reference in $(sed -n 's/^ *_\(asio\|xxhash\) = "\(.*\)"$/\2/p' conan/release_recipe.py) openssl/3.0.0; do
+    conan export conan/stand_in --name "${reference%/*}" --version "${reference#*/}"
+  done
 }
 
-python3 -m venv "$scratch/venv" >"$scratch/venv.log" 2>&1 || skip "python3 cannot make a virtual environment (Debian: python3-venv)"
-if ! "$scratch/venv/bin/pip" --disable-pip-version-check install --quiet --retries 1 --timeout 60 'conan>=2.0.9,<3' \
-  >"$scratch/pip.log" 2>&1; then
-  tail -n 3 "$scratch/pip.log"
-  skip "pip cannot install conan (PyPI is not reachable?)"
-fi
-export CONAN_HOME=$scratch/home
-conan=$scratch/venv/bin/conan
-"$conan" --version
-
-# The versions that the system's headers state.
-macro() { # HEADER MACRO
-  printf '#include <%s>\nvalue: %s\n' "$1" "$2" | "${CXX:-c++}" -E -P -x c++ - | sed -n 's/^value: //p'
+# Generates the files for CMake and pkg-config in BUILD, and copies the package there.
+install_package() { # BUILD [CONAN ARGUMENT...]
+  local build=$1
+  shift
+  conan install --requires "lockstep/$version" -s compiler.cppstd=20 --output-folder "$build" \
+    --deployer direct_deploy --deployer-folder "$build" -g CMakeDeps -g CMakeToolchain -g PkgConfigDeps "$@"
 }
-asio_number=$(($(macro asio/version.hpp ASIO_VERSION)))
-xxhash_number=$(($(macro xxhash.h XXH_VERSION_NUMBER)))
-asio=$((asio_number / 100000)).$((asio_number / 100 % 1000)).$((asio_number % 100))
-xxhash=$((xxhash_number / 10000)).$((xxhash_number / 100 % 100)).$((xxhash_number % 100))
-echo "system packages: asio/$asio xxhash/$xxhash"
-"$conan" profile detect --name system
-cat >>"$CONAN_HOME/profiles/system" <<PROFILE
 
-[platform_requires]
-asio/$asio
-xxhash/$xxhash
-PROFILE
-sed -i 's/^compiler.cppstd=.*/compiler.cppstd=20/' "$CONAN_HOME/profiles/system"
-"$conan" profile show --profile:all system
-"$conan" remote remove conancenter # nothing is downloaded: every requirement is the platform's
+check_checkout_recipe() {
+  step "the checkout's recipe"
+  run_documented conan/README.md conan create conan --build=missing -s compiler.cppstd=20
+  expect_refusal 'Current cppstd (17) is lower than the required C++ standard (20)' \
+    conan create conan -s compiler.cppstd=17
+  expect_refusal 'supports Linux only' conan create conan -s compiler.cppstd=20 -s os=FreeBSD --build=missing
 
-# From a copy, since Conan builds the test package beside its source.
-mkdir -p "$scratch/lockstep/tests"
-cp -r "$here/../tests/mutants" "$scratch/lockstep/tests"
-cp -r "$here" "$here/../include" "$here/../cmake" "$here/../CMakeLists.txt" "$here/../LICENSE" "$scratch/lockstep"
-recipe=$scratch/lockstep/conan
+  step "an edit reaches the next package"
+  local build=$scratch/plain
+  edit_header
+  conan create conan --build=missing -s compiler.cppstd=20 --test-folder ""
+  install_package "$build"
+  expect_edited_header "$build/direct_deploy/lockstep/include"
 
-"$conan" create "$recipe" --profile:all system
-
-# C++17 must be refused, by name.
-refusal='Current cppstd (17) is lower than the required C++ standard (20)'
-if "$conan" create "$recipe" --profile:all system --settings:all compiler.cppstd=17 >"$scratch/cxx17.log" 2>&1; then
-  echo "C++17 was accepted" >&2
-  exit 1
-fi
-grep -qF "$refusal" "$scratch/cxx17.log" || {
-  cat "$scratch/cxx17.log"
-  echo "C++17 was refused for another reason than its version" >&2
-  exit 1
+  build_consumer "$build" -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake"
+  check_pkg_config "$build" lockstep "$build"
+  conan remove --confirm lockstep
 }
-echo "conan create succeeded, C++17 is refused"
+
+check_generated_recipe() {
+  step "the generated recipe, with TLS"
+  local build=$scratch/tls recipe=$scratch/index/recipes/lockstep/all
+  python3 -B "$source/registries/generate.py" --owner Example-Owner --archive "$archive" --conan "$scratch/index"
+  conan create "$recipe" --version "$version" --build=missing -s compiler.cppstd=20 -o 'lockstep/*:with_tls=True'
+  install_package "$build" -o 'lockstep/*:with_tls=True'
+  build_consumer "$build" -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake" -DTLS=ON
+  check_pkg_config "$build" lockstep-tls "$build"
+}
+
+get_conan
+check_checkout_recipe
+check_generated_recipe
+step "both recipes create packages that work"

@@ -1,6 +1,10 @@
-# An overlay port that installs the checkout it lies in. For the registry, take the source from a release instead:
-#   vcpkg_from_github(OUT_SOURCE_PATH SOURCE_PATH REPO <owner>/lockstep REF "v${VERSION}" SHA512 <of its archive> HEAD_REF main)
+# Installs the checkout that contains this port. registries/generate.py makes the registry's port from this file: it
+# replaces everything above VCPKG_BUILD_TYPE with the download of a release, and drops the comment lines.
 get_filename_component(SOURCE_PATH "${CMAKE_CURRENT_LIST_DIR}/../../.." ABSOLUTE)
+if(NOT _VCPKG_EDITABLE)
+    message(WARNING "vcpkg's binary cache does not notice edits in ${SOURCE_PATH}. "
+                    "Install with --editable or --binarysource=clear, or you may get the old headers after an edit.")
+endif()
 
 set(VCPKG_BUILD_TYPE release) # header-only
 
@@ -10,12 +14,23 @@ vcpkg_cmake_configure(
         -DLOCKSTEP_BUILD_TESTS=OFF
         -DLOCKSTEP_BUILD_EXAMPLES=OFF
         -DLOCKSTEP_BUILD_BENCHMARKS=OFF
-        -DLOCKSTEP_INSTALL=ON
 )
 vcpkg_cmake_install()
-vcpkg_cmake_config_fixup(CONFIG_PATH share/cmake/lockstep)
+vcpkg_cmake_config_fixup(PACKAGE_NAME lockstep CONFIG_PATH share/cmake/lockstep)
+
+# The feature alone decides whether lockstep::tls exists. The usage text that vcpkg generates is then right, and the
+# system's OpenSSL is never used by accident.
+set(package "${CURRENT_PACKAGES_DIR}/share/lockstep")
+set(tls_requested [["tls" IN_LIST lockstep_FIND_COMPONENTS]])
+if("tls" IN_LIST FEATURES)
+    vcpkg_replace_string("${package}/lockstepConfig.cmake" "${tls_requested}" "1")
+else()
+    vcpkg_replace_string("${package}/lockstepConfig.cmake" "${tls_requested}" "0")
+    file(REMOVE "${package}/lockstepTlsTargets.cmake" "${CURRENT_PACKAGES_DIR}/share/pkgconfig/lockstep-tls.pc")
+endif()
 vcpkg_fixup_pkgconfig()
 
+# vcpkg's Asio and xxHash have CMake packages of their own.
+file(REMOVE "${package}/FindAsio.cmake" "${package}/FindxxHash.cmake")
 file(REMOVE_RECURSE "${CURRENT_PACKAGES_DIR}/share/doc")
-file(INSTALL "${CMAKE_CURRENT_LIST_DIR}/usage" DESTINATION "${CURRENT_PACKAGES_DIR}/share/${PORT}")
 vcpkg_install_copyright(FILE_LIST "${SOURCE_PATH}/LICENSE")

@@ -1,0 +1,82 @@
+import os
+from typing import Any
+
+from conan import ConanFile
+from conan.errors import ConanInvalidConfiguration
+from conan.tools.build import check_min_cppstd
+from conan.tools.files import copy, get
+from conan.tools.layout import basic_layout
+
+required_conan_version = ">=2.0.9"
+
+
+class LockstepConan(ConanFile):
+    name = "lockstep"
+    description = "Header-only C++20 coroutine toolkit for programs that must agree over a network"
+    license = "BSL-1.0"
+    url = "https://github.com/conan-io/conan-center-index"
+    homepage = "@HOMEPAGE@"
+    topics = ("networking", "replication", "consensus", "log", "coroutines", "asio", "header-only")
+    package_type = "header-library"
+    settings: Any = ("os", "arch", "compiler", "build_type")
+    options: Any = {"with_tls": [True, False]}
+    default_options = {"with_tls": False}
+    no_copy_source = True
+
+    _asio = "asio/1.38.2"
+    _xxhash = "xxhash/0.8.3"
+
+    def layout(self) -> None:
+        basic_layout(self, src_folder="src")
+
+    def requirements(self) -> None:
+        self.requires(self._asio, transitive_headers=True)
+        self.requires(self._xxhash, transitive_headers=True)
+        if self.options.with_tls:
+            self.requires("openssl/[>=1.1 <4]", transitive_headers=True, transitive_libs=True)
+
+    def build_requirements(self) -> None:
+        self.tool_requires("cmake/[>=3.24]")
+
+    def package_id(self) -> None:
+        self.info.clear()
+
+    def validate(self) -> None:
+        check_min_cppstd(self, 20)
+        # Files go through Linux calls (fdatasync, flock, getrandom).
+        if self.settings.os != "Linux":
+            raise ConanInvalidConfiguration(f"{self.ref} supports Linux only")
+
+    def source(self) -> None:
+        get(self, **self.conan_data["sources"][self.version], strip_root=True)
+
+    def package(self) -> None:
+        source, package = self.source_folder, self.package_folder
+        include = os.path.join(package, "include")
+        copy(self, "LICENSE", source, os.path.join(package, "licenses"))
+        copy(self, "*.hpp", os.path.join(source, "include"), include)
+        copy(self, "lockstepCompiled.cmake", os.path.join(source, "cmake"), os.path.join(package, "lib", "cmake"))
+        # Adds the headers that LOCKSTEP_MUTANTS selects, as `cmake --install` does.
+        script = os.path.join(source, "tests", "mutants", "install.cmake")
+        self.run(f'cmake "-DOUTPUT={self.build_folder}/mutants" "-DINSTALLED={include}" -P "{script}"')
+
+    def package_info(self) -> None:
+        self.cpp_info.set_property("cmake_file_name", "lockstep")
+        self.cpp_info.set_property("cmake_config_version_compat", "SameMajorVersion")
+        # Defines lockstep::compiled, which is built in the consumer's project.
+        self.cpp_info.set_property("cmake_build_modules", [os.path.join("lib", "cmake", "lockstepCompiled.cmake")])
+        self.cpp_info.set_property("cmake_components", ["compiled", "tls"] if self.options.with_tls else ["compiled"])
+
+        core = self._component("lockstep", "lockstep", ["asio::asio", "xxhash::xxhash"])
+        core.system_libs = ["pthread"]
+        if self.options.with_tls:
+            self._component("tls", "lockstep-tls", ["lockstep", "openssl::ssl", "openssl::crypto"])
+
+    def _component(self, name: str, pkg_config_name: str, requires: Any) -> Any:
+        component = self.cpp_info.components[name]
+        component.set_property("cmake_target_name", f"lockstep::{name}")
+        component.set_property("pkg_config_name", pkg_config_name)
+        component.requires = requires
+        component.bindirs = []
+        component.libdirs = []
+        return component

@@ -1,0 +1,70 @@
+# shellcheck shell=bash
+# Shared by conan/check.sh and vcpkg/check.sh. Sets $source, $version and $scratch, and changes into $scratch/checkout:
+# a copy of the checkout that the test may edit. $archive is a release archive of that copy.
+
+source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+version=$(sed -n 's/^ *VERSION \([0-9][0-9.]*\)$/\1/p' "$source/CMakeLists.txt")
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+export CXX=${CXX:-c++}
+
+fail() {
+  echo "FAILED: $*" >&2
+  exit 1
+}
+
+skip() {
+  echo "skipped: $*"
+  exit 77
+}
+
+step() { echo "=== $* (after $SECONDS s)"; }
+
+# The command must fail, and for the given reason.
+expect_refusal() { # REASON COMMAND...
+  local reason=$1 output
+  shift
+  if output=$("$@" 2>&1); then fail "$* succeeded; expected: $reason"; fi
+  grep -qF -- "$reason" <<<"$output" || fail "$* did not say '$reason', but: $output"
+}
+
+# Runs an installation command, which the manual must show on a line of its own.
+run_documented() { # MANUAL COMMAND...
+  local manual=$1
+  shift
+  grep -qxF -- "$*" "$source/$manual" || fail "$manual does not show: $*"
+  "$@"
+}
+
+configure_consumer() { # BUILD [CMAKE ARGUMENT...]
+  local build=$1
+  shift
+  cmake -G Ninja -S "$source/registries/tests/consumer" -B "$build" -DCMAKE_BUILD_TYPE=Debug "$@"
+}
+
+# Builds the programs of consumer/, which run as part of the build.
+build_consumer() { # BUILD [CMAKE ARGUMENT...]
+  configure_consumer "$@" -DFULL="${CHECK_FULL:-0}"
+  cmake --build "$1" --parallel 1
+}
+
+# The flags must be enough to preprocess a header that needs both Asio and xxHash.
+check_pkg_config() { # DIRECTORY MODULE INCLUDE_PREFIX
+  local flags
+  read -ra flags <<<"$(PKG_CONFIG_PATH=$1 pkg-config --cflags "$2 = $version")"
+  "$CXX" -std=c++20 "${flags[@]}" -M "$source/conan/test_package/test_package.cpp" >"$scratch/included"
+  grep -q "$3.*/lockstep/base/checksum.hpp" "$scratch/included" || fail "$2.pc does not lead to the package's headers"
+}
+
+edit_header() { echo '// edited after the first installation' >>include/lockstep/base/bytes.hpp; }
+
+expect_edited_header() { # INCLUDE_DIRECTORY
+  grep -q 'edited after the first installation' "$1/lockstep/base/bytes.hpp" || fail "$1 has stale headers"
+}
+
+mkdir "$scratch/checkout"
+tar -C "$source" -c --exclude conan/test_package/build --exclude CMakeUserPresets.json \
+  CMakeLists.txt LICENSE cmake conan examples include tests/mutants vcpkg | tar -C "$scratch/checkout" -x
+archive=$scratch/release.tar.gz
+tar -C "$scratch" -czf "$archive" --transform "s,^checkout,lockstep-$version," checkout
+cd "$scratch/checkout" || exit
