@@ -31,7 +31,6 @@ target_include_directories(lockstep BEFORE INTERFACE "$<BUILD_INTERFACE:$<${want
 if(LOCKSTEP_INSTALL)
   install(CODE "
     get_filename_component(INSTALLED \"${CMAKE_INSTALL_INCLUDEDIR}\" ABSOLUTE BASE_DIR \"\${CMAKE_INSTALL_PREFIX}\")
-    set(INSTALLED \"\$ENV{DESTDIR}\${INSTALLED}\")
     set(OUTPUT \"${lockstep_hooked}\")
     include(\"${lockstep_mutants}/install.cmake\")")
 endif()
