@@ -72,3 +72,15 @@ lockstep_collect_programs("${CMAKE_CURRENT_SOURCE_DIR}" programs)
 if(programs)
   add_dependencies(lockstep_examples ${programs})
 endif()
+
+# The programs for operators. `cmake --install BUILD --component tools` installs them; a plain install needs no build.
+add_custom_target(lockstep_tools)
+foreach(tool IN ITEMS chat_client_tui chat_load chat_log chat_node cityhall live_ctl live_node lockstep-log prkdb raft_ctl
+                      raft_node sharded_kv)
+  if(TARGET ${tool})
+    add_dependencies(lockstep_tools ${tool})
+    if(LOCKSTEP_INSTALL)
+      install(TARGETS ${tool} COMPONENT tools EXCLUDE_FROM_ALL)
+    endif()
+  endif()
+endforeach()
