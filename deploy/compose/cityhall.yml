@@ -1,0 +1,53 @@
+# CityHall: a leader and two replicas.
+#   docker compose -f deploy/compose/cityhall.yml up --build --wait
+name: lockstep-cityhall
+
+x-node: &node
+  image: lockstep:0.2.0
+  restart: unless-stopped
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-health: &health
+  interval: 5s
+  timeout: 5s
+  start_period: 60s
+
+services:
+  leader:
+    <<: *node
+    build: {context: ../.., dockerfile: deploy/Dockerfile} # once, for all services
+    command: >-
+      cityhall leader --host 0.0.0.0 --port 7878 --replication-port 7879 --data-dir /data/cityhall
+    ports: ["127.0.0.1:7878:7878"]
+    volumes: ["leader:/data"]
+    healthcheck:
+      <<: *health
+      test: [CMD, cityhall, client, --addr, "127.0.0.1:7878", status]
+  replica1:
+    <<: *node
+    pull_policy: never
+    command: >-
+      cityhall replica --id 2 --leader leader:7879 --host 0.0.0.0 --port 7880 --data-dir /data/cityhall
+    ports: ["127.0.0.1:7880:7880"]
+    volumes: ["replica1:/data"]
+    healthcheck:
+      <<: *health
+      test: [CMD, cityhall, client, --addr, "127.0.0.1:7880", status]
+  replica2:
+    <<: *node
+    pull_policy: never
+    command: >-
+      cityhall replica --id 3 --leader leader:7879 --host 0.0.0.0 --port 7881 --data-dir /data/cityhall
+    ports: ["127.0.0.1:7881:7881"]
+    volumes: ["replica2:/data"]
+    healthcheck:
+      <<: *health
+      test: [CMD, cityhall, client, --addr, "127.0.0.1:7881", status]
+
+volumes:
+  leader:
+  replica1:
+  replica2:
