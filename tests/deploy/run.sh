@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Runs scenarios.py in network, mount and process namespaces of its own: it reaches nothing outside, clashes with no
+# other run, and leaves no process behind.
+#   run.sh BIN_DIR SYSTEM [--only compose|kubernetes] [--root DIR]
+set -euo pipefail
+skip() {
+  echo "skipped: $1"
+  exit 77
+}
+isolated=(unshare --net --mount --pid --kill-child --mount-proc)
+
+[ "$(id -u)" = 0 ] || skip "only root can run programs as another user"
+for each in ip:iproute2 bwrap:bubblewrap dnsmasq:dnsmasq-base curl:curl openssl:openssl; do
+  command -v "${each%:*}" >/dev/null || skip "${each%:*} is missing (Debian: ${each#*:})"
+done
+"${isolated[@]}" ip link add name probe type bridge || skip "this machine allows no namespaces with a bridge"
+for python in python3 /usr/bin/python3; do
+  if "$python" -c 'import yaml' 2>/dev/null; then
+    exec "${isolated[@]}" "$python" -B -u "$(dirname "$0")/scenarios.py" "$@"
+  fi
+done
+skip "PyYAML is missing (Debian: python3-yaml)"

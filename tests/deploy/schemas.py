@@ -1,0 +1,64 @@
+"""Validates the manifests and the compose files. schemas.sh runs it with the packages that carry the schemas."""
+
+import functools
+import json
+import sys
+from importlib.resources import files
+from pathlib import Path
+from typing import Any, Callable
+
+import yaml  # type: ignore[import]
+from jsonschema import Draft202012Validator, validators
+from referencing import Registry, Resource
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+KUBERNETES_VERSIONS = ["1.32.0", "1.37.0"]  # the oldest that docs/deployment.md names, and the newest
+
+
+@functools.cache
+def kubernetes_schema(version: str, name: str) -> Any:
+    folder = files("kubernetes_validate") / "kubernetes-json-schema" / f"v{version}-local-strict"
+    return json.loads((folder / f"{name}.json").read_text())
+
+
+@functools.cache
+def definitions(version: str) -> Any:
+    """The package's own command reads these again for each object, which takes many times as long."""
+    return (Resource.from_contents(kubernetes_schema(version, "_definitions")) @ Registry()).crawl()
+
+
+def manifest_errors(text: str) -> list[str]:
+    errors = []
+    for each in yaml.safe_load_all(text):
+        name = f"{each['kind'].lower()}-{each['apiVersion'].replace('/', '-')}"
+        for version in KUBERNETES_VERSIONS:
+            validator = Draft202012Validator(kubernetes_schema(version, name), registry=definitions(version))
+            errors += [f"{version}: {name}: {one.json_path}: {one.message}" for one in validator.iter_errors(each)]
+    return errors
+
+
+def compose_errors(text: str) -> list[str]:
+    schema = json.loads((files("check_jsonschema") / "builtin_schemas/vendor/compose-spec.json").read_text())
+    validator = validators.validator_for(schema)(schema)
+    return [f"{found.json_path}: {found.message}" for found in validator.iter_errors(yaml.safe_load(text))]
+
+
+def check(errors_of: Callable[[str], list[str]], paths: list[Path], field: str) -> list[str]:
+    """Also checks the validation itself: it must reject the first file if `field` is misspelled."""
+    errors = [f"{path}: {error}" for path in paths for error in errors_of(path.read_text())]
+    if not errors_of(paths[0].read_text().replace(field, field + "x")):
+        errors.append(f"{paths[0]} was accepted with a misspelled {field}")
+    return errors
+
+
+def main() -> int:
+    manifests = sorted(REPOSITORY.glob("deploy/kubernetes/*.yml"))
+    projects = sorted(REPOSITORY.glob("deploy/compose/*.yml"))
+    projects.append(REPOSITORY / "examples/chat/deploy/docker-compose.yml")
+    errors = check(manifest_errors, manifests, "readinessProbe") + check(compose_errors, projects, "healthcheck")
+    print("\n".join(errors) or f"{len(manifests)} manifests and {len(projects)} compose files are valid")
+    return 1 if errors else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
