@@ -59,6 +59,10 @@ check_checkout_recipe() {
 
   build_consumer "$build" -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake"
   check_pkg_config "$build" lockstep "$build"
+
+  step "with the system's Asio and xxHash"
+  printf 'include(default)\n[platform_requires]\nasio/1.22.1\nxxhash/0.8.1\n' >"$CONAN_HOME/profiles/platform"
+  install_package "$scratch/platform" --profile platform
   conan remove --confirm lockstep
 }
 

@@ -76,7 +76,8 @@ class LockstepConan(ConanFile):
         component = self.cpp_info.components[name]
         component.set_property("cmake_target_name", f"lockstep::{name}")
         component.set_property("pkg_config_name", pkg_config_name)
-        component.requires = requires
+        # A package that the profile lists in [platform_requires] is no dependency, and must not be named.
+        component.requires = [each for each in requires if "::" not in each or each.split("::")[0] in self.dependencies]
         component.bindirs = []
         component.libdirs = []
         return component
