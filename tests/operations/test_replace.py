@@ -1,6 +1,6 @@
 """The page's steps replace a lost machine. Afterwards the group needs the new node for its majority."""
 
-from harness import Case, main
+from harness import Case, main, until
 from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
 
 
@@ -54,7 +54,9 @@ class Replace(Case):
         self.lose(system, 3)
         system.await_leaders()
         system.start(3)
-        system.put("meanwhile")
+        for shard in "group-0", "group-1":  # node 3 may refill a shard in `log.1`, and does not vote until then
+            diff = f"lockstep-log diff {system.data(2)}/{shard}/log"
+            until(lambda: any(system.succeeds(f"{diff} {log}") for log in system.data(3).glob(f"{shard}/log*")))
         system.lose(1)
         self.check(system)
 
