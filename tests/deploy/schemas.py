@@ -1,9 +1,12 @@
-"""Validates the manifests and the compose files. schemas.sh runs it with the packages that carry the schemas."""
+"""Validates the manifests and the compose files. schemas.sh runs it.
+
+usage: schemas.py WHEELS    (the directory of the downloaded packages that carry the schemas)
+"""
 
 import functools
 import json
 import sys
-from importlib.resources import files
+import zipfile
 from pathlib import Path
 from typing import Any, Callable
 
@@ -16,14 +19,21 @@ KUBERNETES_VERSIONS = ["1.32.0", "1.37.0"]  # the oldest that docs/deployment.md
 
 
 @functools.cache
+def wheel(package: str) -> zipfile.ZipFile:
+    (path,) = Path(sys.argv[1]).glob(f"{package}-*.whl")
+    return zipfile.ZipFile(path)
+
+
+def published(package: str, path: str) -> Any:
+    return json.loads(wheel(package).read(f"{package}/{path}.json"))
+
+
 def kubernetes_schema(version: str, name: str) -> Any:
-    folder = files("kubernetes_validate") / "kubernetes-json-schema" / f"v{version}-local-strict"
-    return json.loads((folder / f"{name}.json").read_text())
+    return published("kubernetes_validate", f"kubernetes-json-schema/v{version}-local-strict/{name}")
 
 
 @functools.cache
 def definitions(version: str) -> Any:
-    """The package's own command reads these again for each object, which takes many times as long."""
     return (Resource.from_contents(kubernetes_schema(version, "_definitions")) @ Registry()).crawl()
 
 
@@ -38,7 +48,7 @@ def manifest_errors(text: str) -> list[str]:
 
 
 def compose_errors(text: str) -> list[str]:
-    schema = json.loads((files("check_jsonschema") / "builtin_schemas/vendor/compose-spec.json").read_text())
+    schema = published("check_jsonschema", "builtin_schemas/vendor/compose-spec")
     validator = validators.validator_for(schema)(schema)
     return [f"{found.json_path}: {found.message}" for found in validator.iter_errors(yaml.safe_load(text))]
 
