@@ -1,5 +1,6 @@
 """Runs a manifest's StatefulSet, as its controller, the kubelet and the cluster's DNS would."""
 
+import contextlib
 import http.client
 import os
 import re
@@ -139,6 +140,14 @@ class StatefulSet:
         except NotYet:
             return False
 
+    def expect_alive(self, pod: str) -> None:
+        """Like the kubelet, tolerates fewer failures in a row than the probe's threshold."""
+        for _ in range(self._container["livenessProbe"]["failureThreshold"] - 1):
+            with contextlib.suppress(NotYet):
+                self.probe(pod, "liveness")
+                return
+        self.probe(pod, "liveness")
+
     def wait_until_ready(self) -> None:
         for pod in self.names():
             wait_for(f"{pod} to be ready", lambda: self.probe(pod, "readiness"))
@@ -158,7 +167,7 @@ class StatefulSet:
         self._publish()
         for pod in missing:
             wait_for(f"{pod} to start", lambda: self.probe(pod, "startup"))
-            self.probe(pod, "liveness")
+            self.expect_alive(pod)
 
     def scale(self, replicas: int) -> None:
         self._replicas = replicas

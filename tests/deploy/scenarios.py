@@ -90,7 +90,7 @@ def kubernetes(machine: Machine, system: str) -> None:
         group.crash(pod)
     for pod in group.names()[:2]:
         wait_for(f"{pod} to miss its quorum", lambda: not group.is_ready(pod))
-        group.probe(pod, "liveness")
+        group.expect_alive(pod)
 
     step("all pods come back at new addresses")
     for pod in group.names()[:2]:
@@ -102,7 +102,8 @@ def kubernetes(machine: Machine, system: str) -> None:
     step("a removed member no longer votes: two of three take writes")
     manual.follow("remove")
     expect(len(group.pods) == 3, f"these pods remain: {list(group.pods)}")
-    group.crash(f"{system}-2")
+    lose = group.stop if system == "chat" else group.crash  # the chat takes 30 s to give up a silent node's connection
+    lose(f"{system}-2")
     write()
 
     step("a founder that lost its volume is replaced")
