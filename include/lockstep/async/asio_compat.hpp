@@ -17,6 +17,9 @@
 // Must precede Asio, which chooses its allocator by a standard library macro. All units of a program must agree.
 #include <version>
 
+// Must precede Asio too: older versions use it without including it, which fails with libc++ in C++23.
+#include <exception>
+
 #include <asio/version.hpp>
 static_assert(ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or newer");
 
@@ -48,6 +51,10 @@ static_assert(ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or 
 
 #if ASIO_VERSION < 103700 && defined(ASIO_HAS_STD_COROUTINE) && !defined(ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING)
 #define LOCKSTEP_DETAIL_KNOWS_ASIO_FRAMES 1  // recycled_frames.hpp extends Asio's private promise type
+#endif
+
+#if ASIO_VERSION >= 102600 && ASIO_VERSION < 103002
+#define LOCKSTEP_DETAIL_ASIO_LOSES_CANCELLED_SPAWNS 1  // detail/spawn.hpp works around it
 #endif
 
 #include <system_error>

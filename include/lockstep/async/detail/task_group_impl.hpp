@@ -1,6 +1,7 @@
 // The function bodies of lockstep/async/task_group.hpp. See base/detail/linkage.hpp.
 #pragma once
 
+#include "lockstep/async/detail/spawn.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/base/detail/linkage.hpp"
 
@@ -55,8 +56,7 @@ LOCKSTEP_DECL task_group::~task_group() { state_->cancel(); }
 LOCKSTEP_DECL void task_group::spawn(awaitable<void> task) {
   if (state_->cancelled) return;
   auto child = state_->children.emplace(state_->children.end());
-  asio::co_spawn(state_->executor, std::move(task),
-                 asio::bind_cancellation_slot(child->slot(), finished(state_, child)));
+  detail::spawn_cancellable(state_->executor, std::move(task), child->slot(), finished(state_, child));
 }
 
 LOCKSTEP_DECL void task_group::cancel() { state_->cancel(); }

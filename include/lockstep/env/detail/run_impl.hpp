@@ -1,6 +1,7 @@
 // The function bodies of lockstep/run.hpp. See base/detail/linkage.hpp.
 #pragma once
 
+#include "lockstep/async/detail/spawn.hpp"
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/run.hpp"
 
@@ -71,7 +72,7 @@ struct event_loop {
       failure = ended;
       io.stop();
     };
-    asio::co_spawn(io, std::move(work), asio::bind_cancellation_slot(stop, end));
+    spawn_cancellable(io.get_executor(), std::move(work), stop, end);
     io.run();
     return failure;
   }

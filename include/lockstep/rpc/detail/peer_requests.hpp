@@ -1,6 +1,7 @@
 // The serving side of an rpc peer: admits requests, runs their handlers on reusable workers, and sends the answers.
 #pragma once
 
+#include "lockstep/async/detail/spawn.hpp"
 #include "lockstep/rpc/detail/peer_state.hpp"
 
 namespace lockstep::detail {
@@ -119,8 +120,7 @@ inline void peer_state<Env, Stream>::start(std::uint64_t id, const rpc_request_m
                                                                        std::chrono::milliseconds(message.time_left_ms));
   served_.insert(id, chosen);
   if (fresh) {
-    asio::co_spawn(executor, serve(chosen),
-                   asio::bind_cancellation_slot(chosen.stop.slot(), worker_end(this->shared_from_this(), place)));
+    spawn_cancellable(executor, serve(chosen), chosen.stop.slot(), worker_end(this->shared_from_this(), place));
   } else {
     chosen.idle->resume_now({});
   }
