@@ -205,8 +205,8 @@ LOCKSTEP_SIM_DECL void connection::transmit(unsigned side) {
   }
   out.transmitted = up_to;
   out.end_transmitted = out.ended && up_to == out.written;
-  out.last_arrival =
-      std::max(out.last_arrival + 1, net_.arrival(from, to) + out.busy_until - now + resend_delay_.count());
+  const std::int64_t arrives = net_.arrival(from, to) + out.busy_until - now + resend_delay_.count();
+  out.last_arrival = std::max(out.last_arrival + 1, arrives);
   schedule_arrival(side, ends_[1 - side].owner);
   if (up_to != out.written) transmit_later(side);
 }

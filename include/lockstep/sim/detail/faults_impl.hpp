@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/sim/detail/decl.hpp"
+#include "lockstep/sim/detail/sort_stably.hpp"
 #include "lockstep/sim/faults.hpp"
 
 namespace lockstep::sim {
@@ -38,7 +39,7 @@ LOCKSTEP_SIM_DECL std::vector<fault_event> draw_fault_plan(const world& in, std:
       if (on && options.families.has(family) && !options.without.has(family)) plan.push_back(event);
     }
   }
-  std::stable_sort(plan.begin(), plan.end(), [](const fault_event& a, const fault_event& b) { return a.at < b.at; });
+  lockstep::detail::sort_stably(plan, [](const fault_event& a, const fault_event& b) { return a.at < b.at; });
   return plan;
 }
 

@@ -1,6 +1,7 @@
 // Formats, escapes and filters timeline entries. See sim/trace.hpp.
 #pragma once
 
+#include "lockstep/sim/detail/sort_stably.hpp"
 #include "lockstep/sim/world.hpp"
 
 #include <algorithm>
@@ -100,8 +101,7 @@ inline std::string xml_escaped(std::string_view text) {
 inline std::vector<const timeline_entry*> in_order_of_time(std::span<const timeline_entry> timeline) {
   std::vector<const timeline_entry*> sorted;
   for (const timeline_entry& each : timeline) sorted.push_back(&each);
-  std::stable_sort(sorted.begin(), sorted.end(),
-                   [](const timeline_entry* a, const timeline_entry* b) { return a->at < b->at; });
+  lockstep::detail::sort_stably(sorted, [](const timeline_entry* a, const timeline_entry* b) { return a->at < b->at; });
   return sorted;
 }
 

@@ -3,6 +3,7 @@
 
 #include "lockstep/sim/check/commit_order.hpp"
 #include "lockstep/sim/detail/decl.hpp"
+#include "lockstep/sim/detail/sort_stably.hpp"
 
 namespace lockstep::sim::check {
 
@@ -145,7 +146,7 @@ class commit_order_check {
       if (op.commit != 0) committed_.push_back(&op);
     }
     const auto depth = [&](const kv_operation* op) { return depth_[number_of(*op)]; };
-    std::stable_sort(committed_.begin(), committed_.end(), [&](const kv_operation* a, const kv_operation* b) {
+    lockstep::detail::sort_stably(committed_, [&](const kv_operation* a, const kv_operation* b) {
       return a->commit != b->commit ? a->commit < b->commit : depth(a) > depth(b);
     });
     const kv_operation* latest = nullptr;
@@ -204,11 +205,11 @@ class commit_order_check {
       std::size_t position;
       const kv_operation* read;
     };
-    std::stable_sort(reads.begin(), reads.end(),
-                     [](const kv_operation* a, const kv_operation* b) { return a->invoked < b->invoked; });
+    lockstep::detail::sort_stably(reads,
+                                  [](const kv_operation* a, const kv_operation* b) { return a->invoked < b->invoked; });
     std::vector<const kv_operation*> by_return = reads;
-    std::stable_sort(by_return.begin(), by_return.end(),
-                     [](const kv_operation* a, const kv_operation* b) { return a->returned < b->returned; });
+    lockstep::detail::sort_stably(
+        by_return, [](const kv_operation* a, const kv_operation* b) { return a->returned < b->returned; });
     index_positions(order);
     seen highest{0, 0, nullptr};
     std::size_t passed = 0;

@@ -4,6 +4,7 @@
 #include "lockstep/sim/check/detail/linearization.hpp"
 #include "lockstep/sim/check/linearizability.hpp"
 #include "lockstep/sim/detail/decl.hpp"
+#include "lockstep/sim/detail/sort_stably.hpp"
 
 namespace lockstep::sim::check {
 
@@ -76,8 +77,8 @@ class counterexample {
       }
     }
     all_ = prefix(ends[high]);
-    std::stable_sort(all_.begin(), all_.end(),
-                     [](const kv_operation& a, const kv_operation& b) { return a.invoked < b.invoked; });
+    lockstep::detail::sort_stably(all_,
+                                  [](const kv_operation& a, const kv_operation& b) { return a.invoked < b.invoked; });
     culprit_ =
         *std::find_if(all_.begin(), all_.end(), [&](const kv_operation& each) { return each.returned == ends[high]; });
   }

@@ -14,6 +14,7 @@
 #pragma once
 
 #include "lockstep/sim/check/kv_history.hpp"
+#include "lockstep/sim/detail/sort_stably.hpp"
 
 #include <algorithm>
 #include <cstddef>
@@ -38,8 +39,8 @@ class linearization_search {
     }
     number_values();
     const auto earlier = [](const step& a, const step& b) { return a.invoked < b.invoked; };
-    std::stable_sort(done_.begin(), done_.end(), earlier);
-    std::stable_sort(open_.begin(), open_.end(), earlier);
+    lockstep::detail::sort_stably(done_, earlier);
+    lockstep::detail::sort_stably(open_, earlier);
     done_taken_.resize((done_.size() + 63) / 64);
     open_taken_.resize((open_.size() + 63) / 64);
   }
