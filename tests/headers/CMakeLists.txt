@@ -1,15 +1,30 @@
-# What every public header promises, checked by check.sh. Label: headers.
+# What every public header promises, checked by check.sh and platform.sh. Label: headers.
 
-foreach(check IN ITEMS pure floors moved old_names asio_version asio_moved names)
-  add_test(NAME headers.${check} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/check.sh" ${check})
+function(lockstep_add_header_test name script)
+  add_test(NAME headers.${name} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/${script}" ${ARGN})
+  set_tests_properties(headers.${name} PROPERTIES LABELS headers TIMEOUT 900 SKIP_RETURN_CODE 77)
+endfunction()
+
+function(lockstep_add_platform compiler library standard depth)
+  lockstep_add_header_test(${compiler}.${library}.${standard} platform.sh ${ARGV})
+endfunction()
+
+foreach(check IN ITEMS alone pure floors moved asio_version asio_moved asio_refusals)
+  lockstep_add_header_test(${check} check.sh ${check})
 endforeach()
-# What one compiler finds in its own headers, the other one finds too; that takes minutes.
-foreach(check IN ITEMS "alone g++" "two_units g++" "two_units clang++" "refusals g++" "refusals clang++")
-  separate_arguments(arguments UNIX_COMMAND "${check}")
-  string(REPLACE " " "." name "headers.${check}")
-  add_test(NAME ${name} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/check.sh" ${arguments})
-  set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77)
+foreach(compiler IN ITEMS g++ clang++)
+  lockstep_add_header_test(refusals.${compiler} check.sh refusals ${compiler})
 endforeach()
-set_tests_properties(headers.alone.g++ PROPERTIES PROCESSORS 2)
-get_property(header_tests DIRECTORY PROPERTY TESTS)
-set_tests_properties(${header_tests} PROPERTIES LABELS headers TIMEOUT 900)
+
+# Instantiating the blocks doubles the time, so each pair of compiler and library does it in one standard at least.
+# For the first two pairs, the release and the sanitizer builds of the tests do it.
+lockstep_add_platform(g++-12 libstdc++ c++20 link)
+lockstep_add_platform(g++-12 libstdc++ c++23 parse)
+lockstep_add_platform(clang++-14 libstdc++ c++20 link)
+lockstep_add_platform(clang++-14 libstdc++ c++23 parse)
+lockstep_add_platform(clang++-14 libc++ c++20 real)
+lockstep_add_platform(clang++-14 libc++ c++23 parse)
+lockstep_add_platform(clang++-19 libstdc++ c++20 parse)
+lockstep_add_platform(clang++-19 libstdc++ c++23 real)
+lockstep_add_platform(clang++-19 libc++ c++20 real)
+lockstep_add_platform(clang++-19 libc++ c++23 sim)

@@ -1,0 +1,10 @@
+// Names that the released sequencer's header offered still come with the same include.
+#pragma once
+
+#include <lockstep/sequencer/sequencer.hpp>
+
+using namespace lockstep;
+
+static_assert(raft::stored_hard_state<sequencer::hard_state>::magic !=
+              raft::stored_hard_state<raft::hard_state>::magic);
+inline void use(raft::hard_state_file&, raft::node_identity&, raft::majority&) { (void)log_files::join("a", "b"); }
