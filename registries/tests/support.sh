@@ -33,6 +33,7 @@ run_documented() { # MANUAL COMMAND...
   local manual=$1
   shift
   grep -qxF -- "$*" "$source/$manual" || fail "$manual does not show: $*"
+  grep -qF -- "$*  " "$source/README.md" || fail "README.md does not show: $*"
   "$@"
 }
 

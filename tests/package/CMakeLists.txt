@@ -13,7 +13,17 @@ add_test(NAME package.conan COMMAND "${BASH_PROGRAM}" "${PROJECT_SOURCE_DIR}/con
 add_test(NAME package.vcpkg COMMAND "${BASH_PROGRAM}" "${PROJECT_SOURCE_DIR}/vcpkg/check.sh")
 add_test(NAME package.static_chat COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/static_chat.sh"
                                           "${PROJECT_SOURCE_DIR}" "${work}")
-list(APPEND package_tests package.versions package.conan package.vcpkg package.static_chat)
+foreach(check IN ITEMS lintian bootstrap clean_root image)
+  add_test(NAME package.debian.${check} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/debian.sh" ${check} "${work}")
+  list(APPEND package_tests package.debian.${check})
+endforeach()
+set_tests_properties(package.debian.bootstrap PROPERTIES FIXTURES_SETUP lockstep_debian_root)
+set_tests_properties(package.debian.clean_root package.debian.image PROPERTIES FIXTURES_REQUIRED lockstep_debian_root)
+
+# Debian's Python, which has its python3-yaml.
+find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
+add_test(NAME package.registries COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${PROJECT_SOURCE_DIR}/registries/tests/generate_test.py")
+list(APPEND package_tests package.registries package.versions package.conan package.vcpkg package.static_chat)
 
 set_tests_properties(
   ${package_tests}
@@ -21,3 +31,5 @@ set_tests_properties(
              TIMEOUT 600
              SKIP_RETURN_CODE 77
              ENVIRONMENT "CXX=${CMAKE_CXX_COMPILER}")
+# The longest one starts first.
+set_tests_properties(package.debian.bootstrap package.debian.clean_root PROPERTIES COST 1000 TIMEOUT 1200)

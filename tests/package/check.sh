@@ -1,68 +1,84 @@
 #!/usr/bin/env bash
 # Consumes lockstep as another project would, and runs the result.
 #
-#   check.sh install WORK           installs to a prefix, then moves it to WORK/moved
-#   check.sh find_package WORK      from WORK/moved; and when Asio is missing
+#   check.sh install WORK           installs to a prefix with the README's command, then moves it to WORK/moved
+#   check.sh find_package WORK      from WORK/moved; also its versions, its components, and when Asio is missing
 #   check.sh pkg_config WORK        from WORK/moved
-#   check.sh add_subdirectory WORK  from the source tree
-#   check.sh fetch_content WORK     from the source tree, through find_package
+#   check.sh add_subdirectory WORK  from a source tree, also through FetchContent's OVERRIDE_FIND_PACKAGE
+#   check.sh fetch_content WORK     from a git URL, with the README's lines
 #
 # CXX chooses the compiler (default c++).
 set -euo pipefail
-
-here=$(cd "$(dirname "$0")" && pwd)
-source=$(cd "$here/../.." && pwd)
-CXX=${CXX:-c++}
-export CXX
-
-fail() {
-  echo "$*" >&2
-  exit 1
-}
-
-run_consumer() {  # PROGRAM
-  local output
-  output=$("$1") || fail "$1 failed: $output"
-  echo "$output"
-  [[ $output == "lockstep works in both units"* ]] || fail "$1 said something else"
-}
+# shellcheck source=tests/package/common.sh
+. "$(dirname "$0")/common.sh"
+export CXX=${CXX:-c++} CMAKE_GENERATOR=Ninja
 
 check_install() {
-  rm -rf "$work/source" "$work/build" "$work/first" "$work/moved"
+  local command first=$work/user/.local
+  rm -rf "$work/source" "$work/user" "$work/moved"
   # Installs from a temporary copy, because the installed package must not need its source.
-  mkdir -p "$work/source/tests"
-  cp -r "$source/tests/mutants" "$work/source/tests"
-  cp -r "$source/CMakeLists.txt" "$source/LICENSE" "$source/cmake" "$source/include" "$work/source"
-  find "$work/source" -type d -empty -delete
-  # Configures as on a machine that has only the library's own dependencies.
-  cmake -G Ninja -S "$work/source" -B "$work/build" -DCMAKE_INSTALL_PREFIX="$work/first" \
-    -DCMAKE_DISABLE_FIND_PACKAGE_CLI11=ON
-  cmake --install "$work/build"
+  copy_library "$work/source"
+  # As on a machine that has only the library's own dependencies. debian.sh does it on such a machine.
+  echo 'set(CMAKE_DISABLE_FIND_PACKAGE_OpenSSL ON)' >"$work/bare.cmake"
+  command=$(readme_command "a prefix")
+  (cd "$work/source" && HOME=$work/user CMAKE_TOOLCHAIN_FILE=$work/bare.cmake bash -ec "$command") | grep -v Installing:
   # But for the lines that select the hooked copies.
   diff -r -x 'hooked*' -I '^#\(ifndef LOCKSTEP_MUTANTS\|else\|include "lockstep/mutant/hooked/.*\|endif\)$' \
-    "$work/source/include" "$work/first/include" || fail "the installed headers differ from the source's"
-  mv "$work/first" "$work/moved"
-  rm -rf "$work/source" "$work/build"
+    "$work/source/include" "$first/include" || fail "the installed headers differ from the source's"
+  mv "$first" "$work/moved"
+  rm -rf "$work/source" "$work/user"
   if grep -rnF -e "$work" "$work/moved"; then
     fail "the installed files name the place where they were built"
   fi
 }
 
-consume_with_cmake() {  # VIA [CMAKE ARGUMENT...]
-  local via=$1 build=$work/$1
+new_consumer() { # VIA
+  project=$work/$1
+  rm -rf "$project"
+  copy_consumer "$project"
+}
+
+build_consumer() { # TARGETS [CMAKE ARGUMENT...]
+  local targets
+  read -ra targets <<<"$1"
   shift
-  rm -rf "$build"
-  cmake -G Ninja -S "$here/consumer" -B "$build" -DLOCKSTEP_VIA="$via" "$@"
-  cmake --build "$build"
-  "$build/mutants" || fail "LOCKSTEP_MUTANTS has no effect"
-  run_consumer "$build/consumer"
+  cmake -S "$project" -B "$project/build" -DLOCKSTEP_VIA="${project##*/}" "$@"
+  cmake --build "$project/build" --target mutants "${targets[@]}"
+  "$project/build/mutants" || fail "LOCKSTEP_MUTANTS has no effect"
+}
+
+run_quickstart() { # DIRECTORY
+  (cd "$1" && ./quickstart) | grep -x '1: hello, log' || fail "the quickstart does not read its record"
 }
 
 check_find_package() {
-  consume_with_cmake find_package -DCMAKE_PREFIX_PATH="$work/moved"
-  grep -q "lockstep_DIR:PATH=$work/moved/" "$work/find_package/CMakeCache.txt" || fail "another lockstep was found"
+  new_consumer find_package
+  build_consumer "lock_service quickstart" -DCMAKE_PREFIX_PATH="$work/moved"
+  grep -q "lockstep_DIR:PATH=$work/moved/" "$project/build/CMakeCache.txt" || fail "another lockstep was found"
+  "$project/replicates.sh" "$project/build/lock_service"
+  run_quickstart "$project/build"
+  check_requested_versions
   check_missing_dependency
   check_tls_component
+}
+
+check_requested_versions() {
+  local project=$work/versions
+  rm -rf "$project"
+  mkdir "$project"
+  cat >"$project/CMakeLists.txt" <<'PROJECT'
+cmake_minimum_required(VERSION 3.24)
+project(versions LANGUAGES CXX)
+foreach(version IN ITEMS 0.1 0.1.0 0.2 0.99 1.0)
+  find_package(lockstep ${version} QUIET CONFIG)
+  if(lockstep_FOUND)
+    list(APPEND satisfied ${version})
+  endif()
+endforeach()
+message(STATUS "satisfied: ${satisfied}")
+PROJECT
+  cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved" >"$project/log"
+  grep -x -e '-- satisfied: 0.1;0.1.0;0.2' "$project/log" || fail "wrong requests are $(grep satisfied "$project/log")"
 }
 
 # find_package(lockstep COMPONENTS tls) brings OpenSSL.
@@ -88,7 +104,7 @@ int main() {
   }
 }
 PROGRAM
-  cmake -G Ninja -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved"
+  cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved"
   cmake --build "$project/build"
   "$project/build/tls" | grep "cannot use missing.pem: " || fail "the component tls does not work"
 }
@@ -105,7 +121,7 @@ set(CMAKE_MODULE_PATH "/mine")
 find_package(lockstep QUIET CONFIG)
 message(STATUS "found: ${lockstep_FOUND}; module path: ${CMAKE_MODULE_PATH}")
 PROJECT
-  cmake -G Ninja -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved" \
+  cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved" \
     -DCMAKE_DISABLE_FIND_PACKAGE_Asio=ON >"$project/log"
   grep -qE 'found: (0|FALSE|False); module path: /mine$' "$project/log" || {
     cat "$project/log"
@@ -113,27 +129,38 @@ PROJECT
   }
 }
 
-check_add_subdirectory() { consume_with_cmake add_subdirectory -DLOCKSTEP_SOURCE_DIR="$source"; }
+check_add_subdirectory() {
+  local via
+  for via in add_subdirectory override_find_package; do
+    new_consumer $via
+    build_consumer "" -DLOCKSTEP_SOURCE_DIR="$source"
+  done
+}
 
 check_fetch_content() {
-  consume_with_cmake fetch_content -DLOCKSTEP_SOURCE_DIR="$source" -DFETCHCONTENT_FULLY_DISCONNECTED=ON
+  local repository=$work/repository
+  rm -rf "$repository"
+  copy_library "$repository"
+  git -C "$repository" init --quiet --initial-branch=main
+  git -C "$repository" add .
+  git -C "$repository" -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit --quiet -m test
+  new_consumer fetch_content
+  grep '^include(FetchContent)\|^FetchContent_' "$source/README.md" |
+    sed "s|GIT_REPOSITORY [^ ]*|GIT_REPOSITORY \"file://$repository\"|" >"$project/from_readme.cmake"
+  build_consumer lock_service
+  "$project/replicates.sh" "$project/build/lock_service"
 }
 
 check_pkg_config() {
-  local build=$work/pkg_config cflags libs unit
+  local flags
   export PKG_CONFIG_PATH=$work/moved/share/pkgconfig
   pkg-config --validate lockstep
   pkg-config --exists 'lockstep >= 0.1.0' || fail "pkg-config does not find lockstep 0.1.0 or newer"
-  read -ra cflags <<<"$(pkg-config --cflags lockstep)"
-  read -ra libs <<<"$(pkg-config --libs lockstep)"
-  echo "cflags: ${cflags[*]}; libs: ${libs[*]}"
-  rm -rf "$build"
-  mkdir -p "$build"
-  for unit in main other; do
-    "$CXX" -std=c++20 -O2 -Wall -Wextra -Werror "${cflags[@]}" -c "$here/consumer/$unit.cpp" -o "$build/$unit.o"
-  done
-  "$CXX" "$build/main.o" "$build/other.o" "${libs[@]}" -o "$build/consumer"
-  run_consumer "$build/consumer"
+  read -ra flags <<<"$(pkg-config --cflags --libs lockstep)"
+  echo "flags: ${flags[*]}"
+  new_consumer pkg_config
+  "$CXX" -std=c++20 -O2 -Wall -Wextra -Werror "$project/quickstart.cpp" "${flags[@]}" -o "$project/quickstart"
+  run_quickstart "$project"
 }
 
 case $#:${1:-} in

@@ -16,6 +16,16 @@ same() {  # PLACE VALUE
   fi
 }
 same vcpkg/ports/lockstep/vcpkg.json "$(sed -n 's/^ *"version": "\(.*\)",$/\1/p' vcpkg/ports/lockstep/vcpkg.json)"
-grep -q "^## \[\($version\|Unreleased\)\]" CHANGELOG.md || same CHANGELOG.md ""
+same CHANGELOG.md "$(sed -n 's/^## \[\([0-9.]*\)\].*/\1/p' CHANGELOG.md | head -n 1)"
+same debian/changelog "$(sed -n '1s/^lockstep (\(.*\)).*/\1/p' debian/changelog)"
+
+expanded() { # TEXT
+  printf '#include <lockstep/base/bytes.hpp>\n%s\n' "$1" | "${CXX:-c++}" -std=c++20 -Iinclude -E -P -x c++ - | tail -n 1 | tr -d '" '
+}
+same LOCKSTEP_VERSION_STRING "$(expanded LOCKSTEP_VERSION_STRING)"
+same "LOCKSTEP_VERSION_MAJOR, _MINOR and _PATCH" \
+  "$(expanded 'LOCKSTEP_VERSION_MAJOR . LOCKSTEP_VERSION_MINOR . LOCKSTEP_VERSION_PATCH')"
+number=$(($(expanded LOCKSTEP_VERSION)))
+same LOCKSTEP_VERSION "$((number / 10000)).$((number / 100 % 100)).$((number % 100))"
 [ "$bad" = 0 ] || exit 1
 echo "version $version everywhere"

@@ -1,18 +1,27 @@
-# A project that uses lockstep, in one of the ways that LOCKSTEP_VIA names.
+# A project that uses lockstep, in one of the ways that LOCKSTEP_VIA names. common.sh adds the README's programs to it.
 cmake_minimum_required(VERSION 3.24)
 project(consumer LANGUAGES CXX)
+
+# The headers' own warnings are none of this project's. The pkg-config check does the same at -O2.
+add_compile_options(-Wall -Wextra -Werror)
 
 if(LOCKSTEP_VIA STREQUAL "find_package")
   find_package(lockstep 0.1 REQUIRED CONFIG COMPONENTS compiled)
 elseif(LOCKSTEP_VIA STREQUAL "add_subdirectory")
   add_subdirectory("${LOCKSTEP_SOURCE_DIR}" lockstep)
 elseif(LOCKSTEP_VIA STREQUAL "fetch_content")
-  include(FetchContent)
   set(LOCKSTEP_INSTALL ON)  # what a library needs that is installed with its dependencies
+  include(from_readme.cmake)
+  add_library(users_library INTERFACE)
+  target_link_libraries(users_library INTERFACE lockstep::lockstep)
+  install(TARGETS users_library EXPORT usersTargets)
+  install(EXPORT usersTargets DESTINATION share/cmake/users)
+elseif(LOCKSTEP_VIA STREQUAL "override_find_package")
+  include(FetchContent)
   FetchContent_Declare(lockstep SOURCE_DIR "${LOCKSTEP_SOURCE_DIR}" OVERRIDE_FIND_PACKAGE)
   find_package(lockstep 0.1 REQUIRED)
 else()
-  message(FATAL_ERROR "LOCKSTEP_VIA: find_package, add_subdirectory or fetch_content, not `${LOCKSTEP_VIA}`")
+  message(FATAL_ERROR "LOCKSTEP_VIA names no way to get lockstep: `${LOCKSTEP_VIA}`")
 endif()
 
 # As a dependency, lockstep builds and installs nothing of its own.
@@ -21,25 +30,16 @@ foreach(option IN ITEMS TESTS EXAMPLES BENCHMARKS)
     message(FATAL_ERROR "LOCKSTEP_BUILD_${option} is on in a project that only uses lockstep")
   endif()
 endforeach()
-
-add_executable(consumer main.cpp other.cpp)
-if(LOCKSTEP_VIA STREQUAL "find_package")
-  target_link_libraries(consumer PRIVATE lockstep::compiled)
-elseif(TARGET lockstep::compiled)
-  target_link_libraries(consumer PRIVATE lockstep::lockstep)
-else()
+if(NOT TARGET lockstep::compiled)
   message(FATAL_ERROR "lockstep::compiled is missing")
 endif()
-# The headers' own warnings are none of this project's. The pkg-config check does the same at -O2.
-target_compile_options(consumer PRIVATE -Wall -Wextra -Werror)
+
+add_executable(lock_service lock_service.cpp)
+target_link_libraries(lock_service PRIVATE lockstep::lockstep)
+
+add_executable(quickstart quickstart.cpp)
+target_link_libraries(quickstart PRIVATE lockstep::compiled_blocks)
 
 add_executable(mutants mutants.cpp)
 target_compile_definitions(mutants PRIVATE LOCKSTEP_MUTANTS)
 target_link_libraries(mutants PRIVATE lockstep::lockstep)
-
-if(LOCKSTEP_VIA STREQUAL "fetch_content")
-  add_library(users_library INTERFACE)
-  target_link_libraries(users_library INTERFACE lockstep::lockstep)
-  install(TARGETS users_library EXPORT usersTargets)
-  install(EXPORT usersTargets DESTINATION share/cmake/users)
-endif()
