@@ -30,7 +30,7 @@ target_compile_options(prkdb_simulated PRIVATE "${lockstep_quick_to_compile}")
 lockstep_join_files(prkdb_simulated)
 
 add_executable(prkdb program/bench.cpp program/client_commands.cpp program/demo.cpp program/main.cpp
-                     program/node_commands.cpp)
+                     program/member_commands.cpp program/node_commands.cpp)
 target_link_libraries(prkdb PRIVATE prkdb_library lockstep_examples_load)
 lockstep_join_files(prkdb)
 

@@ -13,6 +13,8 @@ error error_of(const rpc_status& ended, bool changes_data) {
     const std::size_t end = ended.text().find('\n');
     return {static_cast<fault>(ended.remote_code()), ended.text().substr(end + 1), ended.text().substr(0, end)};
   }
+  if (ended.code() == errc::unknown_method)
+    return {fault::unavailable, "the node runs an earlier version of PrkDB, which lacks this request; upgrade it"};
   if (ended.code() == errc::frame_too_large) return {fault::too_large, ended.message()};
   if (changes_data && (ended.outcome_unknown() || ended.code() == errc::remote_failure))
     return {fault::outcome_unknown, ended.message()};
@@ -30,7 +32,8 @@ client::client(env& in, std::string_view addresses, client_options options)
     : env_(in),
       options_(std::move(options)),
       addresses_(addresses_in("address", addresses)),
-      connections_(addresses_.size()) {}
+      given_(addresses_.size()),
+      connections_(given_) {}
 
 client::connection client::connection_to(std::size_t node) {
   if (!connections_[node]) {
@@ -43,27 +46,69 @@ client::connection client::connection_to(std::size_t node) {
   return connections_[node];
 }
 
-awaitable<std::string> client::call(method what, std::string arguments, duration wait) {
+byte_buffer client::request_with(std::string_view arguments) const {
   byte_buffer request(4 + options_.token.size() + arguments.size());
   field_writer(request).text(options_.token);
   request.append(as_bytes(arguments));
+  return request;
+}
+
+// Only a cluster's members answer this request. Other followers may name a deposed leader that still takes writes.
+awaitable<void> client::follow(const referral& named, duration limit) {
+  const byte_buffer request = request_with(to_bytes(members_request{false}));
+  byte_buffer ignored;
+  const connection over = connection_to(named.node);
+  const rpc_status ended =
+      co_await over->call(static_cast<std::uint32_t>(method::members), request.view(), ignored, limit);
+  if (!over->is_connected()) connections_[named.node] = nullptr;
+  if (!ended.ok()) co_return;
+  addresses_.resize(given_ + 1);
+  connections_.resize(given_ + 1);
+  if (std::exchange(addresses_[given_], named.leader) != named.leader) connections_[given_] = nullptr;
+  current_ = given_;
+}
+
+awaitable<std::string> client::call(method what, std::string arguments, duration wait) {
+  const byte_buffer request = request_with(arguments);
+  const bool changes_data = what == method::write || what == method::promote || what == method::change_members;
+  const bool seeks_leader = what == method::members || what == method::change_members;
   byte_buffer result;
   const time_point deadline = saturating_add(saturating_add(env_.now(), options_.timeout), wait);
   constexpr duration pause = std::chrono::milliseconds(25);
+  std::optional<referral> named;
   for (std::size_t attempts = 1;; ++attempts) {
     const std::size_t node = current_;
     const connection over = connection_to(node);
     const duration left = std::max(deadline - env_.now(), pause);
     const rpc_status ended = co_await over->call(static_cast<std::uint32_t>(what), request.view(), result, left);
     if (ended.ok()) co_return as_text(result.view());
-    const error why = error_of(ended, what == method::write || what == method::promote);
+    const error why = error_of(ended, changes_data);
     if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
     const bool may_retry = why.kind() == fault::unavailable || why.kind() == fault::not_leader;
     if (current_ == node && (may_retry || why.kind() == fault::outcome_unknown))
       current_ = (node + 1) % addresses_.size();
-    if (!may_retry || addresses_.size() == 1 || deadline - env_.now() < 2 * pause) throw error(why);
-    if (attempts % addresses_.size() == 0) co_await sleep_for(env_, pause);
+    const bool has_choice = given_ > 1 || (seeks_leader && (node == given_ || ended.code() == errc::remote_failure));
+    if (!may_retry || !has_choice || deadline - env_.now() < 2 * pause) throw error(why);
+    const std::optional<address> leader = address::parse(why.leader());
+    if (leader && std::find(addresses_.begin(), addresses_.end(), *leader) == addresses_.end()) named = {node, *leader};
+    if (attempts < addresses_.size()) continue;
+    attempts = 0;
+    if (named) co_await follow(*named, deadline - env_.now() - pause);
+    named.reset();
+    co_await sleep_for(env_, pause);
   }
+}
+
+awaitable<member_list> client::members(bool latest) {
+  const members_request asked{latest};
+  const std::string answer = co_await call(method::members, to_bytes(asked));
+  co_return from_bytes<member_list>(answer);
+}
+
+awaitable<member_list> client::change_members(const member_change& wanted) {
+  const duration wait = wanted.what == member_change::kind::promote ? wanted.wait : duration(0);
+  const std::string answer = co_await call(method::change_members, to_bytes(wanted), wait);
+  co_return from_bytes<member_list>(answer);
 }
 
 awaitable<write_token> client::write(const write_batch& batch) {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "prkdb/core/endpoint.hpp"
+#include "prkdb/core/members.hpp"
 #include "prkdb/environment.hpp"
 
 #include <memory>
@@ -22,8 +23,9 @@ struct client_options {
   duration timeout = std::chrono::seconds(10);
 };
 
-/// Uses only the addresses that it was given. If a node is unreachable or not the leader, it tries the next, until the
-/// timeout. It never resends a write whose outcome is unknown.
+/// If a node is unreachable or not the leader, it tries the next of its addresses, until the timeout. If it has several
+/// and none of them leads, it also tries the leader that a cluster's member names. It never resends a write whose
+/// outcome is unknown.
 class client final : public endpoint {
  public:
   /// @param addresses  HOST:PORT, with commas. @throws error: invalid.
@@ -33,16 +35,32 @@ class client final : public endpoint {
   awaitable<page> scan(const scan_request& asked) override;
   awaitable<page> changes(const changes_request& asked) override;
 
+  /// The members of a cluster. Like change_members(), it waits for an election even if it has only one address.
+  /// @param latest  false: what a member knows without its leader.
+  awaitable<member_list> members(bool latest);
+  /// Finds the leader, and completes when the change is committed. @return the members after the change.
+  /// @throws error: refused, with the reason; as write().
+  awaitable<member_list> change_members(const member_change& wanted);
+
   /// Calls any method of node/protocol.hpp. @param wait  how long the request may wait, in addition to the timeout.
   awaitable<std::string> call(method what, std::string arguments, duration wait = duration(0));
 
  private:
   using connection = std::shared_ptr<basic_rpc_client<env>>;
+  /// A node has refused a request, and named a leader that is not among the addresses.
+  struct referral {
+    std::size_t node = 0;
+    address leader;
+  };
+
   connection connection_to(std::size_t node);
+  [[nodiscard]] byte_buffer request_with(std::string_view arguments) const;
+  awaitable<void> follow(const referral& named, duration limit);
 
   env& env_;
   const client_options options_;
-  const std::vector<address> addresses_;
+  std::vector<address> addresses_;  // those given, and then at most one from a referral
+  const std::size_t given_;
   std::vector<connection> connections_;
   std::size_t current_ = 0;
 };

@@ -9,7 +9,7 @@
 
 namespace lockstep::prkdb {
 
-/// Each includes those before it. `replicate` is for followers, regions and promote.
+/// Each includes those before it. `replicate` is for followers, regions, promote and changes of members.
 enum class right : std::uint8_t { read, write, replicate };
 
 struct access_rules {

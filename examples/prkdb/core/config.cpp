@@ -45,10 +45,12 @@ void check_cluster(const replication_config& of, const storage& in) {
   bool has_self = false;
   for (const replica_node& each : of.members) {
     require_setting(numbers.insert(member_number(each.id)).second,
-                    "members: " + each.id + " must end with a number of its own, as node-1 does");
+                    "members: " + each.id + " must end with a number of its own above 0, as node-1 does");
     has_self = has_self || each.id == of.self_node.id;
   }
-  require_setting(has_self, "members: " + of.self_node.id + " is not among them");
+  require_setting(has_self || of.joins, "members: " + of.self_node.id + " is not among them");
+  require_setting(has_self || numbers.insert(member_number(of.self_node.id)).second,
+                  "self_node: " + of.self_node.id + " must end with a number of its own above 0, as node-4 does");
 }
 
 }  // namespace
@@ -87,7 +89,7 @@ void replication_config::check(const storage& in, bool is_encrypted) const {
                   "partition: expected an index below the count, and a count up to 256");
   require_setting(in.retain_bytes != 0, "retain_bytes must be above 0");
   const address listener = addresses_in("self_node", self_node.address).front();
-  if (!members.empty()) {
+  if (is_in_cluster()) {
     check_cluster(*this, in);
     require_setting(
         access.insecure || is_encrypted || is_loopback(listener),

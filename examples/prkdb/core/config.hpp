@@ -62,13 +62,16 @@ struct replication_config {
 
   delivery mode = delivery::pull;
   std::size_t min_followers = 0;  ///< a leader acknowledges a write when so many followers have it
-  /// Not empty: a Raft cluster of these nodes, this one among them. Ids end with different numbers: node-1, node-2.
+  /// Not empty: the founders of a Raft cluster, this one among them. Ids end with different numbers: node-1, node-2.
   std::vector<replica_node> members{};
   /// The other regions, whose changes this node merges while it leads. An address may list several of a region's nodes.
   std::vector<replica_node> regions{};
   prkdb::partition partition{};
   access_rules access{};
+  /// A member that founds no cluster, whatever `members` says. With an empty directory it waits until it is added.
+  bool joins = false;
 
+  [[nodiscard]] bool is_in_cluster() const { return joins || !members.empty(); }
   /// @throws error: invalid, with the field's name.
   void check(const storage& in, bool is_encrypted) const;
 };

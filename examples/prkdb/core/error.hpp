@@ -22,6 +22,7 @@ enum class fault : std::uint32_t {
   wrong_partition,
   unavailable,  ///< try again later
   outcome_unknown,
+  refused,  ///< the members of the cluster cannot be changed that way
 };
 
 class error : public std::runtime_error {

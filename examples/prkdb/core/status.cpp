@@ -7,6 +7,14 @@ nlohmann::ordered_json text_or_null(const std::optional<std::string>& text) {
 }
 }  // namespace
 
+const char* node_status::role() const {
+  if (leads) return "leader";
+  if (in_cluster == member_role::joining) return "joining";
+  if (in_cluster == member_role::learner) return "learner";
+  if (in_cluster == member_role::removed) return "removed";
+  return fenced ? "fenced" : "follower";
+}
+
 nlohmann::ordered_json node_status::state_json() const {
   nlohmann::ordered_json made{{"node_id", id},
                               {"address", address},

@@ -66,6 +66,9 @@ struct region_progress {
   std::string error;
 };
 
+/// A node's part in its cluster. `none`: it is a leader or follower outside a cluster, or does not run.
+enum class member_role : std::uint8_t { none, joining, learner, voter, removed };
+
 /// A consistent snapshot of the node's status.
 struct node_status {
   std::string id;
@@ -83,8 +86,11 @@ struct node_status {
   std::map<std::string, std::uint64_t> unapplied;  ///< by collection that is not registered
   std::map<std::string, follower_progress> followers;
   std::map<std::string, region_progress> regions;
+  member_role in_cluster = member_role::none;
+  std::size_t voters = 0;  ///< of its cluster, as far as it knows
+  std::size_t learners = 0;
 
-  [[nodiscard]] const char* role() const { return leads ? "leader" : fenced ? "fenced" : "follower"; }
+  [[nodiscard]] const char* role() const;
   [[nodiscard]] nlohmann::ordered_json state_json() const;
   [[nodiscard]] nlohmann::ordered_json health_json() const;
   /// The keys of both.

@@ -17,6 +17,7 @@ std::uint16_t status_of(fault kind) {
     case fault::forbidden: return 403;
     case fault::unknown_collection: return 404;
     case fault::version_mismatch:
+    case fault::refused:
     case fault::other_history: return 409;
     case fault::gone: return 410;
     case fault::too_large: return 413;

@@ -17,6 +17,7 @@ class node_metrics {
     } else {
       add_follower();
     }
+    if (of_.in_cluster != member_role::none) add_member();
     for (const auto& [name, count] : of_.applied)
       counter("changes_applied_total", "Total changes applied", count, {"collection", name});
     for (std::size_t i = 0; i < error_type_names.size(); ++i) {
@@ -48,6 +49,12 @@ class node_metrics {
     gauge("active_followers", "Number of active followers", active);
     for (const auto& [name, each] : of_.regions)
       gauge("region_lag_seconds", "Lag behind another region in seconds", each.lag_seconds, {"region", name});
+  }
+
+  void add_member() {
+    gauge("voter", "This node votes in its cluster (1=voter)", of_.in_cluster == member_role::voter);
+    gauge("members", "Members of the cluster", of_.voters, {"role", "voter"});
+    gauge("members", "Members of the cluster", of_.learners, {"role", "learner"});
   }
 
   void add_follower() {

@@ -1,9 +1,9 @@
 // A member of a Raft group. Its "sync" is a read barrier each poll interval, which proves how fresh its state is.
 
+#include "prkdb/node/membership.hpp"
 #include "prkdb/node/node.hpp"
 
 #include <lockstep/async/first_failure.hpp>
-#include <lockstep/raft/node.hpp>
 
 #include <fmt/format.h>
 
@@ -15,13 +15,14 @@ class cluster_replicator final : public replicator {
   explicit cluster_replicator(node& of) : node_(of), tasks_(of.in.get_executor()) {}
 
   awaitable<void> open() override {
-    raft_ = co_await raft_type::open(node_.in, options(), node_.data);
+    raft_ = co_await raft_node::open(node_.in, options(), node_.data);
     if (!node_.is_in_step()) {  // RocksDB has kept records that the log has not
       co_await raft_->close();
       raft_.reset();
       node_.data.clear();
-      raft_ = co_await raft_type::open(node_.in, options(), node_.data);
+      raft_ = co_await raft_node::open(node_.in, options(), node_.data);
     }
+    members_.emplace(node_, *raft_);
     node_.data.counted_after = log().last().index;
     generation_ = node_.data.generation();
   }
@@ -30,7 +31,7 @@ class cluster_replicator final : public replicator {
 
   void serve_on(basic_server<env>& listener) override {
     listener.on(raft_->purpose(), [this](basic_channel<env>& from) { return raft_->serve(from); });
-    listener.reserve(raft_->purpose(), 2 * node_.config.members.size());
+    listener.reserve(raft_->purpose(), 2 * std::max(raft_->core().members().addresses.size(), expected_members));
   }
 
   awaitable<void> run() override {
@@ -59,7 +60,8 @@ class cluster_replicator final : public replicator {
 
   std::uint64_t database() override { return raft_->core().group(); }
   bool leads() override { return raft_->core().role() == raft::role::leader; }
-  std::string leader_address() override { return member(raft_->core().leader()).address; }
+  std::string leader_address() override { return members_->address_for_clients(raft_->core().leader()); }
+  membership* members() override { return &*members_; }
 
   awaitable<std::optional<position>> commit(bytes_view record) override {
     const time_point deadline = node_.request_deadline();
@@ -87,23 +89,30 @@ class cluster_replicator final : public replicator {
   void describe(node_status& into) override {
     const raft::node_status now = raft_->status();
     into.epoch = now.core.term;
-    into.fenced = is_cut_off_;
+    into.in_cluster = members_->own_role();
+    into.voters = now.core.members.voters.incoming.size();
+    into.learners = now.core.members.learners.size();
+    into.fenced = is_cut_off_ && into.in_cluster != member_role::removed;
     into.state.connected = now.core.leader != 0 && into.state.connected;
     into.health.outbox_drift = now.core.commit - std::min(now.core.commit, now.applied);
     std::string troubles;
     for (const raft::member_status& each : now.members) {
       const bool is_heard = each.connected && each.silent_for && *each.silent_for < node_.config.timing.request_timeout;
-      if (leads()) into.followers[member(each.id).id] = {is_heard, each.lag};
-      if (!each.connected && !each.trouble.empty()) troubles += "; " + member(each.id).id + ": " + each.trouble;
+      if (leads()) into.followers[members_->name_of(each.id)] = {is_heard, each.lag};
+      if (!each.connected && !each.trouble.empty()) troubles += "; " + members_->name_of(each.id) + ": " + each.trouble;
     }
     if (!now.refused.empty()) troubles += "; " + now.refused;
     if (now.core.leader == 0) into.health.error = (is_cut_off_ ? "fenced: " : "") + (no_leader + troubles);
+    if (leads() && !node_.sync.has_been_equal) into.health.error = "catching up: applying its log";
+    if (const std::string why = node_.why_no_member(); !why.empty()) {
+      into.state.connected = false;
+      into.health.error = why + (now.refused.empty() ? "" : "; " + now.refused);
+    }
     if (!now.trouble.empty()) into.health.error = now.trouble;
   }
 
  private:
-  using raft_type = raft::basic_node<env, state>;
-  static constexpr const char* no_leader = "no leader with a quorum can be reached";
+  static constexpr std::size_t expected_members = 9;  // connections are reserved only once, before members are added
 
   [[nodiscard]] raft::node_options options() const {
     raft::node_options made;
@@ -114,36 +123,43 @@ class cluster_replicator final : public replicator {
     made.purpose = "raft " + node_.config.partition.text();
     made.channel.max_frame_bytes = max_message_bytes;
     made.directory = node_.directory / "raft";
-    for (const replica_node& each : node_.config.members) made.members[member_number(each.id)] = each.address;
+    if (!node_.config.joins) {
+      for (const replica_node& each : node_.config.members) made.members[member_number(each.id)] = each.address;
+    }
     made.log = node_.kept.for_log();
     made.keep_log_bytes = node_.kept.retain_bytes;
     made.snapshot_after_bytes = node_.kept.retain_bytes / 2 + 1;
     return made;
   }
 
-  [[nodiscard]] replica_node member(node_id number) const {
-    for (const replica_node& each : node_.config.members) {
-      if (member_number(each.id) == number) return each;
-    }
-    return {std::to_string(number), ""};
-  }
-
   void note_leader(node_id before, node_id now) {
-    if (before == raft_->core().id() && node_.is_running) {
+    if (before == raft_->core().id() && node_.is_running && !members_->take_hand_over()) {
       is_cut_off_ = true;
       node_.split_brain("this node has lost the lead, and refuses writes: " + raft_->status().core.last_change);
     }
     if (now != 0) {
       is_cut_off_ = false;
-      node_.inform(fmt::format("{} leads in term {}", member(now).id, raft_->core().term()));
+      node_.inform(fmt::format("{} leads in term {}", members_->name_of(now), raft_->core().term()));
     }
     new_leader_.notify_all();
   }
 
+  void note_role(member_role now) {
+    if (now == member_role::learner) node_.inform("this node is a learner");
+    if (now == member_role::voter) node_.inform("this node is a voter");
+    if (now == member_role::removed || now == member_role::joining)
+      node_.inform("this node is " + node_.why_no_member());
+    new_leader_.notify_all();
+    node_.state_changed.notify_all();
+  }
+
   awaitable<void> observe() {
     node_id leader = 0;
+    member_role own = member_role::voter;
     for (index_t applied = raft_->applied();;) {
       if (const node_id now = raft_->core().leader(); now != leader) note_leader(std::exchange(leader, now), now);
+      if (const member_role now = members_->own_role(); std::exchange(own, now) != now && node_.is_running)
+        note_role(now);
       if (const index_t before = std::exchange(applied, raft_->applied()); before != applied) {
         const bool was_replaced = std::exchange(generation_, node_.data.generation()) != node_.data.generation();
         node_.counted.snapshots_received += was_replaced ? 1 : 0;
@@ -159,10 +175,18 @@ class cluster_replicator final : public replicator {
     const replication_timing& timing = node_.config.timing;
     if (raft_->core().leader() == 0) (void)co_await new_leader_.wait(node_.request_deadline());
     while (node_.is_running) {
+      if (!node_.why_no_member().empty()) {
+        node_.sync.connected = false;
+        node_.sync.has_been_equal = false;
+        (void)co_await new_leader_.wait(node_.in.now() + timing.follower_poll_interval);
+        continue;
+      }
       const time_point asked = node_.in.now();
       const std::error_code late = co_await raft_->read_barrier(timing.request_timeout);
       if (!node_.is_running) break;
       node_.sync.connected = !late;
+      if (late && members_->own_role() == member_role::learner) co_await members_->ask_whether_removed();
+      if (!node_.is_running || !node_.why_no_member().empty()) continue;
       duration wait = timing.follower_poll_interval;
       if (late) {
         if (raft_->core().leader() != 0) node_.sync.failures = 0;  // no election will end this wait
@@ -179,7 +203,8 @@ class cluster_replicator final : public replicator {
   }
 
   node& node_;
-  std::unique_ptr<raft_type> raft_;
+  std::unique_ptr<raft_node> raft_;
+  std::optional<membership> members_;
   bool is_cut_off_ = false;  // it has led, and knows no leader since
   std::uint64_t generation_ = 0;
   timed_waits<env> new_leader_{node_.in};

@@ -3,6 +3,7 @@
 #include "common/logging.hpp"
 #include "common/output.hpp"
 #include "common/values.hpp"
+#include "prkdb/node/membership.hpp"
 
 namespace lockstep::prkdb {
 namespace {
@@ -33,7 +34,7 @@ node::node(env& on, storage with, registry known)
       keys_freed_(in.get_executor()) {}
 
 awaitable<void> node::open() {
-  const bool is_member = !config.members.empty();
+  const bool is_member = config.is_in_cluster();
   const std::string layout =
       fmt::format("prkdb 1, {}, partition {}", is_member ? "cluster" : "leader and followers", config.partition.text());
   co_await directory.require_layout(layout);
@@ -56,7 +57,23 @@ replicator& node::running() {
 }
 
 void node::require_leader() {
-  if (!running().leads()) throw not_leader(config.self_node.id, role->leader_address());
+  if (running().leads()) return;
+  require_membership();
+  throw not_leader(config.self_node.id, role->leader_address());
+}
+
+void node::require_membership() {
+  const std::string why = why_no_member();
+  if (!why.empty()) throw error(fault::unavailable, config.self_node.id + " is " + why);
+}
+
+std::string node::why_no_member() {
+  const membership* const cluster = running().members();
+  const member_role own = cluster != nullptr ? cluster->own_role() : member_role::none;
+  if (own == member_role::removed) return "no longer a member: it was removed from the cluster";
+  if (own != member_role::joining) return {};
+  return cluster->knows_leader() ? "joining: catching up with the leader"
+                                 : "not a member yet: waiting for 'prkdb members add', and for the leader to connect";
 }
 
 void node::check_partition(std::string_view key) const {

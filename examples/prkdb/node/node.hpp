@@ -49,6 +49,10 @@ class node final : public endpoint {
   replicator& running();
   /// @throws error: unavailable, not_leader.
   void require_leader();
+  /// @throws error: unavailable, if this node waits to be added to a cluster, or was removed from it.
+  void require_membership();
+  /// Why this node is no member of its cluster. Empty: it is one, or there is no cluster.
+  std::string why_no_member();
 
   awaitable<write_token> write(const write_batch& batch) override;
   /// Takes the writes of another leader, with their histories. Idempotent.

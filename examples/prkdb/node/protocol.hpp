@@ -11,6 +11,8 @@
 //   promote   replicate
 //   merge     replicate  vector<item>
 //   meet      replicate  standing          standing
+//   members   read       members_request   member_list
+//   change_members  replicate  member_change  member_list
 //
 // Purpose "follow" is a greeting and a welcome, each in a frame of greeting_frame, and then lockstep's catch-up.
 #pragma once
@@ -27,7 +29,18 @@ inline constexpr const char* client_purpose = "client";
 inline constexpr const char* follow_purpose = "follow";
 inline constexpr std::uint8_t greeting_frame = 64;
 
-enum class method : std::uint32_t { write = 1, scan, changes, state, health, promote, merge, meet };
+enum class method : std::uint32_t {
+  write = 1,
+  scan,
+  changes,
+  state,
+  health,
+  promote,
+  merge,
+  meet,
+  members,
+  change_members
+};
 
 struct standing {
   claim latest;

@@ -1,6 +1,7 @@
 // A node's scans, from its state, and its changes, from its log.
 
 #include "common/values.hpp"
+#include "prkdb/node/membership.hpp"
 #include "prkdb/node/node.hpp"
 
 #include <fmt/format.h>
@@ -34,8 +35,11 @@ bool node::has_reached(const position& at) {
 }
 
 awaitable<void> node::be_fresh(const freshness& wanted) {
-  if (wanted.latest) co_await running().barrier();
   const position at = wanted.after.at(config.partition);
+  const membership* const cluster = running().members();
+  const bool waits_as_it_joins = cluster != nullptr && at.index != 0 && cluster->own_role() == member_role::joining;
+  if (!waits_as_it_joins) require_membership();
+  if (wanted.latest) co_await running().barrier();
   const time_point deadline = saturating_add(in.now(), wanted.wait);
   const std::string& id = config.self_node.id;
   while (!has_reached(at)) {

@@ -10,6 +10,7 @@
 
 namespace lockstep::prkdb {
 
+class membership;
 class node;
 using change_log = basic_append_log<env>;
 
@@ -41,6 +42,9 @@ class replicator {
   virtual awaitable<void> promote() = 0;
   /// Takes note of another node's standing, and returns this node's.
   virtual awaitable<standing> meet(const standing& other) = 0;
+
+  /// Null outside a cluster.
+  virtual membership* members() { return nullptr; }
 
   /// Fills in epoch, fenced, followers, a follower's drift, and the error of a node that cannot do its work.
   virtual void describe(node_status& into) = 0;

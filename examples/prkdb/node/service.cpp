@@ -1,6 +1,7 @@
 #include "prkdb/node/service.hpp"
 
 #include "common/output.hpp"
+#include "prkdb/node/membership.hpp"
 
 namespace lockstep::prkdb {
 namespace {
@@ -44,13 +45,32 @@ awaitable<void> answer_meet(node& self, bytes_view in, byte_buffer& out) {
   write_value(out, own);
 }
 
+membership& cluster_of(node& self) {
+  membership* const found = self.running().members();
+  if (found != nullptr) return *found;
+  throw error(fault::invalid, self.config.self_node.id + " is not in a cluster; 'prkdb state' shows its followers");
+}
+
+awaitable<void> answer_members(node& self, bytes_view in, byte_buffer& out) {
+  const auto asked = argument<members_request>(in);
+  const member_list found = co_await cluster_of(self).list(asked);
+  write_value(out, found);
+}
+
+awaitable<void> answer_change_members(node& self, bytes_view in, byte_buffer& out) {
+  const auto wanted = argument<member_change>(in);
+  membership& cluster = cluster_of(self);
+  co_await cluster.change(wanted);
+  write_value(out, cluster.known());
+}
+
 struct served_method {
   method number;
   std::optional<right> needs;
   awaitable<void> (*answer)(node&, bytes_view, byte_buffer&);
 };
 
-constexpr std::array<served_method, 8> served_methods{{
+constexpr std::array<served_method, 10> served_methods{{
     {method::write, right::write, answer_write},
     {method::scan, right::read, answer_read<scan_request, &node::scan>},
     {method::changes, right::read, answer_read<changes_request, &node::changes>},
@@ -59,6 +79,8 @@ constexpr std::array<served_method, 8> served_methods{{
     {method::promote, right::replicate, answer_promote},
     {method::merge, right::replicate, answer_merge},
     {method::meet, right::replicate, answer_meet},
+    {method::members, right::read, answer_members},
+    {method::change_members, right::replicate, answer_change_members},
 }};
 
 awaitable<void> answer_call(node& self, const served_method& called, const rpc_request& in, rpc_reply& out) {

@@ -8,6 +8,7 @@
 #include "prkdb/node/protocol.hpp"
 #include "prkdb/program/bench.hpp"
 #include "prkdb/program/commands.hpp"
+#include "prkdb/program/connection_flags.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -17,10 +18,7 @@ using namespace examples;
 
 namespace {
 
-struct client_flags {
-  std::vector<std::string> addresses{"localhost:8080"};  // one list for each partition
-  client_options options;
-  output_format format = output_format::text;
+struct client_flags : connection_flags {
   std::string collection, key, value, from, to;
   std::optional<index_t> if_version;
   freshness fresh;
@@ -39,7 +37,6 @@ struct client_flags {
       throw usage_error("--addr: this command is for one node");
     return {in, addresses[0], options};
   }
-  [[nodiscard]] bool prints_json() const { return format == output_format::json; }
 };
 
 /// Uses JSON escapes for characters that a terminal would interpret or hide.
@@ -173,16 +170,11 @@ class client_command {
   client_command(program& to, const char* name, const char* description, const example& shown,
                  const std::function<void(const client_flags&)>& work)
       : app(to.add_command(to.root(), name, description, {shown}, action_of([given = flags, work] {
-                             if (given->options.timeout == duration(0)) given->options.timeout = duration::max();
+                             given->complete();
                              given->fresh.wait = given->options.timeout;
                              work(*given);
                            }))) {
-    add_repeated(app, "--addr", flags->addresses, "HOST:PORT[,...]", "Nodes to try; repeat the flag for each partition")
-        ->envname("PRKDB_ADDR")
-        ->default_str(flags->addresses[0]);
-    app.add_option("--bearer", flags->options.token, "The bearer token")->envname("PRKDB_BEARER")->type_name("SECRET");
-    add_duration(app, "--timeout", flags->options.timeout, "For each request; 0: none");
-    add_output(app, flags->format);
+    flags->add_to(app, "Nodes to try; repeat the flag for each partition");
   }
 
   client_command& of_key() {

@@ -8,6 +8,7 @@ namespace lockstep::prkdb {
 
 void add_demo_command(examples::program& to);
 void add_node_commands(examples::program& to);
+void add_member_commands(examples::program& to);
 void add_client_commands(examples::program& to);
 
 examples::exit_code exit_code_of(fault kind);

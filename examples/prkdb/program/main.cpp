@@ -10,6 +10,7 @@ exit_code exit_code_of(fault kind) {
   switch (kind) {
     case fault::version_mismatch:
     case fault::other_history:
+    case fault::refused:
     case fault::gone: return exit_code::negative;
     case fault::not_leader:
     case fault::unavailable: return exit_code::unreachable;
@@ -45,6 +46,7 @@ int main(int argc, char** argv) {
   examples::add_tls_flags(all);
   prkdb::add_demo_command(all);
   prkdb::add_node_commands(all);
+  prkdb::add_member_commands(all);
   prkdb::add_client_commands(all);
   return all.run(argc, argv);
 }

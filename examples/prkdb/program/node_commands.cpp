@@ -67,6 +67,7 @@ void complete(node_flags& flags) {
   for (const replica_node& each : config.members) {
     if (config.self_node.address.empty() && each.id == config.self_node.id) config.self_node.address = each.address;
   }
+  if (config.self_node.address.empty() && config.joins) throw usage_error("--join needs --listen");
   if (config.self_node.address.empty() && !config.members.empty()) throw usage_error("--id is not among --peer");
   if (flags.collections.empty()) flags.collections = {"*"};
   const bool is_kept = flags.kind != storage_kind::memory;
@@ -189,7 +190,12 @@ void add_node_commands(program& to) {
                                        "node-1=localhost:8080,node-2=localhost:8081,node-3=localhost:8082"},
                                       flags);
   member.get_option("--id")->required();
-  add_repeated(member, "--peer", flags->members, "ID=HOST:PORT[,...]", "All members, this one too")->required();
+  add_repeated(member, "--peer", flags->members, "ID=HOST:PORT[,...]", "The founding members, this one too");
+  member.add_flag("--join", flags->config.joins, "Found no cluster: wait for 'prkdb members add'");
+  to.prepare(member, [flags] {
+    if (flags->members.empty() && !flags->config.joins)
+      throw usage_error("--peer is required to found a cluster, or --join to be added to one");
+  });
   add_duration(member, "--election-timeout", flags->config.timing.election_timeout,
                "A leader's silence before an election");
 }

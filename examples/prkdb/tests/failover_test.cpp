@@ -170,6 +170,33 @@ TEST_F(prkdb_cluster, a_client_with_all_addresses_finds_the_next_leader) {
   EXPECT_EQ(home.finish(orders.scan(latest())).size(), 2u);
 }
 
+struct prkdb_referral : simulated_test {};
+
+TEST_F(prkdb_referral, a_client_of_the_founders_finds_a_leader_that_has_joined) {
+  a.config.members = {a.config.self_node};
+  b.config.joins = true;
+  a.start();
+  b.start();
+  client operators(b.live().in, "n1:1");
+  using kind = member_change::kind;
+  for (const member_change& each : {member_change{kind::add, "n2", "n2:1"}, member_change{kind::promote, "n2", ""},
+                                    member_change{kind::remove, "n1", ""}, member_change{kind::add, "n1", "n1:1"}})
+    b.finish(operators.change_members(each));
+  ASSERT_TRUE(b.leads());
+  const collection<order> orders(connect(b.live().in, "n1:1,n3:1"));
+  b.finish(orders.put({1, "ann"}));
+  EXPECT_TRUE(become_equal(a, b));
+  EXPECT_EQ(a.status().in_cluster, member_role::learner);
+  EXPECT_EQ(a.status().counted.split_brains, 0u);
+}
+
+TEST_F(prkdb_referral, a_client_of_followers_outside_a_cluster_keeps_to_its_addresses) {
+  as_leader_and_followers();
+  start_all();
+  const collection<order> orders(connect(b.live().in, "n2:1,n3:1"));
+  EXPECT_FAULT(b.finish(orders.put({1, "ann"})), not_leader, "n1:1");
+}
+
 struct prkdb_regions : simulated_test {
   prkdb_regions() { as_regions(); }
   bool all_become_equal() {

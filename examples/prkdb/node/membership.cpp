@@ -1,0 +1,217 @@
+#include "prkdb/node/membership.hpp"
+
+#include "prkdb/core/keys.hpp"
+
+#include <fmt/format.h>
+
+namespace lockstep::prkdb {
+namespace {
+
+std::string name_key(node_id number) { return "member " + std::to_string(number); }
+
+}  // namespace
+
+// --- names and addresses
+
+const replica_node* membership::configured(node_id number) const {
+  for (const replica_node& each : node_.config.members) {
+    if (member_number(each.id) == number) return &each;
+  }
+  return nullptr;
+}
+
+std::optional<membership::stored_name> membership::stored(node_id number) {
+  const std::string_view bytes = node_.data.find(internal_collection, name_key(number)).value;
+  return bytes.empty() ? std::nullopt : read_value<stored_name>(as_bytes(bytes));
+}
+
+awaitable<void> membership::store(node_id number, const stored_name& entry) {
+  try {
+    co_await node_.write_internal(name_key(number), to_bytes(entry));
+  } catch (const error& why) {
+    if (why.kind() != fault::outcome_unknown) throw;
+    throw error(fault::unavailable, no_leader);  // a name alone changes no member
+  }
+}
+
+std::string membership::name_of(node_id number) {
+  if (const std::optional<stored_name> found = stored(number)) return found->name;
+  if (number == raft_.core().id()) return node_.config.self_node.id;
+  const replica_node* const founder = configured(number);
+  return founder != nullptr ? founder->id : std::to_string(number);
+}
+
+std::string membership::address_of(node_id number) const {
+  const auto found = group().addresses.find(number);
+  return found == group().addresses.end() ? "" : found->second;
+}
+
+// A founder may have moved: it then connects to the others, and only their configuration has its address.
+std::string membership::address_for_clients(node_id number) {
+  const replica_node* const founder = configured(number);
+  const std::optional<stored_name> found = stored(number);
+  return founder != nullptr && !(found && found->was_added) ? founder->address : address_of(number);
+}
+
+bool membership::is_called(node_id number, const std::string& name) {
+  const std::string own = name_of(number);
+  return name == own || name == std::to_string(number) || own == std::to_string(number);
+}
+
+// --- this node's view
+
+member_role membership::own_role() const {
+  const auto& core = raft_.core();
+  if (removed_after_ == core.members_index()) return member_role::removed;
+  if (core.leader() == 0 && raft_.status().removed) return member_role::removed;
+  if (group().voters.contains(core.id())) return member_role::voter;
+  return group().is_member(core.id()) ? member_role::learner : member_role::joining;
+}
+
+member_list membership::known() {
+  member_list made;
+  for (const auto& [number, where] : group().addresses) {
+    const bool leads = number == raft_.core().leader();
+    made.members.push_back({name_of(number), where, group().voters.contains(number), leads});
+  }
+  return made;
+}
+
+awaitable<member_list> membership::list(const members_request& asked) {
+  node_.require_membership();
+  if (asked.latest) {
+    const std::error_code late = co_await raft_.read_barrier(node_.config.timing.election_timeout);
+    if (late) throw error(fault::unavailable, no_leader);
+  }
+  co_return known();
+}
+
+awaitable<void> membership::ask_whether_removed() {
+  const node_id self = raft_.core().id();
+  const index_t asked_at = raft_.core().members_index();
+  std::string others;
+  for (const auto& [number, where] : group().addresses) {
+    if (number != self) others += (others.empty() ? "" : ",") + where;
+  }
+  try {
+    client asked(node_.in, others, node_.as_client());
+    const member_list now = co_await asked.members(true);
+    const auto is_self = [self](const member_entry& each) { return member_number(each.name) == self; };
+    if (std::none_of(now.members.begin(), now.members.end(), is_self)) removed_after_ = asked_at;
+  } catch (const error&) {
+    // The caller reports that it reaches no leader, and asks again.
+  }
+}
+
+// --- the leader's changes
+
+awaitable<void> membership::change(const member_change& wanted) {
+  wanted.check();
+  node_.require_leader();
+  co_await node_.role->barrier();  // for the latest names
+  node_.require_leader();
+  if (raft_.core().members_index() > raft_.core().commit())
+    throw error(fault::unavailable, "another change of the members is not committed yet");
+  if (wanted.what == member_change::kind::add) {
+    const std::string where = addresses_in("address", wanted.address).front().to_string();
+    co_await add(wanted.name, where);
+  } else if (wanted.what == member_change::kind::promote) {
+    co_await promote(wanted.name, wanted.wait);
+  } else {
+    co_await remove(wanted.name);
+  }
+}
+
+awaitable<void> membership::add(const std::string& name, const std::string& address) {
+  const node_id number = member_number(name);
+  if (address_of(number) == address && is_called(number, name)) co_return;
+  require_free(name, address);
+  for (const replica_node& each : node_.config.members) {
+    const node_id founder = member_number(each.id);
+    if (!group().is_member(founder) || stored(founder)) continue;
+    const stored_name entry{each.id, false};
+    co_await store(founder, entry);
+  }
+  const stored_name entry{name, true};
+  co_await store(number, entry);
+  require_free(name, address);  // another request may have come between
+  raft::change_error why{};
+  const std::error_code failed = co_await raft_.add(number, address, node_.config.timing.request_timeout, why);
+  require_committed(failed, why, name);
+  node_.inform(fmt::format("added {} at {} as a learner", name, address));
+}
+
+awaitable<void> membership::promote(const std::string& name, duration wait) {
+  require_member(name);
+  raft::change_error why{};
+  const std::error_code failed = co_await raft_.promote(member_number(name), wait, why);
+  require_committed(failed, why, name);
+  node_.inform(fmt::format("promoted {} to a voter", name));
+}
+
+awaitable<void> membership::remove(const std::string& name) {
+  require_member(name);
+  require_quorum_without(name);
+  const node_id number = member_number(name);
+  if (number == raft_.core().id()) {  // as a follower it still learns the outcome of its pending writes
+    hands_over_ = true;
+    (void)co_await raft_.hand_over(node_.config.timing.request_timeout);
+    if (node_.role->leads()) hands_over_ = false;
+    throw error(fault::unavailable, name + " leads, and must pass on the lead before it is removed");
+  }
+  raft::change_error why{};
+  const std::error_code failed = co_await raft_.remove(number, node_.config.timing.request_timeout, why);
+  require_committed(failed, why, name);
+  node_.inform("removed " + name);
+}
+
+void membership::require_member(const std::string& name) {
+  const node_id number = member_number(name);
+  if (!group().is_member(number)) throw error(fault::refused, name + " is not a member");
+  if (!is_called(number, name))
+    throw error(fault::refused, fmt::format("{} is not a member; {} has that number", name, name_of(number)));
+}
+
+void membership::require_free(const std::string& name, const std::string& address) {
+  for (const auto& [number, where] : group().addresses) {
+    if (number != member_number(name) && where != address) continue;
+    throw error(fault::refused, fmt::format("the member {} at {} has that {}; remove it first, or choose another",
+                                            name_of(number), where, where == address ? "address" : "number"));
+  }
+}
+
+// The removal takes effect at once, so a group without that quorum could neither commit nor undo it.
+void membership::require_quorum_without(const std::string& name) const {
+  const node_id number = member_number(name);
+  if (!group().voters.contains(number)) return;
+  const std::size_t left = group().voters.incoming.size() - 1;
+  if (left == 0) throw error(fault::refused, name + " is the last voter");
+  std::size_t reachable = number == raft_.core().id() ? 0 : 1;
+  const raft::core_status now = raft_.core().status();
+  for (const raft::peer_status& each : now.peers)
+    reachable += each.id != number && each.votes && each.heard && raft_.connected(each.id) ? 1 : 0;
+  if (reachable > left / 2) return;
+  throw error(fault::refused, fmt::format("without {}, only {} of {} voters would be reachable, which is no quorum; "
+                                          "start or remove the unreachable voters first",
+                                          name, reachable, left));
+}
+
+void membership::require_committed(const std::error_code& failed, raft::change_error why, const std::string& name) {
+  if (why == raft::change_error::not_caught_up) {
+    std::string trouble;
+    const raft::node_status now = raft_.status();
+    for (const raft::member_status& each : now.members) {
+      if (each.id != member_number(name)) continue;
+      trouble = each.connected ? fmt::format("it is behind by {} changes", each.lag)
+                               : "it is not connected" + (each.trouble.empty() ? "" : ": " + each.trouble);
+    }
+    throw error(fault::refused, name + " has not caught up, and stays a learner; " + trouble);
+  }
+  if (why != raft::change_error::none) throw error(fault::refused, name + ": " + std::string(raft::describe(why)));
+  if (failed == errc::not_leader) throw not_leader(node_.config.self_node.id, node_.role->leader_address());
+  if (failed == errc::timed_out || failed == errc::closed)
+    throw error(fault::outcome_unknown, "no quorum has acknowledged the change; outcome unknown");
+  if (failed) throw error(fault::unavailable, "the leader is busy with another change, or its disk is full");
+}
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,68 @@
+// membership: the members of a node's cluster by name, and the leader's changes to them.
+//
+// Raft knows a member by the number at the end of its name. The founders' names come from the configuration. Before it
+// adds a member, the leader writes all names into the state, which takes them to every node and into snapshots.
+#pragma once
+
+#include "prkdb/core/members.hpp"
+#include "prkdb/node/node.hpp"
+
+#include <lockstep/raft/node.hpp>
+
+namespace lockstep::prkdb {
+
+using raft_node = raft::basic_node<env, state>;
+
+inline constexpr const char* no_leader = "no leader with a quorum can be reached";
+
+class membership {
+ public:
+  membership(node& of, raft_node& in) : node_(of), raft_(in) {}
+
+  /// The number as a text, if the name is not known.
+  std::string name_of(node_id number);
+  /// Where clients find a member. Empty: not known.
+  std::string address_for_clients(node_id number);
+  [[nodiscard]] member_role own_role() const;
+  [[nodiscard]] bool knows_leader() const { return raft_.core().leader() != 0; }
+
+  member_list known();
+  /// @throws error: unavailable.
+  awaitable<member_list> list(const members_request& asked);
+  /// Completes when the change is committed. @throws error. Cancellation: the outcome is unknown.
+  awaitable<void> change(const member_change& wanted);
+
+  /// Asks the other members whether this learner was removed. Raft tells only voters, when they campaign.
+  awaitable<void> ask_whether_removed();
+  /// Whether this node has passed on the lead in order to be removed. True once.
+  bool take_hand_over() { return std::exchange(hands_over_, false); }
+
+ private:
+  struct stored_name {
+    std::string name;
+    bool was_added = false;  // so its address in replication_config::members no longer counts
+  };
+
+  [[nodiscard]] const raft::configuration& group() const { return raft_.core().members(); }
+  [[nodiscard]] const replica_node* configured(node_id number) const;
+  std::optional<stored_name> stored(node_id number);
+  awaitable<void> store(node_id number, const stored_name& entry);
+
+  [[nodiscard]] std::string address_of(node_id number) const;
+  bool is_called(node_id number, const std::string& name);
+  void require_member(const std::string& name);
+  void require_free(const std::string& name, const std::string& address);
+  void require_quorum_without(const std::string& name) const;
+  void require_committed(const std::error_code& failed, raft::change_error why, const std::string& name);
+
+  awaitable<void> add(const std::string& name, const std::string& address);
+  awaitable<void> promote(const std::string& name, duration wait);
+  awaitable<void> remove(const std::string& name);
+
+  node& node_;
+  raft_node& raft_;
+  std::optional<index_t> removed_after_;  // this node's last configuration, when the others reported its removal
+  bool hands_over_ = false;
+};
+
+}  // namespace lockstep::prkdb

@@ -1,0 +1,30 @@
+// The flags of every command that talks to nodes.
+#pragma once
+
+#include "common/cli.hpp"
+#include "prkdb/client.hpp"
+
+namespace lockstep::prkdb {
+
+struct connection_flags {
+  std::vector<std::string> addresses{"localhost:8080"};  ///< one list for each partition
+  client_options options;
+  examples::output_format format = examples::output_format::text;
+
+  /// This must live as long as the program.
+  void add_to(CLI::App& app, const char* about_addresses) {
+    examples::add_repeated(app, "--addr", addresses, "HOST:PORT[,...]", about_addresses)
+        ->envname("PRKDB_ADDR")
+        ->default_str(addresses[0]);
+    app.add_option("--bearer", options.token, "The bearer token")->envname("PRKDB_BEARER")->type_name("SECRET");
+    examples::add_duration(app, "--timeout", options.timeout, "For each request; 0: none");
+    examples::add_output(app, format);
+  }
+  /// Call it after parsing.
+  void complete() {
+    if (options.timeout == duration(0)) options.timeout = duration::max();
+  }
+  [[nodiscard]] bool prints_json() const { return format == examples::output_format::json; }
+};
+
+}  // namespace lockstep::prkdb
