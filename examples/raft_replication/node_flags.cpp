@@ -61,7 +61,7 @@ void add_node_flags(program& to, node_command& command) {
   replica_options& node = command.node;
   root.add_option("--id", node.id, "This node's id")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
   add_parsed(root, "--listen", command.listen, parse_member_address, "HOST:PORT",
-             "Address for the other nodes and raft_ctl; must match --peer");
+             "Address for the other nodes and raft_ctl; must match --peer, unless the host is 0.0.0.0");
   root.add_option("--peer", command.peers, "All nodes of a new group, including this one; may be given more than once")
       ->type_name("ID=HOST:PORT[,...]")
       ->expected(1)

@@ -111,13 +111,13 @@ void replica::compare_peers() {
   if (const std::string differs = disagreement(options_.peers, members); !differs.empty()) log_event(differs);
 }
 
-/// If this node listens on another address than the group has, asks the leader to change it, until that is done.
+/// If this node has another address in --peer than in the group, asks the leader to change it, until that is done.
 awaitable<void> replica::announce_address() {
   if (options_.peers.empty()) co_return;  // a joined node may not know the address under which it was added
   request moved;
   moved.what = verb::add;
   moved.node = options_.id;
-  moved.address = options_.listen.to_string();
+  moved.address = options_.peers.at(options_.id);
   const auto is_known = [&] {
     const std::map<node_id, std::string>& known = node_->core().members().addresses;
     const auto here = known.find(options_.id);

@@ -105,7 +105,7 @@ json replica::status() const {
   const raft::core_status& now = all.core;
   json report;
   report["id"] = options_.id;
-  report["address"] = options_.listen.to_string();
+  report["address"] = options_.peers.empty() ? options_.listen.to_string() : options_.peers.at(options_.id);
   report["cluster"] = options_.cluster;
   report["role"] = name_of(now.role);
   report["duty"] = duty_of(now.members, options_.id);

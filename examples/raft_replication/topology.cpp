@@ -45,6 +45,12 @@ std::string names_of(const std::map<node_id, std::string>& peers) {
   return names;
 }
 
+/// Whether a server on `listen` accepts the connections to `peer`.
+bool covers(const address& listen, const std::string& peer) {
+  const bool is_wildcard = listen.host == "0.0.0.0" || listen.host == "::";
+  return is_wildcard ? address(peer).port == listen.port : peer == listen.to_string();
+}
+
 }  // namespace
 
 address parse_member_address(std::string_view text) {
@@ -73,7 +79,7 @@ void check_peers(const std::map<node_id, std::string>& peers, node_id id, const 
   if (self == peers.end()) {
     throw std::invalid_argument(fmt::format("--id {} is not among the nodes of --peer: {}", id, names_of(peers)));
   }
-  if (self->second != listen.to_string()) {
+  if (!covers(listen, self->second)) {
     throw std::invalid_argument(
         fmt::format("--listen {} differs from --peer {}={}", listen.to_string(), id, self->second));
   }

@@ -21,7 +21,7 @@ std::map<node_id, std::string> parse_peers(const std::vector<std::string>& lists
 
 /// @param founds  whether the peers found a new group, which needs an odd number of them.
 /// @throws std::invalid_argument: `id` is not among the peers, or its address there differs from `listen`; an even
-///   number of founders.
+///   number of founders. If the host of `listen` is 0.0.0.0 or ::, only the ports are compared.
 void check_peers(const std::map<node_id, std::string>& peers, node_id id, const address& listen, bool founds = true);
 
 /// Describes how `--peer` differs from the stored group: "--peer names the nodes 1, 2, 3, and the group of this data

@@ -54,6 +54,14 @@ TEST(raft_replication_topology, this_node_must_be_among_the_peers_with_its_liste
   EXPECT_EQ(why_refused([&] { check_peers(all, 1, address("b", 2)); }), "--listen b:2 differs from --peer 1=a:1");
 }
 
+TEST(raft_replication_topology, a_node_that_listens_on_all_addresses_needs_only_its_port) {
+  const peers all{{1, "a:1"}, {2, "b:2"}, {3, "c:3"}};
+  EXPECT_NO_THROW(check_peers(all, 2, address("0.0.0.0", 2)));
+  EXPECT_NO_THROW(check_peers(all, 2, address("::", 2)));
+  EXPECT_EQ(why_refused([&] { check_peers(all, 1, address("0.0.0.0", 2)); }),
+            "--listen 0.0.0.0:2 differs from --peer 1=a:1");
+}
+
 TEST(raft_replication_topology, an_even_number_is_refused) {
   EXPECT_NO_THROW(check_peers({{1, "a:1"}}, 1, address("a", 1)));
   EXPECT_EQ(why_refused([] {
