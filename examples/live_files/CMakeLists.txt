@@ -6,13 +6,13 @@ add_library(
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 
-add_executable(live_node live_node.cpp node.cpp status.cpp watcher.cpp)
-target_link_libraries(live_node PRIVATE live_files raft_replication)
+add_executable(live_node live_node.cpp node.cpp promotion.cpp status.cpp watcher.cpp)
+target_link_libraries(live_node PRIVATE live_files lockstep_examples_members raft_replication)
 lockstep_add_page(live_node)
 lockstep_join_files(live_node)
 
 add_executable(live_ctl ctl_history.cpp ctl_status.cpp live_ctl.cpp)
-target_link_libraries(live_ctl PRIVATE live_files)
+target_link_libraries(live_ctl PRIVATE live_files lockstep_examples_members)
 lockstep_join_files(live_ctl)
 
 add_executable(simulated_files simulation/memory_disk.cpp simulation/simulated_files.cpp)

@@ -8,6 +8,7 @@
 #include <lockstep/env/env.hpp>
 
 #include <memory>
+#include <set>
 #include <system_error>
 #include <vector>
 
@@ -31,8 +32,10 @@ class host {
   virtual wall_time wall_now() = 0;
   virtual std::unique_ptr<bell> make_bell() = 0;
 
-  /// The other members.
+  /// The other members, learners included.
   virtual std::vector<node_id> peers() = 0;
+  /// The members that count towards a majority. This node may be among them.
+  virtual std::set<node_id> voters() = 0;
   virtual index_t applied() = 0;
   /// Waits until this node has applied all that is committed, and `at_least`.
   virtual awaitable<void> catch_up(index_t at_least) = 0;

@@ -27,7 +27,7 @@ class hosted_replica final : public host {
     joining.core.heartbeat_interval = std::chrono::milliseconds(50);
     joining.log_time_follows_calendar = true;  // the history shows it
     member_ = co_await member_type::open(env_, joining, replica_.space().files);
-    for (const method each : {content_method, sums_method, hold_method, history_method, restore_method}) {
+    for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method}) {
       member_->service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {
         return replica_.answer(each, in.arguments, out.body());
       });
@@ -53,6 +53,9 @@ class hosted_replica final : public host {
     failure.rethrow();
   }
 
+  /// While this returns true, edits stay local. The leader would accept them, as it does those of any client.
+  std::function<bool()> is_removed = [] { return false; };
+
   [[nodiscard]] replica& files() noexcept { return replica_; }
   [[nodiscard]] member_type& member() noexcept { return *member_; }
 
@@ -70,21 +73,30 @@ class hosted_replica final : public host {
     return all;
   }
 
+  std::set<node_id> voters() override {
+    const auto& all = member_->node().core().members().voters.incoming;
+    return {all.begin(), all.end()};
+  }
+
   awaitable<void> catch_up(index_t at_least) override {
-    std::error_code late = errc::not_leader;
-    while (late == errc::not_leader) late = co_await member_->read_barrier(attempt_limit);
-    if (late) throw std::system_error(late);
+    for (timed_bell pause(env_);;) {
+      const std::error_code late = co_await member_->read_barrier(attempt_limit);
+      if (!late) break;
+      if (late != errc::not_leader) throw std::system_error(late);
+      co_await pause.wait(now() + retry_pause);  // a removed node is refused at once
+    }
     co_await wait_until_applied(at_least);
   }
 
   awaitable<byte_buffer> commit(bytes_view command) override {
     for (timed_bell pause(env_);;) {
+      while (is_removed()) co_await pause.wait(now() + retry_pause);
       raft::group_answer done = co_await member_->apply(command, attempt_limit);
       if (done.ok()) {
         co_await wait_until_applied(done.at.index);
         co_return std::move(done.result);
       }
-      co_await pause.wait(now() + std::chrono::milliseconds(100));  // a leader with a full disk refuses at once
+      co_await pause.wait(now() + retry_pause);  // a leader with a full disk refuses at once
     }
   }
 
@@ -96,6 +108,7 @@ class hosted_replica final : public host {
 
  private:
   static constexpr duration attempt_limit = std::chrono::seconds(10);
+  static constexpr duration retry_pause = std::chrono::milliseconds(100);
 
   struct timed_bell final : bell {
     explicit timed_bell(Env& env) : waits(env) {}

@@ -1,8 +1,10 @@
-// live_ctl: shows what live_nodes do, waits until their folders are equal, and brings back old versions.
+// live_ctl: shows what live_nodes do, waits until their folders are equal, brings back old versions, and changes
+// the members.
 #include "common/cli.hpp"
 #include "common/converse.hpp"
 #include "common/encryption.hpp"
 #include "live_files/ctl.hpp"
+#include "members/commands.hpp"
 
 #include <filesystem>
 
@@ -30,7 +32,7 @@ moment parse_at(std::string_view text) {
 
 int main(int argc, char** argv) {
   ctl_command command;
-  program p("live_ctl", "Shows what live_nodes do, and brings back old versions of files.",
+  program p("live_ctl", "Shows what live_nodes do, brings back old versions of files, and changes the members.",
             {{"the leader, and what is behind or skipped", "live_ctl status"},
              {"whether the folders are equal, byte for byte", "live_ctl verify"},
              {"a file as it was ten minutes ago", "live_ctl restore --at 10m notes.txt"}});
@@ -67,5 +69,8 @@ int main(int argc, char** argv) {
              "An index of the history, a time (14:30, '2026-03-01 14:30:05') or an age (10m)")
       ->required();
   add_duration(restoring, "--timeout", command.restore_timeout, "How long");
+  members::add_commands(p, members::placement::beside_members, "", [&command] {
+    return members::contacts{command.endpoints, {command.cluster, raft::client_purpose}, "is of an older version"};
+  });
   return p.run(argc, argv);
 }

@@ -25,6 +25,7 @@ struct node_command {
   live_files::node_options node;
   std::optional<address> listen;
   std::vector<std::string> peers;
+  bool join = false;
   std::optional<std::uint16_t> http;
   std::string ignore_file;
   std::vector<std::string> patterns;
@@ -34,6 +35,17 @@ void read_patterns(const std::string& path, live_files::ignore_rules& into) try 
   into.add_lines(read_text(path));
 } catch (const std::exception& error) {
   throw usage_error(std::string("--ignore-from: ") + error.what());
+}
+
+/// @throws std::invalid_argument.
+void check_founders(const live_files::node_options& with) {
+  if (with.peers.empty()) throw usage_error("--peer is required: all nodes of the group, this one too; or --join");
+  address reached_at = with.listen;
+  if (const auto self = with.peers.find(with.id); self != with.peers.end() && members::is_wildcard(with.listen.host)) {
+    if (const address named(self->second); named.port == with.listen.port) reached_at = named;
+  }
+  const bool founds = !std::filesystem::exists(with.state + "/raft/log");
+  raft_replication::check_peers(with.peers, with.id, reached_at, founds);
 }
 
 void check(node_command& command) {
@@ -51,7 +63,8 @@ void check(node_command& command) {
   try {
     for (const std::string& each : command.patterns) with.ignored.add(each);
     with.peers = raft_replication::parse_peers(command.peers);
-    raft_replication::check_peers(with.peers, with.id, with.listen);
+    if (command.join) with.peers.clear();
+    if (!command.join) check_founders(with);
   } catch (const std::invalid_argument& error) {
     throw usage_error(error.what());
   }
@@ -102,18 +115,20 @@ int main(int argc, char** argv) {
   program p("live_node", "Keeps a folder equal to those of the other nodes. Files may be edited on any of them.",
             {{"the first of three",
               "live_node --id 1 --listen 127.0.0.1:8001 --folder data/node1 "
-              "--peer 1=127.0.0.1:8001,2=127.0.0.1:8002,3=127.0.0.1:8003"}},
+              "--peer 1=127.0.0.1:8001,2=127.0.0.1:8002,3=127.0.0.1:8003"},
+             {"a fourth, for `live_ctl add`", "live_node --id 4 --listen 127.0.0.1:8004 --folder data/node4 --join"}},
             [&] { return run_node(command); });
   add_tls_flags(p);
   CLI::App& root = p.root();
   live_files::node_options& with = command.node;
   root.add_option("--id", with.id, "This node's number")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
   add_parsed(root, "--listen", command.listen, raft_replication::parse_member_address, "HOST:PORT",
-             "Where the other nodes and live_ctl find this one");
-  root.add_option("--peer", command.peers, "All nodes, this one too; may be given more than once")
+             "Where the other nodes and live_ctl find this one; the host may be 0.0.0.0");
+  root.add_option("--peer", command.peers, "All nodes of a new group, this one too; may be given more than once")
       ->type_name("ID=HOST:PORT[,...]")
       ->expected(1)
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
+  root.add_flag("--join", command.join, "Wait to be added to an existing group; --peer is not used");
   add_path(root, "--folder", with.folder, "The folder; created when missing");
   add_path(root, "--state", with.state, "The node's own data directory, on the same file system")
       ->default_str("FOLDER/../.replication/NAME");

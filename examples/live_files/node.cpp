@@ -39,6 +39,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   if (!refilled.empty()) {
     log->warn("{} is {}: no file counts as deleted; missing files are restored", options.folder, refilled);
   }
+  made->serve_members();
   made->serve_status();
   server_options serving;
   serving.channel = made->self_.member().hello();
@@ -48,7 +49,15 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   co_return made;
 }
 
+void node::serve_members() {
+  registrar_.emplace(env_, self_.member().node(), members::service_name{options_.cluster, raft::client_purpose}, log_);
+  registrar_->why_not_promote = std::bind_front(&node::why_not_promote, this);
+  registrar_->serve_on(self_.member().service());
+  self_.is_removed = [this] { return registrar_->is_removed(); };
+}
+
 awaitable<void> node::run() {
+  looking_.spawn(registrar_->run());
   looking_.spawn(watcher_.run());
   looking_.spawn(keep_looking());
   looking_.spawn(log_leaders());
@@ -85,7 +94,7 @@ awaitable<void> node::keep_looking() {
   for (std::uint64_t seconds = 2;; seconds += 2) {
     timer.expires_after(2s);
     if (const std::error_code ended = co_await timer.wait()) co_return;
-    const std::string now = trouble();
+    const std::string now = fault();
     const bool is_news = std::exchange(last_trouble, now) != now;
     if (is_news && !now.empty()) log_->error("{}", now);
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);

@@ -4,6 +4,7 @@
 #include "live_files/hosted_replica.hpp"
 #include "live_files/posix_folder.hpp"
 #include "live_files/watcher.hpp"
+#include "members/registrar.hpp"
 #include "monitoring/http_server.hpp"
 
 #include <spdlog/spdlog.h>
@@ -14,7 +15,7 @@ struct node_options : replica_options {
   node_options() {}
 
   address listen;
-  std::map<node_id, std::string> peers;  ///< all nodes, this one too
+  std::map<node_id, std::string> peers;  ///< the founders, this node too; empty: it waits to be added
   std::string folder;                    ///< the user's
   std::string state;                     ///< beside it, on the same file system
   std::string cluster = default_cluster;
@@ -41,8 +42,12 @@ class node {
 
   node(real::env& env, node_options options, std::shared_ptr<spdlog::logger> log);
 
+  void serve_members();
   awaitable<void> log_leaders();
   awaitable<void> keep_looking();
+
+  // --- defined in promotion.cpp
+  awaitable<std::string> why_not_promote(node_id learner, time_point deadline);
 
   // --- defined in status.cpp
   void serve_status();
@@ -51,6 +56,8 @@ class node {
   std::string metrics();
   /// Returns the problem that keeps the whole node from working, or an empty string.
   std::string trouble();
+  /// Like trouble(), but being outside the group does not count.
+  std::string fault();
 
   real::env& env_;
   const node_options options_;
@@ -60,6 +67,7 @@ class node {
   const std::unique_ptr<folder> state_;
   hosted_replica<real::env> self_;
   watcher watcher_;
+  std::optional<members::registrar> registrar_;  // set by open()
   std::unique_ptr<server> server_;
   task_group looking_;
 };

@@ -1,4 +1,5 @@
-// The rpc methods of a node, beside those of raft/group_calls.hpp. Structs are written as values (base/values.hpp).
+// The rpc methods of a node, beside those of raft/group_calls.hpp and members/exchange.hpp. Structs are written as
+// values (base/values.hpp).
 #pragma once
 
 #include "live_files/history.hpp"
@@ -23,6 +24,7 @@ enum method : std::uint32_t {
   hold_method = 204,     ///< wanted_content → hold_answer, within a second
   history_method = 205,  ///< history_request → a list of events, the newest first
   restore_method = 206,  ///< restore_request → restore_result
+  lacks_method = 207,    ///< an index → missing_files
 };
 
 struct content_request {
@@ -42,6 +44,13 @@ struct wanted_content {
 struct hold_answer {
   bool is_held = false;
   std::string trouble;
+};
+
+/// The files that were written up to an index, and whose content a node does not have.
+struct missing_files {
+  bool has_applied = false;  ///< false: the node has not reached that index, and the other fields are empty
+  std::uint64_t count = 0;
+  std::string first;
 };
 
 struct history_request {

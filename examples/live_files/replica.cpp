@@ -90,6 +90,18 @@ store::worth replica::worth_of(const content_hash& hash) const {
   return space_.known.files_with(hash).empty() ? store::worth::needed : store::worth::duplicate;
 }
 
+missing_files replica::missing_up_to(index_t index) const {
+  missing_files found;
+  found.has_applied = space_.on.applied() >= index;
+  if (!found.has_applied) return found;
+  for (const auto& [path, each] : space_.files.all().all()) {
+    if (each.kind != item_kind::file || each.version > index || space_.ignores(path, each.kind)) continue;
+    if (!space_.known.files_with(each.hash).empty() || space_.contents.has_fresh(each.hash)) continue;
+    if (++found.count == 1) found.first = path;
+  }
+  return found;
+}
+
 std::map<std::string, std::string> replica::skipped() const {
   std::map<std::string, std::string> all = scanner_.skipped();
   all.insert(in_.skipped().begin(), in_.skipped().end());
@@ -107,6 +119,8 @@ awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer&
     const auto wanted = decoded<wanted_content>(arguments);
     const hold_answer held = co_await transfers_.hold(wanted, space_.on.now() + 1s);
     write_value(result, held);
+  } else if (asked == lacks_method) {
+    write_value(result, missing_up_to(decoded<index_t>(arguments)));
   } else if (asked == history_method) {
     const auto request = decoded<history_request>(arguments);
     write_value(result, space_.files.past().newest(request.path, request.limit));

@@ -35,6 +35,7 @@ class replica {
  private:
   awaitable<void> start();
   awaitable<void> keep_house();
+  [[nodiscard]] missing_files missing_up_to(index_t index) const;
   [[nodiscard]] store::worth worth_of(const content_hash& hash) const;
 
   workspace space_;

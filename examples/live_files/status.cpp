@@ -12,6 +12,11 @@ namespace lockstep::live_files {
 using examples::escape;
 
 std::string node::trouble() {
+  const std::string found = fault();
+  return found.empty() ? registrar_->why_outside() : found;
+}
+
+std::string node::fault() {
   if (users_->is_there()) return escape(self_.member().node().status().trouble);
   return escape(options_.folder) +
          " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
@@ -112,7 +117,10 @@ std::string node::metrics() {
 
 examples::monitored node::monitor() {
   return {page_html, [this] { return group_status(); }, [this] { return status(); }, [this] { return metrics(); },
-          [this] { return self_.member().node().core().leader() == 0 ? "no leader" : trouble(); }};
+          [this] {
+            const bool is_leaderless = self_.member().node().core().leader() == 0 && registrar_->why_outside().empty();
+            return is_leaderless ? "no leader" : trouble();
+          }};
 }
 
 }  // namespace lockstep::live_files

@@ -69,7 +69,7 @@ awaitable<std::string> transfers::spread(wanted_content wanted, file_ptr file, b
 
   const std::vector<node_id> peers = of_.on.peers();
   const auto asked = std::make_shared<poll>();
-  asked->open = peers.size();
+  asked->open.insert(peers.begin(), peers.end());
   for (const node_id each : peers) of_.tasks.spawn(ask_to_hold(each, wanted, offered, asked));
 
   // A copy keeps this version when the user overwrites the file. Without room for one, the file itself counts.
@@ -79,11 +79,18 @@ awaitable<std::string> transfers::spread(wanted_content wanted, file_ptr file, b
   if (own.trouble == download::unavailable) co_return "it changed while it was read";
   if (!own.is_held && of_.options.syncs) co_await file->sync();
 
-  const std::size_t needed = (peers.size() + 1) / 2;
-  while (asked->holders < needed && asked->open != 0) co_await ended_->wait(time_point::max());
-  if (asked->holders >= needed) co_return std::string();
+  asked->holders.insert(of_.options.id);
+  // The voters may change meanwhile. If the new ones were not asked, the outbox tries again.
+  const auto is_safe = [&] { return voters_among(asked->holders) > of_.on.voters().size() / 2; };
+  while (!is_safe() && voters_among(asked->open) != 0) co_await ended_->wait(time_point::max());
+  if (is_safe()) co_return std::string();
   unpin(wanted.hash);
   co_return "no majority can store it" + asked->troubles;
+}
+
+std::size_t transfers::voters_among(const std::set<node_id>& nodes) const {
+  return static_cast<std::size_t>(
+      std::ranges::count_if(of_.on.voters(), [&nodes](node_id each) { return nodes.contains(each); }));
 }
 
 /// @param kept  stays on offer for as long as the peer pulls it.
@@ -101,8 +108,8 @@ awaitable<void> transfers::ask_to_hold(node_id peer, wanted_content wanted,
       answer = decoded<hold_answer>(result.view());
     }
   }
-  --into->open;
-  into->holders += answer.is_held ? 1 : 0;
+  into->open.erase(peer);
+  if (answer.is_held) into->holders.insert(peer);
   if (!answer.is_held) into->troubles += "; node " + std::to_string(peer) + ": " + answer.trouble;
   ended_->ring();
 }

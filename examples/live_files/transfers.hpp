@@ -19,7 +19,7 @@ class transfers {
   std::function<void(const content_hash& hash, const std::string& trouble)> on_end;
   /// Makes sure that this node has the content, and keeps it until it is committed.
   awaitable<hold_answer> hold(wanted_content wanted, time_point deadline);
-  /// Copies the content of `file` to a majority. @param sums  the file's block sums; may be empty.
+  /// Copies the content of `file` to a majority of the voters. @param sums  the file's block sums; may be empty.
   /// @return the reason for a failure, or an empty string.
   awaitable<std::string> spread(wanted_content wanted, file_ptr file, block_sums sums);
 
@@ -49,8 +49,8 @@ class transfers {
     block_sums sums;
   };
   struct poll {
-    std::size_t open = 0;
-    std::size_t holders = 0;
+    std::set<node_id> open;  // the nodes that have not answered yet
+    std::set<node_id> holders;
     std::string troubles;
   };
 
@@ -58,6 +58,7 @@ class transfers {
   awaitable<void> run(std::shared_ptr<job> one);
   awaitable<void> ask_to_hold(node_id peer, wanted_content wanted, std::shared_ptr<offer> kept,
                               std::shared_ptr<poll> into);
+  [[nodiscard]] std::size_t voters_among(const std::set<node_id>& nodes) const;
   [[nodiscard]] std::shared_ptr<offer> offer_of(const content_hash& hash) const;
 
   workspace& of_;

@@ -1,0 +1,32 @@
+// A learner gets a vote only when it has the files' contents. The log alone does not hold them, so promoting nodes and
+// removing the old ones could otherwise lose files.
+#include "common/output.hpp"
+#include "live_files/node.hpp"
+
+#include <fmt/format.h>
+
+namespace lockstep::live_files {
+
+awaitable<std::string> node::why_not_promote(node_id learner, time_point deadline) {
+  constexpr duration interval = std::chrono::milliseconds(200);
+  const byte_buffer index = encoded(self_.member().node().core().commit());
+  std::string objection(raft::describe(raft::change_error::not_caught_up));
+  real::env::timer pause(env_);
+  for (;;) {
+    byte_buffer answer;
+    const duration left = std::max(deadline - env_.now(), interval);
+    const rpc_status asked = co_await self_.member().call(learner, lacks_method, index.view(), answer, left);
+    if (asked.code() == errc::unknown_method) co_return fmt::format("node {} is of an older version", learner);
+    const missing_files missing = asked.ok() ? decoded<missing_files>(answer.view()) : missing_files();
+    if (missing.has_applied && missing.count == 0) co_return std::string();
+    if (missing.has_applied) {
+      objection = fmt::format("node {} still lacks {} of the files, such as {}: it gets no vote yet", learner,
+                              missing.count, examples::escape(missing.first));
+    }
+    if (env_.now() + interval >= deadline) co_return objection;
+    pause.expires_after(interval);
+    if (const std::error_code ended = co_await pause.wait()) throw std::system_error(ended);
+  }
+}
+
+}  // namespace lockstep::live_files
