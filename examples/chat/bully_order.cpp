@@ -39,6 +39,7 @@ class bully_order final : public order, private sequencer::receiver {
 
   [[nodiscard]] channel_options hello() const override { return member_->hello(); }
   void serve_on(server& by) override { member_->serve_on(by); }
+  [[nodiscard]] const std::map<node_id, address>& members() const override { return options_.members; }
   mesh& nodes() override { return member_->nodes(); }
   std::string why_unreached(node_id which) override { return trouble_with(member_->data(), which); }
 

@@ -15,7 +15,8 @@ int main(int argc, char** argv) {
               "chat_node --config configs/node1_local.yml --log-level debug"},
              {"without two leaders under a partition, and without lost messages (the same on every node)",
               "chat_node --config configs/node1_local.yml --majority-gate --quorum-acks"},
-             {"the same on Raft", "chat_node --config configs/node1_local.yml --election raft"}},
+             {"the same on Raft", "chat_node --config configs/node1_local.yml --election raft"},
+             {"a fourth node, for `chat_node members add`", "chat_node --config node4.yml --election raft --join"}},
             [&] { return run_node(command, p); });
   add_tls_flags(p);
   add_node_flags(p, command);

@@ -22,7 +22,7 @@ namespace {
 
 class reader {
  public:
-  explicit reader(std::string name) : name_(std::move(name)) {}
+  reader(std::string name, own_seed self) : name_(std::move(name)), self_(self) {}
 
   config read(const YAML::Node& from) {
     if (!from.IsMap()) fail(from.Mark(), "expected lines of `key: value`");
@@ -129,7 +129,7 @@ class reader {
   }
 
   void check(const YAML::Mark& at) const {
-    if (!made_.seed_nodes.contains(made_.id)) {
+    if (self_ == own_seed::required && !made_.seed_nodes.contains(made_.id)) {
       fail(at, fmt::format("seed_nodes must name all nodes, and node {} is missing", made_.id));
     }
     if (made_.leader_timeout < 2 * made_.heartbeat_interval) {
@@ -138,6 +138,7 @@ class reader {
   }
 
   const std::string name_;
+  const own_seed self_;
   config made_;
   const std::vector<key> keys_{
       {"node_id", true, [this](const auto& from) { made_.id = number<std::uint64_t>(from, 1, UINT64_MAX); }},
@@ -181,7 +182,7 @@ std::string explain(const std::string& yaml) {
 
 }  // namespace
 
-config parse_config(const std::string& yaml, const std::string& name) {
+config parse_config(const std::string& yaml, const std::string& name, own_seed self) {
   std::string text = yaml;
   if (text.find('\n') == std::string::npos) std::replace(text.begin(), text.end(), '\r', '\n');  // classic Mac OS
   try {
@@ -195,13 +196,15 @@ config parse_config(const std::string& yaml, const std::string& name) {
     if (!documents.front().IsMap()) {
       if (const std::string why = explain(text); !why.empty()) throw std::invalid_argument(name + ":" + why);
     }
-    return reader(name).read(documents.front());
+    return reader(name, self).read(documents.front());
   } catch (const YAML::Exception& error) {
     if (const std::string why = explain(text); !why.empty()) throw std::invalid_argument(name + ":" + why);
     throw std::invalid_argument(fmt::format("{}:{}: {}", name, std::max(error.mark.line, 0) + 1, error.msg));
   }
 }
 
-config load_config(const std::string& path) { return parse_config(examples::read_text(path), path); }
+config load_config(const std::string& path, own_seed self) {
+  return parse_config(examples::read_text(path), path, self);
+}
 
 }  // namespace lockstep::chat

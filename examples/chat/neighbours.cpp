@@ -20,21 +20,30 @@ namespace {
 
 using namespace std::chrono_literals;
 
-const std::set<std::string>& machines_called(const std::string& host) {
-  static std::map<std::string, std::set<std::string>> known;
-  const auto [found, is_new] = known.try_emplace(host);
+// Answers expire: a name may not resolve yet, or lead to another machine later.
+std::set<std::string> machines_called(const std::string& host) {
+  struct lookup {
+    std::chrono::steady_clock::time_point expires;
+    std::set<std::string> machines;
+  };
+  static std::map<std::string, lookup> known;
+  lookup& found = known[host];
+  if (std::chrono::steady_clock::now() < found.expires) return found.machines;
   addrinfo wanted{};
   wanted.ai_socktype = SOCK_STREAM;
   addrinfo* all = nullptr;
-  if (!is_new || ::getaddrinfo(host.c_str(), nullptr, &wanted, &all) != 0) return found->second;
+  const bool resolves = ::getaddrinfo(host.c_str(), nullptr, &wanted, &all) == 0;
+  found.expires = std::chrono::steady_clock::now() + 10s;
+  if (!resolves) return found.machines;
+  found.machines.clear();
   for (const addrinfo* each = all; each; each = each->ai_next) {
     char text[NI_MAXHOST];
     if (::getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0) {
-      found->second.insert(text);
+      found.machines.insert(text);
     }
   }
   ::freeaddrinfo(all);
-  return found->second;
+  return found.machines;
 }
 
 /// "10 days", "14 minutes".
@@ -76,8 +85,8 @@ std::optional<introduction> decode_introduction(bytes_view bytes) {
 bool is_same_place(const address& a, const address& b) {
   if (a == b) return true;
   if (a.port != b.port || a.is_unix() || b.is_unix()) return false;
-  const std::set<std::string>& first = machines_called(a.host);
-  const std::set<std::string>& second = machines_called(b.host);
+  const std::set<std::string> first = machines_called(a.host);
+  const std::set<std::string> second = machines_called(b.host);
   return std::any_of(first.begin(), first.end(), [&](const std::string& each) { return second.contains(each); });
 }
 
@@ -91,6 +100,7 @@ std::vector<std::string> differences(node_id here, const setup& own, const intro
   std::set<node_id> all;
   for (const auto& [id, where] : own.seed_nodes) all.insert(id);
   for (const auto& [id, where] : other.with.seed_nodes) all.insert(id);
+  if (own.seed_nodes.empty() || other.with.seed_nodes.empty()) all.clear();
   for (const node_id id : all) {
     const auto mine = own.seed_nodes.find(id);
     const auto its = other.with.seed_nodes.find(id);
@@ -117,7 +127,13 @@ neighbours::neighbours(real::env& env, node_id id, setup own, address listens, l
       own_(std::move(own)),
       listens_(std::move(listens)),
       log_(std::move(log)),
+      members_(own_.seed_nodes),
       asking_(env.get_executor()) {}
+
+void neighbours::set_members(std::map<node_id, address> members) {
+  members_ = std::move(members);
+  follows_seed_nodes_ = false;
+}
 
 void neighbours::open(rpc_service& service, std::function<std::string(node_id)> why_unreached) {
   why_unreached_ = std::move(why_unreached);
@@ -138,26 +154,36 @@ introduction neighbours::introduce(node_id to) const {
 }
 
 awaitable<void> neighbours::run() {
-  for (const auto& [id, where] : own_.seed_nodes) {
-    if (id != id_) asking_.spawn(keep_asking(id));
-  }
+  asking_.spawn(ask_new_members());
   co_await asking_.join_passing_cancellation();
+}
+
+awaitable<void> neighbours::ask_new_members() {
+  for (real::timer pause(env_);;) {
+    for (const auto& [id, where] : members_) {
+      if (id != id_ && polled_.insert(id).second) asking_.spawn(keep_asking(id));
+    }
+    pause.expires_after(1s);
+    if (const std::error_code ec = co_await pause.wait()) co_return;
+  }
 }
 
 awaitable<void> neighbours::keep_asking(node_id whom) {
   real::timer pause(env_);
-  for (;;) {
+  while (members_.contains(whom)) {
     co_await ask(whom);
     const known& of = known_[whom];
     const bool is_well = of.has_answered && of.told.empty() && of.times_unreached == 0;
     pause.expires_after(is_well ? 20s : 1s);
     if (const std::error_code ec = co_await pause.wait()) co_return;
   }
+  known_.erase(whom);
+  polled_.erase(whom);
 }
 
 awaitable<void> neighbours::ask_all() {
   task_group asking(env_.get_executor());
-  for (const auto& [id, where] : own_.seed_nodes) {
+  for (const auto& [id, where] : members_) {
     if (id != id_) asking.spawn(ask(id));
   }
   co_await asking.join_passing_cancellation();
@@ -165,7 +191,7 @@ awaitable<void> neighbours::ask_all() {
 
 // Ignores a node that does not answer, or whose version lacks this method.
 awaitable<void> neighbours::ask(node_id whom) {
-  rpc_client_options options({own_.seed_nodes.at(whom)}, question_purpose, cluster_name);
+  rpc_client_options options({members_.at(whom)}, question_purpose, cluster_name);
   options.waits_for_server = false;  // the mesh reports failed connections
   rpc_client there(env_, options);
   byte_buffer asked;
@@ -182,8 +208,10 @@ void neighbours::take(const introduction& of) {
   known& about = known_[of.node];
   about.times_unreached = of.why_unreached.empty() ? 0 : about.times_unreached + 1;
   about.why_unreached = about.times_unreached < 2 ? "" : of.why_unreached;  // it may be just starting
+  setup compared = own_;
+  if (!follows_seed_nodes_) compared.seed_nodes.clear();
   std::vector<std::string> now =
-      differences(id_, own_, of, static_cast<std::uint64_t>(env_.wall_now().time_since_epoch().count()));
+      differences(id_, compared, of, static_cast<std::uint64_t>(env_.wall_now().time_since_epoch().count()));
   if (!about.why_unreached.empty()) {
     now.push_back(fmt::format("node_{} cannot reach this node, which listens on {}: {}", of.node, listens_.to_string(),
                               about.why_unreached));
@@ -207,15 +235,15 @@ std::string neighbours::trouble() const {
   for (const auto& [id, is] : known_) {
     if (!is.why_unreached.empty()) who += fmt::format("{}node_{}", who.empty() ? "" : ", ", id);
   }
-  if (who.empty()) {
+  if (who.empty() || !members_.contains(id_)) {
     // Only the configuration counts here: a wrong clock does not prevent an election.
     for (const auto& [id, is] : known_) {
       if (!is.told.empty() && !is.told.front().starts_with("The clock")) return is.told.front();
     }
     return "";
   }
-  return fmt::format("{} cannot reach this node at {}, where seed_nodes has it", who,
-                     own_.seed_nodes.at(id_).to_string());
+  return fmt::format("{} cannot reach this node at {}, where {} has it", who, members_.at(id_).to_string(),
+                     follows_seed_nodes_ ? "seed_nodes" : "the group");
 }
 
 }  // namespace lockstep::chat

@@ -13,6 +13,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -20,8 +21,8 @@ namespace lockstep::chat {
 
 /// The settings that must be the same on every node.
 struct setup {
-  std::string flags;  ///< "--majority-gate --quorum-acks", "--election raft"; "none"
-  std::map<node_id, address> seed_nodes;
+  std::string flags;                      ///< "--majority-gate --quorum-acks", "--election raft"; "none"
+  std::map<node_id, address> seed_nodes;  ///< empty for a node that joined later; then they are not compared
 };
 
 /// The request and the reply of introduce_method. `why_unreached` is why the sender cannot reach the receiver.
@@ -36,7 +37,7 @@ void encode(byte_buffer& to, const introduction& of);
 std::optional<introduction> decode_introduction(bytes_view bytes);
 
 /// Whether both lead to the same port of the same machine: "localhost:5001" and "127.0.0.1:5001". May ask the system's
-/// resolver, once for each name.
+/// resolver, at most every ten seconds for each name.
 bool is_same_place(const address& a, const address& b);
 
 /// Returns one line for each difference. Pure, except for is_same_place().
@@ -57,10 +58,12 @@ class neighbours {
   /// Polls the other nodes until close(). Call it once.
   awaitable<void> run();
   void close() { asking_.cancel(); }
+  /// Polls these nodes instead of the seed_nodes, which are no longer compared: the group's members have changed.
+  void set_members(std::map<node_id, address> members);
   /// Asks all others now, and waits for their answers a second at most.
   awaitable<void> ask_all();
 
-  /// Whether a running node cannot reach this node at its address in seed_nodes.
+  /// Whether a running node cannot reach this node at its address as a member.
   [[nodiscard]] bool is_cut_off() const;
   /// A human-readable reason why this node may lack a leader: it is cut off, or configured differently. May be empty.
   [[nodiscard]] std::string trouble() const;
@@ -72,6 +75,7 @@ class neighbours {
     int times_unreached = 0;    // in a row
     bool has_answered = false;  // it answered the last request
   };
+  awaitable<void> ask_new_members();
   awaitable<void> keep_asking(node_id whom);
   awaitable<void> ask(node_id whom);
   void take(const introduction& of);
@@ -83,6 +87,9 @@ class neighbours {
   const address listens_;
   const loggers log_;
   std::function<std::string(node_id)> why_unreached_;
+  std::map<node_id, address> members_;
+  bool follows_seed_nodes_ = true;
+  std::set<node_id> polled_;  // keep_asking() runs for these
   std::map<node_id, known> known_;
   task_group asking_;
 };

@@ -1,6 +1,9 @@
 #include "chat/node_flags.hpp"
 
 #include "chat/health.hpp"
+#include "chat/protocol.hpp"
+
+#include "members/commands.hpp"
 
 #include <map>
 #include <stdexcept>
@@ -9,10 +12,10 @@ namespace lockstep::chat {
 
 using namespace examples;
 
-config load(const node_command& command) {
+config load(const node_command& command, own_seed self) {
   if (command.config_file.empty()) throw usage_error("--config is required");
   try {
-    return load_config(command.config_file);
+    return load_config(command.config_file, self);
   } catch (const std::invalid_argument& error) {
     throw usage_error(error.what());
   }
@@ -20,11 +23,25 @@ config load(const node_command& command) {
 
 namespace {
 
+address local_address(const config& with) {
+  return {members::is_wildcard(with.host) ? "127.0.0.1" : with.host, with.port};
+}
+
 exit_code run_health(const node_command& command) {
   if (command.health_of) return ask_health(*command.health_of, command.health_timeout);
-  const config with = load(command);
-  const bool is_any = with.host == "0.0.0.0" || with.host == "::";
-  return ask_health(address(is_any ? "127.0.0.1" : with.host, with.port), command.health_timeout);
+  return ask_health(local_address(load(command, own_seed::optional)), command.health_timeout);
+}
+
+members::contacts find_members(const node_command& command, const CLI::App& root) {
+  if (root.count("--election") != 0 && command.election != "raft") {
+    throw usage_error("members is for --election raft: with bully, the members are the seed_nodes");
+  }
+  const config with = load(command, own_seed::optional);
+  members::contacts found{{local_address(with)},
+                          {cluster_name, question_purpose},
+                          "has fixed members: it runs without --election raft, or is of an older version"};
+  for (const auto& [id, where] : with.seed_nodes) found.endpoints.push_back(where);
+  return found;
 }
 
 }  // namespace
@@ -35,6 +52,7 @@ void add_node_flags(program& to, node_command& command) {
   root.add_option("--election", command.election, "How the leader is chosen: bully or raft")
       ->check(CLI::IsMember({"bully", "raft"}))
       ->capture_default_str();
+  root.add_flag("--join", command.join, "Wait to be added to an existing group; for --election raft");
   root.add_flag("--majority-gate", command.majority_gate, "A node leads only while a majority follows it");
   root.add_flag("--quorum-acks", command.quorum_acks, "A message is delivered when a majority has it on disk");
   root.add_option("--sync", command.sync,
@@ -50,6 +68,8 @@ void add_node_flags(program& to, node_command& command) {
                      [&] { return run_health(command); });
   add_address(health, "--addr", command.health_of, "The node, if not that of --config");
   add_duration(health, "--timeout", command.health_timeout, "How long it may take to answer");
+  members::add_commands(to, members::placement::below_members, " --config configs/node1_local.yml",
+                        [&] { return find_members(command, root); });
 }
 
 }  // namespace lockstep::chat

@@ -17,6 +17,7 @@ namespace lockstep::chat {
 struct node_command {
   std::string config_file;
   std::string election = "bully";
+  bool join = false;
   bool majority_gate = false;
   bool quorum_acks = false;
   sync_policy sync = sync_policy::always;
@@ -28,7 +29,7 @@ struct node_command {
 void add_node_flags(examples::program& to, node_command& command);
 
 /// Loads the file of --config. @throws usage_error.
-config load(const node_command& command);
+config load(const node_command& command, own_seed self);
 
 /// Runs the node to its end. @throws exit_error.
 examples::exit_code run_node(const node_command& command, examples::program& p);

@@ -12,6 +12,7 @@
 #include "common/output.hpp"
 #include "common/ready.hpp"
 #include "common/run.hpp"
+#include "members/exchange.hpp"
 
 #include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
@@ -32,7 +33,7 @@ std::string directory_of(const config& with) { return fmt::format("{}/node_{}", 
 order_options to_order_options(const node_command& command, const config& with, const transcript& written) {
   order_options made;
   made.id = with.id;
-  made.members = with.seed_nodes;
+  if (!command.join) made.members = with.seed_nodes;
   made.heartbeat_interval = with.heartbeat_interval;
   made.leader_timeout = with.leader_timeout;
   made.directory = directory_of(with);
@@ -51,10 +52,10 @@ std::string flags_of(const node_command& command) {
 
 // A host may differ for good reasons, as in a container; a port seldom does.
 void compare_with_seed_nodes(const config& with, const loggers& log) {
+  if (!with.seed_nodes.contains(with.id)) return;
   const address& known = with.seed_nodes.at(with.id);
   const address own(with.host, with.port);
-  const bool is_any = with.host == "0.0.0.0" || with.host == "::";
-  if (known.port == with.port && (is_any || is_same_place(known, own))) return;
+  if (known.port == with.port && (members::is_wildcard(with.host) || is_same_place(known, own))) return;
   log.node->warn("This node listens on {}, but seed_nodes has node {} at {}: that is where the others look for it",
                  own.to_string(), with.id, known.to_string());
 }
@@ -143,12 +144,12 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
     log.storage->warn("{}: {}; it is rewritten from there", written.path(), written.flaw());
   }
   room here(env, written);
-  neighbours others(env, with.id, {flags_of(command), with.seed_nodes}, where, log);
   order_options ordering = to_order_options(command, with, written);
+  neighbours others(env, with.id, {flags_of(command), ordering.members}, where, log);
   ordering.others = &others;
   const auto open = command.election == "raft" ? open_raft_order : open_bully_order;
   const std::unique_ptr<order> messages = co_await open(env, ordering, here, log);
-  here.open(*messages, ordering);
+  here.open(*messages);
   others.open(here.service(), [&messages](node_id which) { return messages->why_unreached(which); });
 
   // Connections that are still in their handshake count too.
@@ -175,7 +176,10 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
 }  // namespace
 
 exit_code run_node(const node_command& command, program& p) {
-  const config with = load(command);
+  if (command.join && command.election != "raft") {
+    throw usage_error("--join is for --election raft: with bully, the members are the seed_nodes");
+  }
+  const config with = load(command, command.join ? own_seed::optional : own_seed::required);
   if (command.election == "raft" && (command.majority_gate || command.quorum_acks)) {
     throw usage_error("--majority-gate and --quorum-acks are for --election bully: raft always has both");
   }

@@ -22,7 +22,7 @@ struct order_options {
   order_options() {}
 
   node_id id = 0;
-  std::map<node_id, address> members;  ///< all nodes, this one too
+  std::map<node_id, address> members;  ///< the founders, this node too; empty: it waits to be added (Raft only)
   duration heartbeat_interval{};
   duration leader_timeout{};
   std::string directory;  ///< used by this node only; its parent exists
@@ -45,7 +45,7 @@ class order_listener {
   /// The order's files lack the messages that the listener has from an earlier run. Delivery restarts at the first.
   /// @param elsewhere  those messages belong to the other election mode, whose files still exist.
   virtual void begin_again(bool elsewhere) = 0;
-  /// The leader or the order's trouble() has changed.
+  /// The leader, the members or the order's trouble() have changed.
   virtual void status_changed() = 0;
 
  protected:
@@ -61,6 +61,12 @@ class order {
   [[nodiscard]] virtual channel_options hello() const = 0;
   /// Registers the handlers. Call it before the server runs.
   virtual void serve_on(server& by) = 0;
+  /// Adds the method of members/exchange.hpp, if the members of this order can change.
+  virtual void serve_members(rpc_service& /*on*/) {}
+  /// The current members, and where nodes and clients reach them.
+  [[nodiscard]] virtual const std::map<node_id, address>& members() const = 0;
+  /// Whether this node knows that it is no longer a member. trouble() says so too.
+  [[nodiscard]] virtual bool is_removed() const { return false; }
   /// The connections to the other nodes, which other components may use too.
   [[nodiscard]] virtual mesh& nodes() = 0;
   /// The last failure to connect to a node; empty: there is a connection, or none was tried yet.

@@ -69,7 +69,9 @@ std::vector<client_status> presence::clients(std::size_t most) const {
     }
   };
   add(here_, nodes_.id());
-  for (const auto& [node, there] : elsewhere_) add(there, node);
+  for (const mesh_peer& each : nodes_.status()) {  // the mesh reports no event for a removed member
+    if (const auto there = elsewhere_.find(each.id); there != elsewhere_.end()) add(there->second, each.id);
+  }
   const auto by_id = [](const client_status& a, const client_status& b) {
     return std::pair(a.id, a.at) < std::pair(b.id, b.at);
   };

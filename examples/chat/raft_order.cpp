@@ -4,6 +4,7 @@
 #include "chat/protocol.hpp"
 
 #include "common/output.hpp"
+#include "members/registrar.hpp"
 
 #include <lockstep/async/gate.hpp>
 #include <lockstep/async/task_group.hpp>
@@ -44,12 +45,16 @@ class raft_order final : public order {
 
   [[nodiscard]] channel_options hello() const override { return member_->hello(); }
   void serve_on(server& by) override { member_->serve_on(by); }
+  void serve_members(rpc_service& on) override { registrar_->serve_on(on); }
+  [[nodiscard]] const std::map<node_id, address>& members() const override { return members_; }
+  [[nodiscard]] bool is_removed() const override { return registrar_->is_removed(); }
   mesh& nodes() override { return member_->mesh(); }
   std::string why_unreached(node_id which) override { return trouble_with(nodes(), which); }
 
   awaitable<void> run() override {
     task_group running(env_.get_executor());
     running.spawn(member_->run());
+    running.spawn(registrar_->run());  // after the member, which begins with a mesh of the founders
     running.spawn(observe());
     if (log_.failure->should_log(spdlog::level::debug)) running.spawn(log_heartbeats());
     co_await running.join_passing_cancellation();
@@ -80,7 +85,10 @@ class raft_order final : public order {
   [[nodiscard]] node_id leader() const override { return member_->node().core().leader(); }
   [[nodiscard]] epoch_t term() const override { return member_->node().core().term(); }
   [[nodiscard]] std::uint64_t log_time_ns() const override { return numbering_.log_time_ns(); }
-  [[nodiscard]] std::string trouble() const override { return leader() == 0 ? no_leader(*options_.others, "") : ""; }
+  [[nodiscard]] std::string trouble() const override {
+    const std::string outside = registrar_->why_outside();
+    return outside.empty() && leader() == 0 ? no_leader(*options_.others, "") : outside;
+  }
 
  private:
   awaitable<void> open_member() {
@@ -96,6 +104,8 @@ class raft_order final : public order {
     with.log.sync = options_.sync;
     member_ = co_await member_type::open(env_, std::move(with), numbering_);
     member_->on_request(std::bind_front(&raft_order::propose, this));
+    registrar_.emplace(env_, member_->node(), members::service_name{cluster_name, question_purpose}, log_.membership);
+    registrar_->on_change = [this] { follow_members(); };
     nodes().on_event([this](const mesh_event& what) {
       if (what.is == mesh_event::what::unreachable) log_.node->warn("{}", examples::escape(what.text));
     });
@@ -111,6 +121,24 @@ class raft_order final : public order {
       log_.storage->info("Loaded {} messages from log", loaded_);
       log_.ordering->info("Set last_seq={}, next_expected={}", loaded_, loaded_ + 1);
     }
+  }
+
+  // Until the first change, seed_nodes has the addresses, so a founder may move by a change of all files.
+  void follow_members() {
+    const auto& core = member_->node().core();
+    const bool has_changed = core.members_index() > 1;
+    members_ = options_.members;
+    if (has_changed || members_.empty()) {
+      members_.clear();
+      for (const auto& [id, text] : core.members().addresses) {
+        if (const std::optional<address> where = address::parse(text)) members_.emplace(id, *where);
+      }
+    }
+    std::map<node_id, address> reached;
+    if (!is_removed()) reached = members_;
+    nodes().set_members(reached);
+    if (has_changed || is_removed()) options_.others->set_members(std::move(reached));
+    listener_.status_changed();
   }
 
   awaitable<void> propose(bytes_view command, byte_buffer& reply, duration limit) {
@@ -179,6 +207,8 @@ class raft_order final : public order {
   const loggers log_;
   numbering numbering_;
   std::unique_ptr<member_type> member_;
+  std::optional<members::registrar> registrar_;  // set with member_
+  std::map<node_id, address> members_;
   real::env::timer heartbeat_;
   index_t loaded_ = 0;
   bool takes_part_ = false;

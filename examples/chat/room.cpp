@@ -50,9 +50,9 @@ room::room(real::env& env, transcript& written)
                      [this](const rpc_request& in, rpc_item_writer& out) { return answer_listen(in, out); });
 }
 
-void room::open(order& by, const order_options& options) {
+void room::open(order& by) {
   order_ = &by;
-  members_ = options.members;
+  by.serve_members(service_);
   const bool is_rewritten = last_.index == 0 || transcript_.dropped() != 0;
   if (is_rewritten) shown_ = by.loaded();
   presence_.emplace(env_, by.nodes(), [this] { status_changed(); });
@@ -194,6 +194,9 @@ void room::fail(std::string why) {
 
 // --- requests
 
+/// Why clients must move to another node, or an empty string.
+std::string room::why_closed() const { return failure_.empty() && order_->is_removed() ? order_->trouble() : failure_; }
+
 node_status room::status() const {
   node_status now;
   now.node = order_->nodes().id();
@@ -202,7 +205,7 @@ node_status room::status() const {
   now.last = last_;
   now.log_time_ns = order_->log_time_ns();
   now.trouble = failure_.empty() ? order_->trouble() : failure_;
-  for (const auto& [id, where] : members_) {
+  for (const auto& [id, where] : order_->members()) {
     now.members.push_back({id, where.to_string(), id == now.node || order_->nodes().connected(id)});
   }
   now.clients = presence_->clients(most_listed_clients);
@@ -228,7 +231,7 @@ awaitable<void> room::answer_submit(const rpc_request& in, rpc_reply& out) {
   if (content->text.size() > max_text_bytes) {
     co_return out.fail(refused_too_long, fmt::format("a message has at most {} bytes", max_text_bytes));
   }
-  if (!failure_.empty()) co_return out.fail(refused_unknown, failure_);
+  if (const std::string why = why_closed(); !why.empty()) co_return out.fail(refused_unknown, why);
   const std::size_t bytes = content->text.size() + 1024;  // with the overhead of a waiting request
   if (waiting_bytes_ + bytes > most_waiting_bytes) {
     report_overload();
@@ -256,7 +259,7 @@ awaitable<void> room::answer_listen(const rpc_request& in, rpc_item_writer& out)
   listener self(*this, asked->from != 0 ? asked->from : last_.index + 1);
   byte_buffer item;
   for (;;) {
-    if (!failure_.empty()) throw rpc_error(refused_unknown, failure_);
+    if (const std::string why = why_closed(); !why.empty()) throw rpc_error(refused_unknown, why);
     item.clear();
     add_events(self, item);
     if (!item.empty()) {

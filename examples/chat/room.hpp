@@ -17,7 +17,6 @@
 #include <deque>
 #include <functional>
 #include <list>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -32,7 +31,7 @@ class room final : public order_listener {
   room(const room&) = delete;
 
   /// Call it before run(). @param by  outlives this, and has no connection yet.
-  void open(order& by, const order_options& options);
+  void open(order& by);
   /// The methods of protocol.hpp.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
 
@@ -74,6 +73,7 @@ class room final : public order_listener {
   awaitable<void> answer_people(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_submit(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_listen(const rpc_request& in, rpc_item_writer& out);
+  [[nodiscard]] std::string why_closed() const;
   void add_events(listener& to, byte_buffer& item);
   awaitable<void> write();
   awaitable<void> request_file_checks();
@@ -94,7 +94,6 @@ class room final : public order_listener {
   wait_list has_work_;  // a delivery, a truncation, a new status, or a file check is due
   rpc_service service_;
   order* order_ = nullptr;
-  std::map<node_id, address> members_;
   std::optional<presence> presence_;
   std::list<listener*> listeners_;
   std::uint64_t status_version_ = 1;
