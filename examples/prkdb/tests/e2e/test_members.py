@@ -36,14 +36,15 @@ class Members(Test):
         for key in range(12):
             padded = json.dumps({"padding": os.urandom(8000).hex()})
             self.cli("put", "order", str(key), padded, *at_founders)
-        until(lambda: all("no longer kept" in each.http("GET", "/replication/changes?since=0").text for each in founders))
+        until(lambda: all(each.http("GET", "/replication/changes?since=0").status == 410 for each in founders))
 
         new = Node(self, "extra-4").start("member", "--join", "--storage", "rocksdb", *flags)
         self.assertEqual((new.status()["role"], probes(new), new.metric("voter")), ("joining", (200, 503), 0))
         self.assertIn("not a member yet", new.cli("get", "order", "1", code=3))
         follower = next(each for each in founders if each is not elected(founders))
         for _ in range(2):
-            self.assertRegex(follower.cli("members", "add", "extra-4", new.address, *PATIENT), r"extra-4 .* learner  no")
+            listed = follower.cli("members", "add", "extra-4", new.address, *PATIENT)
+            self.assertRegex(listed, r"extra-4 .* learner  no")
         until(lambda: probes(new) == (200, 200))
         self.assertEqual((new.status()["role"], len(new.records())), ("learner", 12))
         self.assertEqual((new.metric("snapshots_received_total"), new.metric("members", "learner")), (1, 1))
