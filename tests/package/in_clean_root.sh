@@ -54,8 +54,9 @@ done
 
 echo "== remove"
 data=$(find /var/lib/lockstep -type f -exec cksum {} + | sort)
+quietly systemctl enable lockstep-raft@1
 quietly apt-get purge liblockstep-dev lockstep-tools
-left=$(find /usr -ipath '*lockstep*' -o -name 'raft_node*')
+left=$(find /usr /etc/systemd -ipath '*lockstep*' -o -name 'raft_node*')
 [ -z "$left" ] || fail "a purge leaves $left"
 [ "$(find /var/lib/lockstep -type f -exec cksum {} + | sort)" = "$data" ] || fail "a purge changes the data"
 
