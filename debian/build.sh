@@ -27,7 +27,7 @@ trap 'rm -rf "$scratch"' EXIT
 mkdir "$scratch/lockstep"
 tar -C "$checkout" -c CHANGELOG.md CMakeLists.txt LICENSE README.md cmake debian docs examples include tests/mutants |
   tar -C "$scratch/lockstep" -x
-(cd "$scratch/lockstep" && dpkg-buildpackage --build=binary --no-sign)
+(cd "$scratch/lockstep" && dpkg-buildpackage --build=binary --no-sign ${LOCKSTEP_BUILT:+--no-check-builddeps})
 
 # Older versions go, so that OUTPUT_DIR/*.deb names what was just built.
 rm -f "$output"/liblockstep-dev_*.deb "$output"/lockstep-tools_*.deb
