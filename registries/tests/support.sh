@@ -8,15 +8,8 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 export CXX=${CXX:-c++}
 
-fail() {
-  echo "FAILED: $*" >&2
-  exit 1
-}
-
-skip() {
-  echo "skipped: $*"
-  exit 77
-}
+# shellcheck source=tests/support/verdicts.sh
+. "$source/tests/support/verdicts.sh"
 
 step() { echo "=== $* (after $SECONDS s)"; }
 

@@ -3,10 +3,8 @@
 # other run, and leaves no process behind.
 #   run.sh BIN_DIR SYSTEM [--only compose|kubernetes] [--root DIR]
 set -euo pipefail
-skip() {
-  echo "skipped: $1"
-  exit 77
-}
+# shellcheck source=tests/support/verdicts.sh
+. "$(dirname "$0")/../support/verdicts.sh"
 isolated=(unshare --net --mount --pid --kill-child --mount-proc)
 
 [ "$(id -u)" = 0 ] || skip "only root can run programs as another user"

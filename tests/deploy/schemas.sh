@@ -5,14 +5,8 @@ set -euo pipefail
 version=${1:?usage: schemas.sh VERSION}
 cd "$(dirname "$0")/../.."
 
-fail() {
-  echo "FAILED: $1"
-  exit 1
-}
-skip() {
-  echo "skipped: $1"
-  exit 77
-}
+# shellcheck source=tests/support/verdicts.sh
+. "tests/support/verdicts.sh"
 
 tags=$(grep -rhoE '\blockstep:[0-9][0-9.]*[0-9]' deploy docs/deployment.md README.md | sort -u)
 [ "$tags" = "lockstep:$version" ] || fail "deploy/, docs/deployment.md and README.md must name lockstep:$version, and name $tags"

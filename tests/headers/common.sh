@@ -6,15 +6,8 @@ include=$(cd "$here/../../include" && pwd)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
-fail() {
-  echo "$*" >&2
-  exit 1
-}
-
-skip() {
-  echo "skipped: $*"
-  exit 77
-}
+# shellcheck source=tests/support/verdicts.sh
+. "$here/../support/verdicts.sh"
 
 # Sets `compile` to the compiler with the warnings, and with the definitions that CMake's target gives it.
 use_compiler() { # COMPILER [FLAG...]

@@ -4,15 +4,8 @@
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 source=$(cd "$here/../.." && pwd)
 
-fail() {
-  echo "$*" >&2
-  exit 1
-}
-
-skip() {
-  echo "skipped: $*"
-  exit 77
-}
+# shellcheck source=tests/support/verdicts.sh
+. "$here/../support/verdicts.sh"
 
 # Prints the README's command that ends with the comment WAY.
 readme_command() { # WAY
