@@ -38,7 +38,7 @@ add_executable(lock_service lock_service.cpp)
 target_link_libraries(lock_service PRIVATE lockstep::lockstep)
 
 add_executable(quickstart quickstart.cpp)
-target_link_libraries(quickstart PRIVATE lockstep::compiled_blocks)
+target_link_libraries(quickstart PRIVATE lockstep::compiled)
 
 add_executable(mutants mutants.cpp)
 target_compile_definitions(mutants PRIVATE LOCKSTEP_MUTANTS)
