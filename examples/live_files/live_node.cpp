@@ -40,12 +40,8 @@ void read_patterns(const std::string& path, live_files::ignore_rules& into) try 
 /// @throws std::invalid_argument.
 void check_founders(const live_files::node_options& with) {
   if (with.peers.empty()) throw usage_error("--peer is required: all nodes of the group, this one too; or --join");
-  address reached_at = with.listen;
-  if (const auto self = with.peers.find(with.id); self != with.peers.end() && members::is_wildcard(with.listen.host)) {
-    if (const address named(self->second); named.port == with.listen.port) reached_at = named;
-  }
   const bool founds = !std::filesystem::exists(with.state + "/raft/log");
-  raft_replication::check_peers(with.peers, with.id, reached_at, founds);
+  raft_replication::check_peers(with.peers, with.id, with.listen, founds);
 }
 
 void check(node_command& command) {
@@ -63,8 +59,11 @@ void check(node_command& command) {
   try {
     for (const std::string& each : command.patterns) with.ignored.add(each);
     with.peers = raft_replication::parse_peers(command.peers);
-    if (command.join) with.peers.clear();
-    if (!command.join) check_founders(with);
+    if (command.join) {
+      with.peers.clear();
+    } else {
+      check_founders(with);
+    }
   } catch (const std::invalid_argument& error) {
     throw usage_error(error.what());
   }
