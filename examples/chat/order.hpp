@@ -65,7 +65,7 @@ class order {
   virtual void serve_members(rpc_service& /*on*/) {}
   /// The current members, and where nodes and clients reach them.
   [[nodiscard]] virtual const std::map<node_id, address>& members() const = 0;
-  /// Whether this node knows that it is no longer a member. trouble() says so too.
+  /// True once this node has learned of its removal from the group. trouble() then returns the reason.
   [[nodiscard]] virtual bool is_removed() const { return false; }
   /// The connections to the other nodes, which other components may use too.
   [[nodiscard]] virtual mesh& nodes() = 0;
