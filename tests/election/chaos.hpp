@@ -31,6 +31,8 @@ class chaos {
     highest_comes_back();
   }
 
+  [[nodiscard]] cluster& group() noexcept { return cluster_; }
+
  private:
   std::uint64_t below(std::uint64_t bound) { return random_() % bound; }
   std::uint64_t one_of(std::initializer_list<std::uint64_t> choices) { return choices.begin()[below(choices.size())]; }

@@ -35,6 +35,8 @@ class chaos {
     heal();
   }
 
+  [[nodiscard]] cluster& group() noexcept { return group_; }
+
  private:
   std::uint64_t below(std::uint64_t bound) { return random_() % bound; }
   template <class T>

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks sim_run's exit codes, its usage errors and its --json output.
+# Checks sim_run's exit codes, its usage errors, its --json output and its trace hashes.
 set -u
 sim_run=$1
 scratch=$(mktemp -d)
@@ -69,4 +69,19 @@ for kind in jsonl svg; do
     wrong=1
   }
 done
+
+# Comparing two runs of a seed proves nothing unless the hash depends on the run.
+trace_hash() { # SCENARIO SEED
+  "$sim_run" --scenario "$1" --from "$2" --seeds 1 --jobs 1 --twice 0 --json --keep-going |
+    sed -n 's/.*"trace_hash": "\([0-9a-f]*\)".*/\1/p'
+}
+run 0 --list
+while read -r scenario _; do
+  first=$(trace_hash "$scenario" 1)
+  again=$(trace_hash "$scenario" 1)
+  other=$(trace_hash "$scenario" 2)
+  [ -n "$first" ] && [ -n "$other" ] && [ "$first" = "$again" ] && [ "$first" != "$other" ] && continue
+  echo "$scenario: the trace hash is '$first' and '$again' for seed 1, and '$other' for seed 2" >&2
+  wrong=1
+done <"$scratch/out"
 exit $wrong
