@@ -99,10 +99,15 @@ TEST(held_handler, may_be_destroyed_by_the_destruction_of_the_handler_that_it_dr
   held_handler* const at = frame.get();
   struct ends_frame {
     std::unique_ptr<held_handler> frame;
-    void operator()() {}
+    handler<1> counted;
+    void operator()() { std::move(counted)(); }
   };
-  at->hold(ends_frame{std::move(frame)});
+  handler<1>::counts counts;
+  at->hold(ends_frame{std::move(frame), handler<1>(counts)});
+  EXPECT_EQ(counts.alive, 1);
   at->finish(false);
+  EXPECT_EQ(counts.alive, 0);
+  EXPECT_EQ(counts.runs, 0);
 }
 
 TEST(held_handler, a_handler_may_hold_the_next_one_in_the_same_place) {

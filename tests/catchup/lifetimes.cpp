@@ -2,6 +2,7 @@
 
 #include "lockstep/catchup/source.hpp"
 
+#include "leftovers.hpp"
 #include "lockstep/catchup/follower.hpp"
 #include "world.hpp"
 
@@ -22,12 +23,15 @@ using namespace std::chrono_literals;
 struct program {
   explicit program(const follower_options& options) : source(in, source_disk), follower(in, follower_disk, options) {}
 
-  void connect() {
+  // `left` counts both sides' coroutines, and whatever still uses a disk.
+  void connect(leftovers& left) {
+    left.watch(shared_state(source_disk));
+    left.watch(shared_state(follower_disk));
     auto pipes = connected_pipes(in);
     at_source.emplace(source.at.env, std::move(pipes.first), channel_of(1));
     at_follower.emplace(follower.at.env, std::move(pipes.second), channel_of(2));
-    asio::co_spawn(in.io, serve(source.source, *at_source), ignore);
-    asio::co_spawn(in.io, follow(follower.follower, *at_follower), ignore);
+    asio::co_spawn(in.io, left.watch(serve(source.source, *at_source)), ignore);
+    asio::co_spawn(in.io, left.watch(follow(follower.follower, *at_follower)), ignore);
   }
   static void ignore(std::exception_ptr) {}
 
@@ -86,22 +90,30 @@ TEST_P(catchup_lifetime, may_end_with_the_program_after_any_step) {
   bool more = true;
   for (unsigned step = 0; more && step < 3000; step = next(step)) {
     SCOPED_TRACE("ends after " + std::to_string(step) + " handlers");
-    program ends(options());
-    GetParam().prepare(ends);
-    ends.connect();
-    more = ends.run_handlers(step);
+    leftovers left;
+    {
+      program ends(options());
+      GetParam().prepare(ends);
+      ends.connect(left);
+      more = ends.run_handlers(step);
+    }
+    ASSERT_EQ(left.count(), 0);
   }
 }
 
 TEST_P(catchup_lifetime, may_end_with_the_program_while_a_sync_is_under_way) {
   for (const bool at_source : {true, false}) {
     for (unsigned step = 0; step < 120; step += 3) {
-      program ends(options());
-      GetParam().prepare(ends);
-      (at_source ? ends.source_disk : ends.follower_disk).hold_syncs();
-      ends.connect();
-      (void)ends.source.at.append_one(5, "staged");
-      (void)ends.run_handlers(step);
+      leftovers left;
+      {
+        program ends(options());
+        GetParam().prepare(ends);
+        (at_source ? ends.source_disk : ends.follower_disk).hold_syncs();
+        ends.connect(left);
+        (void)ends.source.at.append_one(5, "staged");
+        (void)ends.run_handlers(step);
+      }
+      ASSERT_EQ(left.count(), 0) << "after " << step << " handlers";
     }
   }
 }

@@ -4,8 +4,10 @@
 
 #include <atomic>
 #include <deque>
+#include <filesystem>
 #include <functional>
 #include <future>
+#include <iterator>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -71,8 +73,12 @@ TEST(disk_threads, there_is_at_least_one_thread) {
 }
 
 TEST(disk_threads, no_thread_is_started_without_a_job) {
+  const auto running = [] {
+    return std::distance(std::filesystem::directory_iterator("/proc/self/task"), std::filesystem::directory_iterator());
+  };
+  const auto before = running();
   const disk_threads threads(1'000'000);  // too many threads to start
-  (void)threads;
+  EXPECT_LE(running(), before);           // a thread of an earlier test may end meanwhile
 }
 
 TEST(disk_threads, the_destructor_runs_what_was_submitted) {

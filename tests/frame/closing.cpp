@@ -1,5 +1,6 @@
 #include "lockstep/frame/channel.hpp"
 
+#include "leftovers.hpp"
 #include "manual_time_env.hpp"
 #include "run.hpp"
 #include "streams.hpp"
@@ -281,17 +282,21 @@ TEST(frame_closing, assigning_a_channel_ends_the_one_before) {
   EXPECT_TRUE(s.here->is_open());
 }
 
-// Destroying an io_context destroys its coroutine frames and everything they own. A leak checker reports the rest.
+// Destroying an io_context destroys its coroutine frames and everything they own.
 
-template <class Start>
-void end_context_during(Start begin) {
+void end_context_during(awaitable<void> (*operation)(real::env&, real::stream)) {
+  test::leftovers left;
   auto io = std::make_unique<asio::io_context>(1);
   auto env = std::make_unique<real::env>(io->get_executor());
   const auto [ours, theirs] = test::connected_sockets(small_buffer);
   const test::raw_peer peer(theirs);
-  begin(*io, *env, test::adopt(*io, ours));
+  asio::co_spawn(*io, left.watch(operation(*env, test::adopt(*io, ours))), asio::detached);
   test::poll(*io);
+  EXPECT_EQ(left.count(), 1) << "the operation has ended before its context";
   io.reset();
+  EXPECT_EQ(left.count(), 0);
+  (void)peer.receive();
+  EXPECT_TRUE(peer.sees_end()) << "the channel's socket is still open";
 }
 
 awaitable<void> own_and_shake(real::env& env, real::stream stream) {
@@ -324,9 +329,7 @@ awaitable<void> own_and_close(real::env& env, real::stream stream) {
 
 TEST(frame_closing, the_end_of_the_context_leaves_nothing) {
   for (const auto each : {own_and_shake, own_and_receive, own_and_send, own_and_flush, own_and_close}) {
-    end_context_during([each](asio::io_context& io, real::env& env, real::stream stream) {
-      asio::co_spawn(io, each(env, std::move(stream)), asio::detached);
-    });
+    end_context_during(each);
   }
 }
 

@@ -1,6 +1,7 @@
 // append_log: opening, closing, and destruction without close().
 #include "lockstep/log/append_log.hpp"
 
+#include "leftovers.hpp"
 #include "process.hpp"
 
 #include <gtest/gtest.h>
@@ -243,22 +244,27 @@ void run_some(asio::io_context& io, int steps) {
 
 TEST_P(every_policy, a_log_may_be_destroyed_before_its_executor_at_any_step) {
   for (int steps = 0; steps < 60; ++steps) {
-    faulty_disk fresh;
-    log_process process(fresh, options());
-    process.opened().append_up_to(15);
-    auto waiting = start(process.io, process.log->durable(15));
-    auto syncing = start(process.io, process.log->sync());
-    auto cutting = start(process.io, process.log->truncate_suffix(12));
-    auto reading = start(process.io, process.log->readable(20, visibility::durable));
-    run_some(process.io, steps);
+    leftovers left;
+    {
+      faulty_disk fresh;
+      left.watch(shared_state(fresh));
+      log_process process(fresh, options());
+      process.opened().append_up_to(15);
+      auto waiting = start(process.io, left.watch(process.log->durable(15)));
+      auto syncing = start(process.io, left.watch(process.log->sync()));
+      auto cutting = start(process.io, left.watch(process.log->truncate_suffix(12)));
+      auto reading = start(process.io, left.watch(process.log->readable(20, visibility::durable)));
+      run_some(process.io, steps);
+    }
+    ASSERT_EQ(left.count(), 0) << "after " << steps << " steps";
   }
 }
 
-awaitable<void> keep_a_log(faulty_env& env, log_options options) {
+awaitable<void> keep_a_log(faulty_env& env, log_options options, leftovers& left) {
   auto opened = co_await log_process::log_type::open(env, "/log", options);
   for (int i = 0; i < 15; ++i) opened.log->append(1, as_bytes("payload"));
-  auto cutting = start(env.get_executor(), opened.log->truncate_suffix(12));
-  auto reading = start(env.get_executor(), opened.log->readable(20, visibility::durable));
+  auto cutting = start(env.get_executor(), left.watch(opened.log->truncate_suffix(12)));
+  auto reading = start(env.get_executor(), left.watch(opened.log->readable(20, visibility::durable)));
   co_await opened.log->sync();
   co_await opened.log->durable(12);
   (void)co_await opened.log->readable(100, visibility::durable);
@@ -266,11 +272,16 @@ awaitable<void> keep_a_log(faulty_env& env, log_options options) {
 
 TEST_P(every_policy, a_log_in_a_coroutine_may_be_destroyed_by_its_executor_at_any_step) {
   for (int steps = 0; steps < 120; ++steps) {
-    faulty_disk fresh;
-    asio::io_context io;
-    faulty_env env(io.get_executor(), fresh);
-    auto keeping = start(io, keep_a_log(env, options()));
-    run_some(io, steps);
+    leftovers left;
+    {
+      faulty_disk fresh;
+      left.watch(shared_state(fresh));
+      asio::io_context io;
+      faulty_env env(io.get_executor(), fresh);
+      auto keeping = start(io, left.watch(keep_a_log(env, options(), left)));
+      run_some(io, steps);
+    }
+    ASSERT_EQ(left.count(), 0) << "after " << steps << " steps";
   }
 }
 

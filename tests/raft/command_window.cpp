@@ -2,6 +2,7 @@
 
 #include "lockstep/env/real.hpp"
 
+#include "leftovers.hpp"
 #include "run.hpp"
 
 #include <gtest/gtest.h>
@@ -31,12 +32,19 @@ struct raft_command_window : testing::Test {
 
 // AddressSanitizer sees what the destructors touch.
 TEST_F(raft_command_window, numbers_and_waits_may_be_destroyed_after_their_window) {
-  auto small = std::make_unique<window_type>(env, 1);
-  for (int i = 0; i < 2; ++i) asio::co_spawn(io, small->enter(time_point::max()), asio::detached);
-  lockstep::test::poll(io);
-  const window_type::number first(*small, 1);
-  EXPECT_EQ(small->queued(), 1U);
-  small.reset();
+  lockstep::test::leftovers left;
+  {
+    asio::io_context own_io;
+    real::env own_env(own_io.get_executor());
+    auto small = std::make_unique<window_type>(own_env, 1);
+    for (int i = 0; i < 2; ++i) asio::co_spawn(own_io, left.watch(small->enter(time_point::max())), asio::detached);
+    lockstep::test::poll(own_io);
+    const window_type::number first(*small, 1);
+    EXPECT_EQ(small->queued(), 1U);
+    small.reset();
+    EXPECT_EQ(left.count(), 1);
+  }
+  EXPECT_EQ(left.count(), 0);
 }
 
 TEST_F(raft_command_window, waiters_get_their_numbers_in_fifo_order) {

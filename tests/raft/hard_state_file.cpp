@@ -1,6 +1,7 @@
 #include "lockstep/raft/hard_state_file.hpp"
 
 #include "support/faulty_env.hpp"
+#include "support/leftovers.hpp"
 #include "support/run.hpp"
 #include "support/temporary_directory.hpp"
 
@@ -429,15 +430,17 @@ TEST(raft_hard_state_file, keeps_its_contract_on_real_files) {
 
 TEST(raft_hard_state_file, may_be_destroyed_while_a_disk_thread_writes) {
   temporary_directory directory;
-  for (int i = 0; i < 20; ++i) {
+  lockstep::test::leftovers left;
+  for (term_t before = 0; before < 20; ++before) {
     asio::io_context io;
     real::env env(io.get_executor(), real::env_options{1, 1});
     auto file = run(io, hard_state_file::open(env, directory.path(), me));
-    const term_t before = file->state().term;
-    const auto writing = start(io, file->write({before + 1, 0}));
+    ASSERT_EQ(file->state().term, before) << "the write of the destroyed file did not complete";
+    const auto writing = start(io, left.watch(file->write({before + 1, 0})));
     (void)poll(io);
     file.reset();
   }
+  EXPECT_EQ(left.count(), 0);
 }
 
 }  // namespace

@@ -1,7 +1,9 @@
 #include "lockstep/rpc/link.hpp"
 
+#include "leftovers.hpp"
 #include "manual_time_env.hpp"
 #include "run.hpp"
+#include "temporary_directory.hpp"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -393,17 +395,21 @@ TEST(rpc_link, cancelling_run_ends_everything_at_once) {
   EXPECT_EQ(s.link_under_test->report().state, link_state::closed);
 }
 
-awaitable<void> own_and_run(real::env& env, address where) {
-  basic_link<real::env> owned(env, where, link_options(), [](channel& up) { return up.flush(); });
+awaitable<void> own_and_run(real::env& env, address where, test::leftovers& left) {
+  basic_link<real::env> owned(env, where, link_options(), [kept = left.token()](channel& up) { return up.flush(); });
   co_await owned.run();
 }
 
 TEST(rpc_link, the_end_of_the_context_leaves_nothing) {
+  const test::temporary_directory empty;
+  test::leftovers left;
   auto io = std::make_unique<asio::io_context>(1);
   auto env = std::make_unique<real::env>(io->get_executor());
-  asio::co_spawn(*io, own_and_run(*env, address::unix_socket("/tmp/lockstep-nobody")), asio::detached);
+  asio::co_spawn(*io, left.watch(own_and_run(*env, address::unix_socket(empty.file("socket")), left)), asio::detached);
   test::poll(*io);
+  EXPECT_EQ(left.count(), 2) << "the coroutine, and the link's session function";
   io.reset();
+  EXPECT_EQ(left.count(), 0);
 }
 
 }  // namespace

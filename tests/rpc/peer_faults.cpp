@@ -1,6 +1,7 @@
 // An rpc peer with a misbehaving other side, full queues, or a real::env whose context shuts down.
 #include "lockstep/rpc/peer.hpp"
 
+#include "leftovers.hpp"
 #include "peer_fixture.hpp"
 
 namespace lockstep::peer_tests {
@@ -152,15 +153,18 @@ awaitable<void> own_and_call(real::env& env, real::stream stream, const rpc_serv
 }
 
 TEST(rpc_peer, the_end_of_the_context_leaves_nothing) {
+  test::leftovers left;
   auto io = std::make_unique<asio::io_context>(1);
   auto served = std::make_unique<handlers>(*io);
   auto env = std::make_unique<real::env>(io->get_executor());
   auto [ours, theirs] = test::connected_streams(*io);
-  asio::co_spawn(*io, own_and_run(*env, std::move(ours), served->service), asio::detached);
-  asio::co_spawn(*io, own_and_call(*env, std::move(theirs), served->service), asio::detached);
+  asio::co_spawn(*io, left.watch(own_and_run(*env, std::move(ours), served->service)), asio::detached);
+  asio::co_spawn(*io, left.watch(own_and_call(*env, std::move(theirs), served->service)), asio::detached);
   ASSERT_TRUE(test::run_until(*io, [&] { return served->begun == 1; }));
   served.reset();  // destroys the handlers' wait list before their service
+  EXPECT_EQ(left.count(), 2);
   io.reset();
+  EXPECT_EQ(left.count(), 0);
 }
 
 }  // namespace

@@ -1,12 +1,15 @@
 #include "lockstep/rpc/server.hpp"
 
+#include "leftovers.hpp"
 #include "manual_time_env.hpp"
 #include "run.hpp"
+#include "temporary_directory.hpp"
 
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
 
 #include <deque>
+#include <filesystem>
 #include <memory>
 #include <optional>
 #include <string>
@@ -425,20 +428,29 @@ TEST(rpc_server, cancelling_run_ends_everything_at_once) {
   EXPECT_EQ(test::error_of([&] { run(s.io, frames->receive()); }), asio::error::eof);
 }
 
-awaitable<void> own_and_run(real::env& env, const rpc_service& service) {
+awaitable<void> own_and_run(real::env& env, address where, const rpc_service& service) {
   std::error_code ec;
-  basic_server<real::env> owned(env, env.listen(address("127.0.0.1", 0), ec), server_options());
+  basic_server<real::env> owned(env, env.listen(where, ec), server_options());
   owned.on("rpc", service);
   co_await owned.run();
 }
 
 TEST(rpc_server, the_end_of_the_context_leaves_nothing) {
+  const test::temporary_directory directory;
+  const std::string path = directory.file("socket");
+  test::leftovers left;
   const rpc_service service;
   auto io = std::make_unique<asio::io_context>(1);
   auto env = std::make_unique<real::env>(io->get_executor());
-  asio::co_spawn(*io, own_and_run(*env, service), asio::detached);
+  for (const address& where : {address("127.0.0.1", 0), address::unix_socket(path)}) {
+    asio::co_spawn(*io, left.watch(own_and_run(*env, where, service)), asio::detached);
+  }
   test::poll(*io);
+  EXPECT_EQ(left.count(), 2);
+  EXPECT_TRUE(std::filesystem::exists(path));
   io.reset();
+  EXPECT_EQ(left.count(), 0);
+  EXPECT_FALSE(std::filesystem::exists(path)) << "the acceptor was not destroyed";
 }
 
 }  // namespace

@@ -10,6 +10,8 @@
 
 #include "lockstep/sim/disk.hpp"
 
+#include <memory>
+
 namespace lockstep::test {
 
 using faulty_disk = sim::disk;
@@ -28,5 +30,8 @@ using sim::survives;
 using sim::times;
 using sim::to_string;
 using sim::view;
+
+/// The state that a disk shares with its environments, files, locks and syncs. A leak of one of them keeps it alive.
+inline std::weak_ptr<const void> shared_state(faulty_disk& of) { return sim::detail::disk_access::state_of(of); }
 
 }  // namespace lockstep::test
