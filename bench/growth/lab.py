@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Callable, Iterator, TypeVar
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
-from live_files.systems import free_ports  # noqa: E402
+from live_files.synchronizers import free_ports  # noqa: E402
 from prkdb.systems import until  # noqa: E402
 
 Process = subprocess.Popen[bytes]

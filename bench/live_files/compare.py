@@ -22,8 +22,8 @@ from functools import partial
 from pathlib import Path
 from typing import Callable, Iterator
 
-import systems
-from systems import Group
+import synchronizers
+from synchronizers import Group
 
 Start = Callable[[Group], None]
 Samples = dict[str, list[float]]
@@ -164,12 +164,12 @@ def main() -> None:
         parser.add_argument(flag, type=int, default=default, help=f"default: {default}")
     given = parser.parse_args()
     known: list[tuple[str, str, Start]] = [
-        ("lockstep", given.live_node, partial(systems.lockstep, given.live_node, "always")),
-        ("lockstep, no sync", given.live_node, partial(systems.lockstep, given.live_node, "never")),
-        ("Syncthing", given.syncthing, partial(systems.syncthing, given.syncthing)),
-        ("lsyncd, rsync", "lsyncd", partial(systems.lsyncd, "rsync")),
-        ("lsyncd, cp", "lsyncd", partial(systems.lsyncd, "direct")),
-        ("Unison", "unison", systems.unison)]
+        ("lockstep", given.live_node, partial(synchronizers.lockstep, given.live_node, "always")),
+        ("lockstep, no sync", given.live_node, partial(synchronizers.lockstep, given.live_node, "never")),
+        ("Syncthing", given.syncthing, partial(synchronizers.syncthing, given.syncthing)),
+        ("lsyncd, rsync", "lsyncd", partial(synchronizers.lsyncd, "rsync")),
+        ("lsyncd, cp", "lsyncd", partial(synchronizers.lsyncd, "direct")),
+        ("Unison", "unison", synchronizers.unison)]
     chosen = {name: start for name, _, start in known if given.only in name}
     missing = sorted({program for name, program, _ in known if name in chosen and not shutil.which(program)})
     if missing or not chosen:
