@@ -201,6 +201,8 @@ void run(sim::simulation& of) {
   replicas.start([&in = *in](sim::env& on) { return live(on, in); });
   must(of.in().run_until([&] { return ended; }, 60s), "a snapshot does not end");
   must(in->restarts >= 3, "the replica was restored fewer than three times");
+  // The requests cross no network, so the world's events show only their timing.
+  for (const logged_request& each : in->log) of.in().traced(xxh3_64(each.payload.view()));
 }
 
 }  // namespace raft_sessions_scenario
