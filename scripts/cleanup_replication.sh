@@ -27,7 +27,7 @@ done
 
 users=$(files_of_users)
 if [ -n "$users" ] && [ "$may_remove" = no ]; then
-  echo "These files were not made by the test:"
+  echo "The nodes' folders still have these files:"
   head -n 20 <<<"$users"
   count=$(wc -l <<<"$users")
   [ "$count" -le 20 ] || echo "... and $((count - 20)) more"
@@ -38,11 +38,11 @@ if [ -n "$users" ] && [ "$may_remove" = no ]; then
     *) fail "Nothing was removed. --yes removes them without a question." ;;
   esac
 fi
-rm -rf data/node1 data/node2 data/node3 "$state"
-rmdir data 2>/dev/null || true
+rm -rf "$data/node1" "$data/node2" "$data/node3" "$state"
+rmdir "$data" 2>/dev/null || true
 echo "✅ The node folders are removed"
 check_ports || {
   echo "These processes are not this checkout's nodes, and were left alone." >&2
   exit 3
 }
-echo "✅ The ports 8001-8003 and 9001-9003 are free"
+echo "✅ The ports $(node_port 1)-$(node_port 3) and $(http_port 1)-$(http_port 3) are free"

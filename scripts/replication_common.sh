@@ -1,11 +1,21 @@
 # Shared functions of the live replication scripts, which source this file in the checkout's root.
+# The defaults are those of examples/live_files/README.md. The test sets these variables:
+#   LIVE_BIN    the directory of live_node and live_ctl; without it they are built
+#   LIVE_DATA   the directory of the nodes' folders
+#   LIVE_HOST   the IPv4 address of the nodes
+#   LIVE_PORT   node N listens on this port plus N, and serves its page 1000 ports higher
 # shellcheck shell=bash
 
 nodes=(1 2 3)
 bin=${LIVE_BIN:-build/release/bin}
-endpoints=127.0.0.1:8001,127.0.0.1:8002,127.0.0.1:8003
-state=data/.replication
-made_by_us=$state/made_by_the_test # names of files, which cleanup removes without a question
+data=${LIVE_DATA:-data}
+host=${LIVE_HOST:-127.0.0.1}
+state=$data/.replication
+pids=() # of the nodes that this script started
+
+node_port() { echo $((${LIVE_PORT:-8000} + $1)); }
+http_port() { echo $(($(node_port "$1") + 1000)); }
+address_of() { echo "$host:$(node_port "$1")"; }
 
 fail() {
   echo "$*" >&2
@@ -13,16 +23,15 @@ fail() {
 }
 
 need_programs() {
-  if [ -z "${LIVE_BIN:-}" ]; then
-    ./dev programs live_node live_ctl >build.log 2>&1 || {
-      cat build.log >&2
-      fail "the programs could not be built"
-    }
-    rm -f build.log
-  fi
+  local output
+  [ -z "${LIVE_BIN:-}" ] || return 0
+  output=$(./dev programs live_node live_ctl 2>&1) || {
+    echo "$output" >&2
+    fail "the programs could not be built"
+  }
 }
 
-live_ctl() { "$bin/live_ctl" --endpoints "$endpoints" "$@"; }
+live_ctl() { "$bin/live_ctl" --endpoints "$(address_of 1),$(address_of 2),$(address_of 3)" "$@"; }
 
 # The process that holds a node's lock; nothing when there is none.
 holder_of() { # NODE
@@ -30,10 +39,13 @@ holder_of() { # NODE
   [ -f "$lock" ] && ! flock --nonblock "$lock" true && cat "$lock"
 }
 
-# Prints the process that listens on a local port, as "812 (python3)", or nothing if the port is free.
+# Prints the process that listens on a port of $host, as "812 (python3)", or nothing if the port is free.
 listener_on() { # PORT
-  local inode process
-  inode=$(awk -v port="$(printf ':%04X' "$1")" '$4 == "0A" && substr($2, length($2) - 4) == port { print $10 }' \
+  local a b c d pattern inode process
+  IFS=. read -r a b c d <<<"$host"
+  # The wildcard address or $host, in either byte order.
+  pattern=$(printf '(^0+|%02X%02X%02X%02X|%02X%02X%02X%02X):%04X$' "$d" "$c" "$b" "$a" "$a" "$b" "$c" "$d" "$1")
+  inode=$(awk -v pattern="$pattern" '$4 == "0A" && $2 ~ pattern { print $10 }' \
     /proc/net/tcp /proc/net/tcp6 2>/dev/null | head -n 1 || true)
   [ -n "$inode" ] || return 0
   for process in /proc/[0-9]*; do
@@ -46,41 +58,44 @@ listener_on() { # PORT
 }
 
 check_ports() {
-  local port who taken=0
-  for port in 8001 8002 8003 9001 9002 9003; do
-    who=$(listener_on "$port")
-    [ -z "$who" ] && continue
-    echo "port $port is in use by process $who" >&2
-    taken=1
+  local node port who taken=0
+  for node in "${nodes[@]}"; do
+    for port in "$(node_port "$node")" "$(http_port "$node")"; do
+      who=$(listener_on "$port")
+      [ -z "$who" ] && continue
+      echo "port $port is in use by process $who" >&2
+      taken=1
+    done
   done
   return $taken
 }
 
-# Files in the nodes' folders that the test did not make.
+# The files in the nodes' folders.
 files_of_users() {
   local file
-  [ -d data/node1 ] || [ -d data/node2 ] || [ -d data/node3 ] || return 0
-  find data/node[123] ! -type d -print0 2>/dev/null | while IFS= read -r -d '' file; do
-    grep -qxF "${file#data/node?/}" "$made_by_us" 2>/dev/null || printf '%q\n' "$file"
+  { find "$data"/node[123] ! -type d -print0 2>/dev/null || true; } | while IFS= read -r -d '' file; do
+    printf '%q\n' "$file"
   done
 }
 
 start_node() { # NODE
   mkdir -p "$state"
-  "$bin/live_node" --id "$1" --listen "127.0.0.1:800$1" --http "900$1" --folder "data/node$1" \
-    --peer 1=127.0.0.1:8001,2=127.0.0.1:8002,3=127.0.0.1:8003 </dev/null >"$state/node$1.out" 2>"$state/node$1.log" &
+  "$bin/live_node" --id "$1" --listen "$(address_of "$1")" --http "$(http_port "$1")" --folder "$data/node$1" \
+    --peer "1=$(address_of 1),2=$(address_of 2),3=$(address_of 3)" \
+    </dev/null >"$state/node$1.out" 2>"$state/node$1.log" &
+  pids[$1]=$!
 }
 
 wait_until_ready() {
-  local tries=0
+  local node deadline=$((SECONDS + 60))
   until live_ctl wait --timeout 5s 2>/dev/null; do
     for node in "${nodes[@]}"; do
-      [ -n "$(holder_of "$node")" ] || [ "$tries" -lt 2 ] || {
+      kill -0 "${pids[node]}" 2>/dev/null || {
         cat "$state/node$node.log" >&2
         fail "node$node has ended"
       }
     done
-    tries=$((tries + 1))
-    [ "$tries" -lt 12 ] || fail "the nodes do not find each other: see $state/node*.log"
+    [ "$SECONDS" -lt "$deadline" ] || fail "the nodes do not find each other: see $state/node*.log"
+    sleep 0.1
   done
 }

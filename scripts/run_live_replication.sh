@@ -17,12 +17,12 @@ trap 'exit 0' INT TERM
 for node in "${nodes[@]}"; do start_node "$node"; done
 wait_until_ready
 live_ctl status
-cat <<'END'
+cat <<END
 
 🎉 Live replication runs. Edit files in another terminal, in any of the three folders:
-  echo "Hello World!" > data/node1/hello.txt
-  cat data/node*/hello.txt
-Watch it at http://127.0.0.1:9001/ or with build/release/bin/live_ctl history.
+  echo "Hello World!" > $data/node1/hello.txt
+  cat $data/node*/hello.txt
+Watch it at http://$host:$(http_port 1)/ or with $bin/live_ctl history.
 Ctrl+C ends it.
 END
 [ -e /usr/share/dict/words ] || echo "For a larger text to copy, /usr/share/dict/words: sudo apt-get install wamerican"
