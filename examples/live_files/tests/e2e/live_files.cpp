@@ -153,7 +153,7 @@ TEST(live_files, what_the_first_released_node_stored_opens_whole) {
   const live_group here;
   here.shell("tar xf '" LOCKSTEP_RELEASED_DATA "/live_files-50aae56.tar.xz'; mv files expected");
   const std::string bin = LOCKSTEP_BIN_DIR;
-  const std::string where = "127.77.0.9:8001";
+  const std::string where = here.host() + ":" + std::to_string(free_port(here.host()));
   const process node({bin + "/live_node", "--id", "1", "--listen", where, "--peer", "1=" + where, "--folder",
                       here.directory() + "/files"});
   (void)node.err().wait_for("no file counts as deleted");  // it knows that from its journal
