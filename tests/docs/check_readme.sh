@@ -47,7 +47,11 @@ sections() {
   awk '/^```/ { code = !code } !code && /^#/' "$1" | tr '[:upper:]' '[:lower:]' |
     sed 's/^#* //; s/[^a-z0-9 _-]//g; s/ /-/g'
 }
-for document in $(git ls-files '*.md' 2>/dev/null || find . -name '*.md' -not -path './build/*'); do
+# Without git, as in a release's archive, the folders that .gitignore names are left out.
+documents=$(git ls-files '*.md' 2>/dev/null) || true
+[ -n "$documents" ] ||
+  documents=$(find . \( -path ./build -o -path ./data -o -path './.*cache' \) -prune -o -name '*.md' -print)
+for document in $documents; do
   # Links contain no spaces. Code blocks are skipped, because a lambda looks like a link.
   # shellcheck disable=SC2013
   for link in $(awk '/^```/ { code = !code } !code' "$document" | grep -o ']([^):]*)' | sed 's/^](//; s/)$//'); do
