@@ -19,26 +19,47 @@ end() { # ID
   kill -9 "$(cat "$1.pid")"
   wait "$(cat "$1.pid")" 2>/dev/null || true # it holds its directory until then
 }
-expect() { # TEXT
+lease_seconds=10 # as in lock_service.cpp
+token=0
+acquired=0 # no later than the beginning of the last lease
+ask() {
+  asked=$(date +%s)
   got=$(timeout 60 "$service") || got="exit code $?"
+}
+expect() { # TEXT
   if [ "$got" != "$1" ]; then
     echo "expected '$1', got '$got'" >&2
     cat errors >&2
     exit 1
   fi
 }
+expect_mine() {
+  token=$((token + 1))
+  acquired=$asked
+  expect "mine, token $token"
+}
+# On a slow machine the lease may expire during the failovers. The lock is then rightly granted, and is asked for again.
+expect_taken() {
+  ask
+  while [ "${got%%,*}" = mine ] && [ $(($(date +%s) - acquired)) -ge $lease_seconds ]; do
+    expect_mine
+    ask
+  done
+  expect "taken, token $token"
+}
 
 for id in 1 2 3; do begin $id; done
-expect "mine, token 1"
+ask
+expect_mine
 for id in 1 2 3; do
   end $id
-  expect "taken, token 1"
+  expect_taken
   begin $id
 done
 for id in 1 2 3; do end $id; done
 for id in 1 2 3; do begin $id; done
 until timeout 60 "$service" >answer && grep -q mine answer; do sleep 0.2; done
-if [ "$(cat answer)" != "mine, token 2" ]; then
+if [ "$(cat answer)" != "mine, token $((token + 1))" ]; then
   echo "the lock was forgotten: $(cat answer)" >&2
   exit 1
 fi

@@ -13,12 +13,12 @@ begin() { # ID OUTPUT
   echo $! >"$1.pid"
 }
 # Waits, for a minute at most, until that many lines are there.
-wait_for() { # NUMBER OUTPUT
+wait_for() { # NUMBER OUTPUT [PATTERN]
   tries=0
-  until [ "$(wc -l <"$2")" -ge "$1" ]; do
+  until [ -e "$2" ] && [ "$(grep -c "${3:-}" "$2")" -ge "$1" ]; do
     tries=$((tries + 1))
     if [ "$tries" -gt 600 ]; then
-      echo "$2 does not reach line $1" >&2
+      echo "$2 does not get $1 lines ${3:-}" >&2
       cat errors >&2
       exit 1
     fi
@@ -28,6 +28,7 @@ wait_for() { # NUMBER OUTPUT
 
 for id in 1 2 3; do begin $id $id.out; done
 for id in 1 2 3; do wait_for 10 $id.out; done
+for id in 1 2 3; do wait_for 1 1.out "of process $id\$"; done # one may have started late
 kill -9 "$(cat 3.pid)" # the highest, which leads most often
 wait "$(cat 3.pid)" || true # it holds its directory until then
 ordered=$(($(wc -l <1.out) + 10))
