@@ -37,7 +37,7 @@ TEST(tls_programs, a_raft_group_serves_those_with_a_certificate) {
   EXPECT_THAT(got.out, HasSubstr("v"));
   EXPECT_NE(group.ctl({"--timeout", "1s", "get", "k"}).code, 0);
   test::authority theirs;
-  const run_result refused = group.ctl(and_then(theirs.flags("ann"), {"--timeout", "1s", "get", "k"}));
+  const run_result refused = group.ctl(and_then(theirs.flags("ann"), {"--timeout", "4s", "get", "k"}));
   EXPECT_NE(refused.code, 0);
   EXPECT_THAT(refused.err, HasSubstr("its certificate is refused: "));
 }

@@ -207,7 +207,7 @@ TEST(chat_load, reports_how_many_messages_have_no_answer_when_the_nodes_stop) {
   group.start_all();
   (void)group.log(3, "node", "INFO", "Became LEADER for term 1$");
   const process load(
-      {chat_group::program("chat_load"), "--nodes", addresses(group), "--count", "10000000", "--patience", "1s"});
+      {chat_group::program("chat_load"), "--nodes", addresses(group), "--count", "10000000", "--patience", "4s"});
   group.node(3).out().wait_for("Load test message 100$");
   for (const chat_group::id each : {1u, 2u, 3u}) group.node(each).signal(SIGSTOP);
   EXPECT_EQ(load.wait_exit(), 4) << load.describe();

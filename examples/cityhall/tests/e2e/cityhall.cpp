@@ -311,7 +311,7 @@ TEST(cityhall_replica, a_read_waits_for_its_position) {
 
   node behind(replica_of(leader, dir / "replica", {"--port", "0"}));
   EXPECT_EQ(get(behind.clients(), "city"), "Nairobi\n");
-  const run_result late = get_at(behind.clients(), "city", second, "200ms");
+  const run_result late = get_at(behind.clients(), "city", second, "2s");
   EXPECT_EQ(late.code, 4);
   EXPECT_THAT(late.err, HasSubstr("timed out"));
   EXPECT_THAT(late.err, Not(HasSubstr("unknown")));  // a read has no outcome

@@ -137,7 +137,7 @@ TEST(cityhall_divergence, a_read_does_not_take_a_dead_leaders_record_for_the_one
 
   node replica(replica_of(leader, dir / "replica", {"--port", "0"}));
   EXPECT_EQ(get(replica.clients(), "only in A"), "x\n");
-  EXPECT_EQ(get_at(replica.clients(), "only in B", here, "200ms").code, 4);
+  EXPECT_EQ(get_at(replica.clients(), "only in B", here, "2s").code, 4);
   node again(leader_in_place_of(leader, dir / "B"));
   const run_result read = get_at(replica.clients(), "only in B", here);
   EXPECT_EQ(read.out, "y\n") << read.err;

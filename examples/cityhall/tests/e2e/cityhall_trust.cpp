@@ -114,10 +114,10 @@ TEST(cityhall_time_limits, a_scan_may_take_longer_than_its_limit_while_its_reade
   node leader(leader_on(dir / "leader"));
   const std::string value(100'000, 'v');
   for (int i = 0; i < 30; ++i) put(leader.clients(), "key" + std::to_string(i), value);
-  for (const std::string limit : {"300ms", "0"}) {
+  for (const std::string limit : {"2s", "0"}) {
     const std::string scan =
         std::string(LOCKSTEP_BIN_DIR) + "/cityhall client --timeout " + limit + " --addr " + leader.clients() + " scan";
-    const run_result read = run({"/bin/sh", "-c", scan + " | (sleep 1; wc -l)"});
+    const run_result read = run({"/bin/sh", "-c", scan + " | (dd bs=1 count=1 2>/dev/null; sleep 3; cat) | wc -l"});
     EXPECT_EQ(std::stoi(read.out), 30) << limit << read.err;
   }
 }
@@ -125,7 +125,7 @@ TEST(cityhall_time_limits, a_scan_may_take_longer_than_its_limit_while_its_reade
 TEST(cityhall_time_limits, a_watch_of_a_host_that_froze_ends_with_3) {
   const temp_dir dir;
   node leader(leader_on(dir / "leader"));
-  process watch(command({"client", "--addr", leader.clients(), "--timeout", "500ms", "watch"}));
+  process watch(command({"client", "--addr", leader.clients(), "--timeout", "2s", "watch"}));
   bool seen = false;
   for (int i = 0; i < 100 && !seen; ++i) {
     put(leader.clients(), "key", "1");

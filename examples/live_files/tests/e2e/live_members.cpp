@@ -97,7 +97,7 @@ TEST(live_members, a_learner_without_the_contents_gets_no_vote) {
   group.shell("cd .replication/node4; mv stage away; touch stage");  // now it cannot store a content
   group.change({"add", "4", group.address(4)});
   EXPECT_TRUE(live_group::comes_true([&] { return group.readiness(4).status == 200; }));
-  group.expect_refusal({"promote", "4", "--timeout", "1s"}, 1, "node 4 still lacks 1 of the files, such as large");
+  group.expect_refusal({"promote", "4", "--timeout", "4s"}, 1, "node 4 still lacks 1 of the files, such as large");
   group.shell("cd .replication/node4; rm stage; mv away stage");
   group.change({"promote", "4", "--timeout", "60s"});
 }

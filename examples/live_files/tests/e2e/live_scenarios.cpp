@@ -138,12 +138,19 @@ TEST_F(live_scenario, a_transfer_shows_its_progress_and_is_resumed_after_a_kill)
   const int size = 96 << 20;
   shell("yes | head -c " + std::to_string(size) + " >big; mv big node1");
   // Node 3 runs in short steps, so that it is caught in the middle.
-  const std::string partial = "find .replication/node3/stage -name 'part-*' -size +1M";
+  const auto has_begun = [stage = directory() + "/.replication/node3/stage"] {
+    for (const auto& each : std::filesystem::directory_iterator(stage)) {
+      std::error_code gone;
+      const std::uintmax_t bytes = each.file_size(gone);
+      if (!gone && bytes > (1U << 20) && each.path().filename().string().starts_with("part-")) return true;
+    }
+    return false;
+  };
   ASSERT_TRUE(comes_true([&] {
     node(3).signal(SIGCONT);
     std::this_thread::sleep_for(2ms);
     node(3).signal(SIGSTOP);
-    return !shell(partial).empty();
+    return has_begun();
   }));
   for (const id each : {1U, 2U}) node(each).signal(SIGSTOP);
   node(3).signal(SIGCONT);

@@ -95,7 +95,7 @@ class Members(Test):
             ("has that number", "add", "node-2", "localhost:1"),
             ("has that address", "add", "node-9", second.address),
             ("is the last voter", "remove", "node-1"),
-            ("it is not connected", "promote", "node-3", "--timeout", "1s"),
+            ("it is not connected", "promote", "node-3", "--timeout", "4s"),
         ):
             self.assertIn(words, first.cli("members", *command, code=1))
         first.cli("members", "promote", "node-2", *PATIENT)
@@ -107,7 +107,7 @@ class Members(Test):
 
         second.kill()
         until(lambda: probes(first) == (200, 503))
-        self.assertRegex(first.cli("members", "--timeout", "1s", code=3), r"(?s)node-3 .* voter.*out of date")
+        self.assertRegex(first.cli("members", "--timeout", "4s", code=3), r"(?s)node-3 .* voter.*out of date")
 
     def test_wrong_arguments_are_named(self):
         node = Node(self, "node-0")

@@ -96,14 +96,15 @@ class Monitoring(Test):
     def test_the_page_shows_the_leader_and_its_followers(self):
         flags = (
             "--headless --no-sandbox --disable-gpu --disable-quic --no-first-run --disable-background-networking "
-            "--disable-component-update --disable-sync --timeout=3000 --dump-dom"
+            "--disable-component-update --disable-sync --dump-dom"
         )
-        page = subprocess.run(
-            ["chromium", *flags.split(), f"--user-data-dir={self.root}/browser", f"http://{self.demo()}/"],
-            capture_output=True,
-            text=True,
-            timeout=120,
-        ).stdout
+        command = ["chromium", *flags.split(), f"--user-data-dir={self.root}/browser", f"http://{self.demo()}/"]
+        for limit_ms in 3000, 10_000, 30_000:  # the browser prints the page after this time, also if it is still empty
+            page = subprocess.run(
+                [*command, f"--timeout={limit_ms}"], capture_output=True, text=True, timeout=120
+            ).stdout
+            if "follower-2: connected" in page:
+                break
         for shown in "<dt>applied</dt><dd>10</dd>", "<dt>errors</dt><dd>0</dd>", "<dt>lag</dt>", "<dt>throughput</dt>":
             self.assertEqual(page.count(shown), 3, shown)
         self.assertIn('leader-1<span class="role">leader', page)

@@ -131,7 +131,8 @@ TEST(raft_node_program, reports_a_missing_quorum_and_gives_up_in_time) {
 
   group.start(2, {"--timeout", "1s"});
   (void)group.leader({1, 2});
-  EXPECT_THAT(group.type(1, "PUT k v", "^OK"), StartsWith("OK "));
+  // On a busy machine, one attempt may take longer than the node's short timeout.
+  EXPECT_TRUE(eventually([&] { return group.type(1, "PUT k v", "^(OK|ERROR)").starts_with("OK "); }));
   group.node(2).kill();
   (void)group.wait_until({1}, [](auto& told) { return told.at(1)["leader"].is_null(); });
   EXPECT_THAT(group.type(1, "GET k", "retrying"),

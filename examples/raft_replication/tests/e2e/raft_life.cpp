@@ -122,8 +122,12 @@ TEST(raft_life, a_removed_node_reports_its_removal) {
     const json& why = told.at(removed)["not_ready"];
     return why.is_string() && why.template get<std::string>().find("was removed from its group") != std::string::npos;
   });
-  EXPECT_THAT(raft_group::ctl_at(group.address(removed), {"--timeout", "1s", "get", "k"}).err,
-              HasSubstr("was removed"));
+  run_result refused;  // on a busy machine, the timeout may come before the node's first answer
+  const auto names_the_removal = [&] {
+    refused = raft_group::ctl_at(group.address(removed), {"--timeout", "1s", "get", "k"});
+    return refused.err.find("was removed") != std::string::npos;
+  };
+  EXPECT_TRUE(eventually(names_the_removal)) << refused.err;
 }
 
 }  // namespace

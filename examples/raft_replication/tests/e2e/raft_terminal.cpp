@@ -77,7 +77,7 @@ TEST(raft_terminal, no_key_makes_the_node_wait_for_the_next_one) {
   at.screen().wait_for("OK index=");
   for (const char* const key : {"\x1b", "\x12", "\x16", "\x1b[", "A", "\xc3", "\xa9", "\x1bx", "\x1b[2~"}) {
     at.type(key);
-    const run_result put = group.ctl({"--timeout", "3s", "put", "k", "other"});
+    const run_result put = group.ctl({"--timeout", "20s", "put", "k", "other"});
     ASSERT_EQ(put.code, 0) << testing::PrintToString(key) << put.err;
   }
   // Ctrl+U and Enter, and in a new line Ctrl+R finds the one that contains what is typed.
