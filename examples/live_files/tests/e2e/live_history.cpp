@@ -96,8 +96,13 @@ TEST_F(live_features, the_metrics_and_the_page_show_the_group_and_names_stay_tex
               AllOf(HasSubstr("\nlive_items 2"), HasSubstr("\nlive_paths_to_place 0")));
   EXPECT_EQ(http_get(host(), port, "/readyz").status, 200);
   if (chromium().empty()) GTEST_SKIP() << "there is no chromium here to look at the page with";
-  EXPECT_THAT(rendered_page(host(), port).out, AllOf(HasSubstr("of 3 folders are up to date"), HasSubstr("node 3"),
-                                                     HasSubstr("<td>&lt;/script&gt;&lt;b&gt;x</td>")));
+  std::string page;  // a busy browser may print the page before its scripts have filled it
+  (void)eventually([&] {
+    page = rendered_page(host(), port).out;
+    return page.find("<td>&lt;/script") != std::string::npos;
+  });
+  EXPECT_THAT(page, AllOf(HasSubstr("of 3 folders are up to date"), HasSubstr("node 3"),
+                          HasSubstr("<td>&lt;/script&gt;&lt;b&gt;x</td>")));
 }
 
 }  // namespace

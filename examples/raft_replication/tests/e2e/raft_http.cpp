@@ -173,7 +173,11 @@ TEST(raft_http, a_browser_shows_the_group) {
   group.start_all({"--http", "0"});
   const raft_group::id leader = group.leader(all_three);
   group.wait_until_connected(all_three);
-  const run_result page = rendered_page(group.host(), group.ready(1).port("http"));
+  run_result page;  // a busy browser may print the page before its scripts have filled it
+  (void)eventually([&] {
+    page = rendered_page(group.host(), group.ready(1).port("http"));
+    return page.out.find("3 of 3 nodes reached") != std::string::npos;
+  });
   EXPECT_THAT(page.out, AllOf(HasSubstr("node " + std::to_string(leader) + " leads term"),
                               HasSubstr("3 of 3 nodes reached"), HasSubstr("node 2"), HasSubstr("node 3")))
       << page.err;
