@@ -1,4 +1,4 @@
-# lockstep::compiled and lockstep::compiled_sim: static libraries that compile the blocks once for real::env, and the
+# lockstep::compiled and its relatives: static libraries that compile the blocks once for real::env, and the
 # simulator with the blocks for sim::env. They are built in the user's project, with its compiler and its directory's
 # flags, and only if a target links them.
 
@@ -18,14 +18,26 @@ function(lockstep_add_compiled name)
   target_compile_features(lockstep_${name} PUBLIC cxx_std_20)
 endfunction()
 
-# A program without Raft and the sequencer needs only this third of the work.
+# Enough for a program without Raft and the sequencer.
 lockstep_add_compiled(compiled_blocks compiled/blocks)
 target_link_libraries(lockstep_compiled_blocks PUBLIC lockstep::lockstep)
 target_compile_definitions(lockstep_compiled_blocks PUBLIC LOCKSTEP_SEPARATE_COMPILATION)
 
-lockstep_add_compiled(compiled compiled/raft compiled/sequencer)
+lockstep_add_compiled(compiled compiled/raft)
 target_link_libraries(lockstep_compiled PUBLIC lockstep_compiled_blocks)
 
-lockstep_add_compiled(compiled_sim sim/compiled/blocks sim/compiled/consensus sim/compiled/simulator)
-target_link_libraries(lockstep_compiled_sim PUBLIC lockstep_compiled)
-target_compile_definitions(lockstep_compiled_sim PUBLIC LOCKSTEP_SEPARATE_SIMULATOR)
+# Without this one, election, membership and the sequencer stay header-only.
+lockstep_add_compiled(compiled_sequencer compiled/sequencer)
+target_link_libraries(lockstep_compiled_sequencer PUBLIC lockstep_compiled)
+target_compile_definitions(lockstep_compiled_sequencer PUBLIC LOCKSTEP_SEPARATE_SEQUENCER)
+
+# The same three steps for the simulator.
+lockstep_add_compiled(compiled_sim_blocks sim/compiled/blocks sim/compiled/simulator)
+target_link_libraries(lockstep_compiled_sim_blocks PUBLIC lockstep_compiled_blocks)
+target_compile_definitions(lockstep_compiled_sim_blocks PUBLIC LOCKSTEP_SEPARATE_SIMULATOR)
+
+lockstep_add_compiled(compiled_sim_raft sim/compiled/raft)
+target_link_libraries(lockstep_compiled_sim_raft PUBLIC lockstep_compiled_sim_blocks lockstep_compiled)
+
+lockstep_add_compiled(compiled_sim sim/compiled/sequencer)
+target_link_libraries(lockstep_compiled_sim PUBLIC lockstep_compiled_sim_raft lockstep_compiled_sequencer)

@@ -1,4 +1,5 @@
-// lockstep: framed transport, calls, a checksummed log, catch-up and Raft as C++20 coroutines on standalone Asio.
+// lockstep: framed transport and rpc, a checksummed log, catch-up, election with a sequencer, and Raft, as C++20
+// coroutines on standalone Asio.
 //
 // Includes everything except the simulator (lockstep/sim.hpp), and the host of many groups with its parts
 // (lockstep/raft/host.hpp). Each folder has an umbrella of its own: lockstep/log.hpp, lockstep/frame.hpp, …

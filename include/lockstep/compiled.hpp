@@ -2,6 +2,7 @@
 // optional: by default lockstep is header-only. With CMake, link lockstep::compiled instead. Otherwise:
 //
 //   -DLOCKSTEP_SEPARATE_COMPILATION        for all files of the program
+//   -DLOCKSTEP_SEPARATE_SEQUENCER          likewise, if it uses election, membership or the sequencer
 //   #include <lockstep/compiled.hpp>       in exactly one of them
 //
 // The cost: the compiler can no longer inline a block's larger functions into their callers. This unit must agree with

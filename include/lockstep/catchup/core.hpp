@@ -82,14 +82,7 @@ struct subscribe_message {
     return words<6>{{have.epoch, have.index, have.chain, base, static_cast<std::uint64_t>(mode), max_frame_bytes}}
         .encode();
   }
-  static std::optional<subscribe_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<6>::decode(bytes);
-    if (!raw || raw->values[4] > 1 || raw->values[3] > raw->values[1]) return std::nullopt;
-    return subscribe_message{{raw->values[0], raw->values[1], raw->values[2]},
-                             raw->values[3],
-                             static_cast<catchup::mode>(raw->values[4]),
-                             raw->values[5]};
-  }
+  static std::optional<subscribe_message> decode(bytes_view bytes) noexcept;
 };
 
 /// The payload of ack, accepted, probe_reply and snapshot_end.
@@ -99,22 +92,14 @@ struct position_message {
   [[nodiscard]] auto encode() const noexcept {
     return words<3>{{position.epoch, position.index, position.chain}}.encode();
   }
-  static std::optional<position_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<3>::decode(bytes);
-    if (!raw) return std::nullopt;
-    return position_message{{raw->values[0], raw->values[1], raw->values[2]}};
-  }
+  static std::optional<position_message> decode(bytes_view bytes) noexcept;
 };
 
 struct probe_message {
   index_t index = 0;
 
   [[nodiscard]] auto encode() const noexcept { return words<1>{{index}}.encode(); }
-  static std::optional<probe_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<1>::decode(bytes);
-    if (!raw) return std::nullopt;
-    return probe_message{raw->values[0]};
-  }
+  static std::optional<probe_message> decode(bytes_view bytes) noexcept;
 };
 
 struct fetch_message {
@@ -122,11 +107,7 @@ struct fetch_message {
   std::uint64_t wait_ns = 0;  ///< long poll: how long the source may wait for records before it answers
 
   [[nodiscard]] auto encode() const noexcept { return words<2>{{max_bytes, wait_ns}}.encode(); }
-  static std::optional<fetch_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<2>::decode(bytes);
-    if (!raw) return std::nullopt;
-    return fetch_message{raw->values[0], raw->values[1]};
-  }
+  static std::optional<fetch_message> decode(bytes_view bytes) noexcept;
 };
 
 /// The histories agree up to `common`, and the source has none of the follower's later records.
@@ -138,11 +119,7 @@ struct diverged_message {
   [[nodiscard]] auto encode() const noexcept {
     return words<4>{{common.epoch, common.index, common.chain, source_epoch}}.encode();
   }
-  static std::optional<diverged_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<4>::decode(bytes);
-    if (!raw) return std::nullopt;
-    return diverged_message{{raw->values[0], raw->values[1], raw->values[2]}, raw->values[3]};
-  }
+  static std::optional<diverged_message> decode(bytes_view bytes) noexcept;
 };
 
 /// Announces a snapshot of `size` bytes that replaces all records up to `upto`.
@@ -156,12 +133,7 @@ struct snapshot_message {
   [[nodiscard]] auto encode() const noexcept {
     return words<6>{{upto.epoch, upto.index, upto.chain, size, differs_from, source_epoch}}.encode();
   }
-  static std::optional<snapshot_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<6>::decode(bytes);
-    if (!raw || raw->values[1] == 0) return std::nullopt;
-    return snapshot_message{
-        {raw->values[0], raw->values[1], raw->values[2]}, raw->values[3], raw->values[4], raw->values[5]};
-  }
+  static std::optional<snapshot_message> decode(bytes_view bytes) noexcept;
 };
 
 struct heartbeat_message {
@@ -171,13 +143,7 @@ struct heartbeat_message {
   [[nodiscard]] auto encode() const noexcept {
     return words<4>{{last.epoch, last.index, last.chain, clock_ns}}.encode();
   }
-  static std::optional<heartbeat_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<4>::decode(bytes);
-    if (!raw || raw->values[3] > static_cast<std::uint64_t>(std::numeric_limits<std::int64_t>::max())) {
-      return std::nullopt;
-    }
-    return heartbeat_message{{raw->values[0], raw->values[1], raw->values[2]}, raw->values[3]};
-  }
+  static std::optional<heartbeat_message> decode(bytes_view bytes) noexcept;
 };
 
 /// Reports why the source ends the session, for the follower's operator.
@@ -186,11 +152,7 @@ struct failed_message {
   index_t at = 0;          ///< the record that would have been next; 0 when there was none
 
   [[nodiscard]] auto encode() const noexcept { return words<2>{{code, at}}.encode(); }
-  static std::optional<failed_message> decode(bytes_view bytes) noexcept {
-    const auto raw = words<2>::decode(bytes);
-    if (!raw) return std::nullopt;
-    return failed_message{raw->values[0], raw->values[1]};
-  }
+  static std::optional<failed_message> decode(bytes_view bytes) noexcept;
 };
 
 /// Finds the last index in [lowest, highest] at which two histories agree, by bisection: histories that agree at one
@@ -201,20 +163,10 @@ class divergence_search {
   divergence_search(index_t lowest, index_t highest) noexcept : lowest_(lowest), differs_from_(highest + 1) {}
 
   /// The index to compare next; nothing when the search has ended.
-  [[nodiscard]] std::optional<index_t> next_probe() const noexcept {
-    const index_t agreed_end = agreed_ ? *agreed_ + 1 : lowest_;
-    if (agreed_end >= differs_from_) return std::nullopt;
-    return agreed_end + (differs_from_ - agreed_end) / 2;
-  }
+  [[nodiscard]] std::optional<index_t> next_probe() const noexcept;
 
   /// @param probe  what next_probe() returned.
-  void answer(index_t probe, bool agree) noexcept {
-    if (agree) {
-      agreed_ = probe;
-    } else {
-      differs_from_ = probe;
-    }
-  }
+  void answer(index_t probe, bool agree) noexcept;
 
   /// The result of the search: the last common index, or nothing if the histories differ at `lowest`.
   [[nodiscard]] const std::optional<index_t>& common() const noexcept { return agreed_; }
@@ -245,29 +197,8 @@ struct decision {
 /// Decides from the chain at the follower's position.
 /// @param base, last  the first position that the source knows, and its last record that followers can have.
 /// @param own         the source's position at subscription.have.index; nothing when it has none there.
-inline decision decide(const subscribe_message& subscription, const position& base, const position& last,
-                       const std::optional<position>& own) noexcept {
-  decision result;
-  const index_t have = subscription.have.index;
-  const bool both_have = own && have >= base.index && have <= last.index;
-  if (both_have && *own == subscription.have) return result;
-  result.lowest = std::max(subscription.base, base.index);
-  result.highest = std::min(have, last.index);
-  if (result.lowest > result.highest) {
-    // The source has compacted the records after `have`, or its log ends before the follower's base.
-    result.answer = answer::snapshot_required;
-    if (have > last.index) result.differs_from = last.index + 1;
-  } else if (!both_have) {
-    result.answer = answer::search;
-  } else if (result.lowest == have) {
-    result.answer = answer::snapshot_required;
-    result.differs_from = have;
-  } else {
-    result.answer = answer::search;
-    --result.highest;  // was just compared
-  }
-  return result;
-}
+decision decide(const subscribe_message& subscription, const position& base, const position& last,
+                const std::optional<position>& own) noexcept;
 
 /// Measures a follower's lag by the source's clock. The lag is correct while the source is idle, and is never negative,
 /// even if the two machines' clocks differ or jump.
@@ -277,22 +208,10 @@ class lag_tracker {
 
   /// @param source_last  the last index that the heartbeat names.
   /// @param clock        the source's clock in the heartbeat, not negative. When it goes back, no time has passed.
-  void heard(index_t source_last, time clock) noexcept {
-    if (heard_ && clock > clock_) passed_ += std::min(clock - clock_, time::max() - passed_);
-    heard_ = true;
-    clock_ = clock;
-    while (count_ != 0 && samples_[count_ - 1].last > source_last) --count_;  // the source truncated its log
-    source_last_ = source_last;
-    if (source_last > have_ && (count_ == 0 || samples_[count_ - 1].last < source_last)) remember(source_last);
-  }
+  void heard(index_t source_last, time clock) noexcept;
 
   /// Notes that the follower's records up to `index` are durable.
-  void has(index_t index) noexcept {
-    have_ = index;
-    std::size_t had = 0;
-    while (had < count_ && samples_[had].last <= index) ++had;
-    drop(0, had);
-  }
+  void has(index_t index) noexcept;
 
   /// How many records of the source are not durable here, as of its last heartbeat.
   [[nodiscard]] std::uint64_t records() const noexcept { return source_last_ > have_ ? source_last_ - have_ : 0; }
@@ -312,27 +231,12 @@ class lag_tracker {
     time when{0};  // the value of passed_ at the heartbeat
   };
 
-  void remember(index_t last) noexcept {
-    if (count_ == most_samples) forget_one();
-    samples_[count_++] = {last, passed_};
-  }
+  void remember(index_t last) noexcept;
 
   // Drops the sample whose neighbours are closest in time, but never the oldest.
-  void forget_one() noexcept {
-    std::size_t least = 1;
-    const auto gap = [this](std::size_t i) { return samples_[i + 1].when - samples_[i - 1].when; };
-    for (std::size_t i = 2; i + 1 < count_; ++i) {
-      if (gap(i) < gap(least)) least = i;
-    }
-    drop(least, least + 1);
-  }
+  void forget_one() noexcept;
 
-  void drop(std::size_t from, std::size_t to) noexcept {
-    const auto begin = samples_.begin();
-    std::copy(begin + static_cast<std::ptrdiff_t>(to), begin + static_cast<std::ptrdiff_t>(count_),
-              begin + static_cast<std::ptrdiff_t>(from));
-    count_ -= to - from;
-  }
+  void drop(std::size_t from, std::size_t to) noexcept;
 
   index_t have_ = 0;
   index_t source_last_ = 0;
@@ -345,3 +249,7 @@ class lag_tracker {
 };
 
 }  // namespace lockstep::catchup
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/catchup/detail/core_impl.hpp"
+#endif

@@ -2,11 +2,15 @@
 #pragma once
 
 #include "lockstep/catchup.hpp"
+#include "lockstep/catchup/detail/core_impl.hpp"
 #include "lockstep/compiled/detail/lists.hpp"
 #include "lockstep/env/detail/compiled.hpp"
 #include "lockstep/frame.hpp"
 #include "lockstep/log.hpp"
+#include "lockstep/log/detail/hot_tail_impl.hpp"
+#include "lockstep/log/detail/staging_impl.hpp"
 #include "lockstep/rpc.hpp"
+#include "lockstep/rpc/detail/service_impl.hpp"
 
 namespace lockstep {
 

@@ -2,6 +2,15 @@
 #pragma once
 
 #include "lockstep/compiled/detail/lists.hpp"
+#include "lockstep/election/detail/core_campaign.hpp"
+#include "lockstep/election/detail/core_inputs.hpp"
+#include "lockstep/election/detail/failure_detector_impl.hpp"
+#include "lockstep/membership/detail/core_inputs.hpp"
+#include "lockstep/membership/detail/core_joining.hpp"
+#include "lockstep/membership/detail/core_list.hpp"
+#include "lockstep/sequencer/detail/holdback_impl.hpp"
+#include "lockstep/sequencer/detail/sender_table_impl.hpp"
+#include "lockstep/sequencer/detail/session_impl.hpp"
 #include "lockstep/sequencer/member.hpp"
 
 namespace lockstep {

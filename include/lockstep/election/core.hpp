@@ -285,5 +285,7 @@ class core {
 
 }  // namespace lockstep::election
 
+#ifndef LOCKSTEP_SEPARATE_SEQUENCER
 #include "lockstep/election/detail/core_campaign.hpp"
 #include "lockstep/election/detail/core_inputs.hpp"
+#endif

@@ -163,7 +163,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
 };
 
 using elector = basic_elector<real::env>;
-#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+#ifdef LOCKSTEP_SEPARATE_SEQUENCER  // see lockstep/compiled.hpp
 extern template class basic_elector<real::env>;
 #endif
 

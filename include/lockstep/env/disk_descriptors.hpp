@@ -18,37 +18,14 @@ namespace lockstep::real::detail {
 /// The process's reserve. Every file of real::env is opened and closed through it. Thread safety: full.
 class descriptor_reserve {
  public:
-  static descriptor_reserve& of_process() {
-    static auto* const instance = new descriptor_reserve;  // never destroyed: files may be closed after main()
-    return *instance;
-  }
+  static descriptor_reserve& of_process();
 
   /// Reserves `count` more descriptors, as far as free ones exist, until release().
-  void keep(std::size_t count) {
-    const std::lock_guard lock(mutex_);
-    wanted_ += count;
-    if (idle_ < 0) idle_ = ::open("/", O_RDONLY | O_CLOEXEC);
-    while (kept_.size() < target() && idle_ >= 0) {
-      const int fd = ::fcntl(idle_, F_DUPFD_CLOEXEC, 0);
-      if (fd < 0) break;
-      kept_.push_back(fd);
-    }
-    missing_ = kept_.size() < target();
-  }
-  void release(std::size_t count) noexcept {
-    const std::lock_guard lock(mutex_);
-    wanted_ -= count;
-    while (kept_.size() > target()) close_last();
-    missing_ = kept_.size() < target();
-  }
+  void keep(std::size_t count);
+  void release(std::size_t count) noexcept;
 
   /// Like open(2), but uses a reserved descriptor if no other is free.
-  int open(const char* path, int flags, mode_t mode = 0) noexcept {
-    for (;;) {
-      const int fd = ::open(path, flags, mode);
-      if (fd >= 0 || (errno != EMFILE && errno != ENFILE) || !spend()) return fd;
-    }
-  }
+  int open(const char* path, int flags, mode_t mode = 0) noexcept;
 
   /// Like close(2), but if the reserve is short, the descriptor joins it without becoming free in between.
   void close(int fd) noexcept {
@@ -61,31 +38,11 @@ class descriptor_reserve {
   // Few directories create a file at the same moment, so a process with thousands of logs needs no more.
   [[nodiscard]] std::size_t target() const noexcept { return std::min<std::size_t>(wanted_, 64); }
 
-  void close_last() noexcept {
-    ::close(kept_.back());
-    kept_.pop_back();
-  }
+  void close_last() noexcept;
 
-  bool spend() noexcept {
-    const int why = errno;
-    const std::lock_guard lock(mutex_);
-    const bool any = !kept_.empty();
-    if (any) {
-      close_last();
-      missing_ = true;
-    }
-    errno = why;
-    return any;
-  }
+  bool spend() noexcept;
 
-  bool refill(int fd) noexcept {
-    const std::lock_guard lock(mutex_);
-    if (kept_.size() >= target() || idle_ < 0 || ::dup2(idle_, fd) < 0) return false;
-    ::fcntl(fd, F_SETFD, FD_CLOEXEC);
-    kept_.push_back(fd);  // keep() made room for it
-    missing_ = kept_.size() < target();
-    return true;
-  }
+  bool refill(int fd) noexcept;
 
   std::mutex mutex_;
   std::vector<int> kept_;
@@ -100,13 +57,7 @@ class descriptor {
   descriptor() = default;
   explicit descriptor(int fd) noexcept : fd_(fd) {}
   descriptor(descriptor&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  descriptor& operator=(descriptor&& other) noexcept {
-    if (this != &other) {
-      reset();
-      fd_ = std::exchange(other.fd_, -1);
-    }
-    return *this;
-  }
+  descriptor& operator=(descriptor&& other) noexcept;
   ~descriptor() { reset(); }
 
   /// Like open(2), with O_CLOEXEC.
@@ -125,3 +76,7 @@ class descriptor {
 };
 
 }  // namespace lockstep::real::detail
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/env/detail/disk_descriptors_impl.hpp"
+#endif

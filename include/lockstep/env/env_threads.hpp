@@ -17,21 +17,16 @@ namespace lockstep::real {
 class env_threads {
  public:
   /// @param first  the caller's environment, which counts as the first of `count`.
-  env_threads(env& first, std::size_t count, const env_options& options = {}) : all_{&first} {
-    while (all_.size() < count) all_.push_back(&others_.emplace_back(options).environment);
-  }
+  env_threads(env& first, std::size_t count, const env_options& options = {});
 
   /// Use each environment on its own executor only.
   [[nodiscard]] const std::vector<env*>& all() const noexcept { return all_; }
 
  private:
   struct running {
-    explicit running(const env_options& options) : environment(io.get_executor(), options) {}
+    explicit running(const env_options& options);
     running(const running&) = delete;
-    ~running() {
-      io.stop();
-      thread.join();
-    }
+    ~running();
 
     asio::io_context io{1};
     asio::executor_work_guard<asio::io_context::executor_type> idle{io.get_executor()};
@@ -44,3 +39,7 @@ class env_threads {
 };
 
 }  // namespace lockstep::real
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/env/detail/env_threads_impl.hpp"
+#endif

@@ -240,6 +240,8 @@ class core {
 
 }  // namespace lockstep::membership
 
+#ifndef LOCKSTEP_SEPARATE_SEQUENCER
 #include "lockstep/membership/detail/core_inputs.hpp"
 #include "lockstep/membership/detail/core_joining.hpp"
 #include "lockstep/membership/detail/core_list.hpp"
+#endif

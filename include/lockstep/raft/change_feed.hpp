@@ -63,15 +63,7 @@ class change_feed {
   change_feed& operator=(const change_feed&) = delete;
 
   /// The state machine calls this in apply(). Only readers of all topics see a change with an empty topic.
-  void publish(std::string_view topic, std::string_view body) {
-    pending_bytes_ += topic.size() + body.size() + sizeof(published_change);
-    if (!pending_) pending_ = std::make_shared<change_batch>();
-    if (published_ == pending_->changes.size()) pending_->changes.emplace_back();
-    published_change& next = pending_->changes[published_];
-    overwrite(next.topic, topic);
-    overwrite(next.body, body);
-    ++published_;
-  }
+  void publish(std::string_view topic, std::string_view body);
 
   /// The node calls this after each record. The changes published since the last call belong to `index`.
   void applied(index_t index);
@@ -79,10 +71,7 @@ class change_feed {
   void restored(index_t index);
 
   /// Sets how many bytes are kept. The newest batch is kept whatever its size.
-  void keep(std::size_t bytes) {
-    most_bytes_ = bytes;
-    drop_oldest();
-  }
+  void keep(std::size_t bytes);
   /// The last record that was applied.
   [[nodiscard]] index_t last() const noexcept { return last_; }
   /// All changes after this index are kept.
@@ -97,19 +86,9 @@ class change_feed {
     std::size_t bytes = 0;
   };
 
-  void drop_oldest() {
-    while (bytes_ > most_bytes_ && kept_.size() > 1) {
-      complete_after_ = kept_.front().what->index;
-      bytes_ -= kept_.front().bytes;
-      if (!pending_ && kept_.front().what.use_count() == 1) pending_ = std::move(kept_.front().what);
-      kept_.pop_front();
-    }
-  }
+  void drop_oldest();
   // Reuses the memory of `text`, unless much of it would stay unused: only sizes count towards most_bytes_.
-  static void overwrite(std::string& text, std::string_view with) {
-    if (text.capacity() > 2 * with.size() + 32) std::string().swap(text);
-    text.assign(with);
-  }
+  static void overwrite(std::string& text, std::string_view with);
   void wake(std::string_view topic, index_t before);
 
   // The batch of the record that is being applied. It may be a dropped one: only its first published_ changes count.
@@ -132,15 +111,10 @@ class change_reader {
   /// @param topic  empty: all topics.
   /// @param after  reading begins after this record.
   /// @param on_readable  called when a change arrives after read() has returned null. It must not use the feed.
-  change_reader(change_feed& of, std::string topic, index_t after, std::function<void()> on_readable)
-      : of_(of),
-        on_readable_(std::move(on_readable)),
-        after_(after),
-        readers_(of.readers_),
-        place_(of.readers_->emplace(std::move(topic), this)) {}
+  change_reader(change_feed& of, std::string topic, index_t after, std::function<void()> on_readable);
   change_reader(const change_reader&) = delete;
   change_reader& operator=(const change_reader&) = delete;
-  ~change_reader() { readers_->erase(place_); }
+  ~change_reader();
 
   /// Returns the next batch that has a change for this reader; filter it with wants(). A gap means that changes up to
   /// its index may be missing; the state reflects them, and later changes follow.
@@ -155,9 +129,7 @@ class change_reader {
 
  private:
   friend change_feed;
-  [[nodiscard]] bool wants_some(const change_batch& of) const {
-    return std::any_of(of.changes.begin(), of.changes.end(), [this](const auto& each) { return wants(each); });
-  }
+  [[nodiscard]] bool wants_some(const change_batch& of) const;
 
   change_feed& of_;
   const std::function<void()> on_readable_;
@@ -173,73 +145,8 @@ concept publishing_machine = requires(M& machine) {
   { machine.changes() } -> std::same_as<change_feed&>;
 };
 
-// --- implementation
-
-inline void change_feed::applied(index_t index) {
-  if (published_ == 0) {
-    last_ = index;
-    return;
-  }
-  const std::shared_ptr<change_batch> batch = std::move(pending_);
-  batch->index = index;
-  batch->changes.resize(std::exchange(published_, 0));
-  if (batch->changes.capacity() > 2 * batch->changes.size()) batch->changes.shrink_to_fit();
-  const std::size_t size = std::exchange(pending_bytes_, 0);
-  if (size > longest_batch) {
-    kept_.clear();
-    bytes_ = 0;
-    complete_after_ = index;
-  } else {
-    kept_.push_back({batch, size});
-    bytes_ += size;
-    drop_oldest();
-  }
-  for (const published_change& each : batch->changes) {
-    if (!each.topic.empty()) wake(each.topic, last_);
-  }
-  wake({}, last_);
-  last_ = index;
-}
-
-inline void change_feed::restored(index_t index) {
-  published_ = 0;
-  pending_bytes_ = 0;
-  kept_.clear();
-  bytes_ = 0;
-  for (const auto& [topic, each] : *readers_) {
-    if (!std::exchange(each->is_waiting_, false)) continue;
-    each->after_ = last_;
-    each->on_readable_();
-  }
-  last_ = index;
-  complete_after_ = index;
-}
-
-inline void change_feed::wake(std::string_view topic, index_t before) {
-  for (auto [each, end] = readers_->equal_range(topic); each != end; ++each) {
-    change_reader& reader = *each->second;
-    if (!std::exchange(reader.is_waiting_, false)) continue;
-    reader.after_ = before;
-    reader.on_readable_();
-  }
-}
-
-inline std::shared_ptr<const change_batch> change_reader::read() {
-  if (is_waiting_) return nullptr;
-  const index_t complete_after = of_.complete_after_;
-  // A reader beyond the end has read another history, which was lost with the disks of a majority.
-  const bool is_foreign = after_ > of_.last_;
-  if (after_ < complete_after || is_foreign) {
-    after_ = is_foreign ? of_.last_ : complete_after;
-    return std::make_shared<const change_batch>(change_batch{after_, {}});
-  }
-  auto next = std::upper_bound(of_.kept_.begin(), of_.kept_.end(), after_,
-                               [](index_t after, const auto& each) { return after < each.what->index; });
-  next = std::find_if(next, of_.kept_.end(), [this](const auto& each) { return wants_some(*each.what); });
-  is_waiting_ = next == of_.kept_.end();
-  if (is_waiting_) return nullptr;
-  after_ = next->what->index;
-  return next->what;
-}
-
 }  // namespace lockstep::raft
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/raft/detail/change_feed_impl.hpp"
+#endif

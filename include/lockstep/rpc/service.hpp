@@ -32,22 +32,13 @@ class rpc_reply {
 
   /// Fails the call: the caller gets errc::remote_failure with this code and text instead of the body. This equals
   /// throwing an rpc_error, without the cost of an exception.
-  void fail(std::uint32_t code, std::string text) {
-    failed_ = true;
-    code_ = code;
-    text_ = std::move(text);
-  }
+  void fail(std::uint32_t code, std::string text);
 
   [[nodiscard]] bool failed() const noexcept { return failed_; }
   [[nodiscard]] std::uint32_t code() const noexcept { return code_; }
   [[nodiscard]] const std::string& text() const noexcept { return text_; }
 
-  void reset() noexcept {
-    body_.clear();
-    failed_ = false;
-    code_ = 0;
-    text_.clear();
-  }
+  void reset() noexcept;
 
  private:
   byte_buffer body_;
@@ -83,29 +74,20 @@ class rpc_service {
   };
 
   /// Registers a method with one reply. `method` must be below rpc_probe_method.
-  rpc_service& on(std::uint32_t method, unary_handler handler) {
-    entry& added = entries_[method];
-    assert(!added.unary && !added.stream);
-    added.unary = std::move(handler);
-    return *this;
-  }
+  rpc_service& on(std::uint32_t method, unary_handler handler);
 
   /// Registers a method that replies with any number of items. The stream ends when the handler returns.
-  rpc_service& on_stream(std::uint32_t method, stream_handler handler) {
-    entry& added = entries_[method];
-    assert(!added.unary && !added.stream);
-    added.stream = std::move(handler);
-    return *this;
-  }
+  rpc_service& on_stream(std::uint32_t method, stream_handler handler);
 
   /// @return null when nothing is registered under `method`.
-  [[nodiscard]] const entry* find(std::uint32_t method) const {
-    const auto found = entries_.find(method);
-    return found == entries_.end() ? nullptr : &found->second;
-  }
+  [[nodiscard]] const entry* find(std::uint32_t method) const;
 
  private:
   std::map<std::uint32_t, entry> entries_;
 };
 
 }  // namespace lockstep
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/rpc/detail/service_impl.hpp"
+#endif

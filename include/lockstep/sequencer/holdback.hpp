@@ -25,19 +25,7 @@ class holdback {
   explicit holdback(std::uint64_t max_bytes) noexcept : max_bytes_(max_bytes) {}
 
   /// `records` must not be empty, and must follow `at`.
-  void add(const position& at, const record_batch& records) {
-    auto place = std::lower_bound(waiting_.begin(), waiting_.end(), at.index,
-                                  [](const held& each, index_t index) { return each.at.index < index; });
-    if (place != waiting_.end() && place->at.index == at.index) {
-      if (place->records.last() >= records.last()) return;
-      bytes_ -= place->records.bytes().size();
-      *place = {at, records.copy()};
-    } else {
-      waiting_.insert(place, {at, records.copy()});
-    }
-    bytes_ += records.bytes().size();
-    while (bytes_ > max_bytes_) drop(std::prev(waiting_.end()), waiting_.end());
-  }
+  void add(const position& at, const record_batch& records);
 
   /// Passes `take` each batch that continues a log ending at `last`, in order. `take` returns the new last index.
   /// Batches that the log already covers are dropped.
@@ -52,16 +40,10 @@ class holdback {
 
   [[nodiscard]] const std::vector<held>& waiting() const noexcept { return waiting_; }
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
-  void clear() noexcept {
-    waiting_.clear();
-    bytes_ = 0;
-  }
+  void clear() noexcept;
 
  private:
-  void drop(std::vector<held>::iterator from, std::vector<held>::iterator to) {
-    for (auto at = from; at != to; ++at) bytes_ -= at->records.bytes().size();
-    waiting_.erase(from, to);
-  }
+  void drop(std::vector<held>::iterator from, std::vector<held>::iterator to);
 
   const std::uint64_t max_bytes_;
   std::uint64_t bytes_ = 0;
@@ -69,3 +51,7 @@ class holdback {
 };
 
 }  // namespace lockstep::sequencer
+
+#ifndef LOCKSTEP_SEPARATE_SEQUENCER
+#include "lockstep/sequencer/detail/holdback_impl.hpp"
+#endif

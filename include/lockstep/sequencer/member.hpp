@@ -188,7 +188,7 @@ class basic_member : program, order_route {
 };
 
 using member = basic_member<real::env>;
-#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+#ifdef LOCKSTEP_SEPARATE_SEQUENCER  // see lockstep/compiled.hpp
 extern template class basic_member<real::env>;
 #endif
 

@@ -223,7 +223,7 @@ class basic_node : lockstep::detail::core_host<effects> {
 };
 
 using node = basic_node<real::env>;
-#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+#ifdef LOCKSTEP_SEPARATE_SEQUENCER  // see lockstep/compiled.hpp
 extern template class basic_node<real::env>;
 #endif
 

@@ -46,35 +46,14 @@ class session {
   /// @param sender    must be unique, for example random.
   /// @param since_ns  a node's log time (basic_node::log_time_ns()), requested after `sender` was chosen.
   /// @param options   the timeouts and the window.
-  session(sender_id sender, std::uint64_t since_ns, session_options options = {})
-      : options_(options), sender_(sender), since_ns_(since_ns) {}
+  session(sender_id sender, std::uint64_t since_ns, session_options options = {});
 
   /// Queues a copy of `payload`. Returns its number among this client's messages, starting at 1.
-  std::uint64_t say(bytes_view payload) {
-    messages_.push_back({std::vector<std::byte>(payload.begin(), payload.end()), instant::min(), std::nullopt, 0});
-    return first_ + messages_.size() - 1;
-  }
+  std::uint64_t say(bytes_view payload);
 
   /// Returns the next message that is due, if any, and marks it as sent.
   /// @return a view, valid until heard().
-  std::optional<submission> next(instant now) {
-    if (ended_) return std::nullopt;
-    for (std::size_t i = 0; i < std::min(messages_.size(), window_); ++i) {
-      message_state& each = messages_[i];
-      if (each.index || each.due > now) continue;
-      const bool is_late = each.sent != 0 && each.due != instant::min();
-      if (is_late) shrink_window(now);
-      each.due = now + options_.resend_after;
-      ++each.sent;
-      submission result;
-      result.sender = sender_;
-      result.n = first_ + i;
-      result.since_ns = since_ns_;
-      result.payload = each.payload;
-      return result;
-    }
-    return std::nullopt;
-  }
+  std::optional<submission> next(instant now);
 
   /// A message that is ordered now.
   struct ordered {
@@ -85,20 +64,10 @@ class session {
   std::optional<ordered> heard(const answer& reply, instant now);
 
   /// Makes all unanswered messages due at once, because the previous connection may have lost them.
-  void reconnected() noexcept {
-    due_at(instant::min());
-    doubted_.reset();
-  }
+  void reconnected() noexcept;
 
   /// The time when next() may return another message.
-  [[nodiscard]] instant deadline() const noexcept {
-    instant earliest = instant::max();
-    const std::size_t end = ended_ ? 0 : std::min(messages_.size(), window_);
-    for (std::size_t i = 0; i != end; ++i) {
-      if (!messages_[i].index) earliest = std::min(earliest, messages_[i].due);
-    }
-    return earliest;
-  }
+  [[nodiscard]] instant deadline() const noexcept;
 
   /// Whether the nodes have rejected this sender. Call begin_again() to continue. There are three causes:
   ///   - The sender was silent for sender_limits::expiry_ns of log time, which jumps with the leader's wall clock.
@@ -112,10 +81,7 @@ class session {
 
   [[nodiscard]] sender_id sender() const noexcept { return sender_; }
   /// How many messages are not known to be ordered.
-  [[nodiscard]] std::size_t pending() const noexcept {
-    return static_cast<std::size_t>(
-        std::count_if(messages_.begin(), messages_.end(), [](const message_state& each) { return !each.index; }));
-  }
+  [[nodiscard]] std::size_t pending() const noexcept;
 
  private:
   struct message_state {
@@ -126,31 +92,14 @@ class session {
   };
 
   /// Shrinks only once for messages that time out together.
-  void shrink_window(instant now) noexcept {
-    if (shrunk_at_ && now - *shrunk_at_ < options_.resend_after) return;
-    shrunk_at_ = now;
-    window_ = slow_start_limit_ = std::max<std::size_t>(1, window_ / 2);
-  }
+  void shrink_window(instant now) noexcept;
   /// Grows as in TCP: by one for each answer during slow start, then by one for each full window of answers.
-  void grow_window() noexcept {
-    if (window_ >= options_.most_in_flight) return;
-    if (window_ >= slow_start_limit_ && ++answered_ < window_) return;
-    answered_ = 0;
-    ++window_;
-  }
+  void grow_window() noexcept;
 
   /// The sender id adds jitter, so that clients that were refused together do not retry together.
-  [[nodiscard]] instant retry_wait() const noexcept {
-    if (refusals_ < 2) return options_.retry_after;
-    const instant wait = std::min(options_.retry_after * (std::int64_t{1} << (refusals_ - 1)), options_.resend_after);
-    return wait + wait / 64 * static_cast<std::int64_t>(sender_ % 64);
-  }
+  [[nodiscard]] instant retry_wait() const noexcept;
 
-  void due_at(instant when) noexcept {
-    for (message_state& each : messages_) {
-      if (!each.index) each.due = when;
-    }
-  }
+  void due_at(instant when) noexcept;
 
   const session_options options_;
   sender_id sender_;
@@ -168,63 +117,8 @@ class session {
   bool ended_ = false;
 };
 
-// --- implementation
-
-inline std::optional<session::ordered> session::heard(const answer& reply, instant now) {
-  if (reply.sender != sender_ || reply.n < first_ || reply.n - first_ >= messages_.size()) return std::nullopt;
-  message_state& about = messages_[reply.n - first_];
-  if (about.index || about.sent == 0) return std::nullopt;
-  if (reply.status == submit_status::ordered || reply.status == submit_status::forgotten) {
-    about.index = reply.index;
-    known_ = std::max(known_, reply.index);
-    doubted_.reset();
-    refusals_ = 0;
-    refused_until_.reset();
-    grow_window();
-    while (!messages_.empty() && messages_.front().index) {
-      messages_.pop_front();
-      ++first_;
-    }
-    return ordered{reply.n, reply.index};
-  }
-  --about.sent;
-  const bool affects_all = reply.status == submit_status::overloaded || reply.status == submit_status::not_leader;
-  if (affects_all) shrink_window(now);
-  // Messages that were sent together are refused together. That counts as one refusal.
-  const bool is_new = !refused_until_ || now >= *refused_until_;
-  if (!affects_all) refusals_ = 0;
-  if (affects_all && is_new) refusals_ = std::min(refusals_ + 1, 16U);
-  if (!affects_all || is_new) refused_until_ = now + retry_wait();
-  due_at(*refused_until_);
-  // All messages before first_ were answered as ordered. A sender is unknown until its first message is ordered, so a
-  // later message that overtakes the first one is merely out of turn.
-  const bool is_lost = reply.status == submit_status::out_of_turn && reply.n == first_;
-  const bool is_forgotten = reply.status == submit_status::unknown_sender && (first_ != 1 || reply.n == 1);
-  if (is_lost || is_forgotten) {
-    // A node whose order reaches known_ is authoritative. A shorter order may come from a deposed leader or a late
-    // answer, or it may be all that survived.
-    if (!doubted_) doubted_ = now;
-    ended_ = ended_ || reply.index >= known_ || now - *doubted_ >= options_.doubt;
-  } else if (reply.status == submit_status::not_leader || reply.status == submit_status::overloaded) {
-    doubted_.reset();
-  }
-  return std::nullopt;
-}
-
-inline std::vector<std::uint64_t> session::begin_again(sender_id sender, std::uint64_t since_ns) {
-  std::vector<std::uint64_t> given_up;
-  for (std::size_t i = 0; i != messages_.size(); ++i) {
-    if (!messages_[i].index && messages_[i].sent != 0) given_up.push_back(first_ + i);
-  }
-  std::erase_if(messages_, [](const message_state& each) { return each.index || each.sent != 0; });
-  sender_ = sender;
-  since_ns_ = since_ns;
-  first_ = 1;
-  known_ = 0;
-  doubted_.reset();
-  ended_ = false;
-  due_at(instant::min());
-  return given_up;
-}
-
 }  // namespace lockstep::sequencer
+
+#ifndef LOCKSTEP_SEPARATE_SEQUENCER
+#include "lockstep/sequencer/detail/session_impl.hpp"
+#endif

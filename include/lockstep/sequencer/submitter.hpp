@@ -130,7 +130,7 @@ class basic_submitter {
 };
 
 using submitter = basic_submitter<real::env>;
-#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+#ifdef LOCKSTEP_SEPARATE_SEQUENCER  // see lockstep/compiled.hpp
 extern template class basic_submitter<real::env>;
 #endif
 

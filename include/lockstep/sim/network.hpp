@@ -55,7 +55,7 @@ class acceptor;
 /// See the top of this file.
 class network {
  public:
-  explicit network(world& in) : in_(in), random_(in.random("network")), damage_(in.random("corruption")) {}
+  explicit network(world& in);
   network(const network&) = delete;
 
   network_options options;
@@ -123,10 +123,10 @@ class network {
   [[nodiscard]] machine* resolve(const machine& from, const std::string& host);
   [[nodiscard]] detail::listener* listening(const machine& at, const address& where);
   void listen(detail::listener& added, std::error_code& ec);
-  void unlisten(detail::listener& gone) { std::erase(listeners_, &gone); }
+  void unlisten(detail::listener& gone);
   std::uint16_t free_port(const machine& at);
 
-  void opened(std::shared_ptr<detail::connection> added) { connections_.push_back(std::move(added)); }
+  void opened(std::shared_ptr<detail::connection> added);
   void ended(const detail::connection* gone);
   /// A process ends: its connections close, or fall silent when the machine has no power.
   void abandon(const process& ended);
@@ -163,13 +163,7 @@ class stream {
       : on_(std::move(on)), side_(side), executor_(std::move(executor)) {}
   // The stream that is moved from keeps its executor, as Asio's do.
   stream(stream&& other) noexcept : on_(std::move(other.on_)), side_(other.side_), executor_(other.get_executor()) {}
-  stream& operator=(stream&& other) noexcept {
-    close();
-    on_ = std::move(other.on_);
-    side_ = other.side_;
-    executor_ = other.executor_;
-    return *this;
-  }
+  stream& operator=(stream&& other) noexcept;
   ~stream() { close(); }
 
   [[nodiscard]] executor_type get_executor() const { return executor_; }
@@ -236,12 +230,7 @@ class acceptor {
   acceptor() = default;
   acceptor(network& on, process& owner, machine& at, const address& where, std::error_code& ec);
   acceptor(acceptor&&) noexcept = default;
-  acceptor& operator=(acceptor&& other) noexcept {
-    close();
-    on_ = other.on_;
-    listener_ = std::move(other.listener_);
-    return *this;
-  }
+  acceptor& operator=(acceptor&& other) noexcept;
   ~acceptor() { close(); }
 
   awaitable<stream> accept();

@@ -23,10 +23,7 @@ class process : public asio::execution_context, public detail::event_owner {
     executor_type(process& of, bool may_run_now) noexcept : of_(&of), may_run_now_(may_run_now) {}
 
     [[nodiscard]] process& query(asio::execution::context_t) const noexcept { return *of_; }
-    [[nodiscard]] asio::execution::blocking_t query(asio::execution::blocking_t) const noexcept {
-      if (may_run_now_) return asio::execution::blocking.possibly;
-      return asio::execution::blocking.never;
-    }
+    [[nodiscard]] asio::execution::blocking_t query(asio::execution::blocking_t) const noexcept;
     [[nodiscard]] executor_type require(asio::execution::blocking_t::never_t) const noexcept { return {*of_, false}; }
     [[nodiscard]] executor_type require(asio::execution::blocking_t::possibly_t) const noexcept { return {*of_, true}; }
     // Whether work is outstanding decides nothing here: a world ends when its scenario does.
@@ -60,10 +57,10 @@ class process : public asio::execution_context, public detail::event_owner {
     bool may_run_now_;
   };
 
-  explicit process(world& in) : in_(in) { number = in.next_owner_id(); }
+  explicit process(world& in);
   process(const process&) = delete;
   process& operator=(const process&) = delete;
-  ~process() { die(); }
+  ~process();
 
   [[nodiscard]] world& in() const noexcept { return in_; }
   [[nodiscard]] executor_type get_executor() noexcept { return {*this, true}; }
@@ -80,15 +77,7 @@ class process : public asio::execution_context, public detail::event_owner {
 
   /// Destroys its queued events, its waiting handlers and its coroutine frames, which post their own destruction. Must
   /// not be called from one of its events.
-  void die() {
-    mark_dead();
-    assert(in_.current() != this);
-    in_.drop_events_of(*this);
-    shutdown();
-    in_.drop_events_of(*this);
-    destroy();
-    in_.drop_events_of(*this);
-  }
+  void die();
 
  private:
   world& in_;

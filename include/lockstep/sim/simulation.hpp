@@ -50,7 +50,7 @@ class simulation {
   void run(node& on, node::program runs);
 
   /// Keeps an object alive until the nodes are destroyed.
-  void keep(std::shared_ptr<void> used) { kept_.push_back(std::move(used)); }
+  void keep(std::shared_ptr<void> used);
 
   /// Called when a node's program returns or throws, before its restart. Throw to fail the run. The default rethrows
   /// every exception except a system_error, since connections break and disks fail.

@@ -4,18 +4,19 @@
 // through on_claim() and on_consent(). It ends in become_leader().
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/election/core.hpp"
 
 namespace lockstep::election {
 
 // --- roles
 
-inline void core::probe_for_leader(const std::string& why) {
+LOCKSTEP_SEQUENCER_DECL void core::probe_for_leader(const std::string& why) {
   wait_for(0, why);
   announce();
 }
 
-inline void core::wait_for(node_id node, const std::string& why) {
+LOCKSTEP_SEQUENCER_DECL void core::wait_for(node_id node, const std::string& why) {
   record_change(why);
   ++round_;
   waiting& wait = state_.emplace<waiting>();
@@ -24,7 +25,7 @@ inline void core::wait_for(node_id node, const std::string& why) {
   wait.until = jittered_deadline(options_.election_timeout);
 }
 
-inline void core::campaign(const std::string& why) {
+LOCKSTEP_SEQUENCER_DECL void core::campaign(const std::string& why) {
   if (!may_campaign()) return probe_for_leader(why);
   record_change(why);
   ++round_;
@@ -34,7 +35,7 @@ inline void core::campaign(const std::string& why) {
   conclude_if_all_answered();
 }
 
-inline void core::conclude_if_all_answered() {
+LOCKSTEP_SEQUENCER_DECL void core::conclude_if_all_answered() {
   const campaigning* const candidate = std::get_if<campaigning>(&state_);
   if (!candidate || candidate->claims) return;
   const bool all = std::all_of(peers_.begin(), peers_.end(), [&](const peer& each) {
@@ -44,7 +45,7 @@ inline void core::conclude_if_all_answered() {
 }
 
 // Ends the round of answers, in which no node has objected. Leads at once, or claims an epoch if there is a gate.
-inline void core::conclude() {
+LOCKSTEP_SEQUENCER_DECL void core::conclude() {
   campaigning& candidate = std::get<campaigning>(state_);
   if (!options_.majority_gate) {
     enter_epoch(next_epoch(), options_.id);
@@ -62,12 +63,12 @@ inline void core::conclude() {
 }
 
 // The node yields to higher nodes again. Otherwise all nodes could keep competing for the same epochs.
-inline void core::abandon_campaign(const std::string& why) {
+LOCKSTEP_SEQUENCER_DECL void core::abandon_campaign(const std::string& why) {
   passed_over_.clear();
   wait_for(0, why);
 }
 
-inline void core::become_leader() {
+LOCKSTEP_SEQUENCER_DECL void core::become_leader() {
   record_change(options_.majority_gate ? "a majority agreed to it" : "no higher node answered it");
   state_.emplace<leading>().heartbeat_due = now_ + options_.heartbeat_interval;
   passed_over_.clear();
@@ -76,7 +77,7 @@ inline void core::become_leader() {
   announce();
 }
 
-inline void core::become_follower(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::become_follower(const message& in) {
   const bool is_new_epoch = in.epoch > hard_.epoch;
   if (!is_new_epoch && leader() == in.from) return;
   if (leads()) emit(event::what::stepped_down, options_.id, hard_.epoch);
@@ -87,12 +88,12 @@ inline void core::become_follower(const message& in) {
   emit(event::what::leader_known, in.from, hard_.epoch);
 }
 
-inline void core::step_down(const std::string& why) {
+LOCKSTEP_SEQUENCER_DECL void core::step_down(const std::string& why) {
   emit(event::what::stepped_down, options_.id, hard_.epoch);
   probe_for_leader(why);
 }
 
-inline void core::on_unreachable(node_id other, const std::string& why) {
+LOCKSTEP_SEQUENCER_DECL void core::on_unreachable(node_id other, const std::string& why) {
   peer* const lost = find_peer(other);
   if (!lost) return;
   const bool was_reachable = std::exchange(lost->reachable, false);
@@ -107,14 +108,14 @@ inline void core::on_unreachable(node_id other, const std::string& why) {
   }
 }
 
-inline void core::enter_epoch(epoch_t epoch, node_id agreed) {
+LOCKSTEP_SEQUENCER_DECL void core::enter_epoch(epoch_t epoch, node_id agreed) {
   assert(epoch > hard_.epoch || (epoch == hard_.epoch && (hard_.agreed == 0 || hard_.agreed == agreed)));
   hard_ = {epoch, agreed};
 }
 
 // --- messages
 
-inline void core::on_probe(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_probe(const message& in) {
   if (leads()) {
     send(in.from, message_type::coordinator);
     return;
@@ -127,7 +128,7 @@ inline void core::on_probe(const message& in) {
   campaign("its leader asks who leads");
 }
 
-inline void core::on_election(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_election(const message& in) {
   if (leads()) {
     send(in.from, message_type::coordinator);
     return;
@@ -149,7 +150,7 @@ inline void core::on_election(const message& in) {
   }
 }
 
-inline void core::on_answer(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_answer(const message& in) {
   if (in.round != round_) return;
   const std::string name = "node " + std::to_string(in.from);
   const node_id heard = in.leader == options_.id ? 0 : in.leader;
@@ -170,7 +171,7 @@ inline void core::on_answer(const message& in) {
   }
 }
 
-inline void core::on_claim(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_claim(const message& in) {
   const node_id heard = leader();
   if (heard == in.from && in.epoch <= hard_.epoch) return;  // it has won meanwhile
   const bool has_agreed = hard_.agreed != 0 && hard_.agreed != in.from;
@@ -185,7 +186,7 @@ inline void core::on_claim(const message& in) {
   send(in.from, message_type::consent).granted = granted;
 }
 
-inline void core::on_consent(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_consent(const message& in) {
   campaigning* const candidate = std::get_if<campaigning>(&state_);
   if (!candidate || !candidate->claims || !in.granted || in.epoch != hard_.epoch) return;
   candidate->agreeing.insert(in.from);
@@ -193,7 +194,7 @@ inline void core::on_consent(const message& in) {
 }
 
 // Handles coordinator and heartbeat. The reply carries the current epoch to a stale leader.
-inline void core::on_leader_message(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_leader_message(const message& in) {
   bool is_followed = in.epoch >= hard_.epoch;
   const node_id known = leader();
   if (in.epoch == hard_.epoch && options_.majority_gate) {
@@ -213,7 +214,7 @@ inline void core::on_leader_message(const message& in) {
   reply.leader = in.epoch == reply.epoch && !is_followed ? hard_.agreed : leader();
 }
 
-inline void core::on_heartbeat_reply(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_heartbeat_reply(const message& in) {
   if (!leads() || in.epoch < hard_.epoch) return;
   if (in.epoch > hard_.epoch) {
     step_down("node " + std::to_string(in.from) + " is in epoch " + std::to_string(in.epoch));
@@ -226,7 +227,7 @@ inline void core::on_heartbeat_reply(const message& in) {
 }
 
 // Sends `other` the message that this node broadcasts in its current role.
-inline void core::announce_to(node_id other) {
+LOCKSTEP_SEQUENCER_DECL void core::announce_to(node_id other) {
   if (leads()) {
     send(other, message_type::coordinator);
   } else if (const campaigning* const candidate = std::get_if<campaigning>(&state_)) {
@@ -236,11 +237,11 @@ inline void core::announce_to(node_id other) {
   }
 }
 
-inline void core::announce() {
+LOCKSTEP_SEQUENCER_DECL void core::announce() {
   for (const peer& each : peers_) announce_to(each.id);
 }
 
-inline message& core::send(node_id to, message_type type) {
+LOCKSTEP_SEQUENCER_DECL message& core::send(node_id to, message_type type) {
   message& sent = effects_.send.emplace_back();
   sent.type = type;
   sent.from = options_.id;
@@ -253,7 +254,7 @@ inline message& core::send(node_id to, message_type type) {
   return sent;
 }
 
-inline void core::answer(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::answer(const message& in) {
   message& sent = send(in.from, message_type::answer);
   sent.round = in.round;
   sent.leader = leader() == in.from ? 0 : leader();

@@ -1,11 +1,13 @@
 // election::core: construction, the dispatch of inputs, accessors and invariants.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/election/core.hpp"
 
 namespace lockstep::election {
 
-inline core::core(const core_options& options, quorums::majority members, hard_state stored, instant now)
+LOCKSTEP_SEQUENCER_DECL core::core(const core_options& options, quorums::majority members, hard_state stored,
+                                   instant now)
     : options_(options),
       members_(std::move(members)),
       hard_(stored),
@@ -19,17 +21,17 @@ inline core::core(const core_options& options, quorums::majority members, hard_s
 
 // --- inputs
 
-inline void core::begin(instant now) {
+LOCKSTEP_SEQUENCER_DECL void core::begin(instant now) {
   now_ = std::max(now_, now);
   effects_.clear();
 }
 
-inline const effects& core::done() {
+LOCKSTEP_SEQUENCER_DECL const effects& core::done() {
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
   return effects_;
 }
 
-inline const effects& core::tick(instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::tick(instant now) {
   begin(now);
   if (leading* const lead = std::get_if<leading>(&state_)) {
     if (options_.majority_gate && !hears_majority()) {
@@ -56,7 +58,7 @@ inline const effects& core::tick(instant now) {
   return done();
 }
 
-inline const effects& core::receive(const message& in, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& in, instant now) {
   begin(now);
   if (in.epoch >= max_epoch) return done();  // a correct node never gets that far
   peer* const from = find_peer(in.from);
@@ -79,13 +81,13 @@ inline const effects& core::receive(const message& in, instant now) {
   return done();
 }
 
-inline const effects& core::suspect(node_id other, std::string_view why, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::suspect(node_id other, std::string_view why, instant now) {
   begin(now);
   on_unreachable(other, "node " + std::to_string(other) + " is suspected: " + std::string(why));
   return done();
 }
 
-inline const effects& core::connected(node_id other, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::connected(node_id other, instant now) {
   begin(now);
   if (peer* const found = find_peer(other)) {
     found->reachable = true;
@@ -94,13 +96,13 @@ inline const effects& core::connected(node_id other, instant now) {
   return done();
 }
 
-inline const effects& core::disconnected(node_id other, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::disconnected(node_id other, instant now) {
   begin(now);
   on_unreachable(other, "the connection with node " + std::to_string(other) + " is lost");
   return done();
 }
 
-inline const effects& core::change_members(quorums::majority members, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::change_members(quorums::majority members, instant now) {
   begin(now);
   const quorums::majority before = std::exchange(members_, std::move(members));
   set_peers();
@@ -122,7 +124,7 @@ inline const effects& core::change_members(quorums::majority members, instant no
   return done();
 }
 
-inline const effects& core::hear_of_epoch(epoch_t epoch, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::hear_of_epoch(epoch_t epoch, instant now) {
   begin(now);
   if (epoch >= max_epoch) return done();
   seen_ = std::max(seen_, epoch);
@@ -132,26 +134,26 @@ inline const effects& core::hear_of_epoch(epoch_t epoch, instant now) {
 
 // --- accessors
 
-inline election::role core::role() const noexcept {
+LOCKSTEP_SEQUENCER_DECL election::role core::role() const noexcept {
   if (leads()) return role::leader;
   if (std::holds_alternative<following>(state_)) return role::follower;
   return std::holds_alternative<campaigning>(state_) ? role::candidate : role::joining;
 }
 
-inline node_id core::leader() const noexcept {
+LOCKSTEP_SEQUENCER_DECL node_id core::leader() const noexcept {
   if (leads()) return options_.id;
   const following* const follower = std::get_if<following>(&state_);
   return follower ? follower->leader : 0;
 }
 
-inline instant core::deadline() const noexcept {
+LOCKSTEP_SEQUENCER_DECL instant core::deadline() const noexcept {
   if (const waiting* const wait = std::get_if<waiting>(&state_)) return wait->until;
   if (const campaigning* const candidate = std::get_if<campaigning>(&state_)) return candidate->until;
   if (const leading* const lead = std::get_if<leading>(&state_)) return lead->heartbeat_due;
   return instant::max();
 }
 
-inline core_status core::status() const {
+LOCKSTEP_SEQUENCER_DECL core_status core::status() const {
   core_status result;
   result.id = options_.id;
   result.role = role();
@@ -165,7 +167,7 @@ inline core_status core::status() const {
   return result;
 }
 
-inline std::string core::broken_rule() const {
+LOCKSTEP_SEQUENCER_DECL std::string core::broken_rule() const {
   if (hard_ != stored_hard_) return "a change of its hard state is missing from the effects";
   const std::size_t others = members_.size() - (members_.contains(options_.id) ? 1 : 0);
   if (peers_.size() != others) return "it does not know all other members";
@@ -188,22 +190,22 @@ inline std::string core::broken_rule() const {
   return {};
 }
 
-inline bool core::outranked_by(const message& in) const {
+LOCKSTEP_SEQUENCER_DECL bool core::outranked_by(const message& in) const {
   return std::tuple(in.priority, in.from) > std::tuple(options_.priority.value_or(options_.id), options_.id);
 }
 
-inline bool core::hears_majority() const {
+LOCKSTEP_SEQUENCER_DECL bool core::hears_majority() const {
   return members_.vote([this](node_id id) -> std::optional<bool> {
     const auto found = std::find_if(peers_.begin(), peers_.end(), [id](const peer& each) { return each.id == id; });
     return found == peers_.end() || now_ - found->heard < options_.election_timeout;
   }) == quorums::vote_result::won;
 }
 
-inline bool core::is_majority(const quorums::id_set& nodes) const {
+LOCKSTEP_SEQUENCER_DECL bool core::is_majority(const quorums::id_set& nodes) const {
   return members_.vote([&](node_id id) { return std::optional(nodes.contains(id)); }) == quorums::vote_result::won;
 }
 
-inline void core::set_peers() {
+LOCKSTEP_SEQUENCER_DECL void core::set_peers() {
   const std::vector<peer> before = std::exchange(peers_, {});
   for (const node_id id : members_) {
     if (id == options_.id) continue;
@@ -212,13 +214,13 @@ inline void core::set_peers() {
   }
 }
 
-inline auto core::find_peer(node_id id) -> peer* {
+LOCKSTEP_SEQUENCER_DECL auto core::find_peer(node_id id) -> peer* {
   const auto at = std::lower_bound(peers_.begin(), peers_.end(), id,
                                    [](const peer& each, node_id wanted) { return each.id < wanted; });
   return at != peers_.end() && at->id == id ? &*at : nullptr;
 }
 
-inline instant core::jittered_deadline(instant timeout) {
+LOCKSTEP_SEQUENCER_DECL instant core::jittered_deadline(instant timeout) {
   const auto half = std::max<std::uint64_t>(static_cast<std::uint64_t>(timeout.count()) / 2, 1);
   return now_ + timeout + instant(static_cast<std::int64_t>(splitmix64(random_state_) % half));
 }

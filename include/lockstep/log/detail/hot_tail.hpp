@@ -38,72 +38,23 @@ class hot_tail {
   [[nodiscard]] tail_chunk* back() noexcept { return chunks_.empty() ? nullptr : chunks_.back().get(); }
 
   /// Adds an empty chunk with room for at least `bytes`.
-  tail_chunk& add(std::size_t bytes, std::uint64_t offset, const position& before) {
-    chunk_ptr added = take(bytes);
-    added->used = added->written = added->acked = 0;
-    added->offset = offset;
-    added->before = added->last = before;
-    added->opens_segment = false;
-    chunks_.push_back(std::move(added));
-    return *chunks_.back();
-  }
+  tail_chunk& add(std::size_t bytes, std::uint64_t offset, const position& before);
 
   /// Drops the oldest acknowledged chunks while more than `most` bytes are kept.
-  void trim(std::size_t most) {
-    std::size_t kept = 0;
-    for (const chunk_ptr& each : chunks_) kept += each->capacity;
-    std::size_t drop = 0;
-    while (drop + 1 < chunks_.size() && kept > most && chunks_[drop]->acked == chunks_[drop]->used) {
-      kept -= chunks_[drop]->capacity;
-      recycle(std::move(chunks_[drop]));
-      ++drop;
-    }
-    chunks_.erase(chunks_.begin(), chunks_.begin() + static_cast<std::ptrdiff_t>(drop));
-  }
+  void trim(std::size_t most);
 
-  void clear() {
-    for (chunk_ptr& each : chunks_) recycle(std::move(each));
-    chunks_.clear();
-  }
+  void clear();
 
   /// Like clear(), but keeps no chunks for reuse.
-  void free_memory() {
-    chunks_.clear();
-    spare_.clear();
-  }
+  void free_memory();
 
   /// Returns the chunk that holds `index`, or null. `index` must not be beyond the last staged record.
-  [[nodiscard]] const chunk_ptr* find(index_t index) const noexcept {
-    const auto after = std::upper_bound(chunks_.begin(), chunks_.end(), index,
-                                        [](index_t i, const chunk_ptr& chunk) { return i < chunk->first_index(); });
-    if (after == chunks_.begin()) return nullptr;
-    const chunk_ptr& found = *std::prev(after);
-    return found == chunks_.back() || index <= found->last.index ? &found : nullptr;
-  }
+  [[nodiscard]] const chunk_ptr* find(index_t index) const noexcept;
 
  private:
-  chunk_ptr take(std::size_t bytes) {
-    if (bytes <= chunk_bytes_) {
-      for (std::size_t i = 0; i < spare_.size(); ++i) {
-        if (spare_[i].use_count() != 1) continue;
-        chunk_ptr found = std::move(spare_[i]);
-        spare_[i] = std::move(spare_.back());
-        spare_.pop_back();
-        return found;
-      }
-    }
-    auto made = std::make_shared<tail_chunk>();
-    const std::size_t grown = chunks_.empty() ? 1024 : 4 * chunks_.back()->capacity;
-    made->capacity = std::max(bytes, begins_small_ ? std::min(grown, chunk_bytes_) : chunk_bytes_);
-    made->data.reset(new std::byte[made->capacity]);
-    return made;
-  }
+  chunk_ptr take(std::size_t bytes);
 
-  void recycle(chunk_ptr&& gone) {
-    constexpr std::size_t most_spare = 4;
-    if (gone->capacity == chunk_bytes_ && spare_.size() < most_spare) spare_.push_back(std::move(gone));
-    gone.reset();
-  }
+  void recycle(chunk_ptr&& gone);
 
   std::size_t chunk_bytes_;
   bool begins_small_;
@@ -112,3 +63,7 @@ class hot_tail {
 };
 
 }  // namespace lockstep::detail
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/log/detail/hot_tail_impl.hpp"
+#endif

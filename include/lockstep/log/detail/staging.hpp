@@ -38,88 +38,35 @@ class log_staging {
   // --- appending
 
   /// Returns the newest chunk if `bytes` more fit into it, otherwise null.
-  [[nodiscard]] tail_chunk* chunk_with_room(std::size_t bytes) noexcept {
-    tail_chunk* const newest = tail_.back();
-    return newest && newest->capacity - newest->used >= bytes ? newest : nullptr;
-  }
+  [[nodiscard]] tail_chunk* chunk_with_room(std::size_t bytes) noexcept;
 
   /// Records where the newest chunk ends, before another is added. Returns it, or null if there is none.
-  tail_chunk* seal_chunk() noexcept {
-    tail_chunk* const newest = tail_.back();
-    if (newest) newest->last = last_;
-    return newest;
-  }
+  tail_chunk* seal_chunk() noexcept;
 
   tail_chunk& add_chunk(std::size_t bytes) { return tail_.add(bytes, next_offset_, last_); }
 
   /// Adds the first chunk of a new segment.
-  tail_chunk& begin_segment(std::size_t bytes) {
-    seal_chunk();
-    next_offset_ = log_format::segment_header_bytes;
-    tail_chunk& first = add_chunk(bytes);
-    first.opens_segment = true;
-    return first;
-  }
+  tail_chunk& begin_segment(std::size_t bytes);
 
   /// Accounts for a record that the caller has encoded at the end of `chunk`.
-  void add_record(tail_chunk& chunk, std::size_t bytes, const position& added) noexcept {
-    // Field by field: g++ 12 would load two at once that were just stored separately, which stalls the processor.
-    last_.epoch = added.epoch;
-    last_.index = added.index;
-    last_.chain = added.chain;
-    chunk.used += bytes;
-    next_offset_ += bytes;
-    unsynced_bytes_ += bytes;
-  }
+  void add_record(tail_chunk& chunk, std::size_t bytes, const position& added) noexcept;
 
   // --- flushing
 
   [[nodiscard]] bool has_unwritten() const noexcept { return written_.index < last_.index; }
 
   /// Requires has_unwritten().
-  [[nodiscard]] const hot_tail::chunk_ptr& first_unwritten() const noexcept {
-    return *std::find_if(tail_.chunks().begin(), tail_.chunks().end(),
-                         [](const auto& chunk) { return chunk->written != chunk->used; });
-  }
+  [[nodiscard]] const hot_tail::chunk_ptr& first_unwritten() const noexcept;
 
   /// Collects the unwritten records of the active segment. There must be at least one.
-  write_group next_group() {
-    write_group group = std::move(spare_group_);
-    for (const hot_tail::chunk_ptr& chunk : tail_.chunks()) {
-      if (chunk->written == chunk->used) continue;
-      if (chunk->opens_segment) break;
-      if (group.chunks.empty()) group.begin = group.end = chunk->offset + chunk->written;
-      group.buffers.push_back(chunk->unwritten());
-      group.end += chunk->unwritten().size();
-      group.chunks.push_back(chunk);
-    }
-    tail_chunk& last_chunk = *group.chunks.back();
-    if (&last_chunk == tail_.back()) last_chunk.last = last_;
-    group.last = last_chunk.last;
-    group.last_chunk_bytes = last_chunk.used;
-    return group;
-  }
+  write_group next_group();
 
-  void mark_written(write_group&& group) noexcept {
-    for (const auto& chunk : group.chunks) chunk->written = chunk->used;
-    group.chunks.back()->written = group.last_chunk_bytes;
-    written_ = group.last;
-    group.chunks.clear();
-    group.buffers.clear();
-    spare_group_ = std::move(group);
-  }
+  void mark_written(write_group&& group) noexcept;
 
-  void mark_written(tail_chunk& sealed) noexcept {
-    sealed.written = sealed.used;
-    written_ = sealed.last;
-  }
+  void mark_written(tail_chunk& sealed) noexcept;
 
   /// Marks all written records as acknowledged, and drops the oldest chunks.
-  void mark_acked() {
-    acked_ = written_;
-    for (const auto& chunk : tail_.chunks()) chunk->acked = chunk->written;
-    tail_.trim(kept_bytes_);
-  }
+  void mark_acked();
 
   /// Lowers unsynced_bytes().
   void release(std::uint64_t bytes) noexcept { unsynced_bytes_ -= bytes; }
@@ -132,17 +79,10 @@ class log_staging {
   // --- truncating and opening
 
   /// Drops all chunks and makes `kept` the last record.
-  void rewind_to(const position& kept) {
-    last_ = written_ = acked_ = kept;
-    unsynced_bytes_ = 0;
-    tail_.clear();
-  }
+  void rewind_to(const position& kept);
 
   /// Like rewind_to(). The next record goes to `offset` in the active segment.
-  void resume_at(const position& kept, std::uint64_t offset) {
-    rewind_to(kept);
-    next_offset_ = offset;
-  }
+  void resume_at(const position& kept, std::uint64_t offset);
 
  private:
   position last_;
@@ -156,3 +96,7 @@ class log_staging {
 };
 
 }  // namespace lockstep::detail
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/log/detail/staging_impl.hpp"
+#endif

@@ -1,11 +1,12 @@
 // membership::core: construction, the dispatch of inputs, accessors and invariants.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/membership/core.hpp"
 
 namespace lockstep::membership {
 
-inline core::core(core_options options, instant now)
+LOCKSTEP_SEQUENCER_DECL core::core(core_options options, instant now)
     : options_(std::move(options)),
       state_(joining{now}),
       members_{options_.self},
@@ -13,12 +14,12 @@ inline core::core(core_options options, instant now)
       now_(now),
       random_state_(options_.seed) {}
 
-inline void core::begin(instant now) {
+LOCKSTEP_SEQUENCER_DECL void core::begin(instant now) {
   now_ = std::max(now_, now);
   effects_.clear();
 }
 
-inline const effects& core::tick(instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::tick(instant now) {
   begin(now);
   const joining* const asks = std::get_if<joining>(&state_);
   const joined* const is_in = std::get_if<joined>(&state_);
@@ -29,7 +30,7 @@ inline const effects& core::tick(instant now) {
   return effects_;
 }
 
-inline const effects& core::receive(const message& in, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& in, instant now) {
   begin(now);
   if (is_over()) return effects_;
   if (in.cluster != options_.cluster) {
@@ -61,7 +62,7 @@ inline const effects& core::receive(const message& in, instant now) {
   return effects_;
 }
 
-inline const effects& core::lead_by(node_id leader, epoch_t epoch, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::lead_by(node_id leader, epoch_t epoch, instant now) {
   begin(now);
   if (is_over() || epoch < epoch_) return effects_;
   const bool is_new = leader != leader_ || epoch != epoch_;
@@ -79,7 +80,7 @@ inline const effects& core::lead_by(node_id leader, epoch_t epoch, instant now) 
   return effects_;
 }
 
-inline const effects& core::leave(instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::leave(instant now) {
   begin(now);
   if (is_over() || std::holds_alternative<leaving>(state_)) return effects_;
   backoff_.reset();
@@ -88,7 +89,7 @@ inline const effects& core::leave(instant now) {
   return effects_;
 }
 
-inline const effects& core::remove(node_id id, instant now, std::error_code& ec) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::remove(node_id id, instant now, std::error_code& ec) {
   begin(now);
   ec = {};
   if (!leads() || is_over()) {
@@ -102,7 +103,7 @@ inline const effects& core::remove(node_id id, instant now, std::error_code& ec)
   return effects_;
 }
 
-inline message& core::send(const address& to, message_type type) {
+LOCKSTEP_SEQUENCER_DECL message& core::send(const address& to, message_type type) {
   message& made = effects_.send.emplace_back();
   made.type = type;
   made.cluster = options_.cluster;
@@ -113,13 +114,13 @@ inline message& core::send(const address& to, message_type type) {
 
 // --- accessors
 
-inline const member* core::find(node_id id) const noexcept {
+LOCKSTEP_SEQUENCER_DECL const member* core::find(node_id id) const noexcept {
   const auto at = std::lower_bound(members_.begin(), members_.end(), id,
                                    [](const member& each, node_id one) { return each.id < one; });
   return at != members_.end() && at->id == id ? &*at : nullptr;
 }
 
-inline instant core::deadline() const noexcept {
+LOCKSTEP_SEQUENCER_DECL instant core::deadline() const noexcept {
   if (const joining* const asks = std::get_if<joining>(&state_)) return asks->ask_due;
   if (const leaving* const departure = std::get_if<leaving>(&state_)) return departure->ask_due;
   const joined* const is_in = std::get_if<joined>(&state_);
@@ -127,7 +128,7 @@ inline instant core::deadline() const noexcept {
   return leads() ? std::min(is_in->ask_due, announce_due_) : is_in->ask_due;
 }
 
-inline std::string core::broken_rule() const {
+LOCKSTEP_SEQUENCER_DECL std::string core::broken_rule() const {
   for (std::size_t i = 1; i < members_.size(); ++i) {
     if (members_[i].id <= members_[i - 1].id) return "two members have one id, or they are out of order";
   }

@@ -1,13 +1,14 @@
 // membership::core: the requests to join and to leave, and their answers.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/membership/core.hpp"
 
 namespace lockstep::membership {
 
 // --- joining
 
-inline void core::ask_to_join() {
+LOCKSTEP_SEQUENCER_DECL void core::ask_to_join() {
   std::vector<address> targets = options_.seeds;
   targets.push_back(leader_at_);
   if (const member* const leader = find(leader_)) targets.push_back(leader->where);
@@ -28,14 +29,14 @@ inline void core::ask_to_join() {
   }
 }
 
-inline bool core::is_id_taken(const member& node) const {
+LOCKSTEP_SEQUENCER_DECL bool core::is_id_taken(const member& node) const {
   if (node.id == options_.self.id) return node.life != options_.self.life;
   const member* const known = find(node.id);
   if (!known || known->life == node.life) return false;
   return known->where != node.where || !options_.is_replaceable || !options_.is_replaceable(*known);
 }
 
-inline void core::on_join(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_join(const message& in) {
   if (is_id_taken(in.from)) return refuse(in.from, refusal::duplicate_node);
   const member* const known = find(in.from.id);
   // A restarted member is accepted even while there is no leader.
@@ -51,7 +52,7 @@ inline void core::on_join(const message& in) {
   answer.life = in.from.life;
 }
 
-inline void core::on_join_ack(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_join_ack(const message& in) {
   const bool is_in = std::holds_alternative<joined>(state_);
   if (!std::holds_alternative<joining>(state_) && !(is_in && !has_leaders_list())) return;
   if (in.joined) {
@@ -66,7 +67,7 @@ inline void core::on_join_ack(const message& in) {
   send(leader_at_, message_type::join);
 }
 
-inline void core::become_member() {
+LOCKSTEP_SEQUENCER_DECL void core::become_member() {
   backoff_.reset();
   effects_.joined = !std::holds_alternative<joined>(state_);
   if (has_leaders_list() || members_.size() == 1) {
@@ -79,7 +80,7 @@ inline void core::become_member() {
 // --- refusals
 
 // Admission must be mutual. Otherwise the two nodes would have different lists and elect separate leaders.
-inline void core::on_not_admitted(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_not_admitted(const message& in) {
   if (in.type == message_type::join) refuse(in.from, refusal::not_admitted);
   if (in.type == message_type::join_ack && std::holds_alternative<joining>(state_)) {
     on_refused(refusal::not_admitted, in.from);
@@ -87,7 +88,7 @@ inline void core::on_not_admitted(const message& in) {
 }
 
 // not_admitted is final only when all seeds agree, so that one misconfigured seed cannot keep a node out.
-inline void core::on_refused(refusal why, const member& by) {
+LOCKSTEP_SEQUENCER_DECL void core::on_refused(refusal why, const member& by) {
   refused_by_.insert(by.id);
   const auto others =
       static_cast<std::size_t>(std::count_if(options_.seeds.begin(), options_.seeds.end(),
@@ -97,7 +98,7 @@ inline void core::on_refused(refusal why, const member& by) {
   state_ = refused{};
 }
 
-inline void core::refuse(const member& node, refusal why) {
+LOCKSTEP_SEQUENCER_DECL void core::refuse(const member& node, refusal why) {
   message& answer = send(node.where, message_type::refused);
   answer.why = why;
   answer.life = node.life;
@@ -106,7 +107,7 @@ inline void core::refuse(const member& node, refusal why) {
 // --- leaving
 
 // A leader needs no confirmation: it sends its followers a list without itself.
-inline void core::ask_to_leave() {
+LOCKSTEP_SEQUENCER_DECL void core::ask_to_leave() {
   leaving& departure = std::get<leaving>(state_);
   const member* const leader = find(leader_);
   const bool is_alone = members_.size() == 1;
@@ -129,7 +130,7 @@ inline void core::ask_to_leave() {
   departure.ask_due = now_ + backoff_.next(splitmix64(random_state_));
 }
 
-inline void core::on_leave(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_leave(const message& in) {
   const member* const known = find(in.from.id);
   const bool is_member = known && known->life == in.from.life && in.from.id != options_.self.id;
   // The leader answers. While there is none, every member does.

@@ -1,13 +1,14 @@
 // membership::core: how the leader issues the member list, and how the other nodes choose between lists.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/membership/core.hpp"
 
 namespace lockstep::membership {
 
 // --- issuing a list
 
-inline void core::put(const member& node) {
+LOCKSTEP_SEQUENCER_DECL void core::put(const member& node) {
   const auto at = std::lower_bound(members_.begin(), members_.end(), node.id,
                                    [](const member& each, node_id id) { return each.id < id; });
   if (at != members_.end() && at->id == node.id) {
@@ -18,13 +19,13 @@ inline void core::put(const member& node) {
   effects_.members_changed = true;
 }
 
-inline void core::drop(node_id id) {
+LOCKSTEP_SEQUENCER_DECL void core::drop(node_id id) {
   std::erase_if(members_, [id](const member& each) { return each.id == id; });
   effects_.members_changed = true;
 }
 
 // A leader issues the changed list as its own.
-inline void core::publish_change() {
+LOCKSTEP_SEQUENCER_DECL void core::publish_change() {
   if (!leads()) return;
   ++version_;
   list_epoch_ = epoch_;
@@ -32,7 +33,7 @@ inline void core::publish_change() {
   announce();
 }
 
-inline void core::announce() {
+LOCKSTEP_SEQUENCER_DECL void core::announce() {
   announce_due_ = now_ + options_.announce_interval;
   for (const member& each : members_) {
     if (each.id != options_.self.id) send_list(each.where, message_type::members);
@@ -45,7 +46,7 @@ inline void core::announce() {
   }
 }
 
-inline message& core::send_list(const address& to, message_type type) {
+LOCKSTEP_SEQUENCER_DECL message& core::send_list(const address& to, message_type type) {
   message& made = send(to, type);
   made.leader = leader_;
   made.epoch = list_epoch_;
@@ -56,7 +57,7 @@ inline message& core::send_list(const address& to, message_type type) {
 
 // --- receiving a list
 
-inline void core::on_members(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::on_members(const message& in) {
   // A partition may have produced two leaders that are not on each other's lists. Send the later list, so that the
   // earlier leader joins the later one.
   const bool is_earlier = std::pair(in.epoch, in.leader) < std::pair(list_epoch_, list_leader_);
@@ -79,7 +80,7 @@ inline void core::on_members(const message& in) {
 }
 
 // Whether the message's list should replace the local one.
-inline bool core::is_newer(const message& in) const {
+LOCKSTEP_SEQUENCER_DECL bool core::is_newer(const message& in) const {
   if (in.epoch != list_epoch_) return in.epoch > list_epoch_;
   if (in.leader == list_leader_) return in.version > version_;
   // Without a majority gate an epoch may have two leaders.
@@ -95,7 +96,7 @@ inline bool core::is_newer(const message& in) const {
 }
 
 // Lists from before the first leader are merged. After that, a newer list replaces the local one.
-inline void core::adopt_list(const message& in) {
+LOCKSTEP_SEQUENCER_DECL void core::adopt_list(const message& in) {
   if (in.epoch == 0 && list_epoch_ == 0) {
     for (const member& each : in.members) {
       if (!find(each.id) && admits(each)) put(each);

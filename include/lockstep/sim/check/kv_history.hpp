@@ -51,10 +51,7 @@ struct kv_operation {
 
   [[nodiscard]] bool is_done() const noexcept { return outcome == kv_outcome::done; }
   /// Changes the map, or may do so.
-  [[nodiscard]] bool writes() const noexcept {
-    if (outcome == kv_outcome::failed || action == kv_action::get) return false;
-    return action != kv_action::compare_swap || swapped || outcome == kv_outcome::unknown;
-  }
+  [[nodiscard]] bool writes() const noexcept;
   /// Whether it completed and observed the map without changing it.
   [[nodiscard]] bool only_observes() const noexcept { return is_done() && !writes(); }
 };
@@ -105,34 +102,11 @@ class kv_history {
 
  private:
   op invoked(std::uint64_t client, std::string_view key, kv_action action, value_id expected, value_id value,
-             moment now) {
-    kv_operation next;
-    next.client = client;
-    next.key = number_of(key);
-    next.action = action;
-    next.expected = expected;
-    next.value = value;
-    next.invoked = now;
-    by_key_[next.key].push_back(operations_.size());
-    operations_.push_back(next);
-    return operations_.size() - 1;
-  }
+             moment now);
 
-  kv_operation& answered(op which, kv_outcome outcome, moment now, std::uint64_t commit) {
-    kv_operation& found = operations_[which];
-    found.outcome = outcome;
-    found.returned = now;
-    if (commit != 0) found.commit = commit;
-    return found;
-  }
+  kv_operation& answered(op which, kv_outcome outcome, moment now, std::uint64_t commit);
 
-  std::size_t number_of(std::string_view key) {
-    if (const auto found = numbers_.find(key); found != numbers_.end()) return found->second;
-    numbers_.emplace(key, names_.size());
-    names_.emplace_back(key);
-    by_key_.emplace_back();
-    return names_.size() - 1;
-  }
+  std::size_t number_of(std::string_view key);
 
   std::vector<kv_operation> operations_;
   std::map<std::string, std::size_t, std::less<>> numbers_;
@@ -145,31 +119,16 @@ namespace detail {
 inline std::string value_text(value_id value) { return value == absent ? "nothing" : text(value); }
 
 /// "compare-and-swap 3 -> 4"
-inline std::string request_text(const kv_operation& op) {
-  switch (op.action) {
-    case kv_action::put: return "put " + text(op.value);
-    case kv_action::get: return "get";
-    case kv_action::erase: return "delete";
-    case kv_action::compare_swap: return "compare-and-swap " + value_text(op.expected) + " -> " + text(op.value);
-  }
-  return {};
-}
+std::string request_text(const kv_operation& op);
 
-inline std::string answer_text(const kv_operation& op) {
-  if (op.outcome == kv_outcome::unknown) return "unknown";
-  if (op.outcome == kv_outcome::failed) return "failed";
-  if (op.action == kv_action::get) return value_text(op.value);
-  if (op.action == kv_action::compare_swap) return op.swapped ? "swapped" : "not swapped";
-  return "done";
-}
+std::string answer_text(const kv_operation& op);
 
 /// "client 3's put 5 (time 10 to 20, commit 4: done)"
-inline std::string operation_text(const kv_operation& op) {
-  return "client " + text(op.client) + "'s " + request_text(op) + " (time " + text(op.invoked) + " to " +
-         (op.returned == never ? "?" : text(op.returned)) +
-         (op.commit == 0 ? "" : (op.writes() ? ", commit " : ", state ") + text(op.commit)) + ": " + answer_text(op) +
-         ")";
-}
+std::string operation_text(const kv_operation& op);
 
 }  // namespace detail
 }  // namespace lockstep::sim::check
+
+#ifndef LOCKSTEP_SEPARATE_SIMULATOR
+#include "lockstep/sim/check/detail/kv_history_impl.hpp"
+#endif

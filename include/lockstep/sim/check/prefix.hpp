@@ -32,8 +32,7 @@ struct logged_record {
 class log_history {
  public:
   /// @param name  begins every message.
-  explicit log_history(std::string name = "log", const position& base = {})
-      : name_(std::move(name)), base_(base), acknowledged_(base.index), compactable_(base.index) {}
+  explicit log_history(std::string name = "log", const position& base = {});
 
   /// Reports an appended record. Call it in log order.
   violation appended(const position& at, std::uint64_t payload_hash);
@@ -103,8 +102,7 @@ class delivered_prefix {
  public:
   /// @param name   begins every message.
   /// @param first  the number of the first frame.
-  explicit delivered_prefix(std::string name = "connection", std::uint64_t first = 1)
-      : name_(std::move(name)), next_sent_(first), next_delivered_(first) {}
+  explicit delivered_prefix(std::string name = "connection", std::uint64_t first = 1);
 
   /// Frame `number` was given to the connection.
   violation sent(std::uint64_t number, std::uint64_t hash);

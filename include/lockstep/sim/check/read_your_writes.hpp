@@ -30,7 +30,7 @@ class read_your_writes {
   violation committed(std::string_view key, index_t index, value_id value);
 
   /// `session` knows that its write is record `index`.
-  void wrote(std::uint64_t session, index_t index) { raise(sessions_[session].written, index); }
+  void wrote(std::uint64_t session, index_t index);
 
   /// A read was answered.
   /// @param min_index     the index that it asked the replica to hold.

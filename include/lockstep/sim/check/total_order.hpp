@@ -33,7 +33,7 @@ class total_order {
 
   /// Adds a node that must deliver every message starting at `from`, unless it is down at the end of the run. Call it
   /// before the node's first delivery. Without the call a node starts at 1.
-  void joined(node_id node, sequence from = 1) { nodes_[node].next = from; }
+  void joined(node_id node, sequence from = 1);
 
   /// Reports that `sender` submitted its message `number`. Numbers increase, not necessarily by 1. Call it before any
   /// node delivers the message.

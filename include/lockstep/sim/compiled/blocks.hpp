@@ -6,7 +6,7 @@
 #include "lockstep/frame.hpp"
 #include "lockstep/log.hpp"
 #include "lockstep/rpc.hpp"
-#include "lockstep/sim.hpp"
+#include "lockstep/sim/simulation.hpp"
 
 namespace lockstep {
 

@@ -50,7 +50,7 @@ struct pending_io {
   std::size_t size = 0;
   std::uint64_t serial = 0;
 
-  void complete(std::error_code ec, std::size_t bytes) { std::exchange(handler, nullptr)->complete(ec, bytes); }
+  void complete(std::error_code ec, std::size_t bytes);
 };
 
 class connection;
@@ -64,8 +64,7 @@ struct listener : std::enable_shared_from_this<listener> {
   wait_list arrived;
   bool open = true;
 
-  listener(process& of, machine& on, address listened)
-      : owner(&of), at(&on), where(std::move(listened)), arrived(of.get_executor()) {}
+  listener(process& of, machine& on, address listened);
 };
 
 /// Two ends and the two directions between them. Side 0 is the client and side 1 the server.
@@ -142,36 +141,12 @@ class connection : public std::enable_shared_from_this<connection> {
 
     [[nodiscard]] std::size_t size() const noexcept { return static_cast<std::size_t>(written - read); }
     void alter(std::uint64_t at, std::byte flipped) { ring[at & (ring.size() - 1)] ^= flipped; }
-    void put(bytes_view from) {
-      if (size() + from.size() > ring.size()) grow(size() + from.size());
-      copy(from, written);
-      written += from.size();
-    }
-    void take(mutable_bytes into) {
-      const std::size_t at = static_cast<std::size_t>(read & (ring.size() - 1));
-      const std::size_t first = std::min(into.size(), ring.size() - at);
-      std::memcpy(into.data(), ring.data() + at, first);
-      if (first != into.size()) std::memcpy(into.data() + first, ring.data(), into.size() - first);
-      read += into.size();
-    }
+    void put(bytes_view from);
+    void take(mutable_bytes into);
 
    private:
-    void copy(bytes_view from, std::uint64_t to) {
-      const std::size_t at = static_cast<std::size_t>(to & (ring.size() - 1));
-      const std::size_t first = std::min(from.size(), ring.size() - at);
-      std::memcpy(ring.data() + at, from.data(), first);
-      if (first != from.size()) std::memcpy(ring.data(), from.data() + first, from.size() - first);
-    }
-    void grow(std::size_t needed) {
-      std::size_t room = std::max<std::size_t>(ring.size(), 1024);
-      while (room < needed) room *= 2;
-      std::vector<std::byte> old(size());
-      const std::uint64_t begin = read;
-      if (!old.empty()) take(old);
-      read = begin;
-      ring.resize(room);
-      if (!old.empty()) copy(old, begin);
-    }
+    void copy(bytes_view from, std::uint64_t to);
+    void grow(std::size_t needed);
   };
 
   enum class handshake : std::uint8_t {

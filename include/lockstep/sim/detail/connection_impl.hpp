@@ -393,4 +393,43 @@ LOCKSTEP_SIM_DECL void connection::complete(pending_io& which, std::error_code e
   if (which.handler) which.complete(ec, 0);
 }
 
+LOCKSTEP_SIM_DECL void pending_io::complete(std::error_code ec, std::size_t bytes) {
+  std::exchange(handler, nullptr)->complete(ec, bytes);
+}
+
+LOCKSTEP_SIM_DECL listener::listener(process& of, machine& on, address listened)
+    : owner(&of), at(&on), where(std::move(listened)), arrived(of.get_executor()) {}
+
+LOCKSTEP_SIM_DECL void connection::direction::put(bytes_view from) {
+  if (size() + from.size() > ring.size()) grow(size() + from.size());
+  copy(from, written);
+  written += from.size();
+}
+
+LOCKSTEP_SIM_DECL void connection::direction::take(mutable_bytes into) {
+  const std::size_t at = static_cast<std::size_t>(read & (ring.size() - 1));
+  const std::size_t first = std::min(into.size(), ring.size() - at);
+  std::memcpy(into.data(), ring.data() + at, first);
+  if (first != into.size()) std::memcpy(into.data() + first, ring.data(), into.size() - first);
+  read += into.size();
+}
+
+LOCKSTEP_SIM_DECL void connection::direction::copy(bytes_view from, std::uint64_t to) {
+  const std::size_t at = static_cast<std::size_t>(to & (ring.size() - 1));
+  const std::size_t first = std::min(from.size(), ring.size() - at);
+  std::memcpy(ring.data() + at, from.data(), first);
+  if (first != from.size()) std::memcpy(ring.data(), from.data() + first, from.size() - first);
+}
+
+LOCKSTEP_SIM_DECL void connection::direction::grow(std::size_t needed) {
+  std::size_t room = std::max<std::size_t>(ring.size(), 1024);
+  while (room < needed) room *= 2;
+  std::vector<std::byte> old(size());
+  const std::uint64_t begin = read;
+  if (!old.empty()) take(old);
+  read = begin;
+  ring.resize(room);
+  if (!old.empty()) copy(old, begin);
+}
+
 }  // namespace lockstep::sim::detail

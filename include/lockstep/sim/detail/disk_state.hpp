@@ -43,14 +43,8 @@ struct directory {
   std::map<std::string, durable_entry, std::less<>> durable;
   std::uint64_t durable_version = unique_number();  // changes whenever the durable names do
 
-  void erase_durable(const std::string& name) {
-    durable.erase(name);
-    durable_version = unique_number();
-  }
-  void set_durable(const std::string& name, durable_entry what) {
-    durable[name] = std::move(what);
-    durable_version = unique_number();
-  }
+  void erase_durable(const std::string& name);
+  void set_durable(const std::string& name, durable_entry what);
 };
 
 /// A change of names that no sync_directory has covered: `what` leaves `from` (if any) and arrives at `to` (if any).
@@ -60,26 +54,11 @@ struct name_change {
   std::string from_name, to_name;
   directory::durable_entry what;
 
-  void make_durable() const {
-    if (from) from->erase_durable(from_name);
-    if (to) to->set_durable(to_name, what);
-  }
+  void make_durable() const;
 };
 
 /// Splits `path` into views of its components. ".", ".." and "//" are resolved lexically.
-inline std::vector<std::string_view> parts_of(std::string_view path) {
-  std::vector<std::string_view> parts;
-  while (!path.empty()) {
-    const std::string_view part = path.substr(0, path.find('/'));
-    path.remove_prefix(std::min(part.size() + 1, path.size()));
-    if (part.empty() || part == ".") continue;
-    if (part != "..")
-      parts.push_back(part);
-    else if (!parts.empty())
-      parts.pop_back();
-  }
-  return parts;
-}
+std::vector<std::string_view> parts_of(std::string_view path);
 
 struct disk_state : std::enable_shared_from_this<disk_state> {
   using inode = detail::inode;
@@ -136,10 +115,7 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
   struct place {
     std::shared_ptr<directory> parent;
     std::string_view name;  // a view into the requested path
-    [[nodiscard]] directory::cached_entry* entry() const {
-      const auto found = parent->cached.find(name);
-      return found == parent->cached.end() ? nullptr : &found->second;
-    }
+    [[nodiscard]] directory::cached_entry* entry() const;
   };
 
   std::shared_ptr<directory> find_directory(std::span<const std::string_view> parts, std::error_code& ec) const;

@@ -444,4 +444,38 @@ LOCKSTEP_SIM_DECL void disk_state::make_names_durable(const std::shared_ptr<dire
   name_changes = std::move(left);
 }
 
+LOCKSTEP_SIM_DECL void directory::erase_durable(const std::string& name) {
+  durable.erase(name);
+  durable_version = unique_number();
+}
+
+LOCKSTEP_SIM_DECL void directory::set_durable(const std::string& name, durable_entry what) {
+  durable[name] = std::move(what);
+  durable_version = unique_number();
+}
+
+LOCKSTEP_SIM_DECL void name_change::make_durable() const {
+  if (from) from->erase_durable(from_name);
+  if (to) to->set_durable(to_name, what);
+}
+
+LOCKSTEP_SIM_DECL std::vector<std::string_view> parts_of(std::string_view path) {
+  std::vector<std::string_view> parts;
+  while (!path.empty()) {
+    const std::string_view part = path.substr(0, path.find('/'));
+    path.remove_prefix(std::min(part.size() + 1, path.size()));
+    if (part.empty() || part == ".") continue;
+    if (part != "..")
+      parts.push_back(part);
+    else if (!parts.empty())
+      parts.pop_back();
+  }
+  return parts;
+}
+
+LOCKSTEP_SIM_DECL directory::cached_entry* disk_state::place::entry() const {
+  const auto found = parent->cached.find(name);
+  return found == parent->cached.end() ? nullptr : &found->second;
+}
+
 }  // namespace lockstep::sim::detail

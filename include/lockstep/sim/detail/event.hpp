@@ -21,26 +21,10 @@ class block_pool {
   block_pool() = default;
   block_pool(const block_pool&) = delete;
   block_pool& operator=(const block_pool&) = delete;
-  ~block_pool() {
-    for (free_block* first : free_) {
-      while (first) ::operator delete(std::exchange(first, first->next));
-    }
-  }
+  ~block_pool();
 
-  void* take(std::size_t bytes) {
-    const std::size_t size_class = class_of(bytes);
-    if (size_class == classes) return ::operator new(bytes);
-    if (free_block* const found = free_[size_class]) {
-      free_[size_class] = found->next;
-      return found;
-    }
-    return ::operator new((size_class + 1) * granule);
-  }
-  void give_back(void* block, std::size_t bytes) noexcept {
-    const std::size_t size_class = class_of(bytes);
-    if (size_class == classes) return ::operator delete(block);
-    free_[size_class] = ::new (block) free_block{free_[size_class]};
-  }
+  void* take(std::size_t bytes);
+  void give_back(void* block, std::size_t bytes) noexcept;
 
  private:
   struct free_block {
@@ -139,61 +123,22 @@ class event_queue {
   [[nodiscard]] std::size_t size() const noexcept { return heap_.size(); }
   [[nodiscard]] const entry& top() const noexcept { return heap_.front(); }
 
-  void push(const entry& added) {
-    std::size_t at = heap_.size();
-    heap_.push_back(added);
-    while (at != 0) {
-      const std::size_t above = (at - 1) / 4;
-      if (!(added.when < heap_[above].when)) break;
-      heap_[at] = heap_[above];
-      at = above;
-    }
-    heap_[at] = added;
-  }
+  void push(const entry& added);
 
-  entry pop() {
-    const entry first = heap_.front();
-    const entry last = heap_.back();
-    heap_.pop_back();
-    if (!heap_.empty()) sink(0, last);
-    return first;
-  }
+  entry pop();
 
   /// Takes out every event of `owner`, in the order of their times.
   std::vector<event*> take_all_of(const event_owner* owner);
 
  private:
-  void sink(std::size_t at, const entry& moved) {
-    const std::size_t count = heap_.size();
-    for (;;) {
-      const std::size_t first = at * 4 + 1;
-      if (first >= count) break;
-      std::size_t least = first;
-      for (std::size_t i = first + 1; i < first + 4 && i < count; ++i) {
-        if (heap_[i].when < heap_[least].when) least = i;
-      }
-      if (!(heap_[least].when < moved.when)) break;
-      heap_[at] = heap_[least];
-      at = least;
-    }
-    heap_[at] = moved;
-  }
+  void sink(std::size_t at, const entry& moved);
 
   std::vector<entry> heap_;
 };
 
-inline std::vector<event*> event_queue::take_all_of(const event_owner* owner) {
-  std::vector<entry> taken, left;
-  for (const entry& each : heap_) (each.what->owner == owner ? taken : left).push_back(each);
-  if (taken.empty()) return {};
-  heap_.clear();
-  for (const entry& each : left) push(each);
-  std::vector<event*> events;
-  event_queue sorted;
-  for (const entry& each : taken) sorted.push(each);
-  while (!sorted.empty()) events.push_back(sorted.pop().what);
-  return events;
-}
-
 }  // namespace detail
 }  // namespace lockstep::sim
+
+#ifndef LOCKSTEP_SEPARATE_SIMULATOR
+#include "lockstep/sim/detail/event_impl.hpp"
+#endif

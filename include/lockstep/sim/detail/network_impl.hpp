@@ -193,4 +193,28 @@ LOCKSTEP_SIM_DECL void acceptor::close() {
   if (!listener_->owner->dead()) listener_->arrived.notify_all(asio::error::operation_aborted);
 }
 
+LOCKSTEP_SIM_DECL network::network(world& in)
+    : in_(in), random_(in.random("network")), damage_(in.random("corruption")) {}
+
+LOCKSTEP_SIM_DECL void network::unlisten(detail::listener& gone) { std::erase(listeners_, &gone); }
+
+LOCKSTEP_SIM_DECL void network::opened(std::shared_ptr<detail::connection> added) {
+  connections_.push_back(std::move(added));
+}
+
+LOCKSTEP_SIM_DECL stream& stream::operator=(stream&& other) noexcept {
+  close();
+  on_ = std::move(other.on_);
+  side_ = other.side_;
+  executor_ = other.executor_;
+  return *this;
+}
+
+LOCKSTEP_SIM_DECL acceptor& acceptor::operator=(acceptor&& other) noexcept {
+  close();
+  on_ = other.on_;
+  listener_ = std::move(other.listener_);
+  return *this;
+}
+
 }  // namespace lockstep::sim

@@ -141,4 +141,24 @@ LOCKSTEP_SIM_DECL world::~world() {
   nodes_.clear();
 }
 
+LOCKSTEP_SIM_DECL asio::execution::blocking_t process::executor_type::query(
+    asio::execution::blocking_t) const noexcept {
+  if (may_run_now_) return asio::execution::blocking.possibly;
+  return asio::execution::blocking.never;
+}
+
+LOCKSTEP_SIM_DECL process::process(world& in) : in_(in) { number = in.next_owner_id(); }
+
+LOCKSTEP_SIM_DECL process::~process() { die(); }
+
+LOCKSTEP_SIM_DECL void process::die() {
+  mark_dead();
+  assert(in_.current() != this);
+  in_.drop_events_of(*this);
+  shutdown();
+  in_.drop_events_of(*this);
+  destroy();
+  in_.drop_events_of(*this);
+}
+
 }  // namespace lockstep::sim

@@ -343,4 +343,6 @@ LOCKSTEP_SIM_DECL void simulation::corrupt_path(const fault_event& fault) {
   undo_later(fault, [&net, &from, &to] { net.corrupt(from, to, 0); });
 }
 
+LOCKSTEP_SIM_DECL void simulation::keep(std::shared_ptr<void> used) { kept_.push_back(std::move(used)); }
+
 }  // namespace lockstep::sim

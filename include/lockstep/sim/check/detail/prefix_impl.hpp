@@ -138,4 +138,10 @@ LOCKSTEP_SIM_DECL violation delivered_prefix::all_delivered() const {
                 detail::text(in_flight_.size() - 1) + " after it");
 }
 
+LOCKSTEP_SIM_DECL log_history::log_history(std::string name, const position& base)
+    : name_(std::move(name)), base_(base), acknowledged_(base.index), compactable_(base.index) {}
+
+LOCKSTEP_SIM_DECL delivered_prefix::delivered_prefix(std::string name, std::uint64_t first)
+    : name_(std::move(name)), next_sent_(first), next_delivered_(first) {}
+
 }  // namespace lockstep::sim::check

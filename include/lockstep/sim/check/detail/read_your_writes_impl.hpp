@@ -80,4 +80,8 @@ LOCKSTEP_SIM_DECL violation read_your_writes::wrong(const answer& read, const st
   return describe(read) + ", which is older than " + version_text(least) + ", or was never committed";
 }
 
+LOCKSTEP_SIM_DECL void read_your_writes::wrote(std::uint64_t session, index_t index) {
+  raise(sessions_[session].written, index);
+}
+
 }  // namespace lockstep::sim::check

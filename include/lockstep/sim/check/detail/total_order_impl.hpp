@@ -126,4 +126,6 @@ LOCKSTEP_SIM_DECL violation total_order::take_place(node_id sender, message& tak
   return std::nullopt;
 }
 
+LOCKSTEP_SIM_DECL void total_order::joined(node_id node, sequence from) { nodes_[node].next = from; }
+
 }  // namespace lockstep::sim::check

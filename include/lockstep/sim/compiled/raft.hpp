@@ -1,0 +1,12 @@
+// A part of lockstep/sim/compiled.hpp: Raft.
+#pragma once
+
+#include "lockstep/compiled/detail/lists.hpp"
+#include "lockstep/raft.hpp"
+#include "lockstep/sim.hpp"
+
+namespace lockstep {
+
+LOCKSTEP_DETAIL_RAFT(template, sim::env);
+
+}  // namespace lockstep
