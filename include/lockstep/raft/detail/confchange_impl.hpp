@@ -3,6 +3,7 @@
 
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/raft/confchange.hpp"
+#include "lockstep/raft/detail/config_impl.hpp"
 
 namespace lockstep::raft {
 
