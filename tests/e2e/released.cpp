@@ -1,5 +1,8 @@
 // The current programs must read all data that released versions stored. tests/released/ has an archive from each
 // release, and write.sh there has the commands that made it.
+#include "paths.hpp"
+#include "support/addresses.hpp"
+#include "support/eventually.hpp"
 #include "support/process.hpp"
 
 #include <fcntl.h>
@@ -8,10 +11,13 @@
 #include <sys/file.h>
 #include <nlohmann/json.hpp>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <map>
 #include <memory>
+#include <sstream>
 #include <string>
 #include <vector>
 
@@ -21,45 +27,63 @@ namespace {
 using nlohmann::json;
 using testing::HasSubstr;
 
-std::string program(const std::string& name) { return std::string(LOCKSTEP_BIN_DIR) + "/" + name; }
+std::string program(const std::string& name) { return test::bin_directory() + "/" + name; }
 
 /// The releases, by the commits that they were built from.
 std::vector<std::string> releases() {
   std::vector<std::string> found;
-  for (const auto& each : std::filesystem::directory_iterator(LOCKSTEP_RELEASED_DATA)) {
+  for (const auto& each : std::filesystem::directory_iterator(test::source_path("tests/released"))) {
     if (each.is_directory()) found.push_back(each.path().filename().string());
   }
+  std::sort(found.begin(), found.end());
   return found;
 }
 
-class released : public testing::TestWithParam<std::string> {
+/// The releases after the first, which had no live files, PrkDB, sharded store or lock service.
+std::vector<std::string> later_releases() {
+  std::vector<std::string> found = releases();
+  std::erase(found, "c11d988");
+  return found;
+}
+
+/// Nodes keep the addresses that are in their data, so their tests take turns.
+struct turn_at_addresses {
+  turn_at_addresses() : file(::open("/tmp/lockstep-released.lock", O_RDWR | O_CREAT | O_CLOEXEC, 0666)) {
+    if (file.get() < 0 || ::flock(file.get(), LOCK_EX) != 0) throw_errno("/tmp/lockstep-released.lock");
+  }
+  const unique_fd file;
+};
+
+class released_data : public testing::TestWithParam<std::string> {
  protected:
   void unpack(const std::string& kind) const {
-    const std::string archive = std::string(LOCKSTEP_RELEASED_DATA) + "/" + GetParam() + "/" + kind + ".tar.xz";
+    const std::string archive = test::source_path("tests/released") + "/" + GetParam() + "/" + kind + ".tar.xz";
     const run_result done = run({"tar", "--extract", "--file", archive, "--directory", dir_.path().string()});
     if (done.code != 0) throw std::runtime_error(done.err);
   }
   [[nodiscard]] std::string at(const std::string& path) const { return dir_ / path; }
   [[nodiscard]] std::unique_ptr<process> start(std::vector<std::string> argv) const {
-    start_options options;
-    options.cwd = dir_.path().string();
-    return std::make_unique<process>(std::move(argv), options);
+    return std::make_unique<process>(std::move(argv), in_directory());
+  }
+  [[nodiscard]] run_result run_here(std::vector<std::string> argv) const {
+    return run(std::move(argv), {}, default_deadline, in_directory());
   }
 
  private:
-  // The nodes keep the addresses that are in their data, so that tests that run side by side take turns.
-  struct turn {
-    turn() : file(::open("/tmp/lockstep-released.lock", O_RDWR | O_CREAT | O_CLOEXEC, 0666)) {
-      if (file.get() < 0 || ::flock(file.get(), LOCK_EX) != 0) throw_errno("/tmp/lockstep-released.lock");
-    }
-    const unique_fd file;
-  };
+  [[nodiscard]] start_options in_directory() const {
+    start_options options;
+    options.cwd = dir_.path().string();
+    return options;
+  }
 
-  const turn alone_;
   const temp_dir dir_;
 };
 
-/// The pairs that write.sh left in both key-value stores, except the last one.
+class released : public released_data {
+  const turn_at_addresses alone_;
+};
+
+/// The pairs that write.sh left in the key-value stores, except the last one.
 std::map<std::string, std::string> expected_pairs(const std::string& tail) {
   std::map<std::string, std::string> all;
   for (int i = 1; i <= 120; ++i) all["key" + std::to_string(i)] = "value " + std::to_string(i) + tail;
@@ -94,11 +118,7 @@ TEST_P(released, log_has_its_records) {
   EXPECT_THAT(dumped.out, HasSubstr("hello, log"));
   // The quickstart appends to its old log. It is not built with sanitizers.
   if (!std::filesystem::exists(program("quickstart"))) return;
-  const run_result more = run({program("quickstart")}, {}, default_deadline, [this] {
-    start_options options;
-    options.cwd = at("");
-    return options;
-  }());
+  const run_result more = run_here({program("quickstart")});
   EXPECT_EQ(more.out, "1: hello, log\n2: hello, log\n3: hello, log\n") << more.err;
 }
 
@@ -187,9 +207,146 @@ TEST_P(released_chat, default_mode_has_all_messages) { goes_on("default", {}); }
 TEST_P(released_chat, quorum_mode_has_all_messages) { goes_on("quorum", {"--majority-gate", "--quorum-acks"}); }
 TEST_P(released_chat, raft_mode_has_all_messages) { goes_on("raft", {"--election", "raft"}); }
 
+class released_later : public released_data {};
+
+TEST_P(released_later, live_node_has_its_files_and_their_history) {
+  const turn_at_addresses alone;
+  unpack("live_files");
+  std::filesystem::rename(at("files"), at("expected"));  // the node fills a new folder from its state
+  const std::string where = "127.77.0.10:8001";
+  const auto node =
+      start({program("live_node"), "--id", "1", "--listen", where, "--peer", "1=" + where, "--folder", "files"});
+  (void)node->err().wait_for("no file counts as deleted");  // it has read seen/
+  (void)node->wait_ready();
+  const auto ctl = [&](std::vector<std::string> argv) {
+    argv.insert(argv.begin(), {program("live_ctl"), "--endpoints", where});
+    const run_result done = run(std::move(argv));
+    EXPECT_EQ(done.code, 0) << done.err << node->describe();
+    return done.out;
+  };
+  (void)ctl({"wait", "--timeout", "25s"});
+  const run_result compared = run_here({"diff", "-r", "--no-dereference", "expected", "files"});
+  EXPECT_EQ(compared.code, 0) << compared.out << compared.err;
+
+  // The snapshot has the first version of this file in its history, and stage/ has the content.
+  std::ofstream(at("files/d/early")) << "a second version\n";
+  json versions;
+  ASSERT_TRUE(eventually([&] {
+    return (versions = json::parse(ctl({"history", "d/early", "-o", "json"}))).size() > 1;
+  }));
+  std::vector<std::uint64_t> indexes;
+  for (const json& each : versions) indexes.push_back(each.at("index").get<std::uint64_t>());
+  (void)ctl({"wait", "--timeout", "25s"});
+  (void)ctl({"restore", "--at", std::to_string(*std::min_element(indexes.begin(), indexes.end())), "d/early"});
+  (void)ctl({"wait", "--timeout", "25s"});
+  EXPECT_EQ(run_here({"cat", "files/d/early"}).out, "early\n");
+}
+
+TEST_P(released_later, sharded_kv_has_all_keys_after_a_power_loss) {
+  unpack("sharded_kv");
+  const std::string host = own_host();
+  std::string machines;
+  for (const std::string id : {"1", "2", "3"}) {
+    machines += (machines.empty() ? "" : ",") + id + "=" + host + ":" + std::to_string(free_port(host));
+  }
+  std::vector<std::unique_ptr<process>> nodes;
+  for (const std::string id : {"1", "2", "3"}) {
+    nodes.push_back(start({program("sharded_kv"), "--machines", machines, "node", "--id", id, "--shards", "3"}));
+  }
+  for (const auto& each : nodes) (void)each->wait_ready();
+  const auto ask = [&](std::vector<std::string> argv) {
+    argv.insert(argv.begin(), {program("sharded_kv"), "--machines", machines, "--timeout", "25s"});
+    return run(std::move(argv));
+  };
+  // The keys after key100, and the changes of key1 and key2, are only in the journals.
+  for (const auto& [key, value] : expected_pairs("")) {
+    const run_result got = ask({"get", key});
+    ASSERT_EQ(got.out, value + "\n") << got.err << nodes[0]->describe();
+  }
+  EXPECT_EQ(ask({"get", "key2"}).code, 1) << "it was deleted";
+  EXPECT_TRUE(eventually([&] { return ask({"put", "new", "1"}).code == 0; }));
+  EXPECT_EQ(ask({"get", "new"}).out, "1\n");
+  for (const auto& each : nodes) each->signal(SIGINT);
+  for (const auto& each : nodes) EXPECT_EQ(each->wait_exit(), 0) << each->describe();
+}
+
+TEST_P(released_later, lock_service_goes_on_with_the_next_token) {
+  if (!std::filesystem::exists(program("lock_service"))) GTEST_SKIP() << "this build has no lock_service";
+  unpack("lock_service");
+  std::vector<std::unique_ptr<process>> nodes;
+  for (const std::string id : {"1", "2", "3"}) nodes.push_back(start({program("lock_service"), id}));
+  // Token 1 was given before the snapshot, and token 2 after it. The lease of token 2 may not have expired yet.
+  run_result got;
+  EXPECT_TRUE(eventually([&] { return (got = run_here({program("lock_service")})).out != "taken, token 2\n"; }));
+  EXPECT_EQ(got.out, "mine, token 3\n") << got.err << nodes[0]->describe();
+}
+
+class released_prkdb : public released_data {
+ protected:
+  void SetUp() override {
+    if (!std::filesystem::exists(program("prkdb"))) GTEST_SKIP() << "this build has no prkdb: it needs RocksDB";
+    unpack("prkdb");
+  }
+
+  void start_node(const std::string& name, std::vector<std::string> argv) {
+    argv.insert(argv.begin(), program("prkdb"));
+    argv.insert(argv.end(), {"--id", name, "--listen", "unix:" + name + ".socket", "--data-dir", name});
+    argv.insert(argv.end(), {"--collection", "order=field_by_field"});
+    nodes_[name] = start(std::move(argv));
+    (void)nodes_[name]->wait_ready();
+  }
+
+  /// Expects the records of write_prkdb.sh, and one more if `token` names its write.
+  void expect_records_at(const std::string& name, const std::string& token = "0") const {
+    std::map<std::string, json> expected;
+    for (std::size_t key = 1; key < 60; ++key) expected[std::to_string(key)]["padding"] = std::string(100 * key, 'x');
+    if (token != "0") expected["new"] = json::object();
+    const run_result all = run_here({program("prkdb"), "scan", "order", "--addr", "unix:" + name + ".socket", "--after",
+                                     token, "--timeout", "25s", "-o", "json"});
+    std::map<std::string, json> found;
+    std::istringstream lines(all.out);
+    for (std::string line; std::getline(lines, line);) {
+      const json one = json::parse(line);
+      found[one.at("key").get<std::string>()] = one.at("value");
+    }
+    EXPECT_TRUE(found == expected) << found.size() << " records: " << all.err << nodes_.at(name)->describe();
+  }
+
+  void expect_a_write_reaches_all(const std::string& where) const {
+    run_result put;
+    ASSERT_TRUE(eventually([&] {
+      return (put = run_here({program("prkdb"), "put", "order", "new", "{}", "--addr", where})).code == 0;
+    })) << put.err;
+    for (const auto& each : nodes_) expect_records_at(each.first, put.out.substr(0, put.out.find('\n')));
+  }
+
+ private:
+  std::map<std::string, std::unique_ptr<process>> nodes_;
+};
+
+TEST_P(released_prkdb, leader_and_follower_have_all_records) {
+  // The follower starts alone, so it has only its own data.
+  start_node("copy", {"follower", "--leader", "unix:lead.socket", "--storage", "rocksdb", "--mode", "push",
+                      "--backoff-base", "20ms", "--backoff-max", "200ms"});
+  expect_records_at("copy");
+  start_node("lead", {"leader"});
+  expect_records_at("lead");
+  expect_a_write_reaches_all("unix:lead.socket");
+}
+
+TEST_P(released_prkdb, cluster_has_all_records) {
+  const std::string peers = "node-1=unix:node-1.socket,node-2=unix:node-2.socket,node-3=unix:node-3.socket";
+  start_node("node-1", {"member", "--peer", peers, "--storage", "rocksdb"});
+  start_node("node-2", {"member", "--peer", peers});
+  start_node("node-3", {"member", "--peer", peers});
+  expect_a_write_reaches_all("unix:node-1.socket,unix:node-2.socket,unix:node-3.socket");
+}
+
 std::string commit(const testing::TestParamInfo<std::string>& of) { return of.param; }
 INSTANTIATE_TEST_SUITE_P(of, released, testing::ValuesIn(releases()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_chat, testing::ValuesIn(releases()), commit);
+INSTANTIATE_TEST_SUITE_P(of, released_later, testing::ValuesIn(later_releases()), commit);
+INSTANTIATE_TEST_SUITE_P(of, released_prkdb, testing::ValuesIn(later_releases()), commit);
 
 }  // namespace
 }  // namespace lockstep::e2e

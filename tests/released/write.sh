@@ -6,8 +6,11 @@
 #   tests/released/write.sh /tmp/release/build/release/bin tests/released/COMMIT
 #
 # One archive a kind of data. The nodes of the chat and of Raft keep their addresses in what they store: 127.77.0.N.
+# A third argument names the release's sources, if they are not three folders above its programs.
 set -euo pipefail
+here=$(realpath "$(dirname "$0")")
 bin=$(realpath "$1")
+sources=$(realpath "${3:-$bin/../../..}")
 mkdir -p "$2"
 to=$(realpath "$2")
 work=$(mktemp -d)
@@ -102,4 +105,62 @@ for mode in default quorum raft; do
   stop
   pack "chat-$mode" "chat-$mode"
 done
-ls -l "$to"
+
+# The first release had none of the stores below.
+[ -d "$sources/examples/sharded_kv" ] || exit 0
+
+"$here/write_live_files.sh" "$bin" "$to/live_files.tar.xz" 127.77.0.10:8001
+"$here/write_prkdb.sh" "$bin" "$to/prkdb.tar.xz"
+
+# The sharded store after a power loss: one shard has a snapshot, and the last writes are only in the journals.
+machines=1=127.77.0.1:7301,2=127.77.0.2:7301,3=127.77.0.3:7301
+sharded() { "$bin/sharded_kv" --machines $machines "$@" >/dev/null; }
+for i in 1 2 3; do start "sharded$i.out" "$bin/sharded_kv" --machines $machines node --id $i --shards 3; done
+for i in $(seq 50); do sharded put "key$i" "value $i"; done
+for i in $(seq 17); do head -c 1000000 /dev/zero | sharded put filler -; done # a snapshot is due after 16 MiB
+for i in 1 2 3; do
+  until compgen -G "sharded_kv-$i/group-*/snapshots/*.snap" >/dev/null; do sleep 0.1; done
+done
+sharded del filler
+for i in $(seq 51 100); do sharded put "key$i" "value $i"; done
+mkdir unsynced
+cp --parents sharded_kv-?/group-*/{committed,log/watermark,log/*.seg} unsynced
+for i in $(seq 101 120); do sharded put "key$i" "value $i"; done
+sharded put key1 'changed'
+sharded del key2
+kill -KILL "${pids[@]}"
+wait "${pids[@]}" 2>/dev/null || true
+pids=()
+cp -r unsynced/. . # these files were not synced since they were copied
+pack sharded_kv sharded_kv-1 sharded_kv-2 sharded_kv-3
+
+# A service: a snapshot with token 1, and records after it with token 2. lock_service takes a snapshot only after
+# 64 MiB, so the first members are built from the release's sources with a lower threshold.
+cat >eager_locks.cpp <<'END'
+#include "locks.hpp"
+int main(int argc, char** argv) {
+  const raft::cluster cluster("locks", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
+  raft::node_options options;
+  options.snapshot_after_bytes = 1;
+  return run(argc, argv, [&](real::env& env, const program_arguments& given) {
+    return service::member(env, cluster, given.number(0), "", options);
+  });
+}
+END
+clang++ -std=c++20 -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1 -I"$sources/include" \
+  -I"$sources/examples/lock_service" eager_locks.cpp -pthread -o eager_locks
+start_locks() { # PROGRAM
+  for i in 1 2 3; do
+    "$1" $i &
+    pids+=($!)
+  done
+}
+await_token() { until [ "$("$bin/lock_service")" = "mine, token $1" ]; do sleep 1; done; }
+start_locks ./eager_locks
+await_token 1
+for i in $(seq 20); do "$bin/lock_service" >/dev/null; done # more bytes than a snapshot has, so that another is due
+stop
+start_locks "$bin/lock_service"
+await_token 2
+stop
+pack lock_service locks-1 locks-2 locks-3
