@@ -1,16 +1,23 @@
 // A cluster of a released version is upgraded node by node while clients write. LOCKSTEP_RELEASED_BIN names the
-// folder of the released programs, which `./dev upgrade` builds from that release's commit.
+// folder of the released programs, which `./dev upgrade` builds from the commit in LOCKSTEP_RELEASED.
+#include "paths.hpp"
 #include "support/addresses.hpp"
+#include "support/eventually.hpp"
 #include "support/process.hpp"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <filesystem>
 #include <fstream>
+#include <functional>
 #include <map>
 #include <memory>
+#include <random>
+#include <sstream>
 #include <string>
+#include <string_view>
 #include <thread>
 #include <vector>
 
@@ -29,9 +36,7 @@ class upgrade : public testing::Test {
   }
 
   [[nodiscard]] std::string released(const std::string& program) const { return released_ + "/" + program; }
-  [[nodiscard]] static std::string today(const std::string& program) {
-    return std::string(LOCKSTEP_BIN_DIR) + "/" + program;
-  }
+  [[nodiscard]] static std::string today(const std::string& program) { return test::bin_directory() + "/" + program; }
   [[nodiscard]] std::unique_ptr<process> start(std::vector<std::string> argv) const {
     start_options options;
     options.cwd = dir_.path().string();
@@ -55,7 +60,15 @@ class upgrade : public testing::Test {
 /// Writes one key after another until it is stopped, and retries each until it is acknowledged.
 class writer {
  public:
-  explicit writer(std::vector<std::string> put) : put_(std::move(put)), thread_([this] { write_all(); }) {}
+  /// @param put  tries once to write the key with this number, and returns whether that was acknowledged.
+  explicit writer(std::function<bool(int)> put) : put_(std::move(put)), thread_([this] { write_all(); }) {}
+  /// @param client  a command that takes `put KEY VALUE`.
+  explicit writer(const std::vector<std::string>& client)
+      : writer([client](int key) {
+          std::vector<std::string> argv = client;
+          argv.insert(argv.end(), {"put", "key" + std::to_string(key), "value " + std::to_string(key)});
+          return run(std::move(argv)).code == 0;
+        }) {}
   ~writer() { (void)stop(); }
   /// @return how many keys were acknowledged: key1 to keyN.
   int stop() {
@@ -67,25 +80,21 @@ class writer {
   /// Waits until `more` keys were written from now on.
   void wait_for(int more) const {
     const int wanted = acknowledged_ + more;
-    const auto until = std::chrono::steady_clock::now() + default_deadline;
-    for (int seen = acknowledged_; seen < wanted; seen = acknowledged_) {
-      if (std::chrono::steady_clock::now() > until) throw std::runtime_error("clients cannot write");
-      acknowledged_.wait(seen);
-    }
+    if (!eventually([&] { return acknowledged_ >= wanted; })) throw std::runtime_error("clients cannot write");
   }
 
  private:
   void write_all() {
-    while (!stopped_) {
-      const std::string n = std::to_string(acknowledged_ + 1);
-      std::vector<std::string> argv = put_;
-      argv.insert(argv.end(), {"put", "key" + n, "value " + n});
-      if (run(std::move(argv)).code == 0) ++acknowledged_;
-      acknowledged_.notify_all();
+    try {
+      while (!stopped_) {
+        if (put_(acknowledged_ + 1)) ++acknowledged_;
+      }
+    } catch (const std::exception& error) {
+      ADD_FAILURE() << error.what();
     }
   }
 
-  const std::vector<std::string> put_;
+  const std::function<bool(int)> put_;
   std::atomic<bool> stopped_ = false;
   std::atomic<int> acknowledged_ = 0;
   std::thread thread_;
@@ -217,6 +226,230 @@ class chat_upgrade : public upgrade {
 TEST_F(chat_upgrade, default_mode_node_by_node) { node_by_node({}); }
 TEST_F(chat_upgrade, quorum_mode_node_by_node) { node_by_node({"--majority-gate", "--quorum-acks"}); }
 TEST_F(chat_upgrade, raft_mode_node_by_node) { node_by_node({"--election", "raft"}); }
+
+/// For the programs that the first release did not have.
+class later_upgrade : public upgrade {
+ protected:
+  static constexpr int keys_per_step = 15;
+
+  void SetUp() override {
+    upgrade::SetUp();
+    if (IsSkipped()) return;
+    const char* const commit = std::getenv("LOCKSTEP_RELEASED");
+    if (commit != nullptr && std::string_view(commit).starts_with("c11d988")) {
+      GTEST_SKIP() << "the release c11d988 did not have this program";
+    }
+    for (int id = 1; id <= 3; ++id) at_[id] = host_ + ":" + std::to_string(free_port(host_));
+  }
+
+  void TearDown() override {
+    if (!HasFailure()) return;
+    for (const auto& [id, node] : nodes_) {
+      if (node) ADD_FAILURE() << "node " << id << ": " << node->describe();
+    }
+  }
+
+  /// "1=ADDRESS,2=ADDRESS,3=ADDRESS", with `prefix` before each number.
+  [[nodiscard]] std::string peers(const std::string& prefix = {}) const {
+    return prefix + "1=" + at_.at(1) + "," + prefix + "2=" + at_.at(2) + "," + prefix + "3=" + at_.at(3);
+  }
+  [[nodiscard]] std::string endpoints() const { return at_.at(1) + "," + at_.at(2) + "," + at_.at(3); }
+
+  struct restart {
+    int id;
+    std::string program;
+  };
+  /// The restarts that upgrade a Raft group of three. If clients write while each node is down, the node of the restart
+  /// before is part of every majority. So each version must follow a leader of the other one.
+  [[nodiscard]] std::vector<restart> restarts(const std::string& program) const {
+    return {{1, today(program)},  // returns to an old leader
+            {2, today(program)},
+            {3, released(program)},  // returns to a new leader
+            {1, today(program)},
+            {3, today(program)}};
+  }
+
+  std::map<int, std::string> at_;
+  std::map<int, std::unique_ptr<process>> nodes_;
+};
+
+class sharded_kv_upgrade : public later_upgrade {};
+
+TEST_F(sharded_kv_upgrade, machine_by_machine_while_clients_write) {
+  const auto start_machine = [&](const std::string& program, int id) {
+    nodes_[id] =
+        start({program, "--machines", peers(), "node", "--id", std::to_string(id), "--shards", "3", "--threads", "2"});
+  };
+  for (int id = 1; id <= 3; ++id) start_machine(released("sharded_kv"), id);
+  writer clients({released("sharded_kv"), "--machines", peers()});
+  clients.wait_for(keys_per_step);
+  for (const auto& [id, program] : restarts("sharded_kv")) {
+    stop(nodes_[id]);
+    clients.wait_for(keys_per_step);
+    start_machine(program, id);
+    ASSERT_TRUE(eventually([&] { return run({today("sharded_kv"), "--machines", peers(), "status"}).code == 0; }));
+    clients.wait_for(keys_per_step);
+  }
+  const int written = clients.stop();
+  stop(nodes_[2]);  // so that the last machine is needed too
+  for (int key = 1; key <= written; ++key) {
+    const std::string n = std::to_string(key);
+    const run_result got = run({today("sharded_kv"), "--machines", peers(), "get", "key" + n});
+    ASSERT_EQ(got.out, "value " + n + "\n") << got.err;
+  }
+}
+
+class prkdb_upgrade : public later_upgrade {
+ protected:
+  /// Node 1 keeps its records in RocksDB.
+  void start_node(const std::string& program, int id, const std::vector<std::string>& role) {
+    const std::string name = "node-" + std::to_string(id);
+    std::vector<std::string> argv{program};
+    argv.insert(argv.end(), role.begin(), role.end());
+    argv.insert(argv.end(), {"--id", name, "--listen", at_[id], "--data-dir", name, "--retain", "16k"});
+    argv.insert(argv.end(), {"--storage", id == 1 ? "rocksdb" : "disk", "--backoff-base", "20ms"});
+    argv.insert(argv.end(), {"--backoff-max", "200ms", "--poll-interval", "50ms"});
+    nodes_[id] = start(std::move(argv));
+  }
+
+  [[nodiscard]] static std::string record(int key) { return "{\"cents\":" + std::to_string(key) + "}"; }
+  [[nodiscard]] std::function<bool(int)> put_at(const std::string& where) const {
+    return [where, client = released("prkdb")](int key) {
+      return run({client, "put", "order", std::to_string(key), record(key), "--addr", where}).code == 0;
+    };
+  }
+
+  /// Overwrites one record until the logs have dropped what came before, so that an absent node needs a snapshot.
+  void outrun_logs(const std::string& where) {
+    for (int round = 0; round < 12; ++round) {
+      std::string letters(8000, ' ');  // random, since records are compressed
+      for (char& each : letters) each = static_cast<char>('a' + random_() % 26);
+      const std::string value = R"({"letters":")" + letters + "\"}";
+      ASSERT_TRUE(eventually([&] {
+        return run({today("prkdb"), "put", "filler", "1", value, "--addr", where}).code == 0;
+      }));
+    }
+  }
+
+  /// Waits until the node's own copy has the last of these keys, and then expects all the others there.
+  void expect_keys_at(int id, int written) const {
+    const std::string& where = at_.at(id);
+    ASSERT_TRUE(eventually([&] {
+      return run({today("prkdb"), "get", "order", std::to_string(written), "--addr", where}).code == 0;
+    })) << "node "
+        << id << " does not catch up";
+    const run_result all = run({today("prkdb"), "scan", "order", "--addr", where});
+    for (int key = 1; key <= written; ++key) {
+      ASSERT_THAT("\n" + all.out, HasSubstr("\n" + std::to_string(key) + "\t" + record(key) + "\n"))
+          << "at node " << id << ": " << all.err;
+    }
+  }
+
+ private:
+  std::minstd_rand random_;
+};
+
+TEST_F(prkdb_upgrade, cluster_member_by_member_while_clients_write) {
+  const std::vector<std::string> role{"member", "--peer", peers("node-")};
+  for (int id = 1; id <= 3; ++id) start_node(released("prkdb"), id, role);
+  writer clients(put_at(endpoints()));
+  clients.wait_for(keys_per_step);
+  for (const auto& [id, program] : restarts("prkdb")) {
+    stop(nodes_[id]);
+    clients.wait_for(keys_per_step);
+    ASSERT_NO_FATAL_FAILURE(outrun_logs(endpoints()));
+    start_node(program, id, role);
+    clients.wait_for(keys_per_step);
+    ASSERT_NO_FATAL_FAILURE(expect_keys_at(id, clients.acknowledged()));
+  }
+  const int written = clients.stop();
+  for (int id = 1; id <= 3; ++id) expect_keys_at(id, written);
+}
+
+TEST_F(prkdb_upgrade, one_follower_before_its_leader_and_one_after) {
+  const int leader = 3;
+  const auto start_follower = [&](const std::string& program, int id) {
+    start_node(program, id, {"follower", "--leader", at_[leader], "--mode", id == 1 ? "push" : "pull"});
+  };
+  start_node(released("prkdb"), leader, {"leader"});
+  for (const int id : {1, 2}) start_follower(released("prkdb"), id);
+  writer clients(put_at(at_[leader]));
+  const auto restart_follower = [&](const std::string& program, int id) {
+    clients.wait_for(keys_per_step);
+    expect_keys_at(id, clients.acknowledged());
+    stop(nodes_[id]);
+    outrun_logs(at_[leader]);
+    start_follower(program, id);
+    clients.wait_for(keys_per_step);
+    expect_keys_at(id, clients.acknowledged());
+  };
+  ASSERT_NO_FATAL_FAILURE(restart_follower(today("prkdb"), 1));
+  stop(nodes_[leader]);
+  start_node(today("prkdb"), leader, {"leader"});
+  ASSERT_NO_FATAL_FAILURE(restart_follower(released("prkdb"), 2));
+  ASSERT_NO_FATAL_FAILURE(restart_follower(today("prkdb"), 2));
+  const int written = clients.stop();
+  for (int id = 1; id <= 3; ++id) expect_keys_at(id, written);
+}
+
+class live_files_upgrade : public later_upgrade {
+ protected:
+  [[nodiscard]] std::string folder(int id) const { return path("node" + std::to_string(id)); }
+  [[nodiscard]] std::string file(int id, int key) const { return folder(id) + "/file" + std::to_string(key); }
+
+  /// Every fifth file is too large for a log record, and is transferred separately.
+  [[nodiscard]] static std::string content(int key) {
+    return "file " + std::to_string(key) + std::string(key % 5 == 0 ? 300'000 : 0, '.');
+  }
+  [[nodiscard]] bool has(int id, int key) const {
+    std::ostringstream text;
+    text << std::ifstream(file(id, key)).rdbuf();
+    return text.str() == content(key);
+  }
+
+  /// Writes a file, into each folder in turn, and waits until another node has it. A stopped node sends its files
+  /// later.
+  [[nodiscard]] bool write_file(int key) const {
+    const int id = key % 3 + 1;
+    if (!has(id, key)) std::ofstream(file(id, key)) << content(key);
+    return eventually([&] { return stopped_node_ == id || has(id % 3 + 1, key) || has((id + 1) % 3 + 1, key); }, 1s);
+  }
+
+  std::atomic<int> stopped_node_ = 0;
+};
+
+TEST_F(live_files_upgrade, node_by_node_while_users_write) {
+  const auto start_node = [&](const std::string& program, int id) {
+    nodes_[id] =
+        start({program, "--id", std::to_string(id), "--listen", at_[id], "--peer", peers(), "--folder", folder(id)});
+  };
+  for (int id = 1; id <= 3; ++id) start_node(released("live_node"), id);
+  writer users([this](int key) { return write_file(key); });
+  users.wait_for(keys_per_step);
+  for (const auto& [id, program] : restarts("live_node")) {
+    stopped_node_ = id;
+    stop(nodes_[id]);
+    users.wait_for(keys_per_step);
+    start_node(program, id);
+    stopped_node_ = 0;
+    const int before = users.acknowledged();
+    users.wait_for(keys_per_step);
+    for (int key = 1; key <= before; ++key) {
+      ASSERT_TRUE(eventually([&] { return has(1, key) && has(2, key) && has(3, key); })) << "file" << key;
+    }
+  }
+  const int written = users.stop();
+  for (const std::string& ctl : {released("live_ctl"), today("live_ctl")}) {
+    const run_result waited = run({ctl, "--endpoints", endpoints(), "wait", "--timeout", "25s"});
+    ASSERT_EQ(waited.code, 0) << waited.err;
+    const run_result verified = run({ctl, "--endpoints", endpoints(), "verify"});
+    EXPECT_EQ(verified.code, 0) << verified.out << verified.err;
+  }
+  for (int key = 1; key <= written; ++key) EXPECT_TRUE(has(1, key)) << "file" << key;
+  for (const auto& each : std::filesystem::directory_iterator(folder(1))) {
+    EXPECT_THAT(each.path().filename().string(), testing::Not(HasSubstr("conflict")));
+  }
+}
 
 }  // namespace
 }  // namespace lockstep::e2e
