@@ -12,32 +12,41 @@ import time
 from collections import defaultdict
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Iterator
+from typing import Any, Iterator
 
 from systems import ALL, System
 
 Figures = Iterator[tuple[str, float]]
 
 
+def measure_load(system: System, seconds: float, clients: int, pipeline: int = 1) -> Any:
+    return system.client("load", system.settle()[0], "--clients", clients, "--pipeline", pipeline, "--seconds", seconds)
+
+
+def measure_lag(system: System, seconds: float, rate: float) -> Figures:
+    load = "--seconds", seconds, "--rate", rate, "--key", next(system.unused_keys)
+    lags = sorted(system.client("load", *system.settle()[:2], *load)["lags"])
+    for percent in 50, 99:
+        yield f"p{percent}, ms", 1000 * lags[len(lags) * percent // 100]
+
+
+def measure_failover(system: System) -> float:
+    """Kills the leader. Returns the milliseconds until the next write succeeds."""
+    leader, *followers = system.settle()
+    promotion = [] if system.elects else ["--promote"]
+    return 1000 * float(system.client("put", *followers, "--kill", system.processes[leader].pid, *promotion))
+
+
 def measure_round(system: System, seconds: float) -> Figures:
-    system.client("load", system.settle()[0], "--seconds", 1)
+    measure_load(system, 1, clients=64)  # warms up
     for row, clients, pipeline in ("1 client", 1, 1), ("1 client, 64 at once", 1, 64), ("64 clients", 64, 1):
-        full = system.client(
-            "load", system.settle()[0], "--clients", clients, "--pipeline", pipeline, "--seconds", seconds
-        )
+        full = measure_load(system, seconds, clients, pipeline)
         yield f"writes a second, {row}", full["rate"]
     yield "processors that the 64 clients take", full["processors"]
     for row, rate in ("half load", full["rate"] / 2), ("2,000 writes a second", 2000):
-        lags = sorted(
-            system.client(
-                "load", *system.settle()[:2], "--seconds", seconds, "--rate", rate, "--key", next(system.unused_keys)
-            )["lags"]
-        )
-        for percent in 50, 99:
-            yield f"lag at {row}, p{percent}, ms", 1000 * lags[len(lags) * percent // 100]
-    leader, *followers = system.settle()
-    promotion = [] if system.elects else ["--promote"]
-    yield "failover, ms", 1000 * system.client("put", *followers, "--kill", system.processes[leader].pid, *promotion)
+        for percentile, lag in measure_lag(system, seconds, rate):
+            yield f"lag at {row}, {percentile}", lag
+    yield "failover, ms", measure_failover(system)
 
 
 def measure_catch_up(system: System, changes: int) -> Figures:

@@ -78,6 +78,8 @@ class System:
 
     def close(self) -> None:
         for port in list(self.processes):
+            if self.elects:
+                self.processes[port].kill()  # a clean stop would wait to hand its leadership over
             self.stop(port)
 
     def client(self, action: str, *arguments: object) -> Any:
