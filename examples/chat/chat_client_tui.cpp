@@ -59,7 +59,7 @@ int main(int argc, char** argv) {
               return code;
             });
   examples::add_tls_flags(p);
-  p.root().add_option("--host", options.host, "A node of the chat")->capture_default_str();
+  examples::add_option(p.root(), "--host", options.host, "A node of the chat")->capture_default_str();
   add_port(p.root(), "--port", options.port, "Its port");
   add_parsed(p.root(), "--nodes", options.others, parse_addresses, "HOST:PORT[,...]",
              "More nodes to try if the first is unreachable; once connected, the client learns the others");

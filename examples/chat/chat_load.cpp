@@ -116,14 +116,15 @@ int main(int argc, char** argv) {
   const CLI::Range at_least_one(std::uint64_t{1}, std::uint64_t{100'000'000});
   add_parsed(p.root(), "--nodes", options.nodes, parse_addresses, "HOST:PORT[,...]",
              "Nodes to talk to in turn, and to check");
-  p.root().add_option("--count", options.count, "How many messages")->capture_default_str()->check(at_least_one);
+  examples::add_option(p.root(), "--count", options.count, "How many messages")
+      ->capture_default_str()
+      ->check(at_least_one);
   p.root()
       .add_option("--rate", options.rate, "Messages a second; without it the next is sent when one is answered")
       ->check([](const std::string& text) {
         return std::strtod(text.c_str(), nullptr) > 0 ? "" : "expected a number above 0, not '" + text + "'";
       });
-  p.root()
-      .add_option("--clients", options.clients, "Connections; each has up to 64 messages under way")
+  examples::add_option(p.root(), "--clients", options.clients, "Connections; each has up to 64 messages under way")
       ->capture_default_str()
       ->check(CLI::Range(1, 1000));
   add_size(p.root(), "--size", options.bytes, "Pad each message to this size (default: no padding)");

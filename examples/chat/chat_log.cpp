@@ -23,6 +23,6 @@ int main(int argc, char** argv) {
                       write_out(done.text);
                       return done.agree ? exit_code::ok : exit_code::negative;
                     });
-  verify.add_option("FILE", files, "node_N_messages.jsonl of each node")->required();
+  add_option(verify, "FILE", files, "node_N_messages.jsonl of each node")->required();
   return p.run(argc, argv);
 }

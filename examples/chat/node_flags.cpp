@@ -48,13 +48,14 @@ members::contacts find_members(const node_command& command, const CLI::App& root
 
 void add_node_flags(program& to, node_command& command) {
   CLI::App& root = to.root();
-  root.add_option("--config", command.config_file, "This node's configuration file, as in configs/")->type_name("FILE");
-  root.add_option("--election", command.election, "How the leader is chosen: bully or raft")
+  add_option(root, "--config", command.config_file, "This node's configuration file, as in configs/")
+      ->type_name("FILE");
+  add_option(root, "--election", command.election, "How the leader is chosen: bully or raft")
       ->check(CLI::IsMember({"bully", "raft"}))
       ->capture_default_str();
-  root.add_flag("--join", command.join, "Wait to be added to an existing group; for --election raft");
-  root.add_flag("--majority-gate", command.majority_gate, "A node leads only while a majority follows it");
-  root.add_flag("--quorum-acks", command.quorum_acks, "A message is delivered when a majority has it on disk");
+  add_flag(root, "--join", command.join, "Wait to be added to an existing group; for --election raft");
+  add_flag(root, "--majority-gate", command.majority_gate, "A node leads only while a majority follows it");
+  add_flag(root, "--quorum-acks", command.quorum_acks, "A message is delivered when a majority has it on disk");
   root.add_option("--sync", command.sync,
                   "When a message counts as durable: always (synced), interval (within 100 ms), never")
       ->transform(CLI::CheckedTransformer(

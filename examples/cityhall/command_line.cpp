@@ -18,8 +18,8 @@ void add_server_options(CLI::App& to, node_options& options) {
       to, "--sync", options.sync,
       {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
       "When a change is synced: before it is answered, within 100 ms, or never");
-  to.add_option("--snapshot-every", options.snapshot_every,
-                "Records after which a snapshot is written, also earlier when the log grows large; 0: never")
+  add_option(to, "--snapshot-every", options.snapshot_every,
+             "Records after which a snapshot is written, also earlier when the log grows large; 0: never")
       ->capture_default_str();
   add_size(to, "--retain-bytes", options.retain_bytes, "Log to keep after a snapshot, for replicas that lag; 0: all");
   add_size(to, "--log-segment-bytes", options.segment_bytes, "Size of a log file");
@@ -54,14 +54,13 @@ void add_replica(program& to, replica_command& command) {
       [&] { return run_replica(command); });
   add_address(replica, "--leader", command.leader, "The leader's replication address");
   add_port(replica, "--port", command.port, "Port that serves reads; none by default");
-  replica.add_option("--id", command.id, "This replica's number, not the leader's 1")
+  add_option(replica, "--id", command.id, "This replica's number, not the leader's 1")
       ->check(CLI::Range(std::uint64_t{2}, UINT64_MAX))
       ->capture_default_str();
-  replica
-      .add_option(
-          "--on-divergence", command.on_divergence,
-          "What to do with records that the leader lacks. repair: save and truncate them, unless the leader's history "
-          "is older or unrelated. replace: follow such a leader too, after setting all data aside. stop: exit")
+  add_option(
+      replica, "--on-divergence", command.on_divergence,
+      "What to do with records that the leader lacks. repair: save and truncate them, unless the leader's history "
+      "is older or unrelated. replace: follow such a leader too, after setting all data aside. stop: exit")
       ->check(CLI::IsMember({"repair", "replace", "stop"}))
       ->capture_default_str();
   add_server_options(replica, command.server);
@@ -80,13 +79,13 @@ void add_client(program& to, client_command& command) {
   add_duration(client, "--timeout", command.timeout,
                "How long to wait while nothing arrives, for the connection, the answer, or more of it; 0: for ever");
   add_output(client, command.format);
-  client.add_flag("--raw", command.raw, "Print bytes as they are: get without a newline, scan and watch not escaped");
+  add_flag(client, "--raw", command.raw, "Print bytes as they are: get without a newline, scan and watch not escaped");
   CLI::App& put = to.add_command(client, "put", "Set a key.",
                                  {{"for example", "cityhall client --addr H:P put city Nairobi"},
                                   {"the exact bytes of a file", "cityhall client --addr H:P put photo --file city.jpg"},
                                   {"a value that begins with a dash", "cityhall client --addr H:P put low -- -5.5C"}},
                                  [&] { return run_client(command, put_method); });
-  put.add_option("key", command.key)->required();
+  add_option(put, "key", command.key)->required();
   value_rules rules;
   rules.most = max_value_bytes;
   add_value(to, put, "value", command.value, rules);
@@ -95,20 +94,20 @@ void add_client(program& to, client_command& command) {
                      {{"for example", "cityhall client --addr H:P get city"},
                       {"the exact bytes into a file", "cityhall client --addr H:P get photo --file city.jpg"}},
                      [&] { return run_client(command, get_method); });
-  get.add_option("key", command.key)->required();
+  add_option(get, "key", command.key)->required();
   add_value_file(get, command.file);
   add_parsed(get, "--min-position", command.min_position, parse_position, "POSITION",
              "Wait until the node has applied this write: the output of put, in quotes");
   CLI::App& del =
       add_question(to, client, "del", "Remove a key.", "cityhall client --addr H:P del city", command, del_method);
-  del.add_option("key", command.key)->required();
+  add_option(del, "key", command.key)->required();
   CLI::App& scan = add_question(to, client, "scan", "Print the pairs whose key begins with PREFIX.",
                                 "cityhall client --addr H:P scan user: --limit 10", command, scan_method);
-  scan.add_option("prefix", command.key);
-  scan.add_option("--limit", command.limit, "Print at most this many; 0: all");
+  add_option(scan, "prefix", command.key);
+  add_option(scan, "--limit", command.limit, "Print at most this many; 0: all");
   CLI::App& watch = add_question(to, client, "watch", "Print changes of keys that begin with PREFIX, from now on.",
                                  "cityhall client --addr H:P watch user:", command, watch_method);
-  watch.add_option("prefix", command.key);
+  add_option(watch, "prefix", command.key);
   add_question(to, client, "status", "Show the status of a running node.", "cityhall client --addr H:P status", command,
                status_method);
   CLI::App& bench =
@@ -123,8 +122,8 @@ void add_verify(program& to, verify_command& command) {
   CLI::App& verify = to.add_command(to.root(), "verify", "Prove by their chains that two data directories are equal.",
                                     {{"leader and replica", "cityhall verify /tmp/leader /tmp/replica1"}},
                                     [&] { return verify_directories(command); });
-  verify.add_option("first", command.first)->required();
-  verify.add_option("second", command.second)->required();
+  add_option(verify, "first", command.first)->required();
+  add_option(verify, "second", command.second)->required();
 }
 
 }  // namespace lockstep::cityhall

@@ -182,6 +182,8 @@ program::program(std::string name, std::string description, std::vector<example>
   set_up(app_, std::move(examples), std::move(run));
 }
 
+program::~program() = default;
+
 CLI::App& program::add_command(CLI::App& parent, std::string name, std::string description,
                                std::vector<example> examples, action run) {
   // At most one command per level: CLI11 would take a key or a value that is spelt like a command for one.
@@ -291,6 +293,49 @@ int program::run(int argc, const char* const* argv) {
     init_logging(app_.get_name(), log_level_);
     return (*chosen)();
   });
+}
+
+CLI::Option* detail::add_text(CLI::App& app, const std::string& name, std::function<void(std::string_view)> assign,
+                              const std::string& type_name, const std::string& description) {
+  const auto checked = [assign = std::move(assign), name](const std::string& text) {
+    try {
+      assign(text);
+    } catch (const std::invalid_argument& error) {
+      throw CLI::ValidationError(name, error.what());
+    }
+  };
+  return app.add_option_function<std::string>(name, checked, description)->type_name(type_name);
+}
+
+template <typename Target>
+CLI::Option* add_option(CLI::App& app, const std::string& name, Target& target, const std::string& description) {
+  return app.add_option(name, target, description);
+}
+template CLI::Option* add_option(CLI::App&, const std::string&, std::string&, const std::string&);
+template CLI::Option* add_option(CLI::App&, const std::string&, std::vector<std::string>&, const std::string&);
+template CLI::Option* add_option(CLI::App&, const std::string&, std::optional<std::string>&, const std::string&);
+template CLI::Option* add_option(CLI::App&, const std::string&, std::uint32_t&, const std::string&);
+template CLI::Option* add_option(CLI::App&, const std::string&, std::uint64_t&, const std::string&);
+
+CLI::Option* add_flag(CLI::App& app, const std::string& name, bool& target, const std::string& description) {
+  return app.add_flag(name, target, description);
+}
+
+CLI::Option* add_host(CLI::App& app, const std::string& name, std::string& target, const std::string& description) {
+  return add_parsed(app, name, target, parse_host, "HOST", description)->default_str(target);
+}
+
+CLI::Option* add_path(CLI::App& app, const std::string& name, std::string& target, const std::string& description) {
+  return add_parsed(app, name, target, parse_path, "PATH", description)->default_str(target);
+}
+
+CLI::Option* add_repeated(CLI::App& to, const std::string& name, std::vector<std::string>& target,
+                          const std::string& type, const std::string& description) {
+  return add_option(to, name, target, description)
+      ->type_name(type)
+      ->expected(1)
+      ->allow_extra_args(false)
+      ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
 }
 
 CLI::Option* add_output(CLI::App& app, output_format& target) {

@@ -53,6 +53,7 @@ class program {
 
   /// `run` is what the program does without a command; leave it empty when it needs one.
   program(std::string name, std::string description, std::vector<example> examples, action run = {});
+  ~program();
 
   [[nodiscard]] CLI::App& root() noexcept { return app_; }
 
@@ -110,21 +111,24 @@ template <typename T>
 struct stored<std::optional<T>> {
   using type = T;
 };
+
+CLI::Option* add_text(CLI::App& app, const std::string& name, std::function<void(std::string_view)> assign,
+                      const std::string& type_name, const std::string& description);
 }  // namespace detail
+
+/// CLI11's add_option() and add_flag(), compiled once: they take seconds in each file that calls them. cli.cpp lists
+/// the types of `target`.
+template <typename Target>
+CLI::Option* add_option(CLI::App& app, const std::string& name, Target& target, const std::string& description = {});
+CLI::Option* add_flag(CLI::App& app, const std::string& name, bool& target, const std::string& description);
 
 /// An option or positional whose text goes through `parse` into `target`, a T or an optional<T>; std::invalid_argument
 /// becomes a usage error that names the option. `target` must live as long as the program. Given twice: an error.
 template <typename Target, std::invocable<std::string_view> Parse>
 CLI::Option* add_parsed(CLI::App& app, const std::string& name, Target& target, Parse parse,
                         const std::string& type_name, const std::string& description) {
-  const auto assign = [&target, parse, name](const std::string& text) {
-    try {
-      target = parse(std::string_view(text));
-    } catch (const std::invalid_argument& error) {
-      throw CLI::ValidationError(name, error.what());
-    }
-  };
-  return app.add_option_function<std::string>(name, assign, description)->type_name(type_name);
+  const auto assign = [&target, parse](std::string_view text) { target = parse(text); };
+  return detail::add_text(app, name, assign, type_name, description);
 }
 
 /// HOST:PORT, [V6]:PORT or unix:PATH. The default, if any, is shown.
@@ -139,16 +143,10 @@ requires std::same_as<typename detail::stored<Target>::type, address> CLI::Optio
 }
 
 /// A host without a port, as for --host. `[::1]` becomes `::1`.
-inline CLI::Option* add_host(CLI::App& app, const std::string& name, std::string& target,
-                             const std::string& description) {
-  return add_parsed(app, name, target, parse_host, "HOST", description)->default_str(target);
-}
+CLI::Option* add_host(CLI::App& app, const std::string& name, std::string& target, const std::string& description);
 
 /// See parse_path(). The default, if any, is shown.
-inline CLI::Option* add_path(CLI::App& app, const std::string& name, std::string& target,
-                             const std::string& description) {
-  return add_parsed(app, name, target, parse_path, "PATH", description)->default_str(target);
-}
+CLI::Option* add_path(CLI::App& app, const std::string& name, std::string& target, const std::string& description);
 
 /// 0 to 65535. The default is shown unless it is 0.
 template <typename Target>
@@ -217,14 +215,8 @@ CLI::Option* add_choice(CLI::App& app, const std::string& name, T& target,
 }
 
 /// An option with one value that may be given several times.
-inline CLI::Option* add_repeated(CLI::App& to, const std::string& name, std::vector<std::string>& target,
-                                 const std::string& type, const std::string& description) {
-  return to.add_option(name, target, description)
-      ->type_name(type)
-      ->expected(1)
-      ->allow_extra_args(false)
-      ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
-}
+CLI::Option* add_repeated(CLI::App& to, const std::string& name, std::vector<std::string>& target,
+                          const std::string& type, const std::string& description);
 
 /// `-o,--output text|json`.
 CLI::Option* add_output(CLI::App& app, output_format& target);

@@ -95,9 +95,9 @@ std::string read_bytes(const std::string& path, std::size_t most) {
 
 void add_value(program& p, CLI::App& app, const std::string& name, std::string& target, value_rules rules) {
   const auto file = std::make_shared<std::string>();
-  CLI::Option* const typed = app.add_option(name, target, rules.description);
+  CLI::Option* const typed = add_option(app, name, target, rules.description);
   CLI::Option* const named =
-      app.add_option(rules.file_option, *file, "Read it from a file; - is standard input")->type_name("FILE");
+      add_option(app, rules.file_option, *file, "Read it from a file; - is standard input")->type_name("FILE");
   p.add_substitute(*typed, *named);
   p.prepare(app, [&p, &target, file, typed, named, name, rules] {
     const bool is_typed = typed->count() != 0;
@@ -122,7 +122,7 @@ void add_value(program& p, CLI::App& app, const std::string& name, std::string& 
 }
 
 CLI::Option* add_value_file(CLI::App& app, std::string& target) {
-  return app.add_option("--file", target, "Put the exact bytes into a file; - is standard output")->type_name("FILE");
+  return add_option(app, "--file", target, "Put the exact bytes into a file; - is standard output")->type_name("FILE");
 }
 
 void write_value(std::string_view bytes, const std::string& file, bool raw) {

@@ -38,7 +38,7 @@ int main(int argc, char** argv) {
              {"a file as it was ten minutes ago", "live_ctl restore --at 10m notes.txt"}});
   add_tls_flags(p);
   add_parsed(p.root(), "--endpoints", command.endpoints, parse_addresses, "HOST:PORT[,...]", "All nodes");
-  p.root().add_option("--cluster", command.cluster, "Name of the group")->capture_default_str();
+  add_option(p.root(), "--cluster", command.cluster, "Name of the group")->capture_default_str();
   const auto add = [&](const char* name, ctl_action* action, const char* description, example use) -> CLI::App& {
     return p.add_command(p.root(), name, description, {std::move(use)}, [&command, action] {
       exit_code code = exit_code::ok;

@@ -120,14 +120,14 @@ int main(int argc, char** argv) {
   add_tls_flags(p);
   CLI::App& root = p.root();
   live_files::node_options& with = command.node;
-  root.add_option("--id", with.id, "This node's number")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
+  add_option(root, "--id", with.id, "This node's number")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
   add_parsed(root, "--listen", command.listen, raft_replication::parse_member_address, "HOST:PORT",
              "Where the other nodes and live_ctl find this one; the host may be 0.0.0.0");
-  root.add_option("--peer", command.peers, "All nodes of a new group, this one too; may be given more than once")
+  add_option(root, "--peer", command.peers, "All nodes of a new group, this one too; may be given more than once")
       ->type_name("ID=HOST:PORT[,...]")
       ->expected(1)
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
-  root.add_flag("--join", command.join, "Wait to be added to an existing group; --peer is not used");
+  add_flag(root, "--join", command.join, "Wait to be added to an existing group; --peer is not used");
   add_path(root, "--folder", with.folder, "The folder; created when missing");
   add_path(root, "--state", with.state, "The node's own data directory, on the same file system")
       ->default_str("FOLDER/../.replication/NAME");
@@ -136,7 +136,7 @@ int main(int argc, char** argv) {
   add_path(root, "--ignore-from", command.ignore_file, "A file of such patterns, read at the start");
   add_size(root, "--history", with.history_bytes, "Disk space for old versions");
   add_port(root, "--http", command.http, "Serve a live page, /metrics, /status, /healthz and /readyz on this port");
-  root.add_option("--cluster", with.cluster, "Name of the group; others are refused")->capture_default_str();
+  add_option(root, "--cluster", with.cluster, "Name of the group; others are refused")->capture_default_str();
   add_choice(root, "--sync", with.sync,
              {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
              "When an edit counts as durable: always (synced), interval (within 100 ms), never");

@@ -17,8 +17,8 @@ void add_verify(program& p, verify_arguments& verifying) {
                                 {"only what opening the log reads", "lockstep-log verify /var/lib/me/log --quick"},
                                 {"for a script", "lockstep-log verify /var/lib/me/log -o json"}},
                                [&] { return run_verify(verifying); });
-  verify.add_option("DIR", verifying.directory, "The log's directory, or a file of saved records")->required();
-  verify.add_flag("--quick", verifying.quick, "Read the headers and the unsealed tail only, as opening the log does");
+  add_option(verify, "DIR", verifying.directory, "The log's directory, or a file of saved records")->required();
+  add_flag(verify, "--quick", verifying.quick, "Read the headers and the unsealed tail only, as opening the log does");
   add_parsed(verify, "--known-durable", verifying.known_durable, parse_index, "INDEX",
              "A log that ends before INDEX is corrupt");
   add_parsed(verify, "--threads", verifying.threads, parse_threads, "N", "Segments to read at once")
@@ -34,12 +34,12 @@ void add_dump(program& p, dump_arguments& dumping) {
                               {"what is written from now on", "lockstep-log dump D --follow --from 1000"},
                               {"for a script", "lockstep-log dump D -o json | jq .index"}},
                              [&] { return run_dump(dumping); });
-  dump.add_option("DIR", dumping.directory, "The log's directory, or a file of saved records")->required();
+  add_option(dump, "DIR", dumping.directory, "The log's directory, or a file of saved records")->required();
   add_parsed(dump, "--from", dumping.from, parse_index, "INDEX", "The first record to print");
   add_parsed(dump, "--to", dumping.to, parse_index, "INDEX", "The last record to print");
   add_parsed(dump, "--limit", dumping.limit, parse_count, "N", "Print at most N records");
-  dump.add_flag("--follow", dumping.follow,
-                "Keep printing records as they become durable, until the program is stopped");
+  add_flag(dump, "--follow", dumping.follow,
+           "Keep printing records as they become durable, until the program is stopped");
   add_parsed(dump, "--payload", dumping.payload, parse_payload_style, "{none,text,hex}", "How to print payloads")
       ->default_str("text");
   add_size(dump, "--preview", dumping.preview_bytes,
@@ -52,9 +52,9 @@ void add_diff(program& p, diff_arguments& comparing) {
                              {{"a leader and its replica", "lockstep-log diff leader/log replica/log"},
                               {"also read every record of both", "lockstep-log diff leader/log replica/log --verify"}},
                              [&] { return run_diff(comparing); });
-  diff.add_option("FIRST", comparing.first, "One log's directory")->required();
-  diff.add_option("SECOND", comparing.second, "The other's")->required();
-  diff.add_flag("--verify", comparing.verify, "Verify every record of both logs first");
+  add_option(diff, "FIRST", comparing.first, "One log's directory")->required();
+  add_option(diff, "SECOND", comparing.second, "The other's")->required();
+  add_flag(diff, "--verify", comparing.verify, "Verify every record of both logs first");
   add_output(diff, comparing.output);
 }
 
@@ -62,7 +62,7 @@ void add_segments(program& p, segments_arguments& listing) {
   auto& segments = p.add_command(p.root(), "segments", "List the segment files, by their headers.",
                                  {{"what is there", "lockstep-log segments /var/lib/me/log"}},
                                  [&] { return run_segments(listing); });
-  segments.add_option("DIR", listing.directory, "The log's directory")->required();
+  add_option(segments, "DIR", listing.directory, "The log's directory")->required();
   add_output(segments, listing.output);
 }
 

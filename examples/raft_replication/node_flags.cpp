@@ -59,23 +59,23 @@ void check(node_command& command) {
 void add_node_flags(program& to, node_command& command) {
   CLI::App& root = to.root();
   replica_options& node = command.node;
-  root.add_option("--id", node.id, "This node's id")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
+  add_option(root, "--id", node.id, "This node's id")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
   add_parsed(root, "--listen", command.listen, parse_member_address, "HOST:PORT",
              "Address for the other nodes and raft_ctl; must match --peer, unless the host is 0.0.0.0");
-  root.add_option("--peer", command.peers, "All nodes of a new group, including this one; may be given more than once")
+  add_option(root, "--peer", command.peers, "All nodes of a new group, including this one; may be given more than once")
       ->type_name("ID=HOST:PORT[,...]")
       ->expected(1)
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
-  root.add_flag("--join", command.join, "Wait to be added to an existing group");
+  add_flag(root, "--join", command.join, "Wait to be added to an existing group");
   add_path(root, "--data-dir", node.data_dir, "Directory of log and snapshots; created when missing")
       ->default_str("raft_node-ID");
-  root.add_option("--cluster", node.cluster, "Name of the group; other names are refused")->capture_default_str();
+  add_option(root, "--cluster", node.cluster, "Name of the group; other names are refused")->capture_default_str();
   add_port(root, "--http", command.http, "Serve /metrics, /healthz, /readyz, /status and a page on this port");
-  root.add_option("--max-clients", node.max_clients, "Maximum number of client connections; members are not counted")
+  add_option(root, "--max-clients", node.max_clients, "Maximum number of client connections; members are not counted")
       ->capture_default_str()
       ->check(CLI::Range(std::size_t{1}, std::size_t{1'000'000}));
   add_duration(root, "--timeout", command.timeout, "How long a command of the shell may take");
-  root.add_flag("--no-shell", command.no_shell, "Read no commands; run until a signal comes");
+  add_flag(root, "--no-shell", command.no_shell, "Read no commands; run until a signal comes");
   add_choice(root, "--sync", node.sync,
              {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
              "When an entry counts as durable: always (synced), interval (within 100 ms), never");

@@ -136,16 +136,16 @@ struct subcommands {
       return run(command, what, doing);
     });
   }
-  void add_key(CLI::App& to) const { to.add_option("key", command.asked.key)->required(); }
+  void add_key(CLI::App& to) const { examples::add_option(to, "key", command.asked.key)->required(); }
   void add_node(CLI::App& to) const {
-    to.add_option("id", command.asked.node)->required()->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
+    examples::add_option(to, "id", command.asked.node)->required()->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
   }
 };
 
 void add_key_commands(const subcommands& all, program& p, ctl_command& command, cas_values& given) {
   CLI::App& get = all.add("get", "Print a key's value.", verb::get, " city");
   all.add_key(get);
-  get.add_flag("--stale", command.asked.stale, "Read the endpoint's own copy, which may lag");
+  examples::add_flag(get, "--stale", command.asked.stale, "Read the endpoint's own copy, which may lag");
   add_value_file(get, command.file);
   CLI::App& put = all.add("put", "Set a key.", verb::put, " city Nairobi");
   all.add_key(put);
@@ -153,11 +153,12 @@ void add_key_commands(const subcommands& all, program& p, ctl_command& command, 
   all.add_key(all.add("del", "Remove a key.", verb::del, " city"));
   CLI::App& cas = all.add("cas", "Set a key that has the value OLD.", verb::cas, " city Nairobi Mombasa");
   all.add_key(cas);
-  cas.add_option("old", given.first, "The expected value; with --absent, the new value. - reads standard input");
-  cas.add_option("new", given.second, "The new value");
-  cas.add_option("--old-file", given.old_file, "Take OLD from a file")->type_name("FILE");
-  cas.add_option("--file", given.new_file, "Take NEW from a file")->type_name("FILE");
-  cas.add_flag("--absent", command.absent, "Set the key only if it is absent; takes no OLD");
+  examples::add_option(cas, "old", given.first,
+                       "The expected value; with --absent, the new value. - reads standard input");
+  examples::add_option(cas, "new", given.second, "The new value");
+  examples::add_option(cas, "--old-file", given.old_file, "Take OLD from a file")->type_name("FILE");
+  examples::add_option(cas, "--file", given.new_file, "Take NEW from a file")->type_name("FILE");
+  examples::add_flag(cas, "--absent", command.absent, "Set the key only if it is absent; takes no OLD");
   p.prepare(cas, [&] { take_cas_values(p, given, command); });
   all.add_key(
       all.add("watch", "Print a key's changes from now on, from any reachable endpoint.", verb::watch, " city", watch));
@@ -165,14 +166,14 @@ void add_key_commands(const subcommands& all, program& p, ctl_command& command, 
 
 void add_bulk_commands(const subcommands& all, ctl_command& command) {
   const auto add_prefix = [&](CLI::App& to) {
-    to.add_option("prefix", command.asked.key, "Only keys that begin with it");
-    to.add_flag("--stale", command.asked.stale, "Read the endpoint's own copy; works without a majority");
+    examples::add_option(to, "prefix", command.asked.key, "Only keys that begin with it");
+    examples::add_flag(to, "--stale", command.asked.stale, "Read the endpoint's own copy; works without a majority");
   };
   add_prefix(all.add("keys", "List the keys.", verb::keys, " user/", list_keys));
   CLI::App& exporting = all.add("export", "Write a consistent copy of all pairs, one line of JSON each.", verb::keys,
                                 " --file backup.jsonl", export_pairs);
   add_prefix(exporting);
-  exporting.add_option("--file", command.file, "Output file; - is standard output, the default");
+  examples::add_option(exporting, "--file", command.file, "Output file; - is standard output, the default");
   all.add("import", "Put the pairs that export has written.", verb::put, " --file backup.jsonl", import_pairs)
       .add_option("--file", command.file, "Input file; - is standard input, the default");
 }
@@ -200,7 +201,7 @@ void add_bench_command(program& p, ctl_command& command, const CLI::Option& time
         return exit_code::ok;
       });
   load::add_flags(p, measuring, command.bench, {.most_bytes = raft::kv::max_value_bytes});
-  measuring.add_flag("--stale", command.asked.stale, "Gets read the endpoint's own copy, which may lag");
+  examples::add_flag(measuring, "--stale", command.asked.stale, "Gets read the endpoint's own copy, which may lag");
 }
 
 }  // namespace
@@ -221,8 +222,8 @@ int main(int argc, char** argv) {
   CLI::Option* const timeout = add_duration(p.root(), "--timeout", command.timeout,
                                             "How long an answer may take. If given, also how long to retry while no "
                                             "endpoint accepts a connection");
-  p.root().add_option("--cluster", command.cluster, "Name of the group")->capture_default_str();
-  p.root().add_flag("--raw", command.raw, "get, keys: print the bytes as they are, on a terminal too");
+  examples::add_option(p.root(), "--cluster", command.cluster, "Name of the group")->capture_default_str();
+  examples::add_flag(p.root(), "--raw", command.raw, "get, keys: print the bytes as they are, on a terminal too");
 
   const subcommands all{p, command, *timeout};
   all.add("status", "Show each endpoint's status.", verb::status, "", show_status);

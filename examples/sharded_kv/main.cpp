@@ -22,14 +22,14 @@ std::map<node_id, address> parse_machines(std::string_view list) {
 void add_node_command(examples::program& to, command_line& given) {
   CLI::App& node = to.add_command(to.root(), "node", "Run one machine of the store.",
                                   {{"the first machine", "sharded_kv node --id 1"}}, [&] { return run_node(given); });
-  node.add_option("--id", given.id, "This machine's id in --machines")->required();
+  examples::add_option(node, "--id", given.id, "This machine's id in --machines")->required();
   examples::add_path(node, "--data-dir", given.data_dir, "Directory of the shards; created when missing")
       ->default_str("sharded_kv-ID");
-  node.add_option("--shards", given.shards, "Number of shards; the same on every machine and at every start")
+  examples::add_option(node, "--shards", given.shards, "Number of shards; the same on every machine and at every start")
       ->capture_default_str()
       ->check(CLI::Range(1, 100'000));
   given.threads = std::max(1U, std::thread::hardware_concurrency());
-  node.add_option("--threads", given.threads, "Threads for the shards")
+  examples::add_option(node, "--threads", given.threads, "Threads for the shards")
       ->capture_default_str()
       ->check(CLI::Range(1, 1024));
 }
@@ -39,7 +39,7 @@ void add_client_commands(examples::program& to, command_line& given) {
                             raft::kv::operation op) -> CLI::App& {
     CLI::App& added =
         to.add_command(to.root(), name, what, {{"one key", example}}, [&given, op] { return ask(given, op); });
-    added.add_option("key", given.key, "The key")->required();
+    examples::add_option(added, "key", given.key, "The key")->required();
     return added;
   };
   CLI::App& put = with_key("put", "Store a value.", "sharded_kv put city Nairobi", raft::kv::operation::put);
@@ -74,7 +74,8 @@ int main(int argc, char** argv) {
   examples::add_parsed(p.root(), "--machines", given.machines, sharded_kv::parse_machines, "ID=HOST:PORT[,...]",
                        "All machines of the store")
       ->default_str(on_this_machine);
-  p.root().add_option("--cluster", given.cluster, "Name of the store; other names are refused")->capture_default_str();
+  examples::add_option(p.root(), "--cluster", given.cluster, "Name of the store; other names are refused")
+      ->capture_default_str();
   examples::add_duration(p.root(), "--timeout", given.timeout, "How long a client's request may take");
   sharded_kv::add_node_command(p, given);
   sharded_kv::add_client_commands(p, given);

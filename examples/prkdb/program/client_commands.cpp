@@ -179,7 +179,7 @@ class client_command {
 
   client_command& of_key() {
     add_collection();
-    app.add_option("key", flags->key, "The record's key")->required();
+    add_option(app, "key", flags->key, "The record's key")->required();
     return *this;
   }
   client_command& of_many() {
@@ -197,14 +197,14 @@ class client_command {
   void reads() {
     add_parsed(app, "--after", flags->fresh.after, parse_token, "TOKEN", "Wait until the node has this write");
     add_duration(app, "--max-staleness", flags->fresh.max_staleness, "Fail if the node lags by more");
-    app.add_flag("--latest", flags->fresh.latest, "See all acknowledged writes");
+    add_flag(app, "--latest", flags->fresh.latest, "See all acknowledged writes");
   }
 
   const std::shared_ptr<client_flags> flags = std::make_shared<client_flags>();
   CLI::App& app;
 
  private:
-  void add_collection() { app.add_option("collection", flags->collection, "The collection's name")->required(); }
+  void add_collection() { add_option(app, "collection", flags->collection, "The collection's name")->required(); }
 };
 
 }  // namespace
@@ -225,15 +225,15 @@ void add_client_commands(program& to) {
   client_command scan(to, "scan", "Print records in the order of their keys.",
                       {"four orders", "prkdb scan order --from 3 --to 6"}, run_scan);
   scan.of_many().reads();
-  scan.app.add_option("--from", scan.flags->from, "The first key")->type_name("KEY");
-  scan.app.add_option("--to", scan.flags->to, "The last key")->type_name("KEY");
+  add_option(scan.app, "--from", scan.flags->from, "The first key")->type_name("KEY");
+  add_option(scan.app, "--to", scan.flags->to, "The last key")->type_name("KEY");
 
   client_command changes(to, "watch", "Print changes as they come.",
                          {"from the beginning", "prkdb watch order --since 0"}, run_watch);
   add_parsed(changes.of_many().app, "--since", changes.flags->since, parse_token, "TOKEN",
              "Begin after this write, not now; 0: at the beginning");
-  changes.app.add_flag("--resync", changes.flags->resyncs,
-                       "When changes are no longer kept, print all records and go on");
+  add_flag(changes.app, "--resync", changes.flags->resyncs,
+           "When changes are no longer kept, print all records and go on");
 
   const client_command state(to, "state", "Print a node's role and progress.",
                              {"of a follower", "prkdb state --addr localhost:8081"}, run_state);
@@ -246,10 +246,10 @@ void add_client_commands(program& to) {
                              {"ten seconds of puts and gets", "prkdb bench --addr localhost:8080"}, run_bench);
   load::add_flags(to, bench.app, bench.flags->bench, {empty_bench_record.size(), max_value_bytes});
   bench.flags->collection = "bench";
-  bench.app.add_option("--collection", bench.flags->collection, "The only collection that is written")
+  add_option(bench.app, "--collection", bench.flags->collection, "The only collection that is written")
       ->type_name("NAME")
       ->capture_default_str();
-  bench.app.add_flag("--latest", bench.flags->fresh.latest, "Gets see all acknowledged writes");
+  add_flag(bench.app, "--latest", bench.flags->fresh.latest, "Gets see all acknowledged writes");
 }
 
 }  // namespace lockstep::prkdb

@@ -16,7 +16,9 @@ struct connection_flags {
     examples::add_repeated(app, "--addr", addresses, "HOST:PORT[,...]", about_addresses)
         ->envname("PRKDB_ADDR")
         ->default_str(addresses[0]);
-    app.add_option("--bearer", options.token, "The bearer token")->envname("PRKDB_BEARER")->type_name("SECRET");
+    examples::add_option(app, "--bearer", options.token, "The bearer token")
+        ->envname("PRKDB_BEARER")
+        ->type_name("SECRET");
     examples::add_duration(app, "--timeout", options.timeout, "For each request; 0: none");
     examples::add_output(app, format);
   }

@@ -89,7 +89,7 @@ void add_demo_command(program& to) {
       ->default_str("8090");
   add_parsed(demo, "--metrics", flags->metrics, parse_http_address, "[HOST:]PORT", "Page, metrics and health")
       ->default_str("9091");
-  demo.add_flag("--once", flags->once, "End when the followers have the orders");
+  add_flag(demo, "--once", flags->once, "End when the followers have the orders");
 }
 
 }  // namespace lockstep::prkdb

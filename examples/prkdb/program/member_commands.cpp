@@ -98,7 +98,7 @@ void add_member_commands(program& to) {
                                      flags->change.what = what;
                                      run_for_cluster(*flags, change_members);
                                    }));
-    app.add_option("name", flags->change.name, "The member's --id")->required();
+    add_option(app, "name", flags->change.name, "The member's --id")->required();
     return app;
   };
   add_change(member_change::kind::add, "add", "Add a learner: it copies the data, and has no vote.",

@@ -118,8 +118,8 @@ CLI::App& add_node_command(program& to, const char* name, const char* descriptio
   };
   CLI::App& app = to.add_command(to.root(), name, description, {shown}, action_of(work));
   replication_config& config = flags->config;
-  app.add_option("--id", config.self_node.id, "This node's name")->capture_default_str();
-  app.add_option("--listen", config.self_node.address, "For other nodes and clients")
+  add_option(app, "--id", config.self_node.id, "This node's name")->capture_default_str();
+  add_option(app, "--listen", config.self_node.address, "For other nodes and clients")
       ->type_name("HOST:PORT")
       ->capture_default_str();
   add_parsed(app, "--http", flags->http, parse_http_address, "[HOST:]PORT", "Serve records and changes over HTTP");
@@ -130,7 +130,7 @@ CLI::App& add_node_command(program& to, const char* name, const char* descriptio
   add_repeated(app, "--region", flags->regions, "NAME=HOST:PORT[,...]", "Merge the changes of another region");
   add_parsed(app, "--partition", config.partition, parse_partition, "INDEX/COUNT", "Hold this share of the keys");
   add_path(app, "--tokens", flags->tokens, "Require bearer tokens: lines of 'read|write|replicate SECRET'");
-  app.add_flag("--insecure", config.access.insecure, "Listen beyond loopback without TLS or tokens");
+  add_flag(app, "--insecure", config.access.insecure, "Listen beyond loopback without TLS or tokens");
 
   add_path(app, "--data-dir", flags->kept.directory, "Created when missing");
   add_choice(app, "--storage", flags->kind,
@@ -173,9 +173,8 @@ void add_node_commands(program& to) {
   CLI::App& follower = add_node_command(
       to, "follower", "Run a node that copies a leader and answers reads.",
       {"with the least lag", "prkdb follower --data-dir follower --leader localhost:8080 --mode push"}, flags);
-  follower
-      .add_option("--leader", flags->config.leader_address.emplace("localhost:8080"),
-                  "The leader, or the nodes that may lead")
+  add_option(follower, "--leader", flags->config.leader_address.emplace("localhost:8080"),
+             "The leader, or the nodes that may lead")
       ->type_name("HOST:PORT[,...]")
       ->capture_default_str();
   add_choice(follower, "--mode", flags->config.mode,
@@ -191,7 +190,7 @@ void add_node_commands(program& to) {
                                       flags);
   member.get_option("--id")->required();
   add_repeated(member, "--peer", flags->members, "ID=HOST:PORT[,...]", "The founding members, this one too");
-  member.add_flag("--join", flags->config.joins, "Found no cluster: wait for 'prkdb members add'");
+  add_flag(member, "--join", flags->config.joins, "Found no cluster: wait for 'prkdb members add'");
   to.prepare(member, [flags] {
     if (flags->members.empty() && !flags->config.joins)
       throw usage_error("--peer is required to found a cluster, or --join to be added to one");
