@@ -5,6 +5,7 @@
 #include "support/raft_group.hpp"
 
 #include "authority.hpp"
+#include "paths.hpp"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -86,7 +87,7 @@ TEST(tls_programs, the_chat_accepts_encrypted_messages) {
 }
 
 TEST(tls_programs, tickets_are_drawn_encrypted) {
-  const std::string tickets = std::string(LOCKSTEP_BIN_DIR) + "/tickets";
+  const std::string tickets = test::bin_directory() + "/tickets";
   if (!std::filesystem::exists(tickets)) GTEST_SKIP() << "not built with sanitizers";
   test::authority ours;
   const temp_dir dir;

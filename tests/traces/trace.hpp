@@ -2,6 +2,7 @@
 #pragma once
 
 #include "../support/core_cluster.hpp"
+#include "paths.hpp"
 
 #include <gtest/gtest.h>
 
@@ -52,7 +53,7 @@ class tracer : public core_test::cluster_observer<typename Cluster::message_t, t
 
   /// Runs the file with this name in tests/traces/.
   void check(const std::string& name) {
-    const std::filesystem::path path = std::filesystem::path(__FILE__).parent_path() / name;
+    const std::filesystem::path path = test::source_path("tests/traces/" + name);
     std::ifstream file(path);
     ASSERT_TRUE(file) << "cannot read " << path;
     std::string expected;

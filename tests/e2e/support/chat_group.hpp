@@ -12,6 +12,7 @@
 
 #include "chat/protocol.hpp"
 #include "common/converse.hpp"
+#include "paths.hpp"
 
 #include <lockstep/sequencer/session.hpp>
 
@@ -39,9 +40,7 @@ class chat_group {
     for (id each = 1; each <= size; ++each) write_config(each, each, ports_[each], dir_ / "logs");
   }
 
-  [[nodiscard]] static std::string program(const std::string& name) {
-    return std::string(LOCKSTEP_BIN_DIR) + "/" + name;
-  }
+  [[nodiscard]] static std::string program(const std::string& name) { return test::bin_directory() + "/" + name; }
   [[nodiscard]] const std::string& host() const { return host_; }
   [[nodiscard]] std::string address(id of) const { return host_ + ":" + std::to_string(ports_.at(of)); }
   [[nodiscard]] std::string config(id of) const { return dir_ / ("node" + std::to_string(of) + ".yml"); }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "addresses.hpp"
+#include "paths.hpp"
 #include "process.hpp"
 
 #include <gtest/gtest.h>
@@ -21,7 +22,7 @@ using nlohmann::json;
 using arguments = std::vector<std::string>;
 
 inline arguments command(arguments words) {
-  words.insert(words.begin(), std::string(LOCKSTEP_BIN_DIR) + "/cityhall");
+  words.insert(words.begin(), test::bin_directory() + "/cityhall");
   return words;
 }
 

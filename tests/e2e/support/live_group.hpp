@@ -8,6 +8,7 @@
 
 #include "addresses.hpp"
 #include "eventually.hpp"
+#include "paths.hpp"
 #include "process.hpp"
 
 #include <gtest/gtest.h>
@@ -41,7 +42,7 @@ class live_group {
   /// Kills the node first if it runs. @param argv  a wrapper for the node's command.
   process& start(id of, const std::vector<std::string>& flags = {}, std::vector<std::string> argv = {}) {
     nodes_[of].reset();
-    argv.insert(argv.end(), {std::string(LOCKSTEP_BIN_DIR) + "/live_node", "--id", std::to_string(of), "--listen",
+    argv.insert(argv.end(), {test::bin_directory() + "/live_node", "--id", std::to_string(of), "--listen",
                              addresses_.at(of), "--folder", folder(of), "--peer", peers_});
     argv.insert(argv.end(), flags.begin(), flags.end());
     nodes_[of] = std::make_unique<process>(std::move(argv));
@@ -108,7 +109,7 @@ class live_group {
 
  private:
   static run_result ctl_at(const std::string& endpoints, std::vector<std::string> words) {
-    words.insert(words.begin(), {std::string(LOCKSTEP_BIN_DIR) + "/live_ctl", "--endpoints", endpoints});
+    words.insert(words.begin(), {test::bin_directory() + "/live_ctl", "--endpoints", endpoints});
     return run(std::move(words), {}, 120s);
   }
 

@@ -8,6 +8,7 @@
 
 #include "addresses.hpp"
 #include "eventually.hpp"
+#include "paths.hpp"
 #include "process.hpp"
 
 #include <gmock/gmock.h>
@@ -50,7 +51,7 @@ class raft_group {
   [[nodiscard]] const std::string& address(id of) const { return addresses_.at(of); }
   [[nodiscard]] const std::string& peers() const { return peers_; }
   [[nodiscard]] std::string directory(id of) const { return dir_ / ("node" + std::to_string(of)); }
-  [[nodiscard]] static std::string program() { return std::string(LOCKSTEP_BIN_DIR) + "/raft_node"; }
+  [[nodiscard]] static std::string program() { return test::bin_directory() + "/raft_node"; }
 
   [[nodiscard]] std::vector<std::string> command(id of, const std::vector<std::string>& more = {}) const {
     std::vector<std::string> argv{program(),   "--id",       std::to_string(of), "--listen",
@@ -96,7 +97,7 @@ class raft_group {
   }
   [[nodiscard]] run_result ctl(std::vector<std::string> words) const { return ctl_at(endpoints(), std::move(words)); }
   [[nodiscard]] static run_result ctl_at(const std::string& endpoints, std::vector<std::string> words) {
-    std::vector<std::string> argv{std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", endpoints};
+    std::vector<std::string> argv{test::bin_directory() + "/raft_ctl", "--endpoints", endpoints};
     argv.insert(argv.end(), words.begin(), words.end());
     return run(std::move(argv));
   }

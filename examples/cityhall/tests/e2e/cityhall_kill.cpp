@@ -1,5 +1,6 @@
 // CityHall under kill -9: clients write all the time while leader and replica die at random moments and come back on
 // the same directories and ports. Nothing acknowledged may be missing, nothing may count twice.
+#include "paths.hpp"
 #include "support/addresses.hpp"
 #include "support/eventually.hpp"
 #include "support/process.hpp"
@@ -26,7 +27,7 @@ namespace {
 using nlohmann::json;
 using pairs = std::map<std::string, std::string>;
 
-const std::string program = std::string(LOCKSTEP_BIN_DIR) + "/cityhall";
+const std::string program = test::bin_directory() + "/cityhall";
 
 /// A leader and its replica, which keep their directories and ports across restarts.
 class cluster {

@@ -1,5 +1,6 @@
 // CityHall under operator mistakes and machine faults: a leader on an empty or old directory, frozen hosts, slow
 // readers, and directories of other programs.
+#include "paths.hpp"
 #include "support/cityhall_nodes.hpp"
 
 #include <gmock/gmock.h>
@@ -116,7 +117,7 @@ TEST(cityhall_time_limits, a_scan_may_take_longer_than_its_limit_while_its_reade
   for (int i = 0; i < 30; ++i) put(leader.clients(), "key" + std::to_string(i), value);
   for (const std::string limit : {"2s", "0"}) {
     const std::string scan =
-        std::string(LOCKSTEP_BIN_DIR) + "/cityhall client --timeout " + limit + " --addr " + leader.clients() + " scan";
+        test::bin_directory() + "/cityhall client --timeout " + limit + " --addr " + leader.clients() + " scan";
     const run_result read = run({"/bin/sh", "-c", scan + " | (dd bs=1 count=1 2>/dev/null; sleep 3; cat) | wc -l"});
     EXPECT_EQ(std::stoi(read.out), 30) << limit << read.err;
   }

@@ -1,4 +1,5 @@
 // live_node and live_ctl: folders that stay equal while files are edited on all nodes, and nodes are killed.
+#include "paths.hpp"
 #include "support/live_group.hpp"
 
 #include <gmock/gmock.h>
@@ -127,7 +128,7 @@ TEST(live_files, a_folder_that_is_not_mounted_deletes_nothing) {
 TEST(live_files, a_node_keeps_nothing_of_its_own_in_the_folder) {
   const temp_dir dir;
   const std::string where = own_host() + ":" + std::to_string(free_port(own_host()));
-  const std::vector<std::string> command = {std::string(LOCKSTEP_BIN_DIR) + "/live_node",
+  const std::vector<std::string> command = {test::bin_directory() + "/live_node",
                                             "--id",
                                             "1",
                                             "--listen",
@@ -151,8 +152,8 @@ TEST(live_files, a_node_keeps_nothing_of_its_own_in_the_folder) {
 
 TEST(live_files, what_the_first_released_node_stored_opens_whole) {
   const live_group here;
-  here.shell("tar xf '" LOCKSTEP_RELEASED_DATA "/live_files-50aae56.tar.xz'; mv files expected");
-  const std::string bin = LOCKSTEP_BIN_DIR;
+  here.shell("tar xf '" + test::source_path("tests/released") + "/live_files-50aae56.tar.xz'; mv files expected");
+  const std::string bin = test::bin_directory();
   const std::string where = here.host() + ":" + std::to_string(free_port(here.host()));
   const process node({bin + "/live_node", "--id", "1", "--listen", where, "--peer", "1=" + where, "--folder",
                       here.directory() + "/files"});

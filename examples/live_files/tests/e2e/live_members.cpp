@@ -1,5 +1,6 @@
 // Nodes join and leave a group of live_nodes.
 #include "members/tests/e2e/own_network.hpp"
+#include "paths.hpp"
 #include "support/live_group.hpp"
 #include "support/web.hpp"
 
@@ -44,7 +45,7 @@ class growing_group : public live_group {
     EXPECT_TRUE(comes_true([&] { return read(from, path) == read(to, path); })) << path << " at node " << to;
   }
 
-  static std::string program(const std::string& name) { return std::string(LOCKSTEP_BIN_DIR) + "/" + name; }
+  static std::string program(const std::string& name) { return test::bin_directory() + "/" + name; }
 
  private:
   std::map<id, std::string> places_;

@@ -1,5 +1,6 @@
 // lockstep-log verify on clean, torn and corrupt logs.
 #include "logs.hpp"
+#include "paths.hpp"
 
 namespace lockstep::e2e::log_tool {
 namespace {
@@ -262,9 +263,9 @@ TEST(lockstep_log_verify, a_file_that_cannot_be_read_ends_it_with_a_message) {
     for (int i = 0; i < 4000; ++i) log.append(std::string(1000, 'x'));
   }
   // The reader waits on a full pipe while the file under its mapping shrinks.
-  const std::string script = "set -o pipefail; '" + std::string(LOCKSTEP_BIN_DIR) + "/lockstep-log' dump '" +
-                             (dir / "log") + "' --preview 0 | { head -c 1000 >/dev/null; truncate -s 8192 '" +
-                             segment(dir / "log", 1) + "'; cat >/dev/null; }";
+  const std::string script = "set -o pipefail; '" + test::bin_directory() + "/lockstep-log' dump '" + (dir / "log") +
+                             "' --preview 0 | { head -c 1000 >/dev/null; truncate -s 8192 '" + segment(dir / "log", 1) +
+                             "'; cat >/dev/null; }";
   const run_result result = run({"bash", "-c", script});
   EXPECT_EQ(result.code, 70);
   EXPECT_THAT(result.err, HasSubstr("lockstep-log: error: cannot read a file of the log"));

@@ -4,6 +4,7 @@
 #include "lockstep/log/verify.hpp"
 
 #include "lockstep/log.hpp"
+#include "paths.hpp"
 #include "run.hpp"
 #include "support/process.hpp"
 
@@ -106,7 +107,7 @@ inline position make_log(const std::string& directory, std::size_t records) {
 }
 
 inline run_result lockstep_log(std::vector<std::string> arguments) {
-  arguments.insert(arguments.begin(), std::string(LOCKSTEP_BIN_DIR) + "/lockstep-log");
+  arguments.insert(arguments.begin(), test::bin_directory() + "/lockstep-log");
   return run(std::move(arguments));
 }
 

@@ -2,6 +2,7 @@
 #include "support/raft_group.hpp"
 
 #include "common/converse.hpp"
+#include "paths.hpp"
 #include "raft_replication/command.hpp"
 #include "raft_replication/protocol.hpp"
 
@@ -192,7 +193,7 @@ TEST(raft_node_program, it_stops_soon_while_a_write_waits_for_a_leader_that_is_g
 TEST(raft_node_program, it_stops_soon_while_a_client_that_watches_is_frozen) {
   raft_group group(1);
   group.start(1);
-  const process watching({std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", group.address(1), "watch", "k"});
+  const process watching({test::bin_directory() + "/raft_ctl", "--endpoints", group.address(1), "watch", "k"});
   write_until_noticed(group, watching, "k");
   watching.signal(SIGSTOP);
   group.node(1).signal(SIGTERM);
@@ -458,7 +459,7 @@ TEST(raft_node_program, a_watch_prints_every_change_until_it_ends) {
   (void)group.leader(all_three);
   (void)group.type(1, "WATCH k", "^OK");
   const std::size_t from = group.node(1).out().line_count();
-  process ctl({std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", group.address(3), "watch", "other"});
+  process ctl({test::bin_directory() + "/raft_ctl", "--endpoints", group.address(3), "watch", "other"});
   (void)group.type(2, "PUT k 1", "^OK");
   (void)group.type(2, "PUT k 2", "^OK");
   (void)group.type(2, "DEL k", "^OK");

@@ -1,4 +1,5 @@
 // raft_ctl bench against real nodes.
+#include "paths.hpp"
 #include "support/raft_group.hpp"
 
 namespace lockstep::e2e {
@@ -15,9 +16,9 @@ void wait_for_puts(const raft_group& group) {
 
 /// Starts a long run of puts on one key, and waits until it measures.
 std::unique_ptr<process> start_measuring(const raft_group& group) {
-  auto bench = std::make_unique<process>(
-      std::vector<std::string>{std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", group.endpoints(), "bench",
-                               "--duration", "1h", "--keys", "1", "--clients", "1", "--reads", "0"});
+  auto bench = std::make_unique<process>(std::vector<std::string>{test::bin_directory() + "/raft_ctl", "--endpoints",
+                                                                  group.endpoints(), "bench", "--duration", "1h",
+                                                                  "--keys", "1", "--clients", "1", "--reads", "0"});
   wait_for_puts(group);
   return bench;
 }

@@ -1,4 +1,5 @@
 // raft_ctl against real nodes: exit codes, output and membership commands.
+#include "paths.hpp"
 #include "support/own_terminal.hpp"
 #include "support/raft_group.hpp"
 
@@ -35,7 +36,7 @@ TEST(raft_ctl_program, exit_codes_report_the_outcome) {
     EXPECT_THAT(refused.err, HasSubstr("address: '" + std::string(wrong) + "'"));
   }
   EXPECT_EQ(group.ctl({"-o", "text", "status"}).code, 2);
-  EXPECT_EQ(run({std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "status"}).code, 2);
+  EXPECT_EQ(run({test::bin_directory() + "/raft_ctl", "status"}).code, 2);
 
   group.node(1).kill();
   EXPECT_EQ(group.ctl({"get", "k"}).out, "four\n") << "the next endpoint is asked";
@@ -103,13 +104,13 @@ TEST(raft_ctl_program, prints_bytes_as_they_are_and_changes_as_json) {
   EXPECT_EQ(group.ctl({"put", "k", bytes}).code, 0);
   EXPECT_EQ(group.ctl({"get", "k"}).out, bytes + "\n");
   EXPECT_EQ(group.ctl({"--raw", "get", "k"}).out, bytes);
-  own_terminal shown({std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", group.address(1), "get", "k"});
+  own_terminal shown({test::bin_directory() + "/raft_ctl", "--endpoints", group.address(1), "get", "k"});
   EXPECT_EQ(shown.wait_exit(), 0);
   EXPECT_EQ(shown.screen().text(), "a\\x01\\xff\\\\b\r\n") << "on a terminal alone";
   EXPECT_EQ(json::parse(group.ctl({"-o", "json", "get", "k"}).out)["value"]["hex"], "6101ff5c62");
 
   const process watching(
-      {std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", group.address(1), "-o", "json", "watch", "k"});
+      {test::bin_directory() + "/raft_ctl", "--endpoints", group.address(1), "-o", "json", "watch", "k"});
   write_until_noticed(group, watching, "k");
   EXPECT_EQ(group.ctl({"del", "k"}).code, 0);
   const json set = json::parse(watching.out().wait_for("\"ok\"").text);

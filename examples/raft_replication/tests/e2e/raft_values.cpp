@@ -1,4 +1,5 @@
 // raft_ctl's values, files and watches, and running a node in the background.
+#include "paths.hpp"
 #include "support/raft_group.hpp"
 #include "support/terminal.hpp"
 
@@ -27,7 +28,7 @@ std::string any_bytes() {
 }
 
 std::vector<std::string> ctl_argv(const std::string& endpoints, const std::vector<std::string>& words) {
-  std::vector<std::string> argv{std::string(LOCKSTEP_BIN_DIR) + "/raft_ctl", "--endpoints", endpoints};
+  std::vector<std::string> argv{test::bin_directory() + "/raft_ctl", "--endpoints", endpoints};
   argv.insert(argv.end(), words.begin(), words.end());
   return argv;
 }
