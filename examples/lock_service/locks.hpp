@@ -1,7 +1,7 @@
 // Locks replicated on three machines. One client at a time holds a lock, until its lease expires.
 #pragma once
-
-#include <lockstep.hpp>
+#include <lockstep/raft/service.hpp>
+#include <lockstep/run.hpp>
 using namespace lockstep;
 using namespace std::chrono_literals;
 

@@ -1,5 +1,6 @@
-#include <lockstep.hpp>
 #include <iostream>
+#include <lockstep/log.hpp>
+#include <lockstep/run.hpp>
 using namespace lockstep;
 
 awaitable<void> remember(real::env& env) {
