@@ -5,18 +5,29 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
-# ccache, unless the user chose a launcher. Precompiled headers need its help.
+# ccache, unless the user chose a launcher. Checkouts share its results as long as no source, generated file or macro
+# holds an absolute path.
 find_program(LOCKSTEP_CCACHE ccache DOC "Compiler cache, or empty for none")
 mark_as_advanced(LOCKSTEP_CCACHE)
 if(LOCKSTEP_CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
   set(CMAKE_CXX_COMPILER_LAUNCHER
-      "${CMAKE_COMMAND}" -E env
-      "GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864"  # huge pages halve a compiler's system time
-      "CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime" "${LOCKSTEP_CCACHE}")
+      sh "${CMAKE_CURRENT_LIST_DIR}/cached_compiler.sh" "${LOCKSTEP_CCACHE}" "${PROJECT_SOURCE_DIR}")
+  # ccache makes the paths relative to the build directory, except those in a precompiled header.
+  file(RELATIVE_PATH sources_from_build "${PROJECT_BINARY_DIR}" "${PROJECT_SOURCE_DIR}")
+  add_compile_options("-ffile-prefix-map=${PROJECT_SOURCE_DIR}/=${sources_from_build}")
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     add_compile_options(-fpch-preprocess)
   elseif(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
     add_compile_options("SHELL:-Xclang -fno-pch-timestamp")
+  endif()
+endif()
+
+# The objects of unoptimized builds are large, and lld links them several times as fast.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND NOT LOCKSTEP_STATIC)
+  include(CheckLinkerFlag)
+  check_linker_flag(CXX -fuse-ld=lld LOCKSTEP_HAS_LLD)
+  if(LOCKSTEP_HAS_LLD)
+    add_link_options(-fuse-ld=lld)
   endif()
 endif()
 
@@ -81,24 +92,77 @@ find_package(OpenSSL REQUIRED)  # of lockstep::tls
 set(lockstep_quick_to_compile
     "$<$<CONFIG:Release>:-Og;-g0;-DXXH_NO_INLINE_HINTS=1;$<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>>")
 
+# For the code in which the tests spend their time. -O1 gives most of the speed of -O2, and compiles in two thirds of
+# its time.
+set(lockstep_quick_to_run "$<$<CONFIG:Release,Quick>:-O1;-g0>")
+if(LOCKSTEP_SANITIZE MATCHES "address")
+  set(lockstep_quick_to_run -O1 "$<$<CXX_COMPILER_ID:Clang>:-fsanitize-address-outline-instrumentation>")
+endif()
+
 # Compiles files of a target as one unit, so that the templates that they share are compiled once, not once a file: most
 # of the time goes there. All files, or those given, as a group with a name. Names in them must not clash, also those in
-# anonymous namespaces.
+# anonymous namespaces. CMake's UNITY_BUILD would write absolute paths into the unit.
 option(LOCKSTEP_JOIN_FILES "Compile related files of lockstep's own programs as one unit" ON)
 function(lockstep_join_files target)
   if(NOT LOCKSTEP_JOIN_FILES)
     return()
   endif()
-  set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
+  get_target_property(sources ${target} SOURCES)
+  set(unit ${target})
+  set(files ${sources})
+  if(ARGC GREATER 1)
+    set(files ${ARGN})
+    list(POP_FRONT files group)
+    string(APPEND unit .${group})
+  endif()
+  if(NOT files)
+    return()
+  endif()
+
+  set(content "")
+  foreach(file IN LISTS files)
+    cmake_path(ABSOLUTE_PATH file NORMALIZE)
+    cmake_path(RELATIVE_PATH file BASE_DIRECTORY "${PROJECT_SOURCE_DIR}")
+    string(APPEND content "#include \"${file}\"\n")
+  endforeach()
+  set(unit "${PROJECT_BINARY_DIR}/joined/${unit}.cpp")
+  file(CONFIGURE OUTPUT "${unit}" CONTENT "${content}")
+  list(REMOVE_ITEM sources ${files})
+  set_property(TARGET ${target} PROPERTY SOURCES ${sources} "${unit}")
+  target_include_directories(${target} PRIVATE "${PROJECT_SOURCE_DIR}")
   # A file's names may hide another's. And g++ takes joined files for headers, whose local types would be a danger.
   target_compile_options(${target} PRIVATE -Wno-shadow $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
-  if(ARGC GREATER 1)
-    list(POP_FRONT ARGN group)
-    set_target_properties(${target} PROPERTIES UNITY_BUILD_MODE GROUP)
-    set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP ${group})
+endfunction()
+
+# The target `name` precompiles `header`, which is named as in #include <...>.
+function(lockstep_add_precompiled name header)
+  set(unit "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/${name}.cpp")
+  file(CONFIGURE OUTPUT "${unit}" CONTENT "")
+  add_library(${name} OBJECT EXCLUDE_FROM_ALL "${unit}")
+  target_link_libraries(${name} PUBLIC lockstep::lockstep)
+  target_precompile_headers(${name} PRIVATE "<${header}>")
+  # By hand, not by linking the compiled libraries: each target links only those that it needs.
+  target_compile_definitions(${name} PUBLIC LOCKSTEP_SEPARATE_COMPILATION LOCKSTEP_SEPARATE_SEQUENCER)
+endfunction()
+
+function(lockstep_use_precompiled target name)
+  target_link_libraries(${target} PRIVATE ${name})
+  target_precompile_headers(${target} REUSE_FROM ${name})
+endfunction()
+
+# clang accepts a precompiled header only with the optimization that it was made with.
+function(lockstep_optimize_for_tests target)
+  target_compile_options(${target} PRIVATE "${lockstep_quick_to_run}")
+  if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")
+    set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endif()
 endfunction()
 
 # The examples and the tests link these. Benchmarks measure header-only use.
 include("${CMAKE_CURRENT_LIST_DIR}/lockstepCompiled.cmake")
-target_compile_options(lockstep_compiled_sim PRIVATE "$<$<CONFIG:Release>:-O1;-g0>")
+foreach(library IN ITEMS compiled_sim_blocks compiled_sim_raft compiled_sim)
+  lockstep_optimize_for_tests(lockstep_${library})
+endforeach()
+foreach(library IN ITEMS compiled_blocks compiled compiled_sequencer)
+  target_compile_options(lockstep_${library} PRIVATE "$<$<CONFIG:Quick>:-O1>")
+endforeach()

@@ -2,7 +2,10 @@
 #   examples/common/*.cpp           into lockstep_examples_basics (flags, logging, signals, exit codes)
 #   examples/<name>/CMakeLists.txt  is added
 #   examples/<name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
-# The target lockstep_examples builds every program below.
+# The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder. All of them
+# start from the precompiled common/pch.hpp.
+
+set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, with what they need; empty for all")
 
 find_package(CLI11 REQUIRED)
 find_package(spdlog REQUIRED)
@@ -20,7 +23,11 @@ if(LOCKSTEP_STATIC)
   list(APPEND editor_libraries tinfo bsd md)
 endif()
 
-# lockstep_examples_basics is for the programs without Raft and the sequencer, which need not wait for those to compile.
+lockstep_add_precompiled(lockstep_examples_pch common/pch.hpp)
+target_include_directories(lockstep_examples_pch PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}")
+target_link_libraries(lockstep_examples_pch PUBLIC CLI11::CLI11 ${log_libraries} nlohmann_json::nlohmann_json)
+
+# lockstep_examples_basics is for the programs without Raft, which need not wait for it to compile.
 file(GLOB common_sources CONFIGURE_DEPENDS common/*.cpp)
 add_library(lockstep_examples_basics STATIC ${common_sources})
 lockstep_join_files(lockstep_examples_basics)
@@ -35,42 +42,44 @@ target_link_libraries(lockstep_examples_common INTERFACE lockstep_examples_basic
 add_library(lockstep_examples_encrypted OBJECT EXCLUDE_FROM_ALL encrypted.cpp)
 target_link_libraries(lockstep_examples_encrypted PUBLIC lockstep::tls)
 
-# The programs defined in a directory and below it.
-function(lockstep_collect_programs directory result)
-  get_property(programs DIRECTORY "${directory}" PROPERTY BUILDSYSTEM_TARGETS)
-  foreach(target IN LISTS programs)
-    get_target_property(type ${target} TYPE)
-    if(NOT type STREQUAL "EXECUTABLE")
-      list(REMOVE_ITEM programs ${target})
-    endif()
-  endforeach()
-  get_property(subdirectories DIRECTORY "${directory}" PROPERTY SUBDIRECTORIES)
-  foreach(subdirectory IN LISTS subdirectories)
-    lockstep_collect_programs("${subdirectory}" more)
-    list(APPEND programs ${more})
-  endforeach()
-  set(${result} ${programs} PARENT_SCOPE)
-endfunction()
-
 file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
 list(REMOVE_ITEM examples common monitoring)
-add_subdirectory(monitoring)  # first: the others call its function
+list(PREPEND examples monitoring)  # the others call its function
+if(LOCKSTEP_EXAMPLES)
+  set(examples ${LOCKSTEP_EXAMPLES})
+endif()
+
+add_custom_target(lockstep_examples)
+set(every_target lockstep_examples_basics lockstep_examples_encrypted)
 foreach(example IN LISTS examples)
   # A glob, so that a file that appears later is noticed.
   file(GLOB rules CONFIGURE_DEPENDS ${example}/CMakeLists.txt)
   file(GLOB single_source CONFIGURE_DEPENDS ${example}/${example}.cpp)
   if(rules)
     add_subdirectory(${example})
-  elseif(single_source AND NOT LOCKSTEP_SANITIZE)  # no test runs it there
+    get_property(targets DIRECTORY ${example} PROPERTY BUILDSYSTEM_TARGETS)
+  elseif(single_source)
     add_executable(${example} ${single_source})
-    target_link_libraries(${example} PRIVATE lockstep_examples_common lockstep_examples_encrypted)
+    target_link_libraries(${example} PRIVATE lockstep_compiled lockstep_examples_encrypted)
+    set(targets ${example})
+  else()
+    continue()
   endif()
+  list(APPEND every_target ${targets})
+  add_custom_target(lockstep_example_${example})
+  add_dependencies(lockstep_examples lockstep_example_${example})
+  foreach(target IN LISTS targets)
+    get_target_property(type ${target} TYPE)
+    if(type STREQUAL "EXECUTABLE")
+      add_dependencies(lockstep_example_${example} ${target})
+    endif()
+  endforeach()
 endforeach()
-
-add_custom_target(lockstep_examples)
-lockstep_collect_programs("${CMAKE_CURRENT_SOURCE_DIR}" programs)
-if(programs)
-  add_dependencies(lockstep_examples ${programs})
+foreach(target IN LISTS every_target)
+  lockstep_use_precompiled(${target} lockstep_examples_pch)
+endforeach()
+if(TARGET ordered_lines)
+  target_link_libraries(ordered_lines PRIVATE lockstep_compiled_sequencer)
 endif()
 
 # The programs for operators. `cmake --install BUILD --component tools` installs them; a plain install needs no build.

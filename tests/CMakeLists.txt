@@ -1,144 +1,196 @@
-# Drop a file and it is built:
-#   tests/<block>/*.cpp      into lockstep_tests
-#   tests/allocation/*.cpp   into lockstep_allocation_tests, which replaces operator new
-#   examples/*/tests/e2e/*.cpp, and tests/e2e/*.cpp for tests of several programs,
-#                            into lockstep_e2e, which starts the real programs
-#   examples/*/tests/*.cpp   into lockstep_examples_tests; PrkDB's into prkdb_tests, in the simulated environment
-#   tests/scenarios/*.cpp    into sim_run, which runs them under the simulator
-# tests/support/*.hpp is on the include path, and pch.hpp there is precompiled for all of them.
-# Labels: unit, e2e, sim, fuzz (replayed corpora, see fuzz/), headers, package.
+# Drop a file and it is built. A *part* is a folder of tests/ or examples/:
+#   tests/<part>/*.cpp, examples/<part>/tests/*.cpp      into <part>_tests
+#   tests/e2e/*.cpp, examples/<part>/tests/e2e/*.cpp     into <part>_e2e, which starts the real programs
+#   tests/allocation/*.cpp                               into lockstep_allocation_tests, which replaces malloc
+#   tests/scenarios/*.cpp                                into sim_run, which runs them under the simulator
+# tests/support/*.hpp is on the include path, and pch.hpp there is precompiled.
+#
+# A test's label is its kind: unit, e2e, sim, fuzz, headers or package. In a part it is KIND.PART, and the target
+# lockstep_part_PART builds what these tests need. `./dev test PART` uses both.
 
 find_package(GTest REQUIRED)
 include(GoogleTest)
 find_program(BASH_PROGRAM bash REQUIRED)
 
-# One precompiled header for all test executables.
-add_library(lockstep_tests_pch OBJECT support/pch.cpp)
-target_link_libraries(lockstep_tests_pch PUBLIC lockstep_compiled_sim GTest::gmock GTest::gtest)
-target_include_directories(lockstep_tests_pch PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}" "${CMAKE_CURRENT_SOURCE_DIR}/support")
-target_precompile_headers(lockstep_tests_pch PRIVATE support/pch.hpp)
+lockstep_add_precompiled(lockstep_tests_pch support/pch.hpp)
+target_compile_definitions(lockstep_tests_pch PUBLIC LOCKSTEP_SEPARATE_SIMULATOR)
+target_link_libraries(lockstep_tests_pch PUBLIC GTest::gmock GTest::gtest)
+target_include_directories(lockstep_tests_pch PUBLIC . support e2e "${PROJECT_SOURCE_DIR}/examples")
 target_compile_options(lockstep_tests_pch PUBLIC "${lockstep_quick_to_compile}")
 
-function(lockstep_add_tests target label timeout)
-  add_executable(${target} ${ARGN})
-  target_link_libraries(${target} PRIVATE lockstep_tests_pch GTest::gtest_main)
-  target_precompile_headers(${target} REUSE_FROM lockstep_tests_pch)
-  if(LOCKSTEP_SANITIZE AND label STREQUAL "unit")
-    # A program with sanitizers takes long to start, compared with most tests: many tests share a process.
-    set(shards 8)
-    foreach(shard RANGE 1 ${shards})
-      math(EXPR index "${shard} - 1")
-      add_test(NAME ${target}.${shard}_of_${shards} COMMAND ${target} --gtest_brief=1)
-      set_tests_properties(
-        ${target}.${shard}_of_${shards}
-        PROPERTIES LABELS ${label} TIMEOUT 600 ENVIRONMENT "GTEST_TOTAL_SHARDS=${shards};GTEST_SHARD_INDEX=${index}")
-    endforeach()
-    return()
+configure_file(support/paths.cpp.in lockstep_units/paths.cpp @ONLY)
+add_library(lockstep_tests_main STATIC EXCLUDE_FROM_ALL "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/paths.cpp")
+target_include_directories(lockstep_tests_main PRIVATE support)
+target_compile_features(lockstep_tests_main PRIVATE cxx_std_20)
+target_link_libraries(lockstep_tests_main PUBLIC GTest::gtest_main)
+
+function(lockstep_part_needs part)
+  if(NOT TARGET lockstep_part_${part})
+    add_custom_target(lockstep_part_${part})
   endif()
-  gtest_discover_tests(
-    ${target}
-    DISCOVERY_MODE PRE_TEST
-    DISCOVERY_TIMEOUT 60
-    PROPERTIES LABELS ${label} TIMEOUT ${timeout})
+  add_dependencies(lockstep_part_${part} ${ARGN})
 endfunction()
 
-set(folders_with_their_own_rules support allocation deploy docs e2e fuzz headers mutants operations package released
-                                 scenarios)
-file(GLOB blocks CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
-list(REMOVE_ITEM blocks ${folders_with_their_own_rules})
-set(unit_sources "")
-foreach(block IN LISTS blocks)
-  file(GLOB sources CONFIGURE_DEPENDS ${block}/*.cpp)
-  list(APPEND unit_sources ${sources})
+# The tests of several parts in one program, for --gtest_filter. ctest does not run it.
+foreach(whole IN ITEMS lockstep_tests lockstep_examples_tests lockstep_e2e)
+  add_executable(${whole} EXCLUDE_FROM_ALL)
+  target_link_libraries(${whole} PRIVATE lockstep_tests_main)
+  target_sources(${whole} PRIVATE "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/lockstep_tests_pch.cpp")
 endforeach()
-# ThreadSanitizer has nothing to look for where no thread can run: it gets what uses the real environment or threads.
-if(LOCKSTEP_SANITIZE MATCHES "thread")
-  file(GLOB every_source CONFIGURE_DEPENDS ../examples/cityhall/tests/*.cpp)  # its store uses the disk threads
-  list(APPEND every_source ${unit_sources})
-  set(unit_sources "")
-  foreach(source IN LISTS every_source)
-    file(STRINGS ${source} lines_with_threads REGEX "real::env|std::j?thread|thread_pool")
-    if(lines_with_threads)
-      list(APPEND unit_sources ${source})
-    endif()
-  endforeach()
-endif()
-if(unit_sources)
-  lockstep_add_tests(lockstep_tests unit 120 ${unit_sources})
-  target_link_libraries(lockstep_tests PRIVATE lockstep::tls)
-  target_include_directories(lockstep_tests PRIVATE "${PROJECT_SOURCE_DIR}/examples")  # the examples' own logic
-  foreach(block IN LISTS blocks)
-    set(joined ${unit_sources})
-    list(FILTER joined INCLUDE REGEX "/tests/${block}/[^/]*$")
-    if(block STREQUAL "raft")  # too large for one unit
-      foreach(part IN ITEMS core node)
-        set(joined_part ${joined})
-        list(FILTER joined_part INCLUDE REGEX "/${part}[a-z_]*\\.cpp$")
-        lockstep_join_files(lockstep_tests raft_${part} ${joined_part})
-        list(REMOVE_ITEM joined ${joined_part})
-      endforeach()
-    endif()
-    lockstep_join_files(lockstep_tests ${block} ${joined})
-  endforeach()
-endif()
 
-# A sanitizer brings its own allocator.
-file(GLOB allocation_sources CONFIGURE_DEPENDS allocation/*.cpp)
-if(allocation_sources AND NOT LOCKSTEP_SANITIZE)
-  lockstep_add_tests(lockstep_allocation_tests unit 120 ${allocation_sources})
-  target_compile_options(lockstep_allocation_tests PRIVATE "$<$<CONFIG:Release>:-O2>")  # what is promised is of a release
-  set_target_properties(lockstep_allocation_tests PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
+# Builds SOURCES as the library `program`_objects, links them as `program` and into WHOLE, and registers their tests.
+function(lockstep_add_tests program kind part)
+  cmake_parse_arguments(PARSE_ARGV 3 with "" "WHOLE" "SOURCES;LIBRARIES")
+  add_library(${program}_objects OBJECT ${with_SOURCES})
+  target_link_libraries(${program}_objects PUBLIC ${with_LIBRARIES})
+  lockstep_use_precompiled(${program}_objects lockstep_tests_pch)
+  add_executable(${program})
+  target_link_libraries(${program} PRIVATE ${program}_objects lockstep_tests_main)
+  if(with_WHOLE)
+    target_link_libraries(${with_WHOLE} PRIVATE ${program}_objects)
+  endif()
+  lockstep_part_needs(${part} ${program})
+
+  if(kind STREQUAL "e2e")  # first: most of their time is waiting, which the other tests fill
+    set(properties TIMEOUT 600 COST 10)
+  else()
+    set(properties TIMEOUT 300)
+  endif()
+  if(LOCKSTEP_SANITIZE AND kind STREQUAL "unit")
+    # A program with sanitizers takes long to start, compared with most tests: many tests share a process.
+    foreach(shard IN ITEMS 0 1)
+      add_test(NAME ${program}.shard_${shard} COMMAND ${program} --gtest_brief=1)
+      set_tests_properties(
+        ${program}.shard_${shard} PROPERTIES LABELS unit.${part} TIMEOUT 1200 COST 20
+                                             ENVIRONMENT "GTEST_TOTAL_SHARDS=2;GTEST_SHARD_INDEX=${shard}")
+    endforeach()
+  else()
+    gtest_discover_tests(${program} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60
+                         PROPERTIES LABELS ${kind}.${part} ${properties})
+  endif()
+endfunction()
+
+# The files of a folder. ThreadSanitizer gets only those in which a thread can run.
+function(lockstep_find_tests result folder)
+  file(GLOB sources CONFIGURE_DEPENDS ${folder}/*.cpp)
+  if(LOCKSTEP_SANITIZE MATCHES "thread")
+    foreach(source IN LISTS sources)
+      file(STRINGS ${source} lines_with_threads REGEX "real::env|std::j?thread|thread_pool")
+      if(NOT lines_with_threads)
+        list(REMOVE_ITEM sources ${source})
+      endif()
+    endforeach()
+  endif()
+  set(${result} ${sources} PARENT_SCOPE)
+endfunction()
+
+# --- The blocks ---------------------------------------------------------------------------------------------------
+
+# Each links only the compiled libraries that it needs, and so does not wait for the others. The default is the first.
+set(libraries_of_any lockstep_compiled_sim_blocks)
+set(libraries_of_env lockstep_compiled_sim_blocks lockstep::tls)
+foreach(block IN ITEMS host raft)
+  set(libraries_of_${block} lockstep_compiled_sim_raft)
+endforeach()
+foreach(block IN ITEMS election membership sequencer traces)
+  set(libraries_of_${block} lockstep_compiled_sim)
+endforeach()
+
+file(GLOB blocks CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
+list(REMOVE_ITEM blocks support allocation deploy docs e2e fuzz headers mutants operations package released scenarios)
+foreach(block IN LISTS blocks)
+  lockstep_find_tests(sources ${block})
+  if(NOT sources)
+    continue()
+  endif()
+  lockstep_add_tests(${block}_tests unit ${block} WHOLE lockstep_tests SOURCES ${sources}
+                     LIBRARIES ${libraries_of_${block}} ${libraries_of_any})
+  if(block STREQUAL "raft")  # too large for one unit
+    foreach(group IN ITEMS core node)
+      set(files ${sources})
+      list(FILTER files INCLUDE REGEX "/${group}[a-z_]*\\.cpp$")
+      lockstep_join_files(raft_tests_objects ${group} ${files})
+      list(REMOVE_ITEM sources ${files})
+    endforeach()
+  endif()
+  lockstep_join_files(${block}_tests_objects rest ${sources})
+endforeach()
+
+if(NOT LOCKSTEP_SANITIZE)  # a sanitizer brings its own allocator
+  lockstep_find_tests(sources allocation)
+  lockstep_add_tests(lockstep_allocation_tests unit allocation SOURCES ${sources} LIBRARIES lockstep_compiled)
   if(LOCKSTEP_BUILD_EXAMPLES)
-    target_sources(lockstep_allocation_tests PRIVATE ../examples/raft_replication/tests/allocation/put.cpp)
-    target_link_libraries(lockstep_allocation_tests PRIVATE raft_replication)
+    target_sources(lockstep_allocation_tests_objects PRIVATE ../examples/raft_replication/tests/allocation/put.cpp)
+    target_link_libraries(lockstep_allocation_tests_objects PUBLIC raft_replication)
+  endif()
+  if(CMAKE_BUILD_TYPE STREQUAL "Release")
+    # The promise is about a release. Options of a source file come last, after the -Og of the other tests.
+    get_target_property(sources lockstep_allocation_tests_objects SOURCES)
+    set_source_files_properties(${sources} PROPERTIES COMPILE_OPTIONS -O2)
   endif()
 endif()
 
-file(GLOB examples_sources CONFIGURE_DEPENDS ../examples/*/tests/*.cpp)
-list(FILTER examples_sources EXCLUDE REGEX "/prkdb/tests/")
-if(examples_sources AND LOCKSTEP_BUILD_EXAMPLES)
-  lockstep_add_tests(lockstep_examples_tests unit 120 ${examples_sources})
-  target_link_libraries(lockstep_examples_tests PRIVATE chat chat_client live_files lockstep_examples_load raft_replication)
-  file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${PROJECT_SOURCE_DIR}/examples" ../examples/*)
-  foreach(example IN LISTS examples)
-    set(joined ${examples_sources})
-    list(FILTER joined INCLUDE REGEX "/${example}/tests/")
-    if(joined)
-      lockstep_join_files(lockstep_examples_tests ${example} ${joined})
+# --- The examples -------------------------------------------------------------------------------------------------
+
+set(libraries_of_chat chat chat_client)
+set(libraries_of_cityhall lockstep_compiled_sim_blocks)
+set(libraries_of_common lockstep_examples_basics)
+set(libraries_of_live_files live_files)
+set(libraries_of_load lockstep_examples_load)
+set(libraries_of_prkdb prkdb_simulated)
+set(libraries_of_raft_replication raft_replication)
+set(e2e_libraries_of_chat chat chat_client)
+set(e2e_libraries_of_live_files live_files)
+set(e2e_libraries_of_raft_replication raft_replication lockstep_compiled_sim_blocks)  # it checks linearizability
+
+file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${PROJECT_SOURCE_DIR}/examples" ../examples/*)
+if(NOT LOCKSTEP_BUILD_EXAMPLES AND LOCKSTEP_SANITIZE MATCHES "thread")
+  set(examples cityhall)  # its store is in headers, and uses the disk threads
+elseif(NOT LOCKSTEP_BUILD_EXAMPLES)
+  set(examples "")
+elseif(NOT TARGET prkdb)
+  list(REMOVE_ITEM examples prkdb)
+endif()
+foreach(example IN LISTS examples)
+  set(folder "${PROJECT_SOURCE_DIR}/examples/${example}/tests")
+  if(TARGET lockstep_example_${example})
+    lockstep_part_needs(${example} lockstep_example_${example})
+  endif()
+
+  lockstep_find_tests(sources "${folder}")
+  if(sources)
+    set(whole lockstep_examples_tests)
+    if(example STREQUAL "prkdb")  # it is compiled for another environment
+      set(whole "")
     endif()
-  endforeach()
+    lockstep_add_tests(${example}_tests unit ${example} WHOLE ${whole} SOURCES ${sources}
+                       LIBRARIES ${libraries_of_${example}})
+    lockstep_join_files(${example}_tests_objects)
+  endif()
+
+  file(GLOB sources CONFIGURE_DEPENDS "${folder}/e2e/*.cpp")
+  if(sources AND LOCKSTEP_BUILD_EXAMPLES)
+    lockstep_add_tests(${example}_e2e e2e ${example} WHOLE lockstep_e2e SOURCES ${sources}
+                       LIBRARIES ${e2e_libraries_of_${example}} lockstep_examples_basics)
+    lockstep_join_files(${example}_e2e_objects)
+  endif()
+endforeach()
+
+if(LOCKSTEP_BUILD_EXAMPLES)
+  file(GLOB sources CONFIGURE_DEPENDS e2e/*.cpp e2e/support/*.cpp)
+  lockstep_add_tests(programs_e2e e2e e2e WHOLE lockstep_e2e SOURCES ${sources} LIBRARIES chat_protocol raft_replication)
+  lockstep_join_files(programs_e2e_objects)
+  add_dependencies(programs_e2e lockstep_examples)
+  add_dependencies(lockstep_e2e lockstep_examples)
 endif()
 
 if(TARGET prkdb)
-  file(GLOB prkdb_sources CONFIGURE_DEPENDS ../examples/prkdb/tests/*.cpp)
-  lockstep_add_tests(prkdb_tests unit 300 ${prkdb_sources})
-  target_link_libraries(prkdb_tests PRIVATE prkdb_simulated)
-  lockstep_join_files(prkdb_tests)
   file(GLOB prkdb_scripts CONFIGURE_DEPENDS ../examples/prkdb/tests/e2e/test_*.py)
   foreach(script IN LISTS prkdb_scripts)
     get_filename_component(name ${script} NAME_WE)
-    add_test(NAME prkdb.${name} COMMAND python3 ${script} -v)
-    set_tests_properties(
-      prkdb.${name} PROPERTIES LABELS e2e TIMEOUT 600 ENVIRONMENT "PRKDB_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
-  endforeach()
-endif()
-
-file(GLOB e2e_sources CONFIGURE_DEPENDS e2e/*.cpp e2e/support/*.cpp)
-if(e2e_sources AND LOCKSTEP_BUILD_EXAMPLES)
-  lockstep_add_tests(lockstep_e2e e2e 600 ${e2e_sources})
-  target_link_libraries(lockstep_e2e PRIVATE chat_protocol raft_replication)
-  target_compile_definitions(
-    lockstep_e2e PRIVATE LOCKSTEP_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}"
-                         LOCKSTEP_RELEASED_DATA="${CMAKE_CURRENT_SOURCE_DIR}/released")
-  add_dependencies(lockstep_e2e lockstep_examples)
-  target_include_directories(lockstep_e2e PRIVATE e2e)
-  lockstep_join_files(lockstep_e2e shared ${e2e_sources})
-  foreach(example IN LISTS examples)
-    file(GLOB sources CONFIGURE_DEPENDS ../examples/${example}/tests/e2e/*.cpp)
-    if(sources)
-      target_sources(lockstep_e2e PRIVATE ${sources})
-      lockstep_join_files(lockstep_e2e ${example} ${sources})
-    endif()
+    add_test(NAME prkdb.${name} COMMAND python3 -B ${script} -v)
+    set_tests_properties(prkdb.${name} PROPERTIES LABELS e2e.prkdb TIMEOUT 600 COST 30
+                                                  ENVIRONMENT "PRKDB_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
   endforeach()
 endif()
 

@@ -7,7 +7,8 @@ endif()
 
 # What a client and a node say to each other.
 add_library(chat_protocol STATIC protocol.cpp text.cpp)
-target_link_libraries(chat_protocol PUBLIC lockstep_examples_common)
+target_link_libraries(chat_protocol PUBLIC lockstep_examples_common lockstep_compiled_sequencer)
+lockstep_join_files(chat_protocol)
 
 # What the programs and the tests need of the example.
 add_library(chat STATIC agreement.cpp config.cpp doorkeeper.cpp log_lines.cpp narrator.cpp neighbours.cpp record.cpp
@@ -31,6 +32,7 @@ lockstep_join_files(chat_client)
 
 add_executable(chat_client_tui chat_client_tui.cpp conversation.cpp screen.cpp)
 target_link_libraries(chat_client_tui PRIVATE chat_client "${ncursesw_LIBRARY}")
+lockstep_join_files(chat_client_tui main chat_client_tui.cpp conversation.cpp)  # curses.h defines macros such as erase
 
 add_executable(chat_load chat_load.cpp)
 target_link_libraries(chat_load PRIVATE chat_client)

@@ -16,6 +16,6 @@ target_link_libraries(live_ctl PRIVATE live_files lockstep_examples_members)
 lockstep_join_files(live_ctl)
 
 add_executable(simulated_files simulation/memory_disk.cpp simulation/simulated_files.cpp)
-target_link_libraries(simulated_files PRIVATE live_files lockstep_compiled_sim)
-target_compile_options(simulated_files PRIVATE "$<$<CONFIG:Release>:-O1>")  # compiling takes longer than its test
+target_link_libraries(simulated_files PRIVATE live_files lockstep_compiled_sim_raft)
+lockstep_optimize_for_tests(simulated_files)
 lockstep_join_files(simulated_files)

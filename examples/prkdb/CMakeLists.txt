@@ -20,8 +20,7 @@ file(GLOB node_sources CONFIGURE_DEPENDS node/*.cpp client.cpp replication_manag
 add_library(prkdb_library STATIC ${node_sources} http/http_api.cpp http/listener.cpp http/metrics_server.cpp)
 target_link_libraries(prkdb_library PUBLIC prkdb_core)
 lockstep_add_page(prkdb_library)
-lockstep_join_files(prkdb_library)
-set_source_files_properties(http/listener.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+lockstep_join_files(prkdb_library node ${node_sources} http/http_api.cpp http/metrics_server.cpp)
 
 add_library(prkdb_simulated STATIC EXCLUDE_FROM_ALL ${node_sources})
 target_link_libraries(prkdb_simulated PUBLIC prkdb_core lockstep_compiled_sim)

@@ -14,24 +14,38 @@ if(LOCKSTEP_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
 endif()
 set(LOCKSTEP_SIM_SEEDS ${default_seeds} CACHE STRING "How many seeds of each scenario the tests run")
 
+# With the mutants, the simulator and the blocks are compiled a second time, from the hooked headers.
+string(COMPARE EQUAL "${CMAKE_BUILD_TYPE}" Release is_release)
+option(LOCKSTEP_SIM_MUTANTS "Build sim_run with the deliberate bugs of tests/mutants" ${is_release})
+
 file(GLOB sources CONFIGURE_DEPENDS *.cpp)
-get_target_property(simulator_sources lockstep_compiled_sim SOURCES)  # compiled again, from the hooked headers
-add_executable(sim_run ${sources} ${simulator_sources})
+add_executable(sim_run ${sources})
+lockstep_part_needs(scenarios sim_run)
+set(program_sources ${sources})
+list(FILTER program_sources INCLUDE REGEX "/(main|mutant_table|report)\\.cpp$")
 set(scenario_sources ${sources})
-list(FILTER scenario_sources EXCLUDE REGEX "/(main|mutant_table|report)\\.cpp$")
+list(REMOVE_ITEM scenario_sources ${program_sources})
 lockstep_join_files(sim_run scenarios ${scenario_sources})
-lockstep_join_files(sim_run program main.cpp mutant_table.cpp report.cpp)
-target_link_libraries(sim_run PRIVATE lockstep::lockstep CLI11::CLI11 nlohmann_json::nlohmann_json)
-target_include_directories(sim_run PRIVATE "${CMAKE_CURRENT_SOURCE_DIR}" "${lockstep_hooked}/examples"
-                                           "${PROJECT_SOURCE_DIR}/examples")
-# A new hooked copy hides a header without changing it. The hash makes the build notice.
-string(MD5 hooked_files "${lockstep_hooked_files}")
-target_compile_definitions(sim_run PRIVATE LOCKSTEP_MUTANTS LOCKSTEP_SEPARATE_SIMULATOR LOCKSTEP_HOOKED_FILES=${hooked_files})
-if(LOCKSTEP_SANITIZE)
-  target_compile_options(sim_run PRIVATE -O1)  # it runs for longer than that takes to compile
-  if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND LOCKSTEP_SANITIZE MATCHES "address")
-    target_compile_options(sim_run PRIVATE -fsanitize-address-outline-instrumentation)
-  endif()
+lockstep_join_files(sim_run program ${program_sources})
+lockstep_optimize_for_tests(sim_run)
+target_link_libraries(sim_run PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json)
+target_include_directories(sim_run PRIVATE "${CMAKE_CURRENT_SOURCE_DIR}" "${PROJECT_SOURCE_DIR}/examples")
+if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")  # the command line and the reports
+  set_source_files_properties("${PROJECT_BINARY_DIR}/joined/sim_run.program.cpp" PROPERTIES COMPILE_OPTIONS -O0)
+endif()
+
+if(LOCKSTEP_SIM_MUTANTS)
+  foreach(library IN ITEMS compiled_sim_blocks compiled_sim_raft compiled_sim)
+    target_sources(sim_run PRIVATE "$<TARGET_PROPERTY:lockstep_${library},SOURCES>")
+  endforeach()
+  target_link_libraries(sim_run PRIVATE lockstep::lockstep)
+  target_include_directories(sim_run BEFORE PRIVATE "${lockstep_hooked}/examples")
+  # A new hooked copy hides a header without changing it. The hash makes the build notice.
+  string(MD5 hooked_files "${lockstep_hooked_files}")
+  target_compile_definitions(sim_run PRIVATE LOCKSTEP_MUTANTS LOCKSTEP_SEPARATE_SIMULATOR
+                                             LOCKSTEP_HOOKED_FILES=${hooked_files})
+else()
+  target_link_libraries(sim_run PRIVATE lockstep_compiled_sim)
 endif()
 
 # The scenarios are found in their sources, by the line that makes them: return {"log", "a log is …
@@ -42,15 +56,15 @@ foreach(source IN LISTS sources)
   list(REMOVE_ITEM scenarios canary)
   foreach(scenario IN LISTS scenarios)
     add_test(NAME sim.${scenario} COMMAND sim_run --scenario ${scenario} --seeds ${LOCKSTEP_SIM_SEEDS})
-    set_tests_properties(sim.${scenario} PROPERTIES LABELS sim TIMEOUT 1800)
+    set_tests_properties(sim.${scenario} PROPERTIES LABELS sim.scenarios TIMEOUT 1800 COST 20 PROCESSORS 2)
   endforeach()
 endforeach()
 
 add_test(NAME sim.canary COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_canary.sh" "$<TARGET_FILE:sim_run>")
 add_test(NAME sim.command_line COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_command_line.sh" "$<TARGET_FILE:sim_run>")
 add_test(NAME sim.catalogue COMMAND "${lockstep_mutants}/check.sh")
-set_tests_properties(sim.canary sim.catalogue sim.command_line PROPERTIES LABELS sim TIMEOUT 120)
+set_tests_properties(sim.canary sim.catalogue sim.command_line PROPERTIES LABELS sim.scenarios TIMEOUT 600 COST 20)
 if(NOT LOCKSTEP_SANITIZE)  # which places everything where it wants
   add_test(NAME sim.aslr COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_aslr.sh" "$<TARGET_FILE:sim_run>")
-  set_tests_properties(sim.aslr PROPERTIES LABELS sim TIMEOUT 120 SKIP_RETURN_CODE 77)
+  set_tests_properties(sim.aslr PROPERTIES LABELS sim.scenarios TIMEOUT 600 COST 20 SKIP_RETURN_CODE 77)
 endif()

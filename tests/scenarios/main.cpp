@@ -264,6 +264,9 @@ int dispatch(const std::string& program, const CLI::App& app, command_line& give
   for (const std::string& each : given.without) given.asked.without.push_back(chosen_family(each));
   if (app.count("--only") != 0) given.asked.only = fault_numbers(given.only);
   if (given.lists) return list();
+  if (!has_mutants && (given.tries_mutants || find_mutant(given.asked.mutant) != nullptr)) {
+    throw usage_error("this build has no mutants: use build/release/bin/sim_run, from `./dev programs sim_run`");
+  }
   if (given.tries_mutants) {
     mutant_options options;
     if (app.count("--seeds") != 0) options.seeds = given.asked.seeds;

@@ -11,6 +11,14 @@
 
 namespace lockstep::scenarios {
 
+#ifdef LOCKSTEP_MUTANTS
+inline constexpr bool has_mutants = true;
+#else
+inline constexpr bool has_mutants = false;  // main() refuses to run one
+inline void activate_mutant(mutant) noexcept {}
+inline std::uint64_t times_mutated() noexcept { return 0; }
+#endif
+
 /// A scenario's seed that fails with a mutant.
 struct kill {
   std::string scenario;
