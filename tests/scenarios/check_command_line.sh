@@ -72,7 +72,7 @@ done
 
 # Comparing two runs of a seed proves nothing unless the hash depends on the run.
 trace_hash() { # SCENARIO SEED
-  "$sim_run" --scenario "$1" --from "$2" --seeds 1 --jobs 1 --twice 0 --json --keep-going |
+  "$sim_run" --scenario "$1" --from "$2" --seeds 1 --jobs 1 --twice 0 --json --keep-going 2>/dev/null |
     sed -n 's/.*"trace_hash": "\([0-9a-f]*\)".*/\1/p'
 }
 run 0 --list
