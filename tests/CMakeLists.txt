@@ -86,9 +86,10 @@ endfunction()
 
 # --- The blocks ---------------------------------------------------------------------------------------------------
 
-# Each links only the compiled libraries that it needs, and so does not wait for the others. The default is the first.
+# Each links only the compiled libraries that it needs, and so does not wait for the others.
 set(libraries_of_any lockstep_compiled_sim_blocks)
-set(libraries_of_env lockstep_compiled_sim_blocks lockstep::tls)
+set(libraries_of_env lockstep::tls)
+set(libraries_of_run lockstep::tls)
 foreach(block IN ITEMS host raft)
   set(libraries_of_${block} lockstep_compiled_sim_raft)
 endforeach()

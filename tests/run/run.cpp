@@ -1,5 +1,7 @@
 #include "lockstep/run.hpp"
 
+#include "lockstep/tls.hpp"  // gives run() the TLS flags
+
 #include <gtest/gtest.h>
 
 #include <stdexcept>

@@ -56,7 +56,7 @@ foreach(source IN LISTS sources)
   list(REMOVE_ITEM scenarios canary)
   foreach(scenario IN LISTS scenarios)
     add_test(NAME sim.${scenario} COMMAND sim_run --scenario ${scenario} --seeds ${LOCKSTEP_SIM_SEEDS})
-    set_tests_properties(sim.${scenario} PROPERTIES LABELS sim.scenarios TIMEOUT 1800 COST 20 PROCESSORS 2)
+    set_tests_properties(sim.${scenario} PROPERTIES LABELS sim.scenarios TIMEOUT 1800 COST 20)
   endforeach()
 endforeach()
 
