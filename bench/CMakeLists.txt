@@ -33,7 +33,7 @@ add_test(NAME lockstep_bench_sequencer COMMAND lockstep_bench_sequencer --client
                                                --leader-timeout=10000)
 set_tests_properties(lockstep_bench_sequencer PROPERTIES LABELS e2e TIMEOUT 120)
 if(TARGET cityhall AND NOT LOCKSTEP_SANITIZE)
-  add_test(NAME lockstep_bench_growth COMMAND python3 "${CMAKE_CURRENT_SOURCE_DIR}/growth/run.py"
+  add_test(NAME lockstep_bench_growth COMMAND python3 -B "${CMAKE_CURRENT_SOURCE_DIR}/growth/run.py"
                                               "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" --quick=1000
                                               "--filter=small|/cityhall|messages")
   set_tests_properties(lockstep_bench_growth PROPERTIES LABELS e2e TIMEOUT 300)

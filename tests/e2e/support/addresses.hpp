@@ -14,8 +14,8 @@ namespace lockstep::e2e {
 /// Returns a loopback address that only this process uses, so that no other test takes a stopped node's port.
 inline std::string own_host() {
   const int pid = ::getpid();
-  return "127." + std::to_string(1 + (pid >> 16) % 250) + "." + std::to_string((pid >> 8) & 255) + "." +
-         std::to_string(1 + (pid & 255) % 254);
+  return "127." + std::to_string(1 + pid / 254 / 256) + "." + std::to_string(pid / 254 % 256) + "." +
+         std::to_string(1 + pid % 254);
 }
 
 /// Returns a free port of `host` below the ephemeral range, which begins at 32768.

@@ -29,10 +29,10 @@ TEST(process_run, reports_a_signal_as_128_more) { EXPECT_EQ(run(shell("kill -TER
 
 TEST(process_run, kills_at_the_deadline_and_reports_the_output) {
   try {
-    run(shell("echo started; exec sleep 600"), {}, 300ms);
+    run(shell("echo started; exec sleep 600"), {}, 3000ms);
     FAIL() << "must throw";
   } catch (const std::runtime_error& error) {
-    EXPECT_NE(std::string(error.what()).find("still running after 300 ms"), std::string::npos) << error.what();
+    EXPECT_NE(std::string(error.what()).find("still running after 3000 ms"), std::string::npos) << error.what();
     EXPECT_NE(std::string(error.what()).find("started"), std::string::npos) << error.what();
   }
 }
