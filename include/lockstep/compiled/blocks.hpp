@@ -1,4 +1,5 @@
-// A part of lockstep/compiled.hpp: the environment, frames, rpc, the log and catch-up.
+// A part of lockstep/compiled.hpp: the environment, frames, rpc, the log and catch-up. Also the configurations,
+// sessions and change feeds of Raft, which a program can use without a node.
 #pragma once
 
 #include "lockstep/catchup.hpp"
@@ -9,6 +10,11 @@
 #include "lockstep/log.hpp"
 #include "lockstep/log/detail/hot_tail_impl.hpp"
 #include "lockstep/log/detail/staging_impl.hpp"
+#include "lockstep/raft/detail/change_feed_impl.hpp"
+#include "lockstep/raft/detail/confchange_impl.hpp"
+#include "lockstep/raft/detail/config_impl.hpp"
+#include "lockstep/raft/detail/session_command_impl.hpp"
+#include "lockstep/raft/detail/session_table_impl.hpp"
 #include "lockstep/rpc.hpp"
 #include "lockstep/rpc/detail/service_impl.hpp"
 
