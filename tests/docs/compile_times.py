@@ -57,13 +57,20 @@ def print_table(compiler: list[str], scratch: pathlib.Path) -> None:
         seconds, megabytes = compile_once([*compiler, *flags], source, output)
         return f"{seconds / unit:.1f}, {megabytes:.0f} MB"
 
-    print(f"Asio alone: {unit:.1f} s\n\n| program | header-only | with `lockstep::compiled` |\n|---|---|---|")
+    header = scratch / "precompiled.hpp"
+    header.write_text("#include <lockstep.hpp>\n")
+    precompiled = [*SEPARATE, "-include", str(header)]
+    once = cell(header, [*SEPARATE, "-x", "c++-header"])
+    output.rename(f"{header}.gch")
+
+    print(f"Asio alone: {unit:.1f} s\n")
+    print("| program | header-only | with `lockstep::compiled` | and precompiled |\n|---|---|---|---|")
     for name, kind in PROGRAMS.items():
         source = SOURCES / "examples" / name / f"{name}.cpp"
-        print(f"| `{name}`, {kind} | {cell(source, [])} | {cell(source, SEPARATE)} |", flush=True)
+        print(f"| `{name}`, {kind} | {cell(source, [])} | {cell(source, SEPARATE)} | {cell(source, precompiled)} |", flush=True)
     blocks = scratch / "blocks.cpp"
-    blocks.write_text("#include <lockstep/compiled.hpp>\n")
-    print(f"| all blocks in one unit, once | | {cell(blocks, SEPARATE)} |")
+    blocks.write_text("#include <lockstep/compiled/blocks.hpp>\n#include <lockstep/compiled/raft.hpp>\n")
+    print(f"| once: the library, the header | | {cell(blocks, SEPARATE)} | {once} |")
 
 
 def main() -> None:

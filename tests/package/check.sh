@@ -53,9 +53,12 @@ run_quickstart() { # DIRECTORY
 
 check_find_package() {
   new_consumer find_package
-  build_consumer "lock_service quickstart" -DCMAKE_PREFIX_PATH="$work/moved"
+  build_consumer "lock_service quickstart compiled_locks ordered_lines" -DCMAKE_PREFIX_PATH="$work/moved"
   grep -q "lockstep_DIR:PATH=$work/moved/" "$project/build/CMakeCache.txt" || fail "another lockstep was found"
   "$project/replicates.sh" "$project/build/lock_service"
+  "$project/replicates.sh" "$project/build/compiled_locks"
+  "$source/examples/ordered_lines/check.sh" "$project/build/ordered_lines"
+  if find "$project/build" -name 'sequencer.cpp.o' | grep .; then fail "lockstep::compiled has built the sequencer"; fi
   run_quickstart "$project/build"
   check_requested_versions
   check_missing_dependency

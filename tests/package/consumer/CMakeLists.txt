@@ -40,6 +40,15 @@ target_link_libraries(lock_service PRIVATE lockstep::lockstep)
 add_executable(quickstart quickstart.cpp)
 target_link_libraries(quickstart PRIVATE lockstep::compiled)
 
+# As docs/building.md has it.
+add_executable(compiled_locks lock_service.cpp)
+target_link_libraries(compiled_locks PRIVATE lockstep::compiled)
+target_precompile_headers(compiled_locks PRIVATE <lockstep.hpp>)
+
+# This program uses the sequencer, and gets it from the headers.
+add_executable(ordered_lines ordered_lines.cpp)
+target_link_libraries(ordered_lines PRIVATE lockstep::compiled)
+
 add_executable(mutants mutants.cpp)
 target_compile_definitions(mutants PRIVATE LOCKSTEP_MUTANTS)
 target_link_libraries(mutants PRIVATE lockstep::lockstep)
