@@ -34,8 +34,11 @@ endfunction()
 # The tests of several parts in one program, for --gtest_filter. ctest does not run it.
 foreach(whole IN ITEMS lockstep_tests lockstep_examples_tests lockstep_e2e)
   add_executable(${whole} EXCLUDE_FROM_ALL)
+  if(CMAKE_BUILD_TYPE STREQUAL "Release")
+    set_target_properties(${whole} PROPERTIES EXCLUDE_FROM_ALL OFF)
+  endif()
   target_link_libraries(${whole} PRIVATE lockstep_tests_main)
-  target_sources(${whole} PRIVATE "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/lockstep_tests_pch.cpp")
+  target_sources(${whole} PRIVATE "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/lockstep_tests_pch.cpp")  # it is empty
 endforeach()
 
 # Builds SOURCES as the library `program`_objects, links them as `program` and into WHOLE, and registers their tests.
