@@ -150,12 +150,10 @@ function(lockstep_use_precompiled target name)
   target_precompile_headers(${target} REUSE_FROM ${name})
 endfunction()
 
-# clang accepts a precompiled header only with the optimization that it was made with.
+# A precompiled header fits only the optimization that it was made with: clang refuses another, and g++ 12 crashes.
 function(lockstep_optimize_for_tests target)
   target_compile_options(${target} PRIVATE "${lockstep_quick_to_run}")
-  if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")
-    set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
-  endif()
+  set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
 endfunction()
 
 # The examples and the tests link these. Benchmarks measure header-only use.

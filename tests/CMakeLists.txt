@@ -131,6 +131,7 @@ if(NOT LOCKSTEP_SANITIZE)  # a sanitizer brings its own allocator
     # The promise is about a release. Options of a source file come last, after the -Og of the other tests.
     get_target_property(sources lockstep_allocation_tests_objects SOURCES)
     set_source_files_properties(${sources} PROPERTIES COMPILE_OPTIONS -O2)
+    set_target_properties(lockstep_allocation_tests_objects PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endif()
 endif()
 

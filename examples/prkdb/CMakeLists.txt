@@ -25,7 +25,7 @@ lockstep_join_files(prkdb_library node ${node_sources} http/http_api.cpp http/me
 add_library(prkdb_simulated STATIC EXCLUDE_FROM_ALL ${node_sources})
 target_link_libraries(prkdb_simulated PUBLIC prkdb_core lockstep_compiled_sim)
 target_compile_definitions(prkdb_simulated PUBLIC PRKDB_SIMULATED)
-target_compile_options(prkdb_simulated PRIVATE "${lockstep_quick_to_compile}")
+lockstep_optimize_for_tests(prkdb_simulated)
 lockstep_join_files(prkdb_simulated)
 
 add_executable(prkdb program/bench.cpp program/client_commands.cpp program/demo.cpp program/main.cpp
@@ -35,4 +35,3 @@ lockstep_join_files(prkdb)
 
 add_executable(prkdb_replication replication.cpp)
 target_link_libraries(prkdb_replication PRIVATE prkdb_library lockstep_examples_encrypted)
-target_compile_options(prkdb_replication PRIVATE "${lockstep_quick_to_compile}")
