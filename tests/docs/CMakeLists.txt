@@ -19,10 +19,12 @@ endforeach()
 lockstep_add_page_test(mirrored_log e2e.mirrored_log "${examples}/mirrored_log/check.sh" "${bin}/mirrored_log"
                        "${bin}/lockstep-log")
 lockstep_part_needs(mirrored_log lockstep-log)
-lockstep_add_page_test(lock_service e2e.lock_service "${examples}/lock_service/check.sh" "${bin}/lock_service"
-                       "${bin}/simulated_locks" "${PROJECT_SOURCE_DIR}")
-lockstep_add_page_test(tickets sim.tickets "${examples}/tickets/check.sh" "${bin}/tickets" "${bin}/simulated_tickets"
-                       "${PROJECT_SOURCE_DIR}/docs/simulation.md")
+if(NOT LOCKSTEP_SANITIZE)  # their simulations take minutes there, and tests/scenarios runs more
+  lockstep_add_page_test(lock_service e2e.lock_service "${examples}/lock_service/check.sh" "${bin}/lock_service"
+                         "${bin}/simulated_locks" "${PROJECT_SOURCE_DIR}")
+  lockstep_add_page_test(tickets sim.tickets "${examples}/tickets/check.sh" "${bin}/tickets" "${bin}/simulated_tickets"
+                         "${PROJECT_SOURCE_DIR}/docs/simulation.md")
+endif()
 lockstep_add_page_test(tls e2e "${CMAKE_CURRENT_SOURCE_DIR}/run_page.sh" "${PROJECT_SOURCE_DIR}/docs/tls.md" "${bin}")
 lockstep_add_page_test(encrypted_examples e2e "${CMAKE_CURRENT_SOURCE_DIR}/encrypted_examples.sh" "${bin}")
 lockstep_add_page_test(live_replication e2e.live_files "${PROJECT_SOURCE_DIR}/scripts/tests/test_live_replication.sh")
