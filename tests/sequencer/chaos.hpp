@@ -15,7 +15,7 @@ class chaos {
       : random_(seed),
         quorum_(quorum),
         fault_rate_(one_of<std::uint64_t>({2, 10, 30})),
-        group_(draw_size(), draw_options()) {
+        group_{draw_size(), draw_options()} {  // braces: every compiler draws in this order
     group_.most_records = 1 + below(5);
     group_.catches_up_at_once = false;
   }
