@@ -26,6 +26,14 @@ case $output in
     "$@"
     [ -z "$dependencies" ] ||
       sed '1s/^[^:]*://; s/\\$//; s/["'\'']/\\&/g' "$dependencies" | xargs cat | sha256sum >"$output.sum"
+    exit
     ;;
-  *) CCACHE_PCH_EXTSUM=1 exec "$ccache" "$@" ;;
 esac
+
+# ccache makes no path relative that follows -Xclang.
+for argument in "$@"; do
+  shift
+  case $argument in "$PWD"/*/cmake_pch.hxx) argument=${argument#"$PWD"/} ;; esac
+  set -- "$@" "$argument"
+done
+CCACHE_PCH_EXTSUM=1 exec "$ccache" "$@"
