@@ -5,7 +5,7 @@
 # The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder. All of them
 # start from the precompiled common/pch.hpp.
 
-set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, with what they need; empty for all")
+set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, which must include those that they use; empty for all")
 
 find_package(CLI11 REQUIRED)
 find_package(spdlog REQUIRED)
