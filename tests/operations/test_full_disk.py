@@ -73,8 +73,8 @@ class FullDisk(Case):
         system = Chat(self, "--election", "raft")
         self.fill(system)
         system.writer = 3
-        for _ in range(3):
-            until(lambda: system.try_put("large", noise(1_500_000)))
+        for _ in range(30):  # in small steps, or a busy machine outlasts the client's patience, try after try
+            until(lambda: system.try_put("large", noise(150_000)))
         until(lambda: "are added when writing works again" in system.log(1))
         system.put("meanwhile")
         self.make_room(system)
