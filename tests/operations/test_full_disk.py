@@ -12,6 +12,8 @@ from harness import Case, main, skip_all, until
 from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
 
 NO_SPACE = "No space left on device"
+DISK_BYTES = 48 << 20
+CHAT_STEP = 150_000  # with more at once, a busy machine outlasts the client's patience, try after try
 
 
 def noise(size: int) -> str:
@@ -24,7 +26,7 @@ class FullDisk(Case):
     def fill(self, system: System) -> None:
         disk = system.data(1)
         disk.mkdir()
-        self.output("mount", "-t", "tmpfs", "-o", "size=48m", "none", str(disk))
+        self.output("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", str(disk))
         self.addCleanup(self.output, "umount", "--lazy", str(disk))
         system.start()
         system.put("before")
@@ -40,9 +42,13 @@ class FullDisk(Case):
             key = next(keys)
             if system.try_put(key, f"value-of-{key}-{noise(size)}"):
                 self.acknowledged = key
-            return symptom()
+            return self.acknowledged == key
 
-        until(write)
+        for _ in range(DISK_BYTES // size):
+            until(lambda: write() or symptom())
+            if symptom():
+                return
+        self.fail("a full disk took as much again")
 
     def make_room(self, system: System, restart: bool = False) -> None:
         (system.data(1) / "reserve").unlink()
@@ -64,7 +70,7 @@ class FullDisk(Case):
         system = Chat(self)
         self.fill(system)
         system.writer = 3
-        self.write_until(system, lambda: system.running[1].poll() == 70)
+        self.write_until(system, lambda: system.running[1].poll() == 70, CHAT_STEP)
         self.assertIn(NO_SPACE, system.log(1).splitlines()[-1])
         system.put("meanwhile")
         self.make_room(system, restart=True)
@@ -73,8 +79,8 @@ class FullDisk(Case):
         system = Chat(self, "--election", "raft")
         self.fill(system)
         system.writer = 3
-        for _ in range(30):  # in small steps, or a busy machine outlasts the client's patience, try after try
-            until(lambda: system.try_put("large", noise(150_000)))
+        for _ in range(30):
+            until(lambda: system.try_put("large", noise(CHAT_STEP)))
         until(lambda: "are added when writing works again" in system.log(1))
         system.put("meanwhile")
         self.make_room(system)
