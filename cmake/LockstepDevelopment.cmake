@@ -158,7 +158,8 @@ endfunction()
 
 # The examples and the tests link these. Benchmarks measure header-only use.
 include("${CMAKE_CURRENT_LIST_DIR}/lockstepCompiled.cmake")
-foreach(library IN ITEMS compiled_sim_blocks compiled_sim_raft compiled_sim)
+set(lockstep_simulator_libraries compiled_sim_blocks compiled_sim_raft compiled_sim)
+foreach(library IN LISTS lockstep_simulator_libraries)
   lockstep_optimize_for_tests(lockstep_${library})
 endforeach()
 foreach(library IN ITEMS compiled_blocks compiled compiled_sequencer)

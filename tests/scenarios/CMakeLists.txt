@@ -35,7 +35,7 @@ if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")  # the command line and the reports
 endif()
 
 if(LOCKSTEP_SIM_MUTANTS)
-  foreach(library IN ITEMS compiled_sim_blocks compiled_sim_raft compiled_sim)
+  foreach(library IN LISTS lockstep_simulator_libraries)
     target_sources(sim_run PRIVATE "$<TARGET_PROPERTY:lockstep_${library},SOURCES>")
   endforeach()
   target_link_libraries(sim_run PRIVATE lockstep::lockstep)
