@@ -16,3 +16,7 @@
 #include "lockstep/rpc.hpp"
 #include "lockstep/run.hpp"
 #include "lockstep/sequencer.hpp"
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include <filesystem>  // programs may rely on getting it from here
+#endif

@@ -1,10 +1,12 @@
 #include "lockstep/env/real.hpp"
 
 #include "support/run.hpp"
+#include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
 
+#include <filesystem>
 #include <set>
 #include <vector>
 
@@ -19,6 +21,22 @@ struct real_test : testing::Test {
   asio::io_context io;
   env world{io.get_executor()};
 };
+
+TEST_F(real_test, a_relative_path_is_made_absolute_while_the_working_directory_exists) {
+  namespace fs = std::filesystem;
+  const fs::path before = fs::current_path();
+  {
+    const test::temporary_directory directory;
+    for (const std::string& working : {std::string("/"), directory.file(".")}) {
+      fs::current_path(working);
+      EXPECT_EQ(world.absolute("a/../b"), fs::absolute("a/../b").string());
+      EXPECT_EQ(world.absolute("/a"), "/a");
+      EXPECT_EQ(world.absolute(""), "");
+    }
+  }
+  EXPECT_EQ(world.absolute("a"), "a");
+  fs::current_path(before);
+}
 
 // --- random
 

@@ -2,11 +2,18 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/paths.hpp"
 #include "lockstep/env/detail/posix_file_impl.hpp"
 #include "lockstep/env/detail/socket_impl.hpp"
 #include "lockstep/env/real.hpp"
 
-#include <filesystem>
+#include <cstdlib>
+#include <memory>
+#include <string_view>
+
+#include <dirent.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 namespace lockstep::real {
 
@@ -41,22 +48,32 @@ LOCKSTEP_DECL void env::remove(const std::string& path, std::error_code& ec) {
   reclaimer_.reclaim(std::move(removed), path);
 }
 
+// These three do without <filesystem>, which would cost each header-only file half a second.
+
 LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {
-  std::error_code ec;
-  const std::filesystem::path found = std::filesystem::absolute(path, ec);
-  return ec || path.empty() ? path : found.string();
+  if (path.empty() || path.front() == '/') return path;
+  const std::unique_ptr<char, void (*)(void*)> working(::getcwd(nullptr, 0), std::free);
+  if (!working) return path;
+  return file_paths::join(std::string_view(working.get()) == "/" ? "" : working.get(), path);
 }
 
 LOCKSTEP_DECL void env::create_directory(const std::string& path, std::error_code& ec) {
-  std::filesystem::create_directory(path, ec);
+  ec = ::mkdir(path.c_str(), 0777) == 0 ? std::error_code() : detail::last_error();
+  struct stat found {};
+  if (ec == std::errc::file_exists && ::stat(path.c_str(), &found) == 0 && S_ISDIR(found.st_mode)) ec.clear();
 }
 
 LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, std::error_code& ec) {
   std::vector<std::string> names;
-  std::filesystem::directory_iterator entry(path, ec);
-  for (; !ec && entry != std::filesystem::directory_iterator(); entry.increment(ec)) {
-    names.push_back(entry->path().filename().string());
+  const std::unique_ptr<DIR, int (*)(DIR*)> directory(::opendir(path.c_str()), ::closedir);
+  while (directory) {
+    errno = 0;
+    const dirent* const entry = ::readdir(directory.get());
+    if (!entry) break;
+    const std::string_view name = entry->d_name;
+    if (name != "." && name != "..") names.emplace_back(name);
   }
+  ec = errno == 0 ? std::error_code() : detail::last_error();
   return names;
 }
 
