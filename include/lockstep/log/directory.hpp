@@ -4,6 +4,7 @@
 // status`.
 #pragma once
 
+#include "lockstep/base/detail/sort_compactly.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/paths.hpp"
 #include "lockstep/env/env.hpp"
@@ -85,9 +86,9 @@ struct log_directory {
       segment.header = segment_header::decode({page.data(), got});
       found.segments.push_back(std::move(segment));
     }
-    std::sort(found.segments.begin(), found.segments.end(),
-              [](const segment_image& a, const segment_image& b) { return a.named_index < b.named_index; });
-    std::sort(found.recycled.begin(), found.recycled.end());
+    detail::sort_compactly(
+        found.segments, [](const segment_image& a, const segment_image& b) { return a.named_index < b.named_index; });
+    detail::sort_compactly(found.recycled);
     found.watermark = read_position(env, file_paths::join(path, log_files::watermark)).value_or(position{});
     found.reset_intent = read_position(env, file_paths::join(path, log_files::reset_intent));
     return found;

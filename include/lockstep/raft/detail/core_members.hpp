@@ -1,6 +1,7 @@
 // raft::core: membership changes (dissertation, chapter 4), the group's identity, and witnesses.
 #pragma once
 
+#include "lockstep/base/detail/sort_compactly.hpp"
 #include "lockstep/raft/core.hpp"
 
 #include <algorithm>
@@ -77,7 +78,7 @@ void core<Log>::update_peers() {
     }
     lead.peers.back().progress.learner = !members().voters.contains(id);
   });
-  std::sort(lead.peers.begin(), lead.peers.end(), [](const peer& a, const peer& b) { return a.id < b.id; });
+  lockstep::detail::sort_compactly(lead.peers, [](const peer& a, const peer& b) { return a.id < b.id; });
   if (lead.transfer_to != 0 && !find_peer(lead.transfer_to)) lead.transfer_to = 0;
 }
 

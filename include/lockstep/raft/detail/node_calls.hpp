@@ -1,6 +1,7 @@
 // The calls of a Raft node for reads, snapshots, leadership and status. See raft/node.hpp.
 #pragma once
 
+#include "lockstep/base/detail/sort_compactly.hpp"
 #include "lockstep/raft/node.hpp"
 
 #include <algorithm>
@@ -94,7 +95,7 @@ node_id node_engine<Env>::successor(std::size_t attempt) const {
     const progress* const known = core().progress_of(id);
     if (known && connected(id) && !members.witnesses.contains(id)) eligible.emplace_back(known->match(), id);
   });
-  std::sort(eligible.rbegin(), eligible.rend());
+  lockstep::detail::sort_compactly(eligible, std::greater<>());
   return eligible.empty() ? 0 : eligible[attempt % eligible.size()].second;
 }
 

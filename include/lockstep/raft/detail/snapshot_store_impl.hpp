@@ -1,6 +1,7 @@
 // The bodies of raft/snapshot_store.hpp: verifying a file, publishing it, and the store's directory.
 #pragma once
 
+#include "lockstep/base/detail/sort_compactly.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
 namespace lockstep::raft {
@@ -159,7 +160,7 @@ auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_o
     file_parts parts(opened, path);
     entries.push_back(examine(parts, index));
   }
-  std::sort(entries.begin(), entries.end(), [](const entry& a, const entry& b) { return a.index < b.index; });
+  lockstep::detail::sort_compactly(entries, [](const entry& a, const entry& b) { return a.index < b.index; });
 
   const bool damaged = std::any_of(entries.begin(), entries.end(), [](const entry& each) { return !each.good; });
   const index_t newest = entries.empty() ? 0 : entries.back().index;
