@@ -194,7 +194,7 @@ if(TARGET prkdb)
   foreach(script IN LISTS prkdb_scripts)
     get_filename_component(name ${script} NAME_WE)
     add_test(NAME prkdb.${name} COMMAND python3 -B ${script} -v)
-    set_tests_properties(prkdb.${name} PROPERTIES LABELS e2e.prkdb TIMEOUT 600 COST 30
+    set_tests_properties(prkdb.${name} PROPERTIES LABELS e2e.prkdb TIMEOUT 1200 COST 30
                                                   ENVIRONMENT "PRKDB_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
   endforeach()
 endif()

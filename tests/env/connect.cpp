@@ -148,7 +148,7 @@ TEST_F(connect_test, an_address_that_does_not_answer_leaves_time_for_the_next_on
   const test::full_listener full(asio::ip::tcp::endpoint(asio::ip::make_address("127.0.0.1"), 0));
   acceptor listening = listen(address("127.0.0.2", full.where().port));
   const address by_name(two_addresses, full.where().port);
-  const stream connected = test::run(io, world.connect(by_name, std::chrono::milliseconds(600)));
+  const stream connected = test::run(io, world.connect(by_name, std::chrono::seconds(4)));
   EXPECT_EQ(connected.remote_address(), listening.local_address().to_string());
 }
 

@@ -166,15 +166,16 @@ TEST_F(timer_test, an_end_of_the_timer_ends_its_wait) {
 
 TEST_F(timer_test, timers_of_different_times_expire_in_their_order) {
   std::vector<int> order;
-  const auto note = [](env& of, duration after, int id, std::vector<int>& into) -> awaitable<void> {
+  const auto note = [](env& of, time_point when, int id, std::vector<int>& into) -> awaitable<void> {
     timer mine(of);
-    mine.expires_after(after);
+    mine.expires_at(when);
     (void)co_await mine.wait();
     into.push_back(id);
   };
-  auto third = start(io, note(world, 30ms, 3, order));
-  auto first = start(io, note(world, 1ms, 1, order));
-  auto second = start(io, note(world, 15ms, 2, order));
+  const time_point all_wait = world.now() + 1s;
+  auto third = start(io, note(world, all_wait + 30ms, 3, order));
+  auto first = start(io, note(world, all_wait + 1ms, 1, order));
+  auto second = start(io, note(world, all_wait + 15ms, 2, order));
   ASSERT_TRUE(test::run_until(io, [&] { return order.size() == 3; }));
   EXPECT_EQ(order, (std::vector<int>{1, 2, 3}));
 }

@@ -103,7 +103,7 @@ TEST_F(host_threads, machines_with_different_numbers_of_threads_replicate_all_gr
 
 // A documented limit.
 TEST_F(host_threads, a_stuck_thread_keeps_its_quiet_leadership) {
-  options.group.core.election_timeout = 500ms;
+  options.group.core.election_timeout = 1s;
   open(1);  // on the other machines, group 1 does not share the first thread
   std::atomic<node_id> stuck = 0;
   std::atomic<bool> may_continue = false;

@@ -119,7 +119,7 @@ class Chat(System):
         seeds = ", ".join(f"{each}: '{self.address(each)}'" for each in sorted({*self.founders, node}))
         path.write_text(
             f"{{node_id: {node}, host: {HOST}, port: {self.port[node]}, seed_nodes: {{{seeds}}},\n"
-            f" log_dir: {self.data(node)}, heartbeat_interval_ms: 60, leader_timeout_ms: 400}}\n"
+            f" log_dir: {self.data(node)}, heartbeat_interval_ms: 120, leader_timeout_ms: 800}}\n"
         )
         return path
 
@@ -141,7 +141,7 @@ class Chat(System):
 class Raft(System):
     def command(self, node: int) -> list[str]:
         line = f"raft_node --id {node} --listen {self.address(node)} --data-dir {self.data(node)}"
-        line += f" --http {self.second_port[node]} --election-timeout 400ms --heartbeat 60ms"
+        line += f" --http {self.second_port[node]} --election-timeout 800ms --heartbeat 120ms"
         return line.split() + self.membership(node)
 
     def try_put(self, key: str, value: str) -> bool:
@@ -173,7 +173,7 @@ class PrkdbCluster(Prkdb):
     founders = (1, 2, 3)
 
     def role(self, node: int) -> list[str]:
-        return ["member", "--election-timeout", "400ms", *self.membership(node, "node-")]
+        return ["member", "--election-timeout", "800ms", *self.membership(node, "node-")]
 
 
 class Live(System):

@@ -13,7 +13,7 @@ from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, Sy
 
 NO_SPACE = "No space left on device"
 DISK_BYTES = 48 << 20
-CHAT_STEP = 150_000  # with more at once, a busy machine outlasts the client's patience, try after try
+STEP = 150_000  # with more at once, a busy machine outlasts a client's patience, try after try
 
 
 def noise(size: int) -> str:
@@ -34,7 +34,7 @@ class FullDisk(Case):
         self.follow("reserve", size="28M", reserve=disk / "reserve")
         self.assertIn(NO_SPACE, self.attempt("dd", "if=/dev/zero", f"of={disk}/filling", "bs=1M").stderr)
 
-    def write_until(self, system: System, symptom: Callable[[], bool], size: int = 1_500_000) -> None:
+    def write_until(self, system: System, symptom: Callable[[], bool], size: int = STEP) -> None:
         """Uses up the space that the log has reserved."""
         keys = (f"large-{number}" for number in itertools.count())
 
@@ -70,7 +70,7 @@ class FullDisk(Case):
         system = Chat(self)
         self.fill(system)
         system.writer = 3
-        self.write_until(system, lambda: system.running[1].poll() == 70, CHAT_STEP)
+        self.write_until(system, lambda: system.running[1].poll() == 70)
         self.assertIn(NO_SPACE, system.log(1).splitlines()[-1])
         system.put("meanwhile")
         self.make_room(system, restart=True)
@@ -80,7 +80,7 @@ class FullDisk(Case):
         self.fill(system)
         system.writer = 3
         for _ in range(30):
-            until(lambda: system.try_put("large", noise(CHAT_STEP)))
+            until(lambda: system.try_put("large", noise(STEP)))
         until(lambda: "are added when writing works again" in system.log(1))
         system.put("meanwhile")
         self.make_room(system)

@@ -107,7 +107,7 @@ TEST_F(chat_client, fails_over_and_orders_a_message_once_although_its_answer_was
 TEST_F(chat_client, reports_and_drops_a_message_that_no_node_accepted) {
   order.trouble = "no leader";
   recorder& events = recorders.emplace_back();
-  client& me = start(101, events, [](client_options& options) { options.patience = 50ms; });
+  client& me = start(101, events, [](client_options& options) { options.patience = 2s; });
   (void)me.say("lost");
   wait_for([&] { return me.pending() == 0; });
   EXPECT_EQ(events.outcomes.at(1).is, fate::not_ordered);

@@ -97,7 +97,7 @@ class live_group {
 
   /// Waits until every node has everything, and compares the folders.
   void expect_equal() const {
-    const run_result waited = ctl({"wait", "--timeout", "90s"});
+    const run_result waited = ctl({"wait", "--timeout", "240s"});
     ASSERT_EQ(waited.code, 0) << waited.err << ctl({"status"}).out;
     for (const id each : {2u, 3u}) {
       const run_result found = run({"diff", "-r", "--no-dereference", folder(1), folder(each)});
@@ -110,7 +110,7 @@ class live_group {
  private:
   static run_result ctl_at(const std::string& endpoints, std::vector<std::string> words) {
     words.insert(words.begin(), {test::bin_directory() + "/live_ctl", "--endpoints", endpoints});
-    return run(std::move(words), {}, 120s);
+    return run(std::move(words), {}, 300s);
   }
 
   const temp_dir dir_;

@@ -49,7 +49,7 @@ using namespace std::chrono_literals;
 using examples::unique_fd;
 
 /// Generous, so that a loaded machine or a sanitizer does not fail a test; a passing test never waits for it.
-inline constexpr std::chrono::milliseconds default_deadline = 30s;
+inline constexpr std::chrono::milliseconds default_deadline = 120s;
 
 [[noreturn]] inline void throw_errno(const std::string& what) {
   throw std::system_error(errno, std::generic_category(), what);

@@ -1,5 +1,6 @@
 // chat_client_tui and chat_load, the real programs, against real nodes.
 #include "support/chat_clients.hpp"
+#include "support/stride.hpp"
 #include "support/terminal.hpp"
 
 #include <gmock/gmock.h>
@@ -109,6 +110,7 @@ TEST(chat_client, reports_and_retries_undelivered_messages) {
   EXPECT_EQ(alone.out, "✗ not delivered, /retry\n");
   EXPECT_THAT(alone.err, HasSubstr("no connection: cannot connect to " + group.address(1)));
 
+  command.back() = "4s";  // also for the retry, which must succeed
   process patient(command, options);
   patient.write("Anybody?\n");
   patient.out().wait_for("✗ not delivered, /retry");
@@ -125,9 +127,10 @@ TEST(chat_client, sends_all_piped_input_however_long) {
   group.start_all();
   (void)group.log(3, "node", "INFO", "Became LEADER for term 1$");
   std::vector<std::string> command = client_at(group, 1, 101);
-  command.insert(command.end(), {"--patience", "2s"});  // longer than one answer, shorter than all
+  const std::string patience = std::to_string(2 * test::stride) + "s";  // longer than one answer, shorter than all
+  command.insert(command.end(), {"--patience", patience});
   constexpr int count = 10'000;
-  const run_result done = run(command, seq(count), 4 * default_deadline);
+  const run_result done = run(command, seq(count), 2 * default_deadline);
   EXPECT_EQ(done.code, 0) << done.err;
   const std::vector<std::string> heard = messages(done.out);
   ASSERT_EQ(heard.size(), std::size_t{count});

@@ -63,7 +63,7 @@ TEST(chat_slips, a_node_that_listens_elsewhere_than_the_others_look_for_it_does_
 }
 
 TEST(chat_slips, when_sides_that_were_apart_meet_again_the_messages_that_leave_the_order_are_saved) {
-  chat_group group(3, 300ms);
+  chat_group group(3, 800ms);
   group.start(1);
   (void)group.log(1, "node", "INFO", "Became LEADER");  // alone, after a while
   EXPECT_EQ(chat_client(101).say(group.address(1), {"alone 1", "alone 2"}), (numbers{1, 2}));

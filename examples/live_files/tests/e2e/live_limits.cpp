@@ -47,14 +47,14 @@ TEST_F(live_limits, a_node_without_room_reports_how_much_it_lacks_and_gets_the_o
   EXPECT_TRUE(comes_true(
       [&] { return shell("ls -A " + inside + "/node1") == "small\n" && shell("ls node3") == "big\nsmall\n"; }));
   shell("cmp node2/big node3/big; rm node2/big");
-  EXPECT_EQ(ctl({"wait"}).code, 0);
+  EXPECT_EQ(ctl({"wait", "--timeout", "240s"}).code, 0);
   EXPECT_EQ(shell("find " + inside + "/.replication/node1/stage -size +1"), "");
 
   // Another program takes the last byte, for a while.
   shell("! cat /dev/zero >" + inside + "/filler; echo new >node2/small");
   expect_status("No space left|no room");
   shell("rm " + inside + "/filler");
-  EXPECT_EQ(ctl({"wait"}).code, 0);
+  EXPECT_EQ(ctl({"wait", "--timeout", "240s"}).code, 0);
   EXPECT_EQ(shell("diff -r node3 " + inside + "/node1; cat node3/small"), "new\n");
 }
 

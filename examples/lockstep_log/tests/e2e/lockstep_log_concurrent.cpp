@@ -1,5 +1,6 @@
 // lockstep-log and log/verify.hpp while a writer changes the files.
 #include "logs.hpp"
+#include "support/stride.hpp"
 
 namespace lockstep::e2e::log_tool {
 namespace {
@@ -18,7 +19,8 @@ class busy_writer {
         if (truncates && round % 3 == 0) log_.truncate(log_.log().last().index - 17);
         log_.compact(log_.log().last().index - std::min<index_t>(log_.log().last().index, 200));
         rounds = round;
-        std::this_thread::sleep_for(std::chrono::milliseconds(1));  // a disk in memory is faster than any reader
+        std::this_thread::sleep_for(
+            std::chrono::milliseconds(test::stride));  // a disk in memory is faster than any reader
       }
     });
   }

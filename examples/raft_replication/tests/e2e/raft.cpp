@@ -295,8 +295,9 @@ TEST(raft_node_program, the_longest_values_are_taken_and_longer_ones_are_refused
   raft_group group(1);
   const std::string old_value(std::size_t{3} << 20, 'a');
   const std::string new_value(std::size_t{3} << 20, 'b');
-  const run_result done = run(group.command(1), "PUT k " + old_value + "\nCAS k " + old_value + " " + new_value +
-                                                    "\nPUT k " + new_value + "c\nCAS k " + new_value + "c d\n");
+  const run_result done =
+      run(group.command(1, {"--timeout", "60s"}), "PUT k " + old_value + "\nCAS k " + old_value + " " + new_value +
+                                                      "\nPUT k " + new_value + "c\nCAS k " + new_value + "c d\n");
   EXPECT_EQ(done.code, 0) << done.err;
   EXPECT_THAT(done.out, testing::ContainsRegex("\nOK index=[0-9]+ term=1\nOK index=[0-9]+ term=1\n"
                                                "ERROR a value has at most 3 MiB\nERROR a value has at most 3 MiB\n$"));

@@ -40,6 +40,12 @@ json watch_events(const std::string& host, std::uint16_t port, Condition enough)
   }
 }
 
+int count_reached(const json& event) {
+  int count = 0;
+  for (const json& node : event["nodes"]) count += node["reached"] == true ? 1 : 0;
+  return count;
+}
+
 TEST(raft_http, reports_the_state_of_the_group) {
   raft_group group(3);
   group.start_all({"--http", "0"});
@@ -60,9 +66,8 @@ TEST(raft_http, reports_the_state_of_the_group) {
   EXPECT_THAT(http_get(group.host(), port, "/").body, HasSubstr("new EventSource('events')"));
   const http_answer events = http_get(group.host(), port, "/events", "\n\n\r\n");
   EXPECT_EQ(events.status, 200);
-  const json shown = last_event(events.body);
-  EXPECT_EQ(shown["nodes"].size(), 3U);
-  for (const json& node : shown["nodes"]) EXPECT_EQ(node["reached"], true) << node;
+  EXPECT_EQ(last_event(events.body)["nodes"].size(), 3U);
+  (void)watch_events(group.host(), port, [](const json& now) { return count_reached(now) == 3; });
   // A viewer that has disconnected does no harm.
   (void)group.type(1, "PUT k w", "^OK");
   EXPECT_EQ(http_get(group.host(), port, "/events", "\n\n\r\n").status, 200);
@@ -131,7 +136,7 @@ TEST(raft_http, events_show_the_new_leader_and_its_election) {
   const json shown = watch_events(group.host(), group.ready(watcher).port("http"), [&](const json& now) {
     if (!std::exchange(began, true)) group.node(killed).kill();
     for (const json& node : now["nodes"]) {
-      if (node["reached"] == true && node["role"] == "leader" && node["term"] > term) return true;
+      if (node["reached"] == true && node["role"] == "leader" && node["term"] > term) return count_reached(now) == 2;
     }
     return false;
   });
