@@ -52,10 +52,11 @@ use_compiler "$compiler" "-std=${standard/23/2b}" # clang 14 knows C++23 only by
 platform="$compiler $(macro __VERSION__), $library, $standard"
 
 {
+  # As their heads tell a program without CMake to use them.
+  [ "$depth" != real ] || printf '%s\n' '#define LOCKSTEP_SEPARATE_COMPILATION' '#include "lockstep/compiled.hpp"'
+  [ "$depth" != sim ] || printf '%s\n' '#define LOCKSTEP_SEPARATE_SIMULATOR' '#include "lockstep/sim/compiled.hpp"'
   include_everything
   [ "$depth" = link ] || echo '#include "lockstep/sim/guard.hpp"'
-  [ "$depth" != real ] || echo '#include "lockstep/compiled.hpp"'
-  [ "$depth" != sim ] || echo '#include "lockstep/sim/compiled.hpp"'
 } >"$scratch/unit.cpp"
 
 if [ "$depth" = link ]; then

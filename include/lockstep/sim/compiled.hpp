@@ -5,6 +5,7 @@
 //   #include <lockstep/sim/compiled.hpp>       in exactly one of them
 #pragma once
 
+#include "lockstep/sim.hpp"  // first: its `extern template` must precede the instantiations
 #include "lockstep/sim/compiled/blocks.hpp"
 #include "lockstep/sim/compiled/consensus.hpp"
 #include "lockstep/sim/compiled/simulator.hpp"
