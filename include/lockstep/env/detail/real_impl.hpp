@@ -58,7 +58,7 @@ LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {
 }
 
 LOCKSTEP_DECL void env::create_directory(const std::string& path, std::error_code& ec) {
-  ec = ::mkdir(path.c_str(), 0777) == 0 ? std::error_code() : detail::last_error();
+  ec = ::mkdir(path.c_str(), 0777) == 0 ? std::error_code() : std::error_code(errno, std::generic_category());
   struct stat found {};
   if (ec == std::errc::file_exists && ::stat(path.c_str(), &found) == 0 && S_ISDIR(found.st_mode)) ec.clear();
 }
@@ -73,7 +73,7 @@ LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, std::e
     const std::string_view name = entry->d_name;
     if (name != "." && name != "..") names.emplace_back(name);
   }
-  ec = errno == 0 ? std::error_code() : detail::last_error();
+  ec = errno == 0 ? std::error_code() : std::error_code(errno, std::generic_category());
   return names;
 }
 
