@@ -158,7 +158,7 @@ elseif(NOT TARGET prkdb)
 endif()
 foreach(example IN LISTS examples)
   set(folder "${PROJECT_SOURCE_DIR}/examples/${example}/tests")
-  if(TARGET lockstep_example_${example})
+  if(TARGET lockstep_example_${example} AND (EXISTS "${folder}" OR EXISTS "${PROJECT_SOURCE_DIR}/examples/${example}/check.sh"))
     lockstep_part_needs(${example} lockstep_example_${example})
   endif()
 
