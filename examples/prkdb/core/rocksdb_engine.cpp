@@ -95,7 +95,8 @@ class rocksdb_engine final : public engine {
     ::rocksdb::FlushOptions options;
     options.wait = false;
     options.allow_write_stall = true;
-    check_status(db_->Flush(options));
+    const ::rocksdb::Status status = db_->Flush(options);
+    if (!status.IsTryAgain()) check_status(status);  // it is busy writing out, or recovering from a full disk
   }
 
  private:

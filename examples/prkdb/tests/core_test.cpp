@@ -95,6 +95,18 @@ TEST(prkdb_engines, rocksdb_keeps_the_position_with_the_data_and_applies_no_reco
   EXPECT_EQ(again.summary().changes.at("c"), 1u);
 }
 
+TEST(prkdb_engines, a_flush_is_no_error_while_rocksdb_holds_writes_back) {
+  const test::temporary_directory directory;
+  const std::unique_ptr<engine> tested = open_rocksdb_engine(directory.path());
+  for (int round = 0; round < 20; ++round) {
+    tested->put("key", std::to_string(round));
+    tested->commit();
+    ASSERT_NO_THROW(tested->flush());  // the second table that waits for the disk stops writes
+    ASSERT_NO_THROW(tested->flush());
+  }
+  EXPECT_EQ(tested->get("key"), "19");
+}
+
 TEST(prkdb_config, a_wrong_setting_is_named) {
   const auto check = [](const replication_config& given) { given.check(on_disk("d"), false); };
   const replica_node self{"n1", "localhost:1"};
