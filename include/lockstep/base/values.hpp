@@ -17,6 +17,7 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
+#include "lockstep/base/detail/aggregate_fields.hpp"
 #include "lockstep/base/fields.hpp"
 
 #include <array>
@@ -45,87 +46,6 @@ std::optional<T> read_value(bytes_view from);
 // --- implementation
 
 namespace detail {
-
-inline constexpr std::size_t max_value_fields = 16;
-
-// Converts to any type, so that an aggregate's fields can be counted.
-struct any_field {
-  std::size_t number;
-  template <class T>
-  requires(!std::is_reference_v<T>) operator T() const noexcept;  // NOLINT: implicit on purpose
-};
-
-template <class T, std::size_t... Numbers>
-constexpr bool takes_fields(std::index_sequence<Numbers...>) {
-  return requires { T{any_field{Numbers}...}; };
-}
-
-template <class T, std::size_t Count = 0>
-constexpr std::size_t count_fields() {
-  if constexpr (takes_fields<T>(std::make_index_sequence<Count + 1>())) {
-    return count_fields<T, Count + 1>();
-  } else {
-    return Count;
-  }
-}
-
-/// References to the fields of an aggregate, in their order.
-template <class T>
-constexpr auto tie_fields(T& of) {
-  constexpr std::size_t count = count_fields<std::remove_const_t<T>>();
-  static_assert(count <= max_value_fields, "an aggregate with more than 16 fields: put some of them into another one");
-  if constexpr (count == 0) {
-    return std::tuple<>();
-  } else if constexpr (count == 1) {
-    auto& [a] = of;
-    return std::tie(a);
-  } else if constexpr (count == 2) {
-    auto& [a, b] = of;
-    return std::tie(a, b);
-  } else if constexpr (count == 3) {
-    auto& [a, b, c] = of;
-    return std::tie(a, b, c);
-  } else if constexpr (count == 4) {
-    auto& [a, b, c, d] = of;
-    return std::tie(a, b, c, d);
-  } else if constexpr (count == 5) {
-    auto& [a, b, c, d, e] = of;
-    return std::tie(a, b, c, d, e);
-  } else if constexpr (count == 6) {
-    auto& [a, b, c, d, e, f] = of;
-    return std::tie(a, b, c, d, e, f);
-  } else if constexpr (count == 7) {
-    auto& [a, b, c, d, e, f, g] = of;
-    return std::tie(a, b, c, d, e, f, g);
-  } else if constexpr (count == 8) {
-    auto& [a, b, c, d, e, f, g, h] = of;
-    return std::tie(a, b, c, d, e, f, g, h);
-  } else if constexpr (count == 9) {
-    auto& [a, b, c, d, e, f, g, h, i] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i);
-  } else if constexpr (count == 10) {
-    auto& [a, b, c, d, e, f, g, h, i, j] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j);
-  } else if constexpr (count == 11) {
-    auto& [a, b, c, d, e, f, g, h, i, j, k] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j, k);
-  } else if constexpr (count == 12) {
-    auto& [a, b, c, d, e, f, g, h, i, j, k, l] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j, k, l);
-  } else if constexpr (count == 13) {
-    auto& [a, b, c, d, e, f, g, h, i, j, k, l, m] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j, k, l, m);
-  } else if constexpr (count == 14) {
-    auto& [a, b, c, d, e, f, g, h, i, j, k, l, m, n] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j, k, l, m, n);
-  } else if constexpr (count == 15) {
-    auto& [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j, k, l, m, n, o);
-  } else if constexpr (count == 16) {
-    auto& [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p] = of;
-    return std::tie(a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p);
-  }
-}
 
 template <class T>
 concept value_number = std::is_arithmetic_v<T> || std::is_enum_v<T>;
