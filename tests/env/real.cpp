@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
+#include <asio/strand.hpp>
 
 #include <filesystem>
 #include <set>
@@ -186,6 +187,24 @@ TEST(real_env, gives_the_executor_that_it_was_given) {
   asio::io_context io;
   const env world(io.get_executor());
   EXPECT_TRUE(world.get_executor() == asio::any_io_executor(io.get_executor()));
+}
+
+using io_strand = asio::strand<asio::io_context::executor_type>;
+
+awaitable<bool> is_on_strand_after_a_sync(real::env& env, io_strand strand, std::string directory) {
+  const std::error_code ec = co_await env.sync_directory(directory, sync_on::disk_thread);
+  EXPECT_FALSE(ec);
+  co_return strand.running_in_this_thread();
+}
+
+TEST(real_env, a_coroutine_returns_from_a_disk_thread_to_its_strand) {
+  const test::temporary_directory directory;
+  asio::io_context io;
+  const io_strand strand = asio::make_strand(io);
+  real::env env(strand);
+  auto asking = start(env.get_executor(), is_on_strand_after_a_sync(env, strand, directory.path()));
+  ASSERT_TRUE(test::run_until(io, [&] { return asking.done(); }));
+  EXPECT_TRUE(asking.result());
 }
 
 TEST(real_env, waits_end_with_the_io_context) {

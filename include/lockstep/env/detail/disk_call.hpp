@@ -10,6 +10,7 @@
 
 #include <cassert>
 #include <cstddef>
+#include <typeinfo>
 #include <utility>
 
 namespace lockstep::real::detail {
@@ -28,8 +29,8 @@ class disk_call : disk_threads::job, lockstep::detail::held_handler {
       auto* const self = static_cast<disk_call*>(started);
       self->result_ = self->call_();
       const asio::any_io_executor back = self->executor_;
-      if (const auto* const io = back.target<tracked_io_executor>()) {
-        asio::post(*io, completion(self));
+      if (back.target_type() == typeid(tracked_io_executor)) {  // in Asio 1.22, target() does not check the type
+        asio::post(*back.target<tracked_io_executor>(), completion(self));
       } else {
         asio::post(back, completion(self));
       }
