@@ -3,16 +3,77 @@
 #include <gtest/gtest.h>
 
 #include <deque>
+#include <filesystem>
 #include <limits>
 #include <list>
 #include <map>
+#include <memory>
 #include <set>
+#include <stdexcept>
 #include <vector>
+
+namespace values_test {
+
+// Has private members, no default value, and an invariant.
+class money {
+ public:
+  explicit money(std::int64_t cents) : cents_(cents) {
+    if (cents < 0) throw std::invalid_argument("money is never negative");
+    if (cents == 13) throw std::bad_alloc();
+  }
+  [[nodiscard]] std::int64_t cents() const { return cents_; }
+  friend bool operator==(const money&, const money&) = default;
+  friend bool operator<(const money& left, const money& right) { return left.cents_ < right.cents_; }
+
+ private:
+  std::int64_t cents_;
+};
+
+struct named {
+  std::string name;
+  friend bool operator==(const named&, const named&) = default;
+};
+struct person : named {
+  std::uint8_t age = 0;
+  friend bool operator==(const person&, const person&) = default;
+};
+struct person_fields {
+  std::string name;
+  std::uint8_t age = 18;
+};
+
+}  // namespace values_test
+
+template <>
+struct lockstep::value_as<values_test::money> {
+  static std::int64_t to(const values_test::money& it) { return it.cents(); }
+  static values_test::money from(std::int64_t cents) { return values_test::money(cents); }
+};
+
+template <>
+struct lockstep::value_as<values_test::person> {
+  static values_test::person_fields to(const values_test::person& it) { return {it.name, it.age}; }
+  static values_test::person from(values_test::person_fields it) { return {{std::move(it.name)}, it.age}; }
+};
+
+template <>
+struct lockstep::value_as<std::filesystem::path> {
+  static const std::string& to(const std::filesystem::path& it) { return it.native(); }
+  static std::filesystem::path from(std::string text) { return {std::move(text)}; }
+};
+
+template <class T>
+struct lockstep::value_as<std::unique_ptr<T>> {
+  static std::optional<T> to(const std::unique_ptr<T>& it) { return it ? std::optional(*it) : std::nullopt; }
+  static std::unique_ptr<T> from(std::optional<T> it) { return it ? std::make_unique<T>(std::move(*it)) : nullptr; }
+};
 
 namespace lockstep {
 namespace {
 
 using namespace std::chrono_literals;
+using values_test::money;
+using values_test::person;
 
 enum class colour : std::uint8_t { red = 1, blue = 2 };
 
@@ -135,6 +196,86 @@ TEST(values, numbers_keep_their_ends) {
   for (const std::int64_t each : {limits::min(), std::int64_t{-1}, std::int64_t{0}, limits::max()}) {
     EXPECT_EQ(value_of<std::int64_t>(bytes_of(each)), each);
   }
+}
+
+struct tree {
+  std::vector<tree> children;
+  friend bool operator==(const tree&, const tree&) = default;
+};
+struct sixteen {
+  char a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p;
+};
+struct renamed : older {};
+
+TEST(values, a_struct_may_contain_itself_have_sixteen_fields_or_rename_one_with_a_single_field) {
+  const tree nested{{tree{}, tree{{tree{}}}}};
+  EXPECT_EQ(value_of<tree>(bytes_of(nested)), nested);
+  EXPECT_EQ(bytes_of(value_of<sixteen>("abcdefghijklmnop").value()), "abcdefghijklmnop");
+  EXPECT_EQ(value_of<renamed>(bytes_of(renamed{{"a"}})).value().lock, "a");
+}
+
+// --- a program's own types
+
+struct invoice {
+  std::filesystem::path file;
+  money total{0};
+  std::optional<money> discount;
+  std::variant<bool, money> paid;
+  std::vector<money> items;
+  std::set<money> coins;
+  std::map<money, money> change;
+  person to;
+  friend bool operator==(const invoice&, const invoice&) = default;
+};
+
+TEST(own_values, round_trip_wherever_a_value_can_stand) {
+  const invoice sent{
+      "/var/a b",   money(7), money(1), money(6), {money(4), money(3)}, {money(2), money(1)}, {{money(5), money(9)}},
+      {{"Ann"}, 40}};
+  EXPECT_EQ(value_of<invoice>(bytes_of(sent)), sent);
+  EXPECT_EQ(value_of<money>(bytes_of(money(5))), money(5));
+}
+
+TEST(own_values, have_the_bytes_of_the_type_that_stands_for_them) {
+  const person ann{{"Ann"}, 40};
+  const values_test::person_fields fields{"Ann", 40};
+  EXPECT_EQ(bytes_of(money(258)), bytes_of(std::int64_t{258}));
+  EXPECT_EQ(bytes_of(ann), bytes_of(fields));
+  EXPECT_EQ(bytes_of(std::vector{ann}), bytes_of(std::vector{fields}));
+  EXPECT_EQ(value_of<person>(bytes_of(older{"Bo"})), (person{{"Bo"}, 18})) << "so they may gain fields too";
+}
+
+TEST(own_values, need_not_be_copyable) {
+  using boxes = std::map<int, std::unique_ptr<int>>;
+  boxes sent;
+  sent[1] = std::make_unique<int>(7);
+  sent[2] = nullptr;
+  const boxes read = value_of<boxes>(bytes_of(sent)).value();
+  ASSERT_TRUE(read.at(1));
+  EXPECT_EQ(*read.at(1), 7);
+  EXPECT_FALSE(read.at(2));
+}
+
+TEST(own_values, bytes_that_the_type_rejects_are_invalid) {
+  const std::int64_t debt = -1;
+  EXPECT_FALSE(value_of<money>(bytes_of(debt)));
+  EXPECT_FALSE(value_of<std::vector<money>>(bytes_of(std::vector{debt})));
+  EXPECT_FALSE(value_of<std::optional<money>>(bytes_of(std::optional(debt))));
+  EXPECT_FALSE((value_of<std::map<int, money>>(bytes_of(std::map<int, std::int64_t>{{1, debt}}))));
+  EXPECT_FALSE(value_of<invoice>(bytes_of(std::pair(std::string("file"), debt))));
+  EXPECT_FALSE(value_of<money>("\1"));
+}
+
+TEST(own_values, another_failure_is_not_taken_for_invalid_bytes) {
+  EXPECT_THROW((void)value_of<money>(bytes_of(std::int64_t{13})), std::bad_alloc);
+}
+
+TEST(values, the_keys_of_a_map_must_ascend) {
+  using pairs = std::vector<std::pair<int, int>>;
+  using map = std::map<int, int>;
+  EXPECT_EQ(value_of<map>(bytes_of(pairs{{1, 5}, {2, 4}})), (map{{1, 5}, {2, 4}}));
+  EXPECT_FALSE(value_of<map>(bytes_of(pairs{{2, 4}, {1, 5}})));
+  EXPECT_FALSE(value_of<map>(bytes_of(pairs{{1, 4}, {1, 5}})));
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-# What every public header promises, checked by check.sh and platform.sh. Label: headers.
+# What every public header promises, checked by the scripts in this folder. Label: headers.
 
 function(lockstep_add_header_test name script)
   add_test(NAME headers.${name} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/${script}" ${ARGN})
@@ -14,6 +14,7 @@ foreach(check IN ITEMS alone pure floors moved asio_version asio_moved asio_refu
 endforeach()
 foreach(compiler IN ITEMS g++ clang++)
   lockstep_add_header_test(refusals.${compiler} check.sh refusals ${compiler})
+  lockstep_add_header_test(value_errors.${compiler} value_errors.sh ${compiler})
 endforeach()
 
 # Instantiating the blocks doubles the time, so each pair of compiler and library does it in one standard at least.

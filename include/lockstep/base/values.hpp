@@ -7,7 +7,7 @@
 //
 // Types: bool, integers, enumerations, floating point; std::string; durations and time points; optional, variant, pair,
 // tuple, array; vector, deque, list, set, map, multimap, multiset; and aggregates of these with up to 16 fields,
-// without base classes, references and C arrays.
+// without base classes, references and C arrays. value_as adds any other type.
 //
 // The encoding is little-endian. A container is its element count (u32), then its elements. The value of an optional
 // follows a u8 (0 or 1), and the value of a variant follows the index of its alternative (u8). A nested aggregate is
@@ -27,6 +27,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <stdexcept>
 #include <string>
 #include <tuple>
 #include <type_traits>
@@ -34,6 +35,21 @@
 #include <variant>
 
 namespace lockstep {
+
+/// Specialize it to encode your own type as a supported one. The bytes are those of the type that `to()` returns.
+///
+/// @code
+///   template <>
+///   struct lockstep::value_as<money> {
+///     static std::int64_t to(const money& it) { return it.cents(); }
+///     static money from(std::int64_t cents) { return money(cents); }
+///   };
+/// @endcode
+///
+/// Both functions must depend only on their argument. `from()` may throw std::invalid_argument, and the bytes are then
+/// invalid. Put the specialization next to the type, so that every file that encodes the type sees it.
+template <class T>
+struct value_as {};
 
 /// Appends `value` to `to`.
 template <class T>
@@ -48,7 +64,14 @@ std::optional<T> read_value(bytes_view from);
 namespace detail {
 
 template <class T>
-concept value_number = std::is_arithmetic_v<T> || std::is_enum_v<T>;
+concept value_converted = requires(const T& value) {
+  value_as<T>::to(value);
+};
+template <class T>
+using converted_to = std::remove_cvref_t<decltype(value_as<T>::to(std::declval<const T&>()))>;
+
+template <class T>
+concept value_number = sizeof(T) <= 8 && (std::is_arithmetic_v<T> || std::is_enum_v<T>);
 
 template <class T>
 concept value_duration = requires {
@@ -97,7 +120,25 @@ concept value_tuple = requires {
 };
 
 template <class T>
-concept value_aggregate = std::is_aggregate_v<T> && !value_tuple<T> && !std::is_array_v<T>;
+concept value_struct = std::is_aggregate_v<T> && std::is_class_v<T> && !value_tuple<T>;
+
+template <class T>
+concept value_aggregate = value_struct<T> && has_fault<T, aggregate_fault::none>;
+
+template <class T>
+concept value_map = requires {
+  typename T::mapped_type;
+};
+
+template <class T>
+concept value_pointer = std::is_pointer_v<T> || requires {
+  typename T::element_type;
+};
+
+template <class T>
+concept value_view = requires(T view) {
+  view.remove_prefix(0);
+};
 
 template <std::size_t Size>
 using bits_of_size = std::conditional_t<
@@ -105,16 +146,55 @@ using bits_of_size = std::conditional_t<
     std::conditional_t<Size == 2, std::uint16_t, std::conditional_t<Size == 4, std::uint32_t, std::uint64_t>>>;
 
 template <class T>
-inline constexpr bool no_value_type = false;
+concept has_default_value = requires {
+  T{};
+};
+
+/// The outermost aggregate of a value has no size before its fields.
+enum class value_depth { outermost, nested };
+
+template <class T>
+inline constexpr bool is_supported = false;
+
+/// Fails to compile, once for each type. The compiler's message names T, and the types that contain it.
+template <class T>
+void refuse_value() {
+  if constexpr (value_hash_table<T>) {
+    static_assert(is_supported<T>, "a hash table has no order that is the same on every node: use a map or a set");
+  } else if constexpr (std::is_arithmetic_v<T>) {
+    static_assert(is_supported<T>, "this number has no size that is the same on every machine: use at most 64 bits");
+  } else if constexpr (std::is_array_v<T>) {
+    static_assert(is_supported<T>, "a C array cannot be encoded: use std::array or std::string");
+  } else if constexpr (value_pointer<T> || value_view<T>) {
+    static_assert(is_supported<T>,
+                  "a pointer or view cannot be encoded: use std::optional, std::string or std::vector, or specialize "
+                  "lockstep::value_as");
+  } else if constexpr (!value_struct<T> && !value_tuple<T> && !is_variant<T>::value) {
+    static_assert(is_supported<T>,
+                  "the fields of this type are unknown: specialize lockstep::value_as for it, or give a "
+                  "service's state its own snapshot() and restore()");
+  } else if constexpr (!has_default_value<T>) {
+    static_assert(is_supported<T>, "a field has no default value: write one in the struct, as in `money amount{0};`");
+  } else if constexpr (has_fault<T, aggregate_fault::base_class>) {
+    static_assert(is_supported<T>, "this struct has a base class: make that a field, or specialize lockstep::value_as");
+  } else if constexpr (has_fault<T, aggregate_fault::c_array>) {
+    static_assert(is_supported<T>, "a field of this struct is a C array: use std::array or std::string");
+  } else if constexpr (has_fault<T, aggregate_fault::too_many_fields>) {
+    static_assert(is_supported<T>, "more than 16 fields, or large C arrays: nest another struct, or use std::array");
+  } else {
+    static_assert(is_supported<T>, "the fields of this struct cannot be counted: specialize lockstep::value_as for it");
+  }
+}
 
 class value_writer {
  public:
   explicit value_writer(byte_buffer& to) noexcept : to_(to) {}
 
-  template <class T>
+  template <value_depth Depth = value_depth::nested, class T>
   void write(const T& value) {
-    if constexpr (value_number<T>) {
-      static_assert(sizeof(T) <= 8, "long double has no size that is the same on every machine");
+    if constexpr (value_converted<T>) {
+      write<Depth>(value_as<T>::to(value));
+    } else if constexpr (value_number<T>) {
       field_writer(to_).number(std::bit_cast<bits_of_size<sizeof(T)>>(value));
     } else if constexpr (std::same_as<T, std::string>) {
       field_writer(to_).text(value);
@@ -128,29 +208,29 @@ class value_writer {
     } else if constexpr (is_variant<T>::value) {
       write(static_cast<std::uint8_t>(value.index()));
       std::visit([this](const auto& alternative) { this->write(alternative); }, value);
-    } else if constexpr (value_hash_table<T>) {
-      static_assert(no_value_type<T>, "a hash table has no order that is the same on every node: use a map or a set");
-    } else if constexpr (value_container<T>) {
+    } else if constexpr (value_container<T> && !value_hash_table<T>) {
       write(static_cast<std::uint32_t>(value.size()));
       for (const typename T::value_type& each : value) write(each);
     } else if constexpr (value_tuple<T>) {
       std::apply([this](const auto&... each) { (this->write(each), ...); }, value);
+    } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
+      write_fields(value);
     } else if constexpr (value_aggregate<T>) {
       const std::size_t at = to_.size();
       write(std::uint32_t{0});
       write_fields(value);
       store_le(to_.data() + at, static_cast<std::uint32_t>(to_.size() - at - sizeof(std::uint32_t)));
     } else {
-      static_assert(no_value_type<T>, "write_value() does not support this type: see lockstep/base/values.hpp");
+      refuse_value<T>();
     }
   }
 
+ private:
   template <class T>
   void write_fields(const T& of) {
     std::apply([this](const auto&... each) { (this->write(each), ...); }, tie_fields(of));
   }
 
- private:
   byte_buffer& to_;
 };
 
@@ -161,9 +241,40 @@ class value_reader {
   /// Whether every value was present and valid, and no bytes remain.
   [[nodiscard]] bool complete() const noexcept { return sound_ && from_.complete(); }
 
+  /// Reads a new T. @return nothing if the bytes so far are invalid.
+  template <class T, value_depth Depth = value_depth::nested>
+  std::optional<T> make() {
+    std::optional<T> made;
+    if constexpr (value_converted<T>) {
+      std::optional<converted_to<T>> stored = make<converted_to<T>, Depth>();
+      try {
+        if (stored) made.emplace(value_as<T>::from(std::move(*stored)));
+      } catch (const std::invalid_argument&) {
+        sound_ = false;
+      }
+    } else if constexpr (!has_default_value<T>) {
+      refuse_value<T>();
+    } else {
+      if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
+        read_fields(made.emplace());
+      } else {
+        read(made.emplace());
+      }
+      if (!good()) made.reset();
+    }
+    return made;
+  }
+
+ private:
+  [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
+
   template <class T>
   void read(T& value) {
-    if constexpr (std::same_as<T, bool>) {
+    if constexpr (std::is_const_v<T>) {
+      static_assert(is_supported<T>, "a const field cannot be decoded: remove the const");
+    } else if constexpr (value_converted<T>) {
+      if (std::optional<T> made = make<T>()) value = std::move(*made);
+    } else if constexpr (std::same_as<T, bool>) {
       const auto bit = from_.number<std::uint8_t>();
       sound_ = sound_ && bit <= 1;
       value = bit == 1;
@@ -183,10 +294,11 @@ class value_reader {
       bool is_there = false;
       read(is_there);
       value.reset();
-      if (is_there && good()) read(value.emplace());
+      if (!is_there || !good()) return;
+      if (auto made = make<typename T::value_type>()) value.emplace(std::move(*made));
     } else if constexpr (is_variant<T>::value) {
       read_variant(value, std::make_index_sequence<std::variant_size_v<T>>());
-    } else if constexpr (value_container<T>) {
+    } else if constexpr (value_container<T> && !(value_hash_table<T> && value_map<T>)) {
       read_container(value);
     } else if constexpr (value_tuple<T>) {
       std::apply([this](auto&... each) { (this->read(each), ...); }, value);
@@ -195,7 +307,7 @@ class value_reader {
       inner.read_fields(value);
       sound_ = sound_ && inner.complete();
     } else {
-      static_assert(no_value_type<T>, "read_value() does not support this type: see lockstep/base/values.hpp");
+      refuse_value<T>();
     }
   }
 
@@ -206,14 +318,16 @@ class value_reader {
                tie_fields(of));
   }
 
- private:
-  [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
-
   template <class T, std::size_t... Numbers>
   void read_variant(T& value, std::index_sequence<Numbers...>) {
     const std::size_t index = from_.number<std::uint8_t>();
     sound_ = sound_ && index < sizeof...(Numbers);
-    ((index == Numbers && good() ? read(value.template emplace<Numbers>()) : void()), ...);
+    ((index == Numbers && good() ? read_alternative<Numbers>(value) : void()), ...);
+  }
+
+  template <std::size_t Number, class T>
+  void read_alternative(T& value) {
+    if (auto made = make<std::variant_alternative_t<Number, T>>()) value.template emplace<Number>(std::move(*made));
   }
 
   template <class T>
@@ -228,32 +342,23 @@ class value_reader {
 
   template <class T>
   void read_element(T& value) {
-    if constexpr (value_sorted<T>) {
-      element_of<T> next{};
-      read(next);
-      const bool is_later = value.empty() || !value.value_comp()(next, *value.rbegin());
-      const std::size_t before = value.size();
-      if (is_later) value.insert(value.end(), std::move(next));
-      sound_ = sound_ && value.size() == before + 1;
-    } else {
-      typename T::value_type next{};
-      read(next);
-      value.insert(value.end(), std::move(next));
+    [[maybe_unused]] const std::size_t before = value.size();
+    if constexpr (value_sorted<T> && value_map<T>) {
+      auto key = make<typename T::key_type>();
+      auto mapped = make<typename T::mapped_type>();
+      if (key && mapped && (value.empty() || !value.key_comp()(*key, value.rbegin()->first))) {
+        value.emplace_hint(value.end(), std::move(*key), std::move(*mapped));
+      }
+    } else if constexpr (value_sorted<T>) {
+      auto next = make<typename T::value_type>();
+      if (next && (value.empty() || !value.key_comp()(*next, *value.rbegin()))) {
+        value.insert(value.end(), std::move(*next));
+      }
+    } else if (auto next = make<typename T::value_type>()) {
+      value.insert(value.end(), std::move(*next));
     }
+    if constexpr (value_sorted<T>) sound_ = sound_ && value.size() == before + 1;
   }
-
-  // A map's element without its const.
-  template <class T>
-  struct element {
-    using type = typename T::value_type;
-  };
-  template <class T>
-  requires requires { typename T::mapped_type; }
-  struct element<T> {
-    using type = std::pair<typename T::key_type, typename T::mapped_type>;
-  };
-  template <class T>
-  using element_of = typename element<T>::type;
 
   field_reader from_;
   bool sound_ = true;
@@ -263,23 +368,13 @@ class value_reader {
 
 template <class T>
 void write_value(byte_buffer& to, const T& value) {
-  detail::value_writer writer(to);
-  if constexpr (detail::value_aggregate<T>) {
-    writer.write_fields(value);
-  } else {
-    writer.write(value);
-  }
+  detail::value_writer(to).write<detail::value_depth::outermost>(value);
 }
 
 template <class T>
 std::optional<T> read_value(bytes_view from) {
-  std::optional<T> value(std::in_place);
   detail::value_reader reader(from);
-  if constexpr (detail::value_aggregate<T>) {
-    reader.read_fields(*value);
-  } else {
-    reader.read(*value);
-  }
+  std::optional<T> value = reader.make<T, detail::value_depth::outermost>();
   if (!reader.complete()) value.reset();
   return value;
 }

@@ -24,20 +24,63 @@ constexpr bool takes_fields(std::index_sequence<Numbers...>) {
   return requires { T{any_field{Numbers}...}; };
 }
 
+/// Stops at max_value_fields + 1. A base class counts as one field, and so does each element of a C array.
 template <class T, std::size_t Count = 0>
 constexpr std::size_t count_fields() {
-  if constexpr (takes_fields<T>(std::make_index_sequence<Count + 1>())) {
+  if constexpr (Count <= max_value_fields && takes_fields<T>(std::make_index_sequence<Count + 1>())) {
     return count_fields<T, Count + 1>();
   } else {
     return Count;
   }
 }
 
-/// References to the fields of an aggregate, in their order.
+// Empty braces initialize a whole array, and so leave too few fields for the initializers after them.
+template <class T, std::size_t... Before, std::size_t... After>
+constexpr bool has_array_between(std::index_sequence<Before...>, std::index_sequence<After...>) {
+  return requires { T{any_field{Before}..., {}}; }
+  &&!requires { T{any_field{Before}..., {}, any_field{After}...}; };
+}
+
+template <class T, std::size_t... Numbers>
+constexpr bool has_array(std::index_sequence<Numbers...>) {
+  return (has_array_between<T>(std::make_index_sequence<Numbers>(),
+                               std::make_index_sequence<sizeof...(Numbers) - Numbers - 1>()) ||
+          ...);
+}
+
+// Converts to a base class of T: to any, or only to one with a single field.
+template <class T, bool OfOneField>
+struct any_base {
+  template <class Base>
+  requires(std::is_base_of_v<Base, T> && !std::is_same_v<Base, T> && (!OfOneField || count_fields<Base>() == 1))
+  operator Base() const noexcept;  // NOLINT: implicit on purpose
+};
+
+/// Why tie_fields() cannot take an aggregate apart.
+enum class aggregate_fault { none, uncountable, base_class, c_array, too_many_fields };
+
+template <class T>
+constexpr aggregate_fault fault_of_aggregate() {
+  constexpr std::size_t count = count_fields<T>();
+  if constexpr (requires { T{any_base<T, false>{}}; }) {
+    constexpr bool has_one_field = count == 1 && requires { T{any_base<T, true>{}}; };
+    return has_one_field ? aggregate_fault::none : aggregate_fault::base_class;
+  } else if constexpr (count == 0) {
+    return std::is_empty_v<T> ? aggregate_fault::none : aggregate_fault::uncountable;
+  } else if constexpr (has_array<T>(std::make_index_sequence<count>())) {
+    return aggregate_fault::c_array;
+  } else {
+    return count > max_value_fields ? aggregate_fault::too_many_fields : aggregate_fault::none;
+  }
+}
+
+template <class T, aggregate_fault Fault>
+inline constexpr bool has_fault = fault_of_aggregate<T>() == Fault;
+
+/// References to the fields of an aggregate, in their order. @pre it has no aggregate_fault.
 template <class T>
 constexpr auto tie_fields(T& of) {
   constexpr std::size_t count = count_fields<std::remove_const_t<T>>();
-  static_assert(count <= max_value_fields, "an aggregate with more than 16 fields: put some of them into another one");
   if constexpr (count == 0) {
     return std::tuple<>();
   } else if constexpr (count == 1) {
