@@ -217,6 +217,24 @@ TEST_F(raft_service_group, answers_what_the_state_returns) {
   });
 }
 
+TEST_F(raft_service_group, a_request_need_not_live_until_its_call_begins) {
+  visit([this](sim::env& on) -> awaitable<void> {
+    lock_service::client client(on, of);
+    take wanted{"file", 1h};
+    holder_of asked{"file"};
+    awaitable<bool> taking = client.apply(wanted);
+    awaitable<session_id> reading = client.read(asked);
+    awaitable<answer_at<session_id>> reading_at = client.read_at(asked);
+    wanted.lock = "another";
+    asked.lock = "a third";
+    (void)co_await std::move(taking);
+    const session_id holder = co_await std::move(reading);
+    const answer_at<session_id> found = co_await std::move(reading_at);
+    EXPECT_EQ(holder, client.session());
+    EXPECT_EQ(found.answer, client.session());
+  });
+}
+
 TEST_F(raft_service_group, a_client_that_closes_leaves_no_state) {
   visit([this](sim::env& on) -> awaitable<void> {
     lock_service::client first(on, of);

@@ -146,6 +146,7 @@ struct service {
         : client_(env, with_members(of, std::move(options))) {}
 
     /// Applies `wanted` exactly once, retrying across leader changes and lost connections.
+    /// @param wanted  is encoded before this returns, so it may be a temporary, also in a call of co_spawn.
     /// @param limit  how long to retry.
     /// @throws system_error: timed_out or session_lost when the outcome is unknown; not_leader or overloaded when
     ///   `wanted` was not applied; remote_failure when the members do not know this request.
@@ -153,24 +154,18 @@ struct service {
     template <class Request>
     awaitable<answer_to<Request>> apply(const Request& wanted, duration limit = duration::max()) {
       static_assert(detail::applies<State, Request>, "the state only answers this request: use read()");
-      const byte_buffer bytes = encode(wanted);
-      const group_answer done = co_await client_.apply(bytes.view(), limit);
-      co_return decode<Request>(done);
+      return apply_encoded<answer_to<Request>>(encode(wanted), limit);
     }
-    /// A linearizable read: it sees every request that was applied before. Errors and cancellation: as apply().
+    /// A linearizable read: it sees every request that was applied before. Otherwise as apply().
     template <class Request>
     awaitable<answer_to<Request>> read(const Request& wanted, duration limit = duration::max()) {
-      answer_at<answer_to<Request>> found = co_await read_at(wanted, limit);
-      co_return std::move(found.answer);
+      return answer_of(read_at(wanted, limit));
     }
     /// Like read(), and also returns the last record that the answer reflects.
     template <class Request>
     awaitable<answer_at<answer_to<Request>>> read_at(const Request& wanted, duration limit = duration::max()) {
       static_assert(detail::reads<State, Request>, "the state has no read() for this request: use apply()");
-      const byte_buffer bytes = encode(wanted);
-      const group_answer done = co_await client_.read(bytes.view(), limit);
-      answer_at<answer_to<Request>> found{decode<Request>(done), done.at.index};
-      co_return found;
+      return read_encoded<answer_to<Request>>(encode(wanted), limit);
     }
 
     /// Watches the state's changes; see basic_client::watch(). `next()` returns a `watched<change>`, whose `change` is
@@ -200,15 +195,31 @@ struct service {
       write_value(bytes, wanted);
       return bytes;
     }
-    template <class Request>
-    static answer_to<Request> decode(const group_answer& done) {
+    template <class Answer>
+    awaitable<Answer> apply_encoded(byte_buffer request, duration limit) {
+      const group_answer done = co_await client_.apply(request.view(), limit);
+      co_return decode<Answer>(done);
+    }
+    template <class Answer>
+    awaitable<answer_at<Answer>> read_encoded(byte_buffer request, duration limit) {
+      const group_answer done = co_await client_.read(request.view(), limit);
+      answer_at<Answer> found{decode<Answer>(done), done.at.index};
+      co_return found;
+    }
+    template <class Answer>
+    static awaitable<Answer> answer_of(awaitable<answer_at<Answer>> reading) {
+      answer_at<Answer> found = co_await std::move(reading);
+      co_return std::move(found.answer);
+    }
+    template <class Answer>
+    static Answer decode(const group_answer& done) {
       done.throw_if_failed();
       const bytes_view bytes = done.result.view();
       const bool is_known =
           !bytes.empty() && bytes.front() == std::byte{static_cast<std::uint8_t>(detail::service_verdict::answered)};
       if (!is_known) throw std::system_error(errc::remote_failure, "the group's members do not know this request");
-      if constexpr (!std::is_void_v<answer_to<Request>>) {
-        std::optional<answer_to<Request>> answer = read_value<answer_to<Request>>(bytes.subspan(1));
+      if constexpr (!std::is_void_v<Answer>) {
+        std::optional<Answer> answer = read_value<Answer>(bytes.subspan(1));
         if (!answer) throw std::system_error(errc::malformed, "cannot decode the answer of a service's state");
         return std::move(*answer);
       }
