@@ -1,8 +1,9 @@
 // lockstep: framed transport and rpc, a checksummed log, catch-up, election with a sequencer, and Raft, as C++20
 // coroutines on standalone Asio.
 //
-// Includes everything except the simulator (lockstep/sim.hpp), and the host of many groups with its parts
-// (lockstep/raft/host.hpp). Each folder has an umbrella of its own: lockstep/log.hpp, lockstep/frame.hpp, …
+// Includes everything except the simulator (lockstep/sim.hpp), the host of many groups with its parts
+// (lockstep/raft/host.hpp), and the client for threads (lockstep/raft/thread_client.hpp). Each folder has an umbrella
+// of its own: lockstep/log.hpp, lockstep/frame.hpp, …
 #pragma once
 
 #include "lockstep/catchup.hpp"

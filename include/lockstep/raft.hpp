@@ -1,5 +1,5 @@
 // Raft: a log that a majority agrees on, and the state machine that it drives.
-// For many groups in one process, also include lockstep/raft/host.hpp.
+// For many groups in one process, also include lockstep/raft/host.hpp; for futures, lockstep/raft/thread_client.hpp.
 #pragma once
 
 #include "lockstep/raft/client.hpp"

@@ -1,6 +1,7 @@
 // real::env: the environment on Asio sockets and timers, POSIX files and the system's randomness.
 //
 // One env serves the nodes that run on one executor. Declare it after the io_context and before the blocks.
+// If several threads run the io_context, the executor must be a strand: see docs/embedding.md.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
