@@ -23,7 +23,7 @@ lockstep_add_page(prkdb_library)
 lockstep_join_files(prkdb_library node ${node_sources} http/http_api.cpp http/metrics_server.cpp)
 
 add_library(prkdb_simulated STATIC EXCLUDE_FROM_ALL ${node_sources})
-target_link_libraries(prkdb_simulated PUBLIC prkdb_core lockstep_compiled_sim)
+target_link_libraries(prkdb_simulated PUBLIC prkdb_core lockstep_compiled_sim_raft)
 target_compile_definitions(prkdb_simulated PUBLIC PRKDB_SIMULATED)
 lockstep_optimize_for_tests(prkdb_simulated)
 lockstep_join_files(prkdb_simulated)

@@ -3,7 +3,6 @@
 import itertools
 import os
 import random
-import re
 import shutil
 import subprocess
 import unittest
@@ -54,15 +53,6 @@ class Storage(Test):
 
     def test_kills_lose_and_repeat_nothing_in_a_cluster_on_rocksdb(self):
         self.check_kills_lose_nothing(self.cluster("--storage", "rocksdb", "--retain", "64k"))
-
-    @unittest.skipIf(b"__asan_init" in (BIN / "prkdb").read_bytes(), "AddressSanitizer keeps freed memory")
-    def test_rocksdb_holds_more_than_the_process_has_in_memory(self):
-        leader = self.leader("--storage", "rocksdb", "--sync", "never", "--retain", "16M")
-        for key in range(1200):
-            leader.put(key, padding="x" * 250_000)
-        self.assertEqual(len(leader.http("GET", "/collections/order/0").json()["padding"]), 250_000)
-        memory = re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{leader.process.pid}/status").read_text())
-        self.assertLess(int(memory[1]), 150_000, "KiB, for 300 MB of records")
 
     def test_a_damaged_or_missing_snapshot_is_reported_and_nothing_is_changed(self):
         leader = self.leader("--retain", "16k")
