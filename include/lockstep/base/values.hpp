@@ -241,39 +241,33 @@ class value_reader {
   /// Whether every value was present and valid, and no bytes remain.
   [[nodiscard]] bool complete() const noexcept { return sound_ && from_.complete(); }
 
-  /// Reads a new T. @return nothing if the bytes so far are invalid.
-  template <class T, value_depth Depth = value_depth::nested>
-  std::optional<T> make() {
-    std::optional<T> made;
+  /// Reads a new T, and passes it to `use` unless the bytes so far are invalid. It returns no optional, because g++
+  /// would warn that an empty one is uninitialized.
+  template <class T, value_depth Depth = value_depth::nested, class Use>
+  void read_new(Use use) {
     if constexpr (value_converted<T>) {
-      std::optional<converted_to<T>> stored = make<converted_to<T>, Depth>();
-      try {
-        if (stored) made.emplace(value_as<T>::from(std::move(*stored)));
-      } catch (const std::invalid_argument&) {
-        sound_ = false;
-      }
-    } else if constexpr (!has_default_value<T>) {
-      refuse_value<T>();
+      read_new<converted_to<T>, Depth>([&](converted_to<T>&& stored) {
+        try {
+          use(T(value_as<T>::from(std::move(stored))));
+        } catch (const std::invalid_argument&) {
+          sound_ = false;
+        }
+      });
+    } else if constexpr (has_default_value<T>) {
+      T next{};
+      read<Depth>(next);
+      if (good()) use(std::move(next));
     } else {
-      if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
-        read_fields(made.emplace());
-      } else {
-        read(made.emplace());
-      }
-      if (!good()) made.reset();
+      refuse_value<T>();
     }
-    return made;
   }
 
- private:
-  [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
-
-  template <class T>
+  template <value_depth Depth = value_depth::nested, class T>
   void read(T& value) {
     if constexpr (std::is_const_v<T>) {
       static_assert(is_supported<T>, "a const field cannot be decoded: remove the const");
     } else if constexpr (value_converted<T>) {
-      if (std::optional<T> made = make<T>()) value = std::move(*made);
+      read_new<T>([&](T&& made) { value = std::move(made); });
     } else if constexpr (std::same_as<T, bool>) {
       const auto bit = from_.number<std::uint8_t>();
       sound_ = sound_ && bit <= 1;
@@ -294,14 +288,16 @@ class value_reader {
       bool is_there = false;
       read(is_there);
       value.reset();
-      if (!is_there || !good()) return;
-      if (auto made = make<typename T::value_type>()) value.emplace(std::move(*made));
+      using inner = typename T::value_type;
+      if (is_there && good()) read_new<inner>([&](inner&& made) { value.emplace(std::move(made)); });
     } else if constexpr (is_variant<T>::value) {
       read_variant(value, std::make_index_sequence<std::variant_size_v<T>>());
     } else if constexpr (value_container<T> && !(value_hash_table<T> && value_map<T>)) {
       read_container(value);
     } else if constexpr (value_tuple<T>) {
       std::apply([this](auto&... each) { (this->read(each), ...); }, value);
+    } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
+      read_fields(value);
     } else if constexpr (value_aggregate<T>) {
       value_reader inner(as_bytes(from_.text()));
       inner.read_fields(value);
@@ -310,6 +306,9 @@ class value_reader {
       refuse_value<T>();
     }
   }
+
+ private:
+  [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
 
   /// Fields beyond the end of the input keep their values.
   template <class T>
@@ -327,7 +326,8 @@ class value_reader {
 
   template <std::size_t Number, class T>
   void read_alternative(T& value) {
-    if (auto made = make<std::variant_alternative_t<Number, T>>()) value.template emplace<Number>(std::move(*made));
+    using alternative = std::variant_alternative_t<Number, T>;
+    read_new<alternative>([&](alternative&& made) { value.template emplace<Number>(std::move(made)); });
   }
 
   template <class T>
@@ -344,18 +344,19 @@ class value_reader {
   void read_element(T& value) {
     [[maybe_unused]] const std::size_t before = value.size();
     if constexpr (value_sorted<T> && value_map<T>) {
-      auto key = make<typename T::key_type>();
-      auto mapped = make<typename T::mapped_type>();
-      if (key && mapped && (value.empty() || !value.key_comp()(*key, value.rbegin()->first))) {
-        value.emplace_hint(value.end(), std::move(*key), std::move(*mapped));
-      }
-    } else if constexpr (value_sorted<T>) {
-      auto next = make<typename T::value_type>();
-      if (next && (value.empty() || !value.key_comp()(*next, *value.rbegin()))) {
-        value.insert(value.end(), std::move(*next));
-      }
-    } else if (auto next = make<typename T::value_type>()) {
-      value.insert(value.end(), std::move(*next));
+      read_new<typename T::key_type>([&](typename T::key_type&& key) {
+        if (!value.empty() && value.key_comp()(key, value.rbegin()->first)) return;
+        read_new<typename T::mapped_type>([&](typename T::mapped_type&& mapped) {
+          value.emplace_hint(value.end(), std::move(key), std::move(mapped));
+        });
+      });
+    } else {
+      read_new<typename T::value_type>([&](typename T::value_type&& next) {
+        if constexpr (value_sorted<T>) {
+          if (!value.empty() && value.key_comp()(next, *value.rbegin())) return;
+        }
+        value.insert(value.end(), std::move(next));
+      });
     }
     if constexpr (value_sorted<T>) sound_ = sound_ && value.size() == before + 1;
   }
@@ -374,7 +375,12 @@ void write_value(byte_buffer& to, const T& value) {
 template <class T>
 std::optional<T> read_value(bytes_view from) {
   detail::value_reader reader(from);
-  std::optional<T> value = reader.make<T, detail::value_depth::outermost>();
+  std::optional<T> value;
+  if constexpr (detail::value_converted<T> || !detail::has_default_value<T>) {
+    reader.read_new<T, detail::value_depth::outermost>([&](T&& made) { value.emplace(std::move(made)); });
+  } else {
+    reader.read<detail::value_depth::outermost>(value.emplace());
+  }
   if (!reader.complete()) value.reset();
   return value;
 }
