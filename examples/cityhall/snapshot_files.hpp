@@ -49,7 +49,7 @@ class basic_snapshot_files {
   /// @param frozen  made from the state without suspending since; must see each change until this completes.
   /// @param wanted  is called after each piece; false aborts.
   /// @return the file system's error or operation_aborted; then the temporary file is removed.
-  awaitable<std::error_code> write(const kv_state& state, frozen_state& frozen, std::function<bool()> wanted) {
+  awaitable<std::error_code> write(frozen_state& frozen, std::function<bool()> wanted) {
     const std::string name = written();
     std::error_code ec;
     typename Env::file to = open_with_room(name, frozen.bytes(), ec);
@@ -57,7 +57,7 @@ class basic_snapshot_files {
     std::uint64_t offset = 0;
     for (bool more = true; more && !ec;) {
       piece.clear();
-      more = frozen.write(state, piece, piece_bytes_);
+      more = frozen.write(piece, piece_bytes_);
       ec = co_await append(to, offset, piece.view());
       if (!ec && !wanted()) ec = asio::error::operation_aborted;
     }

@@ -195,7 +195,7 @@ awaitable<std::error_code> basic_store<Env>::replace_snapshot() {
     const history_id history = kin().history;
     frozen_.emplace(state_);
     const auto wanted = [this, discards] { return discards == discards_ && !is_closed(); };
-    std::error_code ec = co_await snapshots_.write(state_, *frozen_, wanted);
+    std::error_code ec = co_await snapshots_.write(*frozen_, wanted);
     if (ec) co_return ec;
     try {
       co_await remember_history(history);  // compaction may drop its first record
@@ -231,7 +231,7 @@ awaitable<std::string> basic_store<Env>::set_aside() {
   co_await detail::create_directories(env_, to);
   basic_snapshot_files<Env> files(env_, to, options_.snapshot_piece_bytes);
   frozen_.emplace(state_);
-  std::error_code ec = co_await files.write(state_, *frozen_, [] { return true; });
+  std::error_code ec = co_await files.write(*frozen_, [] { return true; });
   if (!ec) ec = files.publish();
   if (!ec) ec = co_await files.sync();
   if (ec) throw std::system_error(ec, "cannot set the data of " + directory_ + " aside in " + to);

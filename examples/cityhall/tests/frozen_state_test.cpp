@@ -44,7 +44,7 @@ TEST(cityhall_frozen_state, writes_the_state_as_it_was_whatever_changes_meanwhil
     byte_buffer written;
     do {
       for (auto i = random() % 5; i != 0; --i) change_something(&frozen);
-    } while (frozen.write(city.state, written, 1 + random() % 60));
+    } while (frozen.write(written, 1 + random() % 60));
     change_something(&frozen);
     ASSERT_EQ(text_of(written.view()), text_of(expected.view())) << "seed " << seed;
   }

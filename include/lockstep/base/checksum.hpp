@@ -16,6 +16,8 @@
 #include "lockstep/base/detail/xxhash.hpp"
 
 #include <cstdint>
+#include <memory>
+#include <new>
 #include <span>
 
 namespace lockstep {
@@ -52,5 +54,19 @@ inline std::uint64_t xxh3_64(std::span<const bytes_view> parts) noexcept {
   for (const bytes_view part : parts) XXH3_64bits_update(&state, part.data(), part.size());
   return XXH3_64bits_digest(&state);
 }
+
+/// XXH3-64 of bytes that arrive in pieces. Its state is on the heap, so it may live in a coroutine's frame.
+class xxh3_stream {
+ public:
+  xxh3_stream() : state_(XXH3_createState(), &XXH3_freeState) {
+    if (!state_) throw std::bad_alloc();
+    XXH3_64bits_reset(state_.get());
+  }
+  void add(bytes_view bytes) noexcept { XXH3_64bits_update(state_.get(), bytes.data(), bytes.size()); }
+  [[nodiscard]] std::uint64_t result() const noexcept { return XXH3_64bits_digest(state_.get()); }
+
+ private:
+  std::unique_ptr<XXH3_state_t, decltype(&XXH3_freeState)> state_;
+};
 
 }  // namespace lockstep
