@@ -20,6 +20,7 @@
 #include <asio/steady_timer.hpp>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdio>
 #include <memory>
 
@@ -51,7 +52,12 @@ class env {
   ~env();
 
   [[nodiscard]] const asio::any_io_executor& get_executor() const noexcept { return executor_; }
-  [[nodiscard]] time_point now() const noexcept { return std::chrono::steady_clock::now(); }
+  /// Blocks call it in nearly every operation, so it also aborts if several threads run the executor without a strand.
+  [[nodiscard]] time_point now() const noexcept {
+    const void* const checked = checked_thread_.load(std::memory_order_relaxed);
+    if (checked != &thread_mark && checked != this) check_thread();
+    return std::chrono::steady_clock::now();
+  }
   [[nodiscard]] wall_time wall_now() const noexcept { return std::chrono::system_clock::now(); }
 
   std::uint64_t random() noexcept { return splitmix64(random_state_); }
@@ -85,7 +91,13 @@ class env {
   [[nodiscard]] static std::size_t descriptor_limit() noexcept { return real::descriptor_limit(); }
 
  private:
+  void check_thread() const noexcept;
+
+  static inline thread_local const char thread_mark = 0;
+
   asio::any_io_executor executor_;
+  mutable std::atomic<const void*> checked_thread_ = nullptr;  // its thread_mark; `this`: no check is left to make
+  mutable std::atomic<unsigned> thread_checks_ = 0;
   disk_threads disk_;
   name_lookups names_;
   detail::space_reclaimer reclaimer_;

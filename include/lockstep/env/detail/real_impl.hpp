@@ -7,9 +7,14 @@
 #include "lockstep/env/detail/socket_impl.hpp"
 #include "lockstep/env/real.hpp"
 
+#include <asio/io_context.hpp>
+#include <asio/post.hpp>
+#include <asio/thread_pool.hpp>
+
 #include <cstdlib>
 #include <memory>
 #include <string_view>
+#include <typeinfo>
 
 #include <dirent.h>
 #include <sys/stat.h>
@@ -29,6 +34,31 @@ LOCKSTEP_DECL env::env(asio::any_io_executor executor, env_options options)
 }
 
 LOCKSTEP_DECL env::~env() = default;
+
+// A handler that runs while this one waits proves that the executor is concurrent. An idle thread needs microseconds
+// for that. A change of the thread is more suspicious than the first call, and gets more patience.
+LOCKSTEP_DECL void env::check_thread() const noexcept {
+  constexpr unsigned most_checks = 4;  // a program may pass its io_context from thread to thread
+  using plain = asio::io_context::executor_type;
+  using pooled = asio::thread_pool::executor_type;
+  const bool is_plain = executor_.target_type() == typeid(plain);
+  if ((!is_plain && executor_.target_type() != typeid(pooled)) || thread_checks_ >= most_checks) {
+    return checked_thread_.store(this);
+  }
+  const bool is_inside = is_plain ? executor_.target<plain>()->running_in_this_thread()
+                                  : executor_.target<pooled>()->running_in_this_thread();
+  if (!is_inside) return;
+  checked_thread_ = &thread_mark;
+  const auto has_run = std::make_shared<std::atomic<bool>>(false);
+  asio::post(executor_, [has_run] { *has_run = true; });
+  for (int naps = thread_checks_++ == 0 ? 2 : 100; naps != 0 && !*has_run; --naps) ::usleep(200);
+  if (!*has_run) return;
+  std::fputs(
+      "lockstep: several threads run the executor of a real::env; give it a strand: "
+      "real::env env(asio::make_strand(io))\n",
+      stderr);
+  std::abort();
+}
 
 LOCKSTEP_DECL acceptor env::listen(const address& where, std::error_code& ec) {
   acceptor listening = acceptor::listen(executor_, where, ec);
