@@ -240,6 +240,8 @@ class value_reader {
 
   /// Whether every value was present and valid, and no bytes remain.
   [[nodiscard]] bool complete() const noexcept { return sound_ && from_.complete(); }
+  [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
+  [[nodiscard]] std::size_t left() const noexcept { return from_.left(); }
 
   /// Reads a new T, and passes it to `use` unless the bytes so far are invalid. It returns no optional, because g++
   /// would warn that an empty one is uninitialized.
@@ -308,8 +310,6 @@ class value_reader {
   }
 
  private:
-  [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
-
   /// Fields beyond the end of the input keep their values.
   template <class T>
   void read_fields(T& of) {
