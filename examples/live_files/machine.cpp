@@ -99,6 +99,12 @@ awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   }
 }
 
+awaitable<void> machine::digest(raft::snapshot_sink& to) {
+  byte_buffer all;
+  for (const auto& each : tree_.all()) append_sized(all, std::pair<std::string, item>(each));
+  co_await to.write(all.view());
+}
+
 awaitable<void> machine::restore(raft::snapshot_source& from) {
   std::array<std::byte, 4> number;
   co_await raft::read_whole(from, number);

@@ -35,6 +35,8 @@ class machine {
   void apply(const raft::entry& next, byte_buffer& result);
   awaitable<void> snapshot(raft::snapshot_sink& to);
   awaitable<void> restore(raft::snapshot_source& from);
+  /// Only the tree is the same on all nodes. The history may begin at different records.
+  awaitable<void> digest(raft::snapshot_sink& to);
 
   [[nodiscard]] const tree& all() const noexcept { return tree_; }
   [[nodiscard]] const history& past() const noexcept { return history_; }

@@ -62,6 +62,7 @@ struct raft_allocation_group : testing::TestWithParam<std::size_t> {
       options.directory = directory.file(std::to_string(i + 1));
       options.log = quick_log();
       options.members = members;
+      options.checks.period = duration(0);  // the end of a period allocates, at any moment
       nodes[i] = test::run(io, node<counter>::open(env, options, machines[i]));
       server_options serving;
       serving.channel = nodes[i]->hello();

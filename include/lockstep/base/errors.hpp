@@ -5,6 +5,7 @@
 #include "lockstep/base/language.hpp"
 
 #include <cerrno>
+#include <stdexcept>
 #include <string>
 #include <system_error>
 
@@ -45,6 +46,7 @@ enum class errc {
   directory_lost,  ///< a directory in use, or files in it, were removed, replaced or truncated
   session_lost,    ///< a session has ended, and it is no longer known which of its commands were applied
   log_rewound,     ///< other code has truncated or reset a log while a follower was appending to it
+  answer_lost,     ///< a command was applied, but its answer cannot be delivered
 };
 
 namespace detail {
@@ -80,6 +82,7 @@ class category final : public std::error_category {
       case errc::directory_lost: return "the directory or its files were removed, replaced or cut short meanwhile";
       case errc::session_lost: return "the session has ended";
       case errc::log_rewound: return "the log was truncated or reset meanwhile";
+      case errc::answer_lost: return "the command was applied, but its answer is lost";
     }
     return "unknown lockstep error " + std::to_string(value);
   }
@@ -90,6 +93,18 @@ inline const std::error_category& lockstep_category() noexcept {
   static const detail::category instance;
   return instance;
 }
+
+namespace detail {
+/// A system_error whose text is not followed by the code's own message.
+class worded_error : public std::system_error {
+ public:
+  worded_error(std::error_code code, const std::string& text) : system_error(code), text_(text) {}
+  [[nodiscard]] const char* what() const noexcept override { return text_.what(); }
+
+ private:
+  std::runtime_error text_;  // unlike a string, it is copied without throwing
+};
+}  // namespace detail
 
 inline std::error_code make_error_code(errc value) noexcept { return {static_cast<int>(value), lockstep_category()}; }
 

@@ -3,6 +3,7 @@
 
 #include "lockstep/compiled/detail/lists.hpp"
 #include "lockstep/raft.hpp"
+#include "lockstep/raft/detail/divergence_impl.hpp"
 #include "lockstep/raft/detail/node_pending_impl.hpp"
 
 namespace lockstep {

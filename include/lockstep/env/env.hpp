@@ -149,4 +149,8 @@ template <environment E>
   return path;
 }
 
+/// Whether the environment is the simulator's, in which blocks fail a run instead of printing a warning.
+template <class Env>
+concept simulated_environment = Env::is_simulated;
+
 }  // namespace lockstep

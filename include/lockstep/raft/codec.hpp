@@ -30,10 +30,11 @@
 //
 // A member announces its group before any other message, and again when the group changes:
 //
-//   36 group_notice        both       group | code | removed | human-readable text
+//   36 group_notice        both       group | code | removed | with a code, human-readable text; otherwise a report
 //
 //   code      0, or why the sender ends the connection, a lockstep::errc
 //   removed   0, or the index of a committed configuration that excludes the receiver
+//   report    a member_report (raft/detail/divergence.hpp), or nothing. Releases up to 0.2.0 ignore it
 //
 // The notice is sent only to nodes whose handshake indicates support for groups; see process_features().
 #pragma once

@@ -47,6 +47,9 @@ class basic_node;
 
 namespace detail {
 
+template <environment Env>
+class member_leading;
+
 /// All calls of basic_node except open(). They do not depend on the state machine's type, so they are compiled once.
 template <environment Env>
 class node_engine : lockstep::detail::core_host<effects> {
@@ -65,7 +68,7 @@ class node_engine : lockstep::detail::core_host<effects> {
 
   /// Takes part in the group until close(). Call it once.
   /// @throws the failure that stopped the node: a disk error (refill_begun as for open()), or a violation of Raft's
-  ///   rules.
+  ///   rules; apply_failed; state_diverged.
   /// Cancellation: the node stops taking part, and this returns normally. close() must still be called.
   awaitable<void> run();
 
@@ -103,6 +106,12 @@ class node_engine : lockstep::detail::core_host<effects> {
   /// Takes a snapshot of the applied state, even if none is due, and compacts the log that it covers.
   /// @return no error once the snapshot is durable; timed_out (it is still taken), closed.
   awaitable<std::error_code> snapshot(duration limit);
+
+  /// Compares this node's whole state with those of all other members, however large it is. That takes up to two
+  /// periods of node_options::checks, plus the time to hash it.
+  /// @return no error: they are equal; diverged (see status()), timed_out (a member is down or has another version),
+  ///   closed, wrong_node (this is a witness, or the checks are off).
+  awaitable<std::error_code> check_state(duration limit);
 
   // --- leadership
 
@@ -219,8 +228,8 @@ awaitable<void> open_node(node_engine<Env>& unopened) {
 template <environment Env, state_machine Machine>
 class basic_node : public detail::node_engine<Env> {
  public:
-  /// Opens or creates the directory. `machine` must be in its initial state: the node applies the committed commands
-  /// to it again. `env` and `machine` must outlive the node.
+  /// Opens or creates the directory. `machine` must be in its initial state, unless it is a stored_machine: the node
+  /// applies the committed commands to it again. `env` and `machine` must outlive the node.
   /// @throws system_error: wrong_cluster, wrong_node (the directory belongs to another node), invalid_argument (see
   ///   node_options::members), log_locked (the text names the holder's pid), corrupt, or a file system error.
   /// @throws refill_begun: call open() again with a new state machine. The node then starts empty, and the group

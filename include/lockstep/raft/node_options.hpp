@@ -10,12 +10,23 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
 namespace lockstep::raft {
 
 /// The default purpose of the connections between members.
 inline constexpr const char* raft_purpose = "raft";
+
+/// How the members of a group compare their results and states; see docs/changing.md.
+struct check_options {
+  /// A difference is found within two periods. Use the same value on every node. 0: never compare.
+  duration period = std::chrono::seconds(10);
+  /// A larger state is hashed only by check_state(). So is any state if node_options::snapshot_after_bytes is 0.
+  std::uint64_t max_state_bytes = 16U << 20;
+  /// Whether a difference stops the node even if no majority shows who is right. Unset: only in the simulator.
+  std::optional<bool> stops_without_majority;
+};
 
 struct node_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
@@ -44,11 +55,13 @@ struct node_options {
   bool witness = false;
 
   /// The node takes a snapshot when the commands applied since the last one reach both this size and the size of that
-  /// snapshot. The cost per command therefore does not grow with the state. 0: never.
+  /// snapshot. The cost per command therefore does not grow with the state. 0: never. After a start, each member waits
+  /// for a different further share, below one half, so that they do not all take their snapshots at once.
   std::uint64_t snapshot_after_bytes = 64u << 20;
   /// How much of the log is kept when a snapshot covers it, for followers that are only a little behind.
   std::uint64_t keep_log_bytes = 64u << 20;
 
+  check_options checks;
   log_options log;
   snapshot_options snapshots;
   /// Sizes and timeouts. The node fills in the identities and `features`. It derives a missing keepalive from the

@@ -5,6 +5,7 @@
 #include "lockstep/raft/core.hpp"
 
 #include <optional>
+#include <stdexcept>
 #include <string>
 #include <system_error>
 #include <vector>
@@ -57,12 +58,28 @@ struct node_status {
   /// The time since the last message from a leader. Empty: none has arrived, or this node leads.
   std::optional<duration> leader_silent_for;
   std::vector<member_status> members;  ///< all other members
+  /// Where this node and a connected member differ. Without a majority for either, it is also in `trouble`.
+  std::string divergence;
+  index_t equal_at = 0;  ///< the newest record after which all members are known to have had the same state
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:
 /// its next open() starts empty, and keeps the damaged files. Code: corrupt.
 struct refill_begun : std::system_error {
   explicit refill_begun(const std::system_error& damage) : system_error(damage) {}
+};
+
+/// The state machine cannot apply a committed record: it threw, or the record is of a later version of the program. The
+/// node has stopped before that record, and tries it again at each start. A std::system_error of the machine keeps its
+/// code instead.
+struct apply_failed : std::runtime_error {
+  apply_failed(index_t at, const std::string& why) : runtime_error(why), index(at) {}
+  index_t index;
+};
+
+/// This node's results or state differ from those of a majority. The text says where.
+struct state_diverged : std::runtime_error {
+  using runtime_error::runtime_error;
 };
 
 }  // namespace lockstep::raft

@@ -38,6 +38,7 @@
 #include <cstdint>
 #include <cstring>
 #include <optional>
+#include <string_view>
 
 namespace lockstep::raft::snapshot_format {
 
@@ -48,6 +49,8 @@ inline constexpr std::size_t fixed_header_bytes = 48;
 inline constexpr std::size_t check_bytes = 8;
 inline constexpr std::size_t trailer_bytes = 32;
 inline constexpr std::uint32_t max_block_bytes = 8u << 20;  // one block fits into a frame of the default limit
+/// The whole content of a snapshot whose state is on the state machine's own disk (stored_machine).
+inline constexpr std::string_view placeholder = "LOCKSTATEONDISK1";
 
 constexpr std::size_t header_bytes(std::size_t configuration_bytes) noexcept {
   return (fixed_header_bytes + configuration_bytes + 7) / 8 * 8 + check_bytes;

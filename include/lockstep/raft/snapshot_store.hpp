@@ -339,6 +339,14 @@ class basic_snapshot_store<Env>::receiver {
   std::uint64_t synced_ = 0;
 };
 
+/// Whether a snapshot of this store holds snapshot_format::placeholder instead of a state. @throws as read().
+template <environment Env>
+bool holds_placeholder(const basic_snapshot_store<Env>& store, const snapshot_info& info) {
+  std::array<std::byte, snapshot_format::placeholder.size()> bytes;
+  if (info.state_bytes != bytes.size()) return false;
+  return store.read(info.id.at.index)->read(bytes) == bytes.size() && as_text(bytes) == snapshot_format::placeholder;
+}
+
 }  // namespace lockstep::raft
 
 #include "lockstep/raft/detail/snapshot_store_impl.hpp"

@@ -24,7 +24,11 @@
 #include <concepts>
 #include <cstddef>
 #include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
 #include <system_error>
+#include <type_traits>
 
 namespace lockstep::raft {
 
@@ -75,7 +79,8 @@ inline awaitable<void> read_whole(snapshot_source& from, mutable_bytes into) {
 
 /// `apply(entry, result)` changes the state and appends the answer to `result`, whose existing bytes it keeps. It must
 /// depend only on the state and the entry: not on a clock, randomness, addresses or the order of a hash table. It must
-/// accept any payload and never throw. An invalid command gets an answer that reports the error, and changes nothing.
+/// accept any payload. An invalid command gets an answer that reports the error, and changes nothing. An exception
+/// stops the node, and every other node at the same record: see apply_failed.
 ///
 /// `snapshot(sink)` writes the state as the top of this file describes. Equal states must write equal bytes. Only one
 /// snapshot runs at a time. An exception or a cancellation must leave the state unchanged.
@@ -85,6 +90,9 @@ inline awaitable<void> read_whole(snapshot_source& from, mutable_bytes into) {
 /// another restore() may follow.
 ///
 /// The node makes all calls from one thread at a time.
+///
+/// The members compare hashes of their results and snapshots (check_options). A release of the program that encodes
+/// either differently must declare a new `static constexpr unsigned version`; only equal versions are compared.
 template <class M>
 concept state_machine = requires(M& machine, const entry& next, byte_buffer& result, snapshot_sink& to,
                                  snapshot_source& from) {
@@ -92,5 +100,81 @@ concept state_machine = requires(M& machine, const entry& next, byte_buffer& res
   { machine.snapshot(to) } -> std::same_as<awaitable<void>>;
   { machine.restore(from) } -> std::same_as<awaitable<void>>;
 };
+
+/// A machine whose snapshots differ between nodes, or have side effects. The members then compare what `digest(sink)`
+/// writes. It follows the rules of snapshot(); if it throws, that comparison is left out.
+template <class M>
+concept digesting_machine = requires(M& machine, snapshot_sink& to) {
+  { machine.digest(to) } -> std::same_as<awaitable<void>>;
+};
+
+/// A machine that keeps its state on disk. A start neither restores nor replays what it has stored, and the node calls
+/// snapshot() only for a member that needs the whole state.
+///
+/// `commit(mark)` follows each batch of apply() calls, and each restore(). It stores `mark`, which is binary, in one
+/// transaction with all changes since the last commit. `stored()` is called once, at the start. It returns the last
+/// mark that was stored, or an empty string. A machine that turns out to have no disk may return std::nullopt instead.
+///
+/// If commit() does not wait for the disk, add `awaitable<void> sync()`, which makes all commits durable. The node
+/// calls it before it compacts its log.
+template <class M>
+concept stored_machine = requires(M& machine, std::string_view mark) {
+  { machine.stored() } -> std::convertible_to<std::optional<std::string>>;
+  machine.commit(mark);
+};
+
+namespace detail {
+
+// The optional parts of a machine, with their defaults. A wrapper such as `sessions` passes them on.
+
+template <class M>
+constexpr unsigned version_of() noexcept {
+  if constexpr (requires { typename std::integral_constant<unsigned, M::version>; }) {
+    return M::version;
+  } else {
+    return 0;
+  }
+}
+
+template <class M>
+std::uint64_t format_of([[maybe_unused]] const M& machine) noexcept {
+  if constexpr (requires { machine.compared_format(); }) {
+    return machine.compared_format();
+  } else {
+    return version_of<M>();
+  }
+}
+
+/// The part of a result that must be equal on all members.
+template <class M>
+bytes_view compared_part_of(bytes_view result) noexcept {
+  if constexpr (requires { M::compared_part(result); }) {
+    return M::compared_part(result);
+  } else {
+    return result;
+  }
+}
+
+template <class M>
+awaitable<void> digest_of(M& machine, snapshot_sink& to) {
+  if constexpr (digesting_machine<M>) {
+    return machine.digest(to);
+  } else {
+    return machine.snapshot(to);
+  }
+}
+
+inline awaitable<void> sync_nothing() { co_return; }
+
+template <class M>
+awaitable<void> sync_of([[maybe_unused]] M& machine) {
+  if constexpr (stored_machine<M> && requires { machine.sync(); }) {
+    return machine.sync();
+  } else {
+    return sync_nothing();
+  }
+}
+
+}  // namespace detail
 
 }  // namespace lockstep::raft

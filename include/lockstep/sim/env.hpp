@@ -24,6 +24,8 @@ inline constexpr std::chrono::hours wall_begin{24 * 365 * 50};
 /// See the top of this file and the concept `environment`.
 class env {
  public:
+  static constexpr bool is_simulated = true;
+
   using stream = sim::stream;
   using acceptor = sim::acceptor;
 

@@ -59,6 +59,24 @@ awaitable<std::error_code> node_engine<Env>::snapshot(duration limit) {
   co_return node_.stopped() ? errc::closed : std::error_code();
 }
 
+template <environment Env>
+awaitable<std::error_code> node_engine<Env>::check_state(duration limit) {
+  if (!node_.compares()) co_return errc::wrong_node;
+  const gate::holder inside(node_.driver.callers());
+  const time_point until = node_.deadline_after(limit);
+  const index_t wanted = applied();
+  applier_.ask_for_states();
+  const auto differs = [this] { return node_.checks.found().is != divergence::whose::none; };
+  while (!differs() && node_.checks.equal_at() < wanted && !node_.expired(until)) {
+    if (!node_.checks.is_asking()) applier_.ask_for_states();  // another call has ended
+    (void)co_await node_.wait_for_change(until);
+  }
+  node_.checks.stop_asking();
+  node_.notify_changed();
+  if (differs()) co_return errc::diverged;
+  co_return node_.checks.equal_at() >= wanted ? std::error_code() : node_.expired(until);
+}
+
 // --- leadership
 
 template <environment Env>
@@ -116,7 +134,9 @@ node_status node_engine<Env>::status() const {
   made.cluster = node_.options.cluster;
   made.group = node_.group();
   made.is_new = node_.storage.hard().is_new();
-  made.trouble = node_.trouble;
+  made.divergence = node_.checks.found().text;
+  made.equal_at = node_.checks.equal_at();
+  made.trouble = node_.checks.found().is >= divergence::whose::undecided ? made.divergence : node_.trouble;
   made.witness = node_.options.witness;
   made.first = log().first_index();
   made.durable = log().acked().index;

@@ -36,14 +36,20 @@ class log_clock {
     last_seen_ = env_.now();
   }
 
+  /// The time that this leader would give a record at `now`. Starts the clock if it is stopped.
+  std::uint64_t time_at(time_point now) {
+    if (last_seen_) return last_ns_ + static_cast<std::uint64_t>((now - *last_seen_).count());
+    if (last_ns_ == 0 || follows_calendar_) {
+      advance_to(static_cast<std::uint64_t>(env_.wall_now().time_since_epoch().count()));
+    }
+    last_seen_ = now;
+    return last_ns_;
+  }
+
   /// Returns the encoded time for a new record of this leader.
   std::array<std::byte, timestamp_bytes> stamp() {
     const time_point now = env_.now();
-    if (last_seen_) {
-      last_ns_ += static_cast<std::uint64_t>((now - *last_seen_).count());
-    } else if (last_ns_ == 0 || follows_calendar_) {
-      advance_to(static_cast<std::uint64_t>(env_.wall_now().time_since_epoch().count()));
-    }
+    last_ns_ = time_at(now);
     last_seen_ = now;
     std::array<std::byte, timestamp_bytes> encoded;
     store_le(encoded.data(), last_ns_);

@@ -1,5 +1,5 @@
 // node_connection: one open connection with another Raft node. Queues the messages that the channel cannot take at
-// once, and announces this node's group (raft/group_id.hpp) before any message.
+// once, and announces this node's group (raft/group_id.hpp) and its report (divergence.hpp) before any message.
 #pragma once
 
 #include "lockstep/frame/any_channel.hpp"
@@ -33,14 +33,22 @@ class node_connection {
 
   // --- group notices
 
-  [[nodiscard]] bool must_announce_group() const { return announced_ != node_.group() && understands_notices(); }
+  [[nodiscard]] bool must_announce_group() const {
+    return (announced_ != node_.group() || reported_ != node_.checks.serial()) && understands_notices();
+  }
   /// Announces the group if necessary. @return false if the channel has no room.
   bool try_announce_group();
   awaitable<void> announce_group();
   /// Notifies the peer, if the channel has room, that the configuration at `index` excludes it.
   void announce_removal(index_t index);
 
-  void set_peer_group(group_id group) noexcept { peer_group_ = group; }
+  /// Takes the facts of a notice without a refusal.
+  void on_notice(const group_notice& notice) noexcept {
+    peer_group_ = notice.group;
+    peer_reports_ = peer_reports_.value_or(!notice.why.empty());
+  }
+  /// Whether the peer's release sends reports. Empty until its first notice has arrived.
+  [[nodiscard]] std::optional<bool> peer_reports() const { return understands_notices() ? peer_reports_ : false; }
   [[nodiscard]] bool is_foreign() const { return node_.is_other_group(peer_group_); }
 
   /// Stops exchanging messages, and sends the reason. The peer then closes the connection. If this side closed it,
@@ -63,7 +71,9 @@ class node_connection {
   any_channel& channel_;
   opened_by opener_;
   std::optional<group_id> announced_;
+  std::uint64_t reported_ = 0;
   group_id peer_group_ = 0;
+  std::optional<bool> peer_reports_;
   std::exception_ptr refused_;
   std::deque<message> queue_;  // fills while the channel is full, or sends records that must not be overtaken
   wait_list message_queued_;
@@ -99,16 +109,23 @@ awaitable<void> node_connection<Env>::send_queued() {
 template <environment Env>
 bool node_connection<Env>::try_announce_group() {
   if (!must_announce_group()) return true;
-  if (!channel_.try_send(group_notice::kind, new_notice().encode().view())) return false;
+  const encoded_words words = new_notice().encode();
+  const byte_buffer report = node_.checks.encode_report();
+  const std::array<bytes_view, 2> parts{words.view(), report.view()};
+  if (!channel_.try_send(group_notice::kind, parts)) return false;
   announced_ = node_.group();
+  reported_ = node_.checks.serial();
   return true;
 }
 
 template <environment Env>
 awaitable<void> node_connection<Env>::announce_group() {
   announced_ = node_.group();
+  reported_ = node_.checks.serial();
   const encoded_words words = new_notice().encode();
-  co_await channel_.send(group_notice::kind, words.view());
+  const byte_buffer report = node_.checks.encode_report();
+  const std::array<bytes_view, 2> parts{words.view(), report.view()};
+  co_await channel_.send(group_notice::kind, parts);
 }
 
 template <environment Env>

@@ -5,6 +5,7 @@
 #include "lockstep/driver/driver.hpp"
 #include "lockstep/env/alarm.hpp"
 #include "lockstep/raft/core.hpp"
+#include "lockstep/raft/detail/divergence.hpp"
 #include "lockstep/raft/detail/node_storage.hpp"
 
 #include <functional>
@@ -58,6 +59,8 @@ class node_context {
   log_clock<Env> clock;
   std::optional<raft::core<node_log_view<Env>>> core;  ///< set by start_core()
   std::string trouble;                                 ///< see node_status::trouble
+  divergence_check checks;
+  bool needs_reports = false;  ///< the log has records that a release without reports would misread
 
   void start_core(stored_state stored);
 
@@ -67,6 +70,8 @@ class node_context {
   [[nodiscard]] bool members_are_committed() const noexcept { return core->members_index() <= core->commit(); }
   [[nodiscard]] bool stopped() const noexcept { return driver.stopped(); }
   [[nodiscard]] instant now() const { return driver.now(); }
+  [[nodiscard]] bool compares() const noexcept { return options.checks.period > duration(0) && !options.witness; }
+  [[nodiscard]] duration check_period() const noexcept { return compares() ? options.checks.period : duration::max(); }
 
   // --- inputs
 
@@ -148,6 +153,7 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       driver(on, host),
       storage(on, options),
       clock(on, options.log_time_follows_calendar),
+      checks(options.core.id, static_cast<std::uint64_t>(check_period().count())),
       index_applied(on.get_executor()),
       read_released(on.get_executor()),
       deadlines(on, [this](time_point) {

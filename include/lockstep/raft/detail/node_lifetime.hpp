@@ -50,10 +50,11 @@ awaitable<void> node_engine<Env>::load() {
   node_storage<Env>& files = node_.storage;
   co_await files.open_data();
   const std::optional<snapshot_info> newest = files.snapshots().newest();
-  if (newest) co_await snapshots_.restore(newest->id.at.index);
+  co_await snapshots_.load(newest);
   co_await files.prepare_log(newest);
   node_.start_core(files.recover(newest, node_.clock));
   files.check_founders(core().members());
+  applier_.check_stored_against_log();
   applier_.apply_up_to(core().applicable());
 }
 

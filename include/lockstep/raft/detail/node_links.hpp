@@ -25,6 +25,7 @@ class node_links {
  public:
   node_links(node_context<Env>& context, node_snapshots<Env>& snapshots)
       : node_(context),
+        snapshots_(snapshots),
         incarnation_(process_features(context.env.random())),
         recipient_(context, snapshots),
         primary_changed_(context.env.get_executor()),
@@ -49,7 +50,7 @@ class node_links {
   using connection = node_connection<Env>;
 
   struct remote {
-    remote(node_context<Env>& context, node_id its_id) : id(its_id), snapshot(context, its_id) {}
+    remote(node_links& of, node_id its_id) : id(its_id), snapshot(of.node_, of.snapshots_, its_id) {}
 
     void abort_connections() {
       for (connection& each : connections) each.channel().abort();
@@ -67,7 +68,7 @@ class node_links {
     snapshot_sender<Env> snapshot;
   };
 
-  remote& remote_of(node_id id) { return remotes_.try_emplace(id, node_, id).first->second; }
+  remote& remote_of(node_id id) { return remotes_.try_emplace(id, *this, id).first->second; }
   void dial_new_members();
   void abort_foreign_connections();
   awaitable<void> dial(remote& peer);
@@ -89,9 +90,11 @@ class node_links {
   void after_message(remote& peer, connection& via, const message& in, const step_result& result);
   awaitable<void> on_snapshot_frame(remote& peer, connection& via, const frame_view& frame);
   void on_group_notice(remote& peer, connection& via, const frame_view& frame);
+  bool may_ship(remote& peer, connection& via);
   void refuse(remote& peer, connection& via, errc cause, const std::string& why);
 
   node_context<Env>& node_;
+  node_snapshots<Env>& snapshots_;
   const std::uint64_t incarnation_;  // identifies this process; the handshake carries it in `features`
   snapshot_recipient<Env> recipient_;
   std::map<node_id, remote> remotes_;  // never shrinks, so references stay valid
@@ -160,7 +163,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
       connected_at = env.now();
       co_await run_connection(peer, *over, opened_by::this_node);
     } catch (const std::system_error& error) {
-      peer.trouble = error.what();
+      if (std::exchange(peer.trouble, error.what()) != error.what()) node_.notify_changed();
       if (error.code() == errc::corrupt) node_.driver.fail(std::current_exception());  // the data to send is damaged
       if (error.code() == errc::idle_timeout) peer.abort_connections();  // the inbound ones may be dead too
     }
@@ -275,6 +278,7 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
   }
   if (via->refused()) failure = via->refused();
   all.erase(via);
+  if (all.empty()) node_.checks.forget(peer.id);
   report_disconnect(peer.id);
   primary_changed_.notify_all();
   node_.notify_changed();

@@ -62,12 +62,31 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
     removed_at_ = notice->removed;
     node_.notify_changed();
   }
-  via.set_peer_group(notice->group);
-  if (!via.is_foreign() || via.refused()) return;
+  via.on_notice(*notice);
+  if (via.refused()) return;
+  if (!via.is_foreign()) {
+    const bool is_sound = notice->why.empty() || node_.checks.take_report(peer.id, as_bytes(notice->why));
+    if (!is_sound) throw std::system_error(errc::malformed, "the report of " + sender);
+    return node_.notify_changed();
+  }
   refuse(peer, via, errc::wrong_cluster,
          sender + " belongs to group " + name_of(notice->group) + ", and node " + std::to_string(node_.id()) +
              " to group " + name_of(node_.core->group()) +
              ": they were founded apart, and their data cannot be merged");
+}
+
+// An older release would misread the records or the snapshot. A witness reads neither.
+template <environment Env>
+bool node_links<Env>::may_ship(remote& peer, connection& via) {
+  if (node_.driver.busy() || via.refused()) return false;
+  if (!node_.needs_reports || via.peer_reports() == true || node_.core->members().witnesses.contains(peer.id))
+    return true;
+  if (via.peer_reports() == false) {
+    refuse(peer, via, errc::wrong_version,
+           "node " + std::to_string(peer.id) +
+               " runs lockstep 0.2.0 or older, and its group has been upgraded beyond that: upgrade this node too");
+  }
+  return false;
 }
 
 template <environment Env>

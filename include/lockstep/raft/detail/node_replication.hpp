@@ -124,7 +124,7 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       continue;
     }
     if (via.must_announce_group() && !via.refused()) co_await via.announce_group();
-    const append_plan plan = node_.driver.busy() || via.refused() ? append_plan() : node_.core->next_append(peer.id);
+    const append_plan plan = may_ship(peer, via) ? node_.core->next_append(peer.id) : append_plan();
     if (plan.send == append_plan::what::nothing) {
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
     } else if (plan.send == append_plan::what::snapshot) {
@@ -247,16 +247,21 @@ template <environment Env>
 awaitable<void> node_applier<Env>::run() {
   seek(applied_.index + 1);
   while (!node_.stopped()) {
+    if (node_.checks.must_judge()) judge();
+    if (is_unconfirmed_ && applied_.index <= limit_) confirm_stored();
     if (node_.must_store_group()) {
       co_await node_.store_group();
-    } else if (applied_.index < limit_ && !restoring_) {
+    } else if (applied_.index < limit_ && !restoring_ && !is_held_) {
       apply_batch();
+      if (is_on_disk_) commit_if_due();
+      idle_at_ = node_.deadline_after(node_.check_period());
       node_.storage.commits().note(applied_, node_.clock.last_ns());
       node_.notify_changed();
       node_.index_applied.notify_up_to(applied_.index);
       co_await asio::post(node_.env.get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
-      (void)co_await node_.wait_for_change();  // woken by the step that commits a record
+      check_while_idle();
+      (void)co_await node_.wait_for_change(idle_at_);  // woken by the step that commits a record
     }
   }
 }
@@ -269,20 +274,33 @@ void node_applier<Env>::apply_batch() {
   for (const record each : batch) {
     if (each.index > limit_) return seek(each.index);
     verifier.verify(each, node_.log().directory());
-    apply(each);
+    const bool is_command = each.kind == data_record && !node_.options.witness;
+    const std::optional<std::uint64_t> time_ns = is_command ? timestamp_of(each.payload) : std::nullopt;
+    if (time_ns && node_.checks.ends_period(*time_ns)) {
+      make_checkpoint();
+      node_.checks.end_period();
+      if (is_held_) return seek(each.index);
+    }
+    apply(each, time_ns);
   }
 }
 
 template <environment Env>
-void node_applier<Env>::apply(const record& next) {
+void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> time_ns) {
   result_.clear();
-  const std::optional<std::uint64_t> time_ns = timestamp_of(next.payload);
-  if (next.kind == data_record && time_ns && !node_.options.witness) {
+  if (time_ns) {
     entry command;
     command.at = next.position();
     command.time_ns = *time_ns;
     command.payload = next.payload.subspan(timestamp_bytes);
-    machine_->apply(command, result_);
+    try {
+      const any_machine::fingerprint made = machine_->apply(command, result_);
+      node_.checks.add_result(next.index, *time_ns, made.format, made.of_result);
+    } catch (...) {
+      restoring_ = true;  // the state may be half changed, and must reach no reader and no snapshot
+      fail_at(next.index);
+    }
+    has_state_ = true;
   } else if (next.kind == config_record) {
     if (auto config = decode_configuration(next.payload)) members_ = std::move(*config);
   }

@@ -21,10 +21,11 @@ namespace lockstep::raft::detail {
 template <environment Env>
 class snapshot_sender {
  public:
-  snapshot_sender(node_context<Env>& context, node_id follower) : node_(context), follower_(follower) {}
+  snapshot_sender(node_context<Env>& context, node_snapshots<Env>& snapshots, node_id follower)
+      : node_(context), snapshots_(snapshots), follower_(follower) {}
 
   /// Sends the newest snapshot. Reports only a failure to the core, which learns of success from the follower's
-  /// acknowledgement.
+  /// acknowledgement. If a snapshot must be taken first, it only waits for a change.
   awaitable<void> send(any_channel& over);
   /// Takes an `accepted`, `refused` or `done` frame, from any connection with the follower.
   void on_reply(const frame_view& frame);
@@ -43,6 +44,7 @@ class snapshot_sender {
   }
 
   node_context<Env>& node_;
+  node_snapshots<Env>& snapshots_;
   node_id follower_;
   std::uint64_t offered_ = 0;   // the checksum of the last snapshot that was offered
   std::optional<reply> reply_;  // the last reply about that snapshot
@@ -76,6 +78,10 @@ class snapshot_recipient {
 
 template <environment Env>
 awaitable<void> snapshot_sender<Env>::send(any_channel& over) {
+  if (!snapshots_.prepare_sending()) {
+    (void)co_await node_.wait_for_change();
+    co_return;
+  }
   const std::optional<snapshot_info> newest = node_.storage.snapshots().newest();
   if (!newest) {
     const std::system_error gap(errc::corrupt, "no snapshot covers the records before the log");
@@ -141,6 +147,7 @@ void snapshot_sender<Env>::on_reply(const frame_view& frame) {
   // A reply about the previous snapshot may arrive after the next offer.
   if (!received || received->checksum != offered_) return;
   reply_ = received;
+  if (kind == snapshot_frame::done) snapshots_.release_whole();
   node_.notify_changed();
 }
 

@@ -1,5 +1,7 @@
 // node_snapshots: takes snapshots and compacts the log, and installs the snapshots that a leader has sent.
 // node_snapshot_transfer.hpp moves them between nodes.
+//
+// The snapshot of a state on disk holds only a placeholder, except while a member needs the whole state.
 #pragma once
 
 #include "lockstep/raft/detail/node_applier.hpp"
@@ -14,7 +16,7 @@ class node_snapshots {
   using store_type = basic_snapshot_store<Env>;
 
   node_snapshots(node_context<Env>& context, node_applier<Env>& applier)
-      : node_(context), applier_(applier), machine_lock_(context.env.get_executor()) {}
+      : node_(context), applier_(applier), machine_lock_(applier.machine_lock()) {}
 
   /// Takes a snapshot whenever one is due, until the node stops.
   awaitable<void> run();
@@ -25,15 +27,31 @@ class node_snapshots {
   }
   [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
 
-  /// Loads a stored snapshot into the state machine.
-  awaitable<void> restore(index_t index);
+  /// Whether the newest snapshot can be sent. If not, it makes one due that can.
+  bool prepare_sending() {
+    if (!has_whole_state_) want(content::whole);
+    return has_whole_state_;
+  }
+  /// The newest snapshot is no longer needed for a transfer.
+  void release_whole() {
+    if (applier_.is_on_disk() && has_whole_state_) want(content::placeholder);
+  }
+
+  /// Brings the state machine to the `newest` snapshot, unless it has stored a later state by itself.
+  awaitable<void> load(const std::optional<snapshot_info>& newest);
   /// Stores a completely received snapshot, and replaces the state and the log with it. Must not be cancelled.
   awaitable<void> install(std::unique_ptr<typename store_type::receiver> received);
 
  private:
   struct file_sink;
   struct file_source;
+  enum class content : std::uint8_t { placeholder, whole };
 
+  void want(content next) {
+    if (std::exchange(wanted_, next) != next) node_.notify_changed();
+  }
+  awaitable<void> restore(index_t index);
+  [[nodiscard]] std::uint64_t stagger(std::uint64_t period) const;
   [[nodiscard]] store_type& store() const noexcept { return node_.storage.snapshots(); }
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
@@ -45,7 +63,10 @@ class node_snapshots {
   std::uint64_t newest_bytes_ = 0;
   std::uint64_t applied_bytes_before_ = 0;  // the applier's count at the last snapshot or attempt
   index_t requested_ = 0;
-  gate machine_lock_;  // held while a snapshot is taken or installed
+  bool is_staggered_ = false;  // a snapshot was taken since the start or the last installation
+  bool has_whole_state_ = true;
+  std::optional<content> wanted_;  // makes a snapshot due
+  gate& machine_lock_;
 };
 
 // --- taking
@@ -76,15 +97,29 @@ struct node_snapshots<Env>::file_sink final : snapshot_sink {
 
 template <environment Env>
 bool node_snapshots<Env>::is_due() const {
-  if (newest_index_ < requested_) return true;
-  const std::uint64_t threshold = node_.options.snapshot_after_bytes;
-  return threshold != 0 && applier_.applied_bytes() - applied_bytes_before_ >= std::max(threshold, newest_bytes_);
+  if (newest_index_ < requested_ || wanted_) return true;
+  if (node_.options.snapshot_after_bytes == 0) return false;
+  const std::uint64_t period = std::max(node_.options.snapshot_after_bytes, newest_bytes_);
+  const std::uint64_t applied = applier_.applied_bytes() - applied_bytes_before_;
+  return applied >= period && (is_staggered_ || applied - period >= stagger(period));
+}
+
+// Members that start together would otherwise be due at the same record, and stall the group together.
+template <environment Env>
+std::uint64_t node_snapshots<Env>::stagger(std::uint64_t period) const {
+  std::uint64_t count = 0;
+  std::uint64_t rank = 0;
+  applier_.members().for_each_member([&](node_id id) {
+    ++count;
+    if (id < node_.id()) ++rank;
+  });
+  return count == 0 ? 0 : period / (2 * count) * rank;
 }
 
 template <environment Env>
 awaitable<void> node_snapshots<Env>::run() {
   while (!node_.stopped()) {
-    if (!is_due() || !machine_lock_.empty()) {
+    if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
       (void)co_await node_.wait_for_change();
       continue;
     }
@@ -103,18 +138,29 @@ awaitable<void> node_snapshots<Env>::take() {
   const gate::holder locked(machine_lock_);
   applied_bytes_before_ = applier_.applied_bytes();
   requested_ = 0;
+  is_staggered_ = true;
+  const bool is_whole = std::exchange(wanted_, std::nullopt) == content::whole || !applier_.is_on_disk();
+  has_whole_state_ = has_whole_state_ && is_whole;
   const position at = applier_.applied();
   retention kept;
   kept.max_bytes = std::max<std::uint64_t>(node_.options.keep_log_bytes, 1);
   {
     const auto writer = store().begin(at, applier_.members(), node_.core->group_is_certain() ? node_.core->group() : 0);
     file_sink to(*writer);
-    if (!node_.options.witness) co_await applier_.save(to);
+    if (!is_whole) {
+      co_await applier_.store();
+      co_await to.write(as_bytes(snapshot_format::placeholder));
+    } else if (!node_.options.witness) {
+      co_await applier_.save(to);
+    }
     // open() takes a log that ends before the snapshot for an interrupted installation. With the watermark synced,
     // a damaged log cannot look like that.
     co_await node_.log().sync_watermark();
     const snapshot_info written = co_await writer->finish();
     newest_bytes_ = written.state_bytes;
+    has_whole_state_ = is_whole;
+    if (is_whole) applier_.note_state_bytes(written.state_bytes);
+    if (is_whole && wanted_ == content::whole) wanted_.reset();
   }
   newest_index_ = at.index;
   co_await store().remove_older(1);
@@ -143,13 +189,41 @@ struct node_snapshots<Env>::file_source final : snapshot_source {
 };
 
 template <environment Env>
+awaitable<void> node_snapshots<Env>::load(const std::optional<snapshot_info>& newest) {
+  const bool has_resumed = applier_.resume(newest);
+  if (!newest) co_return;
+  newest_index_ = newest->id.at.index;
+  has_whole_state_ = !holds_placeholder(store(), *newest);
+  if (!has_resumed && !has_whole_state_) {
+    throw std::system_error(errc::corrupt, "the state machine no longer has the state that it stored at record " +
+                                               std::to_string(newest_index_) + ", and " + store().directory() +
+                                               " has no copy of it");
+  }
+  if (!has_resumed) co_await restore(newest_index_);
+  release_whole();
+}
+
+template <environment Env>
 awaitable<void> node_snapshots<Env>::restore(index_t index) {
   const auto reader = store().read(index);
   file_source from(*reader);
-  co_await applier_.restore(from, reader->info());
+  const auto explain = [&](const std::exception& error) {
+    return "cannot restore " + file_paths::join(store().directory(), log_files::numbered(index, ".snap")) + ": " +
+           error.what();
+  };
+  try {
+    co_await applier_.restore(from, reader->info());
+  } catch (const apply_failed& error) {
+    throw apply_failed(index, explain(error));
+  } catch (const std::system_error& error) {
+    if (error.code() != errc::malformed && error.code() != errc::truncated) throw;
+    throw lockstep::detail::worded_error(error.code(), explain(error));
+  }
   applied_bytes_before_ = applier_.applied_bytes();
   newest_index_ = index;
   newest_bytes_ = reader->info().state_bytes;
+  is_staggered_ = false;
+  has_whole_state_ = true;
 }
 
 // The snapshot is durable before the log is reset (D1, D3). After a crash or a stop in between, open() resets the log.
@@ -172,6 +246,7 @@ awaitable<void> node_snapshots<Env>::install(std::unique_ptr<typename store_type
   }
   node_.index_applied.notify_up_to(info.id.at.index);
   co_await store().remove_older(1);
+  release_whole();
 }
 
 template <environment Env>

@@ -67,6 +67,7 @@ class node_storage {
 
   /// The index that the log must reach before the node votes again; 0: it is not being rebuilt.
   [[nodiscard]] index_t rebuild_target() const { return log_->acked().index < rebuild_.index ? rebuild_.index : 0; }
+  [[nodiscard]] bool was_rebuilt() const noexcept { return rebuild_.generation != 0; }
   /// Records that the leader has an acknowledgement for `index`, which the log lacks.
   void note_lost(index_t index) noexcept { lost_ = index; }
   /// Scans the files after the log or the snapshots failed to open.
