@@ -5,6 +5,9 @@
 //     command      | 2 u8 | session u64 | sequence u64 | acknowledged u64 | the machine's command, up to the end |
 //     keep_alive   | 3 u8 | session u64 | acknowledged u64 |
 //     close        | 4 u8 | session u64 |
+//   written by a leader, once every member knows them
+//     tick         | "LOCKTICK" |
+//     upgrade      | "LOCKUPGR" | the text of a service's shape, up to the end |
 //   response
 //     | status u8 | of a command: the machine's answer; of open: session u64; otherwise nothing |
 #pragma once
@@ -16,6 +19,7 @@
 #include <cassert>
 #include <cstdint>
 #include <optional>
+#include <string_view>
 #include <type_traits>
 #include <variant>
 
@@ -24,8 +28,11 @@ namespace lockstep::raft {
 /// The index of the entry that opened the session.
 using session_id = index_t;
 
-/// The limits of all sessions. They are stored in the log rather than in node options, so that all nodes agree. Each
-/// open_session carries limits, which apply to all sessions from then on.
+/// The limits that a session is opened with. They are stored in the log, so that all nodes agree.
+///
+/// In a group of raft::member they apply to that session alone, and member_options::max_sessions replaces
+/// `max_sessions`. Otherwise, and until all members run a release that knows this, they apply to all sessions from then
+/// on.
 struct session_limits {
   std::uint64_t expiry_ns = 3600ull * 1'000'000'000;  ///< a session expires after this much idle log time
   std::uint32_t max_sessions = 1024;                  ///< beyond this, the least recently used one is evicted
@@ -80,6 +87,17 @@ struct session_response {
   session_status status = session_status::done;
   bytes_view body;  ///< empty unless done
 };
+
+namespace detail {
+
+/// As the max_sessions of an open_session: from this record on, each session keeps its own limits and none is evicted.
+/// Older releases read it as a very large number, which has nearly the same effect.
+inline constexpr std::uint32_t own_limits_mark = 0xffff4c53;
+
+inline constexpr std::string_view tick_request = "LOCKTICK";
+inline constexpr std::string_view upgrade_request = "LOCKUPGR";
+
+}  // namespace detail
 
 /// Appends `request` to `to`. Its fields must meet the constraints above.
 void encode_session_request(byte_buffer& to, const session_request& request);

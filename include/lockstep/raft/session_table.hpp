@@ -5,6 +5,8 @@
 //     | version u8, 1 | time_ns u64 | limits, as in open_session | sessions u32 | session after session |
 //   a session; the least recently used one comes first
 //     | id u64 | used u64 | used_ns u64 | acknowledged u64 | responses u32 | response after response |
+//   version 2, once each session has its own limits; sessions ascend by id
+//     | version u8, 2 | time_ns u64 | agreed (u32 length and text) | sessions u32 | limits and session, for each |
 //   a response, ascending by sequence
 //     | sequence u64 | kept u8, 0 or 1 | when kept: u32 length and that many bytes |
 //
@@ -25,6 +27,7 @@
 #include <iterator>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -55,6 +58,10 @@ class session_table {
   void keep_response(const session_command& command, bytes_view response);
   session_status keep_alive(const keep_session_alive& kept);
   session_status close(const close_session& closed);
+  /// From now on each session keeps the limits that it was opened with, and none is evicted. Idempotent.
+  void keep_own_limits();
+  /// Stores the text that the group has agreed on. @pre has_own_limits()
+  void agree(std::string_view text) { agreed_ = text; }
 
   /// Returns the sessions that expired, were closed or were evicted since the last call, in the same order on every
   /// node. Collection starts with collect_ended().
@@ -67,7 +74,14 @@ class session_table {
   [[nodiscard]] std::size_t size() const noexcept { return sessions_.size(); }
   [[nodiscard]] bool contains(session_id id) const;
 
-  void encode(byte_buffer& to) const;
+  [[nodiscard]] bool has_own_limits() const noexcept { return has_own_limits_; }
+  [[nodiscard]] const std::string& agreed() const noexcept { return agreed_; }
+  /// The log time at which the next session expires. If that is after `now_ns`, it may be an earlier time after it.
+  [[nodiscard]] std::optional<std::uint64_t> next_expiry_ns(std::uint64_t now_ns);
+
+  void encode(byte_buffer& to) const { encode(to, responses_are::kept); }
+  /// Like encode(), without the responses' bytes: members may word an answer differently.
+  void encode_for_comparing(byte_buffer& to) const { encode(to, responses_are::left_out); }
   /// @return nothing when `bytes` are not exactly what encode() appends for some table.
   static std::optional<session_table> decode(bytes_view bytes);
 
@@ -81,12 +95,24 @@ class session_table {
     index_t used = 0;           // the last entry that used it
     std::uint64_t used_ns = 0;  // its log time
     std::uint64_t acknowledged = 0;
+    session_limits own;          // if has_own_limits_
+    std::uint64_t filed_ns = 0;  // its key in by_expiry_
     // By sequence.
     std::map<std::uint64_t, kept_response, std::less<>, allocator<std::pair<const std::uint64_t, kept_response>>>
         responses;
   };
 
+  enum class responses_are : bool { kept, left_out };
+
   session* use(session_id id, std::uint64_t acknowledged);
+  [[nodiscard]] const session_limits& limits_of(const session& each) const noexcept {
+    return has_own_limits_ ? each.own : limits_;
+  }
+  [[nodiscard]] std::uint64_t expiry_of(const session& each) const noexcept;
+  void file(session_id id, session& each);
+  void expire_by_own_limits();
+  void encode(byte_buffer& to, responses_are responses) const;
+  void write_session(field_writer to, session_id id, responses_are responses) const;
   void note_end(session_id gone);
   void forget_oldest();
   bool read_session(field_reader& from);
@@ -96,6 +122,10 @@ class session_table {
   session_limits limits_;
   std::map<session_id, session> sessions_;
   std::map<index_t, session_id> by_use_;  // the same sessions by `used`, and so by used_ns as well
+  // With own limits, by_expiry_ replaces by_use_. A use does not update it, so its times may be too early.
+  bool has_own_limits_ = false;
+  std::set<std::pair<std::uint64_t, session_id>> by_expiry_;
+  std::string agreed_;
   std::vector<session_id> ended_;
   bool collects_ended_ = false;
 };

@@ -42,6 +42,12 @@ concept session_watcher = requires(M& machine, session_id gone, const entry& by)
   { machine.session_ended(gone, by) } -> std::same_as<void>;
 };
 
+namespace detail {
+/// The machine of a raft::service, which has timers and a shape that the group agrees on.
+template <class M>
+concept service_machine = M::is_service;
+}  // namespace detail
+
 /// See the top of this file, and session_command.hpp for the bytes. The machine is given each command's own payload,
 /// and a log time that never goes back. Thread safety: none.
 template <state_machine Machine>
@@ -60,10 +66,29 @@ class sessions {
   /// @throws system_error: errc::malformed, errc::truncated, and what the source and the machine throw.
   awaitable<void> restore(snapshot_source& from);
 
+  awaitable<void> digest(snapshot_sink& to);
+
+  /// The machine's mark includes the table, so that both are stored at the same record.
+  std::optional<std::string> stored() requires stored_machine<Machine>;
+  void commit(std::string_view mark) requires stored_machine<Machine>;
+  awaitable<void> sync() { return detail::sync_of(machine_); }
+  /// The size of the last mark.
+  [[nodiscard]] std::size_t mark_bytes() const noexcept { return mark_.size(); }
+
+  [[nodiscard]] std::uint64_t compared_format() const noexcept { return detail::format_of(machine_); }
+  static bytes_view compared_part(bytes_view result) noexcept {
+    return result.first(1 + detail::compared_part_of<Machine>(result.subspan(1)).size());
+  }
+
   [[nodiscard]] const session_table& table() const noexcept { return table_; }
+  [[nodiscard]] std::optional<std::uint64_t> next_expiry_ns(std::uint64_t now_ns) {
+    return table_.next_expiry_ns(now_ns);
+  }
   [[nodiscard]] change_feed& changes() noexcept requires publishing_machine<Machine> { return machine_.changes(); }
 
  private:
+  void advance(const entry& next);
+  void apply_leader_request(const entry& next, byte_buffer& result);
   void apply_request(const entry&, const open_session& open, byte_buffer& result);
   void apply_request(const entry& next, const session_command& command, byte_buffer& result);
   void apply_request(const entry&, const keep_session_alive& kept, byte_buffer& result) {
@@ -73,6 +98,13 @@ class sessions {
     append_status(result, table_.close(closed));
   }
 
+  /// Decodes a table, and lets a service check its shape against the one in there.
+  session_table load_table(bytes_view bytes) {
+    std::optional<session_table> table = session_table::decode(bytes);
+    if (!table) throw std::system_error(errc::malformed, "cannot decode the table of sessions");
+    if constexpr (detail::service_machine<Machine>) machine_.agree(table->agreed());
+    return std::move(*table);
+  }
   void watch_ends() noexcept {
     if constexpr (session_watcher<Machine>) table_.collect_ended();
   }
@@ -90,6 +122,7 @@ class sessions {
 
   Machine& machine_;
   session_table table_;
+  byte_buffer mark_;
 };
 
 // --- implementation
@@ -97,11 +130,33 @@ class sessions {
 template <state_machine Machine>
 void sessions<Machine>::apply(const entry& next, byte_buffer& result) {
   const auto request = decode_session_request(next.payload);
-  if (!request) return append_status(result, session_status::malformed);
-  table_.advance(next.at.index, next.time_ns);
-  report_ended(next);
+  if (!request) return apply_leader_request(next, result);
+  advance(next);
   std::visit([&](const auto& each) { apply_request(next, each, result); }, *request);
   report_ended(next);  // the request itself may have ended sessions
+}
+
+template <state_machine Machine>
+void sessions<Machine>::advance(const entry& next) {
+  if constexpr (detail::service_machine<Machine>) machine_.pass_time(table_.time_ns(), next);
+  table_.advance(next.at.index, next.time_ns);
+  report_ended(next);
+}
+
+template <state_machine Machine>
+void sessions<Machine>::apply_leader_request(const entry& next, byte_buffer& result) {
+  const std::string_view text = as_text(next.payload);
+  const bool is_upgrade = text.starts_with(detail::upgrade_request);
+  if (!is_upgrade && text != detail::tick_request) return append_status(result, session_status::malformed);
+  table_.keep_own_limits();
+  advance(next);
+  if (is_upgrade) {
+    table_.agree(text.substr(detail::upgrade_request.size()));
+    if constexpr (detail::service_machine<Machine>) {
+      machine_.upgrade(table_.agreed(), entry{next.at, table_.time_ns(), {}, 0});
+    }
+  }
+  append_status(result, session_status::done);
 }
 
 template <state_machine Machine>
@@ -160,6 +215,14 @@ awaitable<void> sessions<Machine>::snapshot(snapshot_sink& to) {
 }
 
 template <state_machine Machine>
+awaitable<void> sessions<Machine>::digest(snapshot_sink& to) {
+  byte_buffer bytes;
+  table_.encode_for_comparing(bytes);
+  co_await detail::digest_of(machine_, to);
+  co_await to.write(bytes.view());
+}
+
+template <state_machine Machine>
 awaitable<void> sessions<Machine>::restore(snapshot_source& from) {
   constexpr std::size_t piece = std::size_t{64} << 10;
   std::array<std::byte, sizeof(std::uint64_t)> length;
@@ -173,11 +236,30 @@ awaitable<void> sessions<Machine>::restore(snapshot_source& from) {
     co_await read_whole(from, next);
     left -= count;
   }
-  std::optional<session_table> table = session_table::decode(bytes.view());
-  if (!table) throw std::system_error(errc::malformed);
+  session_table table = load_table(bytes.view());
   co_await machine_.restore(from);
-  table_ = std::move(*table);
+  table_ = std::move(table);
   watch_ends();
+}
+
+// | the node's mark (u32 length and bytes) | the table |
+template <state_machine Machine>
+void sessions<Machine>::commit(std::string_view mark) requires stored_machine<Machine> {
+  mark_.clear();
+  field_writer(mark_).text(mark);
+  table_.encode(mark_);
+  machine_.commit(as_text(mark_.view()));
+}
+
+template <state_machine Machine>
+std::optional<std::string> sessions<Machine>::stored() requires stored_machine<Machine> {
+  std::optional<std::string> whole = machine_.stored();
+  if (!whole || whole->empty()) return whole;
+  field_reader from(as_bytes(*whole));
+  std::string mark(from.text());
+  table_ = load_table(from.rest());
+  watch_ends();
+  return mark;
 }
 
 }  // namespace lockstep::raft

@@ -22,15 +22,57 @@ LOCKSTEP_DECL void session_table::advance(index_t index, std::uint64_t time_ns) 
   while (!by_use_.empty() && time_ns_ - sessions_.at(by_use_.begin()->second).used_ns > limits_.expiry_ns) {
     forget_oldest();
   }
+  if (!by_expiry_.empty() && by_expiry_.begin()->first <= time_ns_) expire_by_own_limits();
+}
+
+LOCKSTEP_DECL std::uint64_t session_table::expiry_of(const session& each) const noexcept {
+  const std::uint64_t longest = ~std::uint64_t{0} - 1 - each.used_ns;
+  return each.used_ns + std::min(limits_of(each).expiry_ns, longest) + 1;
+}
+
+LOCKSTEP_DECL void session_table::file(session_id id, session& each) {
+  by_expiry_.erase({each.filed_ns, id});
+  each.filed_ns = expiry_of(each);
+  by_expiry_.emplace(each.filed_ns, id);
+}
+
+// A session is removed only under its true time. So the order is the same on a node that has restored the table.
+LOCKSTEP_DECL void session_table::expire_by_own_limits() {
+  while (next_expiry_ns(time_ns_).value_or(~std::uint64_t{0}) <= time_ns_) (void)close({by_expiry_.begin()->second});
+}
+
+LOCKSTEP_DECL std::optional<std::uint64_t> session_table::next_expiry_ns(std::uint64_t now_ns) {
+  if (!by_use_.empty()) return expiry_of(sessions_.at(by_use_.begin()->second));
+  while (!by_expiry_.empty()) {
+    const auto [filed_ns, id] = *by_expiry_.begin();
+    if (filed_ns > now_ns || expiry_of(sessions_.at(id)) == filed_ns) return filed_ns;
+    file(id, sessions_.at(id));
+  }
+  return std::nullopt;
+}
+
+LOCKSTEP_DECL void session_table::keep_own_limits() {
+  if (std::exchange(has_own_limits_, true)) return;
+  by_use_.clear();
+  for (auto& [id, each] : sessions_) {
+    each.own = limits_;
+    file(id, each);
+  }
 }
 
 LOCKSTEP_DECL session_id session_table::open(const session_limits& limits) {
+  if (limits.max_sessions == detail::own_limits_mark) keep_own_limits();
   limits_ = limits;
-  while (sessions_.size() >= limits_.max_sessions) forget_oldest();
+  while (!has_own_limits_ && sessions_.size() >= limits_.max_sessions) forget_oldest();
   session& opened = sessions_[index_];
   opened.used = index_;
   opened.used_ns = time_ns_;
-  by_use_.emplace_hint(by_use_.end(), index_, index_);
+  opened.own = limits;
+  if (has_own_limits_) {
+    file(index_, opened);
+  } else {
+    by_use_.emplace_hint(by_use_.end(), index_, index_);
+  }
   return index_;
 }
 
@@ -42,15 +84,16 @@ LOCKSTEP_DECL std::optional<session_table::known_answer> session_table::answer_t
     if (!found->second) return known_answer{session_status::forgotten, {}};
     return known_answer{session_status::done, *found->second};
   }
-  if (command.sequence - known->acknowledged > limits_.window) return known_answer{session_status::outside_window, {}};
+  const std::uint32_t window = limits_of(*known).window;
+  if (command.sequence - known->acknowledged > window) return known_answer{session_status::outside_window, {}};
   return std::nullopt;
 }
 
 LOCKSTEP_DECL void session_table::keep_response(const session_command& command, bytes_view response) {
   kept_response kept;
-  if (response.size() <= limits_.max_response_bytes) kept = as_text(response);
-  auto& responses = sessions_.at(command.session).responses;
-  responses.emplace_hint(responses.end(), command.sequence, std::move(kept));
+  session& owner = sessions_.at(command.session);
+  if (response.size() <= limits_of(owner).max_response_bytes) kept = as_text(response);
+  owner.responses.emplace_hint(owner.responses.end(), command.sequence, std::move(kept));
 }
 
 LOCKSTEP_DECL session_status session_table::keep_alive(const keep_session_alive& kept) {
@@ -61,6 +104,7 @@ LOCKSTEP_DECL session_status session_table::close(const close_session& closed) {
   const auto found = sessions_.find(closed.session);
   if (found == sessions_.end()) return session_status::unknown_session;
   by_use_.erase(found->second.used);
+  by_expiry_.erase({found->second.filed_ns, closed.session});
   sessions_.erase(found);
   note_end(closed.session);
   return session_status::done;
@@ -70,9 +114,11 @@ LOCKSTEP_DECL session_table::session* session_table::use(session_id id, std::uin
   const auto found = sessions_.find(id);
   if (found == sessions_.end()) return nullptr;
   session& used = found->second;
-  auto place = by_use_.extract(used.used);
-  place.key() = index_;
-  by_use_.insert(by_use_.end(), std::move(place));
+  if (!has_own_limits_) {
+    auto place = by_use_.extract(used.used);
+    place.key() = index_;
+    by_use_.insert(by_use_.end(), std::move(place));
+  }
   used.used = index_;
   used.used_ns = time_ns_;
   used.acknowledged = std::max(used.acknowledged, acknowledged);
@@ -89,32 +135,49 @@ LOCKSTEP_DECL void session_table::forget_oldest() {
 
 namespace detail {
 inline constexpr std::uint8_t session_table_version = 1;
+inline constexpr std::uint8_t session_table_version_with_own_limits = 2;
 }  // namespace detail
 
-LOCKSTEP_DECL void session_table::encode(byte_buffer& to) const {
+LOCKSTEP_DECL void session_table::encode(byte_buffer& to, responses_are responses) const {
   field_writer fields(to);
+  const auto count = static_cast<std::uint32_t>(sessions_.size());
+  if (has_own_limits_) {
+    fields.number(detail::session_table_version_with_own_limits).number(time_ns_).text(agreed_).number(count);
+    for (const auto& [id, each] : sessions_) write_session(fields, id, responses);
+    return;
+  }
   fields.number(detail::session_table_version).number(time_ns_);
   detail::write_limits(fields, limits_);
-  fields.number(static_cast<std::uint32_t>(sessions_.size()));
-  for (const auto& [used, id] : by_use_) {
-    const session& each = sessions_.at(id);
-    fields.number(id).number(used).number(each.used_ns).number(each.acknowledged);
-    fields.number(static_cast<std::uint32_t>(each.responses.size()));
-    for (const auto& [sequence, response] : each.responses) {
-      fields.number(sequence).number(static_cast<std::uint8_t>(response ? 1 : 0));
-      if (response) fields.text(*response);
-    }
+  fields.number(count);
+  for (const auto& [used, id] : by_use_) write_session(fields, id, responses);
+}
+
+LOCKSTEP_DECL void session_table::write_session(field_writer to, session_id id, responses_are responses) const {
+  const session& each = sessions_.at(id);
+  if (has_own_limits_) detail::write_limits(to, each.own);
+  to.number(id).number(each.used).number(each.used_ns).number(each.acknowledged);
+  to.number(static_cast<std::uint32_t>(each.responses.size()));
+  for (const auto& [sequence, response] : each.responses) {
+    const bool is_kept = response && responses == responses_are::kept;
+    to.number(sequence).number(static_cast<std::uint8_t>(is_kept ? 1 : 0));
+    if (is_kept) to.text(*response);
   }
 }
 
 LOCKSTEP_DECL std::optional<session_table> session_table::decode(bytes_view bytes) {
   session_table table;
   field_reader from(bytes);
-  if (from.number<std::uint8_t>() != detail::session_table_version) return std::nullopt;
+  const auto version = from.number<std::uint8_t>();
+  table.has_own_limits_ = version == detail::session_table_version_with_own_limits;
+  if (version != detail::session_table_version && !table.has_own_limits_) return std::nullopt;
   table.time_ns_ = from.number<std::uint64_t>();
-  table.limits_ = detail::read_limits(from);
+  if (table.has_own_limits_) {
+    table.agreed_ = from.text();
+  } else {
+    table.limits_ = detail::read_limits(from);
+  }
   const auto count = from.number<std::uint32_t>();
-  if (!table.limits_.sound() || count > table.limits_.max_sessions) return std::nullopt;
+  if (!table.limits_.sound() || (!table.has_own_limits_ && count > table.limits_.max_sessions)) return std::nullopt;
   for (std::uint32_t i = 0; i < count; ++i) {
     if (!table.read_session(from)) return std::nullopt;
   }
@@ -124,8 +187,9 @@ LOCKSTEP_DECL std::optional<session_table> session_table::decode(bytes_view byte
 
 /// Decodes one session. Returns false if it is malformed or out of order.
 LOCKSTEP_DECL bool session_table::read_session(field_reader& from) {
-  const auto id = from.number<std::uint64_t>();
   session next;
+  next.own = has_own_limits_ ? detail::read_limits(from) : limits_;
+  const auto id = from.number<std::uint64_t>();
   next.used = from.number<std::uint64_t>();
   next.used_ns = from.number<std::uint64_t>();
   next.acknowledged = from.number<std::uint64_t>();
@@ -139,6 +203,11 @@ LOCKSTEP_DECL bool session_table::read_session(field_reader& from) {
     if (kept == 1) response = from.text();
   }
   if (!from.good() || id == 0 || id > next.used || next.used_ns > time_ns_) return false;
+  if (has_own_limits_) {
+    if (!next.own.sound() || (!sessions_.empty() && id <= sessions_.rbegin()->first)) return false;
+    file(id, sessions_.emplace_hint(sessions_.end(), id, std::move(next))->second);
+    return true;
+  }
   if (!by_use_.empty()) {
     const auto& [used, before] = *by_use_.rbegin();
     if (next.used <= used || next.used_ns < sessions_.at(before).used_ns) return false;
