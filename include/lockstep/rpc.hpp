@@ -10,6 +10,7 @@
 #include "lockstep/rpc/mesh_calls.hpp"
 #include "lockstep/rpc/peer.hpp"
 #include "lockstep/rpc/rpc_options.hpp"
+#include "lockstep/rpc/serve.hpp"
 #include "lockstep/rpc/server.hpp"
 #include "lockstep/rpc/service.hpp"
 #include "lockstep/rpc/status.hpp"

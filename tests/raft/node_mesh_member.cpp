@@ -33,13 +33,8 @@ class mesh_member_test : public testing::Test {
       if (done.ok()) leader = id;
       reply = std::move(done.result);
     });
-    server_options serving;
-    serving.channel = self->hello();
-    basic_server<sim::env> server(on, address(options.members[id]), serving);
-    self->serve_on(server);
     task_group running(on.get_executor());
-    running.spawn(server.run());
-    running.spawn(self->run());
+    running.spawn(serve(on, *self, address(options.members[id])));
     const std::string request = std::to_string(id);
     for (sim::env::timer pause(on);;) {
       byte_buffer reply;

@@ -157,8 +157,7 @@ TEST(raft_service_machine, an_unknown_request_changes_nothing) {
   for (const std::string& payload :
        {std::string(), std::string("\3"), std::string("\0", 1) + "cut", std::string("\2")}) {
     byte_buffer result;
-    machine.apply(entry{{1, 1, 0}, 0, as_bytes(payload)}, result);
-    EXPECT_EQ(as_text(result.view()), "\1") << payload.size();
+    EXPECT_THROW(machine.apply(entry{{1, 1, 0}, 0, as_bytes(payload)}, result), apply_failed) << payload.size();
   }
   EXPECT_TRUE(machine.state().all.empty());
 }

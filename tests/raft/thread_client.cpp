@@ -185,8 +185,56 @@ TEST_F(raft_thread_client, its_destructor_fails_every_unfinished_call_and_watch)
   EXPECT_EQ(retries.back(), errc::closed);
 }
 
+TEST_F(raft_thread_client, reports_the_loss_of_its_session) {
+  start_member();
+  client_options brief;
+  brief.session.expiry_ns = 2'000'000'000;
+  plain_client client(of, brief);
+  (void)awaited(client.apply(add{1}));
+  std::future<void> loss = client.session_lost();
+  asio::post(strand, [this] { stop.emit(asio::cancellation_type::terminal); });
+  awaited(std::move(loss));
+  EXPECT_EQ(client.session(), 0U);
+}
+
 TEST_F(raft_thread_client, refuses_a_cluster_without_members) {
   EXPECT_THROW(plain_client(cluster("accounts", {})), std::invalid_argument);
+}
+
+TEST(raft_without_strand, several_threads_on_the_executor_abort_with_the_reason) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");
+  const auto misuse = [](const asio::any_io_executor& shared) {
+    const real::env env(shared);
+    for (;;) asio::post(shared, asio::use_future([&env] { (void)env.now(); })).wait();
+  };
+  const auto on_a_pool = [&] {
+    asio::thread_pool pool(4);
+    misuse(pool.get_executor());
+  };
+  const auto on_a_context = [&] {
+    asio::io_context io;
+    const auto busy = asio::make_work_guard(io);
+    for (int count = 0; count < 4; ++count) std::thread([&io] { io.run(); }).detach();
+    misuse(io.get_executor());
+  };
+  EXPECT_DEATH(on_a_pool(), "give it a strand");
+  EXPECT_DEATH(on_a_context(), "give it a strand");
+}
+
+TEST(raft_without_strand, one_thread_after_the_other_may_run_the_executor) {
+  asio::io_context io;
+  const real::env env(io.get_executor());
+  int calls = 0;
+  const auto run_once = [&] {
+    asio::post(io, [&] { calls += env.now() != time_point() ? 1 : 0; });
+    io.restart();
+    io.run();
+  };
+  for (int round = 0; round < 3; ++round) {
+    run_once();
+    std::thread(run_once).join();
+  }
+  EXPECT_EQ(calls, 6);
 }
 
 TEST_F(raft_thread_client, a_coroutine_client_on_the_strand_takes_temporary_requests) {

@@ -111,6 +111,14 @@ class basic_client {
   /// A linearizable read. Any member may answer, once it has applied everything that was committed before.
   awaitable<group_answer> read(bytes_view query, duration limit = duration::max());
 
+  /// A read at the connected member, which answers even without a quorum. It may miss any number of commands.
+  awaitable<group_answer> read_stale(bytes_view query, duration limit = duration::max());
+
+  /// Makes the leader take a snapshot. Completes when that is durable.
+  awaitable<group_answer> snapshot(duration limit) { return ask(snapshot_method, {}, limit); }
+  /// Calls a method of group_calls.hpp that may be repeated, and retries as apply() does.
+  awaitable<group_answer> ask(std::uint32_t method, bytes_view arguments, duration limit);
+
   /// Returns the members and the leader, as one member sees them.
   /// @throws system_error: no member answered in time.
   awaitable<group_view> group(duration limit);
@@ -128,6 +136,12 @@ class basic_client {
 
   /// The session in which commands are applied; 0: there is none yet.
   [[nodiscard]] session_id session() const noexcept { return state_->commands.id(); }
+
+  /// Completes when the session `watched` has ended, or when the group may have ended it because it was not reached for
+  /// the session's expiry. A holder of a lock stops its work then. The next command opens a new session.
+  /// @param watched  session(), as read when the lock was granted. With 0 it completes at once.
+  /// Cancellation: throws operation_aborted.
+  awaitable<void> session_lost(session_id watched);
 
   /// Ends the session without waiting for it to expire, which takes at most two seconds, and closes the connections.
   /// Watches end as `closed`.
@@ -162,7 +176,7 @@ extern template class basic_leader_route<real::env>;
 namespace detail {
 
 /// Translates the outcome of an rpc call into a group_answer.
-inline group_answer answer_of(const rpc_status& status, bytes_view result) {
+inline group_answer answer_of(std::uint32_t method, const rpc_status& status, bytes_view result) {
   group_answer answer;
   if (status.ok()) {
     field_reader from(result);
@@ -176,7 +190,8 @@ inline group_answer answer_of(const rpc_status& status, bytes_view result) {
     // This includes unknown_method: if this member serves no clients, another one may.
     answer.error = status.outcome_unknown() ? errc::timed_out : errc::not_leader;
     answer.outcome_unknown = status.outcome_unknown();
-    if (status.code() == errc::frame_too_large) answer.error = status.code();
+    const bool is_too_new = status.code() == errc::unknown_method && method >= shape_method;  // for an older release
+    if (status.code() == errc::frame_too_large || is_too_new) answer.error = status.code();
     return answer;
   }
   switch (status.remote_code()) {
@@ -186,6 +201,12 @@ inline group_answer answer_of(const rpc_status& status, bytes_view result) {
       answer.error = errc::timed_out;
       answer.outcome_unknown = true;
       break;
+    case refused_answer:
+      answer.error = errc::answer_lost;
+      answer.outcome_unknown = true;
+      answer.text = "the command was applied, but its " + answer.text;
+      break;
+    case refused_session: answer.error = errc::overloaded; break;
     case refused_request: answer.error = std::make_error_code(std::errc::invalid_argument); break;
     default: answer.error = errc::remote_failure;
   }
@@ -196,7 +217,7 @@ template <environment Env>
 awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   byte_buffer result;
   const rpc_status status = co_await rpc_.call(method, arguments, result, limit);
-  group_answer answer = answer_of(status, result.view());
+  group_answer answer = answer_of(method, status, result.view());
   if (answer.ok()) {
     pause_.reset();
     was_redirected_ = false;
@@ -255,12 +276,27 @@ awaitable<group_answer> basic_client<Env>::apply(bytes_view command, duration li
 }
 
 template <environment Env>
-awaitable<group_answer> basic_client<Env>::read(bytes_view query, duration limit) {
+awaitable<group_answer> basic_client<Env>::ask(std::uint32_t method, bytes_view arguments, duration limit) {
   const std::shared_ptr<state> self = state_;
-  group_answer answer = co_await self->route.ask(read_method, query, saturating_add(self->env.now(), limit));
-  // A read changes nothing.
-  answer.outcome_unknown = false;
+  group_answer answer = co_await self->route.ask(method, arguments, saturating_add(self->env.now(), limit));
+  if (method == read_method || method == stale_read_method) answer.outcome_unknown = false;  // it changes nothing
   co_return answer;
+}
+
+template <environment Env>
+awaitable<group_answer> basic_client<Env>::read(bytes_view query, duration limit) {
+  return ask(read_method, query, limit);
+}
+
+template <environment Env>
+awaitable<group_answer> basic_client<Env>::read_stale(bytes_view query, duration limit) {
+  return ask(stale_read_method, query, limit);
+}
+
+template <environment Env>
+awaitable<void> basic_client<Env>::session_lost(session_id watched) {
+  const std::shared_ptr<state> self = state_;
+  co_await self->commands.lost(watched);
 }
 
 template <environment Env>

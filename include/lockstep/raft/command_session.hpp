@@ -24,7 +24,7 @@ class basic_command_session {
  public:
   /// @param env, to  must outlive this.
   basic_command_session(Env& env, basic_leader_route<Env>& to, session_limits limits)
-      : env_(env), route_(to), limits_(limits), window_(env, limits.window), opening_(env) {}
+      : env_(env), route_(to), limits_(limits), window_(env, limits.window), ended_(env), opening_(env) {}
   basic_command_session(const basic_command_session&) = delete;
 
   /// Applies `command` exactly once. @param command  must stay valid until this completes.
@@ -33,6 +33,11 @@ class basic_command_session {
 
   /// Keeps an idle session from expiring. Runs until it is cancelled.
   awaitable<void> keep_alive();
+
+  /// Completes when the session `watched` has ended, or may have: the group has not confirmed it for its whole expiry.
+  /// It is then given up, and the next command opens a new one. Needs keep_alive().
+  /// Cancellation: throws operation_aborted.
+  awaitable<void> lost(session_id watched);
 
   /// Closes the session, if there is one. @pre no command is in flight.
   awaitable<void> end(time_point deadline);
@@ -48,7 +53,12 @@ class basic_command_session {
   awaitable<group_answer> send(const session_request& what, time_point deadline);
   [[nodiscard]] group_answer window_full(std::size_t queued_before) const;
   void forget(session_id gone) {
-    if (session_ == gone) session_ = 0;
+    if (session_ != gone) return;
+    session_ = 0;
+    ended_.notify_all();
+  }
+  [[nodiscard]] duration expiry() const noexcept {
+    return std::chrono::nanoseconds(static_cast<std::int64_t>(std::min(limits_.expiry_ns, std::uint64_t{1} << 62)));
   }
 
   Env& env_;
@@ -56,7 +66,8 @@ class basic_command_session {
   const session_limits limits_;
   detail::command_window<Env> window_;
   session_id session_ = 0;
-  time_point used_{};
+  time_point confirmed_{};  // when the last request began that the group has applied in the session
+  timed_waits<Env> ended_;
   single_flight<Env> opening_;
 };
 
@@ -66,11 +77,16 @@ template <environment Env>
 awaitable<group_answer> basic_command_session<Env>::send(const session_request& what, time_point deadline) {
   byte_buffer request;
   encode_session_request(request, what);
-  used_ = env_.now();
+  const time_point began = env_.now();
   group_answer answer = co_await route_.ask(propose_method, request.view(), deadline);
-  if (answer.ok() && !decode_session_response(answer.result.view())) {
+  if (!answer.ok()) co_return answer;
+  const std::optional<session_response> response = decode_session_response(answer.result.view());
+  if (!response) {
     answer.error = errc::malformed;
     answer.text = "the leader's answer is not a session response";
+    answer.outcome_unknown = true;
+  } else if (response->status != session_status::unknown_session) {
+    confirmed_ = std::max(confirmed_, began);
   }
   co_return answer;
 }
@@ -158,19 +174,25 @@ awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, ti
     }
     answer.error = errc::session_lost;
     answer.outcome_unknown = true;
+    if (response.status == session_status::forgotten) {  // it is not acknowledged yet, so its answer was too long
+      answer.error = errc::answer_lost;
+      answer.text =
+          "the command was applied, but its answer was lost on the way, and the group keeps no answer longer "
+          "than max_response_bytes";
+    }
     co_return answer;
   }
 }
 
 template <environment Env>
 awaitable<void> basic_command_session<Env>::keep_alive() {
-  const duration pause =
-      std::max<duration>(std::chrono::nanoseconds(limits_.expiry_ns) / 3, std::chrono::milliseconds(1));
+  const duration pause = std::max<duration>(expiry() / 3, std::chrono::milliseconds(1));
   typename Env::timer timer(env_);
-  for (;;) {
-    const time_point due = saturating_add(used_, pause);
+  for (time_point tried{};;) {
+    const time_point due = saturating_add(std::max(confirmed_, tried), pause);
     const time_point now = env_.now();
     if (session_ != 0 && due <= now) {
+      tried = now;
       keep_session_alive kept;
       kept.session = session_;
       kept.acknowledged = window_.acknowledged();
@@ -187,10 +209,21 @@ awaitable<void> basic_command_session<Env>::keep_alive() {
 }
 
 template <environment Env>
+awaitable<void> basic_command_session<Env>::lost(session_id watched) {
+  while (session_ == watched && watched != 0) {
+    const time_point due = saturating_add(confirmed_, expiry());
+    if (env_.now() >= due) co_return forget(watched);
+    const std::error_code ended = co_await ended_.wait(due);
+    if (is_cancelled(ended)) throw std::system_error(ended, "raft session");
+  }
+}
+
+template <environment Env>
 awaitable<void> basic_command_session<Env>::end(time_point deadline) {
   if (session_ == 0) co_return;
   close_session over;
-  over.session = std::exchange(session_, 0);
+  over.session = session_;
+  forget(session_);
   const session_request request = over;
   (void)co_await send(request, deadline);  // if this fails, the session expires
 }

@@ -5,8 +5,14 @@
 //   4 change          a change_list (confchange.hpp)            | at |                              the leader
 //   5 transfer        | node u64 |                              | at |                              the leader
 //   100 find_leader   nothing                                   a group_view (base/values.hpp)      every member
-//   101 read          a query for the state machine             its answer                          every member
+//   101 read          a query for the state machine             | at | its answer |                 every member
 //   102 watch         a watch_request (base/values.hpp)         a stream of items                   every member
+//   L+1 shape         nothing                                   | at | what a service allows |      the leader
+//   L+2 any_shape     nothing                                   | at | its effective shape |        every member
+//   L+3 stale_read    a query, answered without a quorum        | at | its answer |                 every member
+//   L+4 snapshot      nothing                                   | at |                              the leader
+//
+// L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of raft/detail/service_shape.hpp.
 //
 // An item of a watch is one or more of these. A text is its length u32 and that many bytes.
 //   | 0 u8 | index u64 | topic (text) | body (text) |   a change; all changes of record `index` are in the same item
@@ -35,6 +41,10 @@ enum group_method : std::uint32_t {
   find_leader_method = 100,
   read_method = 101,
   watch_method = 102,
+  shape_method = 0x4c530001,
+  any_shape_method = 0x4c530002,
+  stale_read_method = 0x4c530003,
+  snapshot_method = 0x4c530004,
 };
 
 /// The reasons for which a member rejects a request; see rpc_status::remote_code().
@@ -44,6 +54,8 @@ enum group_refusal : std::uint32_t {
   refused_overloaded = 3,  ///< nothing was changed; the client may retry
   refused_request = 4,     ///< the request is invalid; the text gives the reason
   refused_unknown = 5,     ///< the outcome is not known
+  refused_answer = 6,      ///< the command was applied, but its answer is too large to be sent
+  refused_session = 7,     ///< nothing was changed: the group has as many sessions as it allows
 };
 
 /// A group as one of its members sees it.

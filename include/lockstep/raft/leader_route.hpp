@@ -19,6 +19,28 @@
 
 namespace lockstep::raft {
 
+/// Whether a request has taken effect.
+enum class call_effect : std::uint8_t { not_applied, applied, unknown };
+
+/// A failed request to a group. Its text also says what effect() does.
+class call_error : public lockstep::detail::worded_error {
+ public:
+  call_error(std::error_code code, const std::string& text, call_effect effect)
+      : worded_error(code, with_effect(text, effect)), effect_(effect) {}
+
+  [[nodiscard]] call_effect effect() const noexcept { return effect_; }
+
+ private:
+  static std::string with_effect(const std::string& text, call_effect effect) {
+    const char* const words = effect == call_effect::applied   ? "the command was applied"
+                              : effect == call_effect::unknown ? "outcome unknown"
+                                                               : "nothing was changed";
+    return text.find(words) == std::string::npos ? text + "; " + words : text;
+  }
+
+  call_effect effect_;
+};
+
 /// The outcome of a request to a group.
 ///
 ///   error             outcome_unknown   meaning
@@ -26,7 +48,8 @@ namespace lockstep::raft {
 ///   not_leader        false             nothing was changed: no leader was reached in time
 ///   timed_out         true              the request was sent, and may or may not be applied
 ///   session_lost      true              likewise: its session has ended
-///   overloaded        false             too many commands of this client are in flight
+///   answer_lost       true              the command was applied, but its answer is too large; see effect()
+///   overloaded        false             too many commands of this client are in flight, or too many sessions open
 ///   invalid_argument  false             the request is invalid; the text gives the reason
 ///   others            false             the leader rejected it, or its disk failed: nothing was changed
 struct group_answer {
@@ -40,14 +63,20 @@ struct group_answer {
   bool was_doubtful = false;
 
   [[nodiscard]] bool ok() const noexcept { return !error; }
-  /// A human-readable text. It contains "outcome unknown" exactly when outcome_unknown.
+  /// With answer_lost, outcome_unknown is set only so that a caller which tests that flag does not repeat the command.
+  [[nodiscard]] call_effect effect() const noexcept {
+    if (ok() || error == errc::answer_lost) return call_effect::applied;
+    return outcome_unknown ? call_effect::unknown : call_effect::not_applied;
+  }
+  /// A human-readable text. It contains "outcome unknown" exactly when the effect() is.
   [[nodiscard]] std::string message() const {
     if (ok()) return "ok";
-    return (text.empty() ? error.message() : text) + (outcome_unknown ? "; outcome unknown" : "");
+    return (text.empty() ? error.message() : text) + (effect() == call_effect::unknown ? "; outcome unknown" : "");
   }
-  /// @throws system_error unless ok().
+  [[nodiscard]] call_error as_exception() const { return {error, message(), effect()}; }
+  /// @throws call_error unless ok().
   void throw_if_failed() const {
-    if (!ok()) throw std::system_error(error, message());
+    if (!ok()) throw as_exception();
   }
 };
 
@@ -102,7 +131,7 @@ awaitable<group_answer> basic_leader_route<Env>::ask(std::uint32_t method, bytes
     if (retries) retries = co_await find_leader(deadline);
     if (retries) continue;
     // An earlier attempt may have taken effect and caused this rejection.
-    if (!answer.ok() && doubtful && !answer.outcome_unknown) {
+    if (!answer.ok() && doubtful && !answer.outcome_unknown && answer.error != errc::unknown_method) {
       answer.error = errc::timed_out;
       answer.outcome_unknown = true;
     }

@@ -3,12 +3,7 @@
 // @code
 //   raft::node_options options;                       // as for raft/node.hpp
 //   const auto member = co_await raft::member<kv>::open(env, options, machine);
-//   lockstep::server_options serving;
-//   serving.channel = member->hello();
-//   lockstep::server server(env, address("0.0.0.0:7101"), serving);
-//   member->serve_on(server);
-//   group.spawn(server.run());
-//   group.spawn(member->run());
+//   group.spawn(serve(env, *member, address("0.0.0.0:7101")));
 //   ...
 //   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
 // @endcode
@@ -24,20 +19,25 @@
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/client.hpp"
 #include "lockstep/raft/command_session.hpp"
+#include "lockstep/raft/detail/member_leading.hpp"
+#include "lockstep/raft/detail/member_watcher.hpp"
 #include "lockstep/raft/feed_watch.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/raft/sessions.hpp"
 #include "lockstep/rpc/client.hpp"
+#include "lockstep/rpc/serve.hpp"
 #include "lockstep/rpc/server.hpp"
 
 #include <algorithm>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 namespace lockstep::raft {
 
@@ -55,6 +55,20 @@ struct member_options {
   std::string client_purpose = raft::client_purpose;  ///< of client connections and forwarded requests
   session_limits session;                             ///< limits of the session for this member's own commands
   rpc_options clients;
+
+  /// As the leader, this member refuses to open more sessions. It never evicts one.
+  std::uint32_t max_sessions = 100'000;
+  /// The sessions that it opens keep answers of this size for a retry, or longer ones if their client asks for that.
+  std::uint32_t max_response_bytes = session_limits().max_response_bytes;
+
+  /// Called on the environment's executor. It must not throw or destroy the member.
+  std::function<void(const member_event&)> on_event;
+
+  /// For a service: the address to listen on, such as "0.0.0.0:7101". Empty: the one that the cluster has for it.
+  std::string listen;
+  /// For a service: these records are rejected instead of applied. Use the same list on every member, and keep it until
+  /// snapshots cover them. It is the last resort for a record that stops the group: see docs/changing.md.
+  std::vector<index_t> rejected_records;
 };
 
 /// The part of basic_member that does not depend on the state machine's type, and so is compiled only once.
@@ -88,7 +102,18 @@ class basic_member_base : basic_leader_route<Env> {
   /// @return no error; not_leader if no leader answered in time; closed.
   awaitable<std::error_code> read_barrier(duration limit);
 
+  /// Starts `work()` each time this node has become the leader and has applied all earlier records, and cancels it when
+  /// that ends. A deposed leader notices late, so for a moment two nodes may run it. Call this before run().
+  /// An exception stops the member, unless it is a system_error after the leadership has ended.
+  void while_leading(std::function<awaitable<void>()> work) { leaders_work_.push_back(std::move(work)); }
+
+  /// See raft::metrics_text().
+  [[nodiscard]] std::string metrics_text() const {
+    return raft::metrics_text(node_->status(), machine_.sessions.table->size());
+  }
+
   // These are forwarded to the leader; see leader_route.hpp.
+  using basic_leader_route<Env>::ask;
   using basic_leader_route<Env>::change;
   using basic_leader_route<Env>::transfer;
 
@@ -107,6 +132,7 @@ class basic_member_base : basic_leader_route<Env> {
   struct machine_access {
     std::function<void(bytes_view query, byte_buffer& answer)> read;  ///< empty unless it is a readable_machine
     change_feed* feed = nullptr;                                      ///< null unless it is a publishing_machine
+    detail::sessions_access sessions;
   };
 
   basic_member_base(Env& env, member_options with, std::unique_ptr<detail::node_engine<Env>> unopened,
@@ -128,6 +154,8 @@ class basic_member_base : basic_leader_route<Env> {
   awaitable<bool> find_leader(time_point deadline) override;
   awaitable<group_answer> forward(node_id leader, std::uint32_t method, bytes_view arguments, duration limit);
   awaitable<group_answer> execute(std::uint32_t method, bytes_view arguments, duration limit);
+  awaitable<group_answer> wait_until_ready(duration limit);
+  awaitable<group_answer> execute_other(std::uint32_t method, bytes_view arguments, duration limit);
   awaitable<group_answer> execute_change(bytes_view arguments, duration limit);
   awaitable<group_answer> execute_transfer(bytes_view arguments);
   [[nodiscard]] static group_answer answer_of_node(const std::error_code& error);
@@ -135,17 +163,26 @@ class basic_member_base : basic_leader_route<Env> {
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
+  void answer_from_state(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_watch(const rpc_request& in, rpc_item_writer& out);
   awaitable<void> catch_up();
   [[nodiscard]] duration limit_of(const rpc_request& in) const;
   [[nodiscard]] group_view view() const;
   [[nodiscard]] node_id id() const { return node_->core().id(); }
   [[nodiscard]] basic_rpc_client<Env>* connection_to(node_id to);
-  awaitable<void> follow_leader();
+  awaitable<void> follow_node(task_group& tasks);
+  void follow_leader(node_id before, node_id leader);
+  time_point report_events(bool is_urgent);
+  awaitable<void> run_while_leading(const std::function<awaitable<void>()>& work);
+  awaitable<void> cancel_when_deposed(task_group& working, term_t term);
 
   const member_options options_;
   const machine_access machine_;
   const std::unique_ptr<detail::node_engine<Env>> node_;
+  detail::member_leading<Env> leading_;
+  detail::member_watcher watcher_;
+  time_point next_report_{};
+  std::list<std::function<awaitable<void>()>> leaders_work_;
   rpc_service service_;
   basic_command_session<Env> commands_;
   std::map<node_id, member_connection> connections_;
@@ -202,10 +239,13 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
         basic_member_base<Env>(
             env, std::move(with),
             detail::unopened_node(env, std::move(options), detail::member_sessions<Machine>::with_sessions),
-            access_to(machine)) {}
+            access_to(machine, detail::member_sessions<Machine>::with_sessions)) {}
 
-  static machine_access access_to([[maybe_unused]] Machine& machine) {
+  static machine_access access_to([[maybe_unused]] Machine& machine, raft::sessions<Machine>& wrapped) {
     machine_access access;
+    access.sessions.table = &wrapped.table();
+    access.sessions.next_expiry_ns = [&wrapped](std::uint64_t now_ns) { return wrapped.next_expiry_ns(now_ns); };
+    if constexpr (detail::service_machine<Machine>) access.sessions.service = &machine;
     if constexpr (readable_machine<Machine>) {
       access.read = [&machine](bytes_view query, byte_buffer& answer) { machine.read(query, answer); };
     }

@@ -170,6 +170,7 @@ class node_engine : lockstep::detail::core_host<effects> {
  private:
   template <environment E>
   friend awaitable<void> open_node(node_engine<E>& unopened);
+  friend class member_leading<Env>;
 
   // node_lifetime.hpp
   awaitable<void> open_directory();

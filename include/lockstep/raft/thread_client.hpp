@@ -86,6 +86,11 @@ class thread_client {
     });
   }
 
+  /// Becomes ready when the current session has ended, or may have; see basic_client::session_lost().
+  std::future<void> session_lost() {
+    return call<void>([this, watched = session()] { return client_.untyped().session_lost(watched); });
+  }
+
   /// The session, as of the last call that has ended; 0 before the first apply().
   [[nodiscard]] session_id session() const noexcept { return session_; }
 

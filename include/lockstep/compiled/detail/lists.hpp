@@ -16,20 +16,20 @@
   how class basic_rpc_peer<Env>;         \
   how class basic_rpc_stream<Env>;       \
   how class basic_server<Env>;           \
-  how class basic_source<Env>
+  how class basic_source<Env>;           \
+  how awaitable<void> detail::serve_member(Env&, detail::served_member<Env>, address, server_options)
 
-#define LOCKSTEP_DETAIL_RAFT(how, Env)                                                                                 \
-  how class node_storage::basic_state_file<Env, raft::hard_state>;                                                     \
-  how class raft::core<raft::detail::node_log_view<Env>>;                                                              \
-  how class raft::detail::node_engine<Env>;                                                                            \
-  how class raft::basic_snapshot_store<Env>;                                                                           \
-  how class raft::basic_client<Env>;                                                                                   \
-  how class raft::basic_feed_watch<Env>;                                                                               \
-  how class raft::basic_leader_route<Env>;                                                                             \
-  how class raft::basic_member_base<Env>;                                                                              \
-  how class raft::basic_watch<Env>;                                                                                    \
-  how awaitable<void> raft::detail::serve_member(Env&, raft::basic_member_base<Env>&, raft::detail::node_engine<Env>&, \
-                                                 const std::string&)
+#define LOCKSTEP_DETAIL_RAFT(how, Env)                             \
+  how class node_storage::basic_state_file<Env, raft::hard_state>; \
+  how class raft::core<raft::detail::node_log_view<Env>>;          \
+  how class raft::detail::node_engine<Env>;                        \
+  how class raft::basic_snapshot_store<Env>;                       \
+  how class raft::basic_client<Env>;                               \
+  how class raft::basic_feed_watch<Env>;                           \
+  how class raft::basic_leader_route<Env>;                         \
+  how class raft::basic_member_base<Env>;                          \
+  how class raft::basic_watch<Env>;                                \
+  how class raft::detail::service_calls<Env>
 
 #define LOCKSTEP_DETAIL_SEQUENCER(how, Env) \
   how class election::basic_elector<Env>;   \

@@ -14,9 +14,12 @@ basic_member_base<Env>::basic_member_base(Env& env, member_options with,
       options_(std::move(with)),
       machine_(std::move(machine)),
       node_(std::move(unopened)),
+      leading_(*node_, machine_.sessions, options_.max_sessions, options_.max_response_bytes),
+      watcher_(options_.on_event),
       commands_(env, *this, options_.session),
       gate_(env.get_executor()) {
   if (machine_.feed) machine_.feed->keep(options_.kept_changes);
+  if (machine_.sessions.service) machine_.sessions.service->rejected_records = options_.rejected_records;
   serve_clients();
 }
 
@@ -25,7 +28,7 @@ basic_member_base<Env>::~basic_member_base() = default;
 
 template <environment Env>
 void basic_member_base<Env>::serve_clients() {
-  for (const std::uint32_t method : {propose_method, change_method, transfer_method}) {
+  for (const std::uint32_t method : {propose_method, change_method, transfer_method, shape_method, snapshot_method}) {
     service_.on(method,
                 [this, method](const rpc_request& in, rpc_reply& out) { return answer_as_leader(method, in, out); });
   }
@@ -34,6 +37,11 @@ void basic_member_base<Env>::serve_clients() {
     co_return;
   });
   service_.on(read_method, [this](const rpc_request& in, rpc_reply& out) { return answer_read(in, out); });
+  for (const std::uint32_t method : {stale_read_method, any_shape_method}) {
+    service_.on(method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
+      co_return answer_from_state(in, out);
+    });
+  }
   service_.on_stream(watch_method,
                      [this](const rpc_request& in, rpc_item_writer& out) { return answer_watch(in, out); });
 }
@@ -48,7 +56,8 @@ template <environment Env>
 awaitable<void> basic_member_base<Env>::run() {
   task_group running(this->env().get_executor());
   running.spawn(node_->run());
-  running.spawn(follow_leader());
+  running.spawn(follow_node(running));
+  for (const auto& each : leaders_work_) running.spawn(run_while_leading(each));
   co_await running.join_passing_cancellation();
 }
 
@@ -61,19 +70,59 @@ awaitable<void> basic_member_base<Env>::close() {
   failure.rethrow();
 }
 
-/// Drops the connection to a deposed leader, so that its pending requests are retried at the new one.
+// One loop serves all who wait for changes of the node, because each step wakes every such loop.
 template <environment Env>
-awaitable<void> basic_member_base<Env>::follow_leader() {
-  for (node_id before = 0;;) {
-    const node_id leader = node_->core().leader();
-    if (leader != before) {
-      if (const auto left = connections_.find(before); left != connections_.end()) left->second.rpc->reset();
-      before = leader;
-      if (leader != 0 && leader != id()) (void)connection_to(leader);
-    }
-    const std::error_code closed = co_await node_->changed(time_point::max());
+awaitable<void> basic_member_base<Env>::follow_node(task_group& tasks) {
+  for (node_id leader = 0;;) {
+    const node_id before = std::exchange(leader, node_->core().leader());
+    if (leader != before) follow_leader(before, leader);
+    time_point next = leading_.look(tasks);
+    if (watcher_.is_wanted()) next = std::min(next, report_events(leader != before));
+    const std::error_code closed = co_await node_->changed(next);
     if (closed) co_return;
   }
+}
+
+/// Drops the connection to a deposed leader, so that its pending requests are retried at the new one.
+template <environment Env>
+void basic_member_base<Env>::follow_leader(node_id before, node_id leader) {
+  if (const auto left = connections_.find(before); left != connections_.end()) left->second.rpc->reset();
+  if (leader != 0 && leader != id()) (void)connection_to(leader);
+}
+
+/// A status is too expensive for every step. @return when to call this again.
+template <environment Env>
+time_point basic_member_base<Env>::report_events(bool is_urgent) {
+  const time_point now = this->env().now();
+  if (now < next_report_ && !is_urgent) return next_report_;
+  next_report_ = now + std::chrono::milliseconds(50);
+  return watcher_.look(node_->status(), machine_.sessions.table->agreed(), leading_.blocked(), now);
+}
+
+template <environment Env>
+awaitable<void> basic_member_base<Env>::run_while_leading(const std::function<awaitable<void>()>& work) {
+  for (;;) {
+    while (!leading_.is_established() || !leading_.is_ready()) {
+      const std::error_code closed = co_await node_->changed(time_point::max());
+      if (closed) co_return;
+    }
+    const term_t term = node_->core().term();
+    task_group working(this->env().get_executor());
+    working.spawn(cancel_when_deposed(working, term));
+    working.spawn(work());
+    try {
+      co_await working.join_passing_cancellation();
+    } catch (const std::system_error&) {
+      if (leading_.is_established() && node_->core().term() == term) throw;
+    }
+    if (leading_.has_stopped()) co_return;
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_member_base<Env>::cancel_when_deposed(task_group& working, term_t term) {
+  while (leading_.is_established() && node_->core().term() == term) (void)co_await node_->changed(time_point::max());
+  working.cancel();
 }
 
 template <environment Env>
@@ -115,7 +164,7 @@ awaitable<group_answer> basic_member_base<Env>::forward(node_id leader, std::uin
   if (leader == 0) co_return answer_of_node(errc::not_leader);
   byte_buffer result;
   const rpc_status status = co_await call(leader, method, arguments, result, limit);
-  group_answer answer = detail::answer_of(status, result.view());
+  group_answer answer = detail::answer_of(method, status, result.view());
   const bool is_refused = !answer.ok() && answer.error != errc::not_leader && answer.error != errc::timed_out;
   if (answer.ok() || is_refused) co_return answer;
   const std::string trouble = trouble_with(leader);
@@ -145,12 +194,50 @@ awaitable<bool> basic_member_base<Env>::find_leader(time_point deadline) {
 
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::execute(std::uint32_t method, bytes_view arguments, duration limit) {
-  if (method == change_method) co_return co_await execute_change(arguments, limit);
-  if (method == transfer_method) co_return co_await execute_transfer(arguments);
+  if (method != propose_method) co_return co_await execute_other(method, arguments, limit);
+  group_answer answer;
+  if (!leading_.is_ready()) {
+    const time_point began = this->env().now();
+    answer = co_await wait_until_ready(limit);
+    limit -= this->env().now() - began;
+  }
+  byte_buffer rewritten;
+  if (!answer.ok() || !leading_.admit(arguments, rewritten, answer)) co_return answer;
   outcome done = co_await node_->propose(arguments, limit);
-  group_answer answer = answer_of_node(done.error);
+  if (done.error) answer = answer_of_node(done.error);
+  if (done.error == errc::record_too_large) {
+    answer.text = done.error.message() + ": " + std::to_string(arguments.size()) + " bytes, of " +
+                  std::to_string(leading_.max_command_bytes()) + " allowed";
+  }
   answer.at = done.at;
   answer.result = std::move(done.result);
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::wait_until_ready(duration limit) {
+  const time_point deadline = saturating_add(this->env().now(), limit);
+  while (!leading_.is_ready()) {
+    if (node_->core().leader() != id() || this->env().now() >= deadline) co_return answer_of_node(errc::not_leader);
+    const std::error_code closed = co_await node_->changed(deadline);
+    if (closed) co_return answer_of_node(closed);
+  }
+  co_return group_answer();
+}
+
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::execute_other(std::uint32_t method, bytes_view arguments,
+                                                              duration limit) {
+  if (method == change_method) co_return co_await execute_change(arguments, limit);
+  if (method == transfer_method) co_return co_await execute_transfer(arguments);
+  if (method == snapshot_method) {
+    const std::error_code late = co_await node_->snapshot(limit);
+    group_answer answer = answer_of_node(late);
+    answer.at.index = node_->snapshot_index();
+    co_return answer;
+  }
+  group_answer answer = co_await wait_until_ready(limit);
+  if (answer.ok()) answer.result.append(as_bytes(leading_.allowed()));
   co_return answer;
 }
 
@@ -292,10 +379,13 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
   } else if (done->ok()) {
     field_writer(out.body()).at(done->at);
     out.body().append(done->result.view());
+    out.fail_if_too_large(refused_answer);
   } else if (done->error == errc::not_leader) {
     out.fail(refused_not_leader, "this node does not lead");
   } else if (done->outcome_unknown) {
     out.fail(refused_unknown, "timed out");
+  } else if (done->error == errc::overloaded) {
+    out.fail(refused_session, done->text);
   } else if (done->error == errc::malformed) {
     out.fail(refused_malformed, "malformed request");
   } else {
@@ -307,19 +397,26 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
 
 template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_reply& out) {
-  if (!machine_.read) {
-    out.fail(refused_request, "this group's state machine answers commands only");
-    co_return;
-  }
+  if (!machine_.read) co_return answer_from_state(in, out);
   const std::error_code late = co_await node_->read_barrier(limit_of(in));
   if (late) {
     out.fail(refused_not_leader, "this node has no leader");
     co_return;
   }
+  answer_from_state(in, out);
+}
+
+template <environment Env>
+void basic_member_base<Env>::answer_from_state(const rpc_request& in, rpc_reply& out) {
+  if (in.method != any_shape_method && !machine_.read) {
+    return out.fail(refused_request, "this group's state machine answers commands only");
+  }
+  if (!leading_.has_state()) return out.fail(refused_not_leader, "this node has no state to read at the moment");
   position at;
   at.index = node_->applied();
   field_writer(out.body()).at(at);
-  machine_.read(in.arguments, out.body());
+  if (in.method != any_shape_method) return machine_.read(in.arguments, out.body());
+  if (machine_.sessions.service) out.body().append(as_bytes(machine_.sessions.service->effective().text()));
 }
 
 // --- watches
