@@ -1,0 +1,194 @@
+// Members compare their results and states.
+#include "group.hpp"
+
+namespace lockstep::raft::test::comparing {
+namespace {
+
+struct add {
+  bool shows = false;  // whether the answer reveals the sum
+};
+struct pad {
+  std::string bytes;
+};
+
+template <int Step>
+struct counter {
+  std::int64_t sum = 0;
+  std::string padding;
+
+  std::int64_t apply(const add& it, const context&) {
+    sum += Step;
+    return it.shows ? sum : 0;
+  }
+  void apply(const pad& it, const context&) { padding += it.bytes; }
+};
+template <int Step>
+using counting = service<counter<Step>, add, pad>;
+
+// Its restore() loses the sum.
+struct forgetful {
+  std::int64_t sum = 0;
+  void apply(const add&, const context&) { ++sum; }
+  awaitable<void> snapshot(snapshot_sink& to) const {
+    const std::string text = std::to_string(sum);
+    co_await to.write(as_bytes(text));
+  }
+  awaitable<void> restore(snapshot_source&) { co_return; }
+};
+
+// No service: a machine of its own on a plain node.
+template <unsigned Version>
+struct plain_machine {
+  static constexpr unsigned version = Version;
+  std::string answer;
+  void apply(const entry&, byte_buffer& result) const { result.append(as_bytes(answer)); }
+  awaitable<void> snapshot(snapshot_sink&) { co_return; }
+  awaitable<void> restore(snapshot_source&) { co_return; }
+};
+
+template <unsigned Version>
+awaitable<void> propose_forever(sim::env& on, cluster of, node_id id, std::string answer) {
+  node_options options;
+  options.core.id = id;
+  options.cluster = of.name;
+  options.directory = "/plain";
+  options.members = of.members;
+  plain_machine<Version> machine;
+  machine.answer = std::move(answer);
+  const auto self = co_await basic_node<sim::env, plain_machine<Version>>::open(on, options, machine);
+  task_group running(on.get_executor());
+  running.spawn(serve(on, *self, address(of.members.at(id))));
+  sim::env::timer pause(on);
+  while (!running.cancelled()) {
+    (void)co_await self->propose(as_bytes("x"), 1s);
+    pause.expires_after(300ms);
+    (void)co_await pause.wait();
+  }
+  co_await running.join();
+}
+
+class service_divergence : public service_fixture {
+ protected:
+  service_divergence() {
+    group.options().checks = check_options();  // as outside the simulator
+    group.options().checks.stops_without_majority = false;
+    group.member_options().on_event = [this](const member_event& it) {
+      if (it.is == member_event::about::divergence) reports[run.in().current_node()->name] = it.text;
+    };
+  }
+  void start_with_odd_member_3() {
+    group.run_version<counting<2>>(3);
+    start<counting<1>>({1, 2});
+  }
+  void add_for(duration how_long, bool shows) {
+    auto client = client_of<counting<1>>(at(1));
+    for (const duration end = run.in().elapsed() + how_long; run.in().elapsed() < end && stops.empty();) {
+      (void)get(client.apply(add{shows}));
+      run.in().run_for(200ms);
+    }
+  }
+  void start_plain(node_id id, const sim::node::program& program) { run.run(group.member(id), program); }
+
+  std::map<std::string, std::string> reports;
+};
+
+TEST_F(service_divergence, the_odd_member_of_an_idle_group_stops_within_30_s_although_no_answer_differs) {
+  start_with_odd_member_3();
+  add_for(1ms, false);
+  EXPECT_EQ(stop_of(3, 30s),
+            "divergence: the state after record 5 differs from that of nodes 1, 2; this node is in the minority, and "
+            "must be replaced");
+  add_for(1ms, false);
+  EXPECT_EQ(stops.size(), 1U);
+}
+
+TEST_F(service_divergence, the_odd_member_of_a_busy_group_stops_within_30_s) {
+  start_with_odd_member_3();
+  add_for(30s, false);
+  EXPECT_THAT(stop_of(3, 0s), HasSubstr("the state after record"));
+  EXPECT_EQ(stops.size(), 1U);
+}
+
+TEST_F(service_divergence, the_odd_member_stops_again_soon_after_its_restart) {
+  start_with_odd_member_3();
+  add_for(1ms, false);
+  (void)stop_of(3);
+  stops.clear();
+  EXPECT_THAT(stop_of(3, 2s), HasSubstr("divergence"));
+}
+
+TEST_F(service_divergence, results_are_compared_also_if_the_state_is_too_large) {
+  group.options().checks.max_state_bytes = 1;
+  start_with_odd_member_3();
+  add_for(30s, true);
+  EXPECT_THAT(stop_of(3, 0s), ContainsRegex("a result of the records [0-9]+ to [0-9]+ differs"));
+}
+
+TEST_F(service_divergence, a_large_state_is_compared_on_request) {
+  group.options().checks.max_state_bytes = 1000;
+  start_with_odd_member_3();
+  auto client = client_of<counting<1>>(at(1));
+  get(client.apply(pad{std::string(200'000, 'x')}));
+  add_for(40s, false);
+  EXPECT_TRUE(stops.empty());
+  EXPECT_THROW(group.require_equal_states(), sim::requirement_failed);
+  EXPECT_THAT(stop_of(3, 0s), HasSubstr("the state after record"));
+}
+
+TEST_F(service_divergence, without_a_majority_all_report_it_and_go_on) {
+  group.run_version<counting<1>>(1);
+  group.run_version<counting<2>>(2);
+  start<counting<3>>({3});
+  add_for(1ms, false);
+  wait_until([&] { return reports.size() == 3; }, 30s);
+  add_for(60s, false);
+  EXPECT_THAT(reports.at("bank2"), HasSubstr("after record 5 differs from that of nodes 1, 3, and no majority"));
+  EXPECT_TRUE(stops.empty());
+}
+
+TEST_F(service_divergence, the_simulator_stops_at_any_difference) {
+  group.options().checks = check_options();
+  group.run_version<counting<1>>(1);
+  start<counting<2>>({2});
+  add_for(1ms, false);
+  wait_until([&] { return !stops.empty(); }, 30s);
+  EXPECT_THAT(stops.begin()->second, HasSubstr("no majority"));
+}
+
+TEST_F(service_divergence, the_simulator_finds_a_wrong_restore) {
+  start<service<forgetful, add>>();
+  auto client = client_of<service<forgetful, add>>();
+  get(client.apply(add()));
+  EXPECT_THROW(group.require_equal_states(), sim::requirement_failed);
+  EXPECT_THAT(stop_of(1, 0s), HasSubstr("divergence"));
+}
+
+TEST_F(service_divergence, restarts_and_snapshots_cause_no_alarm) {
+  group.options().snapshot_after_bytes = 700;
+  start<counting<1>>();
+  for (node_id round = 0; round < 12; ++round) {
+    add_for(std::chrono::seconds(round), true);
+    start<counting<1>>({1 + round % 3});
+  }
+  expect_no_divergence();
+  EXPECT_TRUE(reports.empty());
+}
+
+TEST_F(service_divergence, any_state_machine_is_compared) {
+  for (const node_id id : {1U, 2U, 3U}) {
+    start_plain(id, [&, id](sim::env& on) { return propose_forever<0>(on, group.cluster(), id, id == 2 ? "b" : "a"); });
+  }
+  EXPECT_THAT(stop_of(2, 30s), HasSubstr("divergence: a result"));
+}
+
+TEST_F(service_divergence, different_versions_of_a_state_machine_are_not) {
+  start_plain(2, [&](sim::env& on) { return propose_forever<1>(on, group.cluster(), 2, "b"); });
+  for (const node_id id : {1U, 3U}) {
+    start_plain(id, [&, id](sim::env& on) { return propose_forever<0>(on, group.cluster(), id, "a"); });
+  }
+  run.in().run_for(40s);
+  EXPECT_THAT(stops, testing::IsEmpty());
+}
+
+}  // namespace
+}  // namespace lockstep::raft::test::comparing

@@ -1,0 +1,142 @@
+// A service's member as an object.
+#include "banks.hpp"
+#include "group.hpp"
+
+namespace lockstep::raft::test::embedding {
+namespace {
+
+class service_object : public service_fixture {
+ protected:
+  struct machine {
+    service_member<sim::env, v1::service>* self = nullptr;
+    sim::env* env = nullptr;
+    task_group* running = nullptr;
+    std::vector<member_event> events;
+    int works = 0;  // how many of its leader's tasks are running
+  };
+
+  awaitable<void> lead(machine& at) {
+    struct counted {
+      int& count;
+      ~counted() { --count; }
+    } const inside{++at.works};
+    const v1::deposit interest{"interest", 1};
+    (void)co_await at.self->apply(interest);
+    if (work_fails) throw std::runtime_error("the work has failed");
+    sim::env::timer forever(*at.env);
+    forever.expires_at(time_point::max());
+    (void)co_await forever.wait();
+  }
+  awaitable<void> live(sim::env& on, cluster of, node_id id) {
+    machine& at = all[id];
+    v1::bank state;
+    state.all["founder"].balance = 1000;
+    member_options with;
+    with.listen = "0.0.0.0:7101";
+    with.on_event = [&at](const member_event& it) { at.events.push_back(it); };
+    const auto self = co_await v1::service::open(on, of, id, state, "/bank", node_options(), with);
+    self->while_leading([this, &at] { return lead(at); });
+    task_group running(on.get_executor());
+    at.self = self.get();
+    at.env = &on;
+    at.running = &running;
+    running.spawn(self->run());
+    co_await running.join();
+  }
+  void open(std::initializer_list<node_id> ids, const std::string& name = "bank") {
+    for (const node_id id : ids) {
+      const cluster of(name, group.cluster().members);
+      run.run(group.member(id), [this, of, id](sim::env& on) { return live(on, of, id); });
+    }
+    run.in().run_for(5s);
+  }
+  node_id leader() { return all[1].self->status().core.leader; }
+  /// One line for each event, after "! " if it is trouble.
+  std::string events_of(node_id id) {
+    std::string text;
+    for (const member_event& each : all[id].events) text += (each.is_trouble ? "! " : "") + each.text + "\n";
+    return text;
+  }
+
+  static inline std::map<node_id, machine> all;  // outlives the simulation
+  bool work_fails = false;
+
+  void SetUp() override { all.clear(); }
+};
+
+TEST_F(service_object, takes_the_users_state_and_serves_local_calls_on_any_member) {
+  open({1, 2, 3});
+  std::int64_t balance = 1000;
+  for (auto& [id, at] : all) {
+    EXPECT_EQ(get(at.self->apply(v1::deposit{"founder", 1}), at.env).balance, ++balance);
+    machine& next = all[id % 3 + 1];
+    EXPECT_EQ(get(next.self->read(v1::show{"founder"}), next.env), balance);
+    EXPECT_EQ(next.self->state().all.at("founder").balance, balance);
+  }
+  EXPECT_THROW(get(all[1].self->apply(v1::withdraw{"ann", 1}), all[1].env), rejected);
+  EXPECT_EQ(get(all[2].self->check_state(30s), all[2].env), std::error_code());
+}
+
+TEST_F(service_object, its_work_runs_only_while_it_leads) {
+  open({1, 2, 3});
+  auto client = client_of<v1::service>();
+  for (int round = 1; round <= 4; ++round) {
+    for (auto& [id, at] : all) EXPECT_EQ(at.works, id == leader() ? 1 : 0) << id;
+    EXPECT_EQ(get(client.read(v1::show{"interest"})), round);
+    ASSERT_TRUE(get(client.untyped().transfer(leader() % 3 + 1, 5s)).ok());
+    run.in().run_for(2s);
+  }
+}
+
+TEST_F(service_object, a_failure_of_its_work_stops_it) {
+  work_fails = true;
+  open({1, 2, 3});
+  ASSERT_FALSE(stops.empty());
+  EXPECT_EQ(stops.begin()->second, "the work has failed");
+}
+
+TEST_F(service_object, a_cancelled_leader_hands_over_before_it_ends) {
+  open({1, 2, 3});
+  const node_id first = leader();
+  machine& other = all[first % 3 + 1];
+  asio::post(all[first].env->get_executor(), [&] { all[first].running->cancel(); });
+  EXPECT_EQ(stop_of(first, 500ms), "");
+  wait_until([&] { return other.self->status().core.leader != first && other.self->status().core.leader != 0; }, 100ms);
+}
+
+TEST_F(service_object, reports_elections_and_lost_members) {
+  open({1, 2, 3});
+  const node_id first = leader();
+  const node_id other = first % 3 + 1;
+  const std::string name = "node " + std::to_string(first);
+  EXPECT_THAT(events_of(other), HasSubstr(name + " leads in term 1\n"));
+  all[other].events.clear();
+  group.member(first).crash();
+  run.in().run_for(5s);
+  EXPECT_THAT(events_of(other), AllOf(HasSubstr("! no connection to " + name), ContainsRegex("leads in term [2-9]")));
+  EXPECT_LE(all[other].events.size(), 4U) << events_of(other);
+  group.member(first).start();
+  run.in().run_for(5s);
+  EXPECT_THAT(events_of(other), HasSubstr(name + " is connected\n"));
+}
+
+TEST_F(service_object, reports_a_missing_quorum_and_another_cluster_as_plain_text) {
+  open({1});
+  EXPECT_THAT(events_of(1), HasSubstr("! no leader: this node is connected to 0 of the 2 other members"));
+  open({2}, "\x1b[2Jother");
+  EXPECT_THAT(events_of(1), AllOf(ContainsRegex("! no connection to node 2: .*cluster"), Not(HasSubstr("\x1b"))));
+  EXPECT_THAT(events_of(2), ContainsRegex("! no connection to node 1: .*cluster"));
+}
+
+TEST_F(service_object, has_metrics_as_prometheus_text) {
+  open({1, 2, 3}, "a\"b\\");
+  const std::string labels = R"({cluster="a\"b\\",node=")" + std::to_string(leader()) + "\"";
+  EXPECT_THAT(
+      all[leader()].self->metrics_text(),
+      AllOf(HasSubstr("# TYPE lockstep_is_leader gauge\nlockstep_is_leader" + labels + "} 1\n"),
+            HasSubstr("lockstep_sessions" + labels + "} 1\n"), HasSubstr("lockstep_diverged" + labels + "} 0\n"),
+            HasSubstr("lockstep_peer_connected" + labels + ",peer=\"" + std::to_string(leader() % 3 + 1) + "\"} 1")));
+}
+
+}  // namespace
+}  // namespace lockstep::raft::test::embedding
