@@ -1,5 +1,7 @@
-// engine: sorted keys and values, in memory or in RocksDB. No call waits for a sync: the log is what is durable.
+// engine: sorted keys and values, in memory or in RocksDB. Only sync() waits for the disk.
 #pragma once
+
+#include <lockstep/async/asio_compat.hpp>
 
 #include <memory>
 #include <optional>
@@ -34,6 +36,8 @@ class engine {
   [[nodiscard]] virtual bool outlives_process() const { return false; }
   /// Begins to write out what is committed, so that the next start reads less of the log.
   virtual void flush() {}
+  /// Makes all that is committed durable. Cancellation: not honoured.
+  virtual awaitable<void> sync() { co_return; }
 };
 
 std::unique_ptr<engine> open_memory_engine();

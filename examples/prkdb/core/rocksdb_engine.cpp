@@ -3,10 +3,12 @@
 
 #include "prkdb/core/engine.hpp"
 
+#include <lockstep/async/run_on.hpp>
 #include <lockstep/base/errors.hpp>
 
 #include <rocksdb/db.h>
 #include <rocksdb/write_batch.h>
+#include <asio/thread_pool.hpp>
 
 #include <utility>
 
@@ -17,7 +19,8 @@ void check_status(const ::rocksdb::Status& status) {
   if (status.ok()) return;
   const std::string text = "RocksDB: " + status.ToString();
   if (status.IsCorruption())
-    throw std::system_error(errc::corrupt, text + "; remove the folder 'rocksdb', and the next start rebuilds it");
+    throw std::system_error(errc::corrupt, text + "; move the folder 'rocksdb' away, and the next start rebuilds it " +
+                                               "(in a cluster, from the other members)");
   throw std::system_error(make_error_code(status.IsNoSpace() ? std::errc::no_space_on_device : std::errc::io_error),
                           text);
 }
@@ -99,10 +102,15 @@ class rocksdb_engine final : public engine {
     if (!status.IsTryAgain()) check_status(status);  // it is busy writing out, or recovering from a full disk
   }
 
+  awaitable<void> sync() override { return run_on(waiting_.get_executor(), flush_and_wait(db_)); }
+
  private:
+  static awaitable<void> flush_and_wait(std::shared_ptr<::rocksdb::DB> db) { co_return check_status(db->Flush({})); }
+
   std::shared_ptr<::rocksdb::DB> db_;
   ::rocksdb::WriteBatch batch_;
   std::string found_;
+  asio::thread_pool waiting_{1};
 };
 
 }  // namespace

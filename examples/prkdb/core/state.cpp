@@ -1,12 +1,14 @@
 #include "prkdb/core/state.hpp"
 
+#include "prkdb/core/error.hpp"
 #include "prkdb/core/keys.hpp"
 #include "prkdb/core/snapshot.hpp"
 
 namespace lockstep::prkdb {
 namespace {
 
-// The summary sorts first, and the indexes of rejected records next.
+// Raft's mark sorts first, then the summary, and the indexes of rejected records next.
+std::string mark_key() { return {}; }
 std::string rejection_key(index_t index) { return storage_key(internal_collection, std::to_string(index)); }
 std::string summary_key() { return storage_key(internal_collection, {}); }
 
@@ -47,7 +49,7 @@ state::state(std::unique_ptr<engine> in) : engine_(std::move(in)) {
 
 /// The summary changes only if the engine takes the commit.
 template <class Change>
-void state::commit(Change change) {
+void state::commit_with(Change change) {
   if (!engine_->outlives_process()) return change(summary_);
   state_summary next = summary_;
   change(next);
@@ -61,19 +63,20 @@ entry state::find(std::string_view collection, std::string_view key) {
 }
 
 void state::apply(const raft::entry& next, byte_buffer& result) {
-  if (next.at.index <= at().index) return;
+  given_ = next.at.index;
+  if (next.at.index <= at().index) return result.append(as_bytes(was_rejected(next.at.index) ? "!" : ""));
   const std::vector<mutation>& all = reader_.read(next.payload);
   const auto fails = [this](const mutation& each) {
     return each.if_version && find(each.collection, each.key).version != *each.if_version;
   };
   if (std::any_of(all.begin(), all.end(), fails)) {
     engine_->put(rejection_key(next.at.index), "!");
-    commit([&](state_summary& now) { now.at = next.at; });
+    commit_with([&](state_summary& now) { now.at = next.at; });
     return result.append(as_bytes("!"));
   }
   for (const mutation& each : all)
     engine_->put(storage_key(each.collection, each.key), stored_entry(each, next.at.index));
-  commit([&](state_summary& now) {
+  commit_with([&](state_summary& now) {
     now.at = next.at;
     count_changes(all, now.changes);
   });
@@ -81,7 +84,7 @@ void state::apply(const raft::entry& next, byte_buffer& result) {
 }
 
 void state::begin_epoch(const position& at, claim by) {
-  commit([&](state_summary& now) {
+  commit_with([&](state_summary& now) {
     now.at = at;
     now.leaders.latest = std::move(by);
     now.leaders.epochs.push_back(at);
@@ -104,10 +107,20 @@ awaitable<void> state::snapshot(raft::snapshot_sink& to) {
   const std::string head = std::string(snapshot_magic) + to_bytes(summary_);
   engine_->flush();
   co_await write_block(to, as_bytes(head));
+  co_await write_entries(*all, to);
+}
+
+awaitable<void> state::digest(raft::snapshot_sink& to) {
+  if (given_ != at().index) throw error(fault::unavailable, "the engine is ahead of the log");
+  const auto all = engine_->view_from(first_user_key);
+  co_await write_entries(*all, to);
+}
+
+awaitable<void> state::write_entries(engine::view& all, raft::snapshot_sink& to) {
   byte_buffer block;
   do {
     block.clear();
-    for (std::string_view key, value; block.size() < (64 << 10) && all->next(key, value);)
+    for (std::string_view key, value; block.size() < (64 << 10) && all.next(key, value);)
       field_writer(block).text(key).text(value);
     co_await write_block(to, block.view());
   } while (!block.empty());
@@ -127,8 +140,20 @@ awaitable<void> state::restore(raft::snapshot_source& from) {
     }
     engine_->commit();
   } while (!block.empty());
-  commit([&](state_summary& now) { now = restored; });
+  commit_with([&](state_summary& now) { now = restored; });
   is_whole_ = true;
+}
+
+std::optional<std::string> state::stored() {
+  if (!engine_->outlives_process()) return std::nullopt;
+  return std::string(engine_->get(mark_key()));
+}
+
+// Each record has its own commit, because the next one reads it. The mark may therefore lag, and apply() skips the
+// rest.
+void state::commit(std::string_view mark) {
+  engine_->put(mark_key(), std::string(mark));
+  engine_->commit();
 }
 
 void state::clear() {

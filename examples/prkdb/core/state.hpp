@@ -30,7 +30,7 @@ struct state_summary {
   counts changes;  ///< by collection
 };
 
-/// A raft::state_machine. Thread safety: none.
+/// A raft::state_machine, and in RocksDB a raft::stored_machine. Thread safety: none.
 class state {
  public:
   explicit state(std::unique_ptr<engine> in);
@@ -58,6 +58,12 @@ class state {
   /// Keeps a state that is ahead of the snapshot.
   awaitable<void> restore(raft::snapshot_source& from);
   void clear();
+  /// Writes the users' entries. @throws error: unavailable while the engine is ahead of the applied records.
+  awaitable<void> digest(raft::snapshot_sink& to);
+
+  std::optional<std::string> stored();
+  void commit(std::string_view mark);
+  awaitable<void> sync() { return engine_->sync(); }
 
   /// Changes by collection that this process has applied after the record `counted_after`. They never fall.
   counts counted;
@@ -65,11 +71,13 @@ class state {
 
  private:
   template <class Change>
-  void commit(Change change);
+  void commit_with(Change change);
+  static awaitable<void> write_entries(engine::view& all, raft::snapshot_sink& to);
 
   const std::unique_ptr<engine> engine_;
   state_summary summary_;
   mutation_reader reader_;
+  index_t given_ = 0;  // the last record that apply() was given
   bool is_whole_ = true;
   std::uint64_t generation_ = 0;
 };

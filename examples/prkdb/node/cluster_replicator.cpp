@@ -10,18 +10,20 @@
 namespace lockstep::prkdb {
 namespace {
 
+struct snapshot_file final : raft::snapshot_sink {
+  explicit snapshot_file(raft::basic_snapshot_store<env>::writer& to) : file(to) {}
+  awaitable<void> write(bytes_view bytes) override { return file.write(bytes); }
+  raft::basic_snapshot_store<env>::writer& file;
+};
+
 class cluster_replicator final : public replicator {
  public:
   explicit cluster_replicator(node& of) : node_(of), tasks_(of.in.get_executor()) {}
 
   awaitable<void> open() override {
-    raft_ = co_await raft_node::open(node_.in, options(), node_.data);
-    if (!node_.is_in_step()) {  // RocksDB has kept records that the log has not
-      co_await raft_->close();
-      raft_.reset();
-      node_.data.clear();
-      raft_ = co_await raft_node::open(node_.in, options(), node_.data);
-    }
+    if (!node_.kept.uses_rocksdb) co_await leave_rocksdb();
+    // At most twice in vain: the state is dropped, and then also the log that needs it.
+    for (int attempt = 1; !raft_; ++attempt) co_await try_to_open(node_.kept.uses_rocksdb && attempt < 3);
     members_.emplace(node_, *raft_);
     node_.data.counted_after = log().last().index;
     generation_ = node_.data.generation();
@@ -130,6 +132,40 @@ class cluster_replicator final : public replicator {
     made.keep_log_bytes = node_.kept.retain_bytes;
     made.snapshot_after_bytes = node_.kept.retain_bytes / 2 + 1;
     return made;
+  }
+
+  // Leaves raft_ empty if RocksDB and the log do not fit together. What is dropped then comes from the other members.
+  awaitable<void> try_to_open(bool may_retry) {
+    const bool has_state = node_.data.at().index != 0;
+    try {
+      raft_ = co_await raft_node::open(node_.in, options(), node_.data);
+      if (!may_retry || node_.is_in_step()) co_return;
+      co_await raft_->close();
+    } catch (const raft::refill_begun&) {
+      if (!may_retry || has_state) throw;
+    } catch (const std::system_error& why) {
+      if (!may_retry || why.code() != errc::diverged) throw;
+    }
+    raft_.reset();
+    node_.data.clear();
+  }
+
+  // A member on RocksDB has only a placeholder for a snapshot. To change the storage, it needs the records in there.
+  awaitable<void> leave_rocksdb() {
+    std::error_code missing;
+    if (node_.in.list(node_.directory / "rocksdb", missing).empty()) co_return;
+    const std::string directory = node_.directory / "raft";
+    const std::string snapshots =
+        raft::path_in_generation(directory, "snapshots", raft::read_refill(node_.in, directory).generation);
+    const auto store = co_await raft::basic_snapshot_store<env>::open(node_.in, snapshots);
+    const std::optional<raft::snapshot_info> newest = store->newest();
+    if (!newest || !raft::holds_placeholder(*store, *newest)) co_return;
+    state former(open_rocksdb_engine(node_.directory / "rocksdb"));
+    if (former.at().index == 0) co_return;
+    const auto writer = store->begin(newest->id.at, newest->config, newest->group);
+    snapshot_file to(*writer);
+    co_await former.snapshot(to);
+    (void)co_await writer->finish();
   }
 
   void note_leader(node_id before, node_id now) {

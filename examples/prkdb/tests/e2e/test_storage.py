@@ -54,6 +54,30 @@ class Storage(Test):
     def test_kills_lose_and_repeat_nothing_in_a_cluster_on_rocksdb(self):
         self.check_kills_lose_nothing(self.cluster("--storage", "rocksdb", "--retain", "64k"))
 
+    def test_a_member_on_rocksdb_keeps_no_second_copy_and_can_lose_or_leave_it(self):
+        nodes = self.cluster("--storage", "rocksdb", "--retain", "64k")
+        member = nodes[nodes.index(elected(nodes)) - 1]
+
+        def put_all(keys):
+            return [elected(nodes).put(key, padding=random.Random(key).randbytes(2000).hex()) for key in keys][-1]
+
+        def has_only_a_placeholder():
+            sizes = [each.stat().st_size for each in member.data.glob("raft/snapshots*/*.snap")]
+            return sizes and max(sizes) < 1000
+
+        self.assertEqual(len(member.records(after=put_all(range(100)))), 100)
+        until(has_only_a_placeholder)
+        member.stop()
+        shutil.rmtree(member.data / "rocksdb")
+        self.assertEqual(len(member.start().records(after=put_all([100]))), 101)
+        until(has_only_a_placeholder)
+
+        for each in nodes:
+            each.stop()
+        for each in nodes:
+            each.start(*("disk" if word == "rocksdb" else word for word in each.arguments))
+        self.assertEqual(len(member.records(after=put_all([101]))), 102)
+
     def test_a_damaged_or_missing_snapshot_is_reported_and_nothing_is_changed(self):
         leader = self.leader("--retain", "16k")
         for key in range(100):
