@@ -26,13 +26,8 @@ awaitable<void> take_part(real::env& env, node_id id) {
       "lines", id, {{1, address("unix:1.socket")}, {2, address("unix:2.socket")}, {3, address("unix:3.socket")}});
   printer out;
   const auto self = co_await sequencer::member::open(env, options, out);
-  server_options serving;
-  serving.channel = self->hello();
-  server others(env, options.members.at(id), serving);
-  self->serve_on(others);
   task_group running(env.get_executor());
-  running.spawn(others.run());
-  running.spawn(self->run());
+  running.spawn(serve(env, *self, options.members.at(id)));
   running.spawn(talk(env, *self, id));
   co_await running.join_passing_cancellation();
 }

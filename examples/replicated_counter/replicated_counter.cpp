@@ -41,13 +41,8 @@ awaitable<void> take_part(real::env& env, node_id id) {
   options.members = {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}};
   counter machine;
   const auto node = co_await raft::node<counter>::open(env, options, machine);
-  server_options serving;
-  serving.channel = node->hello();
-  server members(env, address(options.members[id]), serving);
-  members.on(raft::raft_purpose, [&](channel& from) { return node->serve(from); });
   task_group running(env.get_executor());
-  running.spawn(members.run());
-  running.spawn(node->run());
+  running.spawn(serve(env, *node, address(options.members[id])));
   running.spawn(count(env, *node));
   co_await running.join_passing_cancellation();
 }
