@@ -100,6 +100,13 @@ TEST(service_shape, of_a_service_can_be_pinned) {
             "read 3 show:{who:string} i64\n");
 }
 
+TEST(service_shape, an_ordinary_field_called_version_is_none) {
+  struct state {
+    std::uint64_t version = 3;
+  };
+  EXPECT_EQ(service<state>::shape(), "version 0\nstate {version:u64}\n");
+}
+
 TEST(service_shape, requests_follow_their_explicit_numbers) {
   using sparse = service<v1::bank, numbered<7, v1::show>, v1::move, retired<2>, v1::deposit>;
   EXPECT_THAT(sparse::shape(),

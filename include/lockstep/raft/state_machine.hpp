@@ -127,9 +127,17 @@ namespace detail {
 
 // The optional parts of a machine, with their defaults. A wrapper such as `sessions` passes them on.
 
+// Many states have an ordinary field of that name.
+template <class M>
+concept has_static_version = std::is_pointer_v<decltype(&M::version)>;
+template <class M>
+concept has_version = has_static_version<M> && requires {
+  typename std::integral_constant<unsigned, M::version>;
+};
+
 template <class M>
 constexpr unsigned version_of() noexcept {
-  if constexpr (requires { typename std::integral_constant<unsigned, M::version>; }) {
+  if constexpr (has_version<M>) {
     return M::version;
   } else {
     return 0;
