@@ -56,16 +56,12 @@ class service_group {
   template <class Service>
   void run_version(node_id id) const {
     shared::member& chosen = shared_->members.at(id - 1);
-    const bool is_first = !std::exchange(chosen.program, &live<Service>);
+    const bool is_first = !std::exchange(chosen.program, &program_of<Service>::live);
     if (is_first) {
       shared_->run.run(*chosen.machine,
                        [of = shared_.get(), id](env& on) { return of->members[id - 1].program(on, *of, id); });
-    } else if (chosen.machine->running() && !chosen.machine->paused()) {
-      chosen.machine->crash();
-      chosen.machine->start();
-    } else if (chosen.machine->running()) {
-      shared_->run.in().at(shared_->run.in().elapsed() + std::chrono::milliseconds(100),
-                           [*this, id] { run_version<Service>(id); });
+    } else {
+      restart(id);
     }
   }
 
@@ -86,8 +82,7 @@ class service_group {
   /// @throws requirement_failed, or the reason why a member has stopped.
   void require_equal_states() const {
     compare_at_first_member();
-    member(1).crash();
-    member(1).start();
+    restart(1);
     compare_at_first_member();
   }
 
@@ -106,6 +101,17 @@ class service_group {
     std::vector<member> members;
     bool wants_comparison = false;
   };
+
+  void restart(node_id id) const {
+    node& machine = member(id);
+    if (!machine.running()) return;
+    if (machine.paused()) {
+      machine.in().at(machine.in().elapsed() + std::chrono::milliseconds(100), [*this, id] { restart(id); });
+    } else {
+      machine.crash();
+      machine.start();
+    }
+  }
 
   void compare_at_first_member() const {
     shared& all = *shared_;
@@ -128,15 +134,18 @@ class service_group {
     }
   }
 
+  // A class, because g++ 12 warns about a coroutine whose own template argument is in an anonymous namespace.
   template <class Service>
-  static awaitable<void> live(env& on, shared& all, node_id id) {
-    const auto state = std::make_unique<typename Service::state_type>();
-    const auto self = co_await Service::open(on, all.of, id, *state, "/" + all.of.name, all.options, all.with);
-    task_group running(on.get_executor());
-    running.spawn(self->run());
-    if (id == 1) running.spawn(compare_on_request(self->untyped().node(), all));
-    co_await running.join_passing_cancellation();
-  }
+  struct program_of {
+    static awaitable<void> live(env& on, shared& all, node_id id) {
+      const auto state = std::make_unique<typename Service::state_type>();
+      const auto self = co_await Service::open(on, all.of, id, *state, "/" + all.of.name, all.options, all.with);
+      task_group running(on.get_executor());
+      running.spawn(self->run());
+      if (id == 1) running.spawn(compare_on_request(self->untyped().node(), all));
+      co_await running.join_passing_cancellation();
+    }
+  };
 
   std::shared_ptr<shared> shared_;
 };
