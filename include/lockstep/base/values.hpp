@@ -243,6 +243,8 @@ class value_reader {
   [[nodiscard]] bool good() const noexcept { return sound_ && from_.good(); }
   [[nodiscard]] std::size_t left() const noexcept { return from_.left(); }
 
+  void skip_string() noexcept { (void)from_.text(); }
+
   /// Reads a new T, and passes it to `use` unless the bytes so far are invalid. It returns no optional, because g++
   /// would warn that an empty one is uninitialized.
   template <class T, value_depth Depth = value_depth::nested, class Use>

@@ -47,14 +47,16 @@ struct typed_calls {
   /// @tparam Result  Answer, or answer_at<Answer>.
   template <class Answer, class Result = Answer, environment Env>
   static awaitable<Result> call(std::shared_ptr<service_calls<Env>> by, service_call request, duration limit) {
-    [[maybe_unused]] const service_part is = request.is;
-    [[maybe_unused]] const auto number = static_cast<std::uint8_t>(request.bytes.view().front());
-    const group_answer done = co_await by->call(std::move(request), limit);
+    const bool is_plain = by->is_plain();
+    awaitable<group_answer> first =
+        is_plain ? by->send(request, request.bytes.view(), limit) : by->call(request, limit);
+    group_answer done = co_await std::move(first);
+    if (is_plain && by->must_repeat(request, done)) done = co_await by->call(request, limit);
     throw_if_rejected<state>(done.result.view(), by->own());
     if constexpr (!std::is_void_v<Answer>) {
-      std::optional<Answer> answer =
-          read_known_fields<Answer>(done.result.view().subspan(1), by->own().find(is, number)->answer);
-      if (!answer) throw undecodable_answer(is);
+      const part_shape& own = *by->own().find(request.is, static_cast<std::uint8_t>(request.bytes.view().front()));
+      std::optional<Answer> answer = read_known_fields<Answer>(done.result.view().subspan(1), own.answer);
+      if (!answer) throw undecodable_answer(request.is);
       if constexpr (std::is_same_v<Result, Answer>) {
         co_return std::move(*answer);
       } else {

@@ -97,6 +97,16 @@ inline constexpr std::uint32_t own_limits_mark = 0xffff4c53;
 inline constexpr std::string_view tick_request = "LOCKTICK";
 inline constexpr std::string_view upgrade_request = "LOCKUPGR";
 
+enum class session_request_kind : std::uint8_t { open = 1, command = 2, keep_alive = 3, close = 4 };
+
+/// The machine's part of a session_command, without checking the numbers before it.
+inline std::optional<bytes_view> command_in(bytes_view request) noexcept {
+  constexpr std::size_t header_bytes = 1 + 3 * sizeof(std::uint64_t);
+  constexpr std::byte kind{static_cast<std::uint8_t>(session_request_kind::command)};
+  if (request.size() < header_bytes || request.front() != kind) return std::nullopt;
+  return request.subspan(header_bytes);
+}
+
 }  // namespace detail
 
 /// Appends `request` to `to`. Its fields must meet the constraints above.

@@ -95,7 +95,7 @@ template <environment Env>
 time_point basic_member_base<Env>::report_events(bool is_urgent) {
   const time_point now = this->env().now();
   if (now < next_report_ && !is_urgent) return next_report_;
-  next_report_ = now + std::chrono::milliseconds(50);
+  next_report_ = now + std::chrono::milliseconds(250);
   return watcher_.look(node_->status(), machine_.sessions.table->agreed(), leading_.blocked(), now);
 }
 

@@ -176,13 +176,14 @@ bool member_leading<Env>::admit(bytes_view& request, byte_buffer& rewritten, gro
     refusal.text = std::move(why);
     return false;
   };
-  const std::optional<session_request> asked = decode_session_request(request);
-  if (!asked) return refuse(errc::malformed, {});
-  if (const auto* const command = std::get_if<session_command>(&*asked); command && sessions_.service) {
-    std::string why = plan_.blocked;
-    if (why.empty()) why = sessions_.service->why_refused(command->payload, plan_.allowed, allows_all_);
+  if (const std::optional<bytes_view> command = command_in(request)) {
+    if (!sessions_.service) return true;
+    if (!plan_.blocked.empty()) return refuse(errc::remote_failure, plan_.blocked);
+    std::string why = sessions_.service->why_refused(*command, plan_.allowed, allows_all_);
     return why.empty() || refuse(errc::remote_failure, std::move(why));
   }
+  const std::optional<session_request> asked = decode_session_request(request);
+  if (!asked) return refuse(errc::malformed, {});
   const auto* const open = std::get_if<open_session>(&*asked);
   if (!open) return true;
   // A session would make a new group wait for all its founders.

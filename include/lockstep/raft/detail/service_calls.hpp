@@ -7,6 +7,7 @@
 #include "lockstep/raft/detail/service_shape.hpp"
 #include "lockstep/raft/service_context.hpp"
 
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -31,15 +32,23 @@ class service_calls {
   service_calls(const service_calls&) = delete;
   virtual ~service_calls() = default;
 
+  /// @param request  must stay valid until this completes.
   /// @return a result whose verdict is `answered` or `rejected`. @throws call_error.
-  awaitable<group_answer> call(service_call request, duration limit);
+  awaitable<group_answer> call(const service_call& request, duration limit);
+
+  // A shortcut without a coroutine of its own: if is_plain(), send() the request as it is, and call() only if it
+  // must_repeat().
+  [[nodiscard]] bool is_plain() const noexcept { return is_known_ && !group_; }
+  virtual awaitable<group_answer> send(const service_call& request, bytes_view bytes, duration limit) = 0;
+  /// Whether the answer is a refusal that may come from an outdated shape. @throws call_error: it is another failure.
+  bool must_repeat(const service_call& request, const group_answer& answer, bool is_fresh = false);
+
   /// Waits for the group's shape, and compares its changes with this program's. @throws call_error.
   awaitable<void> check_changes();
 
   [[nodiscard]] const service_shape& own() const noexcept { return own_; }
 
  protected:
-  virtual awaitable<group_answer> send(const service_call& request, bytes_view bytes, duration limit) = 0;
   /// Calls shape_method or any_shape_method.
   virtual awaitable<group_answer> ask_shape(std::uint32_t method, duration limit) = 0;
 
@@ -153,7 +162,19 @@ bool service_calls<Env>::narrow_answer(const service_call& request, byte_buffer&
 }
 
 template <environment Env>
-awaitable<group_answer> service_calls<Env>::call(service_call request, duration limit) {
+bool service_calls<Env>::must_repeat(const service_call& request, const group_answer& answer, bool is_fresh) {
+  constexpr std::byte unknown{static_cast<std::uint8_t>(service_verdict::unknown_request)};
+  if (answer.ok() && !answer.result.empty() && answer.result.view().front() != unknown) return false;
+  if (!is_fresh && (request.is == service_part::read ? answer.ok() : answer.error == errc::remote_failure)) {
+    forget_shape();
+    return true;
+  }
+  answer.throw_if_failed();
+  throw refused_call("a member does not know " + own_.title_of(request.is, request.bytes.view()));
+}
+
+template <environment Env>
+awaitable<group_answer> service_calls<Env>::call(const service_call& request, duration limit) {
   const time_point deadline = saturating_add(env_.now(), limit);
   const std::uint32_t method = request.may_be_stale ? any_shape_method : shape_method;
   // A refusal may come from an outdated shape, so the call is repeated once with a fresh one.
@@ -169,11 +190,7 @@ awaitable<group_answer> service_calls<Env>::call(service_call request, duration 
     }
     const bytes_view sent = shorter.empty() ? request.bytes.view() : shorter.view();
     group_answer answer = co_await send(request, sent, is_fresh ? left_until(deadline) : limit);
-    const bool is_unknown = answer.ok() && (answer.result.empty() || answer.result.view().front() == std::byte{1});
-    const bool is_refused = request.is == service_part::read ? is_unknown : answer.error == errc::remote_failure;
-    if (is_refused && !is_fresh) continue;
-    answer.throw_if_failed();
-    if (is_unknown) throw refused_call("a member does not know " + own_.title_of(request.is, sent));
+    if (must_repeat(request, answer, is_fresh)) continue;
     if (!group_ || narrow_answer(request, answer.result, false)) co_return answer;
     forget_shape();
     (void)co_await fetch(any_shape_method, saturating_add(env_.now(), std::chrono::seconds(2)));
@@ -218,3 +235,6 @@ void throw_if_rejected(bytes_view result, [[maybe_unused]] const service_shape& 
 }
 
 }  // namespace lockstep::raft::detail
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<std::shared_ptr<lockstep::raft::detail::service_calls<Env>>> = true;

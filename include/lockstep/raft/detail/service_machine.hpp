@@ -172,8 +172,21 @@ class typed_machine : public service_rules {
   }
   template <class Entry>
   static bool is_command(bytes_view asked) {
-    if constexpr (applies<State, typename listed<Entry>::type>) return decode<Entry>(asked).has_value();
-    return false;
+    using request_type = typename listed<Entry>::type;
+    if constexpr (!applies<State, request_type>) {
+      return false;
+    } else if constexpr (!is_made_of_fields<request_type>) {
+      return decode<Entry>(asked).has_value();
+    } else {  // likewise, without copying its strings
+      if (asked.empty() || asked.front() != std::byte{list::template number_of_entry<Entry>}) return false;
+      lockstep::detail::value_reader reader(asked.subspan(1));
+      request_type unused{};
+      for_each_field(unused, [&reader]<class Field>(Field& field, std::size_t) {
+        if (reader.left() != 0 && reader.good())
+          std::same_as<Field, std::string> ? reader.skip_string() : reader.read(field);
+      });
+      return reader.complete();
+    }
   }
   [[nodiscard]] bool can_decode([[maybe_unused]] bytes_view command) const override {
     return (is_command<Entries>(command) || ...);

@@ -8,8 +8,6 @@ namespace lockstep::raft {
 
 namespace detail {
 
-enum class session_request_kind : std::uint8_t { open = 1, command = 2, keep_alive = 3, close = 4 };
-
 inline void write_limits(field_writer to, const session_limits& limits) {
   to.number(limits.expiry_ns).number(limits.max_sessions).number(limits.window).number(limits.max_response_bytes);
 }

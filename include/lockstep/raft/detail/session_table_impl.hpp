@@ -78,9 +78,11 @@ LOCKSTEP_DECL session_id session_table::open(const session_limits& limits) {
 
 LOCKSTEP_DECL std::optional<session_table::known_answer> session_table::answer_to(const session_command& command) {
   const session* const known = use(command.session, command.acknowledged);
+  const bool is_newest = known && (known->responses.empty() || command.sequence > known->responses.rbegin()->first);
   if (!known) return known_answer{session_status::unknown_session, {}};
   if (command.sequence <= known->acknowledged) return known_answer{session_status::forgotten, {}};
-  if (const auto found = known->responses.find(command.sequence); found != known->responses.end()) {
+  const auto found = is_newest ? known->responses.end() : known->responses.find(command.sequence);
+  if (found != known->responses.end()) {
     if (!found->second) return known_answer{session_status::forgotten, {}};
     return known_answer{session_status::done, *found->second};
   }
