@@ -14,6 +14,7 @@
 #include "lockstep/mutant/detail/ordering.hpp"
 #include "lockstep/mutant/detail/raft.hpp"
 #include "lockstep/mutant/detail/replication.hpp"
+#include "lockstep/mutant/detail/service.hpp"
 #include "lockstep/mutant/detail/state.hpp"
 #include "lockstep/mutant/detail/transport.hpp"
 
@@ -35,7 +36,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_STATE_MUTANTS(X)       \
   LOCKSTEP_DETAIL_RAFT_MUTANTS(X)        \
   LOCKSTEP_DETAIL_ORDERING_MUTANTS(X)    \
-  LOCKSTEP_DETAIL_CLIENT_MUTANTS(X)
+  LOCKSTEP_DETAIL_CLIENT_MUTANTS(X)      \
+  LOCKSTEP_DETAIL_SERVICE_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.

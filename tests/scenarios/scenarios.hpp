@@ -24,6 +24,8 @@ sim::scenario raft_files();       // raft_files.cpp
 sim::scenario raft_group();       // raft.cpp
 sim::scenario raft_snapshots();   // raft_snapshots.cpp
 sim::scenario service_clients();  // service_clients.cpp
+sim::scenario service_changes();  // service_changes.cpp
+sim::scenario service_on_disk();  // service_on_disk.cpp
 sim::scenario sharded_store();    // sharded_kv.cpp
 sim::scenario election_cores();   // election_core.cpp
 sim::scenario elections();        // election.cpp
@@ -36,7 +38,7 @@ inline std::vector<sim::scenario> all() {
   return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(), remote_calls(),   crowded_server(),
           catch_up(),       city_hall(),       raft_cores(),      raft_sessions(),   raft_files(),     raft_group(),
           raft_snapshots(), service_clients(), sequencer_cores(), one_order(),       election_cores(), elections(),
-          partitions(),     sharded_store(),   canary()};
+          partitions(),     sharded_store(),   service_changes(), service_on_disk(), canary()};
 }
 
 /// Waits on the node's own clock.
