@@ -64,6 +64,13 @@ if [ "$(cat answer)" != "mine, token $((token + 1))" ]; then
   exit 1
 fi
 
+for line in 'locks 1: node [1-3] leads in term' 'locks 2: no connection to node'; do
+  grep -q "$line" errors || {
+    echo "no member has printed: $line" >&2
+    exit 1
+  }
+done
+
 # A signal shuts a node down cleanly.
 kill "$(cat 1.pid)"
 wait "$(cat 1.pid)"

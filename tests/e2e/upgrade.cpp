@@ -135,6 +135,46 @@ TEST_F(upgrade, raft_group_node_by_node_while_clients_write) {
   }
 }
 
+TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
+  if (!std::filesystem::exists(released("lock_service"))) GTEST_SKIP() << "that release has no lock_service";
+  start_options here;
+  here.cwd = path("");
+  std::map<int, std::unique_ptr<process>> nodes;
+  const auto start_node = [&](const std::string& program, int id) {
+    nodes[id] = std::make_unique<process>(std::vector<std::string>{program, std::to_string(id)}, here);
+  };
+  for (int id = 1; id <= 3; ++id) start_node(released("lock_service"), id);
+  int last_token = 0;
+  writer clients([&](int turn) {
+    process client({turn % 2 == 0 ? released("lock_service") : today("lock_service")}, here);
+    const std::string got = client.out().wait_for("token").text;
+    EXPECT_EQ(client.wait_exit(), 0) << client.describe();
+    const int token = std::stoi(got.substr(got.rfind(' ')));
+    EXPECT_EQ(token, last_token + (got.starts_with("mine") ? 1 : 0)) << got;
+    last_token = token;
+    return true;
+  });
+  clients.wait_for(20);
+  for (int id = 1; id <= 3; ++id) {
+    stop(nodes[id]);
+    clients.wait_for(20);
+    if (id == 3) {
+      EXPECT_THAT(nodes[1]->describe(), testing::Not(HasSubstr("has agreed")));
+    }
+    start_node(today("lock_service"), id);
+    clients.wait_for(20);
+  }
+  for (int id = 1; id <= 3; ++id) (void)nodes[id]->err().wait_for("the group has agreed on the types of version 0");
+
+  stop(nodes[3]);
+  start_node(released("lock_service"), 3);
+  EXPECT_TRUE(eventually([&] {
+    return (nodes[1]->describe() + nodes[2]->describe()).find("node 3 runs lockstep 0.2.0 or older") !=
+           std::string::npos;
+  }));
+  clients.wait_for(20);
+}
+
 TEST_F(upgrade, cityhall_replica_first_then_its_leader) {
   const std::string clients_port = std::to_string(free_port(host_));
   std::string replication_port = std::to_string(free_port(host_));
