@@ -1,6 +1,7 @@
 # bench/*.cpp        into lockstep_bench (Google Benchmark)
 # bench/groups/*.cpp, bench/raft/*.cpp, bench/sequencer/*.cpp
 #                    into lockstep_bench_groups, _raft and _sequencer, programs of their own since they start processes
+# bench/service/     lockstep_bench_service, where SQLite is installed; commands.cpp is built by its script
 # bench/peers/*.cpp  into lockstep_bench_peers, where RocksDB and LevelDB are installed
 # bench/growth/      scripts that run the example programs
 
@@ -37,6 +38,15 @@ if(TARGET cityhall AND NOT LOCKSTEP_SANITIZE)
                                               "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" --quick=1000
                                               "--filter=small|/cityhall|messages")
   set_tests_properties(lockstep_bench_growth PROPERTIES LABELS e2e TIMEOUT 300)
+endif()
+
+if(TARGET ledger)
+  find_package(SQLite3 REQUIRED)
+  add_executable(lockstep_bench_service service/large_states.cpp)
+  target_include_directories(lockstep_bench_service PRIVATE "${PROJECT_SOURCE_DIR}/examples")
+  target_link_libraries(lockstep_bench_service PRIVATE lockstep_compiled SQLite::SQLite3)
+  add_test(NAME lockstep_bench_service COMMAND lockstep_bench_service 2)
+  set_tests_properties(lockstep_bench_service PROPERTIES LABELS e2e TIMEOUT 300)
 endif()
 
 file(GLOB peer_sources CONFIGURE_DEPENDS peers/*.cpp)

@@ -25,6 +25,9 @@ if(NOT LOCKSTEP_SANITIZE)  # their simulations take minutes there, and tests/sce
   lockstep_add_page_test(tickets sim.tickets "${examples}/tickets/check.sh" "${bin}/tickets" "${bin}/simulated_tickets"
                          "${PROJECT_SOURCE_DIR}/docs/simulation.md")
 endif()
+if(TARGET ledger AND NOT LOCKSTEP_SANITIZE)
+  lockstep_add_page_test(ledger e2e.ledger "${examples}/ledger/check.sh" "${bin}/ledger" "${bin}/simulated_ledger")
+endif()
 lockstep_add_page_test(tls e2e "${CMAKE_CURRENT_SOURCE_DIR}/run_page.sh" "${PROJECT_SOURCE_DIR}/docs/tls.md" "${bin}")
 lockstep_add_page_test(encrypted_examples e2e "${CMAKE_CURRENT_SOURCE_DIR}/encrypted_examples.sh" "${bin}")
 lockstep_add_page_test(live_replication e2e.live_files "${PROJECT_SOURCE_DIR}/scripts/tests/test_live_replication.sh")

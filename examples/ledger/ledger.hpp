@@ -1,0 +1,84 @@
+// A ledger in SQLite. A payment may be booked later, and from version 1 on none may overdraw an account.
+#pragma once
+#include <sqlite3.h>
+#include <lockstep/raft/service.hpp>
+using namespace lockstep;
+
+struct pay {
+  std::string who;
+  std::int64_t amount;
+  duration delay{};  // was added later; older clients do not send it
+};
+using balance = std::string;  // a request for that account's
+
+struct ledger {
+  static constexpr unsigned version = 1;
+  struct row {
+    std::string who;
+    std::int64_t amount = 0, due = 0;  // `due` is 0 once it is booked
+  };
+
+  explicit ledger(const std::string& file = ":memory:") : is_on_disk(file != ":memory:") {
+    sqlite3_open(file.c_str(), &db);
+    const char* const setup = R"(pragma journal_mode = wal; begin; create table if not exists marks(mark);
+      create table if not exists entries(who, amount, due); create index if not exists by_due on entries(due, who))";
+    if (sqlite3_exec(db, setup, nullptr, nullptr, nullptr) != SQLITE_OK) throw std::runtime_error(sqlite3_errmsg(db));
+  }
+  ledger(const ledger&) = delete;
+  ~ledger() { sqlite3_close(db); }
+
+  void apply(const pay& it, const raft::context& now) const {
+    if (it.amount != std::int32_t(it.amount) || it.delay > std::chrono::years(1)) throw raft::rejected("out of range");
+    if (now.version >= 1 && it.amount < 0 && read(it.who) + it.amount < 0) throw raft::rejected("no funds");
+    const std::int64_t due = it.delay > duration(0) ? (now.time + it.delay).time_since_epoch().count() : 0;
+    sql("insert into entries values(?1, ?2, ?3)", {it.who, it.amount, due});
+  }
+  [[nodiscard]] std::int64_t read(const balance& who) const {
+    return sql("select '', sum(amount) from entries where due = 0 and who = ?1", {who})[0].amount;
+  }
+
+  [[nodiscard]] std::optional<raft::log_time> next_deadline() const {  // also fires in an idle group
+    const std::int64_t due = sql("select '', 0, min(due) from entries where due > 0", {})[0].due;
+    return due == 0 ? std::nullopt : std::optional(raft::log_time(duration(due)));
+  }
+  void on_deadline(const raft::context& now) const {
+    sql("update entries set due = 0 where due between 1 and ?3", {"", 0, now.time.time_since_epoch().count()});
+  }
+
+  [[nodiscard]] std::optional<std::string> stored() const {  // a start continues after this mark
+    return is_on_disk ? std::optional(sql("select max(mark) from marks", {})[0].who) : std::nullopt;
+  }
+  void commit(std::string_view mark) const {  // one transaction for each batch of requests
+    for (const char* step : {"delete from marks", "insert into marks values(?1)", "commit", "begin"}) {
+      sql(step, {std::string(mark)});
+    }
+  }
+
+  awaitable<void> snapshot(raft::snapshot_sink& to) const {  // for comparing, and for a member that lags far
+    return raft::write_snapshot(to, sql("select * from entries order by rowid", {}));
+  }
+  awaitable<void> restore(raft::snapshot_source& from) const {
+    const auto all = co_await raft::read_snapshot<std::vector<row>>(from);
+    sql("delete from entries", {});
+    for (const row& each : all) sql("insert into entries values(?1, ?2, ?3)", each);
+  }
+
+  std::vector<row> sql(const char* text, const row& with) const {  // NOLINT(modernize-use-nodiscard)
+    sqlite3_stmt* it = nullptr;
+    sqlite3_prepare_v2(db, text, -1, &it, nullptr);
+    sqlite3_bind_blob64(it, 1, with.who.data(), with.who.size(), SQLITE_STATIC);
+    sqlite3_bind_int64(it, 2, with.amount);
+    sqlite3_bind_int64(it, 3, with.due);
+    std::vector<row> found;
+    while (sqlite3_step(it) == SQLITE_ROW) {
+      const auto* const bytes = static_cast<const char*>(sqlite3_column_blob(it, 0));
+      found.push_back(
+          {{bytes, bytes + sqlite3_column_bytes(it, 0)}, sqlite3_column_int64(it, 1), sqlite3_column_int64(it, 2)});
+    }
+    if (!it || sqlite3_finalize(it) != SQLITE_OK) throw std::runtime_error(sqlite3_errmsg(db));
+    return found;
+  }
+  sqlite3* db = nullptr;
+  const bool is_on_disk;
+};
+using books = raft::service<ledger, raft::retired<0>, pay, raft::numbered<10, balance>>;
