@@ -102,6 +102,11 @@ TEST_F(service_errors, an_answer_too_large_for_a_frame_says_that_the_command_was
   expect_applied_once_without_answer(failure_of(client.apply(echo{2 << 20})), "size limit of a frame");
 }
 
+TEST(service_older_leader, its_refusal_to_send_a_large_answer_means_applied) {
+  const rpc_status status(errc::remote_failure, 0, "result exceeds the size limit of a frame: 17000000 bytes");
+  EXPECT_EQ(detail::answer_of(propose_method, status, {}).effect(), call_effect::applied);
+}
+
 TEST_F(service_errors, an_answer_too_long_to_keep_says_that_the_command_was_applied) {
   start<buggy>();
   client_options small_frames;  // the first answer breaks the connection, and the client retries

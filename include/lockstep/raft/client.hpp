@@ -194,7 +194,10 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
     if (status.code() == errc::frame_too_large || is_too_new) answer.error = status.code();
     return answer;
   }
-  switch (status.remote_code()) {
+  // A leader of 0.2.0 has no code for that.
+  const bool is_too_large = method == propose_method && answer.text.starts_with("result exceeds the size limit");
+  answer.is_unsupported = status.remote_code() == refused_shape;
+  switch (is_too_large ? std::uint32_t{refused_answer} : status.remote_code()) {
     case refused_not_leader:
     case refused_overloaded: answer.error = errc::not_leader; break;
     case refused_unknown:

@@ -56,6 +56,7 @@ enum group_refusal : std::uint32_t {
   refused_unknown = 5,     ///< the outcome is not known
   refused_answer = 6,      ///< the command was applied, but its answer is too large to be sent
   refused_session = 7,     ///< nothing was changed: the group has as many sessions as it allows
+  refused_shape = 8,       ///< nothing was changed: not all members of a service can apply the request
 };
 
 /// A group as one of its members sees it.

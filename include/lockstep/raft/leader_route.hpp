@@ -61,6 +61,8 @@ struct group_answer {
 
   /// An earlier attempt may have taken effect as well.
   bool was_doubtful = false;
+  /// With remote_failure: the leader of a service has refused the request, because not all members can apply it.
+  bool is_unsupported = false;
 
   [[nodiscard]] bool ok() const noexcept { return !error; }
   /// With answer_lost, outcome_unknown is set only so that a caller which tests that flag does not repeat the command.

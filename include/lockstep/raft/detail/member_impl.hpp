@@ -384,6 +384,8 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
     out.fail(refused_not_leader, "this node does not lead");
   } else if (done->outcome_unknown) {
     out.fail(refused_unknown, "timed out");
+  } else if (done->is_unsupported) {
+    out.fail(refused_shape, done->text);
   } else if (done->error == errc::overloaded) {
     out.fail(refused_session, done->text);
   } else if (done->error == errc::malformed) {

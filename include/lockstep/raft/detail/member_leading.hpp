@@ -174,6 +174,7 @@ bool member_leading<Env>::admit(bytes_view& request, byte_buffer& rewritten, gro
   const auto refuse = [&refusal](errc code, std::string why) {
     refusal.error = code;
     refusal.text = std::move(why);
+    refusal.is_unsupported = code == errc::remote_failure;
     return false;
   };
   if (const std::optional<bytes_view> command = command_in(request)) {

@@ -165,7 +165,8 @@ template <environment Env>
 bool service_calls<Env>::must_repeat(const service_call& request, const group_answer& answer, bool is_fresh) {
   constexpr std::byte unknown{static_cast<std::uint8_t>(service_verdict::unknown_request)};
   if (answer.ok() && !answer.result.empty() && answer.result.view().front() != unknown) return false;
-  if (!is_fresh && (request.is == service_part::read ? answer.ok() : answer.error == errc::remote_failure)) {
+  if (!is_fresh &&
+      (request.is == service_part::read ? answer.ok() : answer.is_unsupported && !answer.outcome_unknown)) {
     forget_shape();
     return true;
   }

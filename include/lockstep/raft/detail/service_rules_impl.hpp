@@ -28,8 +28,8 @@ LOCKSTEP_DECL void service_rules::agree(const std::string& text) {
   runs_timers_ = agreed_ && effective_.find(service_part::timers);
   std::string described = effective_.text(with_names::no);
   is_narrowed_ = described != own_.text(with_names::no);
-  // A state that writes its own snapshots may change their format with its version.
-  if (!own_.find(service_part::state)) described += std::to_string(own_.version);
+  // A state that writes its own snapshots may change their format with any edit.
+  if (!own_.find(service_part::state)) described += own_.text(with_names::no);
   format_ = xxh3_64(as_bytes(described));
 }
 
