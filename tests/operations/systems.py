@@ -114,12 +114,15 @@ class CityHall(System):
 
 
 class Chat(System):
+    leader_timeout_ms = 800
+    patience = "2s"
+
     def config(self, node: int) -> Path:
         path = self.case.root / f"{self.name}-{node}.yml"
         seeds = ", ".join(f"{each}: '{self.address(each)}'" for each in sorted({*self.founders, node}))
         path.write_text(
             f"{{node_id: {node}, host: {HOST}, port: {self.port[node]}, seed_nodes: {{{seeds}}},\n"
-            f" log_dir: {self.data(node)}, heartbeat_interval_ms: 120, leader_timeout_ms: 800}}\n"
+            f" log_dir: {self.data(node)}, heartbeat_interval_ms: 120, leader_timeout_ms: {self.leader_timeout_ms}}}\n"
         )
         return path
 
@@ -127,7 +130,7 @@ class Chat(System):
         return ["chat_node", "--config", str(self.config(node)), *(["--join"] if node in self.joining else [])]
 
     def client(self, node: int) -> str:
-        return f"chat_client_tui --host {HOST} --port {self.port[node]} --patience 2s"
+        return f"chat_client_tui --host {HOST} --port {self.port[node]} --patience {self.patience}"
 
     def try_put(self, key: str, value: str) -> bool:
         lines = "".join(f"{value[at:at + 16000]}\n" for at in range(0, len(value), 16000))

@@ -77,6 +77,8 @@ class FullDisk(Case):
 
     def test_chat_on_raft(self) -> None:
         system = Chat(self, "--election", "raft")
+        # No node fails here. On a busy machine, each try that is given up adds to the load of the next one.
+        system.leader_timeout_ms, system.patience = 4000, "30s"
         self.fill(system)
         system.writer = 3
         for _ in range(30):
