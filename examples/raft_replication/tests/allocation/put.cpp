@@ -91,10 +91,12 @@ struct put_allocation : testing::TestWithParam<std::size_t> {
         std::ranges::find_if(nodes, [&](const auto& each) { return each->node().core().role() == role; });
     ASSERT_NE(asked, nodes.end());
     rpc_client client(env, rpc_client_options({(*asked)->options().listen}, client_purpose, "raft_replication"));
+    const time_point began = env.now();
     const std::size_t counted = test::run_counting(io, count_allocations(client, GetParam()));
     test::run(io, client.close());
-    // What remains is not per put: the logs' tails grow in chunks, and each node examines its status once a second.
-    EXPECT_LT(counted, measured / 20);
+    // What remains is not per put: the logs' tails grow in chunks, each node examines its status once a second, and
+    // the nodes compare their states every ten.
+    EXPECT_LT(counted, measured / 20 + 600 * static_cast<std::size_t>(1 + (env.now() - began) / 10s));
     RecordProperty("allocations", std::to_string(counted));
   }
 
