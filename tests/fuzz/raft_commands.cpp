@@ -83,9 +83,12 @@ byte_buffer payload(fuzz_input& from, index_t index) {
     made.append(from.take(number));
   } else if (kind % 8 == 1) {
     const auto count = static_cast<std::uint32_t>(1 + number % 4);
-    encode_session_request(made, raft::open_session{{number, count, count, static_cast<std::uint32_t>(number)}});
+    const std::uint32_t most = kind == 9 ? raft::detail::own_limits_mark : count;
+    encode_session_request(made, raft::open_session{{number, most, count, static_cast<std::uint32_t>(number)}});
   } else if (kind % 8 == 2) {
     encode_session_request(made, raft::keep_session_alive{session, number});
+  } else if (kind == 11) {
+    made.append(as_bytes(number % 2 == 0 ? raft::detail::tick_request : raft::detail::upgrade_request));
   } else if (kind == 3) {
     encode_session_request(made, raft::close_session{session});
   } else {
@@ -115,7 +118,9 @@ void run_log(fuzz_input& from) {
     const auto response = raft::decode_session_response(one.view());
     check(response.has_value());
     const auto request = raft::decode_session_request(command.view());
-    check(request.has_value() == (response->status != raft::session_status::malformed));
+    const std::string_view text = as_text(command.view());
+    const bool is_of_leader = text == raft::detail::tick_request || text.starts_with(raft::detail::upgrade_request);
+    check((request || is_of_leader) == (response->status != raft::session_status::malformed));
     const auto* const told = request ? std::get_if<raft::session_command>(&*request) : nullptr;
     if (told && response->status == raft::session_status::done) {
       // A change that is made twice has two revisions.
