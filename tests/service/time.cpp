@@ -80,7 +80,7 @@ class service_time : public service_fixture {
 
 TEST_F(service_time, each_session_has_its_own_expiry) {
   start<leasing>();
-  take_and_vanish("long");
+  take_and_vanish("long", expiring_after(1min));
   take_and_vanish("brief", expiring_after(2s));
   take_and_vanish("later");
   EXPECT_TRUE(holds("brief"));
@@ -88,7 +88,7 @@ TEST_F(service_time, each_session_has_its_own_expiry) {
   EXPECT_FALSE(holds("brief")) << "and no request was needed";
   EXPECT_TRUE(holds("long"));
   expect_no_divergence();
-  run.in().run_for(1h);
+  run.in().run_for(1min);
   EXPECT_FALSE(holds("long"));
 }
 
