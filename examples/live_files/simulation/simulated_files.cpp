@@ -52,7 +52,11 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id) {
   task_group running(env.get_executor());
   running.spawn(server.run());
   running.spawn(self.run());
-  co_await running.join_passing_cancellation();
+  first_failure failure;
+  co_await failure.of(running.join_passing_cancellation());
+  co_await failure.of(self.close());  // a log that is still open must not be destroyed
+  co_await failure.of(server.close());
+  failure.rethrow();
 }
 
 class scenario {
