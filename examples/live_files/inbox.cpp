@@ -59,6 +59,7 @@ awaitable<void> inbox::run() {
     }
     if (to_remove_.empty()) removed_at = of_.on.now();
     co_await place_some();
+    if (std::exchange(has_renamed_, false)) removed_at = of_.on.now();  // the rest of that tree must not be removed
     if (due_.empty() || of_.on.now() > removed_at + 5s) remove_some();
     co_await of_.on.yield();
   }
@@ -189,6 +190,7 @@ std::optional<inbox::ready_item> inbox::prepare_file(const std::string& path, co
     if (of_.files.all().find(old) || !needs_change(old)) continue;
     if (move_out_of(of_.users, old, at, *of_.known.find(old)) != placement::done) continue;
     of_.forget(old);
+    has_renamed_ = true;
     return ready_item{path, at, is, store::use::kept};
   }
   const bool is_small = is.size <= largest_inside;

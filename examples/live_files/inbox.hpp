@@ -56,6 +56,7 @@ class inbox {
   const std::unique_ptr<bell> path_due_;
   std::set<std::string> due_;
   std::set<std::string> to_remove_;  // handled after due_, which may reuse their files for renames
+  bool has_renamed_ = false;
   std::map<std::string, time_point> late_;
   std::set<std::pair<content_hash, std::string>> fetching_;
   std::map<std::string, std::string> skipped_;

@@ -65,10 +65,11 @@ awaitable<std::vector<finding>> scanner::next() {
     going_.clear();
     if (gone_.empty()) gone_since_ = of_.on.now();
     find_present(found);
+    if (!renamed_.empty()) gone_since_ = of_.on.now();
     find_removed(renamed_, found);
     gone_.merge(renamed_);
     renamed_.clear();
-    // Removals wait for the rest of a renamed tree.
+    // Removals wait for the rest of a renamed tree, however long that takes, but only briefly for other edits.
     const time_point due = next_due();
     if (due > of_.on.now() || of_.on.now() > gone_since_ + 5s) find_removed(gone_, found);
     if (!found.all.empty()) co_return std::move(found.all);
