@@ -38,6 +38,10 @@ awaitable<bool> read_sized(raft::snapshot_source& from, byte_buffer& into) {
   co_return true;
 }
 
+void append_items(byte_buffer& to, const tree& of) {
+  for (const auto& each : of.all()) append_sized(to, std::pair<std::string, item>(each));
+}
+
 }  // namespace
 
 byte_buffer to_command(const change& of) {
@@ -92,7 +96,7 @@ awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   field_writer(all).number(snapshot_version);
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
   for (const event& each : history_.all()) append_sized(all, each);
-  for (const auto& each : tree_.all()) append_sized(all, std::pair<std::string, item>(each));
+  append_items(all, tree_);
   co_await contents_.sync();  // the log that holds them may be compacted
   for (std::size_t at = 0; at < all.size(); at += block_bytes) {
     co_await to.write(all.view().subspan(at, std::min(block_bytes, all.size() - at)));
@@ -101,7 +105,7 @@ awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
 
 awaitable<void> machine::digest(raft::snapshot_sink& to) {
   byte_buffer all;
-  for (const auto& each : tree_.all()) append_sized(all, std::pair<std::string, item>(each));
+  append_items(all, tree_);
   co_await to.write(all.view());
 }
 
