@@ -24,7 +24,7 @@ struct check_options {
   duration period = std::chrono::seconds(10);
   /// A larger state is hashed only by check_state(). So is any state if node_options::snapshot_after_bytes is 0.
   std::uint64_t max_state_bytes = 16U << 20;
-  /// Whether a difference stops the node even if no majority shows who is right. Unset: only in the simulator.
+  /// Whether a difference stops the node even if no majority shows which member is right. Unset: only in the simulator.
   std::optional<bool> stops_without_majority;
 };
 

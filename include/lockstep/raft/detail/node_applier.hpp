@@ -25,7 +25,7 @@ class node_applier {
   [[nodiscard]] const position& applied() const noexcept { return applied_; }
   /// Whether the state machine may be read, and includes the record at `index`.
   [[nodiscard]] bool has_applied(index_t index) const noexcept { return applied_.index >= index && is_usable(); }
-  [[nodiscard]] bool is_usable() const noexcept { return !restoring_ && !is_unconfirmed_; }
+  [[nodiscard]] bool is_usable() const noexcept { return !is_torn_ && !is_unconfirmed_; }
   /// The configuration at applied().
   [[nodiscard]] const configuration& members() const noexcept { return members_; }
   /// The total size of the payloads that this process has applied.
@@ -112,7 +112,7 @@ class node_applier {
   index_t limit_ = 0;  // the last record that is committed and durable
   configuration members_;
   std::uint64_t applied_bytes_ = 0;
-  bool restoring_ = false;  // the state machine does not match applied_
+  bool is_torn_ = false;  // a restore is under way or has failed, or apply() has thrown
   typename basic_append_log<Env>::read_place place_;
   byte_buffer result_;  // reused for each record
   pending_proposals proposals_;
@@ -135,9 +135,9 @@ class node_applier {
 
 template <environment Env>
 awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot_info& info) {
-  restoring_ = true;
+  is_torn_ = true;
   if (!node_.options.witness) co_await machine_->restore(from);
-  restoring_ = is_unconfirmed_ = false;
+  is_torn_ = is_unconfirmed_ = false;
   applied_ = info.id.at;
   members_ = info.config;
   seek(info.id.at.index + 1);

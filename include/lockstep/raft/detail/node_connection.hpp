@@ -66,6 +66,12 @@ class node_connection {
     notice.group = node_.group();
     return notice;
   }
+  [[nodiscard]] byte_buffer notice_with_report() const {
+    byte_buffer bytes;
+    bytes.append(new_notice().encode().view());
+    bytes.append(node_.checks.encode_report().view());
+    return bytes;
+  }
 
   node_context<Env>& node_;
   any_channel& channel_;
@@ -109,10 +115,7 @@ awaitable<void> node_connection<Env>::send_queued() {
 template <environment Env>
 bool node_connection<Env>::try_announce_group() {
   if (!must_announce_group()) return true;
-  const encoded_words words = new_notice().encode();
-  const byte_buffer report = node_.checks.encode_report();
-  const std::array<bytes_view, 2> parts{words.view(), report.view()};
-  if (!channel_.try_send(group_notice::kind, parts)) return false;
+  if (!channel_.try_send(group_notice::kind, notice_with_report().view())) return false;
   announced_ = node_.group();
   reported_ = node_.checks.serial();
   return true;
@@ -122,10 +125,8 @@ template <environment Env>
 awaitable<void> node_connection<Env>::announce_group() {
   announced_ = node_.group();
   reported_ = node_.checks.serial();
-  const encoded_words words = new_notice().encode();
-  const byte_buffer report = node_.checks.encode_report();
-  const std::array<bytes_view, 2> parts{words.view(), report.view()};
-  co_await channel_.send(group_notice::kind, parts);
+  const byte_buffer notice = notice_with_report();
+  co_await channel_.send(group_notice::kind, notice.view());
 }
 
 template <environment Env>

@@ -251,7 +251,7 @@ awaitable<void> node_applier<Env>::run() {
     if (is_unconfirmed_ && applied_.index <= limit_) confirm_stored();
     if (node_.must_store_group()) {
       co_await node_.store_group();
-    } else if (applied_.index < limit_ && !restoring_ && !is_held_) {
+    } else if (applied_.index < limit_ && !is_torn_ && !is_held_) {
       apply_batch();
       if (is_on_disk_) commit_if_due();
       idle_at_ = node_.deadline_after(node_.check_period());
@@ -297,7 +297,7 @@ void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> t
       const any_machine::fingerprint made = machine_->apply(command, result_);
       node_.checks.add_result(next.index, *time_ns, made.format, made.of_result);
     } catch (...) {
-      restoring_ = true;  // the state may be half changed, and must reach no reader and no snapshot
+      is_torn_ = true;  // the state may be half changed, and must reach no reader and no snapshot
       fail_at(next.index);
     }
     has_state_ = true;
