@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles all headers without a warning, with one compiler, standard library and standard.
+# Compiles all headers and a shape without a warning, with one compiler, standard library and standard.
 #
 #   platform.sh COMPILER libstdc++|libc++ c++20|c++23 DEPTH
 #
@@ -47,6 +47,27 @@ check_link() {
   "$scratch/program" || fail "$platform: the program of two units does not run"
 }
 
+# The names in a service's shape come from the compiler's own signatures. An unpacked libc++ cannot be linked.
+check_names() {
+  cat >"$scratch/names.cpp" <<'END'
+#include "lockstep/raft/detail/shape_of.hpp"
+namespace {
+struct cash {};
+template <class T>
+struct card { T number; };
+struct pay { std::string who; std::variant<cash, card<std::uint8_t>> with; };
+}
+int main() {
+  using namespace lockstep::raft::detail;
+  return text_of(shape_of<pay>()) != "{who:string,with:variant<cash:{},card:{number:u8}>}";
+}
+END
+  "${compile[@]}" -c "$scratch/names.cpp" -o "$scratch/names.o" || fail "$platform: a shape does not compile"
+  [ "$library" = libstdc++ ] || return 0
+  "$compiler" "$scratch/names.o" -o "$scratch/names"
+  "$scratch/names" || fail "$platform: a shape has wrong names"
+}
+
 use_compiler "$compiler" "-std=${standard/23/2b}" # clang 14 knows C++23 only by that name
 [ "$library" = libstdc++ ] || use_libcxx
 platform="$compiler $(macro __VERSION__), $library, $standard"
@@ -59,6 +80,7 @@ platform="$compiler $(macro __VERSION__), $library, $standard"
   [ "$depth" = link ] || echo '#include "lockstep/sim/guard.hpp"'
 } >"$scratch/unit.cpp"
 
+check_names
 if [ "$depth" = link ]; then
   check_link
 else
