@@ -71,7 +71,7 @@ TEST_F(service_errors, a_rejection_reaches_the_client_with_its_type_and_text) {
 TEST_F(service_errors, another_exception_names_its_record_and_a_fixed_program_goes_on) {
   start<buggy>();
   auto client = client_of<buggy>();
-  const auto pending = begin(client.apply(look_up{"nobody"}));
+  const auto pending = begin(client.apply(look_up{"missing"}));
   wait_until([&] { return !stops.empty(); });
   EXPECT_THAT(stops.begin()->second, testing::StartsWith("cannot apply record 5: request 1 (look_up) threw: map::at"));
   run.in().run_for(5s);
@@ -84,7 +84,7 @@ TEST_F(service_errors, another_exception_names_its_record_and_a_fixed_program_go
 TEST_F(service_errors, an_operator_can_reject_the_record_that_stops_the_group) {
   start<buggy>();
   auto client = client_of<buggy>();
-  const auto pending = begin(client.apply(look_up{"nobody"}));
+  const auto pending = begin(client.apply(look_up{"missing"}));
   wait_until([&] { return !stops.empty(); });
   run.in().run_for(5s);
   group.member_options().rejected_records = {5};
@@ -100,11 +100,6 @@ TEST_F(service_errors, an_answer_too_large_for_a_frame_says_that_the_command_was
   auto client = client_of<buggy>();
   (void)get(client.apply(echo{1}));
   expect_applied_once_without_answer(failure_of(client.apply(echo{2 << 20})), "size limit of a frame");
-}
-
-TEST(service_older_leader, its_refusal_to_send_a_large_answer_means_applied) {
-  const rpc_status status(errc::remote_failure, 0, "result exceeds the size limit of a frame: 17000000 bytes");
-  EXPECT_EQ(detail::answer_of(propose_method, status, {}).effect(), call_effect::applied);
 }
 
 TEST_F(service_errors, an_answer_too_long_to_keep_says_that_the_command_was_applied) {

@@ -272,5 +272,26 @@ TEST_F(service_on_disk, a_group_can_be_recovered_from_one_member) {
   EXPECT_EQ(add_times(1), 201) << "its new snapshots have the new members";
 }
 
+TEST_F(service_on_disk, a_backup_has_the_whole_state_and_leaves_no_copy_on_the_member) {
+  (void)add_times(100);
+  auto client = client_of<stored_service>(at(1));
+  (void)get(client.untyped().back_up("/backup", 10s));
+  run.in().run_for(1s);
+  restart(1, [](database& it) { it = {}; });
+  EXPECT_THAT(stop_of(1), HasSubstr("no longer has the state that it stored"));
+
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  recovery_options alone;
+  alone.cluster = "bank";
+  alone.id = 4;
+  alone.directory = directory;
+  alone.members = {{4, "visitor:7101"}};
+  (void)get(restore_group(visitor(), "/backup", alone));
+  on_disk state(disks[4]);
+  const auto self = get(stored_service::open(visitor(), cluster("bank", alone.members), 4, state, directory));
+  EXPECT_EQ(state.sum, 100);
+  get(self->untyped().close());
+}
+
 }  // namespace
 }  // namespace lockstep::raft::test::large

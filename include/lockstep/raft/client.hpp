@@ -18,6 +18,7 @@
 #include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/command_session.hpp"
+#include "lockstep/raft/detail/backup.hpp"
 #include "lockstep/raft/detail/known_members.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/leader_route.hpp"
@@ -116,6 +117,15 @@ class basic_client {
 
   /// Makes the leader take a snapshot. Completes when that is durable.
   awaitable<group_answer> snapshot(duration limit) { return ask(snapshot_method, {}, limit); }
+  /// Copies the state from any member into `directory`, on a connection of its own. The copy includes every command
+  /// that was acknowledged before the call. It replaces an earlier backup there only once it is complete and durable.
+  /// restore_group() of raft/recover.hpp founds a group from it.
+  /// @param directory  is created if missing, but its parent must exist.
+  /// @param limit  how long to try the members in turn. A member that has begun is not interrupted.
+  /// @throws system_error: timed_out, with the last reason; invalid_argument (the directory holds a node, or another
+  ///   group's backup); or the file system's error.
+  /// Cancellation: throws operation_aborted.
+  awaitable<snapshot_info> back_up(std::string directory, duration limit);
   /// Calls a method of group_calls.hpp that may be repeated, and retries as apply() does.
   awaitable<group_answer> ask(std::uint32_t method, bytes_view arguments, duration limit);
 
@@ -194,20 +204,20 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
     if (status.code() == errc::frame_too_large || is_too_new) answer.error = status.code();
     return answer;
   }
-  // A leader of 0.2.0 has no code for that.
-  const bool is_too_large = method == propose_method && answer.text.starts_with("result exceeds the size limit");
+  // The rpc layer reports this without a code.
+  if (method == propose_method && answer.text.starts_with("result exceeds the size limit")) {
+    answer.error = errc::answer_lost;
+    answer.outcome_unknown = true;
+    answer.text = "the command was applied, but its " + answer.text;
+    return answer;
+  }
   answer.is_unsupported = status.remote_code() == refused_shape;
-  switch (is_too_large ? std::uint32_t{refused_answer} : status.remote_code()) {
+  switch (status.remote_code()) {
     case refused_not_leader:
     case refused_overloaded: answer.error = errc::not_leader; break;
     case refused_unknown:
       answer.error = errc::timed_out;
       answer.outcome_unknown = true;
-      break;
-    case refused_answer:
-      answer.error = errc::answer_lost;
-      answer.outcome_unknown = true;
-      answer.text = "the command was applied, but its " + answer.text;
       break;
     case refused_session: answer.error = errc::overloaded; break;
     case refused_request: answer.error = std::make_error_code(std::errc::invalid_argument); break;
@@ -294,6 +304,14 @@ awaitable<group_answer> basic_client<Env>::read(bytes_view query, duration limit
 template <environment Env>
 awaitable<group_answer> basic_client<Env>::read_stale(bytes_view query, duration limit) {
   return ask(stale_read_method, query, limit);
+}
+
+template <environment Env>
+awaitable<snapshot_info> basic_client<Env>::back_up(std::string directory, duration limit) {
+  Env& env = state_->env;
+  detail::backup_taker<Env> taker(env, detail::connection_options(state_->options), std::move(directory));
+  const snapshot_info stored = co_await taker.run(saturating_add(env.now(), limit));
+  co_return stored;
 }
 
 template <environment Env>

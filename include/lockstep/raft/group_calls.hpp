@@ -11,6 +11,7 @@
 //   L+2 any_shape     nothing                                   | at | its effective shape |        every member
 //   L+3 stale_read    a query, answered without a quorum        | at | its answer |                 every member
 //   L+4 snapshot      nothing                                   | at |                              the leader
+//   L+5 backup        nothing                                   a stream of items                   every member
 //
 // L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of raft/detail/service_shape.hpp.
 //
@@ -18,6 +19,9 @@
 //   | 0 u8 | index u64 | topic (text) | body (text) |   a change; all changes of record `index` are in the same item
 //   | 1 u8 | index u64 |                                a gap: changes up to `index` may be missing
 //   | 2 u8 | index u64 |                                progress: there are no other changes up to `index`
+//
+// The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 |. The others are the bytes
+// of that snapshot's file.
 //
 // A program may serve its own methods under other numbers.
 #pragma once
@@ -45,6 +49,7 @@ enum group_method : std::uint32_t {
   any_shape_method = 0x4c530002,
   stale_read_method = 0x4c530003,
   snapshot_method = 0x4c530004,
+  backup_method = 0x4c530005,
 };
 
 /// The reasons for which a member rejects a request; see rpc_status::remote_code().
@@ -54,9 +59,8 @@ enum group_refusal : std::uint32_t {
   refused_overloaded = 3,  ///< nothing was changed; the client may retry
   refused_request = 4,     ///< the request is invalid; the text gives the reason
   refused_unknown = 5,     ///< the outcome is not known
-  refused_answer = 6,      ///< the command was applied, but its answer is too large to be sent
-  refused_session = 7,     ///< nothing was changed: the group has as many sessions as it allows
-  refused_shape = 8,       ///< nothing was changed: not all members of a service can apply the request
+  refused_session = 6,     ///< nothing was changed: the group has as many sessions as it allows
+  refused_shape = 7,       ///< nothing was changed: not all members of a service can apply the request
 };
 
 /// A group as one of its members sees it.

@@ -1,4 +1,4 @@
-// recover: founds a new group from one node's data, after a majority of the old group is permanently lost.
+// recover: founds a new group from one node's data, after a majority of the old group is lost, or from a backup.
 //
 //   raft::recovery_options options;
 //   options.cluster = "orders";
@@ -61,6 +61,14 @@ struct recovered {
 ///   node is running), wrong_cluster, wrong_node, corrupt, or the file system's error. Nothing has changed then.
 template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options);
+
+/// Founds a new group from a directory that basic_client::back_up() has filled. The backup stays. A state on disk
+/// must be empty. After a crash, call it again.
+/// @param options  `directory` is created if missing, and must have no data of a group.
+/// @throws system_error: invalid_argument (the backup is incomplete, or the directory has data), and as
+/// recover_group().
+template <environment Env>
+awaitable<recovered> restore_group(Env& env, std::string backup, recovery_options options);
 
 // --- implementation
 
@@ -149,13 +157,18 @@ inline configuration founding_members(const recovery_options& options) {
 }
 
 template <environment Env>
-void require_node_directory(Env& env, const std::string& directory) {
+bool has_entry(Env& env, const std::string& directory, std::string_view name) {
   std::error_code ec;
   const std::vector<std::string> names = env.list(directory, ec);
   if (ec) throw std::system_error(ec, "cannot open node directory " + directory);
-  if (std::find(names.begin(), names.end(), hard_state_format::file_name) == names.end()) {
-    refuse_recovery(directory + " is not a node directory");
-  }
+  return std::find(names.begin(), names.end(), name) != names.end();
+}
+
+inline node_identity identity_of(const recovery_options& options) {
+  node_identity identity;
+  identity.cluster = options.cluster;
+  identity.node = options.id;
+  return identity;
 }
 
 /// The log and the snapshots of one generation of a node's directory (raft/refill_file.hpp).
@@ -167,7 +180,7 @@ struct generation_files {
   std::string directory;
   std::uint64_t number;
   std::unique_ptr<basic_snapshot_store<Env>> snapshots;
-  std::unique_ptr<basic_append_log<Env>> log;
+  std::unique_ptr<basic_append_log<Env>> log;  // a backup has none
 };
 
 /// Creates the files of `to` with the data of `from`, all marked as committed. The caller closes both logs.
@@ -185,12 +198,38 @@ awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generatio
   }
   auto created = co_await basic_append_log<Env>::open(env, to.path("log"), log_as);
   to.log = std::move(created.log);
-  co_await copy_records(*from.log, *to.log, members, group);
+  if (from.log) co_await copy_records(*from.log, *to.log, members, group);
   const basic_commit_file<Env> noted(env, from.path(commit_format::file_name));
   basic_commit_file<Env> committed(env, to.path(commit_format::file_name));
   committed.note(to.log->last(), noted.log_time());
   const std::error_code ec = co_await committed.sync();
   if (ec) throw std::system_error(ec, "cannot sync " + to.path(commit_format::file_name));
+}
+
+/// Fills `next` from `old`, closes their logs, and makes `next` the directory's generation.
+template <environment Env>
+awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generation_files<Env>& next,
+                                 basic_hard_state_file<Env>& hard, const recovery_options& options,
+                                 const configuration& members) {
+  recovered made;
+  made.group = draw_group(env.random());
+  std::exception_ptr failure;
+  try {
+    co_await copy_generation(env, old, next, options, members, made.group);
+    made.last = next.log->last().index;
+    co_await next.log->close();
+    if (old.log) co_await old.log->close();
+  } catch (...) {
+    failure = std::current_exception();
+  }
+  if (failure) {
+    co_await close_after_failure(next.log);
+    co_await close_after_failure(old.log);
+    std::rethrow_exception(failure);
+  }
+  co_await write_refill(env, next.directory, {next.number, 0});  // from here on the directory belongs to the new group
+  co_await hard.keep_group(made.group);
+  co_return made;
 }
 
 }  // namespace detail
@@ -199,40 +238,47 @@ template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options) {
   const configuration members = detail::founding_members(options);
   const std::string& directory = options.directory;
-  detail::require_node_directory(env, directory);
+  if (!detail::has_entry(env, directory, hard_state_format::file_name)) {
+    detail::refuse_recovery(directory + " is not a node directory");
+  }
   const auto lock = lock_node_directory(env, directory);
-  node_identity identity;
-  identity.cluster = options.cluster;
-  identity.node = options.id;
+  const node_identity identity = detail::identity_of(options);
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
   const refill_state refill = read_refill(env, directory);
 
-  recovered made;
-  made.group = draw_group(env.random());
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
   old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
   auto opened = co_await basic_append_log<Env>::open(env, old.path("log"), options.log);
   if (!opened.log) throw std::system_error(errc::corrupt, old.path("log") + ": " + opened.report.reason);
   old.log = std::move(opened.log);
-  std::exception_ptr failure;
-  try {
-    co_await detail::copy_generation(env, old, next, options, members, made.group);
-    made.last = next.log->last().index;
-    made.lacking = made.last < refill.index ? refill.index : 0;
-    co_await next.log->close();
-    co_await old.log->close();
-  } catch (...) {
-    failure = std::current_exception();
-  }
-  if (failure) {
-    co_await detail::close_after_failure(next.log);
-    co_await detail::close_after_failure(old.log);
-    std::rethrow_exception(failure);
-  }
-  co_await write_refill(env, directory, {next.number, 0});  // from here on the directory belongs to the new group
-  co_await hard->keep_group(made.group);
+  recovered made = co_await detail::found_group(env, old, next, *hard, options, members);
+  made.lacking = made.last < refill.index ? refill.index : 0;
   for (const std::string_view name : {"log", "snapshots"}) made.left.push_back(old.path(name));
+  co_return made;
+}
+
+template <environment Env>
+awaitable<recovered> restore_group(Env& env, std::string backup, recovery_options options) {
+  const configuration members = detail::founding_members(options);
+  const std::string& directory = options.directory;
+  const bool is_backup =
+      detail::has_entry(env, backup, "snapshots") && !detail::has_entry(env, backup, hard_state_format::file_name);
+  detail::generation_files<Env> old(backup, 0);
+  if (is_backup) old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
+  const std::optional<snapshot_info> newest = is_backup ? old.snapshots->newest() : std::nullopt;
+  if (!newest) detail::refuse_recovery(backup + " holds no complete backup");
+
+  const auto lock = lock_node_directory(env, directory);
+  for (const std::string_view name : {std::string_view("snapshots"), refill_format::file_name}) {
+    if (detail::has_entry(env, directory, name)) detail::refuse_recovery(directory + " has data already");
+  }
+  const node_identity identity = detail::identity_of(options);
+  const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
+  const hard_state in_its_term{newest->id.at.epoch, 0};
+  co_await hard->write(in_its_term);
+  detail::generation_files<Env> next(directory, 1);
+  recovered made = co_await detail::found_group(env, old, next, *hard, options, members);
   co_return made;
 }
 

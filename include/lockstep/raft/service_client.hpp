@@ -175,7 +175,7 @@ class service_client {
   awaitable<void> session_lost() { return untyped().session_lost(session()); }
   /// Ends the session, which calls the state's session_ended().
   awaitable<void> close() { return untyped().close(); }
-  /// The underlying client, for membership changes, leadership transfers and snapshots.
+  /// The underlying client, for membership changes, leadership transfers, snapshots and backups.
   [[nodiscard]] basic_client<Env>& untyped() noexcept { return parts_->client; }
 
  private:

@@ -34,11 +34,6 @@ class rpc_reply {
   /// throwing an rpc_error, without the cost of an exception.
   void fail(std::uint32_t code, std::string text);
 
-  /// Sets the code with which the call fails if the body exceeds the size limit of a frame. The default is 0.
-  void fail_if_too_large(std::uint32_t code) noexcept {
-    if (!failed_) code_ = code;
-  }
-
   [[nodiscard]] bool failed() const noexcept { return failed_; }
   [[nodiscard]] std::uint32_t code() const noexcept { return code_; }
   [[nodiscard]] const std::string& text() const noexcept { return text_; }

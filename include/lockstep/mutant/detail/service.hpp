@@ -55,5 +55,15 @@
   X(forget_stored_sessions, "service-forget-stored-sessions", "service", \
     "A member with a state on disk starts without its sessions.") \
   X(send_placeholder, "service-send-placeholder", "service", \
-    "A lagging member is sent the placeholder of a state on disk.")
+    "A lagging member is sent the placeholder of a state on disk.") \
+  X(snapshot_together, "service-snapshot-together", "service", \
+    "All members take their snapshots at the same record.") \
+  X(work_when_deposed, "service-work-when-deposed", "service", \
+    "The leader's work goes on after its leadership has ended.") \
+  X(deny_lost_answer, "service-deny-lost-answer", "service", \
+    "A command whose answer is lost counts as not applied.") \
+  X(notice_loss_late, "service-notice-loss-late", "service", \
+    "A client that cannot reach its group keeps its session beyond the expiry.") \
+  X(back_up_old_state, "service-back-up-old-state", "service", \
+    "A backup is the snapshot that the member happens to have.")
 // clang-format on

@@ -37,11 +37,14 @@ void basic_member_base<Env>::serve_clients() {
     co_return;
   });
   service_.on(read_method, [this](const rpc_request& in, rpc_reply& out) { return answer_read(in, out); });
-  for (const std::uint32_t method : {stale_read_method, any_shape_method}) {
-    service_.on(method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
-      co_return answer_from_state(in, out);
-    });
-  }
+  service_.on(stale_read_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
+    co_return answer_from_state(in, out);
+  });
+  service_.on(any_shape_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
+    if (!begin_answer_from_state(out) || !machine_.sessions.service) co_return;
+    out.body().append(as_bytes(machine_.sessions.service->effective().text()));
+  });
+  service_.on_stream(backup_method, [this](const rpc_request&, rpc_item_writer& out) { return answer_backup(out); });
   service_.on_stream(watch_method,
                      [this](const rpc_request& in, rpc_item_writer& out) { return answer_watch(in, out); });
 }
@@ -379,7 +382,6 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
   } else if (done->ok()) {
     field_writer(out.body()).at(done->at);
     out.body().append(done->result.view());
-    out.fail_if_too_large(refused_answer);
   } else if (done->error == errc::not_leader) {
     out.fail(refused_not_leader, "this node does not lead");
   } else if (done->outcome_unknown) {
@@ -410,15 +412,39 @@ awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_r
 
 template <environment Env>
 void basic_member_base<Env>::answer_from_state(const rpc_request& in, rpc_reply& out) {
-  if (in.method != any_shape_method && !machine_.read) {
-    return out.fail(refused_request, "this group's state machine answers commands only");
+  if (!machine_.read) return out.fail(refused_request, "this group's state machine answers commands only");
+  if (begin_answer_from_state(out)) machine_.read(in.arguments, out.body());
+}
+
+/// Writes the position of the state. @return false if the call has failed instead.
+template <environment Env>
+bool basic_member_base<Env>::begin_answer_from_state(rpc_reply& out) {
+  if (!leading_.has_state()) {
+    out.fail(refused_not_leader, "this node has no state to read at the moment");
+    return false;
   }
-  if (!leading_.has_state()) return out.fail(refused_not_leader, "this node has no state to read at the moment");
   position at;
   at.index = node_->applied();
   field_writer(out.body()).at(at);
-  if (in.method != any_shape_method) return machine_.read(in.arguments, out.body());
-  if (machine_.sessions.service) out.body().append(as_bytes(machine_.sessions.service->effective().text()));
+  return true;
+}
+
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_backup(rpc_item_writer& out) {
+  co_await catch_up();
+  detail::backup_head head;
+  const auto file = co_await node_->open_snapshot(head.log_time);
+  head.id = file->info().id;
+  head.group = file->info().group;
+  byte_buffer first;
+  head.encode(first);
+  co_await out.write(first.view());
+  for (std::uint64_t offset = 0; offset < head.id.bytes;) {
+    const bytes_view next = file->chunk(offset);
+    offset += next.size();
+    co_await out.write(next);
+    co_await asio::post(this->env().get_executor(), use_awaitable);  // a write to a fast client does not suspend
+  }
 }
 
 // --- watches

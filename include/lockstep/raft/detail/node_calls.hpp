@@ -60,6 +60,24 @@ awaitable<std::error_code> node_engine<Env>::snapshot(duration limit) {
 }
 
 template <environment Env>
+auto node_engine<Env>::open_snapshot(std::uint64_t& log_time)
+    -> awaitable<std::unique_ptr<typename store_type::reader>> {
+  const gate::holder inside(node_.driver.callers());
+  const index_t wanted = applied();
+  while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
+    if (snapshots_.lacks_space()) {
+      throw std::system_error(std::make_error_code(std::errc::no_space_on_device), "cannot take a snapshot");
+    }
+    (void)co_await node_.wait_for_change();
+  }
+  if (node_.stopped()) throw std::system_error(errc::closed, "this node is stopping");
+  log_time = node_.clock.last_ns();
+  auto file = node_.storage.snapshots().read(snapshot_index());
+  snapshots_.release_whole();
+  co_return file;
+}
+
+template <environment Env>
 awaitable<std::error_code> node_engine<Env>::check_state(duration limit) {
   if (!node_.compares()) co_return errc::wrong_node;
   const gate::holder inside(node_.driver.callers());

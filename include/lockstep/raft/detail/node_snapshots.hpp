@@ -27,11 +27,14 @@ class node_snapshots {
   }
   [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
 
-  /// Whether the newest snapshot can be sent. If not, it makes one due that can.
-  bool prepare_sending() {
-    if (!has_whole_state_) want(content::whole);
-    return has_whole_state_;
+  /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
+  bool prepare_sending(index_t index = 0) {
+    if (has_whole_state_ && newest_index_ >= index) return true;
+    if (!lacks_space()) want(content::whole);
+    return false;
   }
+  /// Whether the disk was too full for a snapshot a moment ago.
+  [[nodiscard]] bool lacks_space() const { return node_.env.now() < lacks_space_until_; }
   /// The newest snapshot is no longer needed for a transfer.
   void release_whole() {
     if (applier_.is_on_disk() && has_whole_state_) want(content::placeholder);
@@ -66,6 +69,7 @@ class node_snapshots {
   bool is_staggered_ = false;  // a snapshot was taken since the start or the last installation
   bool has_whole_state_ = true;
   std::optional<content> wanted_;  // makes a snapshot due
+  time_point lacks_space_until_{};
   gate& machine_lock_;
 };
 
@@ -128,6 +132,7 @@ awaitable<void> node_snapshots<Env>::run() {
     } catch (const std::system_error& error) {
       // A full disk only postpones the snapshot and the compaction until the next snapshot is due.
       if (!is_disk_full(error.code()) || store().failure() || node_.log().failure()) throw;
+      lacks_space_until_ = node_.env.now() + std::chrono::seconds(1);
     }
     node_.notify_changed();
   }

@@ -67,10 +67,9 @@ inline awaitable<void> peer_state<Env, Stream>::answer(worker& me) {
     if (error.code() != errc::frame_too_large) co_return;  // the reader reports this error
   }
   const std::size_t size = me.reply.body().size();
-  const std::uint32_t code = me.reply.failed() ? 0 : me.reply.code();
   me.reply.reset();
-  me.reply.fail(code, "result exceeds the size limit of a frame: " + std::to_string(size) + " bytes, of " +
-                          std::to_string(channel.options().max_frame_bytes) + " allowed");
+  me.reply.fail(0, "result exceeds the size limit of a frame: " + std::to_string(size) + " bytes, of " +
+                       std::to_string(channel.options().max_frame_bytes) + " allowed");
   if (!try_answer(me)) send_control({rpc_kind::failure, rpc_cause::handler, me.id, 0});
 }
 
