@@ -13,8 +13,9 @@
 // certificate names its node: node 2 has "node-2" as its common name or as a DNS name. A peer that claims another
 // node's id is refused. Clients have no node id and may have any name.
 //
-// Renewed files take effect with the next connection. If they are unusable, the previous ones stay in use and trouble()
-// gives the reason. A slow handshake delays only its own connection.
+// Renewed files take effect with the next connection, if peers would accept them for the same node. Otherwise the
+// previous ones stay in use, trouble() gives the reason, and later connections try again. A slow handshake delays only
+// its own connection.
 //
 // Limits: certificates do not separate two groups that share an authority. Only the cluster name does (see
 // channel_options::cluster), and a node's certificate is also valid for the same id in the other group.
@@ -24,17 +25,14 @@
 
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/env/real.hpp"
+#include "lockstep/tls/detail/connection.hpp"
+#include "lockstep/tls/detail/x509.hpp"
 
-#include <openssl/err.h>
-#include <openssl/ssl.h>
-#include <openssl/x509v3.h>
 #include <sys/stat.h>
-#include <asio/post.hpp>
 #include <asio/ssl/context.hpp>
-#include <asio/ssl/error.hpp>
-#include <asio/ssl/stream.hpp>
 
 #include <array>
+#include <chrono>
 #include <cstdio>
 #include <cstdlib>
 #include <functional>
@@ -47,126 +45,20 @@
 
 namespace lockstep::tls {
 
-/// Returns the name that a member's certificate must have.
-inline std::string name_of_node(node_id id) { return "node-" + std::to_string(id); }
-
-namespace detail {
-
-/// The error category of OpenSSL's reasons to refuse a certificate (X509_V_ERR_…).
-class refused_certificate final : public std::error_category {
- public:
-  [[nodiscard]] const char* name() const noexcept override { return "certificate"; }
-  [[nodiscard]] std::string message(int reason) const override {
-    return std::string("its certificate is refused: ") + ::X509_verify_cert_error_string(reason);
-  }
-  static std::error_code because_of(long reason) noexcept {
-    static const refused_certificate all;
-    return {static_cast<int>(reason), all};
-  }
-};
-
-/// See real::encrypted_socket.
-class connection final : public real::encrypted_socket, public std::enable_shared_from_this<connection> {
- public:
-  using socket_type = real::detail::generic_socket;
-
-  connection(socket_type over, std::shared_ptr<asio::ssl::context> with, real::encryption::side as)
-      : context_(std::move(with)),
-        side_(as == real::encryption::side::client ? asio::ssl::stream_base::client : asio::ssl::stream_base::server),
-        stream_(std::move(over), *context_) {}
-
-  void shake_hands(completion done) override {
-    when_ready([this, done](std::error_code failed) { complete(done, failed); });
-  }
-  void read_some(asio::mutable_buffer into, completion done) override {
-    when_ready([this, into, done = std::move(done)](std::error_code failed) {
-      if (failed) return complete(done, failed);
-      stream_.async_read_some(asio::mutable_buffer(into),
-                              [self = shared_from_this(), done](std::error_code ec, std::size_t count) {
-                                // Report eof as a plain socket does. The frame layer detects truncated data.
-                                done(ec == asio::ssl::error::stream_truncated ? asio::error::eof : ec, count);
-                              });
-    });
-  }
-  void write_some(asio::const_buffer from, completion done) override {
-    when_ready([this, from, done = std::move(done)](std::error_code failed) {
-      if (failed) return complete(done, failed);
-      stream_.async_write_some(
-          asio::const_buffer(from),
-          [self = shared_from_this(), done](std::error_code ec, std::size_t count) { done(ec, count); });
-    });
-  }
-
-  [[nodiscard]] socket_type& socket() noexcept override { return stream_.next_layer(); }
-  [[nodiscard]] std::string certified_name() const override {
-    const certificate shown = shown_by_peer();
-    std::array<char, 256> name{};
-    if (shown)
-      ::X509_NAME_get_text_by_NID(::X509_get_subject_name(shown.get()), NID_commonName, name.data(), name.size());
-    return name.data();
-  }
-  [[nodiscard]] bool is_certified(node_id id) const override {
-    const certificate shown = shown_by_peer();
-    const std::string name = name_of_node(id);
-    return shown &&
-           ::X509_check_host(shown.get(), name.data(), name.size(), X509_CHECK_FLAG_NO_WILDCARDS, nullptr) == 1;
-  }
-
- private:
-  using certificate = std::unique_ptr<X509, void (*)(X509*)>;
-  using waiter = std::function<void(std::error_code)>;
-
-  // Posts the completion, so that it never runs inside the initiating call.
-  void complete(const completion& done, std::error_code ec) {
-    asio::post(stream_.get_executor(), [done, ec] { done(ec, 0); });
-  }
-
-  [[nodiscard]] certificate shown_by_peer() const {
-    SSL* const of = const_cast<asio::ssl::stream<socket_type>&>(stream_).native_handle();
-    return certificate(::SSL_get_peer_certificate(of), &::X509_free);
-  }
-
-  /// Calls `then` with the result of the handshake. The first call starts the handshake.
-  void when_ready(waiter then) {
-    if (state_ == state::ready) return then(failure_);
-    waiting_.push_back(std::move(then));
-    if (std::exchange(state_, state::shaking_hands) == state::shaking_hands) return;
-    stream_.async_handshake(side_, [self = shared_from_this()](std::error_code ec) {
-      // Prefer the verification result: OpenSSL's first error is often a low-level arithmetic one.
-      const long refused = ::SSL_get_verify_result(self->stream_.native_handle());
-      if (ec && refused != X509_V_OK) ec = refused_certificate::because_of(refused);
-      self->state_ = state::ready;
-      self->failure_ = ec;
-      for (const waiter& each : std::exchange(self->waiting_, {})) each(ec);
-    });
-  }
-
-  enum class state : std::uint8_t { fresh, shaking_hands, ready };
-
-  const std::shared_ptr<asio::ssl::context> context_;
-  const asio::ssl::stream_base::handshake_type side_;
-  asio::ssl::stream<socket_type> stream_;
-  state state_ = state::fresh;
-  std::error_code failure_;  // the handshake's error
-  std::vector<waiter> waiting_;
-};
-
-}  // namespace detail
-
 /// See the top of this file. One object may serve several environments on one thread.
 class certificates final : public real::encryption {
  public:
   /// Loads three PEM files.
   /// @param certificate  this program's certificate, followed by any intermediate certificates.
   /// @param key  its private key.
-  /// @param authority  the certificate of the authority that signs the peers' certificates.
+  /// @param authority  the certificates of the authorities, root or intermediate, that sign the peers' certificates.
   /// @throws system_error that names the file that cannot be used.
   certificates(std::string certificate, std::string key, std::string authority)
       : certificate_(std::move(certificate)),
         key_(std::move(key)),
         authority_(std::move(authority)),
         seen_(stat_files()),
-        context_(read()) {}
+        context_(read(occasion::start)) {}
 
   std::shared_ptr<real::encrypted_socket> begin(real::detail::generic_socket over, side as) override {
     return std::make_shared<detail::connection>(std::move(over), context(), as);
@@ -184,50 +76,79 @@ class certificates final : public real::encryption {
   std::function<void(const std::string&)> on_trouble;
 
  private:
-  using versions = std::array<std::int64_t, 6>;  // time and inode of each file
+  using clock = std::chrono::steady_clock;
+  using versions = std::array<std::array<std::int64_t, 3>, 3>;  // of each file
+  enum class occasion : std::uint8_t { start, renewal };
+
+  /// Time alone can end the trouble, as for a certificate that is not valid yet.
+  static constexpr std::chrono::seconds retry_pause{1};
 
   [[nodiscard]] versions stat_files() const {
-    versions found{};
-    std::size_t i = 0;
-    for (const std::string* const each : {&certificate_, &key_, &authority_}) {
+    const auto version_of = [](const std::string& file) -> versions::value_type {
       struct stat status {};
-      if (::stat(each->c_str(), &status) == 0) {
-        found[i] = status.st_mtim.tv_sec * 1'000'000'000 + status.st_mtim.tv_nsec;
-        found[i + 1] = static_cast<std::int64_t>(status.st_ino);
-      }
-      i += 2;
-    }
-    return found;
+      if (::stat(file.c_str(), &status) != 0) return {};
+      // Unlike the time of modification, this one also follows chmod and chown, and `cp -p` cannot keep it.
+      return {status.st_ctim.tv_sec * 1'000'000'000 + status.st_ctim.tv_nsec, static_cast<std::int64_t>(status.st_ino),
+              status.st_size};
+    };
+    return {version_of(certificate_), version_of(key_), version_of(authority_)};
   }
 
   void renew() {
     const versions now = stat_files();
-    if (now == seen_) return;
+    if (now == seen_ && (trouble_.empty() || clock::now() < retry_at_)) return;
     seen_ = now;
-    std::string trouble;
-    try {
-      context_ = read();
-    } catch (const std::system_error& error) {
-      trouble = std::string(error.what()) + "; the last certificate stays in use";
-    }
+    retry_at_ = clock::now() + retry_pause;
+    std::string trouble = try_renewal();
+    if (!trouble.empty()) trouble += "; the last certificate stays in use";
     if (std::exchange(trouble_, trouble) != trouble && on_trouble) on_trouble(trouble_);
   }
 
-  [[nodiscard]] std::shared_ptr<asio::ssl::context> read() const {
+  /// @return why the files are not taken; empty if they are.
+  std::string try_renewal() try {
+    for (const std::string* const each : {&certificate_, &key_, &authority_}) {
+      struct stat status {};
+      const bool may_block = ::stat(each->c_str(), &status) == 0 && !S_ISREG(status.st_mode);
+      if (may_block) return "cannot use " + *each + ": it is not a regular file";
+    }
+    std::shared_ptr<asio::ssl::context> renewed = read(occasion::renewal);
+    const std::string objection = detail::objection_to(renewed->native_handle(), context_->native_handle());
+    if (!objection.empty()) return "cannot use " + certificate_ + " with " + authority_ + ": " + objection;
+    context_ = std::move(renewed);
+    return {};
+  } catch (const std::system_error& error) {
+    return error.what();
+  }
+
+  [[nodiscard]] std::shared_ptr<asio::ssl::context> read(occasion when) const {
     auto made = std::make_shared<asio::ssl::context>(asio::ssl::context::tls);
+    SSL_CTX* const native = made->native_handle();
     const auto check = [](const std::error_code& ec, const std::string& file) {
       if (ec) throw std::system_error(ec, "cannot use " + file);
     };
-    ::SSL_CTX_set_min_proto_version(made->native_handle(), TLS1_3_VERSION);
+    const auto wants_pass_phrase = std::make_shared<bool>(false);
+    if (when == occasion::renewal) {  // OpenSSL would wait for an answer on the terminal
+      made->set_password_callback([wants_pass_phrase](std::size_t, asio::ssl::context::password_purpose) {
+        *wants_pass_phrase = true;
+        return std::string();
+      });
+    }
     std::error_code ec;
     check(made->use_certificate_chain_file(certificate_, ec), certificate_);
-    check(made->use_private_key_file(key_, asio::ssl::context::pem, ec), key_);
-    if (::SSL_CTX_check_private_key(made->native_handle()) != 1) {
+    ec = made->use_private_key_file(key_, asio::ssl::context::pem, ec);
+    ::ERR_clear_error();
+    check(ec, *wants_pass_phrase ? key_ + ", which has a pass phrase" : key_);
+    if (::SSL_CTX_check_private_key(native) != 1) {
       ::ERR_clear_error();
       check(std::make_error_code(std::errc::invalid_argument), key_ + ", which is not the key of " + certificate_);
     }
     check(made->load_verify_file(authority_, ec), authority_);
+    // An intermediate authority is trusted without its root, which would also admit its siblings.
+    ::X509_STORE_set_flags(::SSL_CTX_get_cert_store(native), X509_V_FLAG_PARTIAL_CHAIN);
+    ::X509_STORE_set_get_issuer(::SSL_CTX_get_cert_store(native), &detail::find_issuer);
     made->set_verify_mode(asio::ssl::verify_peer | asio::ssl::verify_fail_if_no_peer_cert);
+    ::SSL_CTX_set_min_proto_version(native, TLS1_3_VERSION);
+    ::SSL_CTX_set_num_tickets(native, 0);  // a resumed session would skip the check of the peer's certificate
     return made;
   }
 
@@ -235,6 +156,7 @@ class certificates final : public real::encryption {
   const std::string key_;
   const std::string authority_;
   versions seen_;
+  clock::time_point retry_at_;
   std::shared_ptr<asio::ssl::context> context_;
   std::string trouble_;
 };

@@ -10,6 +10,7 @@
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
 
+#include <filesystem>
 #include <fstream>
 #include <memory>
 #include <string>
@@ -22,11 +23,45 @@ using testing::HasSubstr;
 
 struct authority : test::authority {
   using test::authority::authority;
-  std::shared_ptr<tls::certificates> certificate(const std::string& name) {
+
+  /// Turns this authority into an intermediate one.
+  void subordinate_to(const authority& root) {
+    std::ofstream(path("extensions")) << "basicConstraints=critical,CA:TRUE";
+    openssl("x509 -x509toreq -in " + path("ca.pem") + " -signkey " + path("ca.key") + " -out " + path("ca.csr"));
+    openssl("x509 -req -in " + path("ca.csr") + " -CA " + root.path("ca.pem") + " -CAkey " + root.path("ca.key") +
+            " -CAcreateserial -extfile " + path("extensions") + " -out " + path("ca.pem"));
+  }
+
+  /// Signs a certificate whose validity begins and ends so long from now.
+  void sign_for(const std::string& name, std::chrono::seconds from, std::chrono::seconds until) {
+    const auto in = [](std::chrono::seconds time) {
+      return "$(date -u -d '" + std::to_string(time.count()) + " seconds' +%y%m%d%H%M%SZ)";
+    };
     sign(name);
+    std::ofstream(path("index")).flush();
+    std::ofstream(path("ca.cnf")) << "[ca]\ndefault_ca=it\n[it]\ndatabase=" << path("index")
+                                  << "\nserial=" << path("ca.srl") << "\npolicy=any\n[any]\ncommonName=supplied\n";
+    openssl("ca -batch -notext -md sha256 -rand_serial -config " + path("ca.cnf") + " -outdir " + path(".") +
+            " -cert " + path("ca.pem") + " -keyfile " + path("ca.key") + " -startdate " + in(from) + " -enddate " +
+            in(until) + " -in " + path(name + ".csr") + " -out " + path(name + ".pem"));
+  }
+
+  std::shared_ptr<tls::certificates> certificate(const std::string& name, const std::string& extensions = {}) {
+    sign(name, extensions);
     return std::make_shared<tls::certificates>(path(name + ".pem"), path(name + ".key"), path("ca.pem"));
   }
 };
+
+constexpr auto overwrite = std::filesystem::copy_options::overwrite_existing;
+
+std::shared_ptr<tls::certificates> load(const authority& signer, const std::string& name, const authority& trusted) {
+  return std::make_shared<tls::certificates>(signer.path(name + ".pem"), signer.path(name + ".key"),
+                                             trusted.path("ca.pem"));
+}
+
+void append(const std::string& to, const std::string& file) {
+  std::ofstream(to, std::ios::app) << std::ifstream(file).rdbuf();
+}
 
 real::env_options with(std::shared_ptr<real::encryption> encryption) {
   real::env_options made;
@@ -63,6 +98,13 @@ struct tls_test : testing::Test {
     test::run(io, client.close());
     if (!status.ok()) return status.message();
     return as_text(result.view()) == large ? "ok" : "something else came back";
+  }
+
+  /// Replaces the server's certificate and key.
+  void renew_from(authority& signer, const std::string& name) {
+    signer.sign(name);
+    std::filesystem::copy_file(signer.path(name + ".pem"), ours.path("node-1.pem"), overwrite);
+    std::filesystem::copy_file(signer.path(name + ".key"), ours.path("node-1.key"), overwrite);
   }
 
   asio::io_context io{1};
@@ -105,6 +147,137 @@ TEST_F(tls_test, renewed_certificates_are_used_and_broken_ones_are_not) {
   (void)ours.certificate("node-1");
   EXPECT_EQ(ask(client), "ok");
   EXPECT_EQ(own->trouble(), "");
+}
+
+TEST_F(tls_test, a_common_name_counts_beside_a_host_name_and_so_does_a_dns_name) {
+  EXPECT_EQ(ask(ours.certificate("node-2", "subjectAltName=DNS:db2.example.org"), 2), "ok");
+  EXPECT_EQ(ask(ours.certificate("db3", "subjectAltName=DNS:db3.example.org,DNS:Node-3"), 3), "ok");
+}
+
+TEST_F(tls_test, a_name_that_only_resembles_that_of_a_node_is_refused) {
+  const auto similar = ours.certificate(
+      "node-02", "subjectAltName=DNS:node-2.example.org,DNS:node-*,DNS:node-22,DNS:xnode-2,DNS:2,email:node-2");
+  EXPECT_THAT(ask(similar, 2), HasSubstr("the certificate names 'node-02', not node 2"));
+}
+
+TEST_F(tls_test, an_intermediate_authority_admits_its_own_certificates_and_not_those_of_its_sibling) {
+  authority sibling("sibling");
+  authority root("root");
+  ours.subordinate_to(root);
+  sibling.subordinate_to(root);
+  ours.sign("node-1");
+  EXPECT_EQ(ask(ours.certificate("ann")), "ok");
+  EXPECT_EQ(own->trouble(), "");
+
+  sibling.sign("bob");
+  append(sibling.path("bob.pem"), sibling.path("ca.pem"));
+  append(sibling.path("bob.pem"), root.path("ca.pem"));
+  EXPECT_THAT(ask(load(sibling, "bob", ours)), HasSubstr("unknown ca"));
+}
+
+TEST_F(tls_test, a_second_authority_may_have_the_name_of_the_first) {
+  authority next("ours");
+  authority stranger("ours");
+  const auto before = ours.certificate("ann");
+  append(ours.path("ca.pem"), next.path("ca.pem"));
+  renew_from(next, "node-1");
+  next.sign("bob");
+  stranger.sign("eve");
+  EXPECT_EQ(ask(before), "ok");
+  EXPECT_EQ(ask(load(next, "bob", ours)), "ok");
+  EXPECT_EQ(own->trouble(), "");
+  EXPECT_NE(ask(load(stranger, "eve", ours)), "ok");
+}
+
+struct tls_renewal : tls_test {
+  /// Expects that the server's files are refused for this reason, and that it still serves.
+  void expect_refused(const std::string& reason) {
+    EXPECT_EQ(ask(client), "ok");
+    EXPECT_THAT(own->trouble(), HasSubstr(reason));
+  }
+  std::shared_ptr<tls::certificates> client = ours.certificate("ann");
+};
+
+TEST_F(tls_renewal, an_expired_certificate_is_refused) {
+  ours.sign_for("node-1", -2h, -1h);
+  expect_refused("it has expired");
+}
+
+TEST_F(tls_renewal, a_certificate_is_taken_once_it_is_valid) {
+  int changes = 0;
+  own->on_trouble = [&changes](const std::string&) { ++changes; };
+  // On a slow machine a certificate may be valid before the server sees it.
+  for (auto ahead = 2s; own->trouble().empty() && ahead < 60s; ahead *= 2) {
+    ours.sign_for("node-1", ahead, 1h);
+    (void)own->context();
+  }
+  EXPECT_THAT(own->trouble(), HasSubstr("it is not valid yet"));
+  const auto deadline = std::chrono::steady_clock::now() + 90s;
+  while (!own->trouble().empty() && std::chrono::steady_clock::now() < deadline) ASSERT_EQ(ask(client), "ok");
+  EXPECT_EQ(own->trouble(), "");
+  EXPECT_EQ(changes, 2);
+}
+
+TEST_F(tls_renewal, a_certificate_of_another_authority_is_refused_until_that_is_trusted) {
+  renew_from(theirs, "node-1");
+  expect_refused("peers would refuse it: unable to get local issuer certificate");
+  append(ours.path("ca.pem"), theirs.path("ca.pem"));
+  EXPECT_EQ(ask(client), "ok");
+  EXPECT_EQ(own->trouble(), "");
+}
+
+TEST_F(tls_renewal, an_authority_that_has_not_signed_the_certificate_is_refused) {
+  std::filesystem::copy_file(ours.path("ca.pem"), ours.path("kept.pem"));
+  client = std::make_shared<tls::certificates>(ours.path("ann.pem"), ours.path("ann.key"), ours.path("kept.pem"));
+  std::filesystem::copy_file(theirs.path("ca.pem"), ours.path("ca.pem"), overwrite);
+  expect_refused("peers would refuse it");
+}
+
+TEST_F(tls_renewal, the_certificate_of_another_node_is_refused) {
+  renew_from(ours, "node-2");
+  expect_refused("it does not name node-1");
+}
+
+TEST_F(tls_renewal, a_node_needs_both_key_usages_and_a_client_one) {
+  ours.sign("node-1", "extendedKeyUsage=clientAuth");
+  expect_refused("lacks serverAuth");
+  ours.sign("node-1", "extendedKeyUsage=serverAuth");
+  expect_refused("lacks clientAuth");
+  ours.sign("ann", "extendedKeyUsage=clientAuth");
+  EXPECT_EQ(ask(client), "ok");
+  EXPECT_EQ(client->trouble(), "");
+}
+
+TEST_F(tls_renewal, a_key_with_a_pass_phrase_is_refused_without_a_question) {
+  authority::openssl("pkey -aes256 -passout pass:secret -in " + ours.path("node-1.key") + " -out " + ours.path("new"));
+  std::filesystem::rename(ours.path("new"), ours.path("node-1.key"));
+  expect_refused("node-1.key, which has a pass phrase");
+}
+
+TEST_F(tls_renewal, a_pipe_is_not_opened) {
+  std::filesystem::remove(ours.path("node-1.key"));
+  ASSERT_EQ(::mkfifo(ours.path("node-1.key").c_str(), 0600), 0);
+  expect_refused("node-1.key: it is not a regular file");
+}
+
+TEST_F(tls_renewal, a_copy_that_keeps_the_time_of_modification_is_noticed) {
+  const auto before = own->context();
+  const auto modified = [this](const char* file) { return std::filesystem::last_write_time(ours.path(file)); };
+  const auto certificate_time = modified("node-1.pem");
+  const auto key_time = modified("node-1.key");
+  ours.sign("node-1");
+  std::filesystem::last_write_time(ours.path("node-1.pem"), certificate_time);
+  std::filesystem::last_write_time(ours.path("node-1.key"), key_time);
+  EXPECT_NE(own->context(), before);
+}
+
+TEST_F(tls_renewal, a_certificate_is_renewed_although_only_the_peers_trust_its_authority) {
+  theirs.sign("bob");
+  const auto foreign = load(theirs, "bob", ours);
+  const auto before = foreign->context();
+  theirs.sign("bob");
+  EXPECT_NE(foreign->context(), before);
+  EXPECT_EQ(foreign->trouble(), "");
 }
 
 TEST_F(tls_test, a_slow_handshake_delays_only_its_own_connection) {

@@ -4,6 +4,7 @@
 #include "temporary_directory.hpp"
 
 #include <cstdlib>
+#include <fstream>
 #include <stdexcept>
 #include <string>
 #include <vector>
@@ -18,12 +19,14 @@ class authority {
             path("ca.pem"));
   }
 
-  /// Makes NAME.pem and NAME.key.
-  void sign(const std::string& name) {
+  /// Makes NAME.pem and NAME.key. `extensions` are lines of OpenSSL's configuration.
+  void sign(const std::string& name, const std::string& extensions = {}) {
+    std::ofstream(path("extensions")) << extensions;
     openssl("req " + new_key + " -subj /CN=" + name + " -keyout " + path(name + ".key") + " -out " +
             path(name + ".csr"));
     openssl("x509 -req -days 30 -in " + path(name + ".csr") + " -CA " + path("ca.pem") + " -CAkey " + path("ca.key") +
-            " -CAcreateserial -out " + path(name + ".pem"));
+            " -CAcreateserial -out " + path(name + ".pem") +
+            (extensions.empty() ? "" : " -extfile " + path("extensions")));
   }
 
   /// Signs a certificate for `name`, and returns the flags that use it.
@@ -34,13 +37,13 @@ class authority {
 
   [[nodiscard]] std::string path(const std::string& file) const { return directory_.file(file); }
 
- private:
-  const std::string new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
   static void openssl(const std::string& arguments) {
     const std::string command = "openssl " + arguments + " 2>/dev/null";
     if (std::system(command.c_str()) != 0) throw std::runtime_error(command);
   }
 
+ private:
+  const std::string new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
   temporary_directory directory_;
 };
 
