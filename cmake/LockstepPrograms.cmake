@@ -43,5 +43,5 @@ endfunction()
 
 lockstep_choose(TESTS PACKAGES GTest HEADERS gmock/gmock.h)
 lockstep_choose(EXAMPLES PACKAGES CLI11 spdlog fmt nlohmann_json yaml-cpp
-                HEADERS curses.h histedit.h http_parser.h restinio/all.hpp prometheus/text_serializer.h)
+                HEADERS curses.h histedit.h restinio/all.hpp prometheus/text_serializer.h)
 lockstep_choose(BENCHMARKS PACKAGES benchmark CLI11 nlohmann_json)

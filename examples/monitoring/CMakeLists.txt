@@ -1,11 +1,19 @@
 # The HTTP server of the nodes that have a page and metrics.
 find_path(restinio_INCLUDE_DIR restinio/all.hpp REQUIRED)
-find_library(http_parser_LIBRARY http_parser REQUIRED)
+if(EXISTS "${restinio_INCLUDE_DIR}/restinio/core.hpp")  # since 0.7
+  find_path(http_parser_INCLUDE_DIR llhttp.h REQUIRED)
+  find_library(http_parser_LIBRARY llhttp REQUIRED)
+  find_path(expected_lite_INCLUDE_DIR nonstd/expected.hpp REQUIRED)
+else()
+  find_path(http_parser_INCLUDE_DIR http_parser.h REQUIRED)
+  find_library(http_parser_LIBRARY http_parser REQUIRED)
+endif()
 find_path(prometheus_cpp_INCLUDE_DIR prometheus/text_serializer.h REQUIRED)
 find_library(prometheus_cpp_core_LIBRARY prometheus-cpp-core REQUIRED)
 
-add_library(monitoring STATIC http_server.cpp)
-target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}" "${prometheus_cpp_INCLUDE_DIR}")
+add_library(monitoring STATIC http_listener.cpp http_server.cpp)
+target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}" "${prometheus_cpp_INCLUDE_DIR}"
+                           PRIVATE "${http_parser_INCLUDE_DIR}" ${expected_lite_INCLUDE_DIR})
 target_link_libraries(monitoring PUBLIC lockstep_examples_common "${http_parser_LIBRARY}" "${prometheus_cpp_core_LIBRARY}")
 
 # Links a program with it, and makes the caller's page.html available as <example>/page.hpp.

@@ -2,12 +2,10 @@
 
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
+#include "monitoring/http_listener.hpp"
 
 #include <lockstep/async/task_group.hpp>
-
-#include <restinio/all.hpp>
-
-#include <list>
+#include <lockstep/async/wait_list.hpp>
 
 namespace lockstep::examples {
 
@@ -17,122 +15,73 @@ using json = nlohmann::ordered_json;
 class http_server::implementation {
  public:
   implementation(real::env& env, monitored of, const address& where)
-      : env_(env),
-        node_(std::move(of)),
-        tasks_(env.get_executor()),
-        server_(restinio::external_io_context(static_cast<asio::io_context&>(env.get_executor().context())),
-                settings(where)) {
+      : env_(env), node_(std::move(of)), fed_(env.get_executor()), tasks_(env.get_executor()) {
+    const http_options options{
+        .encrypts = false, .max_body_bytes = 8 << 10, .max_connections = 512, .read_timeout = 10s};
     try {
-      server_.open_sync();
+      listener_ = http_listener::open(
+          env, where, [this](std::shared_ptr<http_exchange> with) { tasks_.spawn(answer(std::move(with))); }, options);
     } catch (const std::system_error& error) {
       throw cannot_listen(where.to_string(), error.code());
     }
+    local_ = listener_->local;
+    max_viewers_ = listener_->max_connections / 2;
   }
 
   awaitable<void> close() {
-    server_.close_sync();
+    listener_.reset();
     tasks_.cancel();
     co_await tasks_.join();
-    end_streams();
   }
 
   [[nodiscard]] const address& local_address() const noexcept { return local_; }
 
  private:
-  using traits = restinio::default_single_thread_traits_t;
-  using request_handle = restinio::request_handle_t;
-
-  struct viewer {
-    restinio::response_builder_t<restinio::chunked_output_t> response;
-    std::shared_ptr<bool> gone = std::make_shared<bool>(false);
-  };
-
-  restinio::server_settings_t<traits> settings(const address& where) {
-    restinio::server_settings_t<traits> made;
-    made.address(where.host)
-        .port(where.port)
-        .read_next_http_message_timelimit(10s)
-        .handle_request_timeout(24h)  // a page may stay open
-        .acceptor_post_bind_hook([this](asio::ip::tcp::acceptor& bound) {
-          const auto at = bound.local_endpoint();
-          local_ = address(at.address().to_string(), at.port());
-        })
-        .request_handler([this](const request_handle& asked) { return answer(asked); });
-    return made;
+  static void respond(http_exchange& to, std::uint16_t status, const char* type, std::string body) {
+    to.headers["Content-Type"] = type;
+    to.respond(status, std::move(body));
   }
-
-  restinio::request_handling_status_t answer(const request_handle& asked) {
-    const std::string_view path(asked->header().path().data(), asked->header().path().size());
-    const bool is_stream = path == "/events";  // endless, so it has no length for HEAD
-    if (asked->header().method() != restinio::http_method_get() && (!is_head(asked) || is_stream)) {
-      return asked->create_response(restinio::status_method_not_allowed())
-          .append_header(restinio::http_field::allow, is_stream ? "GET" : "GET, HEAD")
-          .append_header(restinio::http_field::content_type, "text/plain")
-          .set_body(is_head(asked) ? "" : "GET only\n")
-          .done();
-    }
-    if (path == "/") {
-      tasks_.spawn(send_page(asked));
-      return restinio::request_accepted();
-    }
-    if (is_stream) return view(asked);
-    if (path == "/metrics") {
-      return respond(asked, restinio::status_ok(), "text/plain; version=0.0.4; charset=utf-8", node_.metrics());
-    }
-    if (path == "/status") {
-      return respond(asked, restinio::status_ok(), "application/json", json_text(node_.status(), 2) + "\n");
-    }
-    if (path == "/health" && node_.health) {
-      return respond(asked, node_.not_ready().empty() ? restinio::status_ok() : restinio::status_service_unavailable(),
-                     "application/json", json_text(node_.health(), 2) + "\n");
-    }
-    if (path == "/healthz") return respond(asked, restinio::status_ok(), "text/plain", "ok\n");
-    if (path == "/readyz") {
-      const std::string why_not = node_.not_ready();
-      if (why_not.empty()) return respond(asked, restinio::status_ok(), "text/plain", "ready\n");
-      return respond(asked, restinio::status_service_unavailable(), "text/plain", why_not + "\n");
-    }
-    return respond(asked, restinio::status_not_found(), "text/plain", "not found\n");
-  }
-
-  static bool is_head(const request_handle& asked) { return asked->header().method() == restinio::http_method_head(); }
-
-  static restinio::request_handling_status_t respond(const request_handle& asked, restinio::http_status_line_t status,
-                                                     const char* type, std::string body) {
-    if (is_head(asked)) {  // the answer to GET without its content (RFC 9110, 9.3.2)
-      return asked->create_response<restinio::user_controlled_output_t>(std::move(status))
-          .set_content_length(body.size())
-          .append_header(restinio::http_field::content_type, type)
-          .append_header(restinio::http_field::cache_control, "no-store")
-          .done();
-    }
-    return asked->create_response(std::move(status))
-        .append_header(restinio::http_field::content_type, type)
-        .append_header(restinio::http_field::cache_control, "no-store")
-        .set_body(std::move(body))
-        .done();
-  }
-
-  restinio::request_handling_status_t view(const request_handle& asked) {
-    viewer opened{asked->create_response<restinio::chunked_output_t>()};
-    opened.response.append_header(restinio::http_field::content_type, "text/event-stream")
-        .append_header(restinio::http_field::cache_control, "no-store");
-    opened.response.flush();
-    viewers_.push_back(std::move(opened));
-    if (!std::exchange(feeding_, true)) tasks_.spawn(feed());
-    return restinio::request_accepted();
+  static void say(http_exchange& to, std::uint16_t status, const std::string& line) {
+    respond(to, status, "text/plain", line + "\n");
   }
 
   // A failure affects only this request.
-  awaitable<void> send_page(request_handle asked) {
-    std::string failure;
+  awaitable<void> answer(std::shared_ptr<http_exchange> with) {
     try {
-      std::string page = co_await page_of_now();
-      respond(asked, restinio::status_ok(), "text/html; charset=utf-8", std::move(page));
+      co_await route(*with);
+    } catch (const bad_request& error) {
+      say(*with, 400, error.what());
     } catch (const std::exception& error) {
-      failure = error.what();
+      say(*with, 500, error.what());
     }
-    if (!failure.empty()) respond(asked, restinio::status_internal_server_error(), "text/plain", failure + "\n");
+  }
+
+  awaitable<void> route(http_exchange& with) {
+    const std::string path = with.path();
+    const bool is_stream = path == "/events";  // endless, so it has no length for HEAD
+    if (with.verb() != "GET" && (with.verb() != "HEAD" || is_stream)) {
+      with.headers["Allow"] = is_stream ? "GET" : "GET, HEAD";
+      say(with, 405, "GET only");
+    } else if (is_stream) {
+      co_await view(with);
+    } else if (path == "/") {
+      std::string page = co_await page_of_now();
+      respond(with, 200, "text/html; charset=utf-8", std::move(page));
+    } else {
+      report(with, path);
+    }
+  }
+
+  void report(http_exchange& to, const std::string& path) const {
+    if (path == "/metrics") return respond(to, 200, "text/plain; version=0.0.4; charset=utf-8", node_.metrics());
+    if (path == "/status") return to.respond(200, json_text(node_.status(), 2) + "\n");
+    if (path == "/health" && node_.health) {
+      return to.respond(node_.not_ready().empty() ? 200 : 503, json_text(node_.health(), 2) + "\n");
+    }
+    if (path == "/healthz") return say(to, 200, "ok");
+    if (path != "/readyz") return say(to, 404, "not found");
+    const std::string why_not = node_.not_ready();
+    say(to, why_not.empty() ? 200 : 503, why_not.empty() ? "ready" : why_not);
   }
 
   // Embeds the group's current state, so that the page shows it before the stream begins.
@@ -146,44 +95,53 @@ class http_server::implementation {
     co_return page;
   }
 
-  // Sends an event four times a second while a page is open, since lags change all the time. A failure ends the
+  // A slow page skips events.
+  awaitable<void> view(http_exchange& with) {
+    if (viewers_ >= max_viewers_) co_return say(with, 503, "too many open pages");  // probes must find room
+    with.headers["Content-Type"] = "text/event-stream";
+    ++viewers_;
+    try {
+      co_await with.stream(std::string());
+      if (!std::exchange(is_feeding_, true)) tasks_.spawn(feed());
+      while (is_feeding_) {
+        const std::error_code cancelled = co_await fed_.wait();
+        if (cancelled || !is_feeding_) break;
+        co_await with.stream(event_);
+      }
+    } catch (const std::system_error&) {  // NOLINT(bugprone-empty-catch): the page has gone
+    }
+    --viewers_;
+    with.end_stream();
+  }
+
+  // Makes an event four times a second while a page is open, since lags change all the time. A failure ends the
   // streams, and the pages reconnect.
   awaitable<void> feed() {
     try {
       real::timer timer(env_);
-      while (!viewers_.empty()) {
+      while (viewers_ > 0) {
         const json told = co_await node_.group();
-        send("data: " + json_text(told) + "\n\n");
+        event_ = "data: " + json_text(told) + "\n\n";
+        fed_.notify_all();
         timer.expires_after(250ms);
         if (co_await timer.wait()) break;
       }
-    } catch (const std::exception&) {
-      end_streams();
+    } catch (const std::exception&) {  // NOLINT(bugprone-empty-catch)
     }
-    feeding_ = false;
-  }
-
-  void end_streams() {
-    for (viewer& each : viewers_) each.response.done();
-    viewers_.clear();
-  }
-
-  void send(const std::string& event) {
-    std::erase_if(viewers_, [](const viewer& each) { return *each.gone; });
-    for (viewer& each : viewers_) {
-      each.response.append_chunk(event);
-      // The callback may outlive the viewer.
-      each.response.flush([gone = each.gone](const auto& failed) { *gone = *gone || failed; });
-    }
+    is_feeding_ = false;
+    fed_.notify_all();
   }
 
   real::env& env_;
   const monitored node_;
   address local_;
-  std::list<viewer> viewers_;
-  bool feeding_ = false;
+  std::size_t max_viewers_ = 0;
+  std::size_t viewers_ = 0;
+  bool is_feeding_ = false;
+  std::string event_;
+  wait_list fed_;
   task_group tasks_;
-  restinio::http_server_t<traits> server_;
+  std::unique_ptr<http_listener> listener_;
 };
 
 http_server::http_server(real::env& env, monitored of, const address& where)

@@ -17,7 +17,7 @@ lockstep_join_files(prkdb_core)
 
 # What a program links with: for real::env, or for the simulator.
 file(GLOB node_sources CONFIGURE_DEPENDS node/*.cpp client.cpp replication_manager.cpp)
-add_library(prkdb_library STATIC ${node_sources} http/http_api.cpp http/listener.cpp http/metrics_server.cpp)
+add_library(prkdb_library STATIC ${node_sources} http/http_api.cpp http/metrics_server.cpp)
 target_link_libraries(prkdb_library PUBLIC prkdb_core)
 lockstep_add_page(prkdb_library)
 lockstep_join_files(prkdb_library node ${node_sources} http/http_api.cpp http/metrics_server.cpp)

@@ -50,9 +50,11 @@ class api_request {
     try {
       co_await route();
     } catch (const error& why) {
-      if (why.kind() == fault::unauthorized) http_.headers["WWW-Authenticate"] = "Bearer";
+      if (why.kind() == fault::unauthorized) http_.headers["WWW-Authenticate"] = R"(Bearer realm="prkdb")";
       if (why.kind() == fault::unavailable) http_.headers["Retry-After"] = "1";
       if (!is_streaming_) respond(status_of(why.kind()), error_json(why));
+    } catch (const examples::bad_request& why) {
+      refuse(400, why.what());
     } catch (const std::exception& why) {
       if (!is_streaming_) refuse(500, why.what());  // a stream is cut off instead, so that it does not look whole
     }
@@ -66,20 +68,20 @@ class api_request {
     if (path.starts_with(collections)) {
       const std::size_t slash = path.find('/', collections.size());
       collection_ = path.substr(collections.size(), slash - collections.size());
-      if (slash == std::string::npos) return only("GET", scan());
+      if (slash == std::string::npos) return read(scan());
       key_ = path.substr(slash + 1);
-      return http_.verb() == "PUT" || http_.verb() == "DELETE" ? write() : only("GET, PUT, DELETE", get());
+      return http_.verb() == "PUT" || http_.verb() == "DELETE" ? write() : read(get(), "GET, HEAD, PUT, DELETE");
     }
-    if (path == "/replication/changes") return only("GET", changes());
-    if (path == "/replication/stream") return only("GET", stream());
-    if (path == "/replication/snapshot") return only("GET", snapshot());
-    if (path == "/replication/health") return only("GET", health());
-    if (path == "/replication/state") return only("GET", state());
+    if (path == "/replication/changes") return read(changes());
+    if (path == "/replication/stream") return read(stream());
+    if (path == "/replication/snapshot") return read(snapshot());
+    if (path == "/replication/health") return read(health());
+    if (path == "/replication/state") return read(state());
     throw error(fault::unknown_collection, "no such path; see /collections/NAME and /replication/changes");
   }
 
-  awaitable<void> only(const char* allowed, awaitable<void> getting) {
-    if (http_.verb() == "GET") co_return co_await std::move(getting);
+  awaitable<void> read(awaitable<void> getting, const char* allowed = "GET, HEAD") {
+    if (http_.verb() == "GET" || http_.verb() == "HEAD") co_return co_await std::move(getting);
     http_.headers["Allow"] = allowed;
     refuse(405, std::string("allowed: ") + allowed);
   }
@@ -89,7 +91,8 @@ class api_request {
   /// A misspelled if_version must not make a write unconditional.
   void admit(right needed, std::initializer_list<std::string_view> parameters) const {
     const std::string given = http_.header("Authorization");
-    node_.config.access.require(needed, ::strncasecmp(given.c_str(), "Bearer ", 7) == 0 ? given.substr(7) : "");
+    const bool is_bearer = ::strncasecmp(given.c_str(), "Bearer ", 7) == 0;
+    node_.config.access.require(needed, is_bearer ? given.substr(given.find_first_not_of(' ', 7)) : "");
     for (const auto& [name, value] : query_) {
       if (std::find(parameters.begin(), parameters.end(), name) != parameters.end()) continue;
       throw error(fault::invalid, fmt::format("unknown parameter '{}'; known: {}", name, fmt::join(parameters, ", ")));
@@ -259,9 +262,10 @@ awaitable<void> answer_http(std::shared_ptr<node> at, std::shared_ptr<http_excha
 
 http_api::http_api(const database& of, const address& where) : requests_(of.node_->in.get_executor()) {
   of.node_->config.access.check_listener(where, is_encrypted(of.node_->in));
-  listener_ = http_listener::open(of.node_->in, where, [this, at = of.node_](std::shared_ptr<http_exchange> with) {
+  const auto answer = [this, at = of.node_](std::shared_ptr<http_exchange> with) {
     requests_.spawn(answer_http(at, std::move(with)));
-  });
+  };
+  listener_ = http_listener::open(of.node_->in, where, answer, {.max_body_bytes = 4 * max_value_bytes});
   local_ = listener_->local;
 }
 
