@@ -61,9 +61,13 @@ class rocksdb_engine final : public engine {
     options.write_buffer_size = 16 << 20;
     options.max_open_files = 256;
     options.info_log = std::make_shared<silent_log>();
+#if ROCKSDB_MAJOR >= 10
+    std::unique_ptr<::rocksdb::DB> opened;
+#else
     ::rocksdb::DB* opened = nullptr;
+#endif
     check_status(::rocksdb::DB::Open(options, directory, &opened));
-    db_.reset(opened);
+    db_ = std::unique_ptr<::rocksdb::DB>(std::move(opened));  // NOLINT(performance-move-const-arg): either type
   }
 
   std::string_view get(const std::string& key) override {
