@@ -70,8 +70,9 @@ std::string describe(const std::system_error& error) {
 }
 
 exit_error cannot_listen(std::string_view address, const std::error_code& error) {
-  // An address that this machine does not have is a wrong argument, not an unreachable peer.
-  const exit_code code = comparable(error) == std::errc::address_not_available ? exit_code::usage : from_error(error);
+  // The machine may get the address later, as from a VPN after a boot. A service manager must then start it again.
+  const bool is_missing = comparable(error) == std::errc::address_not_available;
+  const exit_code code = is_missing ? exit_code::address_in_use : from_error(error);
   return {code, fmt::format("cannot listen on {}: {}", address, describe(error))};
 }
 

@@ -36,7 +36,7 @@ inline constexpr std::array<exit_code_info, 10> exit_code_table{{
     {exit_code::usage, "wrong arguments"},
     {exit_code::unreachable, "cannot connect, or there is no leader"},
     {exit_code::outcome_unknown, "timed out: the request may or may not have been carried out"},
-    {exit_code::address_in_use, "an address to listen on is in use"},
+    {exit_code::address_in_use, "an address to listen on is in use, or this machine does not have it"},
     {exit_code::data_dir_locked, "the data directory is locked by another process"},
     {exit_code::corruption, "stored data is corrupt; the damaged files are left as they are"},
     {exit_code::failure, "any other failure, named on standard error"},

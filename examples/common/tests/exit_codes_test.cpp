@@ -56,9 +56,9 @@ TEST(exit_codes, errors_name_the_thing) {
   EXPECT_STREQ(data_dir_locked("/tmp/leader", 0).what(), "data directory /tmp/leader is locked by another process");
 }
 
-TEST(exit_codes, listening_on_a_foreign_address_is_usage) {
+TEST(exit_codes, an_address_that_the_machine_may_get_later_is_no_usage_error) {
   EXPECT_EQ(cannot_listen("192.0.2.1:1", std::make_error_code(std::errc::address_not_available)).code(),
-            exit_code::usage);
+            exit_code::address_in_use);
 }
 
 TEST(exit_codes, abbreviations_keep_their_capitals) {
