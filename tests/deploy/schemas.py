@@ -15,7 +15,7 @@ from jsonschema import Draft202012Validator, validators
 from referencing import Registry, Resource
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-KUBERNETES_VERSIONS = ["1.32.0", "1.37.0"]  # the oldest that docs/deployment.md names, and the newest
+KUBERNETES_VERSIONS = ["1.34.0", "1.37.0"]  # the oldest that docs/deployment.md names, and the newest
 
 
 @functools.cache
