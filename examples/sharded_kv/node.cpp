@@ -10,7 +10,7 @@ namespace lockstep::sharded_kv {
 namespace {
 
 void require_descriptors(std::uint32_t shards) {
-  const std::size_t needed = std::size_t{7} * shards + 256;
+  const std::size_t needed = std::size_t{8} * shards + 256;
   const std::size_t limit = real::raise_descriptor_limit();
   if (limit >= needed) return;
   throw examples::usage_error(fmt::format("{} shards need {} open files, and ulimit -Hn is {}", shards, needed, limit));

@@ -80,6 +80,19 @@ TEST(journal, acknowledged_records_survive_a_power_loss_across_segments_and_chec
   }
 }
 
+// Linux reports a failed write-back only to the descriptors that were open by then, once another program has seen it.
+TEST(journal, a_segment_is_synced_through_a_descriptor_from_the_time_of_its_first_write) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "1");
+  sim::fault no_opening;
+  no_opening.kinds = {sim::op_kind::open};
+  no_opening.path_contains = "/a/00000000000000000001.seg";
+  c.machine.storage.inject(no_opening);
+  const index_t copy = c.journal->log().last().index;
+  while (c.journal->log().first_index() <= copy) c.append(*c.b, std::string(500, 'b'));  // throws if the journal fails
+}
+
 TEST(journal, a_log_that_has_freed_its_memory_reads_and_appends_as_before) {
   journaled_logs c;
   ASSERT_EQ(c.restart(), "");

@@ -27,6 +27,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -72,6 +73,8 @@ class basic_journal final : public shared_sync {
   // The active segment of a log.
   struct segment {
     std::string path;
+    // F1: a descriptor that is opened later misses a failed write-back that another program has already seen.
+    std::optional<typename Env::file> opened;
     index_t last_copy = 0;  // the journal's last record about it
     bool dirty = false;     // it has writes that none of its own syncs has begun to cover
     bool syncing = false;
@@ -89,6 +92,7 @@ class basic_journal final : public shared_sync {
                                           std::span<const bytes_view> written);
   index_t try_copy(std::string_view path, std::uint64_t offset, std::span<const bytes_view> written);
   awaitable<std::error_code> sync_and_void(const std::string& directory);
+  std::error_code hold_open(segment& file);
   awaitable<std::error_code> sync(std::shared_ptr<segment> file);
   awaitable<void> sync_all();
   awaitable<void> checkpoint();

@@ -68,6 +68,7 @@ awaitable<std::error_code> basic_journal<Env>::copy_or_sync(const std::string& p
     known->second->path = path;
   }
   const std::shared_ptr<segment> file = known->second;
+  (void)hold_open(*file);  // sync() tries again, and reports a failure
   file->dirty = true;
   const index_t copy = try_copy(name, offset, written);
   if (copy == 0) co_return co_await sync(file);
@@ -125,16 +126,23 @@ awaitable<std::error_code> basic_journal<Env>::sync_and_void(const std::string& 
 
 // --- syncing the segments
 
+template <environment Env>
+std::error_code basic_journal<Env>::hold_open(segment& file) {
+  std::error_code ec;
+  if (!file.opened) file.opened.emplace(env_.open(file.path, open_mode::read_write, ec));
+  if (ec) file.opened.reset();
+  return ec;
+}
+
 // F1: only one of two concurrent syncs might report a lost write, so a file has one sync at a time.
 template <environment Env>
 awaitable<std::error_code> basic_journal<Env>::sync(std::shared_ptr<segment> file) {
   while (file->syncing) (void)co_await sync_ended_.wait_uncancellable();
   if (failure() || !std::exchange(file->dirty, false)) co_return failure();
-  std::error_code ec;
-  typename Env::file opened = env_.open(file->path, open_mode::read_write, ec);
+  std::error_code ec = hold_open(*file);
   if (ec == std::errc::no_such_file_or_directory) co_return std::error_code();  // its log reports the loss
   file->syncing = true;
-  if (!ec) ec = co_await opened.datasync(options_.log.sync_where);
+  if (!ec) ec = co_await file->opened->datasync(options_.log.sync_where);
   file->syncing = false;
   if (ec && !failure_) failure_ = ec;
   sync_ended_.notify_all();
