@@ -40,6 +40,7 @@ client::connection client::connection_to(std::size_t node) {
     rpc_client_options with;
     with.where = {addresses_[node]};
     with.channel = channel_for(client_purpose);
+    with.channel.expects_node_certificate = !options_.token.empty();
     with.waits_for_server = false;
     connections_[node] = std::make_shared<basic_rpc_client<env>>(env_, std::move(with));
   }

@@ -9,6 +9,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <asio/io_context.hpp>
+#include <asio/read.hpp>
+#include <asio/write.hpp>
 
 #include <filesystem>
 #include <fstream>
@@ -90,6 +92,7 @@ struct tls_test : testing::Test {
     real::env from(io.get_executor(), with(std::move(as_client)));
     rpc_client_options options({serving->local_address()}, "echo");
     options.channel.node = as;
+    options.channel.expects_node_certificate = insists_on_node;
     options.waits_for_server = false;
     rpc_client client(from, options);
     byte_buffer result;
@@ -113,6 +116,7 @@ struct tls_test : testing::Test {
   std::shared_ptr<tls::certificates> own = ours.certificate("node-1");
   real::env node{io.get_executor(), with(own)};
   rpc_service service;
+  bool insists_on_node = false;
   std::string told;  // by the server
   std::optional<server> serving;
   std::optional<test::started<void>> running;
@@ -187,6 +191,65 @@ TEST_F(tls_test, a_second_authority_may_have_the_name_of_the_first) {
   EXPECT_EQ(ask(load(next, "bob", ours)), "ok");
   EXPECT_EQ(own->trouble(), "");
   EXPECT_NE(ask(load(stranger, "eve", ours)), "ok");
+}
+
+TEST_F(tls_test, a_client_can_insist_on_the_certificate_of_a_node) {
+  insists_on_node = true;
+  const auto client = ours.certificate("ann");
+  EXPECT_EQ(ask(client), "ok");
+
+  real::env posing(io.get_executor(), with(ours.certificate("bob")));
+  test::run(io, serving->close());
+  serving.emplace(posing, address("127.0.0.1", 0), server_options());
+  serving->on("echo", service);
+  running = test::start(io, serving->run());
+  EXPECT_THAT(ask(client), HasSubstr("names 'bob', and a node's must name node-N"));
+  insists_on_node = false;
+  EXPECT_EQ(ask(client), "ok");
+  test::run(io, serving->close());
+}
+
+TEST_F(tls_test, cancelling_one_operation_spares_the_other) {
+  for (const bool cancels_read : {true, false}) {
+    for (const bool during_handshake : {true, false}) {
+      SCOPED_TRACE(std::to_string(cancels_read) + std::to_string(during_handshake));
+      std::error_code ec;
+      real::acceptor listening = node.listen(address("127.0.0.1", 0), ec);
+      real::env plain(io.get_executor());
+      real::stream near = test::run(io, plain.connect(listening.local_address(), 10s));
+      std::optional<real::stream> far;
+      auto accepting = test::start(io, [](real::acceptor& from, std::optional<real::stream>& into) -> awaitable<void> {
+        into.emplace(co_await from.accept());
+      }(listening, far));
+      ASSERT_TRUE(test::run_until(io, [&] { return accepting.done(); }));
+      near.encrypt(*own, real::encryption::side::client);
+
+      const std::vector<char> large(32 << 20);
+      std::vector<char> received(large.size());
+      char one = 0;
+      asio::cancellation_signal stop_read, stop_write;
+      std::optional<std::error_code> read, written;
+      const auto into = [](std::optional<std::error_code>& result, asio::cancellation_signal& stop) {
+        return asio::bind_cancellation_slot(stop.slot(), [&result](std::error_code of, std::size_t) { result = of; });
+      };
+      near.async_read_some(asio::buffer(&one, 1), into(read, stop_read));
+      asio::async_write(near, asio::buffer(large), into(written, stop_write));
+      if (!during_handshake) {
+        test::run(io, far->shake_hands());
+        ASSERT_TRUE(test::run_until(io, [&] { return far->lowest_layer().available() > 0; }));
+      }
+
+      (cancels_read ? stop_read : stop_write).emit(asio::cancellation_type::terminal);
+      ASSERT_TRUE(test::run_until(io, [&] { return read || written; }));
+      EXPECT_EQ(cancels_read ? read : written, std::error_code(asio::error::operation_aborted));
+      bool has_answered = false;
+      const auto answered = [&has_answered](std::error_code, std::size_t) { has_answered = true; };
+      if (cancels_read) asio::async_read(*far, asio::buffer(received), answered);
+      if (!cancels_read) asio::async_write(*far, asio::buffer("x", 1), answered);
+      ASSERT_TRUE(test::run_until(io, [&] { return read && written && has_answered; }));
+      EXPECT_FALSE(cancels_read ? *written : *read);
+    }
+  }
 }
 
 struct tls_renewal : tls_test {

@@ -87,6 +87,7 @@ awaitable<lineage> following::greet() {
 /// Connects again at once after a rewind.
 awaitable<void> following::follow(std::size_t leader) {
   channel_options options = channel_for(follow_purpose);
+  options.expects_node_certificate = !node_.config.access.own_token().empty();
   options.handshake_timeout = options.idle_timeout = node_.config.timing.request_timeout;
   while (!is_stopped_) {
     if (shared_) co_await journal_.rewind(*shared_);

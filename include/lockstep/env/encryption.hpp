@@ -32,11 +32,20 @@ class encrypted_socket {
   virtual void read_some(asio::mutable_buffer into, completion done) = 0;
   virtual void write_some(asio::const_buffer from, completion done) = 0;
 
+  enum class operation : std::uint8_t { handshake, read, write };
+  /// Ends that pending operation with operation_aborted. The default ends the others too.
+  virtual void cancel(operation /*which*/) {
+    std::error_code ignored;
+    socket().cancel(ignored);
+  }
+
   [[nodiscard]] virtual detail::generic_socket& socket() noexcept = 0;
   /// Returns the peer's authenticated name; empty before the handshake.
   [[nodiscard]] virtual std::string certified_name() const = 0;
   /// Returns whether the peer is authenticated as node `id`.
   [[nodiscard]] virtual bool is_certified(node_id id) const = 0;
+  /// Returns whether the peer is authenticated as some node, and so is no mere client. The default cannot tell.
+  [[nodiscard]] virtual bool is_certified_as_node() const { return true; }
 };
 
 class encryption {

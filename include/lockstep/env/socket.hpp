@@ -55,14 +55,14 @@ inline address to_address(const asio::generic::stream_protocol::endpoint& endpoi
 
 /// Completes `handler` as an operation of the socket itself would: on its executor, and early when it is cancelled.
 template <class Handler>
-encrypted_socket::completion complete_later(const std::shared_ptr<encrypted_socket>& over, Handler handler) {
+encrypted_socket::completion complete_later(const std::shared_ptr<encrypted_socket>& over,
+                                            encrypted_socket::operation which, Handler handler) {
   // A handler is move-only, but std::function must be copyable.
   const auto kept = std::make_shared<Handler>(std::move(handler));
   auto slot = asio::get_associated_cancellation_slot(*kept);
   if (slot.is_connected()) {
-    slot.assign([of = std::weak_ptr(over)](asio::cancellation_type) {
-      std::error_code ignored;
-      if (const auto still_there = of.lock()) still_there->socket().cancel(ignored);
+    slot.assign([of = std::weak_ptr(over), which](asio::cancellation_type) {
+      if (const auto still_there = of.lock()) still_there->cancel(which);
     });
   }
   return [kept, slot, on = over->socket().get_executor()](std::error_code ec, std::size_t count) mutable {
@@ -81,8 +81,9 @@ class stream {
     template <class Handler, class Buffers>
     void operator()(Handler handler, const Buffers& into) const {
       if (!self->encrypted_) return self->socket_.async_read_some(into, std::move(handler));
-      self->encrypted_->read_some(first_of<asio::mutable_buffer>(into),
-                                  detail::complete_later(self->encrypted_, std::move(handler)));
+      self->encrypted_->read_some(
+          first_of<asio::mutable_buffer>(into),
+          detail::complete_later(self->encrypted_, encrypted_socket::operation::read, std::move(handler)));
     }
   };
   struct start_write {
@@ -90,8 +91,9 @@ class stream {
     template <class Handler, class Buffers>
     void operator()(Handler handler, const Buffers& from) const {
       if (!self->encrypted_) return self->socket_.async_write_some(from, std::move(handler));
-      self->encrypted_->write_some(first_of<asio::const_buffer>(from),
-                                   detail::complete_later(self->encrypted_, std::move(handler)));
+      self->encrypted_->write_some(
+          first_of<asio::const_buffer>(from),
+          detail::complete_later(self->encrypted_, encrypted_socket::operation::write, std::move(handler)));
     }
   };
   using signature = void(std::error_code, std::size_t);
@@ -112,6 +114,8 @@ class stream {
   /// Returns whether the peer may claim to be node `id`: it is authenticated as that node, or the stream is
   /// unencrypted.
   [[nodiscard]] bool may_be(node_id id) const { return id == 0 || !encrypted_ || encrypted_->is_certified(id); }
+  /// Returns whether the peer is authenticated as some node, or the stream is unencrypted.
+  [[nodiscard]] bool may_be_node() const { return !encrypted_ || encrypted_->is_certified_as_node(); }
   /// Returns the peer's authenticated name; empty without encryption.
   [[nodiscard]] std::string certified_name() const { return encrypted_ ? encrypted_->certified_name() : std::string(); }
 

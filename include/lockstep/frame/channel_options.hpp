@@ -52,6 +52,9 @@ struct channel_options {
 
   // Admission of peers.
   node_id expected_node = 0;  ///< other nodes are refused; 0 admits any node
+  /// With TLS, refuses a peer whose certificate names no node. Set it before you send a secret: the holder of a
+  /// client's certificate could otherwise pose as a server.
+  bool expects_node_certificate = false;
   /// Is called for a peer that passed all other checks. Return a refusal to reject the peer.
   std::function<std::optional<refusal>(const peer_info&)> admit;
 

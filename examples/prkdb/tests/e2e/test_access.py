@@ -30,6 +30,9 @@ class Access(Test):
         ):
             self.assertEqual(leader.http("GET", "/" + path).status, 401)
         self.assertEqual(leader.http("GET", "/replication/health").status, 200)
+        spaced = leader.http("GET", "/collections/order", headers={"Authorization": "bearer  r \t"})
+        self.assertEqual(spaced.status, 200)
+        self.assertEqual(leader.http("GET", "/collections/order").headers["WWW-Authenticate"], 'Bearer realm="prkdb"')
         self.assertEqual(leader.metric("changes_applied_total"), 1)
         self.assertIn("token is required", leader.cli("get", "order", "1", code=2))
         self.assertIn("right to write", leader.cli("del", "order", "1", "--bearer", "r", code=2))
@@ -40,12 +43,12 @@ class Access(Test):
         self.assertEqual(follower.cli("get", "order", "1", "--bearer", "r"), "{}")
         self.assertIn("right to replicate", follower.cli("promote", "--bearer", "w", code=2))
 
-    def issue_certificates(self):
+    def issue_certificates(self, name="node"):
         """Replaces the authority too, so that only a program that has read the new files is accepted."""
         new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
         for command in (
             f"{new} -subj /CN=authority -keyout ca.key -out ca.pem",
-            f"{new} -subj /CN=node -keyout own.key -out own.pem -CA ca.pem -CAkey ca.key",
+            f"{new} -subj /CN={name} -keyout own.key -out own.pem -CA ca.pem -CAkey ca.key",
         ):
             subprocess.run(command.split(), cwd=self.root, capture_output=True, check=True)
         context = self.anonymous()
@@ -87,6 +90,20 @@ class Access(Test):
         self.assertIn("the last certificate stays in use", leader.log.read_text())
         until(lambda: follower.status()["changes_applied"] == 4)
         self.assertEqual(follower.status()["error_count"], 0)
+
+    @needs("openssl")
+    def test_a_token_goes_only_to_the_holder_of_a_nodes_certificate(self):
+        self.issue_certificates()
+        (self.root / "tokens").write_text("replicate n\n")
+        tls = ("--tls-cert", self.root / "own.pem", "--tls-key", self.root / "own.key", "--tls-ca", self.root / "ca.pem")
+        leader = self.leader(*tls, "--tokens", "tokens")
+        refusal = "names 'node', and a node's must name node-N"
+        self.assertIn(refusal, leader.cli("put", "order", "1", "{}", "--bearer", "n", *tls, code=3))
+        follower = self.follower(leader, *tls, "--tokens", "tokens")
+        follower.complains(refusal)
+
+        self.issue_certificates("node-1")
+        follower.cli("get", "order", "1", "--bearer", "n", *tls, "--after", leader.cli("put", "order", "1", "{}", "--bearer", "n", *tls))
 
 
 if __name__ == "__main__":

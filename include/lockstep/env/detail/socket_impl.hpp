@@ -38,7 +38,7 @@ struct start_handshake {
   const std::shared_ptr<encrypted_socket>& with;
   template <class Handler>
   void operator()(Handler handler) const {
-    with->shake_hands(complete_later(with, std::move(handler)));
+    with->shake_hands(complete_later(with, encrypted_socket::operation::handshake, std::move(handler)));
   }
 };
 

@@ -100,6 +100,12 @@ std::optional<handshake_error> find_objection(State& self, const channel_identit
                              "the certificate names " + name + ", not node " + their_id);
     }
   }
+  if constexpr (requires { self.stream.may_be_node(); }) {
+    if (self.options.expects_node_certificate && !self.stream.may_be_node()) {
+      const std::string why = "names '" + self.stream.certified_name() + "', and a node's must name node-N";
+      return handshake_error(errc::wrong_node, "the certificate of the " + peer + " " + why, "the certificate " + why);
+    }
+  }
   if (self.options.expected_node != 0 && theirs.node != self.options.expected_node) {
     const std::string expected = std::to_string(self.options.expected_node);
     return handshake_error(errc::wrong_node, peer + " is node " + their_id + ", not node " + expected,

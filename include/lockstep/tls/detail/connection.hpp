@@ -5,11 +5,14 @@
 #include "lockstep/env/encryption.hpp"
 #include "lockstep/tls/detail/x509.hpp"
 
+#include <asio/bind_cancellation_slot.hpp>
+#include <asio/cancellation_signal.hpp>
 #include <asio/post.hpp>
 #include <asio/ssl/context.hpp>
 #include <asio/ssl/error.hpp>
 #include <asio/ssl/stream.hpp>
 
+#include <algorithm>
 #include <functional>
 #include <memory>
 #include <string>
@@ -43,25 +46,41 @@ class connection final : public real::encrypted_socket, public std::enable_share
         stream_(std::move(over), *context_) {}
 
   void shake_hands(completion done) override {
-    when_ready([this, done](std::error_code failed) { complete(done, failed); });
+    when_ready(operation::handshake, [this, done](std::error_code failed) { complete(done, failed); });
   }
   void read_some(asio::mutable_buffer into, completion done) override {
-    when_ready([this, into, done = std::move(done)](std::error_code failed) {
+    when_ready(operation::read, [this, into, done = std::move(done)](std::error_code failed) {
       if (failed) return complete(done, failed);
+      auto then = [self = shared_from_this(), done](std::error_code ec, std::size_t count) {
+        // Report eof as a plain socket does. The frame layer detects truncated data.
+        done(ec == asio::ssl::error::stream_truncated ? asio::error::eof : ec, count);
+      };
       stream_.async_read_some(asio::mutable_buffer(into),
-                              [self = shared_from_this(), done](std::error_code ec, std::size_t count) {
-                                // Report eof as a plain socket does. The frame layer detects truncated data.
-                                done(ec == asio::ssl::error::stream_truncated ? asio::error::eof : ec, count);
-                              });
+                              asio::bind_cancellation_slot(stop_read_.slot(), std::move(then)));
     });
   }
   void write_some(asio::const_buffer from, completion done) override {
-    when_ready([this, from, done = std::move(done)](std::error_code failed) {
+    when_ready(operation::write, [this, from, done = std::move(done)](std::error_code failed) {
       if (failed) return complete(done, failed);
-      stream_.async_write_some(
-          asio::const_buffer(from),
-          [self = shared_from_this(), done](std::error_code ec, std::size_t count) { done(ec, count); });
+      auto then = [self = shared_from_this(), done](std::error_code ec, std::size_t count) { done(ec, count); };
+      stream_.async_write_some(asio::const_buffer(from),
+                               asio::bind_cancellation_slot(stop_write_.slot(), std::move(then)));
     });
+  }
+
+  void cancel(operation which) override {
+    if (state_ == state::ready) {
+      if (which == operation::read) stop_read_.emit(asio::cancellation_type::terminal);
+      if (which == operation::write) stop_write_.emit(asio::cancellation_type::terminal);
+    } else if (waiting_.size() == 1) {
+      encrypted_socket::cancel(which);  // no other operation needs the handshake
+    } else {
+      const auto found =
+          std::find_if(waiting_.begin(), waiting_.end(), [&](auto& each) { return each.first == which; });
+      if (found == waiting_.end()) return;
+      found->second(asio::error::operation_aborted);
+      waiting_.erase(found);
+    }
   }
 
   [[nodiscard]] socket_type& socket() noexcept override { return stream_.next_layer(); }
@@ -73,6 +92,10 @@ class connection final : public real::encrypted_socket, public std::enable_share
   [[nodiscard]] bool is_certified(node_id id) const override {
     const certificate shown = shown_by_peer();
     return shown && nodes_in(shown.get()).contains(id);
+  }
+  [[nodiscard]] bool is_certified_as_node() const override {
+    const certificate shown = shown_by_peer();
+    return shown && !nodes_in(shown.get()).empty();
   }
 
  private:
@@ -90,9 +113,9 @@ class connection final : public real::encrypted_socket, public std::enable_share
   }
 
   /// Calls `then` with the result of the handshake. The first call starts the handshake.
-  void when_ready(waiter then) {
+  void when_ready(operation which, waiter then) {
     if (state_ == state::ready) return then(failure_);
-    waiting_.push_back(std::move(then));
+    waiting_.emplace_back(which, std::move(then));
     if (std::exchange(state_, state::shaking_hands) == state::shaking_hands) return;
     stream_.async_handshake(side_, [self = shared_from_this()](std::error_code ec) {
       // Prefer the verification result: OpenSSL's first error is often a low-level arithmetic one.
@@ -100,7 +123,7 @@ class connection final : public real::encrypted_socket, public std::enable_share
       if (ec && refused != X509_V_OK) ec = refused_certificate::because_of(refused);
       self->state_ = state::ready;
       self->failure_ = ec;
-      for (const waiter& each : std::exchange(self->waiting_, {})) each(ec);
+      for (const auto& each : std::exchange(self->waiting_, {})) each.second(ec);
     });
   }
 
@@ -108,10 +131,12 @@ class connection final : public real::encrypted_socket, public std::enable_share
 
   const std::shared_ptr<asio::ssl::context> context_;
   const asio::ssl::stream_base::handshake_type side_;
+  asio::cancellation_signal stop_read_;
+  asio::cancellation_signal stop_write_;
   asio::ssl::stream<socket_type> stream_;
   state state_ = state::fresh;
   std::error_code failure_;  // the handshake's error
-  std::vector<waiter> waiting_;
+  std::vector<std::pair<operation, waiter>> waiting_;
 };
 
 }  // namespace lockstep::tls::detail

@@ -54,12 +54,14 @@ inline std::set<node_id> nodes_in(X509* certificate) {
     for (char& each : name) each = each >= 'A' && each <= 'Z' ? static_cast<char>(each - 'A' + 'a') : each;
     node_id id = 0;
     (void)std::from_chars(name.data() + (name.find('-') + 1), name.data() + name.size(), id);
-    if (name == name_of_node(id)) nodes.insert(id);
+    if (id != 0 && name == name_of_node(id)) nodes.insert(id);
   }
   return nodes;
 }
 
-inline bool is_signed_by(X509* certificate, X509* issuer) {
+// `Certificate` is X509, which is const since OpenSSL 4.
+template <class Certificate>
+bool is_signed_by(Certificate* certificate, X509* issuer) {
   ::ERR_set_mark();
   const bool fits = ::X509_verify(certificate, ::X509_get0_pubkey(issuer)) == 1;
   ::ERR_pop_to_mark();
@@ -68,7 +70,8 @@ inline bool is_signed_by(X509* certificate, X509* issuer) {
 
 /// Finds the trusted issuer of `certificate`. Of several authorities with one name and no key identifiers, OpenSSL
 /// tries only the first; this takes the one whose key has signed.
-inline int find_issuer(X509** issuer, X509_STORE_CTX* search, X509* certificate) {
+template <class Certificate>
+int find_issuer(X509** issuer, X509_STORE_CTX* search, Certificate* certificate) {
   const int found = ::X509_STORE_CTX_get1_issuer(issuer, search, certificate);
   if (found != 1) return found;
   STACK_OF(X509)* const namesakes = ::X509_STORE_CTX_get1_certs(search, ::X509_get_issuer_name(certificate));
