@@ -79,9 +79,7 @@ awaitable<answer> registrar::change(request asked) {
     objection = co_await why_not_add(asked);
   } else if (!config().is_member(asked.node)) {
     objection = fmt::format("node {} is not a member", asked.node);
-  } else if (asked.what == verb::remove) {
-    objection = why_not_remove(asked.node);
-  } else if (why_not_promote && !config().voters.contains(asked.node)) {
+  } else if (asked.what == verb::promote && why_not_promote && !config().voters.contains(asked.node)) {
     objection = co_await why_not_promote(asked.node, deadline - asked.limit / 10);  // the rest is for the commit
   }
   if (!objection.empty()) co_return answer_with(verdict::refused, objection);
@@ -141,21 +139,6 @@ awaitable<std::string> registrar::why_not_add(const request& asked) {
       "the node at {} has data of another group ({}, and this one is {}); nothing was changed. A new member is started "
       "with --join and an empty directory",
       asked.address, raft::name_of(static_cast<raft::group_id>(there.seen.group)), raft::name_of(ours));
-}
-
-/// A configuration takes effect when it is appended, so one without a running majority would stop the group.
-std::string registrar::why_not_remove(node_id leaving) const {
-  std::size_t voters = 0;
-  std::size_t connected = 0;
-  for (const node_id each : config().voters.incoming) {
-    if (each == leaving) continue;
-    ++voters;
-    connected += each == id() || node_.connected(each) ? 1 : 0;
-  }
-  if (voters == 0 || connected > voters / 2) return {};
-  return fmt::format(
-      "without node {}, only {} of {} voters would be connected; nothing was changed. Start or remove the others first",
-      leaving, connected, voters);
 }
 
 // --- this node's membership

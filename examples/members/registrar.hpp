@@ -43,7 +43,6 @@ class registrar {
   awaitable<answer> forward(request asked);
   awaitable<answer> change(request asked);
   awaitable<std::string> why_not_add(const request& asked);
-  [[nodiscard]] std::string why_not_remove(node_id leaving) const;
 
   awaitable<void> follow_changes();
   void report_changes();

@@ -76,6 +76,7 @@ enum class change_error : std::uint8_t {
   votes_already,       ///< the node to add is already a voter
   not_a_member,        ///< the node to promote is not a member
   not_caught_up,       ///< the node to promote lacks committed records, or is not connected
+  no_majority_left,    ///< the leader would not reach a majority of the remaining voters
 };
 
 /// Returns `error` as a sentence.

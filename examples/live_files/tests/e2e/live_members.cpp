@@ -140,7 +140,7 @@ TEST(live_members, nodes_on_all_addresses_find_names_that_resolve_late) {
   EXPECT_EQ(ctl({"add", "4", "four.test:8004", "--timeout", "500ms"}).code, 3);
   network.name("one.test two.test");
   EXPECT_EQ(ctl({"add", "4", "four.test:8004", "--timeout", "25s"}).code, 0);
-  EXPECT_THAT(ctl({"remove", "2"}).err, HasSubstr("only 1 of 2 voters would be connected"));
+  EXPECT_THAT(ctl({"remove", "2"}).err, HasSubstr("No majority of the remaining voters can be reached"));
   network.name("four.test");
   group.shell("head -c 600000 /dev/urandom > node4/large");
   group.expect_copy(4, 2, "large");

@@ -126,6 +126,9 @@ LOCKSTEP_DECL std::string_view describe(change_error error) noexcept {
     case change_error::votes_already: return "The node is a voter already.";
     case change_error::not_a_member: return "The node is not a member: add it first.";
     case change_error::not_caught_up: return "The node has not caught up, or cannot be reached: it gets no vote yet.";
+    case change_error::no_majority_left:
+      return "No majority of the remaining voters can be reached, so the group would stop. Start or remove the "
+             "unreachable voters first.";
   }
   return "Unknown error.";
 }

@@ -3,6 +3,7 @@
 
 #include "lockstep/raft/node.hpp"
 
+#include <algorithm>
 #include <cassert>
 
 namespace lockstep::raft::detail {
@@ -78,13 +79,28 @@ inline change_error check_single_change(const configuration& members, const chan
   return change_error::none;
 }
 
+// A configuration takes effect when it is appended. Without a majority it could be neither committed nor undone.
+template <environment Env>
+bool node_engine<Env>::keeps_majority(const change_list& changes) const {
+  const core_status now = core().status();
+  const change_result after = raft::apply(now.members, changes);
+  if (!after || after.config.voters == now.members.voters) return true;  // the core refuses what is invalid
+  const auto is_reached = [&](node_id id) -> std::optional<bool> {
+    const auto peer =
+        std::find_if(now.peers.begin(), now.peers.end(), [id](const auto& each) { return each.id == id; });
+    return peer == now.peers.end() || (connected(id) && (peer->heard || now.quiet));
+  };
+  return after.config.voters.vote(is_reached) == vote_result::won;
+}
+
 template <environment Env>
 awaitable<std::error_code> node_engine<Env>::change_one(change wanted, duration limit, change_error& why) {
   auto input = [this, &why, one = std::move(wanted)](std::error_code& refused) -> const effects& {
     why = node_.leads() ? check_single_change(core().members(), one) : change_error::none;
-    if (why != change_error::none) return no_effects();
     change_list list;
     list.changes.push_back(one);
+    if (node_.leads() && one.type == change_type::remove && !keeps_majority(list)) why = change_error::no_majority_left;
+    if (why != change_error::none) return no_effects();
     return node_.core->change_members(list, refused, why);
   };
   return reconfigure(std::move(input), limit, why);
