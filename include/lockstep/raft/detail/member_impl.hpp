@@ -76,9 +76,12 @@ awaitable<void> basic_member_base<Env>::close() {
 // One loop serves all who wait for changes of the node, because each step wakes every such loop.
 template <environment Env>
 awaitable<void> basic_member_base<Env>::follow_node(task_group& tasks) {
+  index_t members_index = 0;
   for (node_id leader = 0;;) {
     const node_id before = std::exchange(leader, node_->core().leader());
-    if (leader != before) follow_leader(before, leader);
+    const bool may_have_moved = members_index != node_->core().members_index();
+    members_index = node_->core().members_index();
+    if (leader != before || may_have_moved) follow_leader(before, leader);
     time_point next = leading_.look(tasks);
     if (watcher_.is_wanted()) next = std::min(next, report_events(leader != before));
     const std::error_code closed = co_await node_->changed(next);
@@ -89,7 +92,8 @@ awaitable<void> basic_member_base<Env>::follow_node(task_group& tasks) {
 /// Drops the connection to a deposed leader, so that its pending requests are retried at the new one.
 template <environment Env>
 void basic_member_base<Env>::follow_leader(node_id before, node_id leader) {
-  if (const auto left = connections_.find(before); left != connections_.end()) left->second.rpc->reset();
+  const auto left = connections_.find(before);
+  if (leader != before && left != connections_.end()) left->second.rpc->reset();
   if (leader != 0 && leader != id()) (void)connection_to(leader);
 }
 
