@@ -103,7 +103,7 @@ class chaos {
   }
 
   void inject_fault(node_id id, node_id other) {
-    switch (below(14)) {
+    switch (below(15)) {
       case 0:
         if (id != other) group_.lose_connection(id, other);
         return;
@@ -129,6 +129,7 @@ class chaos {
         return;
       case 11: return quiet_time();
       case 12: group_.isolate(id); return quiet_time();
+      case 13: return close_port(id);
       default: return pause(id);
     }
   }
@@ -137,6 +138,12 @@ class chaos {
     group_.now += std::chrono::milliseconds(below(20));
     if (group_.up(id)) group_.tick(id);
     if (below(50) == 0 && !group_.up(id)) group_.start(id);
+  }
+  void close_port(node_id id) {
+    for (const node_id other : group_.all()) {
+      if (other != id && below(4) != 0) group_.refuse_connection(other, id);
+    }
+    if (below(2) == 0) group_.isolate(id);
   }
   // Runs for a while without proposals or new faults.
   void quiet_time() {
@@ -190,7 +197,7 @@ class chaos {
     const node& of = group_.nodes.at(id);
     if (of.bootstrap.voters.incoming.size() < 3 || of.bootstrap.witnesses.contains(2)) return;
     const index_t kept = of.log.acked().index - std::min(of.log.acked().index, below(10));
-    group_.damage(id, kept);
+    group_.damage(id, kept, /*knows_extent=*/below(2) == 0);
   }
 
   void change_members(node_id id) {

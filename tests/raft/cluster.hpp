@@ -86,10 +86,15 @@ class cluster : public core_test::core_cluster<node, message, effects> {
   }
   void start(node_id id) { start(nodes.at(id)); }
   /// Crashes a node and destroys its records after `kept`. The node detects the loss when it restarts. (design: C6)
-  void damage(node_id id, index_t kept) {
+  void damage(node_id id, index_t kept, bool knows_extent = true) {
     node& of = nodes.at(id);
     crash(id);
-    of.options.must_refill = std::max(of.options.must_refill, of.log.acked().index);
+    of.had_before_damage = std::max(of.had_before_damage, of.log.acked().index);
+    index_t committed = std::min<index_t>(of.log.acked().index, rules.committed.size());
+    while (committed > of.log.base().index && of.log.position_at(committed) != rules.committed[committed - 1])
+      --committed;
+    of.committed_before_damage = committed;
+    of.options.must_refill = knows_extent ? std::max(of.options.must_refill, of.log.acked().index) : UINT64_MAX;
     of.log.truncate(std::max(kept, of.log.base().index));
   }
 
@@ -193,6 +198,13 @@ class cluster : public core_test::core_cluster<node, message, effects> {
     if (up(a)) perform(a, (*this)[a].disconnected(b, clock(a)));
     if (up(b)) perform(b, (*this)[b].disconnected(a, clock(b)));
   }
+  /// Node `id` finds the port of `other` closed, whether or not that node runs.
+  void refuse_connection(node_id id, node_id other) {
+    lose_connection(id, other);
+    if (!up(id)) return;
+    if ((*this)[id].leader() == other) rules.lost_leader(nodes.at(id));
+    perform(id, (*this)[id].refused_by(other, clock(id)));
+  }
   void lose_connections(node_id id) {
     for (const auto& [other, unused] : nodes) {
       if (other != id) lose_connection(id, other);
@@ -289,6 +301,7 @@ class cluster : public core_test::core_cluster<node, message, effects> {
   void drive(node_id id, const effects& work) override {
     node& at = nodes.at(id);
     carry_out(at, work);
+    if (at.core->must_refill() == 0 && std::exchange(at.options.must_refill, 0) != 0) rules.refilled(at);
     rules.hold(at, clock(id));
     if (ships_at_once) ship(id);
   }

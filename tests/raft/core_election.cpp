@@ -240,6 +240,115 @@ TEST(raft_election, a_damaged_node_neither_votes_nor_campaigns_until_refilled) {
   EXPECT_TRUE(c.run_until([&] { return c.leader() != 0; }));
 }
 
+TEST(raft_election, a_node_that_lost_uncommitted_records_votes_once_a_later_leader_has_refilled_it) {
+  cluster c(3);
+  c.elect(1);
+  c.isolate(1);
+  for (int i = 0; i < 20; ++i) c.propose(1, "only here");
+  c.settle();
+  c.damage(1, 0);
+  const node_id leader = c.elect();
+  c.heal();
+  c.start(1);
+  ASSERT_TRUE(c.run_until([&] { return c[1].must_refill() == 0; }));
+  EXPECT_EQ(c.last(1), c.last(leader));
+  EXPECT_LT(c.last(1), 20u);
+  c.crash(leader);
+  EXPECT_TRUE(c.run_until([&] { return c.leader() != 0; }));
+}
+
+TEST(raft_election, a_node_that_cannot_tell_what_it_lost_votes_only_with_all_that_its_leader_has_committed) {
+  cluster c(3);
+  c.elect(1);
+  c.isolate(2);
+  for (int i = 0; i < 20; ++i) c.propose(1, "on 1 and 3");
+  c.settle();
+  c.damage(3, 0, /*knows_extent=*/false);
+  c.ships_at_once = false;
+  c.start(3);
+  while (c.last(3) < c.last(1)) {
+    EXPECT_NE(c[3].must_refill(), 0u) << "with " << c.last(3) << " records";
+    c.ship(1, 3, 1);
+    c.deliver(1, 3);
+    c.sync(3);
+    c.deliver(3, 1);
+  }
+  EXPECT_EQ(c[3].must_refill(), 0u);
+}
+
+TEST(raft_election, a_leader_whose_port_is_closed_is_replaced_within_a_heartbeat_interval) {
+  for (const node_id gone : {1U, 2U, 3U}) {
+    for (const node_id behind : {1U, 2U, 3U}) {
+      cluster c(3);
+      c.elect(gone);
+      if (behind != gone) c.cut_off(gone, behind);
+      c.propose(gone, "a");
+      c.settle();
+      c.crash(gone);
+      // One follower notices late, and rejects the other's first pre-vote.
+      const node_id first = gone % 3 + 1;
+      c.refuse_connection(first, gone);
+      c.run(70ms);
+      c.refuse_connection(6 - gone - first, gone);
+      EXPECT_TRUE(c.run_until([&] { return c.leader() != 0; }, 100ms)) << gone << " led, " << behind << " lagged";
+    }
+  }
+}
+
+TEST(raft_election, two_followers_that_hurry_at_the_same_moment_do_not_split_the_vote) {
+  cluster c(3);
+  c.elect(1);
+  c.crash(1);
+  c.refuse_connection(2, 1);
+  c.refuse_connection(3, 1);
+  c.tick_all(100ms);
+  ASSERT_EQ(c[2].role(), role::pre_candidate);
+  ASSERT_EQ(c[3].role(), role::pre_candidate);
+  c.settle();
+  EXPECT_EQ(c.leader(), 2u);
+}
+
+TEST(raft_election, a_leader_that_one_follower_still_hears_survives_a_refused_connection) {
+  cluster c(3);
+  c.elect(1);
+  c.cut_off(1, 2);
+  c.refuse_connection(2, 1);
+  c.run(3 * timeout);
+  EXPECT_EQ(c.leader(), 1u);
+  EXPECT_EQ(c[3].term(), 1u);
+}
+
+TEST(raft_election, with_leases_a_refused_connection_shortens_nothing) {
+  core_options leasing;
+  leasing.lease_drift = 0.01;
+  cluster c(3, leasing);
+  c.elect(1);
+  c.isolate(1);
+  c.refuse_connection(2, 1);
+  c.refuse_connection(3, 1);
+  EXPECT_FALSE(c.run_until([&] { return c[2].term() > 1 || c[3].term() > 1; }, timeout * 9 / 10));
+}
+
+TEST(raft_election, a_node_that_is_demoted_during_its_pre_vote_begins_no_term) {
+  cluster c(3);
+  c.elect(1);
+  c.slow_disks = {3};
+  std::error_code ec;
+  ASSERT_EQ(c.change_members(1, {transition::simple, {{change_type::add_learner, 3, ""}}}, ec), change_error::none);
+  c.settle();
+  c.wake(3);
+  ASSERT_EQ(c[3].role(), role::pre_candidate);
+  c.sync(3);  // commits its demotion
+  for (const node_id voter : {1U, 2U}) {
+    message granted = c.made(message_type::vote_response, voter, 3);
+    granted.term = 2;
+    granted.pre = granted.granted = true;
+    c.receive(granted);
+  }
+  EXPECT_EQ(c[3].role(), role::follower);
+  EXPECT_EQ(c[3].term(), 1u);
+}
+
 TEST(raft_election, a_leader_whose_disk_stalls_steps_down) {
   cluster c(3);
   const node_id leader = c.elect();

@@ -307,7 +307,7 @@ TEST(raft_node, status_describes_the_node_and_the_other_members) {
     ASSERT_TRUE(each.silent_for);
     EXPECT_LT(*each.silent_for, 1s);
   }
-  of.world.nodes()[leader]->crash();
+  of.world.nodes()[leader]->lose_power({});
   of.world.run_for(500ms);
   const node_status followed = of.nodes[follower]->status();
   ASSERT_TRUE(followed.leader_silent_for);

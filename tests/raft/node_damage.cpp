@@ -128,6 +128,91 @@ TEST(raft_node, after_its_data_was_removed_it_gets_everything_from_the_others_be
   is_refilled_before_it_votes(of, victim, acknowledged);
 }
 
+// Keeps the files of a stopped node for which `keeps` is true.
+template <class Keeps>
+void remove_files(sim::node& of, Keeps keeps) {
+  sim::disk rest;
+  for (const std::string& path : of.storage.files()) {
+    if (keeps(path)) rest.replace(path, *of.storage.bytes(path));
+  }
+  of.storage = std::move(rest);
+}
+
+TEST(raft_node, after_its_log_was_removed_it_does_not_vote_even_if_no_leader_remembers_it) {
+  for (const bool has_snapshot : {false, true}) {
+    for (const bool keeps_more : {false, true}) {
+      SCOPED_TRACE(std::to_string(has_snapshot) + std::to_string(keeps_more));
+      group of(15, has_snapshot ? with_small_snapshots() : node_options());
+      ASSERT_TRUE(of.goes_on(10));
+      const std::size_t leader = of.leader(), victim = (leader + 1) % 3, lagging = (leader + 2) % 3;
+      of.world.nodes()[lagging]->crash();
+      ASSERT_TRUE(of.goes_on(200));
+      of.world.nodes()[leader]->crash();
+      sim::node& target = *of.world.nodes()[victim];
+      target.crash();
+      remove_files(target, [&](const std::string& path) {
+        return keeps_more ? !path.starts_with("/data/log/") : path == "/data/hard_state";
+      });
+      target.start();
+      ASSERT_TRUE(of.world.run_until([&] { return !target.running(); }, 10s));
+      EXPECT_NE(target.failure_text().find("/data/log has no records"), std::string::npos) << target.failure_text();
+      target.start();
+      of.start(lagging);
+      EXPECT_EQ(of.leader(20s), of.size);
+      of.start(leader);
+      ASSERT_TRUE(of.world.run_until([&] { return of.nodes[victim]->status().refill == 0; }, 60s));
+
+      // It also votes after a restart, before it has heard from any leader.
+      of.world.nodes()[of.leader()]->crash();
+      target.crash();
+      target.start();
+      ASSERT_TRUE(of.goes_on(20));
+      EXPECT_TRUE(of.agrees());
+    }
+  }
+}
+
+TEST(raft_node, a_log_that_ends_before_an_applied_record_is_damaged) {
+  group of(16);
+  ASSERT_TRUE(of.goes_on(10));
+  const std::size_t victim = (of.leader() + 1) % 3;
+  sim::node& target = *of.world.nodes()[victim];
+  std::map<std::string, std::vector<std::byte>> older;
+  for (const std::string& path : target.storage.files()) {
+    if (path.starts_with("/data/log/")) older[path] = *target.storage.bytes(path);
+  }
+  ASSERT_TRUE(of.goes_on(20));
+  const index_t applied = of.nodes[victim]->applied();
+  target.crash();
+  for (const auto& [path, bytes] : older) target.storage.replace(path, bytes);
+  target.start();
+  ASSERT_TRUE(of.world.run_until([&] { return !target.running(); }, 10s));
+  EXPECT_NE(target.failure_text().find("has applied record"), std::string::npos) << target.failure_text();
+  is_refilled_before_it_votes(of, victim, applied);
+}
+
+TEST(raft_node, a_leader_sends_a_snapshot_in_place_of_a_damaged_record) {
+  node_options options;
+  options.log.segment_bytes = 8192;
+  options.log.hot_tail_bytes = 0;
+  group of(17, options);
+  of.command_bytes = 100;
+  ASSERT_TRUE(of.goes_on(1));
+  const std::size_t leader = of.leader(), lagging = (leader + 1) % 3;
+  of.world.nodes()[lagging]->crash();
+  ASSERT_TRUE(of.goes_on(300));
+  sim::disk& disk = of.world.nodes()[leader]->storage;
+  const std::string path = "/data/log/00000000000000000001.seg";
+  std::vector<std::byte> bytes = *disk.bytes(path);
+  *std::find(bytes.rbegin() + 40, bytes.rend(), std::byte{'.'}) = std::byte{','};
+  disk.replace(path, bytes);
+  of.start(lagging);
+  ASSERT_TRUE(of.world.run_until([&] { return of.machines[lagging]->applied.size() >= 300; }, 30s));
+  EXPECT_EQ(of.leader(), leader);
+  EXPECT_NE(of.nodes[leader]->status().damaged, 0u);
+  EXPECT_TRUE(of.agrees());
+}
+
 // The current configuration, not the founding one, decides whether another voter can supply the records.
 TEST(raft_node, after_damage_the_last_configuration_decides_whether_it_can_be_rebuilt) {
   for (const bool grows : {true, false}) {

@@ -410,5 +410,31 @@ TEST(raft_recovery, invalid_requests_are_refused) {
   EXPECT_TRUE(of.goes_on(5)) << "nothing has changed";
 }
 
+TEST(raft_node, a_removal_that_would_leave_no_running_majority_is_refused) {
+  group of(21);
+  ASSERT_TRUE(of.goes_on(5));
+  const std::size_t leader = of.leader(), running = (leader + 1) % 3, down = (leader + 2) % 3;
+  of.world.nodes()[down]->crash();
+  ASSERT_TRUE(of.goes_on(5));
+  for (const std::size_t leaving : {running, leader, down}) {
+    of.run_on(leader, [&](sim::env&, node_type& node) -> awaitable<void> {
+      change_error why{};
+      const std::error_code ec = co_await node.remove(leaving + 1, 10s, why);
+      EXPECT_FALSE(ec);
+      EXPECT_EQ(why, leaving == down ? change_error::none : change_error::no_majority_left);
+    });
+    ASSERT_TRUE(of.goes_on(5));
+  }
+}
+
+TEST(raft_node, after_its_leaders_process_is_killed_a_group_has_another_within_150_ms) {
+  for (std::uint64_t seed = 1; seed <= 10; ++seed) {
+    group of(seed);
+    ASSERT_TRUE(of.goes_on(100));
+    of.world.nodes()[of.leader()]->crash();
+    EXPECT_NE(of.leader(150ms), of.size) << "seed " << seed;
+  }
+}
+
 }  // namespace
 }  // namespace lockstep::raft::test

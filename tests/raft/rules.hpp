@@ -38,13 +38,15 @@ struct node {
   std::optional<snapshot> snap;
   configuration bootstrap;
   double clock_rate = 1;
+  index_t had_before_damage = 0;
+  index_t committed_before_damage = 0;  // the part of that which the group had committed
   std::unique_ptr<core_type> core;
 
   /// The node's own clock.
   [[nodiscard]] instant clock(instant now) const {
     return instant(static_cast<std::int64_t>(static_cast<double>(now.count()) * clock_rate));
   }
-  /// Whether it lacks records that it has acknowledged.
+  /// Whether it may lack records that it has acknowledged.
   [[nodiscard]] bool refills() const { return log.acked().index < options.must_refill; }
 };
 
@@ -59,6 +61,17 @@ class rules {
     seen& last = seen_[at.id] = {};
     last.members = at.core->members();
     if (at.options.lease_drift > 0) last.heard = clock;
+  }
+
+  /// The node has reason to believe that its leader is gone. A lease binds it all the same.
+  void lost_leader(const node& at) {
+    if (at.options.lease_drift <= 0) seen_[at.id].heard.reset();
+  }
+
+  /// Checks a node that has just ended its refill. It must have every committed record that it had before.
+  void refilled(const node& at) const {
+    require(at.log.acked().index >= at.committed_before_damage, "node ", at.id,
+            " ends its refill without a committed record that it had");
   }
 
   /// Call this after the core has received the message, and before its effects are performed.
@@ -290,7 +303,7 @@ class rules {
       const progress* const known = at.core->progress_of(id);
       if (!known) matches.erase(id);
       if (!known) continue;
-      require(known->match() >= matches[id] || of.options.must_refill != 0, "node ", at.id,
+      require(known->match() >= matches[id] || of.had_before_damage != 0, "node ", at.id,
               " forgets what a follower has");
       matches[id] = known->match();
     }
@@ -320,7 +333,7 @@ class rules {
     const auto found = nodes_.find(id);
     if (found == nodes_.end()) return false;
     const node& of = found->second;
-    if (of.options.must_refill >= record.index || of.log.base().index >= record.index) return true;
+    if (of.had_before_damage >= record.index || of.log.base().index >= record.index) return true;
     return of.log.acked().index >= record.index && of.log.position_at(record.index) == record;
   }
 

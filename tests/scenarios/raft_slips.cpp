@@ -47,6 +47,8 @@ struct slip {
   std::size_t command_bytes = 10;
   std::uint64_t proposed = 0, acknowledged = 0;
   node_id add_to_first = 0;  // the first node adds this one
+  node_id to_remove = 0;     // the leader tries to remove this one
+  std::string last_acknowledged;
 
   [[nodiscard]] sim::node& machine(std::size_t i) const { return *run.in().nodes()[i]; }
   void until(const std::string& what, const std::function<bool()>& holds) const {
@@ -56,6 +58,19 @@ struct slip {
   void works(std::uint64_t more) {
     const std::uint64_t before = acknowledged;
     until("the group works", [&] { return acknowledged >= before + more; });
+  }
+  /// Waits for a leader among three nodes, and stops the node before it. @return the leader.
+  std::size_t stop_a_follower() {
+    works(10);
+    std::size_t found = 0;
+    until("a leader", [&] {
+      for (found = 0; found < 3; ++found) {
+        if (places[found].node && places[found].node->core().role() == role::leader) return true;
+      }
+      return false;
+    });
+    machine((found + 2) % 3).crash();
+    return found;
   }
   [[nodiscard]] bool has(std::size_t i, const std::string& command) const {
     const auto& all = places[i].applied;
@@ -74,8 +89,10 @@ awaitable<void> propose(sim::env& on, slip& in, std::size_t i) {
     command.resize(std::max(command.size(), in.command_bytes), '.');
     const outcome done = co_await node.propose(as_bytes(command), 2s);
     if (done.ok()) ++in.acknowledged;
-    if (i != 0 || in.add_to_first == 0) continue;
+    if (done.ok()) in.last_acknowledged = command;
     change_error why{};
+    if (in.to_remove != 0) (void)co_await node.remove(std::exchange(in.to_remove, 0), 2s, why);
+    if (i != 0 || in.add_to_first == 0) continue;
     const node_id added = std::exchange(in.add_to_first, 0);
     const std::error_code ec = co_await node.add(added, address_of(added), 10s, why);
     if (ec) in.add_to_first = added;
@@ -94,6 +111,7 @@ awaitable<void> live(sim::env& on, slip& in, std::size_t i) {
   options.log.segment_bytes = 64 << 10;
   options.log.reserve_bytes = 16 << 10;
   options.log.prewrite_bytes = 0;
+  options.log.hot_tail_bytes = 0;
   const auto node = co_await node_type::open(on, options, machine);
   const shown seen(here);
   here.node = node.get();
@@ -212,16 +230,63 @@ void a_disk_is_full(slip& in) {
   });
 }
 
+// A folder named "log" is what people clear when a disk is full.
+void a_log_is_removed(slip& in) {
+  start(in, true);
+  const std::size_t leader = in.stop_a_follower(), victim = (leader + 1) % 3, lagging = (leader + 2) % 3;
+  in.works(10);
+  const std::string last = in.last_acknowledged;
+  in.machine(leader).crash();
+  sim::node& target = in.machine(victim);
+  target.crash();
+  target.storage.replace("/rest/hard_state", *target.storage.bytes("/data/hard_state"));
+  in.places[victim].directory = "/rest";
+  target.start();
+  in.machine(lagging).start();
+  in.run.in().run_for(5s);
+  if (!target.running()) target.start();
+  in.run.in().run_for(10s);
+  in.machine(leader).start();
+  in.works(10);
+  in.until("every node has what was acknowledged", [&] { return in.has(victim, last) && in.has(lagging, last); });
+}
+
+void the_wrong_node_is_removed(slip& in) {
+  start(in, true);
+  const std::size_t leader = in.stop_a_follower();
+  in.works(10);
+  in.to_remove = (leader + 1) % 3 + 1;
+  in.works(10);
+}
+
+void a_bit_flips_on_the_leader(slip& in) {
+  start(in, true);
+  const std::size_t leader = in.stop_a_follower(), lagging = (leader + 2) % 3;
+  in.command_bytes = 4000;
+  in.works(50);
+  const std::string path = "/data/log/00000000000000000001.seg";
+  std::vector<std::byte> bytes = *in.machine(leader).storage.bytes(path);
+  *std::find(bytes.begin() + 30'000, bytes.end(), std::byte{'.'}) = std::byte{','};
+  in.machine(leader).storage.replace(path, bytes);
+  in.machine(lagging).start();
+  const index_t wanted = in.places[leader].node->applied();
+  in.until("the follower has caught up",
+           [&] { return in.places[lagging].node && in.places[lagging].node->applied() >= wanted; });
+}
+
 }  // namespace raft_slips
 
 void run_raft_slip(sim::simulation& of) {
   using namespace raft_slips;
-  const std::uint64_t which = of.random("slip").below(3);
+  const std::uint64_t which = of.random("slip").below(6);
   const auto in = std::make_shared<slip>(of, which == 0 ? 2 : 3);
   of.keep(in);
   if (which == 0) another_group_is_added(*in);
   if (which == 1) older_disks_are_put_back(*in);
   if (which == 2) a_disk_is_full(*in);
+  if (which == 3) a_log_is_removed(*in);
+  if (which == 4) the_wrong_node_is_removed(*in);
+  if (which == 5) a_bit_flips_on_the_leader(*in);
 }
 
 }  // namespace lockstep::scenarios

@@ -5,9 +5,9 @@
 
 namespace lockstep::scenarios {
 
-/// Makes one mistake, chosen by the seed: adds a node of another group, restores a majority from older backups, or
-/// fills a disk. No node may lose applied commands, unaffected nodes must keep working, and an affected node must
-/// report the problem.
+/// Makes one mistake, chosen by the seed: adds a node of another group, restores a majority from older backups,
+/// fills a disk, removes a log or the wrong node, or damages the leader's log. No node may lose applied commands,
+/// unaffected nodes must keep working, and an affected node must report the problem.
 void run_raft_slip(sim::simulation& of);
 
 }  // namespace lockstep::scenarios

@@ -157,7 +157,8 @@ inline bool ends_like_a_copy(const segment_scan& scan) noexcept {
 }
 
 inline std::string hint_for_copies(index_t last_good) {
-  return " (if this directory is a copy that was made while the log was written, the copy is whole up to record " +
+  return " (if this log belongs to no node of a group and is no journal, and was copied while it was written, the copy "
+         "is whole up to record " +
          std::to_string(last_good) + ": remove its file 'watermark' to open it; otherwise these records are lost here)";
 }
 

@@ -84,7 +84,7 @@ struct core_options {
 
   /// Enables lease reads: the fraction by which the clock rates of leader and followers may differ (0.01: one second in
   /// a hundred). At 0 the leader asks a quorum for every round of reads. Leases are unsafe on machines that are
-  /// suspended or restored from an image, because the lease stops with their clocks.
+  /// suspended or restored from an image, because the lease stops with their clocks. Must be the same on every node.
   double lease_drift = 0;
 
   /// The group goes quiet when it has been idle for this long and all records are committed and on every member; 0:
@@ -102,7 +102,8 @@ struct core_options {
   instant disk_stall_timeout = std::chrono::seconds(10);
 
   /// A damaged log may lack records that this node has acknowledged. The node neither votes nor campaigns until its log
-  /// reaches this index again. (design: C6)
+  /// reaches this index again, or has all that a leader may count on it for; see core::must_refill(). If the extent of
+  /// the loss is unknown, set it to the greatest index_t. (design: C6)
   index_t must_refill = 0;
 
   /// The identity that this node assigns if it is the group's first leader, see draw_group(); 0: none.
@@ -264,6 +265,9 @@ class core {
   /// refuses its forwarded reads, because an answer may be lost or belong to a request from before a crash. If the
   /// leader was quiet, the follower restarts its election timer.
   const effects& disconnected(node_id other, instant now);
+  /// Reports that `other` is not connected and its port refuses connections. If it was the leader, this node campaigns
+  /// soon, and the pre-vote protects a leader that the others still hear. With leases it waits for the timeout.
+  const effects& refused_by(node_id other, instant now);
 
   // --- shipping: a leader's driver calls these for each other member
 
@@ -294,6 +298,8 @@ class core {
   /// The group's identity, or 0 if the log has none yet. A new leader may replace it until group_is_certain().
   [[nodiscard]] group_id group() const noexcept { return group_.id; }
   [[nodiscard]] bool group_is_certain() const noexcept { return group_.id != 0 && group_.index <= commit_; }
+  /// core_options::must_refill, or 0 once a leader has refilled this node. The driver should then store that.
+  [[nodiscard]] index_t must_refill() const noexcept { return must_refill_; }
   /// The time of the next tick(), or instant::max() if no timer is running.
   [[nodiscard]] instant deadline() const noexcept;
   [[nodiscard]] core_status status() const;
@@ -375,6 +381,8 @@ class core {
 
   // --- detail/core_election.hpp
   void reset_election_deadline();
+  [[nodiscard]] instant delay_by_priority() const;
+  void hurry();
   [[nodiscard]] bool may_campaign() const;
   void campaign(campaign_kind kind, node_id requested_by = 0);
   void on_vote_request(const message& in);
@@ -397,6 +405,7 @@ class core {
   void append_records(const message& in);
   void truncate_after(index_t keep);
   void reject_append(const message& in);
+  [[nodiscard]] bool is_refilled() const;
   void acknowledge(node_id to);
   [[nodiscard]] index_t acknowledgeable() const;
   void on_append_response(const message& in);
@@ -449,7 +458,7 @@ class core {
 
   leading* as_leader() { return std::get_if<leading>(&state_); }
   [[nodiscard]] const leading* as_leader() const { return std::get_if<leading>(&state_); }
-  [[nodiscard]] bool is_refilling() const noexcept { return durable_ < options_.must_refill; }
+  [[nodiscard]] bool is_refilling() const noexcept { return durable_ < must_refill_; }
 
   const core_options options_;
   Log& log_;
@@ -462,6 +471,8 @@ class core {
   index_t matched_ = 0;       // follower: the log matches the current leader's up to here
   index_t acknowledged_ = 0;  // follower: the last index acknowledged to the current leader
   index_t known_commit_ = 0;  // follower: the highest commit index from any leader; may exceed the log
+  index_t must_refill_ = 0;
+  std::optional<index_t> refill_target_;  // the last record for which this term's leader may count on this node
   std::vector<placed_configuration> configurations_;  // the one in force at commit_, and all later ones
   placed_group group_;                                // all epoch_records of the log name this group
   group_payload group_bytes_;                         // leader: the payload of the epoch_record in effects_
@@ -470,6 +481,7 @@ class core {
   instant now_{};
   std::optional<instant> heard_leader_;  // the time of the last message from any leader
   instant election_deadline_{};
+  instant hurries_until_{};                      // the leader is gone, and so a pre-vote is repeated quickly
   inflights uncommitted_;                        // leader: its own uncommitted records
   byte_buffer config_bytes_;                     // leader: the payload of the config_record in effects_
   std::vector<forwarded_read> forwarded_reads_;  // follower: reads that wait for the leader's answer

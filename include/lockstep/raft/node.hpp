@@ -140,7 +140,8 @@ class node_engine : lockstep::detail::core_host<effects> {
   /// Makes a learner a voter. Unlike change_members(), it first waits until the learner has every record that was
   /// committed before the call. A lagging voter would only enlarge the quorum (dissertation, 4.2.1).
   awaitable<std::error_code> promote(node_id id, duration limit, change_error& why);
-  /// Removes a member.
+  /// Removes a member. Unlike change_members(), it refuses if this node cannot reach a majority of the voters that
+  /// would remain: change_error::no_majority_left.
   awaitable<std::error_code> remove(node_id id, duration limit, change_error& why);
   /// Changes the address at which the others connect to a member, which may be this node. Its role stays the same.
   awaitable<std::error_code> change_address(node_id id, std::string address, duration limit, change_error& why);
@@ -179,6 +180,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   // node_lifetime.hpp
   awaitable<void> open_directory();
   awaitable<void> load();
+  awaitable<void> end_refill();
   void on_stop() override;
   awaitable<void> release() override;
 
@@ -206,6 +208,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   awaitable<std::error_code> change_one(change wanted, duration limit, change_error& why);
   awaitable<std::error_code> reconfigure(change_input input, duration limit, const change_error& why);
   awaitable<std::error_code> wait_for_configuration(index_t index, time_point until);
+  [[nodiscard]] bool keeps_majority(const change_list& changes) const;
   [[nodiscard]] bool is_lagging(node_id learner, index_t wanted) const;
   [[nodiscard]] change_list unpublished_moves() const;
   awaitable<void> publish_moves();

@@ -54,13 +54,17 @@ struct node_status {
   index_t durable = 0;   ///< the last record that is durable here
   index_t applied = 0;   ///< the last record that the state machine has applied
   index_t snapshot = 0;  ///< the last record that the newest snapshot covers; 0: there is no snapshot
-  index_t refill = 0;    ///< after damage, this node does not vote until it has the records up to here; otherwise 0
+  /// Not 0: this node has lost records, and does not vote until a leader has refilled it. The value is the last record
+  /// that it is known to have had, or the next one that it waits for.
+  index_t refill = 0;
   /// The time since the last message from a leader. Empty: none has arrived, or this node leads.
   std::optional<duration> leader_silent_for;
   std::vector<member_status> members;  ///< all other members
   /// Where this node and a connected member differ. Without a majority for either, it is also in `trouble`.
   std::string divergence;
   index_t equal_at = 0;  ///< the newest record after which all members are known to have had the same state
+  /// The last damaged record that this node has found in its log while it led, and has replaced by a snapshot. 0: none.
+  index_t damaged = 0;
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:

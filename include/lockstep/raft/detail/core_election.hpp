@@ -14,8 +14,22 @@ template <core_log Log>
 void core<Log>::reset_election_deadline() {
   const auto timeout = static_cast<std::uint64_t>(options_.election_timeout.count());
   const std::uint64_t jitter = splitmix64(random_state_) % (timeout / 2);
-  const std::uint64_t by_priority = timeout / 100 * (100u - std::min<std::uint64_t>(options_.priority, 100));
-  election_deadline_ = now_ + instant(static_cast<std::int64_t>(timeout + jitter + by_priority));
+  election_deadline_ = now_ + instant(static_cast<std::int64_t>(timeout + jitter)) + delay_by_priority();
+}
+
+template <core_log Log>
+instant core<Log>::delay_by_priority() const {
+  return options_.election_timeout / 100 * (100 - std::min<int>(options_.priority, 100));
+}
+
+// The voters notice at nearly the same time that their leader is gone. They campaign in the order of their ids, so that
+// they do not split the vote.
+template <core_log Log>
+void core<Log>::hurry() {
+  int place = 1;
+  members().voters.for_each([&](node_id voter) { place += voter < options_.id ? 1 : 0; });
+  const instant turn = std::max<instant>(options_.heartbeat_interval / 10, std::chrono::milliseconds(1));
+  election_deadline_ = now_ + turn * place + delay_by_priority();
 }
 
 // A removed node must stay electable until its removal is committed: it may be the only node that has that record
@@ -43,6 +57,7 @@ void core<Log>::campaign(campaign_kind kind, node_id requested_by) {
   if (!pre) enter_term({hard_.term + 1, options_.id});
   state_ = campaigning{pre, {{options_.id, true}}};  // its own vote counts only if it is a voter
   reset_election_deadline();
+  if (now_ < hurries_until_) hurry();  // a voter that has not noticed yet rejects this pre-vote
   members().voters.for_each([&](node_id voter) {
     if (voter == options_.id) return;
     message& request = send(voter, message_type::vote_request);
@@ -84,6 +99,8 @@ void core<Log>::grant_vote(const message& request) {
   response.granted = true;
   if (request.pre) {
     response.term = request.term;
+    // If two such pre-votes cross, both succeed. One node must give way.
+    if (now_ < hurries_until_ && request.from < options_.id) state_ = following{};
   } else {
     hard_.vote = request.from;
     reset_election_deadline();
@@ -106,6 +123,8 @@ template <core_log Log>
 void core<Log>::on_vote_response(const message& in) {
   campaigning* const candidate = std::get_if<campaigning>(&state_);
   if (!candidate) return;
+  // Its removal may have been committed since the pre-vote began.
+  if (candidate->pre && !may_campaign()) return become_follower(hard_.term, 0, "it is no longer a voter");
   const bool is_asked_for = candidate->pre == in.pre && (!in.pre || !in.granted || in.term == hard_.term + 1);
   if (!is_asked_for) return;
   const auto already = std::find_if(candidate->votes.begin(), candidate->votes.end(),
@@ -163,6 +182,8 @@ void core<Log>::enter_term(hard_state next) {
   matched_ = commit_;
   acknowledged_ = 0;
   refusal_.clear();
+  refill_target_.reset();
+  hurries_until_ = {};
 }
 
 template <core_log Log>

@@ -20,6 +20,7 @@ void core<Log>::begin(instant now) {
 template <core_log Log>
 const effects& core<Log>::done() {
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
+  if (refill_target_ && is_refilled()) must_refill_ = 0;
   effects_.apply = applicable();
   return effects_;
 }
@@ -111,6 +112,18 @@ const effects& core<Log>::disconnected(node_id other, instant now) {
     if (is_quiet()) reset_election_deadline();
     std::get<following>(state_).quiet = false;
   }
+  return done();
+}
+
+template <core_log Log>
+const effects& core<Log>::refused_by(node_id other, instant now) {
+  begin(now);
+  if (as_leader() || leader() != other) return done();
+  if (options_.lease_drift > 0) return done();  // this node has promised not to vote for a whole timeout
+  follow(0);
+  heard_leader_.reset();
+  hurries_until_ = now_ + options_.election_timeout;
+  hurry();
   return done();
 }
 

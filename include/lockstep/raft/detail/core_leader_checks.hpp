@@ -26,6 +26,7 @@ bool core<Log>::accept_leader(const message& in) {
     become_follower(hard_.term, in.from, "another node won the election");
   follow(in.from);
   heard_leader_ = now_;
+  hurries_until_ = {};
   reset_election_deadline();
   return true;
 }

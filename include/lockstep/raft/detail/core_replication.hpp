@@ -73,6 +73,7 @@ void core<Log>::sent(node_id to, index_t last, std::uint64_t bytes, const append
 template <core_log Log>
 void core<Log>::on_append(const message& in) {
   if (!accept_leader(in) || !agrees_with_commit(in, in.at)) return;
+  if (must_refill_ != 0 && !refill_target_) refill_target_ = std::max(in.at.index, in.commit);
   if (in.at.index > commit_) {
     if (in.at.index > last_index_) return reject_append(in);
     if (term_at(in.at.index) != in.at.epoch) return reject_append(in);  // paper, 5.3
@@ -156,6 +157,15 @@ const effects& core<Log>::persisted(instant now) {
     if (leader() != 0 && acknowledgeable() > acknowledged_) acknowledge(leader());
   }
   return done();
+}
+
+// What did this node acknowledge before its loss? An append that was sent since then bounds all that still matters. The
+// leader never sends from below its match index, so `at` covers what it may yet count, and `commit` what it has
+// counted. Whatever an earlier leader has committed precedes this term's first record (paper, 5.4.3).
+template <core_log Log>
+bool core<Log>::is_refilled() const {
+  if (durable_ < *refill_target_) return false;
+  return position(log_.acked()).epoch == hard_.term;
 }
 
 template <core_log Log>

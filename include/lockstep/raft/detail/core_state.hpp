@@ -19,6 +19,7 @@ core<Log>::core(const core_options& options, Log& log, stored_state stored, inst
       commit_(stored.commit),
       matched_(stored.commit),
       known_commit_(stored.commit),
+      must_refill_(options.must_refill),
       configurations_(std::move(stored.configurations)),
       group_(stored.group),
       now_(now),

@@ -120,7 +120,7 @@ class node_context {
   void note_if_disk_full(const std::system_error& error) {
     if (is_disk_full(error.code())) trouble = error.what();
   }
-  /// Repeats `write` until the disk has room. The caller keeps the driver busy, so the node is silent meanwhile.
+  /// Repeats `write` until the disk has room.
   awaitable<void> retry_while_disk_full(const std::function<awaitable<void>()>& write);
 
   // --- the group's id, see raft/group_id.hpp
@@ -166,7 +166,7 @@ void node_context<Env>::start_core(stored_state stored) {
   core_options settings = options.core;
   settings.seed = env.random();
   settings.new_group = draw_group(env.random());
-  settings.must_refill = storage.rebuild_target();
+  settings.must_refill = storage.must_refill();
   log_view_.log = &log();
   log_view_.witness = options.witness;
   core.emplace(settings, log_view_, std::move(stored), now());

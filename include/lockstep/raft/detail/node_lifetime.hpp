@@ -71,6 +71,7 @@ awaitable<void> node_engine<Env>::run() {
   driver.spawn(snapshots_.run());
   driver.spawn(links_.run());
   driver.spawn(publish_moves());
+  if (core().must_refill() != 0) driver.spawn(end_refill());
 
   std::optional<std::system_error> damage;
   salvaged_state found;
@@ -85,6 +86,15 @@ awaitable<void> node_engine<Env>::run() {
   }
   co_await node_.storage.begin_rebuild(found);
   throw refill_begun(*damage);
+}
+
+template <environment Env>
+awaitable<void> node_engine<Env>::end_refill() {
+  while (!node_.stopped() && core().must_refill() != 0) (void)co_await node_.wait_for_change();
+  if (node_.stopped()) co_return;
+  const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage.end_rebuild()); };
+  co_await node_.retry_while_disk_full(write);
+  node_.notify_changed();
 }
 
 template <environment Env>

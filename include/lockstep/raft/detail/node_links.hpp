@@ -65,6 +65,7 @@ class node_links {
     std::string trouble;                               // see member_status::trouble
     typename basic_append_log<Env>::read_place place;  // the next record to ship
     position shipped;                                  // the record before that
+    index_t ever_shipped = 0;                          // the greatest index so far
     snapshot_sender<Env> snapshot;
   };
 
@@ -78,18 +79,20 @@ class node_links {
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
   awaitable<void> run_connection(remote& peer, any_channel& over, opened_by opener);
   void report_disconnect(node_id id);
+  void report_refusal(node_id id);
   [[nodiscard]] member_status status_of(node_id id, index_t last) const;
   [[nodiscard]] bool is_removed() const;
 
   // node_replication.hpp
   awaitable<void> ship(remote& peer, connection& via);
-  message read_append(remote& peer, const append_plan& plan);
+  std::optional<message> read_append(remote& peer, const append_plan& plan);
   awaitable<void> receive(remote& peer, connection& via);
 
   // node_other_frames.hpp
   void after_message(remote& peer, connection& via, const message& in, const step_result& result);
   awaitable<void> on_snapshot_frame(remote& peer, connection& via, const frame_view& frame);
   void on_group_notice(remote& peer, connection& via, const frame_view& frame);
+  bool is_intact(const record_batch& records, const position& before);
   bool may_ship(remote& peer, connection& via);
   void refuse(remote& peer, connection& via, errc cause, const std::string& why);
 
@@ -101,6 +104,7 @@ class node_links {
   std::optional<time_point> last_leader_message_;
   std::string last_refusal_;
   index_t removed_at_ = 0;  // the leader has reported that this configuration excludes this node; 0: none
+  index_t damaged_ = 0;     // see node_status::damaged
   wait_list primary_changed_;
   gate connections_;
 };
@@ -166,6 +170,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
       if (std::exchange(peer.trouble, error.what()) != error.what()) node_.notify_changed();
       if (error.code() == errc::corrupt) node_.driver.fail(std::current_exception());  // the data to send is damaged
       if (error.code() == errc::idle_timeout) peer.abort_connections();  // the inbound ones may be dead too
+      if (error.code() == asio::error::connection_refused && peer.connections.empty()) report_refusal(peer.id);
     }
     if (node_.stopped()) co_return;
     if (connected_at && env.now() - *connected_at >= options.reconnect_most) delays.reset();
@@ -292,6 +297,13 @@ void node_links<Env>::report_disconnect(node_id id) {
 }
 
 template <environment Env>
+void node_links<Env>::report_refusal(node_id id) {
+  if (node_.core->leader() != id) return;
+  node_.driver.post(
+      [this, id] { node_.driver.step([&]() -> const effects& { return node_.core->refused_by(id, node_.now()); }); });
+}
+
+template <environment Env>
 awaitable<void> node_links<Env>::close() {
   for (auto& [id, peer] : remotes_) peer.abort_connections();
   return connections_.join();
@@ -309,6 +321,7 @@ template <environment Env>
 void node_links<Env>::describe(node_status& status) const {
   status.refused = last_refusal_;
   status.removed = is_removed();
+  status.damaged = damaged_;
   if (last_leader_message_ && !node_.leads()) status.leader_silent_for = node_.env.now() - *last_leader_message_;
   node_.core->members().for_each_member([&](node_id id) {
     if (id != node_.id()) status.members.push_back(status_of(id, status.core.last));

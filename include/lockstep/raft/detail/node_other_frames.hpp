@@ -75,6 +75,27 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
              ": they were founded apart, and their data cannot be merged");
 }
 
+// A snapshot can stand in for a damaged record that has been applied. Otherwise the node stops, and so it does if it
+// takes no snapshots: its program may read old records from the log.
+template <environment Env>
+bool node_links<Env>::is_intact(const record_batch& records, const position& before) {
+  lockstep::detail::record_verifier verifier(records, before, records.last());
+  index_t next = before.index + 1;
+  try {
+    for (const record each : records) {
+      verifier.verify(each, node_.log().directory());
+      ++next;
+    }
+  } catch (const std::system_error&) {
+    const bool has_stand_in = next <= node_.storage.commits().last().index && node_.options.snapshot_after_bytes != 0;
+    if (!has_stand_in) node_.driver.fail(std::current_exception());
+    damaged_ = next;
+    node_.notify_changed();
+    return false;
+  }
+  return true;
+}
+
 // An older release would misread the records or the snapshot. A witness reads neither.
 template <environment Env>
 bool node_links<Env>::may_ship(remote& peer, connection& via) {

@@ -1,11 +1,11 @@
 // Finds out what a damaged Raft node has lost (design: C6).
 //
-// A node stops when its log or a snapshot is corrupt. Its next incarnation starts with an empty log in another folder
-// (raft/refill_file.hpp), and the damaged folder stays for the operator. The node does not vote until the group has
-// sent it every record that it may have acknowledged.
+// A node stops when its log or a snapshot is corrupt or missing. Its next incarnation starts with an empty log in
+// another folder (raft/refill_file.hpp), and the damaged folder stays for the operator. The node does not vote until
+// the group has sent it every record that it may have acknowledged.
 //
-// The watermark and the intact record headers of the damaged log show which records those are. The scan therefore
-// finds as much as log recovery does, and no more: see log/recovery.hpp.
+// Damaged files cannot prove which records those are, so a leader's messages decide: see core::is_refilled(). The scan
+// of the files finds the members, and how much is missing at least.
 #pragma once
 
 #include "lockstep/base/paths.hpp"
@@ -33,7 +33,7 @@ inline std::optional<std::system_error> as_damage(const std::exception_ptr& fail
 
 /// The facts that are still known about a damaged node.
 struct salvaged_state {
-  index_t last = 0;                      ///< the last record that it may have acknowledged
+  index_t last = 0;                      ///< the last record that it is known to have had
   std::optional<configuration> members;  ///< its newest configuration
   index_t members_index = 0;
 };
@@ -80,7 +80,7 @@ void salvage_log(Env& env, const std::string& directory, salvaged_state& found) 
       salvage_segment(bytes, first, found);
     }
   }
-  if (ec) throw std::system_error(ec, "cannot list " + directory);
+  if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot list " + directory);
 }
 
 }  // namespace lockstep::raft::detail

@@ -127,14 +127,13 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
     const append_plan plan = may_ship(peer, via) ? node_.core->next_append(peer.id) : append_plan();
     if (plan.send == append_plan::what::nothing) {
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
-    } else if (plan.send == append_plan::what::snapshot) {
-      co_await peer.snapshot.send(via.channel());
-    } else {
-      const message out = read_append(peer, plan);
-      node_.core->sent(peer.id, peer.shipped.index, out.records.bytes().size(), plan);
-      const encoded_words words = encode_message(out);
-      const std::array<bytes_view, 2> parts{words.view(), out.records.bytes()};
-      co_await via.channel().send(static_cast<std::uint8_t>(out.type), parts, frame_flags_of(out.type));
+    } else if (plan.send == append_plan::what::snapshot || plan.next <= damaged_) {
+      co_await peer.snapshot.send(via.channel(), damaged_);
+    } else if (const std::optional<message> out = read_append(peer, plan)) {
+      node_.core->sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
+      const encoded_words words = encode_message(*out);
+      const std::array<bytes_view, 2> parts{words.view(), out->records.bytes()};
+      co_await via.channel().send(static_cast<std::uint8_t>(out->type), parts, frame_flags_of(out->type));
     }
   }
 }
@@ -153,9 +152,9 @@ inline record_batch strip_commands(const record_batch& records) {
   return {bytes->view(), records.first(), before.index, bytes};
 }
 
-// Builds the planned message from the log, and advances peer.shipped to its last record.
+// Builds the planned message from the log, and advances peer.shipped to its last record. Empty if one is damaged.
 template <environment Env>
-message node_links<Env>::read_append(remote& peer, const append_plan& plan) {
+std::optional<message> node_links<Env>::read_append(remote& peer, const append_plan& plan) {
   basic_append_log<Env>& log = node_.log();
   if (peer.place.next != plan.next || log.position_at(plan.next - 1) != peer.shipped) {
     peer.place = {};
@@ -171,6 +170,9 @@ message node_links<Env>::read_append(remote& peer, const append_plan& plan) {
   out.at = peer.shipped;
   if (plan.send == append_plan::what::records) {
     out.records = log.read(peer.place, node_.options.max_batch_bytes, visibility::staged).up_to(plan.last);
+    // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here.
+    if (plan.next <= peer.ever_shipped && !is_intact(out.records, out.at)) return std::nullopt;
+    peer.ever_shipped = std::max(peer.ever_shipped, out.records.last());
     if (!plan.payloads) out.records = strip_commands(out.records);
     for (const record each : out.records) peer.shipped = each.position();
   }

@@ -26,7 +26,8 @@ class snapshot_sender {
 
   /// Sends the newest snapshot. Reports only a failure to the core, which learns of success from the follower's
   /// acknowledgement. If a snapshot must be taken first, it only waits for a change.
-  awaitable<void> send(any_channel& over);
+  /// @param least  the snapshot must cover this record.
+  awaitable<void> send(any_channel& over, index_t least);
   /// Takes an `accepted`, `refused` or `done` frame, from any connection with the follower.
   void on_reply(const frame_view& frame);
 
@@ -77,8 +78,8 @@ class snapshot_recipient {
 // --- sending
 
 template <environment Env>
-awaitable<void> snapshot_sender<Env>::send(any_channel& over) {
-  if (!snapshots_.prepare_sending()) {
+awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
+  if (!snapshots_.prepare_sending(least)) {
     (void)co_await node_.wait_for_change();
     co_return;
   }

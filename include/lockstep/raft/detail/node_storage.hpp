@@ -12,6 +12,7 @@
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
+#include <limits>
 #include <map>
 #include <memory>
 #include <optional>
@@ -65,8 +66,15 @@ class node_storage {
 
   // --- rebuilding, see node_rebuild.hpp
 
-  /// The index that the log must reach before the node votes again; 0: it is not being rebuilt.
-  [[nodiscard]] index_t rebuild_target() const { return log_->acked().index < rebuild_.index ? rebuild_.index : 0; }
+  /// See node_status::refill.
+  [[nodiscard]] index_t rebuild_target() const {
+    if (rebuild_.needs_leader) return std::max(rebuild_.index, log_->acked().index + 1);
+    return log_->acked().index < rebuild_.index ? rebuild_.index : 0;
+  }
+  /// See core_options::must_refill.
+  [[nodiscard]] index_t must_refill() const {
+    return rebuild_.needs_leader ? std::numeric_limits<index_t>::max() : rebuild_target();
+  }
   [[nodiscard]] bool was_rebuilt() const noexcept { return rebuild_.generation != 0; }
   /// Records that the leader has an acknowledgement for `index`, which the log lacks.
   void note_lost(index_t index) noexcept { lost_ = index; }
@@ -76,11 +84,15 @@ class node_storage {
   [[nodiscard]] bool can_rebuild(const salvaged_state& found) const;
   /// Makes the next incarnation start empty (D1).
   awaitable<void> begin_rebuild(const salvaged_state& found);
+  /// Lets later incarnations vote from their start.
+  awaitable<void> end_rebuild();
 
  private:
   [[nodiscard]] std::string path_of(std::string_view name) const {
     return path_in_generation(options_.directory, name, rebuild_.generation);
   }
+  void check_log_exists() const;
+  void check_log_has_applied() const;
   void append_founders();
   void scan_log(stored_state& stored, log_clock<Env>& clock);
   void recover_commit(stored_state& stored);
@@ -117,10 +129,33 @@ template <environment Env>
 awaitable<void> node_storage<Env>::open_data() {
   commits_.emplace(env_, path_of(commit_format::file_name));
   snapshots_ = co_await basic_snapshot_store<Env>::open(env_, path_of("snapshots"), options_.snapshots);
+  check_log_exists();
   auto opened = co_await log_type::open(env_, path_of("log"), options_.log);
   if (!opened.log) throw std::system_error(errc::corrupt, path_of("log") + ": " + opened.report.reason);
   log_ = std::move(opened.log);
   last_at_open_ = log_->last().index;
+}
+
+// A node creates its log before it enters its first term. Opening would make a new one, and destroy this evidence.
+template <environment Env>
+void node_storage<Env>::check_log_exists() const {
+  if (hard_->state().term == 0 || rebuild_.needs_leader || rebuild_.index != 0) return;
+  std::error_code ec;
+  for (const std::string& name : env_.list(path_of("log"), ec)) {
+    if (log_files::parse_segment_name(name) != 0 || name == log_files::reset_intent) return;
+  }
+  if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot list " + path_of("log"));
+  throw std::system_error(errc::corrupt, path_of("log") + " has no records, and this node has been in term " +
+                                             std::to_string(hard_->state().term));
+}
+
+// A node applies only durable records. Without a sync for each, a power loss may take them all the same.
+template <environment Env>
+void node_storage<Env>::check_log_has_applied() const {
+  const index_t applied = commits_->last().index;
+  if (applied <= log_->last().index || options_.log.sync != sync_policy::always) return;
+  throw std::system_error(errc::corrupt, log_->directory() + " ends at record " + std::to_string(log_->last().index) +
+                                             ", and this node has applied record " + std::to_string(applied));
 }
 
 template <environment Env>
@@ -136,6 +171,7 @@ awaitable<void> node_storage<Env>::prepare_log(const std::optional<snapshot_info
   if (log_->base().index > (newest ? newest->id.at.index : 0)) {
     throw std::system_error(errc::corrupt, log_->directory() + ": no snapshot covers the records before the log");
   }
+  check_log_has_applied();
   // A rebuilt node gets its configuration from the group, whose members may have changed.
   if (log_->last().index == 0 && !options_.members.empty() && rebuild_.generation == 0) {
     append_founders();
@@ -207,8 +243,8 @@ void node_storage<Env>::scan_log(stored_state& stored, log_clock<Env>& clock) {
   }
 }
 
-// The records that the previous incarnation applied are committed. The log has them, unless it was restored from an
-// older copy, or it does not sync each record and the power failed.
+// The records that the previous incarnation applied are committed. The log has them, unless it does not sync each
+// record and the power failed.
 template <environment Env>
 void node_storage<Env>::recover_commit(stored_state& stored) {
   const position& applied = commits_->last();
@@ -272,6 +308,7 @@ salvaged_state node_storage<Env>::salvage() const {
     if (error.code() != errc::corrupt) throw;
   }
   salvage_log(env_, path_of("log"), found);
+  if (commits_) found.last = std::max(found.last, commits_->last().index);
   return found;
 }
 
@@ -285,8 +322,15 @@ bool node_storage<Env>::can_rebuild(const salvaged_state& found) const {
 
 template <environment Env>
 awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
-  const refill_state next{rebuild_.generation + 1, std::max({rebuild_.index, found.last, lost_})};
+  const refill_state next{rebuild_.generation + 1, std::max({rebuild_.index, found.last, lost_}), true};
   co_await write_refill(env_, options_.directory, next);
+}
+
+template <environment Env>
+awaitable<void> node_storage<Env>::end_rebuild() {
+  const refill_state done{rebuild_.generation, 0, false};
+  co_await write_refill(env_, options_.directory, done);
+  rebuild_ = done;
 }
 
 }  // namespace lockstep::raft::detail
