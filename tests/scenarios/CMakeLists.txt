@@ -68,3 +68,17 @@ if(NOT LOCKSTEP_SANITIZE)  # which places everything where it wants
   add_test(NAME sim.aslr COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_aslr.sh" "$<TARGET_FILE:sim_run>")
   set_tests_properties(sim.aslr PROPERTIES LABELS sim.scenarios TIMEOUT 600 COST 20 SKIP_RETURN_CODE 77)
 endif()
+
+# The exhaustive search. Its mutants would trip the core's assertions before they break a rule.
+if(NOT LOCKSTEP_SANITIZE)
+  add_executable(raft_search raft_search/main.cpp)
+  lockstep_part_needs(scenarios raft_search)
+  lockstep_optimize_for_tests(raft_search)
+  target_link_libraries(raft_search PRIVATE lockstep::lockstep CLI11::CLI11)
+  target_compile_options(raft_search PRIVATE -fno-access-control)
+  string(MD5 hooked_files "${lockstep_hooked_files}")
+  target_compile_definitions(raft_search PRIVATE NDEBUG LOCKSTEP_MUTANTS LOCKSTEP_HOOKED_FILES=${hooked_files})
+  add_test(NAME sim.raft_search COMMAND raft_search)
+  add_test(NAME sim.raft_search_mutants COMMAND raft_search --mutants)
+  set_tests_properties(sim.raft_search sim.raft_search_mutants PROPERTIES LABELS sim.scenarios TIMEOUT 600)
+endif()
