@@ -49,7 +49,8 @@ awaitable<void> watch(real::env& env, const ctl_command& command, examples::exit
 
 awaitable<void> list_keys(real::env& env, const ctl_command& command, examples::exit_code& code);
 /// Writes one line of JSON per pair: `{"key": "city", "value": "Nairobi"}`.
-/// Bytes that are not UTF-8 become `{"hex": "00ff"}`.
+/// Bytes that are not UTF-8 become `{"hex": "00ff"}`. Of several lines, the first also has `"first": true` and the last
+/// their `"count"`, so that a file that was cut short can be recognized.
 awaitable<void> export_pairs(real::env& env, const ctl_command& command, examples::exit_code& code);
 /// Puts the pairs that export_pairs() wrote.
 awaitable<void> import_pairs(real::env& env, const ctl_command& command, examples::exit_code& code);

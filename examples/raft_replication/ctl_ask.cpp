@@ -45,8 +45,12 @@ awaitable<reply> ask_any(real::env& env, const ctl_command& command) {
   const time_point deadline = env.now() + command.timeout;
   rpc_client nodes(env, connection_to(command, command.endpoints));
   co_await reach(env, nodes, command, command.asked.needs_leader());
-  reply answer = co_await ask(nodes, command.asked, left_until(env, deadline));
-  co_return answer;
+  for (std::size_t untried = command.endpoints.size() - 1;; --untried) {
+    reply answer = co_await ask(nodes, command.asked, left_until(env, deadline));
+    const bool is_for_any_node = command.asked.needs_leader() && !command.asked.changes();
+    if (!is_for_any_node || answer.words != node_is_stopping || untried == 0) co_return answer;
+    nodes.go_on();
+  }
 }
 
 exit_code exit_code_of(const reply& answer) {

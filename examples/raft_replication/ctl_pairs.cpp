@@ -105,7 +105,7 @@ class pair_reader {
     from_ = &file_;
   }
 
-  /// @throws exit_error{usage} with the number of a malformed line.
+  /// @throws exit_error{usage}: a line is malformed or missing. The calls before have returned all earlier lines.
   std::vector<request> next() {
     std::vector<request> batch;
     std::set<std::string> keys;
@@ -115,6 +115,7 @@ class pair_reader {
       bytes += held_->key.size() + held_->value.size();
       batch.push_back(*std::exchange(held_, std::nullopt));
     }
+    if (batch.empty() && !fault_.empty()) throw examples::usage_error(fault_);
     return batch;
   }
 
@@ -124,30 +125,51 @@ class pair_reader {
 
   bool read() {
     std::string line;
-    while (std::getline(*from_, line)) {
+    while (fault_.empty() && std::getline(*from_, line)) {
       if (++number_ == 1 && line.starts_with("\xef\xbb\xbf")) line.erase(0, 3);  // a byte-order mark
       if (line.find_first_not_of(" \t\r") == std::string::npos) continue;
-      held_.emplace();
-      held_->what = verb::put;
       try {
-        const json pair = json::parse(line);
-        held_->key = bytes_of(pair.at("key"));
-        held_->value = bytes_of(pair.at("value"));
+        take(json::parse(line));
+        return true;
       } catch (const std::exception&) {
-        throw examples::usage_error(fmt::format(
+        fault_ = fmt::format(
             R"({}, line {}: expected {{"key": "city", "value": "Nairobi"}}, as `raft_ctl export` writes it; the lines before it were imported)",
-            name_, number_));
+            name_, number_);
       }
-      return true;
     }
+    if (fault_.empty() && from_->bad()) fault_ = "cannot read " + name_;
+    if (fault_.empty() && pairs_ == 0) fault_ = name_ + " has no keys";
+    if (fault_.empty() && before_export_) report_gap("its last line is missing");
     return false;
+  }
+
+  void take(const json& line) {
+    request pair;
+    pair.what = verb::put;
+    pair.key = bytes_of(line.at("key"));
+    pair.value = bytes_of(line.at("value"));
+    const auto count = line.value("count", std::size_t{0});
+    const bool is_first = line.value("first", false);
+    held_ = std::move(pair);
+    if (is_first && std::exchange(before_export_, pairs_)) report_gap("another export begins before its last line");
+    ++pairs_;
+    if (count == 0 || !before_export_) return;
+    const std::size_t found = pairs_ - *std::exchange(before_export_, std::nullopt);
+    if (found < count) report_gap(fmt::format("it has {} of {} keys", found, count));
+  }
+
+  void report_gap(const std::string& why) {
+    fault_ = fmt::format("{}: the export is incomplete: {}; lines 1 to {} were imported", name_, why, number_);
   }
 
   const std::string name_;
   std::ifstream file_;
   std::istream* from_ = &std::cin;
   std::size_t number_ = 0;
+  std::size_t pairs_ = 0;
+  std::optional<std::size_t> before_export_;  // the pairs before an export whose last line has not come yet
   std::optional<request> held_;
+  std::string fault_;
 };
 
 awaitable<void> put(rpc_client& nodes, const request& pair, duration limit) {
@@ -173,13 +195,18 @@ awaitable<void> list_keys(real::env& env, const ctl_command& command, exit_code&
 
 awaitable<void> export_pairs(real::env& env, const ctl_command& command, exit_code&) {
   result_file to(command.file.empty() ? "-" : command.file);
+  json line;  // written when it is known whether it is the last
+  std::size_t count = 0;
   const pair_handler write = [&](const raft::kv::stored_pair& pair) {
-    json line;
+    if (count == 1) line["first"] = true;
+    if (count++ != 0) to.write(line.dump() + "\n");
+    line = json::object();
     line["key"] = examples::json_bytes(pair.key);
     line["value"] = examples::json_bytes(pair.value);
-    to.write(line.dump() + "\n");
   };
   co_await list(env, command, listing::pairs, write);
+  if (count > 1) line["count"] = count;
+  if (count != 0) to.write(line.dump() + "\n");
   to.finish();
 }
 

@@ -136,6 +136,11 @@ awaitable<void> found_again(real::env& env, const replica_options& node) {
 
 exit_code recover(node_command& command) {
   check_identity(command);
+  if (const std::string& host = command.node.listen.host; host == "0.0.0.0" || host == "::") {
+    throw usage_error(fmt::format(
+        "--listen {}: recover stores this address for the other nodes; give one at which they reach this node",
+        command.node.listen.to_string()));
+  }
   try {
     run_to_end([&command](real::env& env, stop_signal&) { return found_again(env, command.node); });
   } catch (const std::system_error& error) {

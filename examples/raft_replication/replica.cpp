@@ -225,6 +225,7 @@ awaitable<void> replica::observe() {
   index_t members_index = node_->core().members_index();
   std::map<node_id, std::string> troubles;
   std::string unable_before;
+  index_t damaged = 0;
   time_point look_for_troubles{};
   for (;;) {
     const auto& core = node_->core();
@@ -255,6 +256,9 @@ awaitable<void> replica::observe() {
       if (const std::string now_unable = unable(); now_unable != unable_before) {
         unable_before = now_unable;
         log_event(now_unable.empty() ? "can work again" : now_unable);
+      }
+      if (std::exchange(damaged, status.damaged) != status.damaged) {
+        log_event(fmt::format("record {} of the log is damaged; a snapshot replaces it. Check the disk", damaged));
       }
       for (const raft::member_status& each : status.members) {
         std::string& known = troubles[each.id];
@@ -308,6 +312,8 @@ awaitable<void> replica::answer_list(const rpc_request& in, rpc_item_writer& out
   if ((flags & 1U) == 0) {
     const reply current = co_await catch_up(env_.now() + limit);
     if (!current.ok()) throw rpc_error(refused_not_leader, current.words);
+  } else if (const std::string why = without_data(); !why.empty()) {
+    throw rpc_error(refused_not_leader, why);
   }
   raft::kv::machine::view pairs(store_.keys(), prefix, (flags & 2U) != 0);
   byte_buffer piece;

@@ -84,6 +84,8 @@ class replica {
   awaitable<nlohmann::ordered_json> group_status(duration limit);
   /// "2 of 3 nodes are needed, 1 is here"; empty if a quorum is connected.
   [[nodiscard]] std::string too_few() const;
+  /// Why even a stale read would be wrong; empty if it would not.
+  [[nodiscard]] std::string without_data() const;
   /// The local reason why this node cannot work, such as a full disk or its removal from the group; empty if none.
   [[nodiscard]] std::string unable() const;
   /// The reason why this node cannot serve clients; empty if it can.

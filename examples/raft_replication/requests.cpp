@@ -34,8 +34,8 @@ awaitable<reply> replica::finish(verb what, bool changes, awaitable<reply> work)
     answer = co_await std::move(work);
   } catch (const std::system_error& error) {
     if (error.code() != errc::closed) throw;
-    answer.code = changes ? reply_code::outcome_unknown : reply_code::failed;
-    answer.words = "this node is stopping";
+    answer.code = changes ? reply_code::outcome_unknown : reply_code::no_leader;
+    answer.words = node_is_stopping;
   }
   ++counters_.requests[{what, answer.code}];
   co_return answer;
@@ -141,7 +141,11 @@ awaitable<reply> replica::catch_up(time_point deadline) {
 
 awaitable<reply> replica::read(const request& asked, time_point deadline) {
   reply answer;
-  if (!asked.stale) answer = co_await catch_up(deadline);
+  if (!asked.stale) {
+    answer = co_await catch_up(deadline);
+  } else if (std::string why = without_data(); !why.empty()) {
+    answer = gave_up(reply_code::no_leader, std::move(why));
+  }
   if (!answer.ok()) co_return answer;
   const raft::kv::item* const found = store_.find(asked.key);
   if (found) {
@@ -265,7 +269,8 @@ awaitable<reply> replica::take_snapshot(time_point deadline) {
   answer.words = fmt::format("snapshot at index {}", answer.index);
   if (failed) {
     answer.code = reply_code::outcome_unknown;
-    answer.words = "the snapshot did not finish in time";
+    const std::string why = unable();
+    answer.words = "the snapshot did not finish in time" + (why.empty() ? why : ": " + why);
   }
   co_return answer;
 }

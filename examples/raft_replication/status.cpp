@@ -82,13 +82,20 @@ std::string replica::too_few() const {
 std::string replica::unable() const {
   const raft::node_status now = node_->status();
   if (now.removed) return "this node was removed from its group; ADD it again, or end it";
+  if (now.trouble.empty() && now.refill != 0)
+    return "this node has lost records, and does not vote until a leader has refilled it";
   return now.trouble;
+}
+
+std::string replica::without_data() const {
+  if (node_->core().must_refill() != 0) return "this node has lost its data, and has not been refilled yet";
+  return node_->core().members().voters.incoming.empty() ? "this node belongs to no group yet" : "";
 }
 
 std::string replica::not_ready() const {
   const auto& core = node_->core();
   if (std::string why = unable(); !why.empty()) return why;
-  if (core.members().voters.incoming.empty()) return "this node belongs to no group yet";
+  if (std::string why = without_data(); !why.empty()) return why;
   if (std::string none = leaderless(); !none.empty()) {
     const std::string missing = too_few();
     return missing.empty() ? none : none + "; " + missing;
@@ -117,6 +124,7 @@ json replica::status() const {
   report["last"] = now.last;
   report["first"] = all.first;
   report["snapshot"] = all.snapshot;
+  report["refilling"] = all.refill != 0;
   report["quorum"] = now.quorum;
   report["voters"] = now.members.voters.incoming.size();
   report["members_committed"] = now.members_index <= now.commit;

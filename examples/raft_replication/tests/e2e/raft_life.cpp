@@ -56,6 +56,12 @@ TEST(raft_life, a_group_whose_nodes_have_all_moved_finds_itself_again) {
     (void)nodes.back()->wait_ready();
   }
   const std::string endpoints = group.address(11) + "," + group.address(12) + "," + group.address(13);
+  for (const raft_group::id each : {11U, 12U, 13U}) {
+    EXPECT_TRUE(eventually([&] {
+      const json status = group.status(each);
+      return status.is_object() && status["ready"] == true && status["members_committed"] == true;
+    })) << group.status(each).dump();
+  }
   EXPECT_EQ(raft_group::ctl_at(endpoints, {"get", "k"}).out, "before\n");
   EXPECT_EQ(raft_group::ctl_at(endpoints, {"put", "k", "after"}).code, 0);
 }
@@ -70,6 +76,9 @@ TEST(raft_life, a_survivor_begins_a_new_group_with_its_data) {
       raft_group::program(), "recover", "--id", "3", "--listen", group.address(3), "--data-dir", group.directory(3)};
   EXPECT_EQ(run(recover).code, 6) << "it is running";
   for (const raft_group::id each : all_three) group.node(each).kill();
+  std::vector<std::string> anywhere = recover;
+  anywhere[5] = "0.0.0.0:7103";
+  EXPECT_THAT(run(anywhere).err, HasSubstr("give one at which they reach this node"));
   const run_result done = run(recover);
   EXPECT_EQ(done.code, 0) << done.err;
   EXPECT_THAT(done.out, AllOf(StartsWith("OK node 3 is the only member"), HasSubstr("--peer 3=" + group.address(3))));
@@ -111,6 +120,75 @@ TEST(raft_life, a_leader_that_is_stopped_hands_over_first) {
   EXPECT_EQ(group.node(leader).wait_exit(), 0);
   const run_result put = group.ctl({"--timeout", "3s", "put", "k", "v"});
   EXPECT_EQ(put.code, 0) << "the group must not wait for an election timeout: " << put.err;
+}
+
+TEST(raft_life, a_node_whose_log_was_removed_neither_votes_nor_exports_until_it_is_refilled) {
+  raft_group group(3);
+  group.start_all();
+  (void)group.leader(all_three);
+  group.node(3).kill();
+  (void)group.leader({1, 2});
+  ASSERT_EQ(group.ctl({"put", "invoice", "paid"}).code, 0);
+  const std::string backup = group.directory(1) + ".backup";
+  ASSERT_EQ(group.ctl({"export", "--file", backup}).code, 0);
+  group.node(1).kill();
+  group.node(2).kill();
+  std::filesystem::remove_all(group.directory(2) + "/log");
+  const run_result noticed = run(group.command(2));
+  EXPECT_EQ(noticed.code, 7);
+  EXPECT_THAT(noticed.err, HasSubstr("start it again to be refilled"));
+
+  group.start(2);
+  group.start(3);
+  EXPECT_EQ(group.ctl({"--timeout", "4s", "get", "invoice"}).code, 3);
+  EXPECT_THAT(group.status(2)["not_ready"].dump(), HasSubstr("does not vote until a leader has refilled it"));
+  EXPECT_EQ(raft_group::ctl_at(group.address(2), {"get", "--stale", "invoice"}).code, 3);
+  EXPECT_EQ(raft_group::ctl_at(group.address(2), {"export", "--stale", "--file", backup}).code, 3);
+  EXPECT_GT(std::filesystem::file_size(backup), 0U);
+
+  group.start(1);
+  (void)group.wait_until({2}, [](const auto& told) { return told.at(2)["ready"] == true; });
+  group.wait_until_connected(all_three);
+  group.node(1).kill();
+  EXPECT_TRUE(eventually([&] { return group.ctl({"get", "invoice"}).out == "paid\n"; }));
+}
+
+TEST(raft_life, removing_a_running_node_while_another_is_down_is_refused) {
+  raft_group group(3);
+  group.start_all();
+  (void)group.leader(all_three);
+  group.node(3).kill();
+  const raft_group::id leader = group.leader({1, 2});
+  (void)group.wait_until({leader}, [&](const auto& told) { return told.at(leader)["peers"][1]["connected"] == false; });
+  const run_result slip = group.ctl({"remove", "2"});
+  EXPECT_EQ(slip.code, 1);
+  EXPECT_THAT(slip.out + slip.err, HasSubstr("No majority of the remaining voters can be reached"));
+  EXPECT_EQ(group.ctl({"remove", "3"}).code, 0);
+}
+
+TEST(raft_life, a_killed_leader_is_replaced_without_waiting_for_the_election_timeout) {
+  raft_group group(3, {"--election-timeout", "8s"});
+  group.start_all();
+  const raft_group::id leader = group.leader(all_three);
+  group.wait_until_connected(all_three);
+  group.node(leader).kill();
+  const run_result put = group.ctl({"--timeout", "6s", "put", "k", "v"});
+  EXPECT_EQ(put.code, 0) << put.err;
+}
+
+TEST(raft_life, a_read_goes_to_the_next_endpoint_when_its_node_stops) {
+  raft_group group(3, {"--election-timeout", "4s"});
+  group.start_all();
+  const raft_group::id leader = group.leader(all_three), asked = leader % 3 + 1;
+  ASSERT_EQ(group.ctl({"put", "k", "v"}).code, 0);
+  group.node(leader).signal(SIGSTOP);
+  process reading({test::bin_directory() + "/raft_ctl", "--timeout", "60s", "--endpoints",
+                   group.address(asked) + "," + group.address(asked % 3 + 1), "get", "k"});
+  for (int i = 0; i < 5; ++i) (void)group.status(asked);  // so that the read usually arrives first
+  group.node(asked).signal(SIGTERM);
+  EXPECT_EQ(group.node(asked).wait_exit(), 0);
+  group.node(leader).signal(SIGCONT);
+  EXPECT_EQ(reading.wait_exit(), 0);
 }
 
 TEST(raft_life, a_removed_node_reports_its_removal) {

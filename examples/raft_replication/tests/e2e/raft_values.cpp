@@ -123,6 +123,20 @@ TEST(raft_values, keys_are_listed_exported_and_imported) {
   const run_result bad = run(ctl_argv(to.endpoints(), {"import"}), "{\"key\":\"a\",\"value\":\"1\"}\nnonsense\n");
   EXPECT_EQ(bad.code, 2);
   EXPECT_THAT(bad.err, HasSubstr("standard input, line 2"));
+  EXPECT_EQ(to.ctl({"get", "a"}).out, "1\n") << "the error says that the lines before it were imported";
+
+  const std::string whole = contents_of(file);
+  const std::string half = whole.substr(0, whole.find('\n', whole.size() / 2) + 1);
+  const std::string last = whole.substr(whole.rfind('\n', whole.size() - 2) + 1);
+  const auto import = [&to](const std::string& lines) { return run(ctl_argv(to.endpoints(), {"import"}), lines); };
+  for (const std::string& cut : {half, half + whole, half + last}) {
+    const run_result refused = import(cut);
+    EXPECT_EQ(refused.code, 2);
+    EXPECT_THAT(refused.err, HasSubstr("the export is incomplete"));
+  }
+  EXPECT_THAT(import("").err, HasSubstr("has no keys"));
+  EXPECT_EQ(import(whole + whole).out, "OK 1006 keys\n");
+  EXPECT_EQ(import(half.substr(half.find('\n') + 1)).code, 0) << "lines without marks, as earlier releases wrote them";
 }
 
 // --- watching
