@@ -40,7 +40,7 @@ RAFT_TROUBLE = "include/lockstep/raft/detail/node_context.hpp", r"if \(is_disk_f
 # The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
 # texts of other calls.
 ORIGINS: dict[tuple[str, str], list[Origin]] = {
-    ("common/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r"trouble = std::string\(")],
+    ("common/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r'"; the last certificate')],
     ("members/registrar.cpp", '"{}", why_outside()'): [
         Origin("examples/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
     ],

@@ -2,12 +2,23 @@
 
 import re
 import shutil
+import time
 
 import page
 from harness import Case, main, shell, until
 from systems import Chat, CityHall, Live, PrkdbCluster, Raft, Sharded, System
 
 NAMES = "node-1", "node-2", "node-3", "ann"
+SIGNING = """
+[ca]
+database = issued
+rand_serial = yes
+new_certs_dir = .
+default_md = sha256
+policy = names
+[names]
+commonName = supplied
+"""
 
 
 class Certificates(Case):
@@ -25,6 +36,14 @@ class Certificates(Case):
             system.start(node)
         self.use("ann")
         return system
+
+    def issue_for_seconds(self, name: str, seconds: int) -> None:
+        """Signs the last request of `name` again. `openssl x509` counts only in days."""
+        (self.root / "issued").write_text("")
+        (self.root / "ca.cnf").write_text(SIGNING)
+        end = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + seconds))
+        sign = f"openssl ca -batch -notext -config ca.cnf -name ca -enddate {end}"
+        self.output(*shell(f"{sign} -cert ca.pem -keyfile ca.key -in {name}.csr -out {name}.pem"))
 
     def test_the_authority_is_replaced_without_a_restart(self) -> None:
         cityhall, raft, prkdb = CityHall(self), Raft(self), PrkdbCluster(self)
@@ -63,7 +82,15 @@ class Certificates(Case):
         system.expect("before")
         self.follow("expiry", file="ca.pem")
         self.follow("expiry", file="node-2.pem")
+
+        def takes_one_that_expires_soon() -> bool:
+            self.issue_for_seconds("node-2", 3)
+            system.read(2, "before")
+            return "renewed certificates are in use" in system.log(2)
+
         self.output(*shell(page.block("issue").replace("-days 365", "-days 0"), name="node-2"))
+        until(lambda: "value-of-before" in system.read(2, "before") and "it has expired" in system.log(2))
+        until(takes_one_that_expires_soon)
         self.assertEqual(self.attempt(*shell(page.block("expiry"), file="node-2.pem")).returncode, 1)
         until(lambda: "value-of-before" not in system.read(2, "before"))
         until(lambda: "alert certificate expired" in system.log(2))

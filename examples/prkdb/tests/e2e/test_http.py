@@ -55,7 +55,7 @@ class Http(Test):
             (404, "registered: order", "PUT", "/collections/other/1", "{}"),
             (404, "does not exist", "GET", "/collections/order/2", None),
             (404, "no such path", "GET", "/", None),
-            (405, "GET, PUT, DELETE", "POST", one, "{}"),
+            (405, "GET, HEAD, PUT, DELETE", "POST", one, "{}"),
             (405, "GET", "DELETE", "/collections/order", None),
             (409, "exists", "PUT", one + "?if_version=0", "{}"),
             (409, "version 2", "DELETE", one + "?if_version=1", None),

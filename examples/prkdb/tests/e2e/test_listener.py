@@ -67,7 +67,7 @@ class Listener(Test):
         self.assertEqual(leader.records(), {"1": {}})
 
     def test_it_accepts_again_after_a_time_without_descriptors(self):
-        leader = self.leader("--storage", "memory")
+        leader = self.leader()
         pid = leader.process.pid
         usual = resource.prlimit(pid, resource.RLIMIT_NOFILE)
         earlier = self.connect(leader.monitor, b"GET /healthz HTTP/1.1\r\n\r\n")
