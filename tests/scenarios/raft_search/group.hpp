@@ -25,8 +25,10 @@ struct state {
 static_assert(std::has_unique_object_representations_v<state>);
 
 /// The six links and the three disks, each of which does its work in order.
-constexpr unsigned link_of(node_id from, node_id to) { return (from - 1) * 2 + (to - 1) - (to > from ? 1 : 0); }
-constexpr unsigned disk_of(node_id id) { return 5 + id; }
+constexpr unsigned link_of(node_id from, node_id to) {
+  return static_cast<unsigned>((from - 1) * 2 + (to - 1) - (to > from ? 1 : 0));
+}
+constexpr unsigned disk_of(node_id id) { return static_cast<unsigned>(5 + id); }
 
 struct hold {
   unsigned channels;  ///< a bit for each link and disk that waits
