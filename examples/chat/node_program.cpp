@@ -11,7 +11,7 @@
 #include "common/logging.hpp"
 #include "common/output.hpp"
 #include "common/ready.hpp"
-#include "common/run.hpp"
+#include "common/run_member.hpp"
 #include "members/exchange.hpp"
 
 #include <lockstep/async/first_failure.hpp>
@@ -187,7 +187,7 @@ exit_code run_node(const node_command& command, program& p) {
   use_chat_log_format();
   spdlog::set_default_logger(loggers(with.id).node);
   try {
-    run_to_end([&](real::env& env, stop_signal& signal) { return serve(env, signal, command, with); });
+    run_member_to_end([&](real::env& env, stop_signal& signal) { return serve(env, signal, command, with); });
   } catch (const std::system_error& error) {
     const bool is_misconfigured = error.code() == errc::wrong_node || error.code() == errc::wrong_cluster;
     throw exit_error(is_misconfigured ? exit_code::usage : from_error(error.code()),

@@ -3,7 +3,7 @@
 #include "common/encryption.hpp"
 #include "common/logging.hpp"
 #include "common/ready.hpp"
-#include "common/run.hpp"
+#include "common/run_member.hpp"
 #include "common/text_input.hpp"
 #include "live_files/node.hpp"
 #include "raft_replication/topology.hpp"
@@ -103,7 +103,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
 
 exit_code run_node(node_command& command) {
   check(command);
-  run_to_end([&](real::env& env, stop_signal& signal) { return serve(env, signal, command); });
+  run_member_to_end([&](real::env& env, stop_signal& signal) { return serve(env, signal, command); });
   return exit_code::ok;
 }
 

@@ -3,7 +3,7 @@
 #include "common/logging.hpp"
 #include "common/readable.hpp"
 #include "common/ready.hpp"
-#include "common/run.hpp"
+#include "common/run_member.hpp"
 #include "raft_replication/http.hpp"
 #include "raft_replication/node_flags.hpp"
 #include "raft_replication/shell.hpp"
@@ -41,11 +41,12 @@ awaitable<void> run_shell(real::env& env, replica& of, duration timeout) {
   if (!exit_requested) component_logger("raft")->info("standard input has ended: stopping; --no-shell runs without it");
 }
 
-// The program stops when the shell ends.
-awaitable<void> run_shell_then_stop(real::env& env, replica& of, duration timeout, stop_signal& signal) {
+// The program stops when the shell ends by itself. A damaged node cancels it, and starts over.
+awaitable<void> run_shell_then_stop(real::env& env, replica& of, duration timeout, stop_signal& signal,
+                                    const task_group& typing) {
   first_failure failure;
   co_await failure.of(run_shell(env, of, timeout));
-  signal.stop();
+  if (!typing.cancelled()) signal.stop();
   failure.rethrow();
 }
 
@@ -72,7 +73,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, node_command command)
   }
   task_group typing(env.get_executor());
   if (!command.no_shell && has_standard_input()) {
-    typing.spawn(run_shell_then_stop(env, *member, command.timeout, signal));
+    typing.spawn(run_shell_then_stop(env, *member, command.timeout, signal, typing));
   } else if (!command.no_shell) {
     log->info("no shell, since standard input cannot be read; SIGTERM stops the node");
   }
@@ -95,7 +96,7 @@ exit_error explain(const std::system_error& error, const std::string& directory)
   if (is_usage && why.ends_with(of_code)) why.resize(why.size() - of_code.size());
   if (error.code() == std::errc::invalid_argument) why += " (--join, and ADD)";
   if (dynamic_cast<const raft::refill_begun*>(&error) != nullptr) {
-    why += "; start it again to be refilled by the others; the damaged files stay there";
+    why += "; this node has found damage again and again: replace its disk";
   }
   const bool is_named = why.starts_with(directory) || why.starts_with(std::filesystem::absolute(directory).string());
   const std::string before = is_named ? "data directory " : fmt::format("data directory {}: ", directory);
@@ -108,7 +109,7 @@ exit_code run_node(node_command& command) {
   check(command);
   allow_descriptors(command.node.max_clients);
   try {
-    run_to_end([&command](real::env& env, stop_signal& signal) { return serve(env, signal, command); });
+    run_member_to_end([&command](real::env& env, stop_signal& signal) { return serve(env, signal, command); });
   } catch (const std::system_error& error) {
     throw explain(error, command.node.data_dir);
   }

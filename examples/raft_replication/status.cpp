@@ -82,9 +82,7 @@ std::string replica::too_few() const {
 std::string replica::unable() const {
   const raft::node_status now = node_->status();
   if (now.removed) return "this node was removed from its group; ADD it again, or end it";
-  if (now.trouble.empty() && now.refill != 0)
-    return "this node has lost records, and does not vote until a leader has refilled it";
-  return now.trouble;
+  return now.refill != 0 ? now.not_ready : now.trouble;
 }
 
 std::string replica::without_data() const {
@@ -104,7 +102,7 @@ std::string replica::not_ready() const {
     return fmt::format("node {} leads, and this node cannot reach it: {}", core.leader(), why);
   }
   if (node_->applied() < core.applicable()) return "still applying what is committed";
-  return {};
+  return node_->status().not_ready;
 }
 
 json replica::status() const {

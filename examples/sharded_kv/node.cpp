@@ -22,6 +22,9 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
   options.host.cluster = given.cluster;
   options.host.machines = given.machines;
   options.host.directory = given.data_dir.empty() ? fmt::format("sharded_kv-{}", given.id) : given.data_dir;
+  options.host.on_damage = [](raft::group_number shard, const std::string& damage) {
+    spdlog::warn("shard {}: {}", shard, damage);
+  };
   options.shards = given.shards;
 
   const address& where = given.machines.at(given.id);

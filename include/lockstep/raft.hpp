@@ -7,6 +7,7 @@
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
+#include "lockstep/raft/heal.hpp"
 #include "lockstep/raft/member.hpp"
 #include "lockstep/raft/mesh_member.hpp"
 #include "lockstep/raft/moved_members.hpp"

@@ -124,6 +124,49 @@ TEST(host, a_damaged_member_is_rebuilt_from_its_group) {
   EXPECT_EQ(c.text_of(2, 1), "ab");
 }
 
+TEST(host, a_member_whose_folder_is_gone_does_not_vote_until_it_is_refilled) {
+  std::string warnings;
+  hosts c(3, 2);
+  c.options.on_damage = [&](raft::group_number group, const std::string& text) {
+    warnings += std::to_string(group) + ": " + text;
+  };
+  c.start_all();
+  c.commit_everywhere("a");
+  c.world.run_for(1s);
+  c.machines[3].node->crash();
+  c.commit_everywhere("b");
+  c.machines[1].node->crash();
+  c.machines[2].node->crash();
+  c.machines[2].node->storage.lose("/data/group-1");
+  c.start_machine(2);
+  c.start_machine(3);
+  c.world.run_for(20s);
+  EXPECT_THAT(warnings, testing::StartsWith("1: /data/group-1 is gone"));
+  for (const node_id id : {2U, 3U}) EXPECT_EQ(c.on(id, c[id].propose(1, as_bytes("x"), 1s)).error, errc::not_leader);
+  c.start_machine(1);
+  c.commit(1, "c");
+  c.machines[1].node->crash();
+  c.start_machine(1);
+  c.world.run_for(10s);
+  EXPECT_EQ(c.text_of(2, 1), "abc");
+}
+
+TEST(host, the_only_member_is_founded_again_only_after_remove) {
+  hosts c(1, 2);
+  c.start_all();
+  c.commit_everywhere("a");
+  c.on(1, c[1].remove(0));
+  sim::node& machine = *c.machines[1].node;
+  machine.crash();
+  machine.storage.lose("/data/group-0");
+  c.start_machine(1);
+  EXPECT_EQ(c.text_of(1, 0), "");
+  machine.crash();
+  machine.storage.lose("/data/group-1");
+  EXPECT_THROW(c.start_machine(1), std::runtime_error);
+  EXPECT_THAT(machine.failure_text(), HasSubstr("/data/known/1 lists it"));
+}
+
 TEST(host, a_failure_ends_run_and_names_the_group) {
   hosts c(1, 3);
   c.start_all();

@@ -12,6 +12,7 @@ SECTIONS = {
     "prkdb": "PrkDB",
     "live_files": "Live files",
     "lockstep_log": "lockstep-log",
+    "sharded_kv": "All programs",
 }
 
 
@@ -35,12 +36,15 @@ SERVER_EVENTS = [
     Origin("include/lockstep/rpc/server.hpp", r"notify\(server_event_kind::accept_failed", section=REFUSED),
 ]
 UNREACHABLE = [Origin("include/lockstep/rpc/detail/mesh_impl.hpp", r'text = "Failed')]
+DAMAGE = [Origin("include/lockstep/raft/heal.hpp", r'"; the group refills')]
 RAFT_TROUBLE = "include/lockstep/raft/detail/node_context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
 
 # The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
 # texts of other calls.
 ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("common/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r'"; the last certificate')],
+    ("common/run_member.hpp", '"{}", damage'): DAMAGE,
+    ("sharded_kv/node.cpp", '"shard {}: {}"'): DAMAGE,
     ("members/registrar.cpp", '"{}", why_outside()'): [
         Origin("examples/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
     ],
@@ -82,6 +86,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
         Origin("examples/live_files/status.cpp", r"return escape\(options_.folder\)"),
         Origin(*RAFT_TROUBLE, "No space left on device"),
         Origin(*RAFT_TROUBLE, "Disk quota exceeded"),
+        Origin("include/lockstep/raft/detail/node_calls.hpp", r'made.trouble = "the disk'),
     ],
 }
 

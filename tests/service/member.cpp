@@ -11,6 +11,7 @@ class service_object : public service_fixture {
     service_member<sim::env, v1::service>* self = nullptr;
     sim::env* env = nullptr;
     task_group* running = nullptr;
+    v1::bank* state = nullptr;
     std::vector<member_event> events;
     int works = 0;  // how many of its leader's tasks are running
   };
@@ -34,11 +35,12 @@ class service_object : public service_fixture {
     member_options with;
     with.listen = "0.0.0.0:7101";
     with.on_event = [&at](const member_event& it) { at.events.push_back(it); };
-    const auto self = co_await v1::service::open(on, of, id, state, "/bank", node_options(), with);
+    const auto self = co_await v1::service::open(on, of, id, state, "/bank", like, with);
     self->while_leading([this, &at] { return lead(at); });
     task_group running(on.get_executor());
     at.self = self.get();
     at.env = &on;
+    at.state = &state;
     at.running = &running;
     running.spawn(self->run());
     co_await running.join();
@@ -60,6 +62,7 @@ class service_object : public service_fixture {
 
   static inline std::map<node_id, machine> all;  // outlives the simulation
   bool work_fails = false;
+  node_options like;
 
   void SetUp() override { all.clear(); }
 };
@@ -86,6 +89,42 @@ TEST_F(service_object, its_work_runs_only_while_it_leads) {
     ASSERT_TRUE(get(client.untyped().transfer(leader() % 3 + 1, 5s)).ok());
     run.in().run_for(2s);
   }
+}
+
+TEST_F(service_object, member_starts_over_when_its_log_is_gone) {
+  for (const node_id id : {1U, 2U, 3U}) {
+    run.run(group.member(id),
+            [this, id](sim::env& on) { return v1::service::member(on, group.cluster(), id, "/bank"); });
+  }
+  auto client = client_of<v1::service>();
+  (void)get(client.apply(v1::deposit{"ann", 7}));
+  run.in().run_for(1s);
+  sim::node& damaged = group.member(3);
+  damaged.crash();
+  for (const std::string& file : damaged.storage.files()) {
+    if (file.ends_with(".seg")) damaged.storage.lose(file);
+  }
+  stops.clear();
+  damaged.start();
+  run.in().run_for(3s);
+  group.member(1).crash();
+  EXPECT_EQ(get(client.apply(v1::deposit{"ann", 1})).balance, 8);
+  EXPECT_FALSE(stops.contains(damaged.name)) << stops[damaged.name];
+}
+
+TEST_F(service_object, tells_a_client_that_the_states_differ) {
+  like.checks.stops_without_majority = false;
+  open({1, 2, 3});
+  auto client = client_of<v1::service>(at(1));
+  (void)get(client.apply(v1::deposit{"ann", 7}));
+  run.in().run_for(1s);
+  all[2].state->all["ann"].balance = 8;
+  all[3].state->all["ann"].balance = 9;
+  rpc_client_options options({address(group.cluster().members.at(1))}, client_purpose, "bank");
+  basic_rpc_client<sim::env> member(visitor(), options);
+  byte_buffer result;
+  const rpc_status status = get(member.call(check_state_method, bytes_view(), result, 50s));
+  EXPECT_EQ(status.remote_code(), refused_diverged) << status.message();
 }
 
 TEST_F(service_object, a_failure_of_its_work_stops_it) {

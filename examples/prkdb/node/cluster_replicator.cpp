@@ -110,7 +110,7 @@ class cluster_replicator final : public replicator {
       into.state.connected = false;
       into.health.error = why + (now.refused.empty() ? "" : "; " + now.refused);
     }
-    if (!now.trouble.empty()) into.health.error = now.trouble;
+    if (!now.not_ready.empty() && (!now.trouble.empty() || !into.health.error)) into.health.error = now.not_ready;
   }
 
  private:

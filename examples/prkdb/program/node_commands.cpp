@@ -1,7 +1,7 @@
 // prkdb leader, follower and member.
 
 #include "common/ready.hpp"
-#include "common/run.hpp"
+#include "common/run_member.hpp"
 #include "common/text_input.hpp"
 #include "prkdb/program/commands.hpp"
 
@@ -114,7 +114,7 @@ CLI::App& add_node_command(program& to, const char* name, const char* descriptio
   const auto work = [flags] {
     complete(*flags);
     real::raise_descriptor_limit();
-    run_to_end([&](env& in, stop_signal& signal) { return serve_node(in, signal, *flags); });
+    run_member_to_end([&](env& in, stop_signal& signal) { return serve_node(in, signal, *flags); });
   };
   CLI::App& app = to.add_command(to.root(), name, description, {shown}, action_of(work));
   replication_config& config = flags->config;

@@ -99,6 +99,7 @@ struct core_options {
   std::uint64_t max_uncommitted_bytes = 64u << 20;  ///< more proposals are refused as overloaded
 
   /// A leader steps down when its disk has made no progress for this long, so that another node can take over.
+  /// After a fifth of it any node reports trouble, and a leader hands over if the others commit without it.
   instant disk_stall_timeout = std::chrono::seconds(10);
 
   /// A damaged log may lack records that this node has acknowledged. The node neither votes nor campaigns until its log

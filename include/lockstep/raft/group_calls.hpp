@@ -12,6 +12,8 @@
 //   L+3 stale_read    a query, answered without a quorum        | at | its answer |                 every member
 //   L+4 snapshot      nothing                                   | at |                              the leader
 //   L+5 backup        nothing                                   a stream of items                   every member
+//   L+6 member_view   nothing                                   a member_view (base/values.hpp)     every member
+//   L+7 check_state   nothing                                   | at |, where all states are equal  every member
 //
 // L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of raft/detail/service_shape.hpp.
 //
@@ -50,6 +52,8 @@ enum group_method : std::uint32_t {
   stale_read_method = 0x4c530003,
   snapshot_method = 0x4c530004,
   backup_method = 0x4c530005,
+  member_view_method = 0x4c530006,
+  check_state_method = 0x4c530007,
 };
 
 /// The reasons for which a member rejects a request; see rpc_status::remote_code().
@@ -61,6 +65,7 @@ enum group_refusal : std::uint32_t {
   refused_unknown = 5,     ///< the outcome is not known
   refused_session = 6,     ///< nothing was changed: the group has as many sessions as it allows
   refused_shape = 7,       ///< nothing was changed: not all members of a service can apply the request
+  refused_diverged = 8,    ///< the states of the members differ; the text says where
 };
 
 /// A group as one of its members sees it.
@@ -68,6 +73,17 @@ struct group_view {
   node_id leader = 0;  ///< 0: none is known
   epoch_t term = 0;
   std::map<node_id, std::string> members;  ///< the members and their addresses
+};
+
+/// A member as it sees itself. See node_status.
+struct member_view {
+  node_id id = 0;
+  std::uint32_t group = 0;
+  bool leads = false;
+  bool votes = false;
+  epoch_t term = 0;
+  index_t applied = 0;
+  std::string not_ready;
 };
 
 /// Selects the changes that a client watches.

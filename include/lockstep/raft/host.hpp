@@ -60,12 +60,13 @@ class basic_host_base {
   /// Closes all groups and connections; pending calls end as with basic_node::close(). Idempotent.
   awaitable<void> close();
 
-  /// Opens or creates this machine's member of a group, which then runs. The host does not store its list of groups:
-  /// add them after each start. A damaged member is rebuilt from its group, with a new state machine.
+  /// Opens or creates this machine's member of a group, which then runs. Add the groups after each start. A member
+  /// whose files are damaged or gone is rebuilt from its group, with a new state machine.
   /// @param founders  as node_options::members; empty for a member that an existing group will add.
   /// @throws what basic_node::open() throws; invalid_argument if the group is here already.
   awaitable<void> add(group_number group, std::vector<node_id> founders);
   /// Closes this machine's member of a group, if there is one. Its files and the group's members stay as they are.
+  /// The host forgets the group: if its folder is deleted, add() makes a new member.
   awaitable<void> remove(group_number group);
 
   /// As basic_node::propose(). The error is `closed` if the group is not running here.

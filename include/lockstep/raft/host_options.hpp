@@ -6,6 +6,7 @@
 #include "lockstep/raft/node_options.hpp"
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 
@@ -41,6 +42,8 @@ struct host_options {
   /// `channel` and the times of reconnecting for its own connections too.
   node_options group;
   journal_options journal;
+  /// Gets a warning when a member has lost files, and is refilled by its group. It is called on that group's thread.
+  std::function<void(group_number, const std::string&)> on_damage;
 };
 
 }  // namespace lockstep::raft

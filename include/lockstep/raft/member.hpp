@@ -162,6 +162,8 @@ class basic_member_base : basic_leader_route<Env> {
 
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
+  awaitable<void> answer_member_view(rpc_reply& out);
+  awaitable<void> answer_check_state(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
   void answer_from_state(const rpc_request& in, rpc_reply& out);
   bool begin_answer_from_state(rpc_reply& out);

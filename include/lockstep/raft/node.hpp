@@ -168,6 +168,8 @@ class node_engine : lockstep::detail::core_host<effects> {
   [[nodiscard]] const std::string& purpose() const noexcept { return node_.options.purpose; }
   /// Whether there is a connection to that member.
   [[nodiscard]] bool connected(node_id to) const;
+  /// Whether the disk has not finished a write for a fifth of core_options::disk_stall_timeout.
+  [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
 
  protected:
   node_engine(Env& env, node_options options, std::unique_ptr<any_machine> machine);
@@ -193,6 +195,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   // node_steps.hpp
   [[nodiscard]] instant deadline() const override;
   const effects& tick() override;
+  void hand_over_if_stalled();
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> write_and_truncate(const effects& decided);
@@ -217,6 +220,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   node_applier<Env> applier_;
   node_snapshots<Env> snapshots_;
   node_links<Env> links_;
+  time_point next_hand_over_{};
 };
 
 // The two halves of basic_node::open(). Only the first depends on the state machine's type.

@@ -44,8 +44,8 @@ struct node_status {
   std::string cluster;
   group_id group = 0;   ///< the group that this node's data belongs to, see name_of(); 0: no leader has named it yet
   bool is_new = false;  ///< open() created the directory
-  /// Why this node cannot work at the moment, for example a full disk. Empty: it can. A permanent failure of the log
-  /// or the disk ends run() instead.
+  /// Why this node cannot work at the moment, for example a full or stalled disk. Empty: it can. A permanent failure
+  /// of the log or the disk ends run() instead.
   std::string trouble;
   bool removed = false;  ///< this node knows that it is no longer a member
   std::string refused;   ///< the last refusal between this node and another, with its reason; empty: none
@@ -65,10 +65,13 @@ struct node_status {
   index_t equal_at = 0;  ///< the newest record after which all members are known to have had the same state
   /// The last damaged record that this node has found in its log while it led, and has replaced by a snapshot. 0: none.
   index_t damaged = 0;
+  /// Why clients should use another node: this one is removed, in trouble, being refilled, without a group or a leader,
+  /// or behind its leader. Empty: it is ready.
+  std::string not_ready;
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:
-/// its next open() starts empty, and keeps the damaged files. Code: corrupt.
+/// its next open() starts empty, and keeps the damaged files. See raft/heal.hpp. Code: corrupt.
 struct refill_begun : std::system_error {
   explicit refill_begun(const std::system_error& damage) : system_error(damage) {}
 };

@@ -47,6 +47,7 @@
 #include "lockstep/raft/cluster.hpp"
 #include "lockstep/raft/cow_map.hpp"
 #include "lockstep/raft/detail/service_machine.hpp"
+#include "lockstep/raft/heal.hpp"
 #include "lockstep/raft/service_client.hpp"
 #include "lockstep/raft/service_context.hpp"
 #include "lockstep/raft/service_member.hpp"
@@ -106,7 +107,7 @@ struct service {
   client(Env&, const cluster&, client_options) -> client<Env>;
 
   /// Runs a founding member until it is cancelled; then hands leadership over and stops. Unless `with` has an on_event,
-  /// it prints elections and trouble to standard error.
+  /// it prints elections and trouble to standard error. After damage to its files it starts over; see raft::heal().
   /// @param directory  used by this member only; created if missing, but its parent must exist. The default is the
   ///   group's name and the member's id, such as "locks-1".
   /// @param options  timeouts and sizes; the identity and the members are filled in.
@@ -156,6 +157,15 @@ struct service {
   static awaitable<void> run_member(Env& env, detail::member_setup setup) {
     setup.check();
     if (!setup.with.on_event && !simulated_environment<Env>) setup.print_events();
+    const std::function<awaitable<void>()> start = [&] { return run_incarnation(env, setup); };
+    const std::function<void(const std::string&)> warn = [&setup](const std::string& damage) {
+      if (setup.with.on_event) setup.with.on_event({member_event::about::own_trouble, true, damage});
+    };
+    co_await heal(start, warn);
+  }
+
+  template <environment Env>
+  static awaitable<void> run_incarnation(Env& env, const detail::member_setup& setup) {
     machine state;
     const auto opened = co_await basic_member<Env, machine>::open(env, setup.options, state, setup.with);
     co_await serve(env, *opened, address(setup.with.listen));

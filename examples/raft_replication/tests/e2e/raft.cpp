@@ -379,11 +379,8 @@ TEST(raft_node_program, reports_damage_and_is_rebuilt_by_the_others) {
   group.node(damaged).kill();
   const std::string directory = group.directory(damaged);
   damage_record(directory, value);
-  const run_result ended = run(group.command(damaged, {"--no-shell"}));
-  EXPECT_EQ(ended.code, 7) << ended.err;
-  EXPECT_THAT(ended.err, AllOf(HasSubstr(directory), HasSubstr("start it again to be refilled by the others"),
-                               HasSubstr("the damaged files stay there")));
   group.start(damaged);
+  EXPECT_THAT(group.node(damaged).err().wait_for("the group refills this node").text, HasSubstr(directory));
   for (const int i : {29, 0}) {
     EXPECT_EQ(group.type(damaged, "GET k" + std::to_string(i), " -> "), "k" + std::to_string(i) + " -> " + value);
   }
@@ -403,11 +400,9 @@ TEST(raft_node_program, reports_removed_data_and_is_rebuilt_by_the_others) {
   for (const raft_group::id each : {follower, raft_group::id{4}}) {
     group.node(each).kill();
     std::filesystem::remove_all(group.directory(each));
-    const run_result ended = run(group.command(each, {"--no-shell"}));
-    EXPECT_EQ(ended.code, 7) << ended.err;
-    EXPECT_THAT(ended.err,
-                AllOf(HasSubstr("has told its leader"), HasSubstr("start it again to be refilled by the others")));
     group.start(each);
+    EXPECT_THAT(group.node(each).err().wait_for("the group refills this node").text, HasSubstr("has told its leader"));
+    (void)group.wait_until({each}, [each](const auto& told) { return told.at(each)["ready"] == true; });
     EXPECT_EQ(group.type(each, "GET k", " -> "), "k -> v");
   }
 }

@@ -66,6 +66,22 @@ TEST(raft_life, a_group_whose_nodes_have_all_moved_finds_itself_again) {
   EXPECT_EQ(raft_group::ctl_at(endpoints, {"put", "k", "after"}).code, 0);
 }
 
+TEST(raft_life, two_nodes_that_have_moved_find_each_other_while_the_third_is_down) {
+  raft_group group(3);
+  group.start_all();
+  (void)group.leader(all_three);
+  EXPECT_EQ(group.ctl({"put", "k", "before"}).code, 0);
+  for (const raft_group::id each : all_three) group.node(each).kill();
+  group.add_address(12);
+  group.add_address(13);
+  const std::string peers = "1=" + group.address(1) + ",2=" + group.address(12) + ",3=" + group.address(13);
+  const process second(moved(group, 2, group.address(12), peers));
+  const process third(moved(group, 3, group.address(13), peers));
+  for (const raft_group::id each : {12U, 13U}) {
+    EXPECT_TRUE(eventually([&] { return raft_group::ctl_at(group.address(each), {"put", "k", "after"}).code == 0; }));
+  }
+}
+
 TEST(raft_life, a_survivor_begins_a_new_group_with_its_data) {
   raft_group group(3);
   group.start_all();
@@ -134,9 +150,6 @@ TEST(raft_life, a_node_whose_log_was_removed_neither_votes_nor_exports_until_it_
   group.node(1).kill();
   group.node(2).kill();
   std::filesystem::remove_all(group.directory(2) + "/log");
-  const run_result noticed = run(group.command(2));
-  EXPECT_EQ(noticed.code, 7);
-  EXPECT_THAT(noticed.err, HasSubstr("start it again to be refilled"));
 
   group.start(2);
   group.start(3);

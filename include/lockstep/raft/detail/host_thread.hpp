@@ -3,6 +3,8 @@
 
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/mux/lane.hpp"
+#include "lockstep/raft/detail/known_groups.hpp"
+#include "lockstep/raft/heal.hpp"
 #include "lockstep/raft/host_options.hpp"
 #include "lockstep/raft/node.hpp"
 
@@ -61,16 +63,21 @@ class host_thread {
   [[nodiscard]] node_options options_of(group_number number, const group& of);
   awaitable<void> open(group_number number, group& unopened);
   awaitable<void> keep_running(group_number number, group& opened);
-  static awaitable<bool> run_until_closed(group& opened);
+  awaitable<bool> run_until_closed(group_number number, group& opened);
+  awaitable<void> close_group(group_number number);
   void forget(group_number number);
   void accept(group_number number, std::unique_ptr<any_channel> from);
   static awaitable<void> serve(node_engine<Env>& node, gate::holder inside, std::unique_ptr<any_channel> from);
   void report(group_number number, const std::exception_ptr& failure);
+  void warn(group_number number, const refill_begun& damage) const {
+    if (options_.on_damage) options_.on_damage(number, warning_of(damage));
+  }
 
   Env& env_;
   const host_options& options_;
   const typename hosted_node<Env>::factory& make_;
   const failure_box failures_;
+  known_groups<Env> known_;
   mux::lane lane_;
   std::map<group_number, group> groups_;
   bool closed_ = false;
@@ -85,6 +92,7 @@ host_thread<Env>::host_thread(Env& env, const host_options& options, const typen
       options_(options),
       make_(make),
       failures_(std::move(failures)),
+      known_(env, options.directory),
       lane_(env.get_executor(), options.id,
             [this](group_number number, std::unique_ptr<any_channel> from) { accept(number, std::move(from)); }),
       changed_(env.get_executor()),
@@ -129,10 +137,13 @@ awaitable<void> host_thread<Env>::open(group_number number, group& unopened) {
     unopened.node.reset();
     unopened.node = make_(env_, number, options_of(number, unopened));
     try {
+      co_await known_.check(number, options_of(number, unopened));
       co_await open_node(unopened.node->engine());
+      known_.add(number);
       unopened.is_open = true;
-    } catch (const refill_begun&) {
+    } catch (const refill_begun& damage) {
       if (is_retry) throw;
+      warn(number, damage);
     }
   }
 }
@@ -143,7 +154,7 @@ template <environment Env>
 awaitable<void> host_thread<Env>::keep_running(group_number number, group& opened) {
   try {
     for (;;) {
-      const bool must_rebuild = co_await run_until_closed(opened);
+      const bool must_rebuild = co_await run_until_closed(number, opened);
       if (!must_rebuild || opened.is_removed) break;
       co_await open(number, opened);
     }
@@ -155,7 +166,7 @@ awaitable<void> host_thread<Env>::keep_running(group_number number, group& opene
 
 // Returns whether the node has found damage, and must be opened again.
 template <environment Env>
-awaitable<bool> host_thread<Env>::run_until_closed(group& opened) {
+awaitable<bool> host_thread<Env>::run_until_closed(group_number number, group& opened) {
   first_failure steps;
   node_engine<Env>& node = opened.node->engine();
   if (!opened.is_removed) co_await steps.of(node.run());
@@ -164,7 +175,8 @@ awaitable<bool> host_thread<Env>::run_until_closed(group& opened) {
   co_await opened.users.join();
   try {
     steps.rethrow();
-  } catch (const refill_begun&) {
+  } catch (const refill_begun& damage) {
+    warn(number, damage);
     co_return true;
   }
   co_return false;
@@ -233,6 +245,12 @@ awaitable<outcome> host_thread<Env>::propose(group_number number, bytes_view com
 
 template <environment Env>
 awaitable<void> host_thread<Env>::remove(group_number number) {
+  co_await close_group(number);
+  if (!groups_.contains(number)) co_await known_.remove(number);
+}
+
+template <environment Env>
+awaitable<void> host_thread<Env>::close_group(group_number number) {
   const auto found = groups_.find(number);
   if (found == groups_.end()) co_return;
   group& leaving = found->second;
@@ -260,7 +278,7 @@ template <environment Env>
 awaitable<void> host_thread<Env>::close() {
   closed_ = true;
   first_failure steps;
-  while (!groups_.empty()) co_await steps.of(remove(groups_.begin()->first));
+  while (!groups_.empty()) co_await steps.of(close_group(groups_.begin()->first));
   co_await steps.of(tasks_.join());
   lane_.inbox()->close();
   steps.rethrow();

@@ -40,6 +40,7 @@ LOCKSTEP_DECL std::string metrics_text(const node_status& status, std::size_t se
   gauge("equal_index", "The newest record after which all members had the same state.", status.equal_at);
   gauge("diverged", "1 if this node and another one differ.", status.divergence.empty() ? 0 : 1);
   gauge("trouble", "1 if this node cannot work, for example with a full disk.", status.trouble.empty() ? 0 : 1);
+  gauge("ready", "1 if clients may use this node.", status.not_ready.empty() ? 1 : 0);
   gauge("sessions", "The open client sessions.", sessions);
   declare("peer_connected", "1 if this node is connected to that member.");
   for (const member_status& each : status.members) sample(each.connected ? 1 : 0, each.id);

@@ -36,6 +36,9 @@ void basic_member_base<Env>::serve_clients() {
     write_value(out.body(), view());
     co_return;
   });
+  service_.on(member_view_method, [this](const rpc_request&, rpc_reply& out) { return answer_member_view(out); });
+  service_.on(check_state_method,
+              [this](const rpc_request& in, rpc_reply& out) { return answer_check_state(in, out); });
   service_.on(read_method, [this](const rpc_request& in, rpc_reply& out) { return answer_read(in, out); });
   service_.on(stale_read_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
     co_return answer_from_state(in, out);
@@ -404,8 +407,30 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
 }
 
 template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_member_view(rpc_reply& out) {
+  const node_status now = node_->status();
+  const bool votes = now.core.members.voters.contains(id());
+  const member_view seen{id(), now.group, now.core.leader == id(), votes, now.core.term, now.applied, now.not_ready};
+  write_value(out.body(), seen);
+  co_return;
+}
+
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_check_state(const rpc_request& in, rpc_reply& out) {
+  const std::error_code error = co_await node_->check_state(limit_of(in));
+  const node_status now = node_->status();
+  if (error == errc::diverged) co_return out.fail(refused_diverged, now.divergence);
+  if (error == errc::wrong_node) co_return out.fail(refused_request, "this node does not compare states");
+  if (error) co_return out.fail(refused_unknown, "not every member has reported its state in time");
+  position at;
+  at.index = now.equal_at;
+  field_writer(out.body()).at(at);
+}
+
+template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_reply& out) {
   if (!machine_.read) co_return answer_from_state(in, out);
+  if (node_->is_stalled()) co_return out.fail(refused_not_leader, node_->status().trouble);
   const std::error_code late = co_await node_->read_barrier(limit_of(in));
   if (late) {
     out.fail(refused_not_leader, "this node has no leader");

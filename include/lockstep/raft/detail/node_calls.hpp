@@ -16,8 +16,8 @@ awaitable<std::error_code> node_engine<Env>::read_barrier(duration limit) {
   if (node_.options.witness) co_return errc::wrong_node;
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
-  if (node_.driver.busy()) co_await node_.wait_while_busy();
-  if (node_.stopped()) co_return errc::closed;
+  if (node_.driver.busy()) co_await node_.wait_while_busy(until);
+  if (!node_.driver.ready()) co_return node_.expired(until);
   pending_reads::read pending(applier_.reads(), inside);
   std::error_code refused;
   node_.driver.step([&]() -> const effects& { return node_.core->read(pending.id, node_.now(), refused); });
@@ -155,6 +155,7 @@ node_status node_engine<Env>::status() const {
   made.divergence = node_.checks.found().text;
   made.equal_at = node_.checks.equal_at();
   made.trouble = node_.checks.found().is >= divergence::whose::undecided ? made.divergence : node_.trouble;
+  if (made.trouble.empty() && node_.is_stalled()) made.trouble = "the disk of this node does not finish a write";
   made.witness = node_.options.witness;
   made.first = log().first_index();
   made.durable = log().acked().index;
@@ -162,6 +163,7 @@ node_status node_engine<Env>::status() const {
   made.snapshot = snapshot_index();
   made.refill = node_.storage.rebuild_target();
   links_.describe(made);
+  made.not_ready = why_not_ready(made, !node_.leads() && node_.health.lags(core().applicable(), node_.env.now()));
   return made;
 }
 

@@ -6,6 +6,7 @@
 #include "lockstep/env/alarm.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/divergence.hpp"
+#include "lockstep/raft/detail/node_health.hpp"
 #include "lockstep/raft/detail/node_storage.hpp"
 
 #include <functional>
@@ -60,6 +61,7 @@ class node_context {
   std::optional<raft::core<node_log_view<Env>>> core;  ///< set by start_core()
   std::string trouble;                                 ///< see node_status::trouble
   divergence_check checks;
+  node_health health;
   bool needs_reports = false;  ///< the log has records that a release without reports would misread
 
   void start_core(stored_state stored);
@@ -72,11 +74,13 @@ class node_context {
   [[nodiscard]] instant now() const { return driver.now(); }
   [[nodiscard]] bool compares() const noexcept { return options.checks.period > duration(0) && !options.witness; }
   [[nodiscard]] duration check_period() const noexcept { return compares() ? options.checks.period : duration::max(); }
+  [[nodiscard]] bool log_waits() const noexcept { return log().acked().index < log().last().index; }
+  [[nodiscard]] bool is_stalled() const { return health.is_stalled(log_waits(), env.now()); }
 
   // --- inputs
 
-  /// Waits until step() may be called.
-  awaitable<void> wait_while_busy();
+  /// Waits until step() may be called, or until `until`.
+  awaitable<void> wait_while_busy(time_point until = time_point::max());
   /// Calls driver.step(), unless the node has stopped. The program's calls never need the disk first, so their `result`
   /// is final on return. After a message, the caller must wait_until_performed().
   template <class Input>
@@ -154,6 +158,7 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       storage(on, options),
       clock(on, options.log_time_follows_calendar),
       checks(options.core.id, static_cast<std::uint64_t>(check_period().count())),
+      health(options.core),
       index_applied(on.get_executor()),
       read_released(on.get_executor()),
       deadlines(on, [this](time_point) {
@@ -167,6 +172,7 @@ void node_context<Env>::start_core(stored_state stored) {
   settings.seed = env.random();
   settings.new_group = draw_group(env.random());
   settings.must_refill = storage.must_refill();
+  health.log_moved(env.now());
   log_view_.log = &log();
   log_view_.witness = options.witness;
   core.emplace(settings, log_view_, std::move(stored), now());
@@ -174,8 +180,8 @@ void node_context<Env>::start_core(stored_state stored) {
 
 // Unlike driver.wait_until_ready(), this throws when it is cancelled, as all waits of the node's calls do.
 template <environment Env>
-awaitable<void> node_context<Env>::wait_while_busy() {
-  while (driver.busy() && !stopped()) (void)co_await driver.stepped().wait();
+awaitable<void> node_context<Env>::wait_while_busy(time_point until) {
+  while (driver.busy() && !expired(until)) (void)co_await wait_for_change(until);
 }
 
 template <environment Env>
@@ -216,11 +222,13 @@ awaitable<void> node_context<Env>::store_group() {
   co_await wait_while_busy();
   if (stopped()) co_return;
   driver.pause();  // a step could write the same file
+  health.begin_write(env.now());
   try {
     co_await uncancellable(storage.hard().keep_group(core->group()));
   } catch (const std::system_error& error) {
     if (!is_disk_full(error.code())) throw;
   }
+  health.end_write();
   driver.resume();
 }
 

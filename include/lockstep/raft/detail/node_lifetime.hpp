@@ -64,7 +64,11 @@ template <environment Env>
 awaitable<void> node_engine<Env>::run() {
   auto& driver = node_.driver;
   const gate::holder inside(driver.callers());
-  const auto persisted = [this]() -> const effects& { return node_.core->persisted(node_.now()); };
+  const auto persisted = [this]() -> const effects& {
+    const instant now = node_.now();
+    node_.health.log_moved(time_point(now));
+    return node_.core->persisted(now);
+  };
   driver.spawn(lockstep::detail::report_durable_records(driver, log(), persisted));
   driver.spawn(lockstep::detail::stop_on_log_failure(driver, log()));
   driver.spawn(applier_.run());

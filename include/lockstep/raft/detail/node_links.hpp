@@ -74,6 +74,7 @@ class node_links {
   void abort_foreign_connections();
   awaitable<void> dial(remote& peer);
   awaitable<std::unique_ptr<any_channel>> connect(const remote& peer);
+  awaitable<std::unique_ptr<any_channel>> connect_at(node_id id, std::string at);
   [[nodiscard]] bool yields_to(const remote& peer) const { return node_.options.connect && peer.id < node_.id(); }
   [[nodiscard]] channel_options hello_to(node_id id) const;
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
@@ -188,10 +189,31 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& p
     if (const auto refused = admit(provided->peer())) throw std::system_error(refused->cause, refused->reason);
     co_return provided;
   }
-  const std::optional<address> where = address::parse(peer.where);
-  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(peer.id));
-  auto stream = co_await node_.env.connect(*where, options.connect_timeout);
-  basic_channel<Env> over(node_.env, std::move(stream), hello_to(peer.id));
+  std::exception_ptr failure;
+  try {
+    co_return co_await connect_at(peer.id, peer.where);
+  } catch (const std::system_error&) {
+    failure = std::current_exception();
+  }
+  // Members that have moved need a leader to change their addresses, and each other to elect one.
+  const auto listed = options.members.find(peer.id);
+  const bool is_elsewhere = listed != options.members.end() && listed->second != peer.where;
+  try {
+    if (is_elsewhere && node_.core->leader() == 0 && !node_.stopped()) {
+      co_return co_await connect_at(peer.id, listed->second);
+    }
+  } catch (const std::system_error&) {
+    // The group's address is the one to report.
+  }
+  std::rethrow_exception(failure);
+}
+
+template <environment Env>
+awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, std::string at) {
+  const std::optional<address> where = address::parse(at);
+  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(id));
+  auto stream = co_await node_.env.connect(*where, node_.options.connect_timeout);
+  basic_channel<Env> over(node_.env, std::move(stream), hello_to(id));
   (void)co_await over.handshake();
   co_return std::make_unique<channel_adaptor<basic_channel<Env>>>(std::move(over));
 }

@@ -12,7 +12,8 @@ template <environment Env>
 awaitable<std::error_code> node_engine<Env>::reconfigure(change_input input, duration limit, const change_error& why) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
-  co_await node_.wait_while_busy();
+  co_await node_.wait_while_busy(until);
+  if (node_.driver.busy() && !node_.stopped()) co_return errc::overloaded;
   std::error_code refused;
   step_result result;
   node_.step(result, [&]() -> const effects& { return input(refused); });

@@ -32,8 +32,8 @@ awaitable<outcome> node_engine<Env>::propose(bytes_view command, duration limit)
   result.error = check_room(command);
   if (result.error) co_return result;
 
-  if (node_.driver.busy()) co_await node_.wait_while_busy();
-  result.error = step_proposal(command);
+  if (node_.driver.busy()) co_await node_.wait_while_busy(until);
+  result.error = node_.driver.busy() && !node_.stopped() ? make_error_code(errc::overloaded) : step_proposal(command);
   if (!result.error) {
     pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
     while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
@@ -91,6 +91,7 @@ void node_engine<Env>::perform(const effects& decided) {
 template <environment Env>
 void node_engine<Env>::append(const effects& decided, step_result& result) {
   if (decided.append.empty() && decided.append_own.empty()) return;
+  if (!node_.log_waits()) node_.health.log_moved(node_.env.now());
   try {
     if (node_.options.witness) {
       for (const record each : decided.append) (void)log().append(each.epoch, each.payload, each.kind);
@@ -198,6 +199,9 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     std::optional<message> in = decode_message(frame);
     if (!in || in->from != peer.id || in->to != node_.id()) {
       throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
+    }
+    if (in->type == message_type::append) {
+      node_.health.on_commit(in->commit, node_.core->applicable(), *peer.last_message);
     }
     while (!node_.log().has_room_for(in->records.bytes().size())) co_await node_.log().make_room();
     // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.

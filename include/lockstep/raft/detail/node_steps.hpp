@@ -69,6 +69,7 @@ awaitable<void> node_engine<Env>::persist(const effects& decided) {
 
 template <environment Env>
 awaitable<void> node_engine<Env>::write_and_truncate(const effects& decided) {
+  node_.health.begin_write(node_.env.now());
   if (decided.persist) {
     const std::function<awaitable<void>()> write = [&] { return node_.storage.hard().write(*decided.persist); };
     co_await node_.retry_while_disk_full(write);
@@ -78,6 +79,7 @@ awaitable<void> node_engine<Env>::write_and_truncate(const effects& decided) {
     const std::function<awaitable<void>()> truncate = [&] { return log().truncate_suffix(*decided.truncate); };
     co_await node_.retry_while_disk_full(truncate);
   }
+  node_.health.end_write();
 }
 
 // --- ticking
@@ -89,7 +91,19 @@ instant node_engine<Env>::deadline() const {
 
 template <environment Env>
 const effects& node_engine<Env>::tick() {
+  if (node_.leads() && core().commit() > log().acked().index) hand_over_if_stalled();
   return node_.core->tick(node_.now());
+}
+
+// The others commit without this leader, which can apply nothing.
+template <environment Env>
+void node_engine<Env>::hand_over_if_stalled() {
+  if (!node_.is_stalled() || node_.env.now() < next_hand_over_) return;
+  next_hand_over_ = node_.deadline_after(node_.health.patience());
+  node_.driver.post([this] {
+    std::error_code ignored;
+    node_.driver.step([&]() -> const effects& { return node_.core->transfer(successor(0), node_.now(), ignored); });
+  });
 }
 
 }  // namespace lockstep::raft::detail

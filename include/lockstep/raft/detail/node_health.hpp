@@ -1,0 +1,65 @@
+// Whether a Raft node keeps up with its disk and its leader, and why it is not ready. See node_status::not_ready.
+#pragma once
+
+#include "lockstep/raft/node_status.hpp"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+
+namespace lockstep::raft::detail {
+
+class node_health {
+ public:
+  explicit node_health(const core_options& options) : patience_(options.disk_stall_timeout / 5) {}
+
+  [[nodiscard]] duration patience() const noexcept { return patience_; }
+
+  // --- the disk
+
+  /// The log has finished a sync, or had nothing to sync until now.
+  void log_moved(time_point now) noexcept { log_moved_at_ = now; }
+  /// The node takes no input until end_write().
+  void begin_write(time_point now) noexcept { writes_since_ = now; }
+  void end_write() noexcept { writes_since_.reset(); }
+
+  [[nodiscard]] bool is_stalled(bool log_waits, time_point now) const noexcept {
+    return (log_waits && now - log_moved_at_ >= patience_) || (writes_since_ && now - *writes_since_ >= patience_);
+  }
+
+  // --- the leader
+
+  /// A leader has committed up to `commit`, and this node may apply up to `own`. After a start or a snapshot,
+  /// that is due at once.
+  void on_commit(index_t commit, index_t own, time_point now) noexcept {
+    if (own < owed_) return;
+    due_at_ = std::exchange(has_caught_up_, true) ? saturating_add(now, patience_) : now;
+    owed_ = commit;
+  }
+  void on_snapshot(index_t last, time_point now) noexcept {
+    owed_ = std::max(owed_, last);
+    has_caught_up_ = false;
+    due_at_ = now;
+  }
+  [[nodiscard]] bool lags(index_t own, time_point now) const noexcept { return own < owed_ && now >= due_at_; }
+
+ private:
+  duration patience_;
+  time_point log_moved_at_{};
+  std::optional<time_point> writes_since_;
+  index_t owed_ = 0;
+  bool has_caught_up_ = false;
+  time_point due_at_{};
+};
+
+inline std::string why_not_ready(const node_status& of, bool lags) {
+  if (of.removed) return "this node was removed from its group";
+  if (!of.trouble.empty()) return of.trouble;
+  if (of.refill != 0) return "this node has lost records, and does not vote until a leader has refilled it";
+  if (of.core.members.voters.incoming.empty()) return "this node belongs to no group yet";
+  if (of.core.leader == 0) return "no leader";
+  return lags ? "this node lacks records that its leader has committed" : "";
+}
+
+}  // namespace lockstep::raft::detail
