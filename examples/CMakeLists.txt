@@ -84,8 +84,8 @@ endif()
 
 # The programs for operators. `cmake --install BUILD --component tools` installs them; a plain install needs no build.
 add_custom_target(lockstep_tools)
-foreach(tool IN ITEMS chat_client_tui chat_load chat_log chat_node cityhall live_ctl live_node lockstep-log prkdb raft_ctl
-                      raft_node sharded_kv)
+foreach(tool IN ITEMS chat_client_tui chat_load chat_log chat_node cityhall live_ctl live_node lockstep-ctl lockstep-log
+                      prkdb raft_ctl raft_node sharded_kv)
   if(TARGET ${tool})
     add_dependencies(lockstep_tools ${tool})
     if(LOCKSTEP_INSTALL)

@@ -1,0 +1,106 @@
+// lockstep-ctl: operates any group whose nodes are raft::members, such as a raft::service.
+#include "lockstep_ctl/commands.hpp"
+
+#include "common/cli.hpp"
+#include "common/converse.hpp"
+#include "common/encryption.hpp"
+
+#include <limits>
+
+using namespace lockstep;
+using namespace lockstep::examples;
+
+namespace {
+
+using command = awaitable<void> (ctl::commands::*)();
+
+awaitable<void> carry_out(real::env& env, const ctl::arguments& given, command which) {
+  ctl::commands all(env, given);
+  co_await (all.*which)();
+}
+
+address parse_member_address(std::string_view text) {
+  address found = parse_address(text);
+  if (!found.is_unix() && (found.port == 0 || found.host == "0.0.0.0" || found.host == "::")) {
+    throw std::invalid_argument("'" + std::string(text) + "': other nodes cannot reach this address");
+  }
+  return found;
+}
+
+class command_line {
+ public:
+  command_line()
+      : program_("lockstep-ctl", "Operate a Raft group: your own raft::service, or raft_node.",
+                 {{"is every member ready?", "lockstep-ctl --cluster bank --endpoints db1:7101,db2:7101 status"}}) {
+    CLI::App& root = program_.root();
+    add_option(root, "--cluster", given_.cluster, "The group's name")->type_name("NAME");
+    add_parsed(root, "--endpoints", given_.endpoints, parse_addresses, "HOST:PORT,...", "Some of its members");
+    add_duration(root, "--timeout", given_.timeout, "How long to try");
+    add_output(root, given_.output);
+    add_tls_flags(program_);
+
+    add("status", "", "Ask each member whether it is ready. Exits with 1 unless all are.", &ctl::commands::status);
+    add("members", "", "List the members.", &ctl::commands::members);
+    add("verify", "", "Compare the states of all members. Exits with 1 if they differ.", &ctl::commands::verify);
+    add_member_commands();
+    add_backup_commands();
+  }
+
+  int run(int argc, char** argv) { return program_.run(argc, argv); }
+
+ private:
+  void add_member_commands() {
+    add_node_at(add("add", " 4 db4:7101", "Add a running node as a learner, or give a member a new address.",
+                    &ctl::commands::add));
+    add_node(add("promote", " 4", "Let a learner vote, once it has caught up.", &ctl::commands::promote), "ID",
+             given_.node);
+    add_node(add("remove", " 3", "Remove a member, unless the rest would lack a majority.", &ctl::commands::remove),
+             "ID", given_.node);
+    CLI::App& replace = add("replace", " 3 4 db4:7101", "Add and promote a running node, then remove the old one.",
+                            &ctl::commands::replace);
+    add_node(replace, "OLD", given_.old_node);
+    add_node_at(replace);
+    add_node(add("transfer", " 2", "Make a voter the leader.", &ctl::commands::transfer), "ID", given_.node);
+  }
+
+  void add_backup_commands() {
+    CLI::App& backup = add("backup", " /backups/bank", "Copy the state of the running group.", &ctl::commands::back_up);
+    add_path(backup, "BACKUP", given_.backup, "A directory; its last backup stays until this one is complete")
+        ->required();
+    CLI::App& restore =
+        add("restore", " /backups/bank 1 db1:7101 /var/lib/bank",
+            "Found a new group of one node from a backup. Needs no --endpoints.", &ctl::commands::restore);
+    add_path(restore, "BACKUP", given_.backup, "The directory of the backup")->required();
+    add_node_at(restore);
+    add_path(restore, "DIR", given_.data_dir, "The node's data directory, which must have no data")->required();
+  }
+
+  CLI::App& add(const std::string& name, const std::string& sample, std::string description, command which) {
+    const auto action = [this, which] {
+      if (given_.cluster.empty()) throw usage_error("--cluster is required");
+      run_client([&](real::env& env) { return carry_out(env, given_, which); });
+      return exit_code::ok;
+    };
+    const std::string endpoints = which == &ctl::commands::restore ? "" : "--endpoints db1:7101 ";
+    return program_.add_command(program_.root(), name, std::move(description),
+                                {{"for the group bank", "lockstep-ctl --cluster bank " + endpoints + name + sample}},
+                                action);
+  }
+
+  static void add_node(CLI::App& to, const std::string& name, node_id& target) {
+    const auto parse = [](std::string_view text) { return parse_number(text, 1, std::numeric_limits<node_id>::max()); };
+    add_parsed(to, name, target, parse, "NUMBER", "The node's id")->required();
+  }
+
+  void add_node_at(CLI::App& to) {
+    add_node(to, "ID", given_.node);
+    add_parsed(to, "ADDRESS", given_.at, parse_member_address, "HOST:PORT", "Where the others reach it")->required();
+  }
+
+  ctl::arguments given_;
+  program program_;
+};
+
+}  // namespace
+
+int main(int argc, char** argv) { return command_line().run(argc, argv); }
