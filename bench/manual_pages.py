@@ -192,7 +192,7 @@ def parts(of: Results) -> dict[str, str]:
         # The README's headline figures.
         "headline": headline(of),
         "processors": of.machine["processors"],
-        "raft-failover": f"{number(of.median('failover/raft/killed') / 1000, 2)} s",
+        "raft-failover": f"{number(of.median('failover/raft/killed'), 2)} ms",
         "ordered": number(of.median("sequencer/off/1000/per_second")),
         "ordered-synced": number(of.median("sequencer/on/1000/per_second")),
         "idle-processor": f"{number(of.median('idle/percent'), 2)} %",
