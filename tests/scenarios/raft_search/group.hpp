@@ -69,7 +69,8 @@ class group {
   template <class Take>
   void for_each_usual_step(const state& now, bool in_any_order, Take take) const {
     unsigned done = 0;
-    for (std::uint8_t i = 0; i < holds.size(); ++i) {
+    const auto count = static_cast<std::uint8_t>(holds.size());
+    for (std::uint8_t i = 0; i < count; ++i) {
       if ((now.held >> i & 1) == 0) continue;
       done |= holds[i].channels;
       take(step{step::kind::resume, i});

@@ -255,7 +255,11 @@ class machine {
   void ship() {
     for (node_id to = 1; to <= node_count; ++to) {
       for (append_plan plan; (plan = core_->next_append(to)).send != append_plan::what::nothing;) {
-        message made{.type = message_type::append, .from = options_.id, .to = to, .term = core_->term()};
+        message made;
+        made.type = message_type::append;
+        made.from = options_.id;
+        made.to = to;
+        made.term = core_->term();
         if (plan.send == append_plan::what::snapshot) {
           made.type = message_type::snapshot_offer;
           made.at = log_.base();
