@@ -32,6 +32,7 @@
 #include <asio/ssl/context.hpp>
 
 #include <array>
+#include <atomic>
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>
@@ -58,7 +59,8 @@ class certificates final : public real::encryption {
         key_(std::move(key)),
         authority_(std::move(authority)),
         seen_(stat_files()),
-        context_(read(occasion::start)) {}
+        context_(read(occasion::start)),
+        expiry_(detail::expiry_of(context_->native_handle())) {}
 
   std::shared_ptr<real::encrypted_socket> begin(real::detail::generic_socket over, side as) override {
     return std::make_shared<detail::connection>(std::move(over), context(), as);
@@ -69,6 +71,12 @@ class certificates final : public real::encryption {
     renew();
     return context_;
   }
+
+  [[nodiscard]] std::optional<std::chrono::sys_seconds> expiry() override {
+    renew();
+    return std::chrono::sys_seconds(std::chrono::seconds(expiry_));
+  }
+  [[nodiscard]] bool has_expired() const noexcept override { return expiry_ <= std::time(nullptr); }
 
   /// Returns why the renewed files are not in use; empty if they are, or if nothing was renewed.
   [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
@@ -115,6 +123,7 @@ class certificates final : public real::encryption {
     const std::string objection = detail::objection_to(renewed->native_handle(), context_->native_handle());
     if (!objection.empty()) return "cannot use " + certificate_ + " with " + authority_ + ": " + objection;
     context_ = std::move(renewed);
+    expiry_ = detail::expiry_of(context_->native_handle());
     return {};
   } catch (const std::system_error& error) {
     return error.what();
@@ -158,6 +167,7 @@ class certificates final : public real::encryption {
   versions seen_;
   clock::time_point retry_at_;
   std::shared_ptr<asio::ssl::context> context_;
+  std::atomic<std::time_t> expiry_;
   std::string trouble_;
 };
 

@@ -7,8 +7,10 @@
 #include <asio/buffer.hpp>
 #include <asio/generic/stream_protocol.hpp>
 
+#include <chrono>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <vector>
@@ -55,6 +57,11 @@ class encryption {
   virtual ~encryption() = default;
   /// Wraps a new connection. Does not block.
   virtual std::shared_ptr<encrypted_socket> begin(detail::generic_socket over, side as) = 0;
+
+  /// When this program's certificate expires. The default cannot tell.
+  [[nodiscard]] virtual std::optional<std::chrono::sys_seconds> expiry() { return std::nullopt; }
+  /// Looks for no renewal, and any thread may call it.
+  [[nodiscard]] virtual bool has_expired() const noexcept { return false; }
 };
 
 namespace detail {

@@ -81,6 +81,8 @@ class env {
 
   /// Returns `path` unchanged if the working directory no longer exists.
   [[nodiscard]] std::string absolute(const std::string& path) const;
+  /// The space that this process may still use on the file system of `path`; empty after an error.
+  [[nodiscard]] static std::optional<std::uint64_t> free_space(const std::string& path) noexcept;
   void create_directory(const std::string& path, std::error_code& ec);
   std::vector<std::string> list(const std::string& path, std::error_code& ec);
   awaitable<std::error_code> sync_directory(const std::string& path, sync_on where);

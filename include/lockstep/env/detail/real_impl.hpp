@@ -18,6 +18,7 @@
 
 #include <dirent.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 namespace lockstep::real {
@@ -79,6 +80,12 @@ LOCKSTEP_DECL void env::remove(const std::string& path, std::error_code& ec) {
 }
 
 // These three do without <filesystem>, which would cost each header-only file half a second.
+
+LOCKSTEP_DECL std::optional<std::uint64_t> env::free_space(const std::string& path) noexcept {
+  struct statvfs disk {};
+  if (::statvfs(path.c_str(), &disk) != 0) return std::nullopt;
+  return std::uint64_t{disk.f_bavail} * disk.f_frsize;
+}
 
 LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {
   if (path.empty() || path.front() == '/') return path;

@@ -47,6 +47,12 @@ inline std::vector<std::string> names_in(X509* certificate) {
   return names;
 }
 
+inline std::time_t expiry_of(SSL_CTX* context) {
+  std::tm end{};
+  (void)::ASN1_TIME_to_tm(::X509_get0_notAfter(::SSL_CTX_get0_certificate(context)), &end);
+  return ::timegm(&end);
+}
+
 /// Returns the nodes that the certificate names. Case does not matter, and a wildcard names no node.
 inline std::set<node_id> nodes_in(X509* certificate) {
   std::set<node_id> nodes;
@@ -93,7 +99,7 @@ int find_issuer(X509** issuer, X509_STORE_CTX* search, Certificate* certificate)
 /// @return X509_V_OK or the reason to refuse it.
 inline int verify_own(SSL_CTX* context, int purpose, unsigned long flags = 0) {
   STACK_OF(X509)* chain = nullptr;
-  SSL_CTX_get0_chain_certs(context, &chain);
+  SSL_CTX_get0_chain_certs(context, static_cast<void*>(&chain));
   const std::unique_ptr<X509_STORE_CTX, void (*)(X509_STORE_CTX*)> check(::X509_STORE_CTX_new(),
                                                                          &::X509_STORE_CTX_free);
   if (!check || ::X509_STORE_CTX_init(check.get(), ::SSL_CTX_get_cert_store(context),
