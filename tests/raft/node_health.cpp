@@ -57,6 +57,17 @@ TEST(raft_node_health, a_leader_with_a_stalled_disk_hands_over_and_its_calls_kee
   });
 }
 
+TEST(raft_node_health, a_leader_hands_over_only_if_its_disk_is_much_slower_than_the_quorums) {
+  for (const std::size_t slow_disks : {1U, 2U, 3U}) {
+    group of(3);
+    ASSERT_TRUE(of.goes_on(10));
+    const std::size_t leader = of.leader();
+    for (std::size_t i = 0; i < slow_disks; ++i) of.world.nodes()[(leader + i) % 3]->disk_time.extra = 200ms;
+    of.world.run_for(10s);
+    EXPECT_EQ(of.leader() != leader, slow_disks == 1) << slow_disks;
+  }
+}
+
 TEST(raft_node_health, a_leader_stays_if_all_disks_stall) {
   group of(3);
   ASSERT_TRUE(of.goes_on(10));

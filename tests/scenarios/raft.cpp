@@ -330,6 +330,7 @@ void draw_options(model& in, sim::random_stream random) {
   if (!in.changes && random.chance(0.4)) in.firewalled = 1 + random.below(in.members);  // a new node knows no addresses
   if (random.chance(in.firewalled != 0 ? 0.7 : 0.2)) core.quiesce_after = core.election_timeout;
   if (random.chance(0.2)) core.max_uncommitted_bytes = 2000;
+  in.options.scrub_pause = std::chrono::milliseconds(10 << in.run.random("scrub").below(12));
   in.eager_snapshots = in.options.snapshot_after_bytes != 0 && random.chance(0.3);
 }
 
@@ -370,7 +371,7 @@ void add_nodes(model& in, std::size_t clients) {
 }
 
 void run(sim::simulation& of) {
-  if (of.random("operator").chance(0.1)) return run_raft_slip(of);
+  if (of.random("operator").chance(0.15)) return run_raft_slip(of);
   const auto in_owner = std::make_shared<model>(of);
   model& in = *in_owner;
   of.keep(in_owner);

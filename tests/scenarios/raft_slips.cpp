@@ -49,6 +49,7 @@ struct slip {
   node_id add_to_first = 0;  // the first node adds this one
   node_id to_remove = 0;     // the leader tries to remove this one
   std::string last_acknowledged;
+  duration scrub_pause{};
 
   [[nodiscard]] sim::node& machine(std::size_t i) const { return *run.in().nodes()[i]; }
   void until(const std::string& what, const std::function<bool()>& holds) const {
@@ -108,6 +109,7 @@ awaitable<void> live(sim::env& on, slip& in, std::size_t i) {
   options.directory = here.directory;
   options.members = here.founders;
   options.snapshot_after_bytes = 0;
+  options.scrub_pause = in.scrub_pause;
   options.log.segment_bytes = 64 << 10;
   options.log.reserve_bytes = 16 << 10;
   options.log.prewrite_bytes = 0;
@@ -274,11 +276,84 @@ void a_bit_flips_on_the_leader(slip& in) {
            [&] { return in.places[lagging].node && in.places[lagging].node->applied() >= wanted; });
 }
 
+// Damages each node in another third of its first segment's records.
+void damage_all(slip& in) {
+  sim::random_stream random = in.run.random("damage");
+  for (std::size_t i = 0; i < 3; ++i) {
+    const std::uint64_t from = log_format::segment_header_bytes + 1000 + i * 8000 + random.below(3000);
+    const std::uint64_t count = random.chance(0.5) ? 1 : random.below(3000);
+    for (std::uint64_t at = from; at <= from + count; ++at) {
+      in.machine(i).storage.flip_bit("/data/log/00000000000000000001.seg", at);
+    }
+  }
+}
+
+void all_have(slip& in, const std::string& command) {
+  in.until("every node has what was acknowledged",
+           [&] { return in.has(0, command) && in.has(1, command) && in.has(2, command); });
+}
+
+void all_logs_are_damaged(slip& in, bool while_running) {
+  if (while_running) in.scrub_pause = 2s;
+  in.command_bytes = 500;
+  start(in, true);
+  in.works(in.run.random("records").between(60, 200));  // the first segment may be sealed
+  const std::string last = in.last_acknowledged;
+  all_have(in, last);
+  for (std::size_t i = 0; i < 3 && !while_running; ++i) in.machine(i).crash();
+  damage_all(in);
+  const auto is_repaired = [](const place& each) { return each.node && each.node->status().repairs != 0; };
+  const duration until = in.run.in().elapsed() + 30s;
+  while (!std::all_of(in.places.begin(), in.places.end(), is_repaired)) {
+    sim::simulation::require(in.run.in().elapsed() < until, "a damaged log was not repaired");
+    for (std::size_t i = 0; i < 3; ++i) {
+      if (!in.machine(i).running()) in.machine(i).start();
+    }
+    in.run.in().run_for(100ms);
+  }
+  in.works(10);
+  all_have(in, last);
+}
+
+// Of the two nodes that have a record, one is down and the other has it damaged.
+void the_last_running_copy_is_damaged(slip& in) {
+  start(in, true);
+  const std::size_t leader = in.stop_a_follower(), victim = (leader + 1) % 3, lagging = (leader + 2) % 3;
+  in.works(10);
+  in.command_bytes = 100;
+  in.works(10);
+  const std::string last = in.last_acknowledged;
+  in.machine(leader).crash();
+  sim::node& target = in.machine(victim);
+  target.crash();
+  const std::string path = "/data/log/00000000000000000001.seg";
+  target.storage.flip_bit(path, as_text(*target.storage.bytes(path)).find(std::string(50, '.')));
+  target.start();
+  in.machine(lagging).start();
+  in.run.in().run_for(5s);
+  if (!target.running()) target.start();
+  in.run.in().run_for(10s);
+  in.machine(leader).start();
+  in.works(10);
+  all_have(in, last);
+}
+
+void the_leaders_disk_stays_slow(slip& in) {
+  start(in, true);
+  const std::size_t leader = in.stop_a_follower();
+  in.machine((leader + 2) % 3).start();
+  in.machine(leader).disk_time.extra = 300ms;
+  in.run.in().run_for(15s);
+  const std::uint64_t before = in.acknowledged;
+  in.run.in().run_for(3s);
+  sim::simulation::require(in.acknowledged > before + 20, "one slow disk holds up the group");
+}
+
 }  // namespace raft_slips
 
 void run_raft_slip(sim::simulation& of) {
   using namespace raft_slips;
-  const std::uint64_t which = of.random("slip").below(6);
+  const std::uint64_t which = of.random("slip").below(10);
   const auto in = std::make_shared<slip>(of, which == 0 ? 2 : 3);
   of.keep(in);
   if (which == 0) another_group_is_added(*in);
@@ -287,6 +362,9 @@ void run_raft_slip(sim::simulation& of) {
   if (which == 3) a_log_is_removed(*in);
   if (which == 4) the_wrong_node_is_removed(*in);
   if (which == 5) a_bit_flips_on_the_leader(*in);
+  if (which == 6 || which == 7) all_logs_are_damaged(*in, which == 7);
+  if (which == 8) the_last_running_copy_is_damaged(*in);
+  if (which == 9) the_leaders_disk_stays_slow(*in);
 }
 
 }  // namespace lockstep::scenarios

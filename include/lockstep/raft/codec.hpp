@@ -37,6 +37,11 @@
 //   report    a member_report (raft/detail/divergence.hpp), or nothing. Releases up to 0.2.0 ignore it
 //
 // The notice is sent only to nodes whose handshake indicates support for groups; see process_features().
+//
+// A node asks for copies of damaged records, if the other node's report announces that it supplies them:
+//
+//   37 records_request     both       before (epoch, index, chain)
+//   38 records_reply       both       before | the encoded records that continue it; none if the sender lacks them
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -166,6 +171,19 @@ struct group_notice {
 
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(group).add(code).add(removed); }
   static std::optional<group_notice> decode(const frame_view& from) noexcept;
+};
+
+struct records_frame {
+  static constexpr std::uint8_t request = 37;
+  static constexpr std::uint8_t reply = 38;
+
+  position before;
+  bytes_view records;  ///< sent after the result of encode(); decode() returns an unverified view into the frame
+
+  [[nodiscard]] encoded_words encode() const noexcept {
+    return encoded_words().add(before.epoch).add(before.index).add(before.chain);
+  }
+  static std::optional<records_frame> decode(const frame_view& from) noexcept;
 };
 
 // --- implementation
@@ -381,6 +399,17 @@ inline std::optional<group_notice> group_notice::decode(const frame_view& from) 
   result.group = static_cast<group_id>(group);
   result.why = as_text(rest);
   return result;
+}
+
+inline std::optional<records_frame> records_frame::decode(const frame_view& from) noexcept {
+  records_frame result;
+  result.records = from.payload;
+  const bool is_request = detail::is_frame(from, request, frame_flag::none);
+  const bool good = (is_request || detail::is_frame(from, reply, frame_flag::none)) &&
+                    detail::take_word(result.records, result.before.epoch) &&
+                    detail::take_word(result.records, result.before.index) &&
+                    detail::take_word(result.records, result.before.chain) && (!is_request || result.records.empty());
+  return good ? std::optional(result) : std::nullopt;
 }
 
 }  // namespace lockstep::raft

@@ -109,7 +109,7 @@ class basic_member_base : basic_leader_route<Env> {
 
   /// See raft::metrics_text().
   [[nodiscard]] std::string metrics_text() const {
-    return raft::metrics_text(node_->status(), machine_.sessions.table->size());
+    return raft::metrics_text(node_->status(), machine_.sessions.table->size(), node_->vitals());
   }
 
   // These are forwarded to the leader; see leader_route.hpp.
@@ -207,6 +207,12 @@ struct member_sessions {
   sessions<Machine> with_sessions;
 };
 
+inline std::function<void(const std::string&)> damage_events(std::function<void(const member_event&)> report) {
+  return [report = std::move(report)](const std::string& text) {
+    report({member_event::about::own_trouble, true, text});
+  };
+}
+
 }  // namespace detail
 
 /// See the top of this file; basic_member_base has most of the functions.
@@ -219,6 +225,7 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
   /// @param env, machine  must outlive the member. The machine sees commands without their session header.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, node_options options, Machine& machine,
                                                        member_options with = member_options()) {
+    if (!options.on_damage && with.on_event) options.on_damage = detail::damage_events(with.on_event);
     std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, std::move(with)));
     co_await detail::open_node(made->engine());
     co_return made;

@@ -1,6 +1,7 @@
 // What a Raft member reports to its program's logger and monitoring.
 #pragma once
 
+#include "lockstep/env/vitals.hpp"
 #include "lockstep/raft/node_status.hpp"
 
 #include <cstddef>
@@ -19,7 +20,7 @@ struct member_event {
 };
 
 /// Returns metrics in Prometheus' text format. Their names begin with `lockstep_`; see docs/embedding.md.
-std::string metrics_text(const node_status& status, std::size_t sessions);
+std::string metrics_text(const node_status& status, std::size_t sessions, const vitals& machine = vitals());
 
 }  // namespace lockstep::raft
 

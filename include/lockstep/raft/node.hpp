@@ -29,7 +29,9 @@
 
 #include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/env/real.hpp"
-#include "lockstep/raft/detail/node_links.hpp"
+#include "lockstep/env/vitals.hpp"
+#include "lockstep/raft/detail/node_repair.hpp"
+#include "lockstep/raft/member_change.hpp"
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/node_status.hpp"
 #include "lockstep/raft/state_machine.hpp"
@@ -128,6 +130,13 @@ class node_engine : lockstep::detail::core_host<effects> {
 
   // --- membership
 
+  /// Adds a learner, promotes it or removes a member, as add(), promote() and remove() do. With an address, it moves a
+  /// member. It first looks at the node at a new address, and refuses one with another id, cluster or group. A node
+  /// that does not answer is accepted.
+  awaitable<change_outcome> apply_change(change wanted, duration limit);
+  /// Why this leader would refuse add(), promote() or remove() now, apart from a learner's lag.
+  [[nodiscard]] change_error check_change(const change& wanted) const;
+
   /// Changes the members, and waits until the change is committed. If it enters a joint configuration that is left
   /// automatically, this also waits until that is left. If the change is invalid, `why` has the reason and nothing
   /// happens.
@@ -168,6 +177,9 @@ class node_engine : lockstep::detail::core_host<effects> {
   [[nodiscard]] const std::string& purpose() const noexcept { return node_.options.purpose; }
   /// Whether there is a connection to that member.
   [[nodiscard]] bool connected(node_id to) const;
+  /// See node_status::removed.
+  [[nodiscard]] bool is_removed() const { return links_.is_removed(); }
+  [[nodiscard]] lockstep::vitals vitals() const { return vitals_of(node_.env, node_.options.directory); }
   /// Whether the disk has not finished a write for a fifth of core_options::disk_stall_timeout.
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
 
@@ -195,7 +207,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   // node_steps.hpp
   [[nodiscard]] instant deadline() const override;
   const effects& tick() override;
-  void hand_over_if_stalled();
+  void hand_over_if_slow();
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> write_and_truncate(const effects& decided);
@@ -220,6 +232,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   node_applier<Env> applier_;
   node_snapshots<Env> snapshots_;
   node_links<Env> links_;
+  node_repair<Env> repair_;
   time_point next_hand_over_{};
 };
 

@@ -61,6 +61,12 @@ struct node_options {
   /// How much of the log is kept when a snapshot covers it, for followers that are only a little behind.
   std::uint64_t keep_log_bytes = 64u << 20;
 
+  /// The node rereads its log and its snapshot at 1.3 MB/s, repairs what is damaged, and then rests this long. 0:
+  /// never.
+  duration scrub_pause = std::chrono::seconds(30);
+  /// Gets a warning for the operator when damage is repaired, or cannot be. It must not throw or use the node.
+  std::function<void(const std::string&)> on_damage;
+
   check_options checks;
   log_options log;
   snapshot_options snapshots;

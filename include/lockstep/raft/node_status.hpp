@@ -35,7 +35,8 @@ struct member_status {
   std::string trouble;                 ///< why the last attempt to connect to it failed; empty: it succeeded
   progress::state_t state = progress::state_t::probe;  ///< only the leader knows this and the following fields
   index_t match = 0;
-  index_t lag = 0;  ///< how many records are not known to be durable there
+  index_t lag = 0;                 ///< how many records are not known to be durable there
+  bool has_full_priority = false;  ///< it is connected, and has announced a core_options::priority of 100
 };
 
 /// The state of a node, for monitoring. Plain data.
@@ -63,11 +64,12 @@ struct node_status {
   /// Where this node and a connected member differ. Without a majority for either, it is also in `trouble`.
   std::string divergence;
   index_t equal_at = 0;  ///< the newest record after which all members are known to have had the same state
-  /// The last damaged record that this node has found in its log while it led, and has replaced by a snapshot. 0: none.
+  /// The last record that this node has found damaged, unless it is repaired. A snapshot stands in for it. 0: none.
   index_t damaged = 0;
   /// Why clients should use another node: this one is removed, in trouble, being refilled, without a group or a leader,
-  /// or behind its leader. Empty: it is ready.
+  /// behind its leader, or its certificate has expired. Empty: it is ready.
   std::string not_ready;
+  std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and finished refills
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:

@@ -10,7 +10,8 @@
 //
 //   generation  1: the folders are log.1 and snapshots.1; without this file they are log and snapshots
 //   index       the last record that the node is known to have had; it does not vote until it has that record again.
-//               With bit 63 it may have had more, and waits for a leader to refill it. 0 once that is done.
+//               With bit 63 it may have had more, and waits for a leader to refill it. With bit 62 the previous
+//               generation may have it all, and no leader has sent anything to this one. 0 once the node is refilled.
 //   check       XXH3-64 of the 24 bytes before it
 #pragma once
 
@@ -36,12 +37,14 @@ inline constexpr std::string_view file_name = "refill";
 inline constexpr std::uint64_t magic = 0x314c4652'4b434f4c;  // "LOCKRFL1"
 inline constexpr std::size_t bytes = 32;
 inline constexpr std::uint64_t needs_leader_bit = std::uint64_t{1} << 63;
+inline constexpr std::uint64_t may_mend_bit = std::uint64_t{1} << 62;
 }  // namespace refill_format
 
 struct refill_state {
   std::uint64_t generation = 0;
   index_t index = 0;
   bool needs_leader = false;
+  bool may_mend = false;
 };
 
 /// The path of a node's file or folder `name` in that generation.
@@ -65,8 +68,8 @@ refill_state read_refill(Env& env, const std::string& directory) {
                     load_le<std::uint64_t>(words.data() + 24) == xxh3_64({words.data(), 24});
   if (!good) throw std::system_error(errc::corrupt, path + " is damaged; nothing was changed");
   const auto index = load_le<index_t>(words.data() + 16);
-  return {load_le<std::uint64_t>(words.data() + 8), index & ~refill_format::needs_leader_bit,
-          (index & refill_format::needs_leader_bit) != 0};
+  return {load_le<std::uint64_t>(words.data() + 8), index & (refill_format::may_mend_bit - 1),
+          (index & refill_format::needs_leader_bit) != 0, (index & refill_format::may_mend_bit) != 0};
 }
 
 /// @throws system_error: the file system's error.
@@ -75,7 +78,8 @@ awaitable<void> write_refill(Env& env, std::string directory, refill_state state
   std::array<std::byte, refill_format::bytes> words;
   store_le(words.data(), refill_format::magic);
   store_le(words.data() + 8, state.generation);
-  store_le(words.data() + 16, state.index | (state.needs_leader ? refill_format::needs_leader_bit : 0));
+  store_le(words.data() + 16, state.index | (state.needs_leader ? refill_format::needs_leader_bit : 0) |
+                                  (state.may_mend ? refill_format::may_mend_bit : 0));
   store_le(words.data() + 24, xxh3_64({words.data(), 24}));
   const std::string path = file_paths::join(directory, refill_format::file_name);
   const std::error_code ec = co_await replace_file(env, path, bytes_view(words));

@@ -13,6 +13,14 @@
     "A node whose log was removed starts with a new one, and votes.") \
   X(remove_without_majority, "raft-remove-without-majority", "raft", \
     "A leader removes a voter although no majority of the others can be reached.") \
+  X(vote_after_partial_repair, "raft-vote-after-partial-repair", "raft", \
+    "A node votes although no member has supplied one of its damaged records.") \
+  X(discard_damaged_log, "raft-discard-damaged-log", "raft", \
+    "A damaged node always waits for a leader.") \
+  X(never_scrub, "raft-never-scrub", "raft", \
+    "A running node does not reread its files.") \
+  X(lead_with_slow_disk, "raft-lead-with-slow-disk", "raft", \
+    "A leader stays although its disk trails the quorum.") \
   X(ship_damage_again, "raft-ship-damage-again", "raft", \
     "A leader sends a damaged record again and again.")
 // clang-format on

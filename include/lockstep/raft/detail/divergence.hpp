@@ -35,8 +35,10 @@ struct member_report {
   std::string announcement;
   std::uint64_t wants_states_until = 0;  ///< asks for hashes of the state, whatever its size, up to this period
   std::vector<checkpoint> checkpoints;   ///< ascending
-  std::string more;
+  std::string more;                      ///< a letter for each ability
 };
+
+enum class ability : char { supplies_records = 'r', has_full_priority = 'p' };
 
 struct divergence {
   enum class whose : std::uint8_t { none, another_node, undecided, this_node };  ///< in rising order of harm
@@ -79,6 +81,13 @@ class divergence_check {
   // --- reports
 
   void announce(std::string what);
+  /// Call it before the first connection.
+  void add_ability(ability own) { own_.more += static_cast<char>(own); }
+  /// False unless that node is connected and has reported it.
+  [[nodiscard]] bool has_ability(node_id id, ability wanted) const {
+    const auto found = others_.find(id);
+    return found != others_.end() && found->second.more.find(static_cast<char>(wanted)) != std::string::npos;
+  }
   [[nodiscard]] std::uint64_t serial() const noexcept { return own_.serial; }
   [[nodiscard]] byte_buffer encode_report() const;
   /// @return false if the bytes are no report.

@@ -8,7 +8,7 @@
 
 namespace lockstep::raft {
 
-LOCKSTEP_DECL std::string metrics_text(const node_status& status, std::size_t sessions) {
+LOCKSTEP_DECL std::string metrics_text(const node_status& status, std::size_t sessions, const vitals& machine) {
   std::string labels = "{cluster=\"";
   for (const char each : status.cluster) {
     if (each == '"' || each == '\\' || each == '\n') labels += '\\';
@@ -20,7 +20,8 @@ LOCKSTEP_DECL std::string metrics_text(const node_status& status, std::size_t se
   std::string name;
   const auto declare = [&](std::string_view its_name, std::string_view help) {
     name.assign("lockstep_").append(its_name);
-    text.append("# HELP ").append(name).append(" ").append(help).append("\n# TYPE ").append(name).append(" gauge\n");
+    text.append("# HELP ").append(name).append(" ").append(help).append("\n# TYPE ").append(name);
+    text.append(name.ends_with("_total") ? " counter\n" : " gauge\n");
   };
   const auto sample = [&](std::uint64_t value, node_id peer = 0) {
     text.append(name).append(labels);
@@ -42,11 +43,13 @@ LOCKSTEP_DECL std::string metrics_text(const node_status& status, std::size_t se
   gauge("trouble", "1 if this node cannot work, for example with a full disk.", status.trouble.empty() ? 0 : 1);
   gauge("ready", "1 if clients may use this node.", status.not_ready.empty() ? 1 : 0);
   gauge("sessions", "The open client sessions.", sessions);
+  declare("repairs_total", "The repairs of this node's damaged files.");
+  sample(status.repairs);
   declare("peer_connected", "1 if this node is connected to that member.");
   for (const member_status& each : status.members) sample(each.connected ? 1 : 0, each.id);
   declare("peer_lag_records", "On the leader: the records that are not yet durable on that member.");
   for (const member_status& each : status.members) sample(each.lag, each.id);
-  return text;
+  return text + lockstep::metrics_text(machine, labels + "}");
 }
 
 }  // namespace lockstep::raft

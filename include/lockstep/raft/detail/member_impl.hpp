@@ -255,26 +255,12 @@ template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::execute_change(bytes_view arguments, duration limit) {
   const std::optional<change_list> list = decode_changes(arguments);
   if (!list || list->changes.size() != 1) co_return answer_of_node(errc::malformed);
-  const raft::change& one = list->changes.front();
-  change_error why = change_error::none;
-  std::error_code error;
-  if (!one.address.empty() && node_->core().members().is_member(one.node)) {
-    error = co_await node_->change_address(one.node, one.address, limit, why);
-  } else if (one.type == change_type::add_learner) {
-    error = co_await node_->add(one.node, one.address, limit, why);
-  } else if (one.type == change_type::add_voter) {
-    error = co_await node_->promote(one.node, limit, why);
-  } else {
-    error = co_await node_->remove(one.node, limit, why);
-  }
-  group_answer answer = answer_of_node(error);
+  auto changing = node_->apply_change(list->changes.front(), limit);
+  const change_outcome done = co_await std::move(changing);
+  group_answer answer = answer_of_node(done.error);
   answer.at.index = node_->core().members_index();
   answer.at.epoch = node_->core().term();
-  if (why != change_error::none) {
-    if (!error) answer.text = describe(why);
-    answer.error = std::make_error_code(std::errc::invalid_argument);
-    answer.outcome_unknown = false;
-  }
+  answer.text = done.text;
   co_return answer;
 }
 

@@ -164,6 +164,8 @@ node_status node_engine<Env>::status() const {
   made.refill = node_.storage.rebuild_target();
   links_.describe(made);
   made.not_ready = why_not_ready(made, !node_.leads() && node_.health.lags(core().applicable(), node_.env.now()));
+  if (made.not_ready.empty()) made.not_ready = certificate_trouble(node_.env);
+  made.repairs = node_.repairs;
   return made;
 }
 

@@ -41,6 +41,8 @@ class node_connection {
   awaitable<void> announce_group();
   /// Notifies the peer, if the channel has room, that the configuration at `index` excludes it.
   void announce_removal(index_t index);
+  /// The last `index` that it has announced.
+  [[nodiscard]] index_t announced_removal() const noexcept { return removal_; }
 
   /// Takes the facts of a notice without a refusal.
   void on_notice(const group_notice& notice) noexcept {
@@ -78,6 +80,7 @@ class node_connection {
   opened_by opener_;
   std::optional<group_id> announced_;
   std::uint64_t reported_ = 0;
+  index_t removal_ = 0;
   group_id peer_group_ = 0;
   std::optional<bool> peer_reports_;
   std::exception_ptr refused_;
@@ -133,7 +136,7 @@ template <environment Env>
 void node_connection<Env>::announce_removal(index_t index) {
   group_notice notice = new_notice();
   notice.removed = index;
-  if (understands_notices()) (void)channel_.try_send(group_notice::kind, notice.encode().view());
+  if (!understands_notices() || channel_.try_send(group_notice::kind, notice.encode().view())) removal_ = index;
 }
 
 template <environment Env>

@@ -64,7 +64,19 @@ class node_context {
   node_health health;
   bool needs_reports = false;  ///< the log has records that a release without reports would misread
 
+  index_t damaged = 0;        ///< see node_status::damaged
+  std::uint64_t repairs = 0;  ///< see node_status::repairs
+
   void start_core(stored_state stored);
+
+  void warn(const std::string& text) const {
+    if (options.on_damage) options.on_damage(text);
+  }
+  void note_repair(const std::string& text) {
+    ++repairs;
+    warn(text);
+    notify_changed();
+  }
 
   [[nodiscard]] basic_append_log<Env>& log() const noexcept { return storage.log(); }
   [[nodiscard]] node_id id() const noexcept { return options.core.id; }
@@ -164,7 +176,10 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       deadlines(on, [this](time_point) {
         wake_callers();
         return lockstep::detail::never;
-      }) {}
+      }) {
+  checks.add_ability(ability::supplies_records);
+  if (options.core.priority >= 100) checks.add_ability(ability::has_full_priority);
+}
 
 template <environment Env>
 void node_context<Env>::start_core(stored_state stored) {

@@ -28,6 +28,22 @@ class node_health {
     return (log_waits && now - log_moved_at_ >= patience_) || (writes_since_ && now - *writes_since_ >= patience_);
   }
 
+  /// For a leader: whether its disk has trailed the quorum again and again, each time for a twentieth of the patience.
+  bool trails_quorum(index_t commit, index_t durable, time_point now) noexcept {
+    constexpr int weight = 4;  // of a late sync against a timely one
+    if (now < next_look_) return false;
+    next_look_ = saturating_add(now, patience_ / 20);
+    if (durable < seen_commit_) {
+      lateness_ += weight;
+    } else if (commit != seen_commit_ && lateness_ > 0) {
+      --lateness_;
+    }
+    seen_commit_ = commit;
+    if (lateness_ < 20 * weight) return false;
+    lateness_ = 0;
+    return true;
+  }
+
   // --- the leader
 
   /// A leader has committed up to `commit`, and this node may apply up to `own`. After a start or a snapshot,
@@ -48,6 +64,9 @@ class node_health {
   duration patience_;
   time_point log_moved_at_{};
   std::optional<time_point> writes_since_;
+  time_point next_look_{};
+  index_t seen_commit_ = 0;
+  int lateness_ = 0;
   index_t owed_ = 0;
   bool has_caught_up_ = false;
   time_point due_at_{};

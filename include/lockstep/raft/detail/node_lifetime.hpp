@@ -12,7 +12,8 @@ node_engine<Env>::node_engine(Env& env, node_options options, std::unique_ptr<an
     : node_(env, std::move(options), *this),
       applier_(node_, std::move(machine)),
       snapshots_(node_, applier_),
-      links_(node_, snapshots_) {}
+      links_(node_, snapshots_),
+      repair_(node_, applier_, snapshots_, links_) {}
 
 template <environment Env>
 node_engine<Env>::~node_engine() {
@@ -76,6 +77,8 @@ awaitable<void> node_engine<Env>::run() {
   driver.spawn(links_.run());
   driver.spawn(publish_moves());
   if (core().must_refill() != 0) driver.spawn(end_refill());
+  if (node_.storage.may_mend()) driver.spawn(repair_.mend());
+  if (node_.options.scrub_pause > duration(0)) driver.spawn(repair_.scrub());
 
   std::optional<std::system_error> damage;
   salvaged_state found;
@@ -95,10 +98,10 @@ awaitable<void> node_engine<Env>::run() {
 template <environment Env>
 awaitable<void> node_engine<Env>::end_refill() {
   while (!node_.stopped() && core().must_refill() != 0) (void)co_await node_.wait_for_change();
-  if (node_.stopped()) co_return;
+  if (node_.stopped() || !node_.storage.is_rebuilding()) co_return;
   const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage.end_rebuild()); };
   co_await node_.retry_while_disk_full(write);
-  node_.notify_changed();
+  node_.note_repair("the log is repaired from the leader");
 }
 
 template <environment Env>

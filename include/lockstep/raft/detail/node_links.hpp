@@ -11,6 +11,7 @@
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/raft/detail/node_connection.hpp"
 #include "lockstep/raft/detail/node_snapshot_transfer.hpp"
+#include "lockstep/raft/member_change.hpp"
 #include "lockstep/rpc/backoff.hpp"
 
 #include <list>
@@ -45,6 +46,20 @@ class node_links {
   [[nodiscard]] bool connected(node_id id) const;
   /// Fills in the fields that concern other nodes.
   void describe(node_status& status) const;
+  [[nodiscard]] bool is_removed() const;
+  /// Looks at the node at the new address. @return objection_to_newcomer(); nothing if no node answers within `limit`.
+  awaitable<std::string> examine(change wanted, duration limit);
+
+  // --- for node_repair, in node_records.hpp
+
+  /// The connected nodes that fetch() can ask.
+  [[nodiscard]] id_set sources() const;
+  /// Returns what that node sends as the records after `before`, unverified. One call at a time.
+  awaitable<byte_buffer> fetch(node_id from, position before);
+  /// Connects to these members, although the log does not name them.
+  void begin_mending(std::map<node_id, std::string> members);
+  void end_mending();
+  [[nodiscard]] bool has_ignored_leader() const noexcept { return has_ignored_leader_; }
 
  private:
   using connection = node_connection<Env>;
@@ -66,8 +81,20 @@ class node_links {
     typename basic_append_log<Env>::read_place place;  // the next record to ship
     position shipped;                                  // the record before that
     index_t ever_shipped = 0;                          // the greatest index so far
+    index_t damaged = 0;                               // it gets a snapshot in place of this record
     snapshot_sender<Env> snapshot;
+    std::optional<position> wants_after;  // it has asked for the records after this
   };
+  struct pending_fetch {
+    node_id from = 0;
+    position before;
+    bool is_sent = false;
+    std::optional<byte_buffer> records;
+  };
+
+  [[nodiscard]] const std::map<node_id, std::string>& addresses() const {
+    return former_members_.empty() ? node_.core->members().addresses : former_members_;
+  }
 
   remote& remote_of(node_id id) { return remotes_.try_emplace(id, *this, id).first->second; }
   void dial_new_members();
@@ -82,7 +109,6 @@ class node_links {
   void report_disconnect(node_id id);
   void report_refusal(node_id id);
   [[nodiscard]] member_status status_of(node_id id, index_t last) const;
-  [[nodiscard]] bool is_removed() const;
 
   // node_replication.hpp
   awaitable<void> ship(remote& peer, connection& via);
@@ -96,6 +122,15 @@ class node_links {
   bool is_intact(const record_batch& records, const position& before);
   bool may_ship(remote& peer, connection& via);
   void refuse(remote& peer, connection& via, errc cause, const std::string& why);
+  void tell_if_removed(const remote& peer, connection& via);
+
+  // node_records.hpp
+  [[nodiscard]] bool has_records_frame(const remote& peer) const {
+    return peer.wants_after || (fetching_ && fetching_->from == peer.id && !fetching_->is_sent);
+  }
+  awaitable<void> send_records_frame(remote& peer, connection& via);
+  void on_records_frame(remote& peer, const frame_view& frame);
+  void ignore(const frame_view& frame);
 
   node_context<Env>& node_;
   node_snapshots<Env>& snapshots_;
@@ -105,7 +140,9 @@ class node_links {
   std::optional<time_point> last_leader_message_;
   std::string last_refusal_;
   index_t removed_at_ = 0;  // the leader has reported that this configuration excludes this node; 0: none
-  index_t damaged_ = 0;     // see node_status::damaged
+  std::unique_ptr<pending_fetch> fetching_;
+  std::map<node_id, std::string> former_members_;
+  bool has_ignored_leader_ = false;
   wait_list primary_changed_;
   gate connections_;
 };
@@ -128,7 +165,7 @@ awaitable<void> node_links<Env>::run() {
 template <environment Env>
 void node_links<Env>::dial_new_members() {
   const std::map<node_id, std::string>& moves = node_.storage.moves();
-  for (const auto& [id, where] : node_.core->members().addresses) {
+  for (const auto& [id, where] : addresses()) {
     if (id == node_.id()) continue;
     remote& peer = remote_of(id);
     const auto moved = moves.find(id);
@@ -155,7 +192,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
   Env& env = node_.env;
   const node_options& options = node_.options;
   backoff delays(options.reconnect_least, options.reconnect_most);
-  while (!node_.stopped() && node_.core->members().is_member(peer.id)) {
+  while (!node_.stopped() && addresses().contains(peer.id)) {
     if (options.connect && !peer.connections.empty()) {
       (void)co_await primary_changed_.wait();
       continue;
@@ -218,6 +255,31 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, 
   co_return std::make_unique<channel_adaptor<basic_channel<Env>>>(std::move(over));
 }
 
+// It connects as a client, because the other node may have a member with this node's id.
+template <environment Env>
+awaitable<std::string> node_links<Env>::examine(change wanted, duration limit) {
+  const std::optional<address> where = address::parse(wanted.address);
+  if (!where || node_.options.connect) co_return std::string();
+  channel_options asking = hello_to(0);
+  asking.node = 0;
+  asking.admit = nullptr;
+  asking.handshake_timeout = asking.idle_timeout = std::max<duration>(limit / 2, std::chrono::milliseconds(1));
+  node_id its_id = 0;
+  group_id its_group = 0;
+  try {
+    auto stream = co_await node_.env.connect(*where, asking.handshake_timeout);
+    basic_channel<Env> over(node_.env, std::move(stream), asking);
+    (void)co_await over.handshake();
+    its_id = over.peer().node;
+    const frame_view frame = co_await over.receive();
+    if (const auto notice = group_notice::decode(frame)) its_group = notice->group;
+  } catch (const std::system_error& error) {
+    if (is_cancelled(error.code())) throw;
+    if (error.code() == errc::wrong_cluster) co_return std::string(error.what()) + "; nothing was changed";
+  }
+  co_return objection_to_newcomer(wanted, its_id, its_group, node_.group());
+}
+
 // --- handshakes
 
 template <environment Env>
@@ -269,6 +331,13 @@ awaitable<void> node_links<Env>::serve(basic_channel<Env>& from) {
 
 template <environment Env>
 awaitable<void> node_links<Env>::serve(any_channel& from) {
+  if (from.peer().node == 0 && knows_groups(from.peer().features)) {  // see examine()
+    group_notice notice;
+    notice.group = node_.group();
+    const encoded_words words = notice.encode();
+    co_await from.send(group_notice::kind, words.view());
+    co_return;
+  }
   if (from.peer().node == 0) throw std::system_error(errc::wrong_node, "only members may open a Raft connection");
   if (node_.stopped()) throw std::system_error(errc::closed);
   if (node_.options.connect) {  // no handshake has checked this
@@ -343,7 +412,7 @@ template <environment Env>
 void node_links<Env>::describe(node_status& status) const {
   status.refused = last_refusal_;
   status.removed = is_removed();
-  status.damaged = damaged_;
+  status.damaged = node_.damaged;
   if (last_leader_message_ && !node_.leads()) status.leader_silent_for = node_.env.now() - *last_leader_message_;
   node_.core->members().for_each_member([&](node_id id) {
     if (id != node_.id()) status.members.push_back(status_of(id, status.core.last));
@@ -357,6 +426,7 @@ member_status node_links<Env>::status_of(node_id id, index_t last) const {
   made.id = id;
   made.votes = members.voters.contains(id);
   made.connected = connected(id);
+  made.has_full_priority = node_.checks.has_ability(id, ability::has_full_priority);
   if (const auto where = members.addresses.find(id); where != members.addresses.end()) made.address = where->second;
   if (const auto peer = remotes_.find(id); peer != remotes_.end()) {
     if (peer->second.last_message) made.silent_for = node_.env.now() - *peer->second.last_message;
@@ -381,3 +451,4 @@ bool node_links<Env>::is_removed() const {
 }  // namespace lockstep::raft::detail
 
 #include "lockstep/raft/detail/node_other_frames.hpp"
+#include "lockstep/raft/detail/node_records.hpp"

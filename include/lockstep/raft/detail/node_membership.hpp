@@ -95,13 +95,53 @@ bool node_engine<Env>::keeps_majority(const change_list& changes) const {
 }
 
 template <environment Env>
+change_error node_engine<Env>::check_change(const change& wanted) const {
+  if (const change_error why = check_single_change(core().members(), wanted); why != change_error::none) return why;
+  if (wanted.type != change_type::remove) return change_error::none;
+  change_list list;
+  list.changes.push_back(wanted);
+  if (const change_result after = raft::apply(core().members(), list); !after) return after.error;
+  return keeps_majority(list) ? change_error::none : change_error::no_majority_left;
+}
+
+template <environment Env>
+awaitable<change_outcome> node_engine<Env>::apply_change(change wanted, duration limit) {
+  const gate::holder inside(node_.driver.callers());
+  const time_point until = node_.deadline_after(limit);
+  change_outcome done;
+  if (node_.leads() && !wanted.address.empty()) {
+    auto examining = links_.examine(wanted, std::min<duration>(limit / 2, node_.options.connect_timeout));
+    done.text = co_await std::move(examining);
+  }
+  limit = until - node_.env.now();
+  if (!done.text.empty()) {
+    done.error = std::make_error_code(std::errc::invalid_argument);
+  } else if (!wanted.address.empty() && core().members().is_member(wanted.node)) {
+    done.error = co_await change_address(wanted.node, wanted.address, limit, done.why);
+  } else if (wanted.type == change_type::add_learner) {
+    done.error = co_await add(wanted.node, wanted.address, limit, done.why);
+  } else if (wanted.type == change_type::add_voter) {
+    done.error = co_await promote(wanted.node, limit, done.why);
+  } else if (wanted.type == change_type::remove) {
+    done.error = co_await remove(wanted.node, limit, done.why);
+  } else {
+    done.error = std::make_error_code(std::errc::invalid_argument);
+    done.text = "a witness is added by change_members()";
+  }
+  if (done.why != change_error::none) {
+    done.error = std::make_error_code(std::errc::invalid_argument);
+    done.text = describe(done.why);
+  }
+  co_return done;
+}
+
+template <environment Env>
 awaitable<std::error_code> node_engine<Env>::change_one(change wanted, duration limit, change_error& why) {
   auto input = [this, &why, one = std::move(wanted)](std::error_code& refused) -> const effects& {
-    why = node_.leads() ? check_single_change(core().members(), one) : change_error::none;
+    why = node_.leads() ? check_change(one) : change_error::none;
+    if (why != change_error::none) return no_effects();
     change_list list;
     list.changes.push_back(one);
-    if (node_.leads() && one.type == change_type::remove && !keeps_majority(list)) why = change_error::no_majority_left;
-    if (why != change_error::none) return no_effects();
     return node_.core->change_members(list, refused, why);
   };
   return reconfigure(std::move(input), limit, why);

@@ -15,10 +15,14 @@ void node_links<Env>::after_message(remote& peer, connection& via, const message
     if (result.append_error) throw std::system_error(*result.append_error);
     removed_at_ = 0;
     if (result.bad_records) throw std::system_error(errc::bad_checksum, "records of node " + std::to_string(peer.id));
-  } else if (in.type == message_type::vote_request && node_.leads() && node_.members_are_committed()) {
-    // A removed node keeps campaigning if the record of its removal never reached it.
-    if (!node_.core->members().is_member(peer.id)) via.announce_removal(node_.core->members_index());
   }
+}
+
+// The record of a removal need not reach the removed node, which keeps connecting to the members that it knows.
+template <environment Env>
+void node_links<Env>::tell_if_removed(const remote& peer, connection& via) {
+  if (!node_.leads() || node_.core->progress_of(peer.id) || !node_.members_are_committed() || via.refused()) return;
+  if (via.announced_removal() != node_.core->members_index()) via.announce_removal(node_.core->members_index());
 }
 
 template <environment Env>
@@ -90,7 +94,11 @@ bool node_links<Env>::is_intact(const record_batch& records, const position& bef
   } catch (const std::system_error&) {
     const bool has_stand_in = next <= node_.storage.commits().last().index && node_.options.snapshot_after_bytes != 0;
     if (!has_stand_in) node_.driver.fail(std::current_exception());
-    damaged_ = next;
+    if (has_stand_in && node_.damaged != next) {
+      node_.warn(node_.log().directory() + ": record " + std::to_string(next) +
+                 " is damaged, and a snapshot is sent in its place. Check the disk");
+    }
+    node_.damaged = next;
     node_.notify_changed();
     return false;
   }

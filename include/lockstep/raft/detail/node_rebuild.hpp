@@ -4,8 +4,8 @@
 // another folder (raft/refill_file.hpp), and the damaged folder stays for the operator. The node does not vote until
 // the group has sent it every record that it may have acknowledged.
 //
-// Damaged files cannot prove which records those are, so a leader's messages decide: see core::is_refilled(). The scan
-// of the files finds the members, and how much is missing at least.
+// The scan of the files finds the members, and how much is missing at least. If node_repair.hpp cannot make the files
+// whole, they do not prove which records those are, and a leader's messages decide: see core::is_refilled().
 #pragma once
 
 #include "lockstep/base/paths.hpp"

@@ -125,11 +125,16 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       continue;
     }
     if (via.must_announce_group() && !via.refused()) co_await via.announce_group();
+    if (has_records_frame(peer) && !via.refused()) {
+      co_await send_records_frame(peer, via);
+      continue;
+    }
     const append_plan plan = may_ship(peer, via) ? node_.core->next_append(peer.id) : append_plan();
     if (plan.send == append_plan::what::nothing) {
+      tell_if_removed(peer, via);
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
-    } else if (plan.send == append_plan::what::snapshot || plan.next <= damaged_) {
-      co_await peer.snapshot.send(via.channel(), damaged_);
+    } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged) {
+      co_await peer.snapshot.send(via.channel(), peer.damaged);
     } else if (const std::optional<message> out = read_append(peer, plan)) {
       node_.core->sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
       const encoded_words words = encode_message(*out);
@@ -172,7 +177,10 @@ std::optional<message> node_links<Env>::read_append(remote& peer, const append_p
   if (plan.send == append_plan::what::records) {
     out.records = log.read(peer.place, node_.options.max_batch_bytes, visibility::staged).up_to(plan.last);
     // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here.
-    if (plan.next <= peer.ever_shipped && !is_intact(out.records, out.at)) return std::nullopt;
+    if (plan.next <= peer.ever_shipped && !is_intact(out.records, out.at)) {
+      peer.damaged = node_.damaged;
+      return std::nullopt;
+    }
     peer.ever_shipped = std::max(peer.ever_shipped, out.records.last());
     if (!plan.payloads) out.records = strip_commands(out.records);
     for (const record each : out.records) peer.shipped = each.position();
@@ -190,6 +198,14 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     co_await this_coro::throw_if_cancelled(false);  // the frame must stay valid until its effects are performed
     if (frame.kind == group_notice::kind) on_group_notice(peer, via, frame);
     if (frame.kind == group_notice::kind || via.refused()) continue;
+    if (frame.kind == records_frame::request || frame.kind == records_frame::reply) {
+      on_records_frame(peer, frame);
+      continue;
+    }
+    if (node_.storage.may_mend()) {
+      ignore(frame);
+      continue;
+    }
     peer.last_message = node_.env.now();
     if (node_.core->leader() == peer.id) last_leader_message_ = peer.last_message;
     if (is_of_snapshots(frame.kind)) {

@@ -40,6 +40,16 @@ class node_snapshots {
     if (applier_.is_on_disk() && has_whole_state_) want(content::placeholder);
   }
 
+  /// Makes a snapshot due, because the newest one is damaged.
+  void renew() { want(applier_.is_on_disk() ? content::placeholder : content::whole); }
+  /// Takes a snapshot that was copied into the store, and restores it unless the state is that far already.
+  awaitable<void> adopt(const snapshot_info& copied) {
+    if (applier_.applied().index < copied.id.at.index) co_await restore(copied.id.at.index);
+    newest_index_ = copied.id.at.index;
+    has_whole_state_ = !holds_placeholder(store(), copied);
+    release_whole();
+  }
+
   /// Brings the state machine to the `newest` snapshot, unless it has stored a later state by itself.
   awaitable<void> load(const std::optional<snapshot_info>& newest);
   /// Stores a completely received snapshot, and replaces the state and the log with it. Must not be cancelled.

@@ -91,14 +91,16 @@ instant node_engine<Env>::deadline() const {
 
 template <environment Env>
 const effects& node_engine<Env>::tick() {
-  if (node_.leads() && core().commit() > log().acked().index) hand_over_if_stalled();
+  if (node_.leads()) hand_over_if_slow();
   return node_.core->tick(node_.now());
 }
 
-// The others commit without this leader, which can apply nothing.
+// The others commit without this leader, which answers a client only after its own sync.
 template <environment Env>
-void node_engine<Env>::hand_over_if_stalled() {
-  if (!node_.is_stalled() || node_.env.now() < next_hand_over_) return;
+void node_engine<Env>::hand_over_if_slow() {
+  const bool is_slow = node_.health.trails_quorum(core().commit(), log().acked().index, node_.env.now());
+  const bool is_stalled = core().commit() > log().acked().index && node_.is_stalled();
+  if (!(is_slow || is_stalled) || node_.env.now() < next_hand_over_) return;
   next_hand_over_ = node_.deadline_after(node_.health.patience());
   node_.driver.post([this] {
     std::error_code ignored;

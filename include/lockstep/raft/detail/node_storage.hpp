@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/log/detail/segment_files.hpp"
 #include "lockstep/log/verified_records.hpp"
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/detail/node_clock.hpp"
@@ -86,6 +87,19 @@ class node_storage {
   awaitable<void> begin_rebuild(const salvaged_state& found);
   /// Lets later incarnations vote from their start.
   awaitable<void> end_rebuild();
+  [[nodiscard]] bool is_rebuilding() const noexcept { return rebuild_.needs_leader || rebuild_.index != 0; }
+
+  // --- repairing, see node_repair.hpp
+
+  /// Whether the previous generation may still yield all that this node has had.
+  [[nodiscard]] bool may_mend() const noexcept { return rebuild_.may_mend; }
+  awaitable<void> stop_mending();
+  [[nodiscard]] index_t last_before_damage() const noexcept { return rebuild_.index; }
+  [[nodiscard]] std::string former_path(std::string_view name) const {
+    return path_in_generation(options_.directory, name, rebuild_.generation - 1);
+  }
+  /// Returns the records that continue `before` in this generation or the previous one, for one message.
+  [[nodiscard]] byte_buffer intact_records_after(const position& before) const;
 
  private:
   [[nodiscard]] std::string path_of(std::string_view name) const {
@@ -139,7 +153,7 @@ awaitable<void> node_storage<Env>::open_data() {
 // A node creates its log before it enters its first term. Opening would make a new one, and destroy this evidence.
 template <environment Env>
 void node_storage<Env>::check_log_exists() const {
-  if (hard_->state().term == 0 || rebuild_.needs_leader || rebuild_.index != 0) return;
+  if (hard_->state().term == 0 || is_rebuilding()) return;
   std::error_code ec;
   for (const std::string& name : env_.list(path_of("log"), ec)) {
     if (log_files::parse_segment_name(name) != 0 || name == log_files::reset_intent) return;
@@ -322,7 +336,8 @@ bool node_storage<Env>::can_rebuild(const salvaged_state& found) const {
 
 template <environment Env>
 awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
-  const refill_state next{rebuild_.generation + 1, std::max({rebuild_.index, found.last, lost_}), true};
+  const bool may_mend = !is_rebuilding() && lost_ == 0 && !options_.witness;
+  const refill_state next{rebuild_.generation + 1, std::max({rebuild_.index, found.last, lost_}), true, may_mend};
   co_await write_refill(env_, options_.directory, next);
 }
 
@@ -331,6 +346,32 @@ awaitable<void> node_storage<Env>::end_rebuild() {
   const refill_state done{rebuild_.generation, 0, false};
   co_await write_refill(env_, options_.directory, done);
   rebuild_ = done;
+}
+
+// --- repairing
+
+template <environment Env>
+awaitable<void> node_storage<Env>::stop_mending() {
+  refill_state waiting = rebuild_;
+  waiting.may_mend = false;
+  co_await write_refill(env_, options_.directory, waiting);
+  rebuild_ = waiting;
+}
+
+template <environment Env>
+byte_buffer node_storage<Env>::intact_records_after(const position& before) const {
+  const auto read = [&](const std::string& directory, index_t last) {
+    try {
+      const lockstep::detail::segment_files<Env> files(env_, directory);
+      auto at = files.locate(before);
+      return at ? files.read(*at, last, options_.max_batch_bytes) : byte_buffer();
+    } catch (const std::system_error&) {
+      return byte_buffer();  // the caller asks another member
+    }
+  };
+  byte_buffer records = read(log_->directory(), log_->acked().index);
+  if (records.empty() && was_rebuilt()) records = read(former_path("log"), std::numeric_limits<index_t>::max());
+  return records;
 }
 
 }  // namespace lockstep::raft::detail

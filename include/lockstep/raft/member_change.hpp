@@ -1,0 +1,50 @@
+// The outcome of a change of one member, and the objections to an operator's slips. Pure. See
+// basic_node::apply_change().
+#pragma once
+
+#include "lockstep/raft/confchange.hpp"
+#include "lockstep/raft/group_id.hpp"
+
+#include <string>
+#include <system_error>
+
+namespace lockstep::raft {
+
+struct change_outcome {
+  change_outcome() {}
+
+  /// - No error: the change is committed.
+  /// - invalid_argument: it is refused. not_leader, overloaded, closed: it was not made, and may be tried again.
+  /// - timed_out: the outcome is unknown.
+  std::error_code error;
+  change_error why = change_error::none;  ///< the rule that has refused it; none also for a wrong node at the address
+  std::string text;                       ///< the human-readable reason for a refusal
+
+  [[nodiscard]] bool is_refused() const noexcept { return error == std::errc::invalid_argument; }
+};
+
+/// For a command that an operator has typed: why it cannot be meant. Empty: it may be. apply_change() accepts a change
+/// that is in effect already, so that a program can retry it.
+inline std::string objection_to(const configuration& now, const change& wanted) {
+  const std::string name = "node " + std::to_string(wanted.node);
+  if (wanted.address.empty()) return now.is_member(wanted.node) ? std::string() : name + " is not a member";
+  for (const auto& [id, where] : now.addresses) {
+    if (where != wanted.address) continue;
+    const char* const fault = id == wanted.node ? " is a member already, at " : " has the address ";
+    return ("node " + std::to_string(id)).append(fault).append(where);
+  }
+  return {};
+}
+
+/// Why the node that answers at the new address must not become that member. Empty: it may. 0 stands for an unknown id.
+inline std::string objection_to_newcomer(const change& wanted, node_id its_id, group_id its_group, group_id own_group) {
+  const std::string it = "the node at " + wanted.address;
+  if (its_id != 0 && its_id != wanted.node) {
+    return it + " is node " + std::to_string(its_id) + ", not " + std::to_string(wanted.node) + "; nothing was changed";
+  }
+  if (its_group == 0 || own_group == 0 || its_group == own_group) return {};
+  return it + " has data of another group (" + name_of(its_group) + ", and this one is " + name_of(own_group) +
+         "); nothing was changed. A new member joins with an empty directory, and without a list of founders";
+}
+
+}  // namespace lockstep::raft
