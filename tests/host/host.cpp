@@ -48,6 +48,55 @@ TEST(host, a_machine_that_returns_to_quiet_groups_catches_up) {
   for (raft::group_number group = 0; group < 5; ++group) EXPECT_EQ(c.text_of(1, group), "ab");
 }
 
+std::vector<int> leaders_by_machine(hosts& c, raft::group_number groups) {
+  std::vector<int> counts(c.machines.size());
+  for (raft::group_number group = 0; group < groups; ++group) ++counts[c.commit(group, "x") - 1];
+  return counts;
+}
+
+TEST(host, spreads_its_leaders_after_each_start_and_loss_of_a_machine) {
+  hosts c(3, 12);
+  c.start_all();
+  c.world.run_for(10s);
+  EXPECT_THAT(leaders_by_machine(c, 12), testing::ElementsAre(4, 4, 4));
+  c.machines[1].node->lose_power({});
+  c.world.run_for(10s);
+  EXPECT_THAT(leaders_by_machine(c, 12), testing::ElementsAre(0, 6, 6));
+  c.start_machine(1);
+  c.world.run_for(10s);
+  EXPECT_THAT(leaders_by_machine(c, 12), testing::ElementsAre(4, 4, 4));
+
+  const hosts::work move = [](hosts::host::node_type& node, tape&) -> awaitable<void> {
+    (void)co_await node.transfer(2);
+  };
+  EXPECT_FALSE(c.on(1, c[1].with(0, move)));
+  c.world.run_for(60s);
+  EXPECT_EQ(c.commit(0, "x"), 2U) << "a transfer by hand lasts";
+}
+
+TEST(host, a_machine_with_a_lower_priority_gets_no_turn) {
+  hosts c(3, 12);
+  c.start_machine(1);
+  c.start_machine(2);
+  c.options.group.core.priority = 50;
+  c.start_machine(3);
+  c.world.run_for(10s);
+  EXPECT_THAT(leaders_by_machine(c, 12), testing::ElementsAre(6, 6, 0));
+}
+
+TEST(host, its_groups_have_new_leaders_within_150_ms_of_a_kill) {
+  for (const node_id killed : {1U, 3U}) {  // the machine that dials, and one that is dialled
+    hosts c(3, 6);
+    c.start_all();
+    c.world.run_for(10s);
+    c.machines[killed].node->crash();
+    c.world.run_for(130ms);
+    const duration before = c.world.elapsed();
+    c.commit(static_cast<raft::group_number>(killed - 1), "a");
+    EXPECT_LT(c.world.elapsed() - before, 20ms);
+  }
+}
+
 TEST(host, groups_that_wait_together_share_a_sync) {
   hosts c(1, 30);
   c.start_all();

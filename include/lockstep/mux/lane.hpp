@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 
 namespace lockstep::mux {
 
@@ -29,11 +30,16 @@ class lane {
 
   /// Waits until `machine` is connected, and opens a subchannel without waiting for an answer.
   /// @param key  must belong to this lane: see lane_of().
+  /// @throws system_error: connection_refused, once for each key, when the machine's process has ended.
   /// Cancellation: throws operation_aborted.
   awaitable<std::unique_ptr<any_channel>> open(node_id machine, std::uint32_t key) {
-    const auto is_connected = [this, machine] { return ports_.contains(machine); };
-    const std::error_code cancelled = co_await connected_.wait_until(is_connected);
-    if (cancelled) throw std::system_error(cancelled);
+    while (!ports_.contains(machine)) {
+      if (const auto gone = refused_.find(machine); gone != refused_.end() && gone->second.insert(key).second) {
+        throw std::system_error(asio::error::connection_refused, "node " + std::to_string(machine));
+      }
+      const std::error_code cancelled = co_await connected_.wait();
+      if (cancelled) throw std::system_error(cancelled);
+    }
     const std::shared_ptr<port>& to = ports_.at(machine);
     std::uint32_t stream = 0;
     do {
@@ -50,6 +56,11 @@ class lane {
     if (event.is == wire_event::what::connected) {
       drop(machine, asio::error::connection_reset);
       ports_[machine] = std::make_shared<port>(event.on, connected_.get_executor());
+      refused_.erase(machine);
+      return connected_.notify_all();
+    }
+    if (event.is == wire_event::what::refused) {
+      refused_.try_emplace(machine);
       return connected_.notify_all();
     }
     const auto found = ports_.find(machine);
@@ -79,6 +90,7 @@ class lane {
   const acceptor accept_;
   const std::shared_ptr<detail::mailbox<wire_event>> inbox_;
   std::map<node_id, std::shared_ptr<port>> ports_;
+  std::map<node_id, std::set<std::uint32_t>> refused_;  // by machine: the keys that open() has told
   std::uint32_t opened_ = 0;
   wait_list connected_;
 };

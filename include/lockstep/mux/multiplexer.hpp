@@ -87,6 +87,7 @@ class basic_multiplexer {
 
   awaitable<void> dial(node_id id);
   awaitable<void> run_connection(basic_channel<Env>& over);
+  awaitable<void> probe(std::shared_ptr<wire> lost);
   awaitable<void> write(connection& to);
   awaitable<void> read(connection& from);
   awaitable<void> watch(connection& open);
@@ -206,7 +207,24 @@ awaitable<void> basic_multiplexer<Env>::run_connection(basic_channel<Env>& over)
   queue->close();
   tell_lanes(wire_event::what::lost, *here, ended.code());
   if (other.current.lock() == here) other.trouble = ended.what();
+  if (!connections_.is_closed() && ended.code() != errc::idle_timeout) dialling_.spawn(probe(queue));
   throw std::system_error(ended);
+}
+
+// A port that refuses connections shows that the process has ended, and so its groups need not wait for a timeout.
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::probe(std::shared_ptr<wire> lost) {
+  const machine& other = machines_[lost->peer.node];
+  typename Env::timer pause(env_);
+  pause.expires_after(options_.reconnect_least);
+  const std::error_code cancelled = co_await pause.wait();
+  if (cancelled || !other.where || !other.current.expired()) co_return;
+  try {
+    (void)co_await env_.connect(*other.where, options_.connect_timeout);
+  } catch (const std::system_error& error) {
+    if (error.code() != asio::error::connection_refused || !other.current.expired()) co_return;
+    for (const inbox& each : lanes_) each->push({wire_event::what::refused, lost, {}, error.code()});
+  }
 }
 
 template <environment Env>

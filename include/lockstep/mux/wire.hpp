@@ -69,7 +69,7 @@ class wire {
 
 /// What the multiplexer reports to a lane.
 struct wire_event {
-  enum class what : std::uint8_t { connected, received, has_room, lost };
+  enum class what : std::uint8_t { connected, received, has_room, lost, refused };
 
   what is = what::connected;
   std::shared_ptr<wire> on;

@@ -76,6 +76,8 @@ class basic_host_base {
   void set_machine(node_id id, address where) { connections_->set_machine(id, std::move(where)); }
   void forget_machine(node_id id) { connections_->forget_machine(id); }
   [[nodiscard]] std::vector<mux::machine_status> machines() const { return connections_->status(); }
+  /// Looks at every group, on its thread. It has no groups after close().
+  awaitable<host_status> status();
 
  protected:
   using hosted = detail::hosted_node<Env>;

@@ -1,4 +1,4 @@
-// host_options: the settings of a host of many Raft groups. See raft/host.hpp.
+// The settings and the status of a host of many Raft groups. See raft/host.hpp.
 #pragma once
 
 #include "lockstep/base/address.hpp"
@@ -29,6 +29,7 @@ struct host_options {
     group.log.hot_tail_bytes = 1 << 20;
     group.log.shrinks_when_idle = true;
     group.log.check_interval = std::chrono::seconds(30);
+    group.scrub_pause = std::chrono::hours(6);
   }
 
   node_id id = 0;         ///< this machine's id, which is its node id in every group; not 0
@@ -38,12 +39,24 @@ struct host_options {
   std::map<node_id, address> machines;
   std::string purpose = host_purpose;
 
-  /// For each group's node. The host sets core.id, cluster, directory, members, connect and log.journal. It uses
-  /// `channel` and the times of reconnecting for its own connections too.
+  /// For each group's node. The host sets core.id, cluster, directory, members, connect, on_damage and log.journal. It
+  /// uses `channel` and the times of reconnecting for its own connections too.
   node_options group;
   journal_options journal;
-  /// Gets a warning when a member has lost files, and is refilled by its group. It is called on that group's thread.
+  /// Gets a warning when a member has lost files, and those of node_options::on_damage, on that group's thread.
   std::function<void(group_number, const std::string&)> on_damage;
+  /// When a member has come or gone, its group's leader hands over to the voter whose turn it is by the group's number.
+  /// Only voters with the full core.priority take turns. Turn this off to place the leaders yourself.
+  bool spreads_leaders = true;
+};
+
+/// The sum of a host's running groups, for monitoring. Plain data.
+struct host_status {
+  std::size_t groups = 0;
+  std::size_t ready = 0;      ///< see node_status::not_ready
+  std::size_t led = 0;        ///< by this machine
+  std::uint64_t repairs = 0;  ///< see node_status::repairs
+  std::string not_ready;      ///< one of the groups that are not, and why; empty: all are
 };
 
 }  // namespace lockstep::raft

@@ -106,6 +106,16 @@ awaitable<std::error_code> basic_host_base<Env>::with_hosted(group_number group,
   co_return co_await run_on(on.executor(), on.with(group, use));
 }
 
+template <environment Env>
+awaitable<host_status> basic_host_base<Env>::status() {
+  const gate::holder inside(callers_);
+  host_status sum;
+  for (const auto& each : threads_) {
+    if (!callers_.is_closed()) co_await run_on(each->executor(), each->add_status(sum));
+  }
+  co_return sum;
+}
+
 // --- closing
 
 // The connections go first, so that the other machines elect new leaders while this one closes its files.

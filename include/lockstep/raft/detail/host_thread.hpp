@@ -3,6 +3,7 @@
 
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/mux/lane.hpp"
+#include "lockstep/raft/detail/host_leaders.hpp"
 #include "lockstep/raft/detail/known_groups.hpp"
 #include "lockstep/raft/heal.hpp"
 #include "lockstep/raft/host_options.hpp"
@@ -46,6 +47,7 @@ class host_thread {
   awaitable<void> remove(group_number number);
   awaitable<std::error_code> with(group_number number, const work& use);
   awaitable<outcome> propose(group_number number, bytes_view command, duration limit);
+  awaitable<void> add_status(host_status& sum);
   awaitable<void> close();
 
  private:
@@ -66,6 +68,7 @@ class host_thread {
   awaitable<bool> run_until_closed(group_number number, group& opened);
   awaitable<void> close_group(group_number number);
   void forget(group_number number);
+  awaitable<std::unique_ptr<any_channel>> connect(group_number number, node_id member);
   void accept(group_number number, std::unique_ptr<any_channel> from);
   static awaitable<void> serve(node_engine<Env>& node, gate::holder inside, std::unique_ptr<any_channel> from);
   void report(group_number number, const std::exception_ptr& failure);
@@ -82,6 +85,7 @@ class host_thread {
   std::map<group_number, group> groups_;
   bool closed_ = false;
   wait_list changed_;  // a group has left groups_
+  host_leaders<Env> leaders_;
   task_group tasks_;
 };
 
@@ -96,6 +100,11 @@ host_thread<Env>::host_thread(Env& env, const host_options& options, const typen
       lane_(env.get_executor(), options.id,
             [this](group_number number, std::unique_ptr<any_channel> from) { accept(number, std::move(from)); }),
       changed_(env.get_executor()),
+      leaders_(env, options,
+               [this](group_number number) {
+                 group* const found = find_open(number);
+                 return found ? &found->node->engine() : nullptr;
+               }),
       tasks_(env.get_executor()) {}
 
 // --- opening
@@ -126,7 +135,9 @@ node_options host_thread<Env>::options_of(group_number number, const group& of) 
   made.members.clear();
   // Every founder must write the same first record, however it spells the addresses.
   for (const node_id id : of.founders) made.members[id] = "host";
-  made.connect = [this, number](node_id member) { return lane_.open(member, number); };
+  made.connect = [this, number](node_id member) { return connect(number, member); };
+  if (options_.on_damage)
+    made.on_damage = [this, number](const std::string& text) { options_.on_damage(number, text); };
   return made;
 }
 
@@ -197,10 +208,21 @@ void host_thread<Env>::report(group_number number, const std::exception_ptr& fai
   }
 }
 
+// A node calls this whenever it has no connection to that member.
+template <environment Env>
+awaitable<std::unique_ptr<any_channel>> host_thread<Env>::connect(group_number number, node_id member) {
+  leaders_.on_connection_changed(number);
+  std::unique_ptr<any_channel> made = co_await lane_.open(member, number);
+  leaders_.on_connection_changed(number);
+  co_return made;
+}
+
 template <environment Env>
 void host_thread<Env>::accept(group_number number, std::unique_ptr<any_channel> from) {
-  if (group* const to = find_open(number))
-    tasks_.spawn(serve(to->node->engine(), gate::holder(to->users), std::move(from)));
+  group* const to = find_open(number);
+  if (!to) return;
+  leaders_.on_connection_changed(number);
+  tasks_.spawn(serve(to->node->engine(), gate::holder(to->users), std::move(from)));
 }
 
 template <environment Env>
@@ -241,6 +263,26 @@ awaitable<outcome> host_thread<Env>::propose(group_number number, bytes_view com
   co_return done;
 }
 
+template <environment Env>
+awaitable<void> host_thread<Env>::add_status(host_status& sum) {
+  constexpr std::size_t groups_per_turn = 100;
+  for (auto next = groups_.begin(); next != groups_.end();) {
+    const group_number number = next->first;
+    if (next->second.is_open) {
+      const node_status now = next->second.node->engine().status();
+      ++sum.groups;
+      sum.ready += now.not_ready.empty() ? 1 : 0;
+      sum.led += now.core.role == role::leader ? 1 : 0;
+      sum.repairs += now.repairs;
+      if (sum.not_ready.empty() && !now.not_ready.empty()) {
+        sum.not_ready = "group " + std::to_string(number) + ": " + now.not_ready;
+      }
+    }
+    if (sum.groups % groups_per_turn == 0) co_await asio::post(executor(), use_awaitable);
+    next = groups_.upper_bound(number);
+  }
+}
+
 // --- closing
 
 template <environment Env>
@@ -278,6 +320,7 @@ template <environment Env>
 awaitable<void> host_thread<Env>::close() {
   closed_ = true;
   first_failure steps;
+  co_await steps.of(leaders_.close());
   while (!groups_.empty()) co_await steps.of(close_group(groups_.begin()->first));
   co_await steps.of(tasks_.join());
   lane_.inbox()->close();
