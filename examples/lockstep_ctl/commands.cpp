@@ -178,20 +178,14 @@ awaitable<void> commands::change(raft::change_type type, node_id node, std::stri
   require_ok(answer);
 }
 
-awaitable<void> commands::check_newcomer(const raft::group_view& group) {
-  const std::string at = given_.at.to_string();
+awaitable<void> commands::check_newcomer() {
   const raft::member_view newcomer = co_await look_at(given_.at);
   if (newcomer.id == 0) refuse("start the new node first: " + newcomer.not_ready);
-  if (newcomer.id != given_.node) refuse(fmt::format("the node at {} is node {}", at, newcomer.id));
-  if (newcomer.group == 0 || !group.members.contains(group.leader)) co_return;
-  const address leader = address::parse(group.members.at(group.leader)).value_or(address());
-  const raft::member_view ours = co_await look_at(leader);
-  if (ours.group != 0 && ours.group != newcomer.group) refuse("the node at " + at + " has data of another group");
 }
 
 awaitable<void> commands::add() {
   const raft::group_view group = co_await find_group();
-  co_await check_newcomer(group);
+  co_await check_newcomer();
   const std::string at = given_.at.to_string();
   co_await change(raft::change_type::add_learner, given_.node, at);
   const bool is_new = !group.members.contains(given_.node);
@@ -217,7 +211,7 @@ awaitable<void> commands::replace() {
   if (given_.node == given_.old_node) throw examples::usage_error("the new node needs an id of its own");
   const raft::group_view group = co_await find_group();
   require_member(group, given_.old_node);
-  co_await check_newcomer(group);
+  co_await check_newcomer();
   const std::string at = given_.at.to_string();
   co_await change(raft::change_type::add_learner, given_.node, at);
   try {

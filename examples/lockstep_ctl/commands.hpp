@@ -55,7 +55,7 @@ class commands {
   awaitable<reply> call(address at, std::uint32_t method, duration limit);
   awaitable<raft::group_view> find_group();
   awaitable<raft::member_view> look_at(address at);
-  awaitable<void> check_newcomer(const raft::group_view& group);
+  awaitable<void> check_newcomer();
   awaitable<void> change(raft::change_type type, node_id node, std::string at);
   void print_done(const std::string& text) const;
 

@@ -24,7 +24,7 @@ enum class verb : std::uint8_t {
   add,  ///< as a learner; for a member, changes its address
   promote,
   remove,
-  note_removal,  ///< from the leader to a node that it has removed
+  note_removal,  ///< from a leader of release 0.2.0 to a node that it has removed
 };
 
 struct request {

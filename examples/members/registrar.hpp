@@ -42,12 +42,9 @@ class registrar {
   awaitable<answer> carry_out(request asked);
   awaitable<answer> forward(request asked);
   awaitable<answer> change(request asked);
-  awaitable<std::string> why_not_add(const request& asked);
+  awaitable<std::string> examine(const raft::change& wanted);
 
-  awaitable<void> follow_changes();
   void report_changes();
-  awaitable<void> look_for_removal();
-  [[nodiscard]] bool is_forsaken_learner() const;
 
   [[nodiscard]] answer answer_with(verdict is, std::string text = {}) const;
   [[nodiscard]] const raft::configuration& config() const { return node_.core().members(); }

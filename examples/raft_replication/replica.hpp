@@ -110,7 +110,6 @@ class replica {
   awaitable<reply> catch_up(time_point deadline);
   awaitable<reply> list_some(std::string prefix, time_point deadline);
   awaitable<reply> change(const request& asked, time_point deadline);
-  awaitable<std::string> why_not_add(const request& asked, duration limit);
   awaitable<reply> transfer(const request& asked, time_point deadline);
   awaitable<reply> take_snapshot(time_point deadline);
 

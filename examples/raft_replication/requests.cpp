@@ -1,6 +1,5 @@
 // Executes a replica's requests, locally or through the leader. Each change is applied once.
 #include "common/exit_codes.hpp"
-#include "raft_replication/asking.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/replica.hpp"
 #include "raft_replication/tables.hpp"
@@ -178,66 +177,17 @@ awaitable<reply> replica::list_some(std::string prefix, time_point deadline) {
   co_return answer;
 }
 
-/// Checks that the node at the new member's address has the right id and no data of another group. Returns the
-/// objection; empty if there is none, or the node is not running yet.
-awaitable<std::string> replica::why_not_add(const request& asked, duration limit) {
-  const std::optional<address> where = address::parse(asked.address);
-  if (!where) co_return std::string();
-  rpc_client_options with({*where}, client_purpose, options_.cluster);
-  with.connect_timeout = limit;
-  with.waits_for_server = false;
-  rpc_client there(env_, std::move(with));
-  json report;
-  try {
-    report = co_await status_of(there, limit);
-  } catch (const examples::exit_error&) {
-    co_return std::string();
-  }
-  const json id = report.value("id", json());
-  if (id.is_number() && id != asked.node) {
-    co_return fmt::format("the node at {} is node {}, not {}; nothing was changed", asked.address, id.dump(),
-                          asked.node);
-  }
-  const json theirs = report.value("group", json());
-  const raft::group_id ours = node_->status().group;
-  if (ours == 0 || !theirs.is_string() || theirs == raft::name_of(ours)) co_return std::string();
-  co_return fmt::format(
-      "the node at {} has data of another group ({}, and this one is {}); nothing was changed. A new member is started "
-      "with --join and an empty directory",
-      asked.address, theirs.get<std::string>(), raft::name_of(ours));
-}
-
 awaitable<reply> replica::change(const request& asked, time_point deadline) {
-  const raft::configuration& now = node_->core().members();
-  const auto known = now.addresses.find(asked.node);
-  reply refused;
-  refused.code = reply_code::refused;
-  const bool moves = asked.what == verb::add && now.is_member(asked.node);
-  if (moves && known != now.addresses.end() && known->second == asked.address) {
-    refused.words = fmt::format("node {} is a member already, at {}", asked.node, known->second);
-    co_return refused;
-  }
-  if (asked.what != verb::add && !now.is_member(asked.node)) {
-    refused.words = fmt::format("node {} is not a member", asked.node);
-    co_return refused;
-  }
-  if (asked.what == verb::add) {
-    for (const auto& [id, where] : now.addresses) {
-      if (where != asked.address) continue;
-      refused.words = fmt::format("node {} has the address {}", id, where);
-      co_return refused;
-    }
-    refused.words = co_await why_not_add(asked, std::min<duration>(left_until(deadline, env_.now()) / 2, 1s));
-    if (!refused.words.empty()) co_return refused;
-  }
   raft::change one;
-  const bool votes = now.voters.incoming.contains(asked.node);
-  one.type = moves && votes                ? raft::change_type::add_voter  // only its address changes
-             : asked.what == verb::add     ? raft::change_type::add_learner
+  one.type = asked.what == verb::add       ? raft::change_type::add_learner
              : asked.what == verb::promote ? raft::change_type::add_voter
                                            : raft::change_type::remove;
   one.node = asked.node;
   one.address = asked.address;
+  reply refused;
+  refused.code = reply_code::refused;
+  refused.words = raft::objection_to(node_->core().members(), one);
+  if (!refused.words.empty()) co_return refused;
   const raft::group_answer done = co_await member_->change(std::move(one), left_until(deadline, env_.now()));
   co_return to_reply(done);
 }

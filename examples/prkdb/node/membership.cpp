@@ -62,8 +62,7 @@ bool membership::is_called(node_id number, const std::string& name) {
 
 member_role membership::own_role() const {
   const auto& core = raft_.core();
-  if (removed_after_ == core.members_index()) return member_role::removed;
-  if (core.leader() == 0 && raft_.status().removed) return member_role::removed;
+  if (raft_.is_removed()) return member_role::removed;
   if (group().voters.contains(core.id())) return member_role::voter;
   return group().is_member(core.id()) ? member_role::learner : member_role::joining;
 }
@@ -84,23 +83,6 @@ awaitable<member_list> membership::list(const members_request& asked) {
     if (late) throw error(fault::unavailable, no_leader);
   }
   co_return known();
-}
-
-awaitable<void> membership::ask_whether_removed() {
-  const node_id self = raft_.core().id();
-  const index_t asked_at = raft_.core().members_index();
-  std::string others;
-  for (const auto& [number, where] : group().addresses) {
-    if (number != self) others += (others.empty() ? "" : ",") + where;
-  }
-  try {
-    client asked(node_.in, others, node_.as_client());
-    const member_list now = co_await asked.members(true);
-    const auto is_self = [self](const member_entry& each) { return member_number(each.name) == self; };
-    if (std::none_of(now.members.begin(), now.members.end(), is_self)) removed_after_ = asked_at;
-  } catch (const error&) {
-    // The caller reports that it reaches no leader, and asks again.
-  }
 }
 
 // --- the leader's changes
@@ -135,33 +117,29 @@ awaitable<void> membership::add(const std::string& name, const std::string& addr
   const stored_name entry{name, true};
   co_await store(number, entry);
   require_free(name, address);  // another request may have come between
-  raft::change_error why{};
-  const std::error_code failed = co_await raft_.add(number, address, node_.config.timing.request_timeout, why);
-  require_committed(failed, why, name);
+  const raft::change adding{raft::change_type::add_learner, number, address};
+  co_await commit(adding, name, node_.config.timing.request_timeout);
   node_.inform(fmt::format("added {} at {} as a learner", name, address));
 }
 
 awaitable<void> membership::promote(const std::string& name, duration wait) {
   require_member(name);
-  raft::change_error why{};
-  const std::error_code failed = co_await raft_.promote(member_number(name), wait, why);
-  require_committed(failed, why, name);
+  const raft::change promoting{raft::change_type::add_voter, member_number(name), ""};
+  co_await commit(promoting, name, wait);
   node_.inform(fmt::format("promoted {} to a voter", name));
 }
 
 awaitable<void> membership::remove(const std::string& name) {
   require_member(name);
-  require_quorum_without(name);
-  const node_id number = member_number(name);
-  if (number == raft_.core().id()) {  // as a follower it still learns the outcome of its pending writes
+  const raft::change removing{raft::change_type::remove, member_number(name), ""};
+  refuse_for(raft_.check_change(removing), name);
+  if (removing.node == raft_.core().id()) {  // as a follower it still learns the outcome of its pending writes
     hands_over_ = true;
     (void)co_await raft_.hand_over(node_.config.timing.request_timeout);
     if (node_.role->leads()) hands_over_ = false;
     throw error(fault::unavailable, name + " leads, and must pass on the lead before it is removed");
   }
-  raft::change_error why{};
-  const std::error_code failed = co_await raft_.remove(number, node_.config.timing.request_timeout, why);
-  require_committed(failed, why, name);
+  co_await commit(removing, name, node_.config.timing.request_timeout);
   node_.inform("removed " + name);
 }
 
@@ -180,38 +158,33 @@ void membership::require_free(const std::string& name, const std::string& addres
   }
 }
 
-// The removal takes effect at once, so a group without that quorum could neither commit nor undo it.
-void membership::require_quorum_without(const std::string& name) const {
-  const node_id number = member_number(name);
-  if (!group().voters.contains(number)) return;
-  const std::size_t left = group().voters.incoming.size() - 1;
-  if (left == 0) throw error(fault::refused, name + " is the last voter");
-  std::size_t reachable = number == raft_.core().id() ? 0 : 1;
-  const raft::core_status now = raft_.core().status();
-  for (const raft::peer_status& each : now.peers)
-    reachable += each.id != number && each.votes && each.heard && raft_.connected(each.id) ? 1 : 0;
-  if (reachable > left / 2) return;
-  throw error(fault::refused, fmt::format("without {}, only {} of {} voters would be reachable, which is no quorum; "
-                                          "start or remove the unreachable voters first",
-                                          name, reachable, left));
+awaitable<void> membership::commit(const raft::change& one, const std::string& name, duration limit) {
+  auto changing = raft_.apply_change(one, limit);
+  const raft::change_outcome done = co_await std::move(changing);
+  refuse_for(done.why, name);
+  if (done.is_refused()) throw error(fault::refused, name + ": " + done.text);
+  if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, node_.role->leader_address());
+  if (done.error == errc::timed_out || done.error == errc::closed)
+    throw error(fault::outcome_unknown, "no quorum has acknowledged the change; outcome unknown");
+  if (done.error) throw error(fault::unavailable, "the leader is busy with another change, or its disk is full");
 }
 
-void membership::require_committed(const std::error_code& failed, raft::change_error why, const std::string& name) {
-  if (why == raft::change_error::not_caught_up) {
-    std::string trouble;
-    const raft::node_status now = raft_.status();
-    for (const raft::member_status& each : now.members) {
-      if (each.id != member_number(name)) continue;
-      trouble = each.connected ? fmt::format("it is behind by {} changes", each.lag)
-                               : "it is not connected" + (each.trouble.empty() ? "" : ": " + each.trouble);
-    }
-    throw error(fault::refused, name + " has not caught up, and stays a learner; " + trouble);
+void membership::refuse_for(raft::change_error why, const std::string& name) const {
+  if (why == raft::change_error::no_voters_left) throw error(fault::refused, name + " is the last voter");
+  if (why == raft::change_error::no_majority_left) {
+    throw error(
+        fault::refused,
+        "without " + name + ", the reachable voters would be no quorum; start or remove the unreachable voters first");
   }
-  if (why != raft::change_error::none) throw error(fault::refused, name + ": " + std::string(raft::describe(why)));
-  if (failed == errc::not_leader) throw not_leader(node_.config.self_node.id, node_.role->leader_address());
-  if (failed == errc::timed_out || failed == errc::closed)
-    throw error(fault::outcome_unknown, "no quorum has acknowledged the change; outcome unknown");
-  if (failed) throw error(fault::unavailable, "the leader is busy with another change, or its disk is full");
+  if (why != raft::change_error::not_caught_up) return;
+  std::string trouble;
+  const raft::node_status now = raft_.status();
+  for (const raft::member_status& each : now.members) {
+    if (each.id != member_number(name)) continue;
+    trouble = each.connected ? fmt::format("it is behind by {} changes", each.lag)
+                             : "it is not connected" + (each.trouble.empty() ? "" : ": " + each.trouble);
+  }
+  throw error(fault::refused, name + " has not caught up, and stays a learner; " + trouble);
 }
 
 }  // namespace lockstep::prkdb

@@ -32,8 +32,6 @@ class membership {
   /// Completes when the change is committed. @throws error. Cancellation: the outcome is unknown.
   awaitable<void> change(const member_change& wanted);
 
-  /// Asks the other members whether this learner was removed. Raft tells only voters, when they campaign.
-  awaitable<void> ask_whether_removed();
   /// Whether this node has passed on the lead in order to be removed. True once.
   bool take_hand_over() { return std::exchange(hands_over_, false); }
 
@@ -52,8 +50,8 @@ class membership {
   bool is_called(node_id number, const std::string& name);
   void require_member(const std::string& name);
   void require_free(const std::string& name, const std::string& address);
-  void require_quorum_without(const std::string& name) const;
-  void require_committed(const std::error_code& failed, raft::change_error why, const std::string& name);
+  awaitable<void> commit(const raft::change& one, const std::string& name, duration limit);
+  void refuse_for(raft::change_error why, const std::string& name) const;
 
   awaitable<void> add(const std::string& name, const std::string& address);
   awaitable<void> promote(const std::string& name, duration wait);
@@ -61,7 +59,6 @@ class membership {
 
   node& node_;
   raft_node& raft_;
-  std::optional<index_t> removed_after_;  // this node's last configuration, when the others reported its removal
   bool hands_over_ = false;
 };
 
