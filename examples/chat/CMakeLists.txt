@@ -18,7 +18,7 @@ lockstep_join_files(chat)
 
 add_executable(chat_node bully_order.cpp chat_node.cpp health.cpp node_flags.cpp node_program.cpp numbering.cpp
                          presence.cpp raft_order.cpp room.cpp)
-target_link_libraries(chat_node PRIVATE chat lockstep_examples_members)
+target_link_libraries(chat_node PRIVATE chat lockstep_examples_members monitoring)
 lockstep_join_files(chat_node)
 
 add_executable(chat_log chat_log.cpp)

@@ -4,6 +4,7 @@
 #include "chat/protocol.hpp"
 
 #include "members/commands.hpp"
+#include "monitoring/http_server.hpp"
 
 #include <map>
 #include <stdexcept>
@@ -56,6 +57,7 @@ void add_node_flags(program& to, node_command& command) {
   add_flag(root, "--join", command.join, "Wait to be added to an existing group; for --election raft");
   add_flag(root, "--majority-gate", command.majority_gate, "A node leads only while a majority follows it");
   add_flag(root, "--quorum-acks", command.quorum_acks, "A message is delivered when a majority has it on disk");
+  add_port(root, "--http", command.http, probes_help);
   root.add_option("--sync", command.sync,
                   "When a message counts as durable: always (synced), interval (within 100 ms), never")
       ->transform(CLI::CheckedTransformer(

@@ -21,6 +21,7 @@ struct node_command {
   bool majority_gate = false;
   bool quorum_acks = false;
   sync_policy sync = sync_policy::always;
+  std::optional<std::uint16_t> http;
   std::optional<address> health_of;
   duration health_timeout = std::chrono::seconds(3);
 };

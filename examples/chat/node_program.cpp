@@ -13,6 +13,7 @@
 #include "common/ready.hpp"
 #include "common/run_member.hpp"
 #include "members/exchange.hpp"
+#include "monitoring/http_server.hpp"
 
 #include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
@@ -127,6 +128,19 @@ void serve_room(server& clients, room& here) {
   clients.on(question_purpose, here.service(), asking);
 }
 
+monitored monitor(const room& here, const order& messages, const std::string& directory) {
+  monitored made;
+  made.not_ready = [&here] { return here.trouble(); };
+  made.metrics = [&here, &messages] {
+    return metric_text("chat_leader", "The id of the leader; 0: none is known.", messages.leader()) +
+           metric_text("chat_term", "The current term.", messages.term()) +
+           metric_text("chat_last_seq", "The number of the last message.", here.last().index);
+  };
+  made.directory = directory;
+  made.repairs = [&messages] { return messages.repairs(); };
+  return made;
+}
+
 awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& command, const config& with) {
   const loggers log(with.id);
   log.node->info("Starting node...");
@@ -161,7 +175,11 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   server clients(env, std::move(acceptor), std::move(serving));
   messages->serve_on(clients);
   serve_room(clients, here);
-  print_ready({{"chat", clients.local_address()}}, data);
+  std::unique_ptr<http_server> http;
+  if (command.http) {
+    http = std::make_unique<http_server>(env, monitor(here, *messages, directory), address(with.host, *command.http));
+  }
+  print_ready(with_http({{"chat", clients.local_address()}}, http.get()), data);
 
   const participants all{clients, *messages, here, others};
   std::function<awaitable<void>()> stop = [&all] { return stop_all(all); };

@@ -94,6 +94,8 @@ class order {
   [[nodiscard]] virtual std::uint64_t log_time_ns() const = 0;  ///< see submission::since_ns
   /// Why messages are not ordered now; empty: they are.
   [[nodiscard]] virtual std::string trouble() const = 0;
+  /// See raft::node_status::repairs.
+  [[nodiscard]] virtual std::uint64_t repairs() const { return 0; }
 };
 
 /// Implements why_unreached().

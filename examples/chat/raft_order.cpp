@@ -3,6 +3,7 @@
 #include "chat/order.hpp"
 #include "chat/protocol.hpp"
 
+#include "common/logging.hpp"
 #include "common/output.hpp"
 #include "members/registrar.hpp"
 
@@ -87,8 +88,10 @@ class raft_order final : public order {
   [[nodiscard]] std::uint64_t log_time_ns() const override { return numbering_.log_time_ns(); }
   [[nodiscard]] std::string trouble() const override {
     const std::string outside = registrar_->why_outside();
-    return outside.empty() && leader() == 0 ? no_leader(*options_.others, "") : outside;
+    if (!outside.empty()) return outside;
+    return leader() == 0 ? no_leader(*options_.others, "") : member_->node().status().not_ready;
   }
+  [[nodiscard]] std::uint64_t repairs() const override { return member_->node().status().repairs; }
 
  private:
   awaitable<void> open_member() {
@@ -102,6 +105,7 @@ class raft_order final : public order {
     with.snapshot_after_bytes = 0;
     with.log_time_follows_calendar = true;  // users see the times of messages
     with.log.sync = options_.sync;
+    with.on_damage = examples::warn_of_damage;
     member_ = co_await member_type::open(env_, std::move(with), numbering_);
     member_->on_request(std::bind_front(&raft_order::propose, this));
     registrar_.emplace(env_, member_->node(), members::service_name{cluster_name, question_purpose}, log_.membership);

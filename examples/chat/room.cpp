@@ -197,6 +197,8 @@ void room::fail(std::string why) {
 /// Why clients must move to another node, or an empty string.
 std::string room::why_closed() const { return failure_.empty() && order_->is_removed() ? order_->trouble() : failure_; }
 
+std::string room::trouble() const { return failure_.empty() ? order_->trouble() : failure_; }
+
 node_status room::status() const {
   node_status now;
   now.node = order_->nodes().id();
@@ -204,7 +206,7 @@ node_status room::status() const {
   now.term = order_->term();
   now.last = last_;
   now.log_time_ns = order_->log_time_ns();
-  now.trouble = failure_.empty() ? order_->trouble() : failure_;
+  now.trouble = trouble();
   for (const auto& [id, where] : order_->members()) {
     now.members.push_back({id, where.to_string(), id == now.node || order_->nodes().connected(id)});
   }

@@ -45,6 +45,8 @@ class room final : public order_listener {
   /// Records that the order has stopped. The node keeps running to report why, and its clients move to other nodes.
   void fail(std::string why);
   [[nodiscard]] const std::string& failure() const noexcept { return failure_; }
+  /// Why this node does not accept messages now; empty: it does.
+  [[nodiscard]] std::string trouble() const;
 
   void deliver(const ordered_message& next) override;
   void truncate(const position& keep) override;

@@ -4,6 +4,7 @@
 #include "cityhall/records.hpp"
 #include "common/value_argument.hpp"
 #include "load/flags.hpp"
+#include "monitoring/http_server.hpp"
 
 namespace lockstep::cityhall {
 
@@ -14,6 +15,7 @@ namespace {
 void add_server_options(CLI::App& to, node_options& options) {
   add_path(to, "--data-dir", options.data_dir, "Directory of log and snapshot; created when missing");
   add_host(to, "--host", options.host, "Address to listen on");
+  add_port(to, "--http", options.http, probes_help);
   add_choice<sync_policy>(
       to, "--sync", options.sync,
       {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},

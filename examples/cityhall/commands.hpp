@@ -19,6 +19,7 @@ namespace lockstep::cityhall {
 struct node_options {
   std::string data_dir;
   std::string host = "127.0.0.1";
+  std::optional<std::uint16_t> http;
   sync_policy sync = sync_policy::always;
   std::uint64_t snapshot_every = 1'000'000;
   std::uint64_t retain_bytes = std::uint64_t{1} << 30;

@@ -24,7 +24,8 @@ awaitable<void> serve_leader(real::env& env, stop_signal& signal, const leader_c
   co_await leader.begin_epoch(clients_at.to_string());
   log->info("leading with epoch {}; clients at {}, replicas at {}", leader.epoch(), clients_at.to_string(),
             replicas_at.to_string());
-  examples::print_ready({{"clients", clients_at}, {"replication", replicas_at}}, data);
+  const auto http = monitor(env, command.server, store, [&leader] { return leader.health(); });
+  examples::print_ready(examples::with_http({{"clients", clients_at}, {"replication", replicas_at}}, http.get()), data);
   awaitable<void> serving = leader.run(std::move(clients), std::move(replicas));
   const std::function<awaitable<void>()> close = [&leader] { return leader.close(); };
   co_await signal.run_until(std::move(serving), close);

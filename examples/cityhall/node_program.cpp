@@ -1,5 +1,6 @@
 #include "cityhall/node_program.hpp"
 
+#include "cityhall/protocol.hpp"
 #include "common/logging.hpp"
 
 #include <fmt/format.h>
@@ -88,6 +89,22 @@ real::acceptor listen(real::env& env, const std::string& host, std::uint16_t por
   real::acceptor acceptor = env.listen(where, ec);
   if (ec) throw examples::cannot_listen(where.to_string(), ec);
   return acceptor;
+}
+
+std::unique_ptr<examples::http_server> monitor(real::env& env, const node_options& options, const node_store& store,
+                                               std::function<std::string()> health) {
+  if (!options.http) return nullptr;
+  examples::monitored made;
+  made.not_ready = [health = std::move(health)] {
+    const std::string now = health();
+    return now == healthy || now == "caught up" ? std::string() : now;
+  };
+  made.metrics = [&store] {
+    return examples::metric_text("cityhall_applied_index", "The last record applied.", store.state().at().index) +
+           examples::metric_text("cityhall_keys", "The keys in the store.", store.state().pairs().size());
+  };
+  made.directory = store.directory();
+  return std::make_unique<examples::http_server>(env, std::move(made), address(options.host, *options.http));
 }
 
 }  // namespace lockstep::cityhall

@@ -4,6 +4,7 @@
 #include "cityhall/commands.hpp"
 #include "cityhall/store.hpp"
 #include "common/run.hpp"
+#include "monitoring/http_server.hpp"
 
 #include <functional>
 #include <memory>
@@ -27,6 +28,10 @@ awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_opt
 
 /// @throws exit_error that names the address.
 real::acceptor listen(real::env& env, const std::string& host, std::uint16_t port);
+
+/// Serves --http. @param health  returns the text of status_reply::health. @return null without that flag.
+std::unique_ptr<examples::http_server> monitor(real::env& env, const node_options& options, const node_store& store,
+                                               std::function<std::string()> health);
 
 /// Returns a callback for leader_events and replica_events that logs at `level`.
 inline std::function<void(const std::string&)> log_at(spdlog::level::level_enum level,

@@ -44,11 +44,10 @@ awaitable<void> serve_replica(real::env& env, stop_signal& signal, const replica
   note.look = [&replica](replica_note& now) { describe_now(replica, now); };
   note.write();
   log->info("replica {} follows {}", command.id, command.leader->to_string());
-  if (readers) {
-    examples::print_ready({{"clients", readers->local_address()}}, data);
-  } else {
-    examples::print_ready({}, data);
-  }
+  const auto http = monitor(env, command.server, store, [&replica] { return replica.health(); });
+  std::vector<examples::listening> ports;
+  if (readers) ports.push_back({"clients", readers->local_address()});
+  examples::print_ready(examples::with_http(ports, http.get()), data);
   awaitable<void> serving = replica.run(std::move(readers));
   const std::function<awaitable<void>()> close = [&replica] { return replica.close(); };
   co_await note.keep_during(signal.run_until(std::move(serving), close));

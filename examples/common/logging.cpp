@@ -11,6 +11,7 @@
 #include <spdlog/sinks/base_sink.h>
 #include <unistd.h>
 
+#include "common/output.hpp"
 #include "common/terminal.hpp"
 
 namespace lockstep::examples {
@@ -95,5 +96,7 @@ std::shared_ptr<spdlog::logger> component_logger(const std::string& component) {
   spdlog::initialize_logger(created);
   return created;
 }
+
+void warn_of_damage(const std::string& text) { spdlog::warn("{}", escape(text)); }
 
 }  // namespace lockstep::examples

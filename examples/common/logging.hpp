@@ -26,4 +26,7 @@ void init_logging(const std::string& program, spdlog::level::level_enum level);
 /// The logger of one component, made at first use; the same object for the same name. Thread-safe.
 std::shared_ptr<spdlog::logger> component_logger(const std::string& component);
 
+/// For raft::node_options::on_damage and raft::heal().
+void warn_of_damage(const std::string& text);
+
 }  // namespace lockstep::examples

@@ -3,13 +3,14 @@
 
 #include <lockstep/raft/heal.hpp>
 
+#include "common/logging.hpp"
 #include "common/run.hpp"
 
 namespace lockstep::examples {
 
 inline void run_member_to_end(const std::function<awaitable<void>(real::env&, stop_signal&)>& work) {
   run_to_end([&work](real::env& env, stop_signal& signal) {
-    return raft::heal([&] { return work(env, signal); }, [](const std::string& damage) { spdlog::warn("{}", damage); });
+    return raft::heal([&] { return work(env, signal); }, warn_of_damage);
   });
 }
 

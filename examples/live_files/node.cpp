@@ -1,6 +1,7 @@
 #include "live_files/node.hpp"
 
 #include "common/exit_codes.hpp"
+#include "common/logging.hpp"
 #include "common/output.hpp"
 
 namespace lockstep::live_files {
@@ -35,6 +36,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   joining.directory = options.state + "/raft";
   joining.members = options.peers;
   joining.log.sync = options.sync;
+  joining.on_damage = examples::warn_of_damage;
   const std::string refilled = co_await made->self_.open(joining, options.state + "/seen");
   if (!refilled.empty()) {
     log->warn("{} is {}: no file counts as deleted; missing files are restored", options.folder, refilled);

@@ -116,11 +116,19 @@ std::string node::metrics() {
 }
 
 examples::monitored node::monitor() {
-  return {page_html, [this] { return group_status(); }, [this] { return status(); }, [this] { return metrics(); },
-          [this] {
-            const bool is_leaderless = self_.member().node().core().leader() == 0 && registrar_->why_outside().empty();
-            return is_leaderless ? "no leader" : trouble();
-          }};
+  examples::monitored made;
+  made.page = page_html;
+  made.group = [this] { return group_status(); };
+  made.status = [this] { return status(); };
+  made.metrics = [this] { return metrics(); };
+  made.not_ready = [this]() -> std::string {
+    if (self_.member().node().core().leader() == 0 && registrar_->why_outside().empty()) return "no leader";
+    const std::string why = trouble();
+    return why.empty() ? self_.member().node().status().not_ready : why;
+  };
+  made.directory = options_.state;
+  made.repairs = [this] { return self_.member().node().status().repairs; };
+  return made;
 }
 
 }  // namespace lockstep::live_files

@@ -1,4 +1,4 @@
-# The HTTP server of the nodes that have a page and metrics.
+# The HTTP server of all nodes.
 find_path(restinio_INCLUDE_DIR restinio/all.hpp REQUIRED)
 if(EXISTS "${restinio_INCLUDE_DIR}/restinio/core.hpp")  # since 0.7
   find_path(http_parser_INCLUDE_DIR llhttp.h REQUIRED)
@@ -8,16 +8,14 @@ else()
   find_path(http_parser_INCLUDE_DIR http_parser.h REQUIRED)
   find_library(http_parser_LIBRARY http_parser REQUIRED)
 endif()
-find_path(prometheus_cpp_INCLUDE_DIR prometheus/text_serializer.h REQUIRED)
-find_library(prometheus_cpp_core_LIBRARY prometheus-cpp-core REQUIRED)
 
 add_library(monitoring STATIC http_listener.cpp http_server.cpp)
-target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}" "${prometheus_cpp_INCLUDE_DIR}"
+target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}"
                            PRIVATE "${http_parser_INCLUDE_DIR}" ${expected_lite_INCLUDE_DIR})
-target_link_libraries(monitoring PUBLIC lockstep_examples_common "${http_parser_LIBRARY}" "${prometheus_cpp_core_LIBRARY}")
+target_link_libraries(monitoring PUBLIC lockstep_examples_basics "${http_parser_LIBRARY}")
 
-# Links a program with it, and makes the caller's page.html available as <example>/page.hpp.
-# @STYLE@ there is page.css, and @SCRIPT@ is page.js.
+# Links a program with it and with the library of metric_families.hpp, and makes the caller's page.html available as
+# <example>/page.hpp. @STYLE@ there is page.css, and @SCRIPT@ is page.js.
 function(lockstep_add_page target)
   set(here "${CMAKE_CURRENT_FUNCTION_LIST_DIR}")
   get_filename_component(EXAMPLE "${CMAKE_CURRENT_SOURCE_DIR}" NAME)
@@ -29,5 +27,8 @@ function(lockstep_add_page target)
   string(REPLACE "@SCRIPT@" "${SCRIPT}" PAGE "${PAGE}")
   configure_file("${here}/page.hpp.in" include/${EXAMPLE}/page.hpp @ONLY)
   target_include_directories(${target} PRIVATE "${CMAKE_CURRENT_BINARY_DIR}/include")
-  target_link_libraries(${target} PRIVATE monitoring)
+  find_path(prometheus_cpp_INCLUDE_DIR prometheus/text_serializer.h REQUIRED)
+  find_library(prometheus_cpp_core_LIBRARY prometheus-cpp-core REQUIRED)
+  target_include_directories(${target} SYSTEM PRIVATE "${prometheus_cpp_INCLUDE_DIR}")
+  target_link_libraries(${target} PRIVATE monitoring lockstep_examples_common "${prometheus_cpp_core_LIBRARY}")
 endfunction()

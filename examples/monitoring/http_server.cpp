@@ -6,11 +6,19 @@
 
 #include <lockstep/async/task_group.hpp>
 #include <lockstep/async/wait_list.hpp>
+#include <lockstep/env/vitals.hpp>
+
+#include <fmt/format.h>
 
 namespace lockstep::examples {
 
 using namespace std::chrono_literals;
 using json = nlohmann::ordered_json;
+
+std::string metric_text(std::string_view name, std::string_view help, std::uint64_t value) {
+  const char* const type = name.ends_with("_total") ? "counter" : "gauge";
+  return fmt::format("# HELP {0} {1}\n# TYPE {0} {2}\n{0} {3}\n", name, help, type, value);
+}
 
 class http_server::implementation {
  public:
@@ -58,29 +66,44 @@ class http_server::implementation {
 
   awaitable<void> route(http_exchange& with) {
     const std::string path = with.path();
-    const bool is_stream = path == "/events";  // endless, so it has no length for HEAD
+    const bool is_stream = path == "/events" && node_.group;  // endless, so it has no length for HEAD
     if (with.verb() != "GET" && (with.verb() != "HEAD" || is_stream)) {
       with.headers["Allow"] = is_stream ? "GET" : "GET, HEAD";
       say(with, 405, "GET only");
     } else if (is_stream) {
       co_await view(with);
-    } else if (path == "/") {
+    } else if (path == "/" && node_.group) {
       std::string page = co_await page_of_now();
       respond(with, 200, "text/html; charset=utf-8", std::move(page));
     } else {
+      if (node_.refresh) co_await node_.refresh();
       report(with, path);
     }
   }
 
+  [[nodiscard]] std::string not_ready() const {
+    if (env_.encrypted_by()) (void)env_.encrypted_by()->expiry();  // finds a renewal, though no client may connect now
+    const std::string why = certificate_trouble(env_);
+    return why.empty() ? node_.not_ready() : why;
+  }
+
+  [[nodiscard]] std::string metrics() const {
+    std::string text = node_.metrics ? node_.metrics() : std::string();
+    text += metric_text("lockstep_ready", "1 if clients may use this node.", not_ready().empty() ? 1 : 0);
+    if (node_.repairs)
+      text += metric_text("lockstep_repairs_total", "The repairs of this node's damaged files.", node_.repairs());
+    return text + metrics_text(vitals_of(env_, node_.directory));
+  }
+
   void report(http_exchange& to, const std::string& path) const {
-    if (path == "/metrics") return respond(to, 200, "text/plain; version=0.0.4; charset=utf-8", node_.metrics());
-    if (path == "/status") return to.respond(200, json_text(node_.status(), 2) + "\n");
+    if (path == "/metrics") return respond(to, 200, "text/plain; version=0.0.4; charset=utf-8", metrics());
+    if (path == "/status" && node_.status) return to.respond(200, json_text(node_.status(), 2) + "\n");
     if (path == "/health" && node_.health) {
-      return to.respond(node_.not_ready().empty() ? 200 : 503, json_text(node_.health(), 2) + "\n");
+      return to.respond(not_ready().empty() ? 200 : 503, json_text(node_.health(), 2) + "\n");
     }
     if (path == "/healthz") return say(to, 200, "ok");
     if (path != "/readyz") return say(to, 404, "not found");
-    const std::string why_not = node_.not_ready();
+    const std::string why_not = not_ready();
     say(to, why_not.empty() ? 200 : 503, why_not.empty() ? "ready" : why_not);
   }
 

@@ -3,7 +3,11 @@
 //   /          a page that shows the group live       /events    what the page is fed with (server-sent events)
 //   /metrics   for Prometheus                         /status    the node's status as JSON
 //   /healthz   200 while the process works            /readyz    200 when it can serve clients, otherwise 503 and why
+//
+// /readyz also covers the certificate, and /metrics has the lockstep_ metrics that all programs share.
 #pragma once
+
+#include "common/ready.hpp"
 
 #include <lockstep/env/real.hpp>
 
@@ -17,15 +21,24 @@ namespace lockstep::examples {
 
 /// The content of the endpoints.
 struct monitored {
-  std::string page;  ///< HTML, in which "null /* the group */" is replaced by group()
+  std::string page;  ///< HTML, in which "null /* the group */" is replaced by group(); empty: no page and no events
   std::function<awaitable<nlohmann::ordered_json>()> group;
-  std::function<nlohmann::ordered_json()> status;
-  std::function<std::string()> metrics;
+  std::function<nlohmann::ordered_json()> status;            ///< optional
+  std::function<std::string()> metrics;                      ///< optional
   std::function<std::string()> not_ready;                    ///< why; empty: it is ready
   std::function<nlohmann::ordered_json()> health = nullptr;  ///< if set, /health has it, with the status of /readyz
+  std::string directory{};                                   ///< of the node's data
+  std::function<std::uint64_t()> repairs = nullptr;          ///< of a Raft node
+  std::function<awaitable<void>()> refresh = nullptr;        ///< if set, it runs before each answer
 };
 
+/// One metric without labels, in Prometheus' text format. A name that ends in _total is a counter.
+std::string metric_text(std::string_view name, std::string_view help, std::uint64_t value);
+
+inline constexpr const char* probes_help = "Serve /metrics, /healthz and /readyz on this port";
+
 /// Serves from its construction until close(), on the environment's executor, which must belong to an io_context.
+/// Without a page and refresh(), no answer is ever pending, and the destructor is enough.
 /// Connections that are idle then stay open until that io_context ends. Thread safety: none.
 class http_server {
  public:
@@ -42,5 +55,11 @@ class http_server {
   class implementation;
   std::unique_ptr<implementation> implementation_;
 };
+
+/// For print_ready(): adds the address of `http`, unless that is null.
+inline std::vector<listening> with_http(std::vector<listening> others, const http_server* http) {
+  if (http != nullptr) others.push_back({"http", http->local_address()});
+  return others;
+}
 
 }  // namespace lockstep::examples

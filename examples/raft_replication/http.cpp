@@ -26,8 +26,15 @@ awaitable<json> group_seen_by(replica& of) {
 }  // namespace
 
 examples::monitored monitor(replica& of) {
-  return {page_html, [&of] { return group_seen_by(of); }, [&of] { return of.status(); },
-          [&of] { return metrics_text(of); }, [&of] { return of.not_ready(); }};
+  examples::monitored made;
+  made.page = page_html;
+  made.group = [&of] { return group_seen_by(of); };
+  made.status = [&of] { return of.status(); };
+  made.metrics = [&of] { return metrics_text(of); };
+  made.not_ready = [&of] { return of.not_ready(); };
+  made.directory = of.options().data_dir;
+  made.repairs = [&of] { return of.node().status().repairs; };
+  return made;
 }
 
 }  // namespace lockstep::raft_replication

@@ -1,6 +1,7 @@
 #include "raft_replication/replica.hpp"
 
 #include "common/exit_codes.hpp"
+#include "common/logging.hpp"
 #include "common/output.hpp"
 #include "raft_replication/tables.hpp"
 #include "raft_replication/topology.hpp"
@@ -35,6 +36,7 @@ raft::node_options node_options_of(const replica_options& with) {
   node.log.segment_bytes = with.segment_bytes;
   node.snapshot_after_bytes = with.snapshot_after_bytes;
   node.keep_log_bytes = with.keep_log_bytes;
+  node.on_damage = examples::warn_of_damage;
   return node;
 }
 

@@ -3,6 +3,7 @@
 #include "common/value_argument.hpp"
 #include "load/bench.hpp"
 #include "load/flags.hpp"
+#include "monitoring/http_server.hpp"
 #include "raft_replication/topology.hpp"
 #include "sharded_kv/program.hpp"
 
@@ -32,6 +33,7 @@ void add_node_command(examples::program& to, command_line& given) {
   examples::add_option(node, "--threads", given.threads, "Threads for the shards")
       ->capture_default_str()
       ->check(CLI::Range(1, 1024));
+  examples::add_port(node, "--http", given.http, examples::probes_help);
 }
 
 void add_client_commands(examples::program& to, command_line& given) {

@@ -1,6 +1,7 @@
 // sharded_kv node: runs one machine of the store.
 #include "common/ready.hpp"
 #include "common/run.hpp"
+#include "monitoring/http_server.hpp"
 #include "sharded_kv/program.hpp"
 #include "sharded_kv/store.hpp"
 
@@ -14,6 +15,23 @@ void require_descriptors(std::uint32_t shards) {
   const std::size_t limit = real::raise_descriptor_limit();
   if (limit >= needed) return;
   throw examples::usage_error(fmt::format("{} shards need {} open files, and ulimit -Hn is {}", shards, needed, limit));
+}
+
+awaitable<void> look_at(store<real::env>& machine, raft::host_status& seen) { seen = co_await machine.status(); }
+
+examples::monitored monitor(store<real::env>& machine, const store_options& options, raft::host_status& seen) {
+  using examples::metric_text;
+  examples::monitored made;
+  made.refresh = [&] { return look_at(machine, seen); };
+  made.not_ready = [&] { return seen.groups < options.shards ? "not all shards are open" : seen.not_ready; };
+  made.metrics = [&seen] {
+    return metric_text("sharded_kv_shards", "The shards that are open on this machine.", seen.groups) +
+           metric_text("sharded_kv_shards_ready", "The shards whose member here is ready.", seen.ready) +
+           metric_text("sharded_kv_shards_led", "The shards that this machine leads.", seen.led);
+  };
+  made.directory = options.host.directory;
+  made.repairs = [&seen] { return seen.repairs; };
+  return made;
 }
 
 awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& given) {
@@ -35,10 +53,19 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
 
   const real::env_threads threads(env, given.threads);
   const auto machine = co_await store<real::env>::open(env, options, std::move(listening), threads.all());
-  const std::function<void()> on_ready = [&] { examples::print_ready({{"listen", where}}, data); };
+  raft::host_status seen;
+  std::unique_ptr<examples::http_server> http;
+  const std::function<void()> on_ready = [&] {
+    if (given.http) {
+      http = std::make_unique<examples::http_server>(env, monitor(*machine, options, seen),
+                                                     address(where.host, *given.http));
+    }
+    examples::print_ready(examples::with_http({{"listen", where}}, http.get()), data);
+  };
   const std::function<awaitable<void>()> close = [&] { return machine->close(); };
   first_failure steps;
   co_await steps.of(signal.run_until(machine->run(on_ready), close));
+  if (http) co_await steps.of(http->close());
   co_await steps.of(machine->close());  // run() is skipped after an early signal
   steps.rethrow();
 }

@@ -9,6 +9,7 @@
 #include <lockstep/env/env.hpp>
 
 #include <map>
+#include <optional>
 #include <string>
 
 namespace lockstep::sharded_kv {
@@ -22,6 +23,7 @@ struct command_line {
   std::string data_dir;
   std::uint32_t shards = 16;
   std::size_t threads = 1;
+  std::optional<std::uint16_t> http;
 
   // the client's commands
   duration timeout = std::chrono::seconds(10);

@@ -45,13 +45,14 @@ class store {
     task_group serving(env_.get_executor());
     if (!steps.has_failed()) {
       serving.spawn(server_.run());
-      on_ready();
-      co_await steps.of(host_->run());
+      co_await steps.of(run_host(on_ready));
     }
     co_await steps.of(close());
     co_await steps.of(serving.join());
     steps.rethrow();
   }
+
+  awaitable<raft::host_status> status() { return host_->status(); }
 
   awaitable<void> close() {
     first_failure steps;
@@ -80,6 +81,11 @@ class store {
     server_options serving;
     serving.channel = host_->hello();
     return serving;
+  }
+
+  awaitable<void> run_host(const std::function<void()>& on_ready) {
+    on_ready();
+    co_await host_->run();
   }
 
   awaitable<void> add_shards() {

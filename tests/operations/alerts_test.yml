@@ -1,6 +1,6 @@
 # promtool test rules alerts_test.yml: after 40 minutes exactly these alerts fire.
 # "well" is healthy, and "brief" has each fault for less time than its rule waits.
-rule_files: [../../monitoring/raft.yml, ../../monitoring/live_files.yml]
+rule_files: [../../monitoring/lockstep.yml, ../../monitoring/raft.yml, ../../monitoring/live_files.yml]
 tests:
   - interval: 1m
     input_series:
@@ -40,6 +40,17 @@ tests:
       - {series: 'live_paths_to_send{instance="ill"}', values: 0+0x9 5+0x15 0+0x14}
       - {series: 'live_paths_to_place{instance="ill"}', values: 0+0x25 5+0x14}
       - {series: 'live_polling{instance="ill"}', values: 0+0x34 1+0x5}
+
+      - {series: 'lockstep_ready{job="lockstep",instance="well"}', values: 1+0x40}
+      - {series: 'lockstep_disk_free_bytes{instance="well"}', values: 2000000000+0x40}
+      - {series: 'lockstep_certificate_expiry_seconds{instance="well"}', values: 1300000+0x40}
+      - {series: 'lockstep_repairs_total{instance="well"}', values: 0+0x40}
+      - {series: 'lockstep_ready{job="lockstep",instance="brief"}', values: 1+0x38 0 0}
+      - {series: 'lockstep_disk_free_bytes{instance="brief"}', values: 2000000000+0x35 0+0x4}
+      - {series: 'lockstep_ready{job="lockstep",instance="ill"}', values: 1+0x37 0 0 0}
+      - {series: 'lockstep_disk_free_bytes{instance="ill"}', values: 2000000000+0x34 0+0x5}
+      - {series: 'lockstep_certificate_expiry_seconds{instance="ill"}', values: 1200000+0x40}
+      - {series: 'lockstep_repairs_total{instance="ill"}', values: 1+0x40}
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
@@ -54,3 +65,7 @@ tests:
           - {labels: '{instance="ill",alertname="LiveNoLeader"}', value: 1}
           - {labels: '{instance="ill",alertname="LiveBacklog"}', value: 1}
           - {labels: '{instance="ill",alertname="LivePolling"}', value: 1}
+          - {labels: '{instance="ill",alertname="NodeUnavailable"}', value: 1}
+          - {labels: '{instance="ill",alertname="NodeDiskLow"}', value: 1}
+          - {labels: '{instance="ill",alertname="NodeCertificateExpires"}', value: 1}
+          - {labels: '{instance="ill",alertname="NodeRepaired"}', value: 1}

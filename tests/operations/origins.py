@@ -36,14 +36,17 @@ SERVER_EVENTS = [
     Origin("include/lockstep/rpc/server.hpp", r"notify\(server_event_kind::accept_failed", section=REFUSED),
 ]
 UNREACHABLE = [Origin("include/lockstep/rpc/detail/mesh_impl.hpp", r'text = "Failed')]
-DAMAGE = [Origin("include/lockstep/raft/heal.hpp", r'"; the group refills')]
+DAMAGE = [
+    Origin("include/lockstep/raft/heal.hpp", r'"; the group refills', section="All programs"),
+    Origin("include/lockstep/raft/detail/node_*.hpp", r"node_\.(warn|note_repair)\(", section="All programs"),
+]
 RAFT_TROUBLE = "include/lockstep/raft/detail/node_context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
 
 # The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
 # texts of other calls.
 ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("common/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r'"; the last certificate')],
-    ("common/run_member.hpp", '"{}", damage'): DAMAGE,
+    ("common/logging.cpp", '"{}", escape(text)'): DAMAGE,
     ("sharded_kv/node.cpp", '"shard {}: {}"'): DAMAGE,
     ("members/registrar.cpp", '"{}", why_outside()'): [
         Origin("examples/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
@@ -68,6 +71,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ],
     ("chat/room.cpp", '"{} {}", transcript_.path(), trouble'): [Origin("examples/chat/room.cpp", r'changed = "')],
     ("prkdb/node/node.cpp", "examples::escape(text)"): [],
+    ("prkdb/node/cluster_replicator.cpp", "text"): DAMAGE,
     ("prkdb/node/node.cpp", '"split brain: " + what'): [],
     ("prkdb/node/node.cpp", "of.last_error"): [
         Origin("examples/prkdb/node/lost_writes.cpp", r"of\.failed\("),

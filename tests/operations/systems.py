@@ -21,6 +21,7 @@ class System(ABC):
         self.home.mkdir()
         self.port: dict[int, int] = defaultdict(lambda: next(PORTS))
         self.second_port: dict[int, int] = defaultdict(lambda: next(PORTS))  # HTTP, or CityHall's replication
+        self.metrics_port: dict[int, int] = defaultdict(lambda: next(PORTS))
         self.joining: set[int] = set()
         self.running: dict[int, subprocess.Popen[bytes]] = {}
 
@@ -39,6 +40,15 @@ class System(ABC):
 
     def http(self, node: int) -> str:
         return f"{HOST}:{self.second_port[node]}"
+
+    def fetch(self, node: int, path: str) -> tuple[int, str]:
+        """Returns the status and the body from the node's port for monitoring."""
+        told = self.case.output("curl", "-sS", "-w", "%{http_code}", f"{HOST}:{self.metrics_port[node]}{path}")
+        return int(told[-3:]), told[:-3]
+
+    def metric(self, node: int, name: str) -> float:
+        (value,) = re.findall(rf"^{name} (\S+)$", self.fetch(node, "/metrics")[1], re.M)
+        return float(value)
 
     def nodes(self) -> str:
         return ",".join(map(self.address, self.running))
@@ -104,7 +114,8 @@ class CityHall(System):
         role = f"replica --id {node} --leader {self.http(self.leader)}"
         if node == self.leader:
             role = f"leader --replication-port {self.second_port[node]}"
-        return f"cityhall {role} --host {HOST} --port {self.port[node]} --data-dir {self.data(node)}".split()
+        ports = f"--port {self.port[node]} --http {self.metrics_port[node]}"
+        return f"cityhall {role} --host {HOST} {ports} --data-dir {self.data(node)}".split()
 
     def try_put(self, key: str, value: str) -> bool:
         return self.succeeds(f"cityhall client --addr {self.address(self.leader)} put {key} --file -", value)
@@ -127,7 +138,8 @@ class Chat(System):
         return path
 
     def command(self, node: int) -> list[str]:
-        return ["chat_node", "--config", str(self.config(node)), *(["--join"] if node in self.joining else [])]
+        line = f"chat_node --config {self.config(node)} --http {self.metrics_port[node]}"
+        return line.split() + (["--join"] if node in self.joining else [])
 
     def client(self, node: int) -> str:
         return f"chat_client_tui --host {HOST} --port {self.port[node]} --patience {self.patience}"
@@ -144,6 +156,7 @@ class Chat(System):
 class Raft(System):
     def command(self, node: int) -> list[str]:
         line = f"raft_node --id {node} --listen {self.address(node)} --data-dir {self.data(node)}"
+        self.metrics_port = self.second_port
         line += f" --http {self.second_port[node]} --election-timeout 800ms --heartbeat 120ms"
         return line.split() + self.membership(node)
 
@@ -163,6 +176,7 @@ class Prkdb(System):
 
     def command(self, node: int) -> list[str]:
         line = f"--id node-{node} --listen {self.address(node)} --data-dir {self.data(node)} --http {self.http(node)}"
+        line += f" --metrics {HOST}:{self.metrics_port[node]}"
         return ["prkdb", *self.role(node), *line.split(), "--poll-interval=100ms", "--backoff-base=100ms"]
 
     def try_put(self, key: str, value: str) -> bool:
@@ -185,6 +199,7 @@ class Live(System):
 
     def command(self, node: int) -> list[str]:
         line = f"live_node --id {node} --listen {self.address(node)} --folder {self.folder(node)}"
+        self.metrics_port = self.second_port
         return [*line.split(), "--http", str(self.second_port[node]), *self.membership(node)]
 
     def try_put(self, key: str, value: str) -> bool:
@@ -200,7 +215,8 @@ class Sharded(System):
         return f"sharded_kv --machines {self.peers()} --timeout 2s"
 
     def command(self, node: int) -> list[str]:
-        return f"{self.program()} node --id {node} --shards 2 --threads 1 --data-dir {self.data(node)}".split()
+        line = f"{self.program()} node --id {node} --shards 2 --threads 1 --data-dir {self.data(node)}"
+        return [*line.split(), "--http", str(self.metrics_port[node])]
 
     def await_leaders(self) -> None:
         def led() -> int:

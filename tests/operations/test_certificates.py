@@ -94,10 +94,14 @@ class Certificates(Case):
         self.assertEqual(self.attempt(*shell(page.block("expiry"), file="node-2.pem")).returncode, 1)
         until(lambda: "value-of-before" not in system.read(2, "before"))
         until(lambda: "alert certificate expired" in system.log(2))
+        self.assertEqual(system.fetch(2, "/readyz"), (503, "the certificate of this node has expired\n"))
+        self.assertLessEqual(system.metric(2, "lockstep_certificate_expiry_seconds"), time.time())
         system.put("expired")
         until(lambda: "synced segment 2" in system.log(2))
         self.follow("issue", name="node-2")
+        self.assertGreater(system.metric(2, "lockstep_certificate_expiry_seconds"), time.time() + 364 * 86400)
         system.expect("expired")
+        until(lambda: system.fetch(2, "/readyz")[0] == 200)
 
     def test_a_node_keeps_the_old_pair_until_both_files_are_copied(self) -> None:
         system = self.start(CityHall(self))

@@ -1,4 +1,4 @@
-"""A Raft member that has lost files rejoins its group in one start, and says so."""
+"""A Raft member that has lost or damaged files rejoins its group in one start, and says so."""
 
 import shutil
 
@@ -6,6 +6,14 @@ from harness import Case, main, until
 from systems import Chat, Live, PrkdbCluster, Raft, Sharded, System
 
 REFILLS = "the group refills this node"
+
+
+def damage(system: System, node: int, key: str) -> None:
+    text = f"value-of-{key}".encode()
+    (path,) = (each for each in system.data(node).glob("**/log*/*.seg") if text in each.read_bytes())
+    with open(path, "r+b") as file:
+        file.seek(path.read_bytes().index(text))
+        file.write(b"#")
 
 
 class Healing(Case):
@@ -23,6 +31,40 @@ class Healing(Case):
         for key in "before", "between", "after":
             system.expect(key, 3)
         system.stop()
+
+    def write_one_for_each(self, system: System) -> list[str]:
+        system.start()
+        keys = [f"key{node}" for node in system.founders]
+        for key in *keys, "last":
+            system.put(key)
+            system.expect(key)
+        return keys
+
+    def test_all_members_are_damaged_while_they_are_stopped(self) -> None:
+        for system in Raft(self), Chat(self, "--election", "raft"), PrkdbCluster(self):
+            keys = self.write_one_for_each(system)
+            system.stop()
+            for node, key in zip(system.founders, keys):
+                damage(system, node, key)
+            system.start()
+            system.put("after")
+            for key in *keys, "after":
+                system.expect(key)
+            for node in system.founders:
+                until(lambda: "the log is repaired from" in system.log(node))
+                self.assertEqual(system.metric(node, "lockstep_repairs_total"), 1)
+            system.stop()
+
+    def test_all_members_are_damaged_while_they_run(self) -> None:
+        system = Raft(self)
+        for node, key in zip(system.founders, self.write_one_for_each(system)):
+            damage(system, node, key)
+        for node in system.founders:
+            until(lambda: "is repaired from node" in system.log(node))
+            self.assertEqual(system.metric(node, "lockstep_repairs_total"), 1)
+        system.stop()
+        for node in system.founders:
+            self.output("lockstep-log", "verify", str(system.data(node) / "log"))
 
     def test_raft_cluster(self) -> None:
         self.heals(Raft(self), "log")

@@ -10,7 +10,7 @@ from harness import Case, main, shell, until
 from systems import Chat, CityHall, Live, Prkdb, Raft, Sharded
 
 MONITORING = page.SOURCE / "monitoring"
-RULES = (MONITORING / "raft.yml").read_text() + (MONITORING / "live_files.yml").read_text()
+RULES = "".join((MONITORING / f"{name}.yml").read_text() for name in ("lockstep", "raft", "live_files"))
 needs_promtool = unittest.skipUnless(shutil.which("promtool"), "needs promtool")
 
 
@@ -23,7 +23,7 @@ class Rules(unittest.TestCase):
     def test_the_page_and_the_rule_test_have_exactly_the_alerts_of_the_rules(self) -> None:
         alerts = set(re.findall(r"alert: (\w+)", RULES))
         tested = (page.SOURCE / "tests/operations/alerts_test.yml").read_text()
-        self.assertEqual(set(re.findall(r"`((?:Raft|Live)[A-Z]\w+)`", page.TEXT)), alerts)
+        self.assertEqual(set(re.findall(r"`((?:Raft|Live|Node)[A-Z]\w+)`", page.TEXT)), alerts)
         self.assertEqual(set(re.findall(r'alertname="(\w+)"', tested)), alerts)
 
     def test_the_jobs_of_the_rules_are_scraped(self) -> None:
@@ -47,6 +47,22 @@ class Programs(Case):
         source = (page.SOURCE / "examples/raft_replication/command.cpp").read_text()
         for outcome in re.findall(r'outcome=~"(.*?)"', RULES)[0].split("|"):
             self.assertIn(f'case reply_code::{outcome}: return "{outcome}";', source)
+
+    def test_each_program_says_whether_it_is_ready_and_how_much_space_is_free(self) -> None:
+        systems = CityHall(self), Chat(self, "--majority-gate"), Raft(self), Prkdb(self), Live(self), Sharded(self)
+        for system in systems:
+            system.start(2)
+            self.assertEqual(system.metric(2, "lockstep_ready"), 0, system.name)
+            self.assertEqual(system.fetch(2, "/readyz")[0], 503, system.name)
+            free = system.metric(2, "lockstep_disk_free_bytes")
+            self.assertTrue(0 < free <= shutil.disk_usage(self.root).total, system.name)
+            self.assertNotIn("certificate", system.fetch(2, "/metrics")[1])
+            system.start(*(node for node in system.founders if node != 2))
+        for system in systems:
+            until(lambda: system.fetch(2, "/readyz") == (200, "ready\n"))
+            until(lambda: system.metric(2, "lockstep_ready") == 1)
+            self.assertEqual(system.fetch(2, "/nothing")[0], 404)
+            system.stop()
 
     def test_each_health_check_fails_until_the_node_can_serve(self) -> None:
         checks = dict(re.findall(r"^\| ([\w ]+) \| `(.*?)` \|", page.TEXT.partition("## Backup")[0], re.M))

@@ -91,6 +91,7 @@ class cluster_replicator final : public replicator {
   void describe(node_status& into) override {
     const raft::node_status now = raft_->status();
     into.epoch = now.core.term;
+    into.repairs = now.repairs;
     into.in_cluster = members_->own_role();
     into.voters = now.core.members.voters.incoming.size();
     into.learners = now.core.members.learners.size();
@@ -129,6 +130,7 @@ class cluster_replicator final : public replicator {
       for (const replica_node& each : node_.config.members) made.members[member_number(each.id)] = each.address;
     }
     made.log = node_.kept.for_log();
+    made.on_damage = [this](const std::string& text) { node_.warn(text); };
     made.keep_log_bytes = node_.kept.retain_bytes;
     made.snapshot_after_bytes = node_.kept.retain_bytes / 2 + 1;
     return made;
@@ -221,8 +223,7 @@ class cluster_replicator final : public replicator {
       const std::error_code late = co_await raft_->read_barrier(timing.request_timeout);
       if (!node_.is_running) break;
       node_.sync.connected = !late;
-      if (late && members_->own_role() == member_role::learner) co_await members_->ask_whether_removed();
-      if (!node_.is_running || !node_.why_no_member().empty()) continue;
+      if (!node_.why_no_member().empty()) continue;
       duration wait = timing.follower_poll_interval;
       if (late) {
         if (raft_->core().leader() != 0) node_.sync.failures = 0;  // no election will end this wait
