@@ -66,8 +66,14 @@ class FullDisk(Case):
         self.write_until(system, lambda: "disk full" in system.answer(status))
         self.make_room(system)
 
+    def patient_chat(self, *flags: str) -> Chat:
+        """No leader fails here. On a busy machine, each try that is given up adds to the load of the next one."""
+        system = Chat(self, *flags)
+        system.leader_timeout_ms, system.patience = 4000, "30s"
+        return system
+
     def test_chat(self) -> None:
-        system = Chat(self)
+        system = self.patient_chat()
         self.fill(system)
         system.writer = 3
         self.write_until(system, lambda: system.running[1].poll() == 70)
@@ -76,9 +82,7 @@ class FullDisk(Case):
         self.make_room(system, restart=True)
 
     def test_chat_on_raft(self) -> None:
-        system = Chat(self, "--election", "raft")
-        # No node fails here. On a busy machine, each try that is given up adds to the load of the next one.
-        system.leader_timeout_ms, system.patience = 4000, "30s"
+        system = self.patient_chat("--election", "raft")
         self.fill(system)
         system.writer = 3
         for _ in range(30):
