@@ -136,7 +136,7 @@ monitored monitor(const room& here, const order& messages, const std::string& di
            metric_text("chat_term", "The current term.", messages.term()) +
            metric_text("chat_last_seq", "The number of the last message.", here.last().index);
   };
-  made.directory = directory;
+  made.directory = [directory] { return directory; };
   made.repairs = [&messages] { return messages.repairs(); };
   return made;
 }

@@ -103,7 +103,7 @@ std::unique_ptr<examples::http_server> monitor(real::env& env, const node_option
     return examples::metric_text("cityhall_applied_index", "The last record applied.", store.state().at().index) +
            examples::metric_text("cityhall_keys", "The keys in the store.", store.state().pairs().size());
   };
-  made.directory = store.directory();
+  made.directory = [&store] { return store.directory(); };
   return std::make_unique<examples::http_server>(env, std::move(made), address(options.host, *options.http));
 }
 

@@ -126,7 +126,7 @@ examples::monitored node::monitor() {
     const std::string why = trouble();
     return why.empty() ? self_.member().node().status().not_ready : why;
   };
-  made.directory = options_.state;
+  made.directory = [this] { return options_.state; };
   made.repairs = [this] { return self_.member().node().status().repairs; };
   return made;
 }

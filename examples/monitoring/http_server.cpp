@@ -92,7 +92,7 @@ class http_server::implementation {
     text += metric_text("lockstep_ready", "1 if clients may use this node.", not_ready().empty() ? 1 : 0);
     if (node_.repairs)
       text += metric_text("lockstep_repairs_total", "The repairs of this node's damaged files.", node_.repairs());
-    return text + metrics_text(vitals_of(env_, node_.directory));
+    return text + metrics_text(vitals_of(env_, node_.directory()));
   }
 
   void report(http_exchange& to, const std::string& path) const {

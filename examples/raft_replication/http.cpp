@@ -32,7 +32,7 @@ examples::monitored monitor(replica& of) {
   made.status = [&of] { return of.status(); };
   made.metrics = [&of] { return metrics_text(of); };
   made.not_ready = [&of] { return of.not_ready(); };
-  made.directory = of.options().data_dir;
+  made.directory = [&of] { return of.options().data_dir; };
   made.repairs = [&of] { return of.node().status().repairs; };
   return made;
 }

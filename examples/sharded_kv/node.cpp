@@ -29,7 +29,7 @@ examples::monitored monitor(store<real::env>& machine, const store_options& opti
            metric_text("sharded_kv_shards_ready", "The shards whose member here is ready.", seen.ready) +
            metric_text("sharded_kv_shards_led", "The shards that this machine leads.", seen.led);
   };
-  made.directory = options.host.directory;
+  made.directory = [&options] { return options.host.directory; };
   made.repairs = [&seen] { return seen.repairs; };
   return made;
 }

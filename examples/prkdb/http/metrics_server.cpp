@@ -111,7 +111,7 @@ examples::monitored metrics_server::monitor() const {
     for (const auto& each : nodes_) node_metrics(each->status(), all).add_all();
     return all.text();
   };
-  if (!nodes_.empty()) made.directory = nodes_.front()->directory / ".";
+  made.directory = [this] { return nodes_.empty() ? std::string() : nodes_.front()->directory / "."; };
   made.repairs = [this] {
     std::uint64_t sum = 0;
     for (const auto& each : nodes_) sum += each->status().repairs;
