@@ -124,8 +124,8 @@ def group_rates(of: Results, block: str, counts: list[int]) -> str:
 
 def failover(of: Results) -> str:
     lines = [
-        [title, *(with_range(of, f"failover/{name}/{how}") for how in ("killed", "stopped"))]
-        for name, title in (("raft", "`raft_node`"), ("sequencer", "sequencer"))
+        ["`raft_node`", "see below", with_range(of, "failover/raft/stopped")],
+        ["sequencer", *(with_range(of, f"failover/sequencer/{how}") for how in ("killed", "stopped"))],
     ]
     return table("ms until the next write | leader killed | leader stopped", lines)
 
@@ -192,7 +192,6 @@ def parts(of: Results) -> dict[str, str]:
         # The README's headline figures.
         "headline": headline(of),
         "processors": of.machine["processors"],
-        "raft-failover": f"{number(of.median('failover/raft/killed'), 2)} ms",
         "ordered": number(of.median("sequencer/off/1000/per_second")),
         "ordered-synced": number(of.median("sequencer/on/1000/per_second")),
         "idle-processor": f"{number(of.median('idle/percent'), 2)} %",
