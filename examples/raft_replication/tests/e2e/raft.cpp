@@ -175,6 +175,7 @@ TEST(raft_node_program, it_stops_soon_while_a_write_waits_for_a_leader_that_is_g
   group.start_all();
   const raft_group::id leader = group.leader(all_three);
   const raft_group::id follower = *without(leader).begin();
+  group.node(*without(leader).rbegin()).kill();  // or the two would elect a leader at once
   group.node(leader).kill();
   const examples::contact with{address::parse(group.address(follower)).value(), "raft_replication",
                                raft_replication::client_purpose, default_deadline};
