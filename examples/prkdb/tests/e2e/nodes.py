@@ -178,3 +178,15 @@ class Test(unittest.TestCase):
 
 def elected(members):
     return until(lambda: next((each for each in members if each.status()["role"] == "leader"), None))
+
+
+def put_at_leader(members, keys, **fields):
+    """A busy machine may cause an election at any moment. Each attempt takes the next of `keys`."""
+
+    def attempt():
+        leader = elected(members)
+        answer = leader.http("PUT", f"/collections/order/{next(keys)}", json.dumps(fields))
+        assert answer.status in (200, 421, 503, 504), answer.text
+        return answer.headers["Prkdb-Position"] if answer.status == 200 else None
+
+    return until(attempt)

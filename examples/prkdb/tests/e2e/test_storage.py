@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from pathlib import Path
 
-from nodes import BIN, EXAMPLE, UNSHARE, Node, Test, elected, needs_namespaces, until
+from nodes import BIN, EXAMPLE, UNSHARE, Node, Test, elected, needs_namespaces, put_at_leader, until
 
 
 class Storage(Test):
@@ -37,7 +37,7 @@ class Storage(Test):
                     each.kill()
             for each in nodes:
                 each.start()
-        last = elected(nodes).put("last")
+        last = put_at_leader(nodes, keys)
         for each in nodes:
             records = each.records(after=last)
             self.assertLessEqual(set(acknowledged), set(records))
@@ -59,10 +59,14 @@ class Storage(Test):
         member = nodes[nodes.index(elected(nodes)) - 1]
 
         def put_all(keys):
-            return [elected(nodes).put(key, padding=random.Random(key).randbytes(2000).hex()) for key in keys][-1]
+            paddings = {key: random.Random(key).randbytes(2000).hex() for key in keys}
+            return [put_at_leader(nodes, itertools.repeat(key), padding=paddings[key]) for key in keys][-1]
 
         def has_only_a_placeholder():
-            sizes = [each.stat().st_size for each in member.data.glob("raft/snapshots*/*.snap")]
+            try:
+                sizes = [each.stat().st_size for each in member.data.glob("raft/snapshots*/*.snap")]
+            except FileNotFoundError:  # the node has just replaced it
+                return False
             return sizes and max(sizes) < 1000
 
         self.assertEqual(len(member.records(after=put_all(range(100)))), 100)
