@@ -10,4 +10,5 @@
 #include "lockstep/log/format.hpp"
 #include "lockstep/log/options.hpp"
 #include "lockstep/log/recovery.hpp"
+#include "lockstep/log/scrubber.hpp"
 #include "lockstep/log/verify.hpp"

@@ -102,6 +102,33 @@ TEST(raft_repair, one_intact_copy_is_enough_also_after_a_snapshot) {
   for (const node_type* each : of.nodes) EXPECT_EQ(each->status().repairs, 1U);
 }
 
+TEST(raft_repair, two_nodes_with_damaged_snapshots_and_compacted_logs_take_that_of_the_third) {
+  for (const std::uint64_t byte : {10U, 300U}) {  // in the header, and in the state
+    node_options options = with_segments_of(8192);
+    options.snapshot_after_bytes = 0;
+    options.keep_log_bytes = 0;
+    options.snapshots.block_bytes = 1024;
+    group of(28, options);
+    of.command_bytes = 100;
+    ASSERT_TRUE(of.goes_on(150));
+    for (std::size_t i = 0; i < 3; ++i) {
+      of.run_on(i, [](sim::env&, node_type& node) -> awaitable<void> { (void)co_await node.snapshot(5s); });
+    }
+    ASSERT_TRUE(of.goes_on(20));
+    ASSERT_NE(of.nodes[0]->log().base().index, 0U);
+    crash_all(of);
+    for (std::size_t i = 0; i < 2; ++i) {
+      sim::disk& disk = of.world.nodes()[i]->storage;
+      for (const std::string& path : disk.files()) {
+        if (path.ends_with(".snap")) disk.flip_bit(path, byte);
+      }
+    }
+    ASSERT_TRUE(recovers(of));
+    EXPECT_TRUE(of.agrees());
+    EXPECT_EQ(of.nodes[0]->status().repairs + of.nodes[1]->status().repairs, 2U);
+  }
+}
+
 TEST(raft_repair, no_node_votes_if_a_record_is_damaged_on_all) {
   group of(23);
   of.command_bytes = 100;

@@ -1,4 +1,4 @@
-// vitals: the free disk space and the certificate's expiry, which stop any server unless somebody watches them.
+// vitals: the free disk space and the certificate's expiry, for a server's metrics.
 #pragma once
 
 #include "lockstep/env/env.hpp"

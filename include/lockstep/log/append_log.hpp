@@ -18,7 +18,7 @@
 // Limits:
 // - A staged record that was not acknowledged may or may not survive a crash. Readers of staged records may see it.
 // - Checksums detect accidents, not an attacker that rewrites them.
-// - The log does not repair corruption. That takes another copy (catchup/).
+// - The log does not repair corruption. That takes another copy (log/scrubber.hpp).
 //
 // Sources: LevelDB's log format and RocksDB's recycled logs (record framing), Rebello et al., "Can Applications Recover
 // from fsync Failures?" (ATC 2020) for F1 and F2, Alagappan et al., "Protocol-Aware Recovery" (FAST 2018) for the
@@ -40,6 +40,12 @@ namespace lockstep {
 enum class visibility {
   durable,  ///< acknowledged records
   staged,   ///< all appended records, including those that a crash may lose
+};
+
+/// A segment's header, and the index of its last acknowledged record.
+struct segment_extent {
+  segment_header header;
+  index_t last = 0;
 };
 
 /// A log of records with consecutive indexes. Call close() before the destructor, unless the executor never runs again.
@@ -135,6 +141,8 @@ class basic_append_log {
   [[nodiscard]] std::size_t segment_count() const noexcept { return segments_.size(); }
   /// Returns the first index of the segment that holds `index`, which names its file, or 0 if no segment holds it.
   [[nodiscard]] index_t segment_of(index_t index) const noexcept;
+  /// Returns the segment that holds the acknowledged record `index`, if any.
+  [[nodiscard]] std::optional<segment_extent> segment_with(index_t index) const noexcept;
   /// The size of the segments' headers and records, without reserved space.
   [[nodiscard]] std::uint64_t size_bytes() const noexcept;
   [[nodiscard]] const std::string& directory() const noexcept { return directory_.path(); }

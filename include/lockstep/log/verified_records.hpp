@@ -5,6 +5,7 @@
 #include "lockstep/log/batch.hpp"
 #include "lockstep/log/codec.hpp"
 
+#include <optional>
 #include <string>
 #include <system_error>
 
@@ -38,5 +39,21 @@ class record_verifier {
   position before_;
   index_t last_old_;
 };
+
+/// Whether a log returns record `index` undamaged, or does not hold it. A damaged predecessor counts too.
+template <class Log>
+bool is_intact(Log& log, index_t index) {
+  if (index <= log.base().index || index > log.acked().index) return true;
+  try {
+    const std::optional<position> before = log.position_at(index - 1);
+    typename Log::read_place place;
+    place.next = index;
+    record found;
+    return log_codec::decode_record(log.read(place, 1).bytes(), *before, found) == log_codec::record_verdict::ok;
+  } catch (const std::system_error& error) {
+    if (error.code() != errc::corrupt) throw;
+    return false;
+  }
+}
 
 }  // namespace lockstep::detail

@@ -42,6 +42,9 @@
 //
 //   37 records_request     both       before (epoch, index, chain)
 //   38 records_reply       both       before | the encoded records that continue it; none if the sender lacks them
+//   39 piece_request       both       0 | a snapshot's index, 0: the newest | offset in its file
+//   40 piece_reply         both       those three | epoch, index, chain | bytes | checksum | one chunk; or only those
+//   three
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -176,6 +179,12 @@ struct group_notice {
 struct records_frame {
   static constexpr std::uint8_t request = 37;
   static constexpr std::uint8_t reply = 38;
+  /// The same for a piece of a snapshot. `before` is then {0, the snapshot's index, the offset}.
+  static constexpr std::uint8_t piece_request = 39;
+  static constexpr std::uint8_t piece_reply = 40;
+
+  static constexpr bool has_kind(std::uint8_t kind) noexcept { return kind >= request && kind <= piece_reply; }
+  static constexpr bool is_request(std::uint8_t kind) noexcept { return kind == request || kind == piece_request; }
 
   position before;
   bytes_view records;  ///< sent after the result of encode(); decode() returns an unverified view into the frame
@@ -404,11 +413,11 @@ inline std::optional<group_notice> group_notice::decode(const frame_view& from) 
 inline std::optional<records_frame> records_frame::decode(const frame_view& from) noexcept {
   records_frame result;
   result.records = from.payload;
-  const bool is_request = detail::is_frame(from, request, frame_flag::none);
-  const bool good = (is_request || detail::is_frame(from, reply, frame_flag::none)) &&
+  const bool good = has_kind(from.kind) && detail::is_frame(from, from.kind, frame_flag::none) &&
                     detail::take_word(result.records, result.before.epoch) &&
                     detail::take_word(result.records, result.before.index) &&
-                    detail::take_word(result.records, result.before.chain) && (!is_request || result.records.empty());
+                    detail::take_word(result.records, result.before.chain) &&
+                    (!is_request(from.kind) || result.records.empty());
   return good ? std::optional(result) : std::nullopt;
 }
 

@@ -15,6 +15,7 @@
   how class basic_rpc_client<Env>;       \
   how class basic_rpc_peer<Env>;         \
   how class basic_rpc_stream<Env>;       \
+  how class basic_scrubber<Env>;         \
   how class basic_server<Env>;           \
   how class basic_source<Env>;           \
   how awaitable<void> detail::serve_member(Env&, detail::served_member<Env>, address, server_options)

@@ -106,6 +106,15 @@ index_t basic_append_log<Env>::segment_of(index_t index) const noexcept {
 }
 
 template <environment Env>
+std::optional<segment_extent> basic_append_log<Env>::segment_with(index_t index) const noexcept {
+  if (index <= base().index || index > acked().index) return std::nullopt;
+  const std::size_t number = segments_.find(index);
+  segment_extent found{segments_[number].header, acked().index};
+  if (number + 1 < segments_.size()) found.last = std::min(found.last, segments_[number + 1].header.base.index);
+  return found;
+}
+
+template <environment Env>
 std::uint64_t basic_append_log<Env>::size_bytes() const noexcept {
   std::uint64_t sum = 0;
   for (const auto& segment : segments_) sum += segment.end;

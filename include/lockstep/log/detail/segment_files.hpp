@@ -5,6 +5,7 @@
 #include "lockstep/log/directory.hpp"
 
 #include <algorithm>
+#include <array>
 #include <optional>
 #include <string>
 #include <utility>
@@ -71,6 +72,16 @@ class segment_files {
     return verified;
   }
 
+  /// Returns the records for another node that continue `before`; nothing after any error.
+  [[nodiscard]] byte_buffer intact_after(const position& before, index_t last, std::size_t max_bytes) const {
+    try {
+      std::optional<file_place> at = before.index < last ? locate(before) : std::nullopt;
+      return at ? read(*at, last, max_bytes) : byte_buffer();
+    } catch (const std::system_error&) {
+      return byte_buffer();  // that node asks another one
+    }
+  }
+
   /// Whether the damaged file proves that it had this encoded record at `at`, and so all records before it: by the
   /// chain, or by all other bytes.
   [[nodiscard]] bool had(const file_place& at, bytes_view encoded) const {
@@ -114,6 +125,27 @@ class segment_files {
   }
 
   [[nodiscard]] bool exists(index_t segment) const { return open(segment).is_open(); }
+  [[nodiscard]] bool has_segment() const { return segments_around(0).second != 0; }
+
+  /// @return nothing if it is damaged or missing.
+  [[nodiscard]] std::optional<segment_header> header_of(index_t segment) const {
+    return segment_header::decode(load({segment, 0, position()}, log_format::segment_header_used).view());
+  }
+  /// The header of the next segment, or after 0 of the first one; nothing if it is damaged or missing.
+  [[nodiscard]] std::optional<segment_header> header_after(index_t segment) const {
+    const index_t next = segments_around(segment).second;
+    const std::optional<segment_header> found = next == 0 ? std::nullopt : header_of(next);
+    return found && found->first_index() == next ? found : std::nullopt;
+  }
+
+  /// The last record that is known to have been synced; {} if the watermark is damaged or missing.
+  [[nodiscard]] position watermark() const {
+    std::error_code ec;
+    const auto file = env_.open(file_paths::join(directory_, log_files::watermark), open_mode::read, ec);
+    std::array<std::byte, log_format::watermark_bytes> bytes{};
+    if (!ec) (void)file.pread(0, bytes, ec);
+    return log_codec::decode_watermark(bytes).value_or(position());
+  }
 
  private:
   // The segment that may hold `index`, and the next one; 0: none.
@@ -155,10 +187,6 @@ class segment_files {
     if (count != 0 && file.pread(at.offset, {bytes.extend(count), count}, ec) != count) bytes.clear();
     check(ec, at.segment);
     return bytes;
-  }
-
-  [[nodiscard]] std::optional<segment_header> header_of(index_t segment) const {
-    return segment_header::decode(load({segment, 0, position()}, log_format::segment_header_used).view());
   }
 
   void check(const std::error_code& ec, index_t segment) const {

@@ -55,7 +55,7 @@ class node_links {
   /// The connected nodes that fetch() can ask.
   [[nodiscard]] id_set sources() const;
   /// Returns what that node sends as the records after `before`, unverified. One call at a time.
-  awaitable<byte_buffer> fetch(node_id from, position before);
+  awaitable<byte_buffer> fetch(node_id from, position before, std::uint8_t request = records_frame::request);
   /// Connects to these members, although the log does not name them.
   void begin_mending(std::map<node_id, std::string> members);
   void end_mending();
@@ -84,10 +84,12 @@ class node_links {
     index_t damaged = 0;                               // it gets a snapshot in place of this record
     snapshot_sender<Env> snapshot;
     std::optional<position> wants_after;  // it has asked for the records after this
+    std::uint8_t wants_by = 0;            // the kind of that request
   };
   struct pending_fetch {
     node_id from = 0;
     position before;
+    std::uint8_t kind = 0;
     bool is_sent = false;
     std::optional<byte_buffer> records;
   };

@@ -1,4 +1,4 @@
-// How Raft nodes ask each other for the copies of damaged records. node_repair.hpp uses them.
+// How Raft nodes ask each other for the copies of damaged records and snapshots. node_repair.hpp uses them.
 #pragma once
 
 #include "lockstep/raft/detail/node_links.hpp"
@@ -17,11 +17,12 @@ id_set node_links<Env>::sources() const {
 }
 
 template <environment Env>
-awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before) {
+awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before, std::uint8_t request) {
   const time_point until = node_.deadline_after(2 * node_.options.core.election_timeout);
   fetching_ = std::make_unique<pending_fetch>();
   fetching_->from = from;
   fetching_->before = before;
+  fetching_->kind = request;
   node_.notify_changed();
   while (!fetching_->records && connected(from) && !node_.expired(until)) (void)co_await node_.wait_for_change(until);
   byte_buffer records;
@@ -36,9 +37,11 @@ template <environment Env>
 void node_links<Env>::on_records_frame(remote& peer, const frame_view& frame) {
   const std::optional<records_frame> in = records_frame::decode(frame);
   if (!in) throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
-  if (frame.kind == records_frame::request) {
+  if (records_frame::is_request(frame.kind)) {
     peer.wants_after = in->before;
-  } else if (fetching_ && fetching_->from == peer.id && fetching_->before == in->before) {
+    peer.wants_by = frame.kind;
+  } else if (fetching_ && fetching_->from == peer.id && fetching_->before == in->before &&
+             fetching_->kind + 1 == frame.kind) {
     fetching_->records.emplace().append(in->records);
   }
   node_.notify_changed();
@@ -51,14 +54,18 @@ awaitable<void> node_links<Env>::send_records_frame(remote& peer, connection& vi
   byte_buffer records;
   if (is_reply) {
     out.before = *std::exchange(peer.wants_after, std::nullopt);
-    if (addresses().contains(peer.id)) records = node_.storage.intact_records_after(out.before);
+    if (addresses().contains(peer.id)) {
+      records = peer.wants_by == records_frame::request
+                    ? node_.storage.intact_records_after(out.before)
+                    : node_.storage.intact_snapshot_piece(out.before.index, out.before.chain);
+    }
   } else {
     out.before = fetching_->before;
     fetching_->is_sent = true;
   }
   const encoded_words words = out.encode();
   const std::array<bytes_view, 2> parts{words.view(), records.view()};
-  const std::uint8_t kind = is_reply ? records_frame::reply : records_frame::request;
+  const auto kind = static_cast<std::uint8_t>(is_reply ? peer.wants_by + 1 : fetching_->kind);
   co_await via.channel().send(kind, parts, frame_flag::none);
 }
 

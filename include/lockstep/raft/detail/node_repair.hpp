@@ -1,17 +1,16 @@
-// node_repair: replaces a node's damaged records by the copies of other members.
+// node_repair: replaces a node's damaged records by the copies of other members. No leader is needed.
 //
-// Records are the same bytes on every node, and their chain shows that a copy is the right one. So any member may
-// supply them, and no leader is needed.
-//
-// - While the node runs, it rereads its segments and its snapshot, and repairs them in place.
+// - While the node runs, it rereads its segments (log/scrubber.hpp) and its snapshot, and repairs them in place.
 // - A node that could not open its files starts a new generation (node_rebuild.hpp). It first tries to fill that from
-//   the old one, and ignores Raft's messages meanwhile. If that yields every record that it may have had, it has lost
-//   nothing, and votes at once. Otherwise a leader refills it.
+//   the old one, and ignores Raft's messages meanwhile. Another member's snapshot may replace its own. If that yields
+//   every record that it may have had, it has lost nothing, and votes at once. Otherwise a leader refills it.
 #pragma once
 
+#include "lockstep/log/scrubber.hpp"
 #include "lockstep/raft/detail/node_links.hpp"
 
 #include <map>
+#include <set>
 
 namespace lockstep::raft::detail {
 
@@ -31,13 +30,14 @@ class node_repair {
   using files_type = lockstep::detail::segment_files<Env>;
   using file_place = lockstep::detail::file_place;
 
-  static constexpr std::size_t piece_bytes = 128 << 10;
-  static constexpr duration piece_pause = std::chrono::milliseconds(100);
+  using patch = lockstep::detail::record_patch;
+  static constexpr std::size_t piece_bytes = lockstep::detail::reread_bytes;
 
-  struct patch {
-    byte_buffer records;  // empty: no member has supplied them
-    file_place end;
-    node_id source = 0;
+  struct member_copy final : log_copy {
+    member_copy(node_links<Env>& over, node_id of) : log_copy("node " + std::to_string(of)), links(over), id(of) {}
+    awaitable<byte_buffer> records_after(position before) override { return links.fetch(id, before); }
+    node_links<Env>& links;
+    const node_id id;
   };
   struct old_generation {
     old_generation(Env& env, std::string log) : files(env, std::move(log)) {}
@@ -47,26 +47,26 @@ class node_repair {
     std::optional<file_place> begin;  // after the snapshot; empty: this generation is of no use
     file_place checked;
     std::map<index_t, patch> patches;  // by the index before them
+    std::set<std::uint64_t> useless;   // the checksums of fetched placeholders
   };
 
-  awaitable<patch> fetch_gap(const files_type& files, const file_place& at, index_t last);
-  awaitable<patch> fetch_gap_from(node_id source, const files_type& files, file_place at, index_t last);
+  [[nodiscard]] log_copies copies() const {
+    log_copies all;
+    for (const node_id each : links_.sources()) all.push_back(std::make_shared<member_copy>(links_, each));
+    return all;
+  }
 
   awaitable<void> survey(old_generation& old);
+  awaitable<void> fetch_snapshot(old_generation& old, node_id from);
+  [[nodiscard]] bool is_usable(basic_snapshot_store<Env>& in, const snapshot_info& snapshot) const {
+    return applier_.applied().index >= snapshot.id.at.index || !holds_placeholder(in, snapshot);
+  }
   awaitable<bool> complete(old_generation& old);
   awaitable<void> take_over(old_generation& old);
   awaitable<void> copy(old_generation& old);
 
-  awaitable<void> scrub_log();
-  awaitable<bool> repair(files_type& files, const file_place& at, index_t last);
-  awaitable<void> scrub_snapshot();
+  awaitable<void> scrub_snapshot(basic_scrubber<Env>& paced_by);
 
-  awaitable<void> pause(duration how_long) {
-    typename Env::timer timer(node_.env);
-    timer.expires_after(how_long);
-    const std::error_code cancelled = co_await timer.wait();
-    if (cancelled) throw std::system_error(cancelled);
-  }
   awaitable<void> yield() {
     if (node_.stopped()) throw std::system_error(asio::error::operation_aborted);
     return asio::post(node_.env.get_executor(), use_awaitable);
@@ -78,57 +78,22 @@ class node_repair {
   node_links<Env>& links_;
 };
 
-// --- fetching
-
-template <environment Env>
-auto node_repair<Env>::fetch_gap(const files_type& files, const file_place& at, index_t last) -> awaitable<patch> {
-  const id_set sources = links_.sources();
-  patch found;
-  for (const node_id each : sources) {
-    if (found.records.empty()) found = co_await fetch_gap_from(each, files, at, last);
-  }
-  co_return found;
-}
-
-// The source's log may go on differently from this one's. Its records count only up to one that the file has had.
-template <environment Env>
-auto node_repair<Env>::fetch_gap_from(node_id source, const files_type& files, file_place at, index_t last)
-    -> awaitable<patch> {
-  const std::optional<position> end = files.end_of_segment(at);
-  if (end) last = std::min(last, end->index);
-  patch found;
-  for (bool has_more = true; has_more && at.before.index < last;) {
-    const byte_buffer fetched = co_await links_.fetch(source, at.before);
-    bytes_view rest = fetched.view();
-    record next;
-    while (at.before.index < last && log_codec::decode_record(rest, at.before, next) == log_codec::record_verdict::ok) {
-      const bytes_view encoded = rest.first(log_format::record_bytes(next.payload.size()));
-      const bool is_proven = next.position() == end || files.had(at, encoded);
-      found.records.append(encoded);
-      rest = rest.subspan(encoded.size());
-      at.pass(next);
-      if (!is_proven) continue;
-      found.end = at;
-      found.source = source;
-      co_return found;
-    }
-    has_more = rest.size() != fetched.size();
-  }
-  found.records.clear();
-  co_return found;
-}
-
 // --- filling a new generation from the old one
 
 template <environment Env>
 awaitable<void> node_repair<Env>::mend() {
   old_generation old(node_.env, node_.storage.former_path("log"));
+  const time_point leader_due = node_.deadline_after(node_.options.core.election_timeout);
   for (bool is_surveyed = false;;) {
     const bool has_alternative = links_.has_ignored_leader();
     bool is_whole = false;
     try {
       if (!is_surveyed) co_await survey(old);
       is_surveyed = true;
+      const id_set sources = links_.sources();
+      for (const node_id each : sources) {
+        if (!old.begin && node_.expired(leader_due)) co_await fetch_snapshot(old, each);
+      }
       is_whole = co_await complete(old);
     } catch (const std::system_error& error) {
       if (is_cancelled(error.code())) throw;  // any other failure concerns only the old files
@@ -164,8 +129,7 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
         offset += reader->chunk(offset).size();
         co_await yield();
       }
-      const bool lacks_state = applier_.applied().index < found.members_index;
-      if (lacks_state && holds_placeholder(*old.store, *old.snapshot)) old.snapshot.reset();
+      if (!is_usable(*old.store, *old.snapshot)) old.snapshot.reset();
     }
   } catch (const std::system_error& error) {
     if (error.code() != errc::corrupt) throw;
@@ -177,6 +141,41 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
   old.checked = old.begin.value_or(file_place());
 }
 
+// A snapshot has only committed records, so any member's will do if the old log reaches it. A leader would send its
+// own.
+template <environment Env>
+awaitable<void> node_repair<Env>::fetch_snapshot(old_generation& old, node_id from) {
+  std::unique_ptr<basic_snapshot_store<Env>> store;
+  std::unique_ptr<typename basic_snapshot_store<Env>::receiver> to;
+  for (snapshot_id wanted; !to || !to->complete();) {
+    if (links_.has_ignored_leader()) co_return;
+    const position place{0, wanted.at.index, to ? to->offset() : 0};
+    const byte_buffer piece = co_await links_.fetch(from, place, records_frame::piece_request);
+    field_reader fields(piece.view());
+    const snapshot_id id{fields.at(), fields.number<std::uint64_t>(), fields.number<std::uint64_t>()};
+    if (!fields.good() || (to && id != wanted)) co_return;
+    if (to) {
+      const bytes_view chunk = fields.rest();
+      co_await to->write(place.chain, chunk);
+      continue;
+    }
+    if (old.useless.contains(id.checksum) || !old.files.locate(id.at)) co_return;
+    wanted = id;
+    const std::string directory = node_.storage.former_path("snapshots") + "-fetched";
+    store = co_await basic_snapshot_store<Env>::open(node_.env, directory);
+    to = co_await store->receive(wanted);
+  }
+  const snapshot_info fetched = co_await to->finish();
+  if (!is_usable(*store, fetched)) {
+    old.useless.insert(fetched.id.checksum);
+    co_return;
+  }
+  old.store = std::move(store);
+  old.snapshot = fetched;
+  old.begin = old.files.locate(fetched.id.at);
+  old.checked = old.begin.value_or(file_place());
+}
+
 // Returns whether the old files and the patches have every record that this node may have had.
 template <environment Env>
 awaitable<bool> node_repair<Env>::complete(old_generation& old) {
@@ -185,7 +184,8 @@ awaitable<bool> node_repair<Env>::complete(old_generation& old) {
   while (old.checked.before.index < last) {
     co_await yield();
     if (!old.files.read(old.checked, last, piece_bytes).empty()) continue;
-    patch found = co_await fetch_gap(old.files, old.checked, last);
+    const log_copies sources = copies();
+    patch found = co_await lockstep::detail::fetch_patch(sources, old.files, old.checked, last);
     if (found.records.empty()) co_return false;
     const index_t before = old.checked.before.index;
     old.checked = found.end;
@@ -258,67 +258,28 @@ awaitable<void> node_repair<Env>::copy(old_generation& old) {
 
 template <environment Env>
 awaitable<void> node_repair<Env>::scrub() {
-  const duration rest = node_.options.scrub_pause;
-  // The groups of a host begin at different times.
-  co_await pause(rest / 2 + rest / 2000 * static_cast<int>(xxh3_64(as_bytes(node_.options.cluster)) % 1000));
-  while (!node_.stopped()) {
-    try {
-      if (!node_.storage.may_mend()) co_await scrub_log();
-      co_await scrub_snapshot();
-    } catch (const std::system_error& error) {
-      if (is_cancelled(error.code())) throw;
-      // A lack of memory, descriptors or space only ends this pass.
-      if (error.code() == std::errc::io_error) node_.warn(std::string(error.what()) + ". Check the disk");
-    }
-    co_await pause(rest);
-  }
-}
-
-template <environment Env>
-awaitable<void> node_repair<Env>::scrub_log() {
-  basic_append_log<Env>& log = node_.log();
-  files_type files(node_.env, log.directory());
-  const index_t last = log.acked().index;
-  const std::uint64_t rewinds = log.rewinds();
-  file_place at{log.first_index(), log_format::segment_header_bytes, log.base()};
-  while (at.before.index < last) {
-    co_await pause(piece_pause);
-    if (node_.driver.busy()) continue;  // it may be truncating the log
-    if (log.rewinds() != rewinds || at.before.index < log.base().index) co_return;
-    if (!files.read(at, last, piece_bytes).empty()) continue;
-    if (at.segment != log.segment_of(at.before.index + 1) || !files.exists(at.segment)) co_return;  // compacted
-    const bool is_repaired = co_await repair(files, at, last);
-    if (is_repaired) continue;
-    const std::optional<position> end = files.end_of_segment(at);
-    if (!end) co_return;
-    at.before = log.position_at(end->index).value_or(*end);
-  }
-}
-
-template <environment Env>
-awaitable<bool> node_repair<Env>::repair(files_type& files, const file_place& at, index_t last) {
-  basic_append_log<Env>& log = node_.log();
-  const std::uint64_t rewinds = log.rewinds();
-  const index_t first = at.before.index + 1;
-  const patch found = co_await fetch_gap(files, at, last);
-  if (node_.driver.busy() || log.rewinds() != rewinds || first <= log.base().index) co_return false;
-  const std::string fault = files.path_of(at.segment) + ": record " + std::to_string(first) + " is damaged";
-  if (found.records.empty()) {
-    if (std::exchange(node_.damaged, first) != first) {
-      node_.warn(fault + ", and no connected member has it. Check the disk");
-    }
+  std::optional<basic_scrubber<Env>> scrubber;
+  scrub_options options;
+  options.pause = node_.options.scrub_pause;
+  options.on_damage = [this](const std::string& text) { node_.warn(text); };
+  options.on_repaired = [this](index_t first, index_t last) {
+    if (node_.damaged >= first && node_.damaged <= last) node_.damaged = 0;
+    ++node_.repairs;
+    node_.notify_changed();
+  };
+  options.on_lost = [this](index_t index) {
+    node_.damaged = index;
     // With a later snapshot the node no longer needs the record.
-    if (node_.options.snapshot_after_bytes != 0 && first <= applier_.applied().index) snapshots_.request(first);
-    co_return false;
-  }
-  co_await files.overwrite(at, found.records.view(), node_.options.log.sync_where);
-  if (node_.damaged >= first && node_.damaged <= found.end.before.index) node_.damaged = 0;
-  node_.note_repair(fault + ", and is repaired from node " + std::to_string(found.source) + ". Check the disk");
-  co_return true;
+    if (node_.options.snapshot_after_bytes != 0 && index <= applier_.applied().index) snapshots_.request(index);
+  };
+  options.after_pass = [this, &scrubber] { return scrub_snapshot(*scrubber); };
+  options.copies = [this] { return node_.storage.may_mend() ? log_copies() : copies(); };
+  scrubber.emplace(node_.env, node_.log(), std::move(options));
+  co_await scrubber->run();
 }
 
 template <environment Env>
-awaitable<void> node_repair<Env>::scrub_snapshot() {
+awaitable<void> node_repair<Env>::scrub_snapshot(basic_scrubber<Env>& paced_by) {
   const index_t index = snapshots_.newest_index();
   if (index == 0 || !applier_.machine_lock().empty()) co_return;
   try {
@@ -326,7 +287,7 @@ awaitable<void> node_repair<Env>::scrub_snapshot() {
     for (std::uint64_t offset = 0; offset < reader->info().id.bytes && snapshots_.newest_index() == index;) {
       const std::uint64_t end = std::min<std::uint64_t>(offset + piece_bytes, reader->info().id.bytes);
       while (offset < end) offset += reader->chunk(offset).size();
-      co_await pause(piece_pause);
+      co_await paced_by.pace();
     }
   } catch (const std::system_error& error) {
     if (error.code() != errc::corrupt && error.code() != std::errc::no_such_file_or_directory) throw;

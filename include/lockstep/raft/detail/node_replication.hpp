@@ -198,7 +198,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     co_await this_coro::throw_if_cancelled(false);  // the frame must stay valid until its effects are performed
     if (frame.kind == group_notice::kind) on_group_notice(peer, via, frame);
     if (frame.kind == group_notice::kind || via.refused()) continue;
-    if (frame.kind == records_frame::request || frame.kind == records_frame::reply) {
+    if (records_frame::has_kind(frame.kind)) {
       on_records_frame(peer, frame);
       continue;
     }

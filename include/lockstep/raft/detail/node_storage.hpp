@@ -1,6 +1,7 @@
 // node_storage: the directory of a Raft node. Opens its files, and recovers the state that the core starts from.
 #pragma once
 
+#include "lockstep/base/fields.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/detail/segment_files.hpp"
 #include "lockstep/log/verified_records.hpp"
@@ -100,6 +101,9 @@ class node_storage {
   }
   /// Returns the records that continue `before` in this generation or the previous one, for one message.
   [[nodiscard]] byte_buffer intact_records_after(const position& before) const;
+  /// Returns the payload of a snapshot_piece from the snapshot at `index`, or at 0 from the newest; empty if there is
+  /// none.
+  [[nodiscard]] byte_buffer intact_snapshot_piece(index_t index, std::uint64_t offset) const;
 
  private:
   [[nodiscard]] std::string path_of(std::string_view name) const {
@@ -361,17 +365,29 @@ awaitable<void> node_storage<Env>::stop_mending() {
 template <environment Env>
 byte_buffer node_storage<Env>::intact_records_after(const position& before) const {
   const auto read = [&](const std::string& directory, index_t last) {
-    try {
-      const lockstep::detail::segment_files<Env> files(env_, directory);
-      auto at = files.locate(before);
-      return at ? files.read(*at, last, options_.max_batch_bytes) : byte_buffer();
-    } catch (const std::system_error&) {
-      return byte_buffer();  // the caller asks another member
-    }
+    return lockstep::detail::segment_files<Env>(env_, directory).intact_after(before, last, options_.max_batch_bytes);
   };
   byte_buffer records = read(log_->directory(), log_->acked().index);
   if (records.empty() && was_rebuilt()) records = read(former_path("log"), std::numeric_limits<index_t>::max());
   return records;
+}
+
+template <environment Env>
+byte_buffer node_storage<Env>::intact_snapshot_piece(index_t index, std::uint64_t offset) const {
+  byte_buffer piece;
+  try {
+    const std::optional<snapshot_info> newest = snapshots_->newest();
+    if (!newest || options_.witness) return piece;
+    const auto reader = snapshots_->read(index == 0 ? newest->id.at.index : index);
+    const snapshot_id& id = reader->info().id;
+    if (offset >= id.bytes) return piece;
+    const bytes_view bytes = reader->chunk(offset);
+    field_writer(piece).at(id.at).number(id.bytes).number(id.checksum);
+    piece.append(bytes);
+  } catch (const std::system_error&) {
+    // The caller asks another member.
+  }
+  return piece;
 }
 
 }  // namespace lockstep::raft::detail
