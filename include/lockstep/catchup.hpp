@@ -3,4 +3,6 @@
 
 #include "lockstep/catchup/core.hpp"
 #include "lockstep/catchup/follower.hpp"
+#include "lockstep/catchup/mend.hpp"
 #include "lockstep/catchup/source.hpp"
+#include "lockstep/log/scrubber.hpp"

@@ -9,6 +9,7 @@
 #include "lockstep/async/asio_compat.hpp"
 
 #include <exception>
+#include <system_error>
 #include <utility>
 
 namespace lockstep {
@@ -23,6 +24,16 @@ class first_failure {
   /// Rethrows the exception of the first step that failed. Does nothing if all steps succeeded.
   void rethrow() const {
     if (kept_) std::rethrow_exception(kept_);
+  }
+
+  /// As rethrow(), but returns a system_error with the code `expected`. Returns null if all steps succeeded.
+  [[nodiscard]] std::exception_ptr rethrow_unless(const std::error_code& expected) const {
+    try {
+      rethrow();
+    } catch (const std::system_error& error) {
+      if (error.code() != expected) throw;
+    }
+    return kept_;
   }
 
  private:

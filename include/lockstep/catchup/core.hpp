@@ -13,6 +13,7 @@
 //                                                                   records but no snapshot: start with an empty log
 //   ack(durable)                <-->   records, heartbeats          push: as soon as there are any
 //   fetch(limit, wait)           -->   records or a heartbeat       pull: one answer for each fetch
+//   copy_request(before)        <-->   copy(before, records)        at any time; either side repairs its files
 //                                <--   failed(why)                  at any time; ends the session
 //
 // A heartbeat answers a fetch if the follower has the last record that it names. Otherwise records follow it.
@@ -49,7 +50,14 @@ enum class message : std::uint8_t {
   records = 22,
   heartbeat = 23,
   failed = 24,
+  copy_request = 32,
+  copy = 33,  ///< the request's position, followed by the intact records that continue it, if any
 };
+
+/// The frame id of subscribe and accepted if their sender answers copy_request. Earlier releases send 0.
+inline constexpr std::uint64_t supplies_id = 1;
+/// The frame id of copy if its sender is a complete source that has the request's position, or has compacted it.
+inline constexpr std::uint64_t vouches_id = 1;
 
 /// push: the source sends records as they appear. pull: it answers each fetch, at the latest after the fetch's wait.
 enum class mode : std::uint64_t { push = 0, pull = 1 };
@@ -153,6 +161,17 @@ struct failed_message {
 
   [[nodiscard]] auto encode() const noexcept { return words<2>{{code, at}}.encode(); }
   static std::optional<failed_message> decode(bytes_view bytes) noexcept;
+};
+
+/// Asks for the records after `before`, to replace damaged ones.
+struct copy_request {
+  position before;
+  std::uint64_t max_frame_bytes = 0;
+
+  [[nodiscard]] auto encode() const noexcept {
+    return words<4>{{before.epoch, before.index, before.chain, max_frame_bytes}}.encode();
+  }
+  static std::optional<copy_request> decode(bytes_view bytes) noexcept;
 };
 
 /// Finds the last index in [lowest, highest] at which two histories agree, by bisection: histories that agree at one

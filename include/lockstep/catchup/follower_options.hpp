@@ -5,6 +5,7 @@
 #include "lockstep/base/errors.hpp"
 #include "lockstep/catchup/core.hpp"
 #include "lockstep/env/env.hpp"
+#include "lockstep/log/scrub_options.hpp"
 
 #include <string>
 
@@ -27,6 +28,7 @@ struct follower_options {
   duration long_poll{0};
   std::size_t max_batch_bytes = std::size_t{256} << 10;  ///< pull: the limit for one fetch
   repair on_divergence = repair::stop;
+  log_repairs* scrubber = nullptr;  ///< repairs this log from the source; must outlive the follower
 };
 
 /// A follower's callbacks. They run on the environment's executor, and views are valid during the call.

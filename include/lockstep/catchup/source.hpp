@@ -11,12 +11,14 @@
 // - A follower that needs compacted records receives the latest snapshot, announced as such.
 // - So does a follower that shares no record with this log. If there is no snapshot and this log holds its whole
 //   history, that follower starts again with an empty log.
-// - Nothing that a follower sends changes this log or stops other followers.
+// - When a follower has rejected a record and subscribes again, the source verifies its own copy. If that is damaged,
+//   source_options::scrubber repairs it, or the follower receives a snapshot that covers it.
+// - Nothing that a follower sends changes this log's records or stops other followers.
 //
 // Limits:
 // - The source does not wait for followers. The program decides on retention and quorums, using followers().
 // - It trusts a follower's acknowledgements.
-// - It does not verify the records that it ships; the follower does.
+// - It verifies only the first record of each subscription; the follower verifies all.
 // - An interrupted snapshot restarts from its beginning.
 // - A follower that does not read holds one batch and the channel's queue in memory, until the channel's idle_timeout
 //   or until the program disconnects it.

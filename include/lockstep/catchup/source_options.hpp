@@ -3,6 +3,7 @@
 
 #include "lockstep/catchup/core.hpp"
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/log/scrub_options.hpp"
 
 #include <functional>
 #include <memory>
@@ -24,6 +25,10 @@ struct source_options {
   std::size_t max_fetch_records = 0;  ///< pull: limits the answer to one fetch; 0: only the bytes are limited
   /// Called when a follower has subscribed or acknowledged more. Must not throw.
   std::function<void(const follower_status&)> on_ack;
+  /// Repairs this log from the followers. It must run, and outlive the source.
+  log_repairs* scrubber = nullptr;
+  /// Whether this log has all that its node has acknowledged; empty: always. See catchup/mend.hpp.
+  std::function<bool()> is_complete;
 };
 
 /// The bytes of a snapshot that replaces all records up to `upto`.

@@ -60,6 +60,12 @@ LOCKSTEP_DECL std::optional<failed_message> failed_message::decode(bytes_view by
   return failed_message{raw->values[0], raw->values[1]};
 }
 
+LOCKSTEP_DECL std::optional<copy_request> copy_request::decode(bytes_view bytes) noexcept {
+  const auto raw = words<4>::decode(bytes);
+  if (!raw) return std::nullopt;
+  return copy_request{{raw->values[0], raw->values[1], raw->values[2]}, raw->values[3]};
+}
+
 LOCKSTEP_DECL std::optional<index_t> divergence_search::next_probe() const noexcept {
   const index_t agreed_end = agreed_ ? *agreed_ + 1 : lowest_;
   if (agreed_end >= differs_from_) return std::nullopt;

@@ -3,8 +3,8 @@
 
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/async/uncancellable.hpp"
+#include "lockstep/catchup/detail/copy_exchange.hpp"
 #include "lockstep/catchup/detail/diverged_records.hpp"
-#include "lockstep/catchup/detail/messaging.hpp"
 #include "lockstep/catchup/follower_options.hpp"
 #include "lockstep/log/append_log.hpp"
 
@@ -100,12 +100,14 @@ class follower_session {
           break;
         }
         case catchup::message::heartbeat: on_heartbeat(frame.payload); break;
-        case catchup::message::accepted: on_accepted(frame.payload); break;
+        case catchup::message::accepted: on_accepted(frame); break;
         case catchup::message::probe: co_await on_probe(frame.payload); break;
         case catchup::message::diverged: co_await on_diverged(frame.payload); break;
         case catchup::message::snapshot: co_await on_snapshot(frame.payload); break;
         case catchup::message::snapshot_chunk: co_await on_snapshot_chunk(frame.payload); break;
         case catchup::message::snapshot_end: co_await on_snapshot_end(frame.payload); break;
+        case catchup::message::copy_request: on_copy_request(frame.payload); break;
+        case catchup::message::copy: pass_copy(copy_, frame.payload); break;
         case catchup::message::failed: throw_source_error(frame.payload);
         default: throw std::system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
@@ -126,7 +128,7 @@ class follower_session {
     message.max_frame_bytes = channel_.options().max_frame_bytes;
     acknowledged_ = message.have.index;
     progress_->lag.has(acknowledged_);
-    co_await send_catchup(channel_, catchup::message::subscribe, message);
+    co_await send_catchup(channel_, catchup::message::subscribe, message, catchup::supplies_id);
   }
 
   // The source continues after the records that it has sent. If it is idle, no record would reveal that they are gone.
@@ -134,10 +136,16 @@ class follower_session {
     if (log_.rewinds() != subscribed_rewinds_) throw std::system_error(errc::log_rewound, log_.directory());
   }
 
-  void on_accepted(bytes_view payload) {
-    const auto message = decode_catchup<catchup::position_message>(payload, "accepted", is_subscribing());
+  void on_accepted(const frame_view& frame) {
+    const auto message = decode_catchup<catchup::position_message>(frame.payload, "accepted", is_subscribing());
     if (message.position != log_.last()) throw std::system_error(errc::malformed, "accepted another position");
+    if (frame.id == catchup::supplies_id) offer_copy(copy_, env_, channel_, options_.scrubber);
     enter(phase::accepted);
+  }
+
+  void on_copy_request(bytes_view payload) {
+    const auto asked = decode_catchup<catchup::copy_request>(payload, "copy request");
+    supply_copy(env_, log_.directory(), log_.acked().index, channel_, asked, false);
   }
 
   void reject_stale_source(epoch_t source_epoch) const {
@@ -372,6 +380,8 @@ class follower_session {
 
   position snapshot_upto_;  // this session's latest snapshot; index 0 if there was none
   std::uint64_t snapshot_bytes_left_ = 0;
+
+  std::shared_ptr<connected_copy<Env>> copy_;  // the source's log, if a scrubber may ask for it
 
   task_group tasks_;  // last, because its coroutines use the other members
 };

@@ -7,9 +7,9 @@
 namespace lockstep::detail {
 
 template <environment Env, class Message>
-awaitable<void> send_catchup(basic_channel<Env>& to, catchup::message kind, Message message) {
+awaitable<void> send_catchup(basic_channel<Env>& to, catchup::message kind, Message message, std::uint64_t id = 0) {
   const auto bytes = message.encode();
-  co_await to.send(static_cast<std::uint8_t>(kind), 0, bytes_view(bytes));
+  co_await to.send(static_cast<std::uint8_t>(kind), id, bytes_view(bytes));
 }
 
 /// @throws system_error: errc::malformed, with `name`, if the message is invalid or not expected in this phase.

@@ -2,10 +2,11 @@
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
-#include "lockstep/catchup/detail/messaging.hpp"
+#include "lockstep/catchup/detail/copy_exchange.hpp"
 #include "lockstep/catchup/source_options.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/log/cursor.hpp"
+#include "lockstep/log/verified_records.hpp"
 
 #include <algorithm>
 #include <chrono>
@@ -70,7 +71,7 @@ class source_session {
   }
 
  private:
-  enum class phase { idle, searching, shipping, sending_snapshot };
+  enum class phase { idle, searching, repairing, shipping, sending_snapshot };
 
   // --- the log, as followers may see it
 
@@ -118,8 +119,10 @@ class source_session {
       switch (static_cast<catchup::message>(frame.kind)) {
         case catchup::message::ack: on_ack(frame.payload); break;
         case catchup::message::fetch: on_fetch(frame.payload); break;
-        case catchup::message::subscribe: co_await on_subscribe(frame.payload); break;
+        case catchup::message::subscribe: co_await on_subscribe(frame); break;
         case catchup::message::probe_reply: co_await on_probe_reply(frame.payload); break;
+        case catchup::message::copy_request: on_copy_request(frame.payload); break;
+        case catchup::message::copy: pass_copy(copy_, frame.payload); break;
         default: throw std::system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
     }
@@ -152,16 +155,19 @@ class source_session {
 
   // --- answering a subscription
 
-  awaitable<void> on_subscribe(bytes_view payload) {
+  awaitable<void> on_subscribe(const frame_view& frame) {
     // A follower subscribes during a search if it has compacted the probed record.
     const bool expected = phase_ == phase::idle || phase_ == phase::searching;
-    subscription_ = decode_catchup<catchup::subscribe_message>(payload, "subscribe", expected);
+    subscription_ = decode_catchup<catchup::subscribe_message>(frame.payload, "subscribe", expected);
+    if (frame.id == catchup::supplies_id) offer_copy(copy_, env_, channel_, options_.scrubber);
     return answer();
   }
 
   awaitable<void> answer() {
     status_->mode = subscription_.mode;
     fetch_.reset();
+    differs_from_ = 0;
+    if (subscription_.have.index < shippable().index && finds_damage(subscription_.have.index + 1)) co_return;
     const catchup::decision decided =
         catchup::decide(subscription_, log_.base(), shippable(), shippable_at(subscription_.have.index));
     differs_from_ = decided.differs_from;
@@ -172,7 +178,7 @@ class source_session {
         rewinds_ = log_.rewinds();
         catchup::position_message accepted;
         accepted.position = subscription_.have;
-        co_await send_catchup(channel_, catchup::message::accepted, accepted);
+        co_await send_catchup(channel_, catchup::message::accepted, accepted, catchup::supplies_id);
         co_await send_heartbeat();
         enter(phase::shipping);
         break;
@@ -192,10 +198,16 @@ class source_session {
     const auto expected = search_->next_probe();
     if (!expected || theirs.index != *expected) throw std::system_error(errc::malformed, "probe reply");
     if (*expected < log_.base().index) return answer();  // compacted since the probe: restart the search
-    const bool agree = shippable_at(*expected) == theirs;
+    return compare(theirs);
+  }
+
+  // A damaged chain would look like a divergence, and cost the follower its intact records.
+  awaitable<void> compare(position theirs) {
+    if (finds_damage(theirs.index)) co_return;
+    const bool agree = shippable_at(theirs.index) == theirs;
     if (agree) common_ = theirs;
-    search_->answer(*expected, agree);
-    return probe();
+    search_->answer(theirs.index, agree);
+    co_await probe();
   }
 
   awaitable<void> probe() {
@@ -221,12 +233,52 @@ class source_session {
     return send_catchup(channel_, catchup::message::diverged, message);
   }
 
+  // --- repairing
+
+  void on_copy_request(bytes_view payload) {
+    const auto asked = decode_catchup<catchup::copy_request>(payload, "copy request");
+    const index_t index = asked.before.index;
+    const bool has_it = index < log_.base().index || (is_intact(log_, index) && shippable_at(index) == asked.before);
+    const bool vouches = has_it && (!options_.is_complete || options_.is_complete());
+    supply_copy(env_, log_.directory(), log_.acked().index, channel_, asked, vouches);
+  }
+
+  // ship() does the repair, because receive() must stay free for the follower's copy.
+  bool finds_damage(index_t index) {
+    if (is_intact(log_, index)) return false;
+    reading_ = index;
+    enter(phase::repairing);
+    return true;
+  }
+
+  awaitable<void> repair() {
+    bool is_repaired = false;
+    if (options_.scrubber) is_repaired = co_await options_.scrubber->repair(reading_);
+    if (is_repaired) {
+      co_await answer();
+      co_return;
+    }
+    std::optional<snapshot_image> image;
+    if (snapshots_) image = snapshots_->latest();
+    const index_t needed = std::max(reading_, differs_from_ != 0 ? 0 : subscription_.have.index + 1);
+    const bool covers = image && image->upto.index >= needed && image->upto.index <= shippable().index;
+    // The damage may hide the snapshot's own record.
+    if (!covers || (is_intact(log_, image->upto.index) && shippable_at(image->upto.index) != image->upto)) {
+      throw std::system_error(errc::corrupt, log_.directory() + ": record " + std::to_string(reading_));
+    }
+    co_await send_image(*image);
+  }
+
   // --- shipping
 
   awaitable<void> ship() {
     for (;;) {
       if (phase_ == phase::sending_snapshot) {
         co_await send_snapshot();
+        continue;
+      }
+      if (phase_ == phase::repairing) {
+        co_await repair();
         continue;
       }
       const bool pulling = subscription_.mode == catchup::mode::pull;
@@ -324,30 +376,34 @@ class source_session {
   awaitable<void> send_snapshot() {
     std::optional<snapshot_image> image;
     if (snapshots_) image = snapshots_->latest();
+    if (image && finds_damage(image->upto.index)) co_return;
     if (image && (image->upto.index == 0 || shippable_at(image->upto.index) != image->upto)) image.reset();
     if (!image && log_.base() == position{}) {  // this log is complete, so the follower can start empty
       co_await send_diverged(position{});
       co_return;
     }
     if (!image) throw std::system_error(errc::snapshot_required, missing_snapshot_text());
+    co_await send_image(*image);
+  }
 
+  awaitable<void> send_image(const snapshot_image& image) {
     catchup::snapshot_message announced;
-    announced.upto = image->upto;
-    announced.size = image->bytes.size();
+    announced.upto = image.upto;
+    announced.size = image.bytes.size();
     announced.differs_from = differs_from_;
     announced.source_epoch = shippable().epoch;
     co_await send_catchup(channel_, catchup::message::snapshot, announced);
     const std::size_t most = std::max<std::size_t>(std::min(options_.max_batch_bytes, frame_limit()), 1);
-    bytes_view rest = image->bytes;
+    bytes_view rest = image.bytes;
     while (!rest.empty()) {
       const bytes_view chunk = rest.first(std::min(rest.size(), most));
       co_await channel_.send(static_cast<std::uint8_t>(catchup::message::snapshot_chunk), 0, chunk);
-      if (image->on_sent) image->on_sent(chunk);
+      if (image.on_sent) image.on_sent(chunk);
       rest = rest.subspan(chunk.size());
       if (ends_turn(chunk.size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
     catchup::position_message end;
-    end.position = image->upto;
+    end.position = image.upto;
     enter(phase::idle);  // first, because the follower may subscribe again before the send completes
     co_await send_catchup(channel_, catchup::message::snapshot_end, end);
   }
@@ -371,11 +427,13 @@ class source_session {
   wait_list may_ship_;                       // notified when phase_ or fetch_ changes
   catchup::subscribe_message subscription_;  // the latest
   std::optional<basic_cursor<Env>> reader_;
-  index_t reading_ = 0;                               // the first record of the batch that is or was being read
+  index_t reading_ = 0;                               // the first record that is or was being read or repaired
   std::uint64_t rewinds_ = 0;                         // the log's rewinds() when reader_ was last checked
   std::optional<catchup::divergence_search> search_;  // while searching
   position common_;                                   // the highest position that agreed, when there is one
   index_t differs_from_ = 0;                          // while sending_snapshot, see snapshot_message
+
+  std::shared_ptr<connected_copy<Env>> copy_;  // the follower's log, if a scrubber may ask for it
 
   std::optional<catchup::fetch_message> fetch_;  // pull: the unanswered fetch
   time_point fetch_deadline_{};
