@@ -287,7 +287,7 @@ class cluster : public core_test::core_cluster<node, message, effects> {
         made.records = at.log.batch(made.at.index + 1, most);
       }
     }
-    if (made.type == message_type::ack) {
+    if (made.type == message_type::ack && at.hard.leader != at.id) {  // a leader only repeats them
       require(made.index <= at.log.acked().index, "node ", at.id, " acknowledges what is not durable");
       require(at.hard.accepted == made.epoch, "node ", at.id, " acknowledges in an epoch that it has not accepted");
     }

@@ -53,6 +53,20 @@ TEST(sequencer_takeover, numbering_continues_after_all_nodes_restart) {
   }
 }
 
+TEST(sequencer_takeover, a_node_that_has_lost_records_counts_only_when_all_members_have_answered) {
+  cluster c(3);
+  for (const node_id id : {2U, 3U}) c.crash(id);
+  ASSERT_FALSE(c.appoint(1));
+  for (const node_id id : {2U, 3U}) {
+    EXPECT_EQ(c[1].role(), role::taking_over);
+    message answer = c.made(message_type::takeover_answer, id, 1);
+    answer.epoch = c[1].epoch();
+    answer.lost = true;
+    c.receive(answer);
+  }
+  EXPECT_EQ(c[1].role(), role::leader);
+}
+
 TEST(sequencer_takeover, a_stale_leader_is_refused_and_learns_that_it_is_deposed) {
   cluster c(3);
   c.elect(1);

@@ -47,6 +47,8 @@ struct node_options {
   /// Lets a node that lost its data rejoin at its old address, if its old process is not connected. Otherwise such a
   /// node is refused. Leave it off where other nodes rely on that data, as with the majority gate and quorum acks.
   bool replaces_lost = false;
+  /// Has the effect of replaces_lost while it returns true.
+  std::function<bool()> may_replace;
 
   // These hooks must not throw or call the node.
   /// Called when the list changes. This node is on the list even before it has joined.
@@ -144,8 +146,10 @@ core_options basic_node<Env>::filled_in(Env& env, const node_options& options, c
   core.cluster = mesh.cluster();
   core.seeds = options.seeds;
   core.admits = options.admits;
-  if (options.replaces_lost) {
-    core.is_replaceable = [&mesh](const member& old) { return !mesh.connected_process(old.id, old.life); };
+  if (options.replaces_lost || options.may_replace) {
+    core.is_replaceable = [&mesh, always = options.replaces_lost, now = options.may_replace](const member& old) {
+      return (always || now()) && !mesh.connected_process(old.id, old.life);
+    };
   }
   if (core.seed == 0) core.seed = env.random();
   return core;

@@ -1,7 +1,8 @@
 // Encodes and decodes the sequencer's messages, without I/O. The transport chooses the framing.
 //
 // u64 words, little-endian. `head` holds the message_type in its lowest byte, then the status of `submitted`, then 1
-// for a `records` message that wants an ack. Each type has the fields in its row, in this order:
+// for a `records` message that wants an ack, or 2 for the `takeover_answer` of a node that has lost records. Each type
+// has the fields in its row, in this order:
 //
 //   type               head, from, to, epoch | at (epoch, index, chain) | index | start, bound | accepted | leader | …
 //   1 takeover                   x
@@ -110,7 +111,7 @@ inline encoded_message::encoded_message(const message& value) noexcept {
     size += sizeof word;
   };
   add(static_cast<std::uint64_t>(value.type) | static_cast<std::uint64_t>(value.status) << 8 |
-      (value.wants_ack ? 1u << 16 : 0u));
+      (value.wants_ack ? 1u << 16 : 0u) | (value.lost ? 1u << 17 : 0u));
   detail::for_each_word(value, add);
   parts_ = {bytes_view(words_.data(), size),
             value.type == message_type::submit ? value.payload : value.records.bytes()};
@@ -129,11 +130,13 @@ inline std::optional<message> decode_message(bytes_view from, std::shared_ptr<co
   message value;
   value.type = static_cast<message_type>(head & 0xff);
   value.status = static_cast<submit_status>(head >> 8 & 0xff);
-  value.wants_ack = (head >> 16) != 0;
+  value.wants_ack = (head >> 16 & 1) != 0;
+  value.lost = (head >> 17 & 1) != 0;
   const bool known = value.type >= message_type::takeover && value.type <= message_type::submitted &&
-                     value.status <= submit_status::not_leader && head >> 17 == 0 &&
+                     value.status <= submit_status::not_leader && head >> 18 == 0 &&
                      (value.type == message_type::submitted || value.status == submit_status::ordered) &&
-                     (value.type == message_type::records || !value.wants_ack);
+                     (value.type == message_type::records || !value.wants_ack) &&
+                     (value.type == message_type::takeover_answer || !value.lost);
   if (!known) return std::nullopt;
   detail::for_each_word(value, take);
   if (!good || !detail::is_valid(value)) return std::nullopt;

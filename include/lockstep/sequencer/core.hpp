@@ -26,6 +26,9 @@
 // With quorum_acks, a message is delivered and answered as ordered only when it is durable on a majority. Every
 // surviving member therefore delivers it under the same number, whichever nodes crash (uniform total order).
 //
+// A node that has lost records (hard_state::lost) counts in no takeover's majority until a leader has refilled it.
+// Only if all members answer, the best order among them is adopted whatever they have lost.
+//
 // Limits:
 //   - The election must provide the leader and its unique epoch. With quorum_acks, only one of two competing leaders
 //     can deliver, whatever their epochs. Without it, each side of a partition continues alone.
@@ -81,6 +84,8 @@ struct hard_state {
   epoch_t epoch = 0;     ///< messages of older epochs are rejected
   node_id leader = 0;    ///< the only leader that this node accepts in `epoch`; 0: none yet
   epoch_t accepted = 0;  ///< the latest epoch whose initial order is complete in the local log
+  /// The log may lack records that this node has acknowledged. Setting this also resets `accepted` to 0.
+  bool lost = false;
 
   friend bool operator==(const hard_state&, const hard_state&) = default;
 };
@@ -226,6 +231,7 @@ class core {
       node_id id = 0;
       epoch_t accepted = 0;
       position last;
+      bool lost = false;
     };
     std::vector<member> answers;  // from the other members
     node_id source = 0;           // the node whose order is adopted; 0: undecided
@@ -273,6 +279,7 @@ class core {
   void tick_takeover();
   void on_takeover(const message& in);
   void on_takeover_answer(const message& in);
+  [[nodiscard]] bool has_enough_answers() const;
   void choose_order();
   void try_finish_takeover();
   void become_leader();
@@ -313,6 +320,11 @@ class core {
   void on_fetch(const message& in);
   void catch_up_from_source();
 
+  // --- detail/core_refill.hpp
+  void remind(const typename leading::peer& of);
+  void on_reminder(const message& in);
+  void end_refill();
+
   // --- detail/core_state.hpp
   [[nodiscard]] std::optional<position> local_position(index_t index);
   [[nodiscard]] instant with_jitter(instant wait) noexcept;
@@ -326,12 +338,13 @@ class core {
   const core_options options_;
   Log& log_;
   hard_state hard_;
-  hard_state stored_hard_;  // the state on disk once the effects are performed
-  position last_;           // the log's end once the effects are performed, not counting append_own
-  index_t durable_ = 0;     // the last durable record of the local log
-  index_t delivered_ = 0;   // never decreases
-  index_t bound_ = 0;       // this epoch's order may be delivered up to here
-  index_t acked_ = 0;       // follower: the last index acknowledged to the current leader
+  hard_state stored_hard_;                // the state on disk once the effects are performed
+  position last_;                         // the log's end once the effects are performed, not counting append_own
+  index_t durable_ = 0;                   // the last durable record of the local log
+  index_t delivered_ = 0;                 // never decreases
+  index_t bound_ = 0;                     // this epoch's order may be delivered up to here
+  index_t acked_ = 0;                     // follower: the last index acknowledged to the current leader
+  std::optional<index_t> refill_target_;  // the last record for which this epoch's leader may count on this node
   std::variant<following, taking_over, leading, retired> state_;
   detail::log_comparison comparison_;  // with the log of source()
   holdback held_;
@@ -350,5 +363,6 @@ class core {
 #include "lockstep/sequencer/detail/core_comparison.hpp"
 #include "lockstep/sequencer/detail/core_inputs.hpp"
 #include "lockstep/sequencer/detail/core_numbering.hpp"
+#include "lockstep/sequencer/detail/core_refill.hpp"
 #include "lockstep/sequencer/detail/core_state.hpp"
 #include "lockstep/sequencer/detail/core_takeover.hpp"

@@ -246,6 +246,8 @@ awaitable<void> basic_member<Env>::open_node() {
   ordering.cluster = options_.cluster;
   ordering.directory = options_.directory + "/order";
   for (const auto& [id, where] : options_.members) ordering.members[id] = where.to_string();
+  // The election's directory is made after the node's.
+  ordering.has_run = ordering.has_run || !env_.list(options_.directory + "/election", ec).empty();
   ordering_ = co_await node_type::open(env_, std::move(ordering), *this);
 }
 
@@ -292,6 +294,11 @@ void basic_member<Env>::make_membership() {
   if (!belonging.admits) {
     belonging.admits = [this](const membership::member& joining) { return options_.members.contains(joining.id); };
   }
+  // The leader's order then replaces what the node had.
+  belonging.may_replace = [this] {
+    const auto& core = ordering_->core();
+    return elector_->leader() != 0 && core.leader() != 0 && core.hard().accepted == core.epoch() && !core.hard().lost;
+  };
   belonging.on_members = [this, also = belonging.on_members](const std::vector<membership::member>& now) {
     gathering_.notify_all();
     if (also) also(now);

@@ -21,10 +21,10 @@ enum class message_type : std::uint8_t {
   records = 3,          ///< a position and the records after it, from the leader or a takeover's source
   fetch = 4,            ///< asks for the records after a position, or compares that position
   compacted = 5,        ///< answers a fetch of records that are no longer kept
-  ack = 6,              ///< the sender's log is durable and matches the leader's up to `index`
-  refused = 7,          ///< the receiver's epoch is stale
-  submit = 8,           ///< asks the leader to number a message
-  submitted = 9,        ///< the leader's answer to submit
+  ack = 6,        ///< the follower's log is durable and matches the leader's up to `index`; the leader may repeat it
+  refused = 7,    ///< the receiver's epoch is stale
+  submit = 8,     ///< asks the leader to number a message
+  submitted = 9,  ///< the leader's answer to submit
 };
 
 /// The result of a submission.
@@ -86,6 +86,7 @@ struct message {
   epoch_t accepted = 0;    ///< takeover_answer: see hard_state
   node_id leader = 0;      ///< refused: the leader of `epoch`
   bool wants_ack = false;  ///< records
+  bool lost = false;       ///< takeover_answer: see hard_state
 
   sender_id sender = 0;                           ///< submit, submitted
   std::uint64_t n = 0;                            ///< submit, submitted

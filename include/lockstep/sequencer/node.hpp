@@ -23,12 +23,15 @@
 // The node owns only the connections for catching up: messages leave through program::post() and arrive through hear().
 // It refuses submissions while it waits for its disk, catches up, or backs off after damaged records.
 //
+// It rereads its log, and repairs damaged records from the other members, also in open().
+//
 // Limits, besides those of the core: a program that forgets its last message gets messages again (see
 // node_options::has), and the log is never compacted.
 #pragma once
 
 #include "lockstep/driver/driver.hpp"
 #include "lockstep/env/real.hpp"
+#include "lockstep/log/scrubber.hpp"
 #include "lockstep/sequencer/codec.hpp"
 #include "lockstep/sequencer/core.hpp"
 #include "lockstep/sequencer/detail/node_catch_up.hpp"
@@ -50,17 +53,22 @@
 #include <system_error>
 #include <vector>
 
-/// "LOCKQST1"; the words are epoch, leader, accepted epoch.
+/// "LOCKQST1"; the words are epoch, leader, accepted epoch. Bit 63 of the last one is `lost`.
 template <>
 struct lockstep::node_storage::state_layout<lockstep::sequencer::hard_state> {
   static constexpr std::uint64_t magic = 0x31545351'4b434f4c;
+  static constexpr std::uint64_t lost_bit = std::uint64_t{1} << 63;
   using words = std::array<std::uint64_t, 3>;
 
-  static words encode(const sequencer::hard_state& of) noexcept { return {of.epoch, of.leader, of.accepted}; }
-  static sequencer::hard_state decode(const words& from) noexcept { return {from[0], from[1], from[2]}; }
+  static words encode(const sequencer::hard_state& of) noexcept {
+    return {of.epoch, of.leader, of.accepted | (of.lost ? lost_bit : 0)};
+  }
+  static sequencer::hard_state decode(const words& from) noexcept {
+    return {from[0], from[1], from[2] & ~lost_bit, (from[2] & lost_bit) != 0};
+  }
   static bool may_follow(const sequencer::hard_state& next, const sequencer::hard_state& now) noexcept {
     const bool same_epoch = next.epoch == now.epoch && (now.leader == 0 || next.leader == now.leader);
-    return (next.epoch > now.epoch || same_epoch) && next.accepted >= now.accepted;
+    return (next.epoch > now.epoch || same_epoch) && (next.accepted >= now.accepted || next.lost);
   }
 };
 /// The earlier name of this layout.
@@ -87,10 +95,11 @@ class basic_node : lockstep::detail::core_host<effects> {
   };
   using core_type = sequencer::core<log_view>;
 
-  /// Opens or creates the directory. Does not call the program.
+  /// Opens or creates the directory. Does not call the program. If the log is damaged, it waits for the other members'
+  /// copies for up to ten takeover limits, and listens at its own address meanwhile: see catchup/mend.hpp.
   /// @param env, around  outlive the node.
   /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), log_locked (the text names the
-  ///   holder's pid), corrupt (nothing was changed), or the file system's error.
+  ///   holder's pid), corrupt (no member has helped), or the file system's error.
   static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& around);
   basic_node(const basic_node&) = delete;
   basic_node& operator=(const basic_node&) = delete;
@@ -151,6 +160,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   [[nodiscard]] node_status status() const;
   /// The log, for reading only. Up to delivered().index it holds the order.
   [[nodiscard]] log_type& log() noexcept { return *log_; }
+  /// Rereads and repairs the record now. Call it when log() has returned a damaged one.
+  void suspect(index_t index) { scrubber_.suspect(index); }
   [[nodiscard]] const core_type& core() const noexcept { return *core_; }
   /// Whether the core's effects are all performed. Until then log() may differ from what core() assumes.
   [[nodiscard]] bool settled() const noexcept { return !driver_.busy(); }
@@ -175,9 +186,14 @@ class basic_node : lockstep::detail::core_host<effects> {
 
   // Opening, running and closing: detail/node_lifetime.hpp.
   basic_node(Env& env, node_options options, program& around, files& opened);
+  static awaitable<std::exception_ptr> try_open(Env& env, const node_options& options, program& around, files& opened,
+                                                std::unique_ptr<basic_node>& made);
+  static awaitable<void> note_loss(const node_options& options, state_file& hard);
   awaitable<void> start_core(stored_state stored);
   awaitable<void> restore();
   awaitable<void> start();
+  awaitable<void> deliver_old(index_t end);
+  [[nodiscard]] std::string why_not_ready() const;
   awaitable<void> write_checkpoints();
   void on_stop() override;
   awaitable<void> release() override;
@@ -200,6 +216,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> persist_copies(const effects& decided, std::vector<record_batch> records);
   awaitable<void> replace_core(const effects& last);
   void report_leader();
+  void report_refill(bool lost);
 
   Env& env_;
   const node_options options_;
@@ -212,7 +229,10 @@ class basic_node : lockstep::detail::core_host<effects> {
   bool log_lacks_records_ = false;  // the core counts records that arrived damaged
   std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
   known_leaders leaders_;
+  time_point log_moved_at_{};  // the log has finished a sync, or had nothing to sync until then
+  std::uint64_t repairs_ = 0;  // besides the scrubber's
 
+  basic_scrubber<Env> scrubber_;
   detail::outbox<Env> outbox_;
   detail::deliverer<Env> deliverer_;
   detail::submissions<Env> submissions_;

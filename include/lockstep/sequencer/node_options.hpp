@@ -5,6 +5,7 @@
 #include "lockstep/log/options.hpp"
 #include "lockstep/sequencer/core.hpp"
 
+#include <functional>
 #include <map>
 #include <string>
 
@@ -41,6 +42,12 @@ struct node_options {
   /// members' processes by that field, so set this to mesh.hello() if a mesh admits the connections.
   channel_options channel;
   duration connect_timeout = std::chrono::seconds(1);
+
+  duration scrub_pause = std::chrono::seconds(30);  ///< between two rereadings of the log; 0: it is not reread
+  /// Gets a warning for each damage, loss and repair, also during open(). It must not throw or call the node.
+  std::function<void(const std::string& text)> on_damage;
+  /// The program's other files show that the node has run before. It has lost records if `directory` is new.
+  bool has_run = false;
 };
 
 /// A node's state, for monitoring. Plain data.
@@ -57,6 +64,12 @@ struct node_status {
   std::map<node_id, index_t> acked;  ///< on a leader: each follower's acknowledged index in this epoch
   /// A disk error that does not stop the node, such as no room for a checkpoint. Empty if there is none.
   std::string trouble;
+  /// Why clients should use another node: this one has a stalled disk, is being refilled, catches up, takes over, or
+  /// has no leader. Empty: it is ready.
+  std::string not_ready;
+  bool refills = false;       ///< see hard_state::lost
+  index_t damaged = 0;        ///< the first damaged record that no other member has supplied; 0: none
+  std::uint64_t repairs = 0;  ///< in and since open(): repaired ranges, replaced logs and finished refills
 };
 
 }  // namespace lockstep::sequencer

@@ -85,6 +85,9 @@ const effects& core<Log>::tick(instant now) {
   if (role() == role::retired) return done();
   if (leading* const lead = as_leader(); lead && now_ >= lead->heartbeat_due) {
     lead->heartbeat_due = now_ + options_.heartbeat_interval;
+    for (const typename leading::peer& each : lead->peers) {
+      if (now_ - each.heard > 2 * options_.heartbeat_interval) remind(each);
+    }
     broadcast(last_, last_.index, ack_policy::always);
   }
   if (as_taking_over()) tick_takeover();
@@ -99,6 +102,7 @@ template <core_log Log>
 const effects& core<Log>::receive(const message& in, instant now) {
   begin(now);
   if (role() == role::retired || in.from == options_.id || !options_.members.contains(in.from)) return done();
+  if (in.type == message_type::ack) on_reminder(in);
   const bool is_valid_in_any_epoch = in.type == message_type::submit || in.type == message_type::submitted;
   if (!is_valid_in_any_epoch && !accept_sender_epoch(in)) return done();
   switch (in.type) {
@@ -155,6 +159,7 @@ void core<Log>::become_follower(node_id leader) {
   state_ = following{leader};
   bound_ = delivered_;
   acked_ = 0;
+  refill_target_.reset();
   senders_.forget_pending();
   restart_comparison();
 }

@@ -131,6 +131,8 @@ void core<Log>::on_records(const message& in) {
       compare_position(in.start);
     }
     bound_ = std::max(bound_, in.bound);
+    // A heartbeat names the leader's last record.
+    if (hard_.lost && in.wants_ack && !refill_target_) refill_target_ = std::max(in.at.index, in.index);
   }
   compare_position(in.at);
   if (!in.records.empty() && in.records.first() == in.at.index + 1) comparison_.source_has(in.records.last());
@@ -175,6 +177,7 @@ void core<Log>::on_ack(const message& in) {
   for (typename leading::peer& each : lead->peers) {
     if (each.id != in.from) continue;
     each.heard = now_;
+    if (in.index < each.acked) remind(each);
     if (in.index <= last_.index) each.acked = std::max(each.acked, in.index);
   }
 }

@@ -23,7 +23,7 @@ core<Log>::core(const core_options& options, Log& log, stored_state stored, inst
       random_state_(options.seed) {
   assert(delivered_ >= position(log.base()).index && delivered_ <= last_.index);
   // Catch-up may have added records of a later epoch than the stored one.
-  if (last_.epoch > hard_.epoch) hard_ = {last_.epoch, 0, hard_.accepted};
+  if (last_.epoch > hard_.epoch) hard_ = {last_.epoch, 0, hard_.accepted, hard_.lost};
   if (hard_.leader != options_.id) state_ = following{hard_.leader};
   restart_comparison();
 }

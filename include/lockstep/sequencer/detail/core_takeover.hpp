@@ -44,6 +44,7 @@ void core<Log>::on_takeover(const message& in) {
   message& answer = send(in.from, message_type::takeover_answer);
   answer.at = log_.acked();
   answer.accepted = hard_.accepted;
+  answer.lost = hard_.lost;
 }
 
 template <core_log Log>
@@ -52,9 +53,19 @@ void core<Log>::on_takeover_answer(const message& in) {
   if (!takeover || takeover->source != 0) return;
   const auto known = [&in](const auto& each) { return each.id == in.from; };
   if (std::any_of(takeover->answers.begin(), takeover->answers.end(), known)) return;
-  takeover->answers.push_back({in.from, in.accepted, in.at});
-  const std::size_t enough = options_.quorum_acks ? options_.members.quorum() : options_.members.size();
-  if (takeover->answers.size() + 1 >= enough) choose_order();
+  takeover->answers.push_back({in.from, in.accepted, in.at, in.lost});
+  const bool has_all = takeover->answers.size() + 1 == options_.members.size();
+  if (has_all || (options_.quorum_acks && has_enough_answers())) choose_order();
+}
+
+// Only complete logs count. Once all members have answered, waiting cannot bring a better order.
+template <core_log Log>
+bool core<Log>::has_enough_answers() const {
+  const auto& answers = std::get<taking_over>(state_).answers;
+  if (answers.size() + 1 == options_.members.size()) return true;
+  std::size_t complete = hard_.lost ? 0 : 1;
+  for (const auto& each : answers) complete += each.lost ? 0 : 1;
+  return complete >= (options_.quorum_acks ? options_.members.quorum() : 1);
 }
 
 // Chooses the longest order of the latest epoch among the nodes that have answered. With quorum_acks they are a
@@ -62,11 +73,11 @@ void core<Log>::on_takeover_answer(const message& in) {
 template <core_log Log>
 void core<Log>::choose_order() {
   taking_over& takeover = *as_taking_over();
-  if (options_.quorum_acks && takeover.answers.size() + 1 < options_.members.quorum()) {
+  if (!has_enough_answers()) {
     takeover.until = now_ + options_.takeover_limit;
     return;
   }
-  typename taking_over::member best{options_.id, hard_.accepted, last_};
+  typename taking_over::member best{options_.id, hard_.accepted, last_, hard_.lost};
   for (const auto& each : takeover.answers) {
     const bool is_later = std::pair(each.accepted, each.last.index) > std::pair(best.accepted, best.last.index);
     if (is_later) best = each;
@@ -92,6 +103,7 @@ void core<Log>::try_finish_takeover() {
 template <core_log Log>
 void core<Log>::become_leader() {
   hard_.accepted = hard_.epoch;
+  hard_.lost = false;
   leading& lead = state_.template emplace<leading>();
   lead.start = last_;
   for (const node_id id : options_.members) {
@@ -120,6 +132,7 @@ void core<Log>::accept_epoch() {
   const bool has_all = !comparison_.differs_from && comparison_.matched >= comparison_.start->index;
   if (!has_all) return;
   if (durable_ >= comparison_.start->index) hard_.accepted = hard_.epoch;
+  if (hard_.lost) end_refill();
 }
 
 }  // namespace lockstep::sequencer

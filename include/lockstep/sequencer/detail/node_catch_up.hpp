@@ -6,7 +6,7 @@
 #include "lockstep/catchup/follower.hpp"
 #include "lockstep/catchup/source.hpp"
 #include "lockstep/rpc/backoff.hpp"
-#include "lockstep/sequencer/node_options.hpp"
+#include "lockstep/sequencer/detail/node_copies.hpp"
 #include "lockstep/sequencer/program.hpp"
 
 #include <string>
@@ -19,8 +19,13 @@ class log_transfer {
  public:
   using channel_type = basic_channel<Env>;
 
-  log_transfer(Env& env, const node_options& options, basic_append_log<Env>& log, program& events)
-      : env_(env), options_(options), log_(log), program_(events), source_(env, log, shipping(options)) {}
+  log_transfer(Env& env, const node_options& options, basic_append_log<Env>& log, program& events,
+               log_repairs& scrubber, std::function<bool()> is_complete)
+      : env_(env),
+        options_(options),
+        log_(log),
+        program_(events),
+        source_(env, log, shipping(options, scrubber, std::move(is_complete))) {}
 
   /// The node whose log is being copied; 0: none.
   [[nodiscard]] node_id copies_from() const noexcept { return from_; }
@@ -49,11 +54,14 @@ class log_transfer {
     channel_type& over_;
   };
 
-  static source_options shipping(const node_options& options) {
+  static source_options shipping(const node_options& options, log_repairs& scrubber,
+                                 std::function<bool()> is_complete) {
     source_options made;
     made.ship = visibility::staged;  // as the leader's messages do
     made.max_batch_bytes = options.max_batch_bytes;
     made.heartbeat_interval = options.core.heartbeat_interval;
+    made.scrubber = &scrubber;
+    made.is_complete = std::move(is_complete);
     return made;
   }
   awaitable<void> copy_log_of(node_id from);
@@ -90,21 +98,11 @@ awaitable<void> log_transfer<Env>::catch_up(node_id from) {
 
 template <environment Env>
 awaitable<void> log_transfer<Env>::copy_log_of(node_id from) {
-  const std::optional<address> where = address::parse(options_.members.at(from));
-  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(from));
-  auto stream = co_await env_.connect(*where, options_.connect_timeout);
-  channel_options hello = options_.channel;
-  hello.cluster = options_.cluster;
-  hello.node = options_.core.id;
-  hello.expected_node = from;
-  hello.purpose = catch_up_purpose;
-  if (hello.idle_timeout == duration(0)) hello.idle_timeout = options_.core.heartbeat_interval * 10;
-  channel_type over(env_, std::move(stream), std::move(hello));
-  (void)co_await over.handshake();
-  until_caught_up events(over);
+  const std::unique_ptr<channel_type> over = co_await dial_member(env_, options_, from);
+  until_caught_up events(*over);
   basic_follower<Env> follower(env_, log_, events);
   try {
-    co_await follower.run(over);
+    co_await follower.run(*over);
   } catch (const std::system_error&) {
     if (!events.done) throw;
   }

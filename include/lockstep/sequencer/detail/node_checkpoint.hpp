@@ -33,6 +33,8 @@ class checkpoint_file {
         path_(file_paths::join(options.directory, checkpoint_format::file_name)) {}
 
   [[nodiscard]] stored_state read();
+  /// The last message of the file that read() has found, even if the log lacks it.
+  [[nodiscard]] index_t named() const noexcept { return named_; }
   [[nodiscard]] bool is_due(index_t delivered) const {
     return delivered >= index_ + options_.checkpoint_after && env_.now() >= not_before_;
   }
@@ -45,7 +47,8 @@ class checkpoint_file {
   const node_options& options_;
   basic_append_log<Env>& log_;
   const std::string path_;
-  index_t index_ = 0;        // of the last durable checkpoint
+  index_t index_ = 0;  // of the last durable checkpoint
+  index_t named_ = 0;
   time_point not_before_{};  // set when the disk was full
   std::string trouble_;
 };
@@ -87,7 +90,9 @@ stored_state checkpoint_file<Env>::read() {
   const bool known = from.number<std::uint64_t>() == checkpoint_format::magic;
   const position at = from.at();
   std::optional<sender_table> senders = sender_table::decode(from, options_.core.senders);
-  if (!known || !senders || !from.complete() || at.index > log_.last().index) return found;
+  if (!known || !senders || !from.complete()) return found;
+  named_ = at.index;
+  if (at.index > log_.last().index) return found;
   if (log_.position_at(at.index) != at) return found;
   found.delivered = index_ = at.index;
   found.senders = std::move(senders);

@@ -30,10 +30,11 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       hard_(std::move(opened.hard)),
       log_(std::move(opened.log)),
       log_view_{log_.get()},
-      outbox_(env, options_, *log_, around),
+      scrubber_(env, *log_, detail::scrubbing_of(env, options_)),
+      outbox_(env, options_, *log_, around, scrubber_),
       deliverer_(*log_, around),
       submissions_(env),
-      transfer_(env, options_, *log_, around),
+      transfer_(env, options_, *log_, around, scrubber_, [this] { return !hard_->state().lost; }),
       checkpoint_(env, options_, *log_),
       checkpoint_due_(env.get_executor()),
       driver_(env, *this) {
@@ -55,31 +56,60 @@ auto basic_node<Env>::open(Env& env, node_options options, program& around) -> a
   opened.lock = node_storage::lock_node_directory(env, options.directory);
   opened.hard = co_await state_file::open(env, options.directory, identity);
   options.core.seed = env.random();
+  if (options.has_run && opened.hard->is_new()) co_await note_loss(options, *opened.hard);
+
+  std::unique_ptr<basic_node> made;
+  const open_attempt attempt = [&] { return try_open(env, options, around, opened, made); };
+  const mend_options<Env> mending = detail::mending_of(env, options);
+  const std::uint64_t repairs = co_await open_or_mend(env, mending, attempt);
+  made->repairs_ = repairs;
+  co_return made;
+}
+
+// See open_attempt. After a failure `opened` has its files again.
+template <environment Env>
+awaitable<std::exception_ptr> basic_node<Env>::try_open(Env& env, const node_options& options, program& around,
+                                                        files& opened, std::unique_ptr<basic_node>& made) {
   const std::string directory = file_paths::join(options.directory, "log");
+  // A node creates its log before it enters an epoch. Opening makes a new log, and destroys this evidence.
+  const bool is_missing = !lockstep::detail::segment_files<Env>(env, directory).has_segment();
+  if (is_missing && opened.hard->state().epoch != 0) co_await note_loss(options, *opened.hard);
   const log_options limits = detail::log_options_of(options);
   auto recovered = co_await log_type::open(env, directory, limits);
-  if (!recovered.log) throw std::system_error(errc::corrupt, directory + ": " + recovered.report.reason);
+  if (!recovered.log) {
+    co_return std::make_exception_ptr(std::system_error(errc::corrupt, directory + ": " + recovered.report.reason));
+  }
   opened.log = std::move(recovered.log);
 
-  std::unique_ptr<basic_node> made(new basic_node(env, std::move(options), around, opened));
-  std::exception_ptr failure;
-  try {
-    co_await made->restore();
-    co_return made;
-  } catch (...) {
-    failure = std::current_exception();
-  }
-  try {
-    co_await made->log_->close();
-  } catch (const std::system_error&) {
-    // The first error is the more useful one.
-  }
-  std::rethrow_exception(failure);
+  made.reset(new basic_node(env, options, around, opened));
+  first_failure failure;
+  co_await failure.of(made->restore());
+  if (!failure.has_failed()) co_return nullptr;
+  co_await failure.of(made->log_->close());
+  opened.lock = std::move(made->lock_);
+  opened.hard = std::move(made->hard_);
+  made.reset();
+  co_return failure.rethrow_unless(errc::corrupt);
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::note_loss(const node_options& options, state_file& hard) {
+  const hard_state lost{hard.state().epoch, hard.state().leader, 0, true};
+  if (hard.state() != lost) co_await hard.write(lost);
+  if (options.on_damage) options.on_damage(detail::loss_text(options));
 }
 
 template <environment Env>
 awaitable<void> basic_node<Env>::restore() {
+  if (log_->base().index != 0) {
+    throw std::system_error(errc::corrupt,
+                            log_->directory() + " begins after record " + std::to_string(log_->base().index));
+  }
   stored_state stored = checkpoint_.read();
+  // In other modes a delivered message may be rolled back, or be lost with the power.
+  const bool keeps_delivered = options_.core.quorum_acks && options_.log.sync == sync_policy::always;
+  const index_t had = std::max(checkpoint_.named(), options_.has.index);
+  if (keeps_delivered && had > log_->last().index) co_await note_loss(options_, *hard_);
   co_await start_core(std::move(stored));
   if (log_->position_at(options_.has.index) == options_.has) deliverer_.start_after(options_.has);
 }
@@ -112,6 +142,7 @@ awaitable<void> basic_node<Env>::start_core(stored_state stored) {
 
 template <environment Env>
 awaitable<void> basic_node<Env>::run() {
+  driver_.spawn(scrubber_.run());
   driver_.spawn(start());
   co_await driver_.run();
 }
@@ -121,17 +152,36 @@ awaitable<void> basic_node<Env>::start() {
   if (options_.has.index != 0 && log_->position_at(options_.has.index) != options_.has) program_.taken_back(0);
   while (delivered().index < core_->delivered()) {
     constexpr index_t batch = 1000;
-    deliverer_.deliver_up_to(std::min(core_->delivered(), delivered().index + batch));
+    co_await deliver_old(std::min(core_->delivered(), delivered().index + batch));
     co_await asio::post(env_.get_executor(), use_awaitable);  // yields
   }
   if (driver_.stopped()) co_return;
-  const auto persisted = [this]() -> const effects& { return core_->persisted(driver_.now()); };
+  const auto persisted = [this]() -> const effects& {
+    log_moved_at_ = env_.now();
+    return core_->persisted(log_moved_at_.time_since_epoch());
+  };
   driver_.spawn(lockstep::detail::report_durable_records(driver_, *log_, persisted));
   driver_.spawn(lockstep::detail::stop_on_log_failure(driver_, *log_));
   driver_.spawn(outbox_.run());
   driver_.spawn(write_checkpoints());
   report_leader();
   driver_.resume();
+}
+
+// Opening has not verified these messages.
+template <environment Env>
+awaitable<void> basic_node<Env>::deliver_old(index_t end) {
+  const time_point until = saturating_add(env_.now(), detail::repair_patience(options_));
+  for (;;) {
+    try {
+      co_return deliverer_.deliver_up_to(end);
+    } catch (const std::system_error& error) {
+      const bool is_damaged =
+          error.code() == errc::corrupt && !lockstep::detail::is_intact(*log_, delivered().index + 1);
+      if (!is_damaged || options_.members.size() == 1 || env_.now() >= until) throw;
+    }
+    (void)co_await scrubber_.repair(delivered().index + 1);
+  }
 }
 
 template <environment Env>
@@ -174,6 +224,18 @@ awaitable<void> basic_node<Env>::release() {
 }
 
 template <environment Env>
+std::string basic_node<Env>::why_not_ready() const {
+  const bool log_waits = log_->acked().index < log_->last().index && transfer_.copies_from() == 0;
+  if (log_waits && env_.now() - log_moved_at_ >= std::chrono::seconds(2)) {
+    return "the disk of this node does not finish a write";
+  }
+  if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
+  if (const node_id from = transfer_.copies_from()) return "this node catches up from node " + std::to_string(from);
+  if (core_->role() == role::taking_over) return "this node takes over as leader";
+  return core_->leader() == 0 ? "no leader" : "";
+}
+
+template <environment Env>
 node_status basic_node<Env>::status() const {
   node_status made;
   made.role = core_->role();
@@ -186,6 +248,10 @@ node_status basic_node<Env>::status() const {
   made.held_back = core_->held_bytes();
   made.catching_up = transfer_.copies_from();
   made.trouble = checkpoint_.trouble();
+  made.not_ready = why_not_ready();
+  made.refills = hard_->state().lost;
+  made.damaged = scrubber_.damaged();
+  made.repairs = repairs_ + scrubber_.repairs();
   if (made.role != role::leader) return made;
   for (const auto& [id, where] : options_.members) {
     if (id != options_.core.id) made.acked[id] = core_->acked_by(id);

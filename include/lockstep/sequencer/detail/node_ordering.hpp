@@ -58,7 +58,7 @@ template <environment Env>
 void basic_node<Env>::receive(const message& of) {
   if (driver_.stopped() || of.to != options_.core.id) return;
   if (driver_.ready()) return step_message(of);
-  if (transfer_.copies_from() != 0) return;
+  if (transfer_.copies_from() != 0 && of.type != message_type::ack) return;  // that may show a loss
   const std::size_t bytes = of.records.bytes().size() + of.payload.size();
   constexpr std::size_t max_posted = 10'000;
   if (driver_.posted() >= max_posted || posted_bytes_ + bytes > options_.core.holdback_bytes) return;
@@ -76,6 +76,10 @@ template <environment Env>
 void basic_node<Env>::step_message(const message& of) {
   const std::size_t own = of.type == message_type::submit ? entry_head_bytes + of.payload.size() : 0;
   if (own > log_->options().max_payload_bytes) return;
+  // A node that has rejected a record fetches it again. A damaged chain here would even look like a conflict.
+  if (of.type == message_type::fetch && !lockstep::detail::is_intact(*log_, of.at.index + 1)) {
+    return scrubber_.suspect(of.at.index + 1);
+  }
   const std::uint64_t held = core_->held_bytes();
   if (!log_->has_room_for(of.records.bytes().size() + held + log_format::record_bytes(own))) return;  // a slow disk
   driver_.step([&]() -> const effects& {
@@ -102,6 +106,8 @@ void basic_node<Env>::perform(const effects& decided) {
 // The sender verified its records when it wrote them, not when it read them, so they may be damaged.
 template <environment Env>
 void basic_node<Env>::append(const effects& decided, const std::vector<record_batch>& records) {
+  if (records.empty() && !decided.append_own) return;
+  if (log_->acked().index == log_->last().index) log_moved_at_ = env_.now();
   for (const record_batch& each : records) {
     bytes_view rest = each.bytes();
     if (const auto verdict = log_->append_encoded(rest); verdict != log_codec::record_verdict::ok) {
@@ -192,7 +198,14 @@ bool detail::outbox<Env>::send_records(member_queue& to, message& of) {
       to.place = {};
       to.place.next = of.at.index + 1;
     }
-    made.records = log_.read(to.place, options_.max_batch_bytes, visibility::staged).up_to(of.index);
+    try {
+      made.records = log_.read(to.place, options_.max_batch_bytes, visibility::staged).up_to(of.index);
+    } catch (const std::system_error& error) {
+      if (error.code() != errc::corrupt) throw;
+      scrubber_.suspect(of.at.index + 1);
+      of.index = of.at.index;  // the member fetches the rest
+      return true;
+    }
     if (made.records.last() + 1 != to.place.next) to.place = {};
   }
   if (!program_.post(made)) {

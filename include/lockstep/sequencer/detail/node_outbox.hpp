@@ -3,7 +3,7 @@
 // Its functions are in node_ordering.hpp.
 #pragma once
 
-#include "lockstep/log/append_log.hpp"
+#include "lockstep/log/scrubber.hpp"
 #include "lockstep/sequencer/node_options.hpp"
 #include "lockstep/sequencer/program.hpp"
 
@@ -16,8 +16,14 @@ namespace lockstep::sequencer::detail {
 template <environment Env>
 class outbox {
  public:
-  outbox(Env& env, const node_options& options, basic_append_log<Env>& log, program& carrier)
-      : env_(env), options_(options), log_(log), program_(carrier), has_work_(env.get_executor()) {}
+  outbox(Env& env, const node_options& options, basic_append_log<Env>& log, program& carrier,
+         basic_scrubber<Env>& scrubber)
+      : env_(env),
+        options_(options),
+        log_(log),
+        program_(carrier),
+        scrubber_(scrubber),
+        has_work_(env.get_executor()) {}
 
   /// Sends the messages without records at once, and queues the others for run().
   void send(const effects& decided);
@@ -49,6 +55,7 @@ class outbox {
   const node_options& options_;
   basic_append_log<Env>& log_;
   program& program_;
+  basic_scrubber<Env>& scrubber_;
   std::map<node_id, member_queue> queues_;
   bool anything_queued_ = false;
   wait_list has_work_;

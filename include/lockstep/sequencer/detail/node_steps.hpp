@@ -96,7 +96,15 @@ awaitable<void> basic_node<Env>::persist_copies(const effects& decided, std::vec
     co_await log_->truncate_suffix(*decided.truncate);
   }
   append(decided, records);
+  const bool was_lost = hard_->state().lost;
   if (decided.persist) co_await hard_->write(*decided.persist);
+  if (hard_->state().lost != was_lost) report_refill(!was_lost);
+}
+
+template <environment Env>
+void basic_node<Env>::report_refill(bool lost) {
+  if (!lost) ++repairs_;
+  if (options_.on_damage) options_.on_damage(lost ? detail::loss_text(options_) : "the log is repaired from the group");
 }
 
 // --- replacing the core

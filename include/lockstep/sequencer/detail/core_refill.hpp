@@ -1,0 +1,31 @@
+// sequencer::core: how a node learns from its leader that it has lost records, and when it has them again.
+// core_takeover.hpp leaves such a node out of a takeover's majority.
+#pragma once
+
+#include "lockstep/sequencer/core.hpp"
+
+namespace lockstep::sequencer {
+
+// The leader repeats a follower's acknowledgement to it. Earlier releases ignore that.
+template <core_log Log>
+void core<Log>::remind(const typename leading::peer& of) {
+  if (of.acked != 0) send(of.id, message_type::ack).index = of.acked;
+}
+
+// An epoch is durable before the node acknowledges in it, and its leader never has it truncate what it acknowledged.
+template <core_log Log>
+void core<Log>::on_reminder(const message& in) {
+  const bool lacks_records = in.epoch == hard_.epoch && hard_.leader != options_.id && in.index > last_.index;
+  if (hard_.lost || role() != role::follower || !(lacks_records || in.epoch > hard_.epoch)) return;
+  hard_.lost = true;
+  hard_.accepted = 0;
+  refill_target_.reset();
+}
+
+template <core_log Log>
+void core<Log>::end_refill() {
+  if (!refill_target_ || hard_.accepted != hard_.epoch) return;
+  if (std::min(comparison_.matched, durable_) >= *refill_target_) hard_.lost = false;
+}
+
+}  // namespace lockstep::sequencer
