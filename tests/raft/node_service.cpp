@@ -189,7 +189,7 @@ class raft_service_group : public testing::Test {
 
   sim::run_options options = seeded(1);
   sim::simulation run{options};
-  const cluster of{"locks", {{1, "n1:7000"}, {2, "n2:7000"}, {3, "n3:7000"}}};
+  cluster of{"locks", {{1, "n1:7000"}, {2, "n2:7000"}, {3, "n3:7000"}}};
   int visitors = 0;
 
  private:
@@ -214,6 +214,21 @@ TEST_F(raft_service_group, answers_what_the_state_returns) {
     const session_id no_holder = co_await client.read(asked);
     EXPECT_EQ(no_holder, 0U);
   });
+}
+
+TEST_F(raft_service_group, members_that_have_moved_give_the_group_their_addresses) {
+  run.in().run_for(5s);
+  for (const node_id moved : {2U, 3U}) {  // first two of them, then all
+    for (node_id id = 1; id <= moved; ++id) of.members[id] = "n" + std::to_string(id) + ":700" + std::to_string(moved);
+    for (std::size_t i = 0; i < 3; ++i) run.in().nodes()[i]->crash();
+    for (std::size_t i = 0; i < 3; ++i) run.in().nodes()[i]->start();
+    run.in().run_for(10s);
+    visit([this](sim::env& on) -> awaitable<void> {
+      lock_service::client client(on, of);
+      const group_view seen = co_await client.untyped().group(5s);
+      EXPECT_EQ(seen.members, of.members);
+    });
+  }
 }
 
 TEST_F(raft_service_group, a_request_need_not_live_until_its_call_begins) {

@@ -168,7 +168,7 @@ struct service {
   static awaitable<void> run_incarnation(Env& env, const detail::member_setup& setup) {
     machine state;
     const auto opened = co_await basic_member<Env, machine>::open(env, setup.options, state, setup.with);
-    co_await serve(env, *opened, address(setup.with.listen));
+    co_await detail::serve_service(env, *opened, address(setup.with.listen), setup.certain_address);
   }
 };
 

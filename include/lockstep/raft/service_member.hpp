@@ -35,6 +35,7 @@ struct member_setup {
     options.cluster = of.name;
     options.directory = directory.empty() ? of.name + "-" + std::to_string(id) : std::move(directory);
     if (with.listen.empty() && is_listed) with.listen = of.members.at(id);
+    if (is_listed && with.listen == of.members.at(id)) certain_address = with.listen;
   }
 
   void check() const {
@@ -50,7 +51,55 @@ struct member_setup {
   node_options options;
   member_options with;
   bool is_listed;
+  std::string
+      certain_address;  ///< the listed one, if the member listens exactly there; otherwise the list may be stale
 };
+
+template <class Node>
+bool is_known_elsewhere(const Node& node, const std::string& where) {
+  const auto& known = node.core().members().addresses;
+  const auto own = known.find(node.core().id());
+  return !where.empty() && own != known.end() && own->second != where;
+}
+
+// Only a ready member knows that it has not been removed, and so does not add itself again.
+template <environment Env, class Member>
+awaitable<void> announce_address(Env& env, Member& member, std::string where) {
+  auto& node = member.node();
+  const change moved{change_type::add_learner, node.core().id(), where};
+  term_t accepted_in = 0;  // a leader of an earlier release accepts this, and keeps the address
+  for (time_point next = env.now(); is_known_elsewhere(node, where);) {
+    const term_t term = node.core().term();
+    if (env.now() >= next && term != accepted_in && node.status().not_ready.empty()) {
+      try {
+        const group_answer done = co_await member.change(moved, std::chrono::seconds(5));
+        if (done.ok()) accepted_in = term;
+      } catch (const std::system_error& error) {
+        if (error.code() != errc::closed) throw;
+      }
+      next = env.now() + std::chrono::seconds(1);
+    }
+    const std::error_code closed = co_await node.changed(env.now() + std::chrono::seconds(1));
+    if (closed) co_return;
+  }
+}
+
+template <environment Env, class Member>
+awaitable<void> serve_after_move(Env& env, Member& member, std::string where, server_options options) {
+  task_group running(env.get_executor());
+  running.spawn(serve(env, member, address(where), std::move(options)));
+  running.spawn(announce_address(env, member, where));
+  co_await running.join_passing_cancellation();
+}
+
+/// As serve(). A member that has moved also gives the group its new address.
+template <environment Env, class Member>
+awaitable<void> serve_service(Env& env, Member& member, address listen, const std::string& certain_address,
+                              server_options options = server_options()) {
+  if (!is_known_elsewhere(member.node(), certain_address))
+    return serve(env, member, std::move(listen), std::move(options));
+  return serve_after_move(env, member, certain_address, std::move(options));
+}
 
 template <environment Env>
 class local_calls final : public service_calls<Env> {
@@ -84,7 +133,7 @@ class service_member {
   /// Listens and takes part in the group; see serve(). Call it once. Cancel it to stop the member.
   /// @param options  the limits and events of the server.
   awaitable<void> run(server_options options = server_options()) {
-    return serve(env_, *member_, listen_, std::move(options));
+    return detail::serve_service(env_, *member_, listen_, certain_address_, std::move(options));
   }
 
   /// Applies `wanted` exactly once, through the leader; see service_client::apply(). The member's own session expires
@@ -120,12 +169,12 @@ class service_member {
  private:
   friend Service;
 
-  service_member(Env& env, state_type& state, address listen)
-      : env_(env), machine_(state), listen_(std::move(listen)) {}
+  service_member(Env& env, state_type& state, const detail::member_setup& setup)
+      : env_(env), machine_(state), listen_(setup.with.listen), certain_address_(setup.certain_address) {}
 
   static awaitable<std::unique_ptr<service_member>> open(Env& env, state_type& state, detail::member_setup setup) {
     setup.check();
-    std::unique_ptr<service_member> made(new service_member(env, state, address(setup.with.listen)));
+    std::unique_ptr<service_member> made(new service_member(env, state, setup));
     made->member_ = co_await untyped_member::open(env, setup.options, made->machine_, setup.with);
     made->calls_ = std::make_shared<detail::local_calls<Env>>(
         env, Service::request_list::template shape_for_clients<state_type>(), *made->member_);
@@ -135,6 +184,7 @@ class service_member {
   Env& env_;
   typename Service::machine machine_;
   const address listen_;
+  const std::string certain_address_;
   std::unique_ptr<untyped_member> member_;
   std::shared_ptr<detail::service_calls<Env>> calls_;
 };
