@@ -62,6 +62,14 @@ class client {
     co_return all;
   }
 
+  /// Returns why `machine` is not ready; nothing if it is, or is of an earlier release. @throws runtime_error
+  awaitable<std::string> not_ready(node_id machine, duration limit) {
+    byte_buffer reply;
+    const rpc_status status = co_await machines_.at(machine).call(ready_method, bytes_view(), reply, limit);
+    if (!status.ok() && status.code() != errc::unknown_method) throw std::runtime_error(status.message());
+    co_return std::string(as_text(reply.view()));
+  }
+
   awaitable<void> close() {
     for (auto& each : machines_) co_await each.second.close();
   }

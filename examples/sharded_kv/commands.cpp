@@ -50,6 +50,8 @@ awaitable<void> describe_machines(real::env& env, const command_line& given, nlo
       row["shards"] = leaders.size();
       row["leads"] = std::count(leaders.begin(), leaders.end(), id);
       row["without_leader"] = std::count(leaders.begin(), leaders.end(), 0);
+      const std::string why = co_await store.not_ready(id, given.timeout);
+      if (!why.empty()) row["not_ready"] = why;
     } catch (const std::runtime_error& error) {
       row["error"] = error.what();
     }
@@ -112,12 +114,13 @@ exit_code print_status(const command_line& given) {
   if (as_json) examples::write_out(examples::json_text(machines, 2) + "\n");
   bool is_healthy = true;
   for (const nlohmann::ordered_json& row : machines) {
-    is_healthy = is_healthy && row.value("without_leader", -1) == 0;
+    is_healthy = is_healthy && row.value("without_leader", -1) == 0 && !row.contains("not_ready");
     const std::string state = row.contains("error")
                                   ? row.value("error", "")
                                   : fmt::format("leads {} of {} shards; {} have no leader", row.value("leads", 0),
                                                 row.value("shards", 0), row.value("without_leader", 0));
-    const std::string line = fmt::format("{} at {}: {}", row["id"].dump(), row.value("address", ""), state);
+    std::string line = fmt::format("{} at {}: {}", row["id"].dump(), row.value("address", ""), state);
+    if (row.contains("not_ready")) line += "; not ready: " + row.value("not_ready", "");
     if (!as_json) examples::write_out(examples::escape(line) + "\n");
   }
   return is_healthy ? exit_code::ok : exit_code::negative;

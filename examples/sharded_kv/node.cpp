@@ -23,7 +23,7 @@ examples::monitored monitor(store<real::env>& machine, const store_options& opti
   using examples::metric_text;
   examples::monitored made;
   made.refresh = [&] { return look_at(machine, seen); };
-  made.not_ready = [&] { return seen.groups < options.shards ? "not all shards are open" : seen.not_ready; };
+  made.not_ready = [&seen] { return seen.not_ready; };
   made.metrics = [&seen] {
     return metric_text("sharded_kv_shards", "The shards that are open on this machine.", seen.groups) +
            metric_text("sharded_kv_shards_ready", "The shards whose member here is ready.", seen.ready) +

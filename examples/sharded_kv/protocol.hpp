@@ -3,6 +3,7 @@
 //   ask      a raft::kv::command (raft_replication/kv_codec.hpp)  ->  | verdict u8 | leader u64 | shards u32 | rest |
 //            rest: a raft::kv::result if it is done, otherwise a text
 //   status   no arguments  ->  the leader of each shard as a u64, as far as that machine knows; 0: none
+//   ready    no arguments  ->  why that machine is not ready, as a text; empty if it is
 #pragma once
 
 #include <lockstep/base/checksum.hpp>
@@ -16,6 +17,7 @@ namespace lockstep::sharded_kv {
 inline constexpr const char* client_purpose = "sharded_kv";
 inline constexpr std::uint32_t ask_method = 1;
 inline constexpr std::uint32_t status_method = 2;
+inline constexpr std::uint32_t ready_method = 3;
 
 enum class verdict : std::uint8_t {
   done,

@@ -52,7 +52,11 @@ class store {
     steps.rethrow();
   }
 
-  awaitable<raft::host_status> status() { return host_->status(); }
+  awaitable<raft::host_status> status() {
+    raft::host_status seen = co_await host_->status();
+    if (seen.groups < options_.shards) seen.not_ready = "not all shards are open";
+    co_return seen;
+  }
 
   awaitable<void> close() {
     first_failure steps;
@@ -70,6 +74,7 @@ class store {
       : env_(env), options_(std::move(options)), host_(std::move(opened)), server_(env, std::move(listening), hello()) {
     service_.on(ask_method, [this](const rpc_request& in, rpc_reply& out) { return answer(in, out); });
     service_.on(status_method, [this](const rpc_request&, rpc_reply& out) { return list_leaders(out); });
+    service_.on(ready_method, [this](const rpc_request&, rpc_reply& out) { return answer_ready(out); });
     host_->serve_on(server_);
     channel_options to_clients;
     to_clients.cluster = name;
@@ -138,6 +143,11 @@ class store {
     if (!error) return verdict::done;
     if (error == errc::timed_out) return verdict::unknown;
     return error == errc::malformed || error == errc::record_too_large ? verdict::refused : verdict::not_done;
+  }
+
+  awaitable<void> answer_ready(rpc_reply& out) {
+    const raft::host_status seen = co_await status();
+    out.body().append(as_bytes(seen.not_ready));
   }
 
   awaitable<void> list_leaders(rpc_reply& out) {
