@@ -6,6 +6,7 @@
 #include <lockstep/sequencer/member.hpp>
 
 #include <lockstep/async/first_failure.hpp>
+#include "common/logging.hpp"
 #include "common/output.hpp"
 
 #include <fmt/format.h>
@@ -58,7 +59,12 @@ class bully_order final : public order, private sequencer::receiver {
     co_return result;
   }
   [[nodiscard]] std::vector<ordered_message> read(index_t first, std::size_t max_bytes) override {
-    return read_log(first, member_->node().delivered().index, max_bytes);
+    try {
+      return read_log(first, member_->node().delivered().index, max_bytes);
+    } catch (const std::system_error& error) {
+      if (error.code() == errc::corrupt) member_->node().suspect(first);
+      throw;
+    }
   }
   [[nodiscard]] index_t loaded() const override { return loaded_; }
   [[nodiscard]] node_id leader() const override { return member_->elector().leader(); }
@@ -67,12 +73,12 @@ class bully_order final : public order, private sequencer::receiver {
   [[nodiscard]] std::string trouble() const override {
     if (leader() == 0) return no_leader(*options_.others, waits_for());
     const sequencer::node& node = member_->node();
-    if (node.core().role() == sequencer::role::taking_over) return "this node takes over as leader";
-    if (const node_id from = node.status().catching_up; from != 0) {
-      return fmt::format("this node catches up from node_{}", from);
-    }
-    return {};
+    const sequencer::node_status now = node.status();
+    if (now.catching_up != 0) return fmt::format("this node catches up from node_{}", now.catching_up);
+    return now.leader == 0 && now.role == sequencer::role::follower && !now.refills ? ""
+                                                                                    : now.not_ready;  // it follows next
   }
+  [[nodiscard]] std::uint64_t repairs() const override { return member_->node().status().repairs; }
 
  private:
   // Reads the log's messages up to `last`, delivered or not.
@@ -113,6 +119,11 @@ class bully_order final : public order, private sequencer::receiver {
     made.ordering.has = options_.has;
     made.ordering.log.sync = options_.sync;
     made.ordering.channel.keepalive = 1s;  // a silent connection is closed
+    made.ordering.on_damage = [this](const std::string& text) {
+      if (!member_) options_.free_port();
+      examples::warn_of_damage(text);
+      listener_.status_changed();
+    };
     made.electing.on_event = [this](const election::event& what, const std::string& why) { narrator_.tell(what, why); };
     made.electing.on_suspicion = [this](node_id leader, const election::suspicion& why) {
       narrator_.suspect(leader, why);
@@ -142,8 +153,8 @@ class bully_order final : public order, private sequencer::receiver {
       log_.membership->error("seed_nodes must name the same nodes and addresses in every node's file");
     } else if (why == membership::refusal::duplicate_node && others_rely_on_disk()) {
       log_.membership->error(
-          "If this is the same node and its data was removed: the others rely on what it had. Start them again while "
-          "it is stopped; when they have a leader, start it, and it gets all messages from them");
+          "If this is the same node and its data was removed: the others rely on what it had. Start it again when they "
+          "have a leader, and it gets all messages from them");
     }
   }
 

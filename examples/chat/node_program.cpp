@@ -146,7 +146,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   log.node->info("Starting node...");
   const address where(with.host, with.port);
   compare_with_seed_nodes(with, log);
-  real::acceptor acceptor = listen_on(env, where);
+  std::optional<real::acceptor> acceptor = listen_on(env, where);
 
   const std::string directory = directory_of(with);
   const data_directory data = open_data_directory(directory);
@@ -161,6 +161,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   order_options ordering = to_order_options(command, with, written);
   neighbours others(env, with.id, {flags_of(command), ordering.members}, where, log);
   ordering.others = &others;
+  ordering.free_port = [&acceptor] { acceptor.reset(); };
   const auto open = command.election == "raft" ? open_raft_order : open_bully_order;
   const std::unique_ptr<order> messages = co_await open(env, ordering, here, log);
   here.open(*messages);
@@ -172,7 +173,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   doorkeeper door(descriptors / 4);
   server_options serving = to_server_options(*messages, descriptors / 2, log);
   door.watch(serving);
-  server clients(env, std::move(acceptor), std::move(serving));
+  server clients(env, acceptor ? std::move(*acceptor) : listen_on(env, where), std::move(serving));
   messages->serve_on(clients);
   serve_room(clients, here);
   std::unique_ptr<http_server> http;

@@ -32,6 +32,8 @@ struct order_options {
   position has;                ///< the last message that the listener has from an earlier run
   /// Outlives the order. This node does not lead alone while a running node cannot reach it.
   neighbours* others = nullptr;
+  /// Frees the node's port, on which an order with damaged files listens while it opens.
+  std::function<void()> free_port = [] {};
 };
 
 /// Is called on the environment's executor and must not call the order. An exception from it stops the order.
@@ -94,8 +96,8 @@ class order {
   [[nodiscard]] virtual std::uint64_t log_time_ns() const = 0;  ///< see submission::since_ns
   /// Why messages are not ordered now; empty: they are.
   [[nodiscard]] virtual std::string trouble() const = 0;
-  /// See raft::node_status::repairs.
-  [[nodiscard]] virtual std::uint64_t repairs() const { return 0; }
+  /// The repairs of this node's damaged files.
+  [[nodiscard]] virtual std::uint64_t repairs() const = 0;
 };
 
 /// Implements why_unreached().

@@ -34,7 +34,7 @@ class basic_leader {
       : env_(env),
         store_(store),
         events_(std::move(events)),
-        source_(env, store.log(), source_options(), &store),
+        source_(env, store.log(), shipping(store), &store),
         open_batch_(std::make_shared<pending_batch>()),
         batch_started_(env.get_executor()),
         batch_done_(env.get_executor()),
@@ -72,6 +72,7 @@ class basic_leader {
     for_replicas_.emplace(env_, std::move(replicas), options);
     for_replicas_->on(replication_purpose, [this](basic_channel<Env>& on) { return serve_replica(on); });
     tasks_.spawn(store_.run());
+    tasks_.spawn(store_.scrubber().run());
     tasks_.spawn(commit_batches());
     tasks_.spawn(for_clients_->run());
     tasks_.spawn(for_replicas_->run());
@@ -96,6 +97,8 @@ class basic_leader {
              refusal_.message();
     }
     if (store_.snapshot_failure()) return "cannot write a snapshot: " + store_.snapshot_failure().message();
+    if (const index_t at = store_.blocked_at())
+      return "record " + std::to_string(at) + " is damaged, and no replica has it";
     return healthy;
   }
 
@@ -103,6 +106,12 @@ class basic_leader {
 
  private:
   static constexpr std::size_t room_for_new_file = 2 * log_format::segment_header_bytes;
+
+  static source_options shipping(basic_store<Env>& store) {
+    source_options made;
+    made.scrubber = &store.scrubber();
+    return made;
+  }
 
   // A batch and its result, shared by the requests that wait for it.
   struct pending_batch {

@@ -34,7 +34,7 @@ awaitable<void> serve_leader(real::env& env, stop_signal& signal, const leader_c
 awaitable<void> lead(real::env& env, stop_signal& signal, leader_command command) {
   const auto log = examples::component_logger("leader");
   const examples::data_directory data = examples::open_data_directory(command.server.data_dir);
-  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, node_role::leader, log);
+  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, nullptr, log);
   replica_note about;
   about.role = leader_role;  // replaces the note of an earlier replica
   about.health = "leading";

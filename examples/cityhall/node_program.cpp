@@ -1,6 +1,7 @@
 #include "cityhall/node_program.hpp"
 
 #include "cityhall/protocol.hpp"
+#include "cityhall/replica.hpp"
 #include "common/logging.hpp"
 
 #include <fmt/format.h>
@@ -15,14 +16,26 @@ using examples::exit_error;
 
 namespace {
 
-store_options to_store_options(const node_options& from, node_role role) {
+store_options to_store_options(const node_options& from) {
   store_options options;
   options.log.sync = from.sync;
   options.log.segment_bytes = from.segment_bytes;
   options.snapshot_every = from.snapshot_every;
   options.retain_bytes = from.retain_bytes;
-  options.start_over = role == node_role::replica;
+  options.on_damage = examples::warn_of_damage;
   return options;
+}
+
+awaitable<std::uint64_t> mend_replica(real::env& env, std::string directory, const replica_options& replica,
+                                      const open_attempt& attempt) {
+  mend_options<real::env> options(std::move(directory));
+  options.names = {"snapshot", "log"};
+  options.sources["the leader"] = [&] {
+    return dial_channel(env, replica.leader, hello_of(replica), replica.idle_timeout);
+  };
+  options.on_damage = examples::warn_of_damage;
+  const std::uint64_t repairs = co_await open_or_mend(env, options, attempt);
+  co_return repairs;
 }
 
 std::string counted(std::uint64_t count, const char* one, const char* many) {
@@ -74,9 +87,13 @@ exit_code run_node(const node_options& options, const std::function<awaitable<vo
   return exit_code::ok;
 }
 
-awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options, node_role role,
-                                                  std::shared_ptr<spdlog::logger> log) {
-  const store_options with = to_store_options(options, role);
+awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options,
+                                                  const replica_options* replica, std::shared_ptr<spdlog::logger> log) {
+  store_options with = to_store_options(options);
+  with.start_over = replica != nullptr;
+  if (replica) {
+    with.mend = [&](const open_attempt& attempt) { return mend_replica(env, options.data_dir, *replica, attempt); };
+  }
   std::unique_ptr<node_store> store = co_await node_store::open(env, options.data_dir, with);
   tell_recovery(*log, *store);
   store->on_snapshot_failure = [log, &of = *store] { tell_snapshot_failure(*log, of); };
@@ -103,6 +120,7 @@ std::unique_ptr<examples::http_server> monitor(real::env& env, const node_option
     return examples::metric_text("cityhall_applied_index", "The last record applied.", store.state().at().index) +
            examples::metric_text("cityhall_keys", "The keys in the store.", store.state().pairs().size());
   };
+  made.repairs = [&store] { return store.repairs(); };
   made.directory = [&store] { return store.directory(); };
   return std::make_unique<examples::http_server>(env, std::move(made), address(options.host, *options.http));
 }

@@ -12,6 +12,7 @@
 
 namespace lockstep::cityhall {
 
+struct replica_options;
 using node_store = basic_store<real::env>;
 
 /// Runs `node` until a signal stops it.
@@ -19,12 +20,10 @@ using node_store = basic_store<real::env>;
 examples::exit_code run_node(const node_options& options,
                              const std::function<awaitable<void>(real::env&, stop_signal&)>& node);
 
-/// Only a replica may start over (see store_options), since it can fetch everything again.
-enum class node_role { leader, replica };
-
-/// Opens the store in options.data_dir. Logs its contents now, and any failed snapshot later.
-awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options, node_role role,
-                                                  std::shared_ptr<spdlog::logger> log);
+/// Opens the store in options.data_dir. Logs its contents now, and any failed snapshot or damage later.
+/// @param replica  null for a leader. Only a replica mends its files or starts over: it can fetch everything again.
+awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options,
+                                                  const replica_options* replica, std::shared_ptr<spdlog::logger> log);
 
 /// @throws exit_error that names the address.
 real::acceptor listen(real::env& env, const std::string& host, std::uint16_t port);

@@ -40,6 +40,15 @@ struct replica_options {
   duration idle_timeout = std::chrono::seconds(5);  ///< the leader sends a heartbeat twice a second
 };
 
+inline channel_options hello_of(const replica_options& replica) {
+  channel_options hello;
+  hello.cluster = cluster_name;
+  hello.node = replica.id;
+  hello.purpose = replication_purpose;
+  hello.idle_timeout = replica.idle_timeout;
+  return hello;
+}
+
 template <environment Env>
 class basic_replica : follower_events {
  public:
@@ -48,7 +57,7 @@ class basic_replica : follower_events {
         store_(store),
         options_(std::move(options)),
         events_(std::move(events)),
-        follower_(env, store.log(), *this, follow_options(options_)),
+        follower_(env, store.log(), *this, follow_options(options_, store)),
         link_(env, options_.leader, connect_options(), [this](basic_channel<Env>& up) { return follow(up); }),
         tasks_(env.get_executor()) {
     serve_reads(service_, store_);
@@ -72,6 +81,7 @@ class basic_replica : follower_events {
       tasks_.spawn(for_readers_->run());
     }
     tasks_.spawn(store_.run());
+    tasks_.spawn(store_.scrubber().run());
     tasks_.spawn(link_.run());
     co_await tasks_.join_passing_cancellation();
     if (fatal_) std::rethrow_exception(fatal_);
@@ -96,18 +106,16 @@ class basic_replica : follower_events {
   [[nodiscard]] follower_state following() const { return follower_.state(); }
 
  private:
-  static follower_options follow_options(const replica_options& from) {
+  static follower_options follow_options(const replica_options& from, basic_store<Env>& store) {
     follower_options options;
+    options.scrubber = &store.scrubber();
     options.on_divergence = from.on_divergence;
     return options;
   }
 
   link_options connect_options() {
     link_options options;
-    options.channel.cluster = cluster_name;
-    options.channel.node = options_.id;
-    options.channel.purpose = replication_purpose;
-    options.channel.idle_timeout = options_.idle_timeout;
+    options.channel = hello_of(options_);
     options.channel.admit = [this](const peer_info& leader) { return admit(leader); };
     options.on_change = [this](const link_report& connection) { report(connection); };
     return options;

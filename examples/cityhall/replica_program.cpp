@@ -56,7 +56,8 @@ awaitable<void> serve_replica(real::env& env, stop_signal& signal, const replica
 awaitable<void> follow(real::env& env, stop_signal& signal, replica_command command) {
   const auto log = examples::component_logger("replica");
   const examples::data_directory data = examples::open_data_directory(command.server.data_dir);
-  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, node_role::replica, log);
+  const replica_options options = to_replica_options(command);
+  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, &options, log);
   replica_note about;
   about.id = command.id;
   about.leader = command.leader->to_string();

@@ -12,6 +12,7 @@
 #include <lockstep/base/checksum.hpp>
 #include <lockstep/base/fields.hpp>
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 
@@ -90,6 +91,33 @@ inline std::optional<snapshot_summary> read_snapshot_summary(bytes_view bytes) {
   if (!from.good()) return std::nullopt;
   return summary;
 }
+
+/// Verifies a snapshot's check piece by piece.
+class snapshot_check {
+ public:
+  explicit snapshot_check(bytes_view bytes) : bytes_(bytes) {}
+
+  [[nodiscard]] bytes_view rest() const noexcept { return bytes_.subspan(read_); }
+  /// Reads up to `count` more bytes.
+  void advance(std::size_t count) noexcept {
+    const std::size_t end = read_ + std::min(count, rest().size());
+    if (read_ < checked()) hash_.add(bytes_.subspan(read_, std::min(end, checked()) - read_));
+    read_ = end;
+  }
+  /// False until all bytes are read.
+  [[nodiscard]] bool has_failed() const noexcept {
+    return rest().empty() && (checked() == 0 || load_le<std::uint64_t>(bytes_.data() + checked()) != hash_.result());
+  }
+
+ private:
+  [[nodiscard]] std::size_t checked() const noexcept {
+    return bytes_.size() - std::min(bytes_.size(), sizeof(std::uint64_t));
+  }
+
+  bytes_view bytes_;
+  std::size_t read_ = 0;
+  xxh3_stream hash_;
+};
 
 /// @return nothing if `bytes` are malformed, truncated or damaged.
 inline std::optional<kv_state> decode_snapshot(bytes_view bytes) {

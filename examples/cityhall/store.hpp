@@ -5,6 +5,7 @@
 //   D/snapshot  the state up to some record, so that the log before it can be compacted
 //   D/history   the name of the history, see lineage.hpp, for when its first record is gone
 //   D/set-aside-EPOCH-INDEX/  what a replica held before it took another history: a data directory of its own
+//   D/damaged-N/  what a replica held before it replaced damaged files
 //
 // The state is derived only by reading the log, so kill -9 at any moment neither loses a record nor counts one twice.
 #pragma once
@@ -17,6 +18,7 @@
 #include <lockstep/async/gate.hpp>
 #include <lockstep/async/task_group.hpp>
 #include <lockstep/base/paths.hpp>
+#include <lockstep/catchup/mend.hpp>
 #include <lockstep/catchup/source_options.hpp>
 #include <lockstep/env/replace_file.hpp>
 #include <lockstep/log.hpp>
@@ -45,6 +47,10 @@ struct store_options {
   duration snapshot_retry_after = std::chrono::seconds(10);  ///< the pause after a failed snapshot
   std::size_t snapshot_piece_bytes = std::size_t{1} << 20;   ///< changes are applied between pieces
   bool start_over = false;  ///< drops a log that continues no snapshot, so that a replica fetches everything again
+  duration scrub_pause = scrub_options().pause;
+  std::function<void(const std::string& text)> on_damage = [](const std::string&) {};
+  /// Calls open_or_mend(); empty: open() throws at any damage.
+  std::function<awaitable<std::uint64_t>(const open_attempt&)> mend;
 };
 
 /// Thrown by open() when stored data is damaged; what() names the range, the reason, and what to do.
@@ -98,6 +104,13 @@ class basic_store : public snapshot_provider {
         snapshot_gate_(env.get_executor()) {}
 
   [[nodiscard]] basic_append_log<Env>& log() noexcept { return *log_; }
+  /// Rereads the log and the snapshot. The leader or the replica runs it.
+  [[nodiscard]] basic_scrubber<Env>& scrubber() noexcept { return *scrubber_; }
+  [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_ + scrubber_->repairs(); }
+  /// A damaged record that a new replica would need; 0: none.
+  [[nodiscard]] index_t blocked_at() const noexcept {
+    return scrubber_->damaged() > snapshot_.index ? scrubber_->damaged() : 0;
+  }
   [[nodiscard]] const kv_state& state() const noexcept { return state_; }
   [[nodiscard]] const recovery_report& recovery() const noexcept { return recovery_; }
   [[nodiscard]] const std::string& directory() const noexcept { return directory_; }
@@ -264,7 +277,8 @@ class basic_store : public snapshot_provider {
 
   [[nodiscard]] bool snapshot_is_due() const {
     if (options_.snapshot_every == 0 || rewind_pending_ || is_writing_snapshot()) return false;
-    if (snapshot_failure_ || state_.at().index >= snapshot_.index + options_.snapshot_every) return true;
+    if (needs_snapshot_ || snapshot_failure_ || state_.at().index >= snapshot_.index + options_.snapshot_every)
+      return true;
     const std::uint64_t grown = applied_bytes_ - snapshot_applied_bytes_;
     return options_.retain_bytes != 0 && grown >= std::max(state_.bytes(), options_.log.segment_bytes) &&
            log_->size_bytes() > options_.retain_bytes;
@@ -286,6 +300,11 @@ class basic_store : public snapshot_provider {
            log_->position_at(damaged.at.index) == damaged.at;
   }
 
+  awaitable<std::exception_ptr> try_load();
+  awaitable<void> load();
+  [[nodiscard]] scrub_options scrubbing();
+  awaitable<void> reread_snapshot();
+  void renew_snapshot(const position& damaged);
   void load_snapshot();
   bool rebuild();
   awaitable<void> finish_installation();
@@ -316,6 +335,8 @@ class basic_store : public snapshot_provider {
   typename Env::file_lock lock_;
   recovery_report recovery_;
   std::unique_ptr<basic_append_log<Env>> log_;
+  std::optional<basic_scrubber<Env>> scrubber_;
+  std::uint64_t repairs_ = 0;  // besides the scrubber's
   basic_snapshot_files<Env> snapshots_;
   kv_state state_;
   position snapshot_;
@@ -329,6 +350,7 @@ class basic_store : public snapshot_provider {
   std::uint64_t snapshot_applied_bytes_ = 0;  // applied_bytes_ at the last snapshot
   std::error_code snapshot_failure_;
   bool passed_over_snapshot_ = false;
+  bool needs_snapshot_ = false;  // the snapshot is damaged, or a record after it
   bool rewind_pending_ = false;  // the log is about to be truncated or reset: no snapshot may start
   std::uint64_t discards_ = 0;   // counts calls of discard_snapshot_after()
   wait_list applied_;
@@ -340,3 +362,4 @@ class basic_store : public snapshot_provider {
 }  // namespace lockstep::cityhall
 
 #include "cityhall/detail/store_impl.hpp"
+#include "cityhall/detail/store_scrubbing.hpp"

@@ -28,7 +28,7 @@ struct monitored {
   std::function<std::string()> not_ready;                    ///< why; empty: it is ready
   std::function<nlohmann::ordered_json()> health = nullptr;  ///< if set, /health has it, with the status of /readyz
   std::function<std::string()> directory = nullptr;          ///< of the node's data; required
-  std::function<std::uint64_t()> repairs = nullptr;          ///< of a Raft node
+  std::function<std::uint64_t()> repairs = nullptr;          ///< of its damaged files
   std::function<awaitable<void>()> refresh = nullptr;        ///< if set, it runs before each answer
 };
 

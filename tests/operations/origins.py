@@ -39,6 +39,11 @@ UNREACHABLE = [Origin("include/lockstep/rpc/detail/mesh_impl.hpp", r'text = "Fai
 DAMAGE = [
     Origin("include/lockstep/raft/heal.hpp", r'"; the group refills', section="All programs"),
     Origin("include/lockstep/raft/detail/node_*.hpp", r"node_\.(warn|note_repair)\(", section="All programs"),
+    Origin("include/lockstep/log/scrubber.hpp", r'warn\((std::string|detail::)|files_.path_of\(', section="All programs"),
+    Origin("include/lockstep/log/detail/record_patch.hpp", r"return describe_damage", section="All programs"),
+    Origin("include/lockstep/catchup/mend.hpp", r'warn\((options_|")', section="All programs"),
+    Origin("include/lockstep/sequencer/detail/node_copies.hpp", r"return options.directory", section="All programs"),
+    Origin("examples/cityhall/detail/store_scrubbing.hpp", r"options_.on_damage\(", section="All programs"),
 ]
 RAFT_TROUBLE = "include/lockstep/raft/detail/node_context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
 
@@ -72,6 +77,8 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("chat/room.cpp", '"{} {}", transcript_.path(), trouble'): [Origin("examples/chat/room.cpp", r'changed = "')],
     ("prkdb/node/node.cpp", "examples::escape(text)"): [],
     ("prkdb/node/cluster_replicator.cpp", "text"): DAMAGE,
+    ("prkdb/node/following.cpp", "text"): DAMAGE,
+    ("prkdb/node/journal.cpp", "text"): DAMAGE,
     ("prkdb/node/node.cpp", '"split brain: " + what'): [],
     ("prkdb/node/node.cpp", "of.last_error"): [
         Origin("examples/prkdb/node/lost_writes.cpp", r"of\.failed\("),

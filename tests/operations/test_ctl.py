@@ -3,7 +3,7 @@
 import json
 
 from harness import Case, main, until
-from systems import Raft
+from systems import Live, Raft
 
 
 class Ctl(Case):
@@ -57,6 +57,14 @@ class Ctl(Case):
         self.assertIn("learner", self.ctl(system, f"add 2 {system.address(2)}"))
         self.ctl(system, "promote 2")
         system.expect("before", 2)
+
+    def test_live_files_are_a_group_too(self) -> None:
+        system = Live(self)
+        system.start()
+        system.put("before")
+        line = f"lockstep-ctl --cluster live_files --endpoints {system.nodes()}"
+        until(lambda: system.succeeds(f"{line} status"))
+        self.assertIn("node 2 leads", self.output(*line.split(), "transfer", "2"))
 
     def test_a_service_is_verified(self) -> None:
         for node in "123":

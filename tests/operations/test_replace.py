@@ -41,8 +41,6 @@ class Replace(Case):
     def test_chat_with_quorum(self) -> None:
         system = Chat(self, "--majority-gate", "--quorum-acks")
         self.lose(system, 3)
-        system.stop(1, 2)
-        system.start(1, 2)
         system.await_leaders()
         system.start(3)
         system.expect("before")

@@ -9,7 +9,7 @@ namespace detail {
 
 /// Advice for the operator. The program never repairs damage by guessing.
 inline constexpr const char* damage_advice =
-    "; nothing was changed. A replica: move its directory away and start it again, it gets everything from the leader. "
+    "; nothing was changed. A replica: start it again while its leader runs, which repairs it. "
     "A leader: start it on a copy of a replica's directory, or on a backup";
 
 inline std::string describe_damage(const recovery_report& report) {
@@ -60,17 +60,47 @@ awaitable<std::unique_ptr<basic_store<Env>>> basic_store<Env>::open(Env& env, st
 
   store->snapshots_.remove_leftovers();
   store->history_ = detail::read_history(env, history_path(directory));
-  auto opened = co_await basic_append_log<Env>::open(env, log_path(directory), options.log);
-  store->recovery_ = opened.report;
+  if (options.mend) {
+    const open_attempt attempt = [&store] { return store->try_load(); };
+    const std::uint64_t repairs = co_await options.mend(attempt);
+    store->repairs_ = repairs;
+  } else {
+    co_await store->load();
+  }
+  store->scrubber_.emplace(env, *store->log_, store->scrubbing());
+  co_return store;
+}
+
+/// See open_attempt.
+template <environment Env>
+awaitable<std::exception_ptr> basic_store<Env>::try_load() {
+  std::exception_ptr damage;
+  try {
+    co_await load();
+    co_return nullptr;
+  } catch (const store_corrupt&) {
+    damage = std::current_exception();
+  } catch (const std::system_error& error) {
+    if (error.code() != errc::corrupt) throw;
+    damage = std::current_exception();
+  }
+  if (log_) co_await log_->close();
+  log_.reset();
+  co_return damage;
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::load() {
+  auto opened = co_await basic_append_log<Env>::open(env_, log_path(directory_), options_.log);
+  recovery_ = opened.report;
   if (!opened.log) {
-    throw store_corrupt("the log in " + log_path(directory) + " is " + detail::describe_damage(opened.report) +
+    throw store_corrupt("the log in " + log_path(directory_) + " is " + detail::describe_damage(opened.report) +
                         detail::damage_advice);
   }
-  store->log_ = std::move(opened.log);
-  co_await store->finish_installation();
-  while (!store->rebuild()) co_await store->start_over();
-  store->apply_new();
-  co_return store;
+  log_ = std::move(opened.log);
+  co_await finish_installation();
+  while (!rebuild()) co_await start_over();
+  apply_new();
 }
 
 /// Resets the log if a crash came between the installation of a snapshot and that reset.
@@ -211,6 +241,7 @@ awaitable<std::error_code> basic_store<Env>::replace_snapshot() {
     ec = snapshots_.publish();
     if (ec) co_return ec;
     snapshot_ = at;
+    needs_snapshot_ = false;
     snapshot_applied_bytes_ = applied_bytes;
     ec = co_await snapshots_.sync();
     if (ec) co_return ec;
@@ -252,17 +283,20 @@ awaitable<void> basic_store<Env>::remember_history(history_id of) {
 template <environment Env>
 std::optional<snapshot_image> basic_store<Env>::latest() {
   // The position comes from the file, since a newer snapshot may have been renamed into place and not be synced yet.
-  // The bytes were verified when they were read or written, and the replica verifies them again.
   const auto kept = snapshot_.index != 0 ? snapshots_.map() : nullptr;
   const auto summary = kept ? peek_snapshot_summary(kept->bytes()) : std::nullopt;
+  if (snapshot_.index != 0 && (!summary || summary->at != snapshot_)) renew_snapshot(snapshot_);
   snapshot_image image;
   if (summary) {
     image.upto = summary->at;
     image.bytes = kept->bytes();
     image.owner = kept;
-    if constexpr (requires { kept->unload(image.bytes); }) {
-      image.on_sent = [kept](bytes_view piece) { kept->unload(piece); };
-    }
+    image.on_sent = [this, kept, at = snapshot_,
+                     check = std::make_shared<snapshot_check>(image.bytes)](bytes_view piece) {
+      check->advance(piece.size());
+      if (check->has_failed()) renew_snapshot(at);  // the replica rejects it, and asks again
+      if constexpr (requires { kept->unload(piece); }) kept->unload(piece);
+    };
   } else {
     // The log still begins with the first record, so the applied state is as durable as a snapshot.
     // Encoding a large one would stop the writers. Without a snapshot, the replica starts empty and reads the log.

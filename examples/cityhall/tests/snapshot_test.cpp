@@ -56,6 +56,18 @@ TEST(cityhall_snapshot, of_equal_states_has_equal_bytes) {
   EXPECT_TRUE(equal(encode_snapshot(one).view(), encode_snapshot(other).view()));
 }
 
+TEST(cityhall_snapshot, is_verified_in_pieces_of_any_size) {
+  for (const bool is_damaged : {false, true}) {
+    byte_buffer bytes = encode_snapshot(kv_state());
+    if (is_damaged) bytes.data()[20] ^= std::byte{1};
+    for (std::size_t piece = 1; piece <= bytes.size() + 1; ++piece) {
+      snapshot_check check(bytes.view());
+      for (; !check.rest().empty(); check.advance(piece)) EXPECT_FALSE(check.has_failed());
+      EXPECT_EQ(check.has_failed(), is_damaged) << piece;
+    }
+  }
+}
+
 TEST(cityhall_snapshot, with_any_flipped_bit_is_rejected) {
   const byte_buffer good = encode_snapshot(some_state());
   for (std::size_t i = 0; i < good.size(); ++i) {

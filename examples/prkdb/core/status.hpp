@@ -89,7 +89,7 @@ struct node_status {
   member_role in_cluster = member_role::none;
   std::size_t voters = 0;  ///< of its cluster, as far as it knows
   std::size_t learners = 0;
-  std::uint64_t repairs = 0;  ///< of a member's damaged files
+  std::uint64_t repairs = 0;  ///< of its damaged files
 
   [[nodiscard]] const char* role() const;
   [[nodiscard]] nlohmann::ordered_json state_json() const;

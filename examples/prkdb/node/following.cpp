@@ -3,6 +3,7 @@
 #include "common/exit_codes.hpp"
 
 #include <lockstep/catchup/follower.hpp>
+#include <lockstep/catchup/mend.hpp>
 
 #include <fmt/format.h>
 
@@ -17,15 +18,53 @@ error_type type_of(const std::error_code& code) {
   return is_network ? error_type::connection_error : error_type::sync_failed;
 }
 
-follower_options catch_up_options(const replication_config& config) {
+follower_options catch_up_options(const replication_config& config, journal& kept) {
   follower_options made;
+  made.scrubber = &kept.scrubber();
   made.mode = config.mode == delivery::push ? catchup::mode::push : catchup::mode::pull;
   made.poll_interval = config.timing.follower_poll_interval;
   if (config.mode == delivery::long_poll) made.long_poll = made.poll_interval;
   return made;
 }
 
+channel_options hello_of(const replication_config& config) {
+  channel_options options = channel_for(follow_purpose);
+  options.expects_node_certificate = !config.access.own_token().empty();
+  options.handshake_timeout = options.idle_timeout = config.timing.request_timeout;
+  return options;
+}
+
+awaitable<lineage> greet(basic_channel<env>& leader, const replication_config& config, const claim& latest) {
+  const std::string said = to_bytes(greeting{config.access.own_token(), config.self_node.id, config.partition, latest});
+  co_await leader.send(greeting_frame, 0, as_bytes(said));
+  const frame_view frame = co_await leader.receive();
+  const auto answer = from_bytes<welcome>(as_text(frame.payload));
+  if (!answer.refusal.empty()) throw error(fault::unavailable, answer.refusal);
+  co_return answer.leaders;
+}
+
+awaitable<std::unique_ptr<basic_channel<env>>> dial(node& from, address leader) {
+  const channel_options hello = hello_of(from.config);
+  std::unique_ptr<basic_channel<env>> over = co_await dial_channel(from.in, leader, hello, hello.handshake_timeout);
+  const claim unknown{};
+  (void)co_await greet(*over, from.config, unknown);
+  co_return over;
+}
+
 }  // namespace
+
+awaitable<void> open_journal(node& of, journal& kept) {
+  mend_options<env> options(file_paths::parent(of.directory / "log"));
+  options.names = {"snapshot", "log"};
+  options.on_damage = [&of](const std::string& text) { of.warn(text); };
+  if (of.config.leader_address) {
+    for (const address& each : addresses_in("leader_address", *of.config.leader_address))
+      options.sources[each.to_string()] = [&of, each] { return dial(of, each); };
+  }
+  const open_attempt attempt = [&kept] { return kept.try_open(); };
+  const std::uint64_t repairs = co_await open_or_mend(of.in, options, attempt);
+  kept.repairs = repairs;
+}
 
 following::following(node& of, journal& kept)
     : node_(of), journal_(kept), leaders_(addresses_in("leader_address", *of.config.leader_address)) {
@@ -72,23 +111,9 @@ awaitable<void> following::attempt(std::size_t leader, failure& failures) {
   failures.text += (failures.text.empty() ? "" : "; ") + now.text;
 }
 
-awaitable<lineage> following::greet() {
-  (void)co_await channel_->handshake();
-  const replication_config& config = node_.config;
-  const std::string said = to_bytes(
-      greeting{config.access.own_token(), config.self_node.id, config.partition, node_.data.summary().leaders.latest});
-  co_await channel_->send(greeting_frame, 0, as_bytes(said));
-  const frame_view frame = co_await channel_->receive();
-  const auto answer = from_bytes<welcome>(as_text(frame.payload));
-  if (!answer.refusal.empty()) throw error(fault::unavailable, answer.refusal);
-  co_return answer.leaders;
-}
-
 /// Connects again at once after a rewind.
 awaitable<void> following::follow(std::size_t leader) {
-  channel_options options = channel_for(follow_purpose);
-  options.expects_node_certificate = !node_.config.access.own_token().empty();
-  options.handshake_timeout = options.idle_timeout = node_.config.timing.request_timeout;
+  const channel_options options = hello_of(node_.config);
   while (!is_stopped_) {
     if (shared_) co_await journal_.rewind(*shared_);
     co_await journal_.settle();
@@ -97,7 +122,8 @@ awaitable<void> following::follow(std::size_t leader) {
     env::stream stream = co_await node_.in.connect(leaders_[leader], options.handshake_timeout);
     if (is_stopped_) break;
     channel_.emplace(node_.in, std::move(stream), options);
-    leaders_epochs_ = co_await greet();
+    (void)co_await channel_->handshake();
+    leaders_epochs_ = co_await greet(*channel_, node_.config, node_.data.summary().leaders.latest);
     current_ = leader;
     shared_ = node_.data.summary().leaders.last_shared(leaders_epochs_);
     if (shared_ && *shared_ < journal_.log().last().index) continue;
@@ -105,7 +131,7 @@ awaitable<void> following::follow(std::size_t leader) {
     node_.sync.connected = true;
     node_.inform("following " + leaders_epochs_.latest.leader + " at " + leader_address());
     fetch_begun();
-    basic_follower<env> copy(node_.in, journal_.log(), *this, catch_up_options(node_.config));
+    basic_follower<env> copy(node_.in, journal_.log(), *this, catch_up_options(node_.config, journal_));
     try {
       co_await copy.run(*channel_);
     } catch (const std::system_error&) {

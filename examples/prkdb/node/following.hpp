@@ -9,6 +9,9 @@
 
 namespace lockstep::prkdb {
 
+/// A follower repairs damaged files from its leader. @throws system_error: corrupt.
+awaitable<void> open_journal(node& of, journal& kept);
+
 class following final : follower_events {
  public:
   following(node& of, journal& kept);
@@ -34,7 +37,6 @@ class following final : follower_events {
 
   awaitable<void> attempt(std::size_t leader, failure& failures);
   awaitable<void> follow(std::size_t leader);
-  awaitable<lineage> greet();
   void note_applied();
   void note_sync(index_t last);
 

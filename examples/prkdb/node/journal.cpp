@@ -3,6 +3,8 @@
 #include "prkdb/core/snapshot.hpp"
 #include "prkdb/node/lost_writes.hpp"
 
+#include <lockstep/async/first_failure.hpp>
+
 namespace lockstep::prkdb {
 namespace {
 
@@ -51,6 +53,28 @@ awaitable<void> journal::open() {
   }
   node_.data.counted_after = log_->last().index;
   co_await catch_up();
+}
+
+awaitable<std::exception_ptr> journal::try_open() {
+  first_failure failure;
+  co_await failure.of(open());
+  if (failure.has_failed()) {
+    if (log_) co_await failure.of(log_->close());
+    log_.reset();
+    snapshot_ = snapshot_image();
+    place_ = {};
+    node_.forget_step();
+    co_return failure.rethrow_unless(errc::corrupt);
+  }
+  scrub_options options;
+  options.on_damage = [this](const std::string& text) { node_.warn(text); };
+  options.on_lost = [this](index_t index) {
+    if (index > snapshot_.upto.index && index <= node_.data.at().index) needs_snapshot_ = true;
+    grown_.notify_all();
+  };
+  options.after_pass = [this] { return reread_snapshot(true); };
+  scrubber_.emplace(node_.in, *log_, std::move(options));
+  co_return nullptr;
 }
 
 // --- applying
@@ -145,19 +169,41 @@ awaitable<void> journal::publish(new_file& written, position at) {
   try {
     co_await written.publish(snapshot_name);
     snapshot_ = image_of(node_.directory.map(snapshot_name), at);
+    needs_snapshot_ = false;
   } catch (...) {
     has_failed_ = true;
     throw;
   }
 }
 
+awaitable<void> journal::reread_snapshot(bool is_paced) {
+  const snapshot_image image = snapshot_;
+  if (image.upto.index == 0) co_return;
+  mapped_source from(image.bytes);
+  byte_buffer block;
+  try {
+    do {
+      co_await read_block(from, block);
+      for (std::size_t paced = 0; is_paced && paced < block.size(); paced += basic_scrubber<env>::piece_bytes)
+        co_await scrubber_->pace();
+    } while (!block.empty() && snapshot_.owner == image.owner);
+  } catch (const std::system_error& why) {
+    if (why.code() != errc::corrupt && why.code() != errc::truncated) throw;
+    if (snapshot_.owner != image.owner || std::exchange(needs_snapshot_, true)) co_return;
+    ++repairs;
+    node_.warn(node_.directory / snapshot_name + " is damaged, and is repaired by a new snapshot. Check the disk");
+  }
+}
+
 awaitable<void> journal::shrink() {
+  if (std::exchange(is_snapshot_suspected_, false)) co_await reread_snapshot(false);
   co_await wait_for_files();
   const gate::holder exclusive(files_);
   if (!node_.is_in_step()) co_return;
   const std::uint64_t retained = node_.kept.retain_bytes;
   const position at = node_.data.at();
-  if (at.index > snapshot_.upto.index && bytes_since_snapshot_ >= std::max(retained / 2, snapshot_.bytes.size())) {
+  const bool has_grown = bytes_since_snapshot_ >= std::max(retained / 2, snapshot_.bytes.size());
+  if ((at.index > snapshot_.upto.index && has_grown) || (at.index != 0 && needs_snapshot_)) {
     const std::uint64_t covered = bytes_since_snapshot_;
     new_file written(node_.directory, snapshot_name);
     co_await node_.data.snapshot(written);

@@ -39,6 +39,7 @@ class log_replicator final : public replicator {
   awaitable<void> run() override {
     tasks_.spawn(journal_.keep_applying());
     tasks_.spawn(journal_.keep_small());
+    tasks_.spawn(journal_.scrubber().run());
     tasks_.spawn(keep_sending_lost_writes(node_));
     tasks_.spawn(play_role());
     for (const replica_node& each : node_.config.followers) tasks_.spawn(look_for_rival(each.id, each.address));
@@ -134,6 +135,7 @@ class log_replicator final : public replicator {
 
   void describe(node_status& into) override {
     into.epoch = latest().epoch;
+    into.repairs = journal_.repairs + journal_.scrubber().repairs();
     into.fenced = is_leader_ && !leads();
     if (leads()) shipping_.describe(into);
     if (!is_leader_) into.health.outbox_drift = following_->behind();
@@ -153,7 +155,7 @@ class log_replicator final : public replicator {
   }
 
   awaitable<void> recover() {
-    co_await journal_.open();
+    co_await open_journal(node_, journal_);
     if (const auto stored = node_.directory.map("successor")) successor_ = from_bytes<claim>(as_text(stored->bytes));
     if (node_.config.leader_address) {
       following_.emplace(node_, journal_);

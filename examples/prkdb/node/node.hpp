@@ -69,6 +69,8 @@ class node final : public endpoint {
   page read_changes(const changes_request& asked, position after);
   /// Whether the state is whole, and the log continues it.
   bool is_in_step();
+  /// Call it when the log is replaced by another object.
+  void forget_step() { in_step_at_ = {}; }
   [[nodiscard]] write_token applied_token() const { return write_token::of(role->applied(), config.partition); }
 
   node_status status();

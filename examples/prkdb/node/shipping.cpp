@@ -11,6 +11,7 @@ struct shipping::connection final : snapshot_provider {
 
   std::optional<snapshot_image> latest() override {
     needs_after = kept.snapshot().upto.index;
+    awaits_snapshot = true;
     return kept.snapshot();
   }
 
@@ -18,6 +19,7 @@ struct shipping::connection final : snapshot_provider {
   basic_channel<env> channel;
   index_t acked = 0;
   index_t needs_after = 0;
+  bool awaits_snapshot = false;
 };
 
 shipping::shipping(node& of, journal& kept) : node_(of), journal_(kept), acks_(of.in) {
@@ -38,8 +40,10 @@ awaitable<void> shipping::serve(std::string id, basic_channel<env>& to) {
   node_.inform("follower " + id + " has connected from " + to.peer().address);
   source_options options;
   options.max_fetch_records = changes_per_request;
+  options.scrubber = &journal_.scrubber();
   options.on_ack = [this, &of = *mine](const follower_status& now) {
     of.acked = of.needs_after = now.acked.index;
+    of.awaits_snapshot = false;
     acks_.notify_all();
   };
   basic_source<env> source(node_.in, journal_.log(), options, mine.get());
@@ -49,6 +53,7 @@ awaitable<void> shipping::serve(std::string id, basic_channel<env>& to) {
   } catch (const std::system_error& failure) {
     why = std::string(": ") + failure.what();
   }
+  if (mine->awaits_snapshot) journal_.suspect_snapshot();
   const auto listed = connected_.find(id);
   if (listed == connected_.end() || listed->second != mine) co_return;
   connected_.erase(listed);

@@ -366,23 +366,24 @@ TEST(chat_node_program, a_node_whose_data_was_removed_gets_it_from_the_others) {
   EXPECT_EQ(client.say(group.address(1), {"And on"}), numbers{4});
 }
 
-TEST(chat_node_program, a_node_whose_data_was_removed_gets_advice_if_others_rely_on_it) {
+TEST(chat_node_program, a_node_whose_data_was_removed_needs_a_leader_if_others_rely_on_it) {
   chat_group group(3);
   const std::vector<std::string> safe{"--majority-gate", "--quorum-acks"};
   group.start_all(safe);
   EXPECT_EQ(chat_client(default_client).say(group.address(2), some(3)), (numbers{1, 2, 3}));
   group.node(1).kill();
+  group.node(3).kill();
+  (void)group.log(2, "failure", "WARNING", "Leader timeout!$");
   std::filesystem::remove_all(group.log_dir() + "/node_1");
   process& without = group.start(1, safe);
   EXPECT_EQ(without.wait_exit(), 2) << without.describe();
   EXPECT_THAT(without.err().text(), HasSubstr("If this is the same node and its data was removed"));
   // Follow the advice of the error message.
-  for (const chat_group::id each : {2u, 3u}) EXPECT_EQ(group.stop(each), 0);
-  for (const chat_group::id each : {2u, 3u}) group.start(each, safe);
-  (void)group.log(2, "node", "INFO", "New coordinator: node_3|Became LEADER");
+  (void)group.start(3, safe).wait_ready();
+  EXPECT_EQ(chat_client(default_client).say(group.address(2), {"With two"}), numbers{4});
   (void)group.start(1, safe).wait_ready();
-  EXPECT_EQ(chat_client(default_client).say(group.address(1), {"And on"}), numbers{4});
-  group.shows(1, "[seq=4] node_9999: And on");
+  EXPECT_EQ(chat_client(default_client).say(group.address(1), {"And on"}), numbers{5});
+  group.shows(1, "[seq=5] node_9999: And on");
 }
 
 TEST(chat_node_program, on_raft_it_logs_heartbeats_and_catch_up_too) {
