@@ -24,13 +24,13 @@ constexpr unsigned longest_run_s = 60;  // real seconds; a run that takes longer
 // The scenarios that are most likely to expose a bug in `block`.
 std::vector<std::string> likely_scenarios(std::string_view block) {
   std::vector<std::string> order;
-  if (block == "log") order = {"log", "log_damage", "log_directory", "catchup", "cityhall"};
+  if (block == "log") order = {"log", "log_damage", "log_directory", "repair", "catchup", "cityhall"};
   if (block == "frame") order = {"frames", "rpc", "catchup", "cityhall"};
   if (block == "rpc") order = {"rpc", "crowd", "frames", "catchup", "cityhall"};
-  if (block == "catchup") order = {"catchup", "cityhall"};
+  if (block == "catchup") order = {"catchup", "repair", "cityhall"};
   if (block == "cityhall") order = {"cityhall"};
   if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
-  if (block == "sequencer") order = {"sequencer_core", "sequencer"};
+  if (block == "sequencer") order = {"sequencer_core", "repair", "sequencer"};
   if (block == "election") order = {"election_core", "election"};
   if (block == "client") order = {"service_clients"};
   if (block == "service") order = {"service_changes", "service_on_disk"};

@@ -46,8 +46,9 @@ struct slip {
   std::vector<place> places;
   std::size_t command_bytes = 10;
   std::uint64_t proposed = 0, acknowledged = 0;
-  node_id add_to_first = 0;  // the first node adds this one
-  node_id to_remove = 0;     // the leader tries to remove this one
+  node_id add_to_first = 0;     // the first node adds this one
+  node_id to_remove = 0;        // the leader tries to remove this one
+  std::vector<change> changes;  // the leader makes these, from the first on
   std::string last_acknowledged;
   duration scrub_pause{};
 
@@ -93,6 +94,11 @@ awaitable<void> propose(sim::env& on, slip& in, std::size_t i) {
     if (done.ok()) in.last_acknowledged = command;
     change_error why{};
     if (in.to_remove != 0) (void)co_await node.remove(std::exchange(in.to_remove, 0), 2s, why);
+    if (const std::size_t left = in.changes.size(); left != 0) {
+      auto changing = node.apply_change(in.changes.front(), 2s);
+      const change_outcome changed = co_await std::move(changing);
+      if (!changed.error && in.changes.size() == left) in.changes.erase(in.changes.begin());
+    }
     if (i != 0 || in.add_to_first == 0) continue;
     const node_id added = std::exchange(in.add_to_first, 0);
     const std::error_code ec = co_await node.add(added, address_of(added), 10s, why);
@@ -349,12 +355,52 @@ void the_leaders_disk_stays_slow(slip& in) {
   sim::simulation::require(in.acknowledged > before + 20, "one slow disk holds up the group");
 }
 
+// One machine after another is lost for good and replaced, until no founder is left.
+void all_machines_are_replaced(slip& in) {
+  start(in, true);
+  in.works(10);
+  const std::string early = in.last_acknowledged;
+  const std::size_t first = in.run.random("first loss").below(3);
+  for (std::size_t i = 3; i < 6; ++i) {
+    const std::size_t lost = (first + i) % 3;
+    in.machine(lost).crash();
+    in.works(5);
+    in.places.emplace_back();
+    in.run.add("n" + std::to_string(i + 1), [&in, i](sim::env& on) { return live(on, in, i); });
+    in.changes = {{change_type::remove, lost + 1, ""},
+                  {change_type::add_learner, i + 1, address_of(i + 1)},
+                  {change_type::add_voter, i + 1, ""}};
+    in.until("a machine is replaced", [&] { return in.changes.empty(); });
+  }
+  in.works(10);
+  in.until("the new nodes have everything", [&] { return in.has(3, early) && in.has(4, early) && in.has(5, early); });
+}
+
+// Some of one node's paths, in either direction, carry nothing from now on.
+void a_cut_stays(slip& in) {
+  start(in, true);
+  in.works(10);
+  sim::random_stream random = in.run.random("cut");
+  const std::size_t victim = random.below(3);
+  const std::uint64_t paths = random.between(1, 15);
+  for (std::size_t path = 0; path < 4; ++path) {
+    sim::node &one = in.machine(victim), &other = in.machine((victim + 1 + path / 2) % 3);
+    if ((paths >> path & 1) != 0) in.run.in().net().block(path % 2 == 0 ? one : other, path % 2 == 0 ? other : one);
+  }
+  in.run.in().run_for(15s);
+  const std::uint64_t before = in.acknowledged;
+  in.run.in().run_for(10s);
+  sim::simulation::require(in.acknowledged > before + 200, "a lasting cut holds up the healthy majority");
+}
+
 }  // namespace raft_slips
 
 void run_raft_slip(sim::simulation& of) {
   using namespace raft_slips;
-  const std::uint64_t which = of.random("slip").below(10);
+  const std::uint64_t lasting = of.random("lasting").below(10);
+  const std::uint64_t which = lasting < 2 ? 10 + lasting : of.random("slip").below(10);
   const auto in = std::make_shared<slip>(of, which == 0 ? 2 : 3);
+  if (which == 10) in->places.reserve(6);  // running nodes refer to theirs
   of.keep(in);
   if (which == 0) another_group_is_added(*in);
   if (which == 1) older_disks_are_put_back(*in);
@@ -365,6 +411,8 @@ void run_raft_slip(sim::simulation& of) {
   if (which == 6 || which == 7) all_logs_are_damaged(*in, which == 7);
   if (which == 8) the_last_running_copy_is_damaged(*in);
   if (which == 9) the_leaders_disk_stays_slow(*in);
+  if (which == 10) all_machines_are_replaced(*in);
+  if (which == 11) a_cut_stays(*in);
 }
 
 }  // namespace lockstep::scenarios

@@ -31,14 +31,16 @@ sim::scenario election_cores();   // election_core.cpp
 sim::scenario elections();        // election.cpp
 sim::scenario sequencer_cores();  // sequencer_core.cpp
 sim::scenario one_order();        // sequencer.cpp
+sim::scenario repairs();          // repair.cpp
 sim::scenario partitions();       // partition.cpp
 sim::scenario canary();           // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(), remote_calls(),   crowded_server(),
-          catch_up(),       city_hall(),       raft_cores(),      raft_sessions(),   raft_files(),     raft_group(),
-          raft_snapshots(), service_clients(), sequencer_cores(), one_order(),       election_cores(), elections(),
-          partitions(),     sharded_store(),   service_changes(), service_on_disk(), canary()};
+  return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(), remote_calls(),
+          crowded_server(), catch_up(),        city_hall(),       raft_cores(),      raft_sessions(),
+          raft_files(),     raft_group(),      raft_snapshots(),  service_clients(), sequencer_cores(),
+          one_order(),      repairs(),         election_cores(),  elections(),       partitions(),
+          sharded_store(),  service_changes(), service_on_disk(), canary()};
 }
 
 /// Waits on the node's own clock.

@@ -1,4 +1,4 @@
-// The deliberate bugs in how a Raft group survives damage and mistakes. See lockstep/mutant.hpp.
+// The deliberate bugs in how a group survives damage and mistakes. See lockstep/mutant.hpp.
 #pragma once
 
 // clang-format off
@@ -22,5 +22,25 @@
   X(lead_with_slow_disk, "raft-lead-with-slow-disk", "raft", \
     "A leader stays although its disk trails the quorum.") \
   X(ship_damage_again, "raft-ship-damage-again", "raft", \
-    "A leader sends a damaged record again and again.")
+    "A leader sends a damaged record again and again.") \
+  X(order_without_log, "sequencer-order-without-log", "sequencer", \
+    "A node whose log was removed starts with a new one, and counts in a takeover.") \
+  X(forget_other_files, "sequencer-forget-other-files", "sequencer", \
+    "A member whose order was removed ignores that its election's files exist.") \
+  X(count_lost_answers, "sequencer-count-lost-answers", "sequencer", \
+    "A new leader counts a log that has lost records in its majority.") \
+  X(ignore_reminder, "sequencer-ignore-reminder", "sequencer", \
+    "A node with an empty disk ignores that its leader has its acknowledgement.") \
+  X(end_refill_early, "sequencer-end-refill-early", "sequencer", \
+    "A refill ends before the node has all that it may have acknowledged.") \
+  X(answer_with_damage, "sequencer-answer-with-damage", "sequencer", \
+    "A node answers a repeated fetch without verifying its own record.") \
+  X(mend_without_supplying, "catchup-mend-without-supplying", "catchup", \
+    "A node that waits for copies at its start supplies none itself.") \
+  X(ship_damage_unverified, "catchup-ship-damage-unverified", "catchup", \
+    "A source does not verify the record that a follower has rejected.") \
+  X(take_unproven_patch, "log-take-unproven-patch", "log", \
+    "A damaged record is replaced by any record that continues the log.") \
+  X(keep_damaged_header, "log-keep-damaged-header", "log", \
+    "The scrubber does not reread the headers of segments.")
 // clang-format on
