@@ -116,7 +116,10 @@ awaitable<void> take_part(sim::env& on, group& in, std::size_t i) {
   running.spawn(server.run());
   running.spawn(self->run());
   if (i == 1) running.spawn(talk(on, in, *self));
-  co_await running.join();
+  first_failure failure;
+  co_await failure.of(running.join());
+  co_await failure.of(self->close());
+  failure.rethrow();
 }
 
 // Member 3 leads.
@@ -159,7 +162,10 @@ void a_disk_is_replaced(group& in) {
   in.run.in().run_for(500ms);
   in.places[1].loses = "/data";
   in.machine(1).start();
-  until(in.run, "the refill has begun", [&] { return in.places[1].self && in.places[1].texts.size() >= 5; });
+  const auto refills = [&] { return in.places[1].self && in.places[1].self->node().status().refills; };
+  until(in.run, "the member knows of its loss", refills);
+  until(in.run, "the refill has begun", [&] { return !refills() || in.places[1].texts.size() >= 5; });
+  sim::simulation::require(refills(), "a refill has ended without what the member had acknowledged");
   in.machine(2).crash();
   go_on_without_leader(in);
 }
