@@ -18,7 +18,9 @@ using json = nlohmann::ordered_json;
 awaitable<json> ask_all(real::env& env, const ctl_command& command, method what, duration limit) {
   json all = json::array();
   for (const address& where : command.endpoints) {
-    rpc_client client(env, command.connection_to({where}));
+    rpc_client_options options = command.connection_to({where});
+    options.connect_timeout = limit;  // no other node can answer for a busy one
+    rpc_client client(env, std::move(options));
     byte_buffer result;
     const rpc_status status = co_await client.call(what, {}, result, limit, rpc_repeat::always);
     json one;
