@@ -25,7 +25,7 @@ config load(const node_command& command, own_seed self) {
 namespace {
 
 address local_address(const config& with) {
-  return {members::is_wildcard(with.host) ? "127.0.0.1" : with.host, with.port};
+  return {address(with.host, with.port).is_wildcard() ? "127.0.0.1" : with.host, with.port};
 }
 
 exit_code run_health(const node_command& command) {

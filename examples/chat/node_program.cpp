@@ -12,7 +12,6 @@
 #include "common/output.hpp"
 #include "common/ready.hpp"
 #include "common/run_member.hpp"
-#include "members/exchange.hpp"
 #include "monitoring/http_server.hpp"
 
 #include <lockstep/async/first_failure.hpp>
@@ -56,7 +55,7 @@ void compare_with_seed_nodes(const config& with, const loggers& log) {
   if (!with.seed_nodes.contains(with.id)) return;
   const address& known = with.seed_nodes.at(with.id);
   const address own(with.host, with.port);
-  if (known.port == with.port && (members::is_wildcard(with.host) || is_same_place(known, own))) return;
+  if (known.port == with.port && (own.is_wildcard() || is_same_place(known, own))) return;
   log.node->warn("This node listens on {}, but seed_nodes has node {} at {}: that is where the others look for it",
                  own.to_string(), with.id, known.to_string());
 }

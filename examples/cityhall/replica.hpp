@@ -319,7 +319,7 @@ class basic_replica : follower_events {
   [[nodiscard]] std::string leader_clients() const {
     const std::string& announced = store_.state().leader_clients();
     std::optional<address> at = address::parse(announced);
-    if (!at || (at->host != "0.0.0.0" && at->host != "::")) return announced;
+    if (!at || !at->is_wildcard()) return announced;
     return address(options_.leader.host, at->port).to_string();
   }
 

@@ -110,7 +110,7 @@ awaitable<void> run_command(real::env& env, const contacts& group, const command
 
 std::string parse_reachable(std::string_view text) {
   const address where = raft_replication::parse_member_address(text);
-  if (is_wildcard(where.host)) {
+  if (where.is_wildcard()) {
     throw std::invalid_argument(fmt::format("'{}': expected the address at which the others reach the node", text));
   }
   return where.to_string();

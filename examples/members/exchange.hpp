@@ -74,7 +74,4 @@ struct answer {
 /// receive the answer. Cancellation: throws operation_aborted.
 awaitable<answer> ask(real::env& env, const service_name& service, const std::string& where, const request& asked);
 
-/// Whether a server on this host listens on all addresses of its machine.
-inline bool is_wildcard(const std::string& host) { return host == "0.0.0.0" || host == "::"; }
-
 }  // namespace lockstep::members

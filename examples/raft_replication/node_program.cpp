@@ -137,7 +137,7 @@ awaitable<void> found_again(real::env& env, const replica_options& node) {
 
 exit_code recover(node_command& command) {
   check_identity(command);
-  if (const std::string& host = command.node.listen.host; host == "0.0.0.0" || host == "::") {
+  if (command.node.listen.is_wildcard()) {
     throw usage_error(fmt::format(
         "--listen {}: recover stores this address for the other nodes; give one at which they reach this node",
         command.node.listen.to_string()));

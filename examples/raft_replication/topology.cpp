@@ -47,8 +47,7 @@ std::string names_of(const std::map<node_id, std::string>& peers) {
 
 /// Whether a server on `listen` accepts the connections to `peer`.
 bool covers(const address& listen, const std::string& peer) {
-  const bool is_wildcard = listen.host == "0.0.0.0" || listen.host == "::";
-  return is_wildcard ? address(peer).port == listen.port : peer == listen.to_string();
+  return listen.is_wildcard() ? address(peer).port == listen.port : peer == listen.to_string();
 }
 
 }  // namespace

@@ -14,7 +14,7 @@ void member_change::check() const {
   if (what != kind::add) return;
   const std::vector<lockstep::address> all = addresses_in("address", address);
   if (all.size() != 1) throw error(fault::invalid, "address: a member has only one");
-  if (!all[0].is_unix() && (all[0].port == 0 || all[0].host == "0.0.0.0" || all[0].host == "::"))
+  if (!all[0].is_unix() && (all[0].port == 0 || all[0].is_wildcard()))
     throw error(fault::invalid, "address '" + address + "': expected the host and port that the members connect to");
 }
 

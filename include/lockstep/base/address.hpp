@@ -37,6 +37,8 @@ struct address {
   }
 
   [[nodiscard]] bool is_unix() const noexcept { return !path.empty(); }
+  /// Whether a server here listens on all addresses of its machine. Other machines cannot connect to such an address.
+  [[nodiscard]] bool is_wildcard() const noexcept { return host == "0.0.0.0" || host == "::"; }
 
   /// Returns the form that parse() accepts.
   [[nodiscard]] std::string to_string() const {
