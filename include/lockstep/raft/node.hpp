@@ -227,6 +227,8 @@ class node_engine : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool is_lagging(node_id learner, index_t wanted) const;
   [[nodiscard]] change_list unpublished_moves() const;
   awaitable<void> publish_moves();
+  [[nodiscard]] std::map<node_id, std::string> listed_elsewhere() const;
+  awaitable<void> follow_listed_moves();
 
   node_context<Env> node_;  // the core, its driver and the files
   node_applier<Env> applier_;

@@ -38,7 +38,8 @@ struct node_options {
 
   /// The founding members and their addresses, the same on each of them. The node uses them once, when its directory
   /// is new. Leave this empty for a node that will be added to an existing group. A later start fails if most of these
-  /// nodes are not members of this node's group, because they would found a second group.
+  /// nodes are not members of this node's group, because they would found a second group. A member that
+  /// answers only at the address in this list has moved, and the leader commits that address.
   std::map<node_id, std::string> members;
 
   /// The purpose of the connections between members, the same on each. Groups that share a port use different purposes,

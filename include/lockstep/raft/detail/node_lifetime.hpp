@@ -76,6 +76,7 @@ awaitable<void> node_engine<Env>::run() {
   driver.spawn(snapshots_.run());
   driver.spawn(links_.run());
   driver.spawn(publish_moves());
+  if (!listed_elsewhere().empty()) driver.spawn(follow_listed_moves());
   if (core().must_refill() != 0) driver.spawn(end_refill());
   if (node_.storage.may_mend()) driver.spawn(repair_.mend());
   if (node_.options.scrub_pause > duration(0)) driver.spawn(repair_.scrub());

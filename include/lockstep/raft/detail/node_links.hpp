@@ -49,6 +49,8 @@ class node_links {
   [[nodiscard]] bool is_removed() const;
   /// Looks at the node at the new address. @return objection_to_newcomer(); nothing if no node answers within `limit`.
   awaitable<std::string> examine(change wanted, duration limit);
+  /// Whether that member of this group answers at that address.
+  awaitable<bool> answers_at(node_id id, std::string at);
 
   // --- for node_repair, in node_records.hpp
 
@@ -94,6 +96,12 @@ class node_links {
     std::optional<byte_buffer> records;
   };
 
+  struct identity {
+    node_id id = 0;       // 0: no node has answered
+    group_id group = 0;   // 0: not known
+    std::string foreign;  // the error, if it belongs to another cluster
+  };
+
   [[nodiscard]] const std::map<node_id, std::string>& addresses() const {
     return former_members_.empty() ? node_.core->members().addresses : former_members_;
   }
@@ -104,6 +112,7 @@ class node_links {
   awaitable<void> dial(remote& peer);
   awaitable<std::unique_ptr<any_channel>> connect(const remote& peer);
   awaitable<std::unique_ptr<any_channel>> connect_at(node_id id, std::string at);
+  awaitable<identity> identify(std::string at, duration limit);
   [[nodiscard]] bool yields_to(const remote& peer) const { return node_.options.connect && peer.id < node_.id(); }
   [[nodiscard]] channel_options hello_to(node_id id) const;
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
@@ -259,27 +268,40 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, 
 
 // It connects as a client, because the other node may have a member with this node's id.
 template <environment Env>
-awaitable<std::string> node_links<Env>::examine(change wanted, duration limit) {
-  const std::optional<address> where = address::parse(wanted.address);
-  if (!where || node_.options.connect) co_return std::string();
+auto node_links<Env>::identify(std::string at, duration limit) -> awaitable<identity> {
+  identity found;
+  const std::optional<address> where = address::parse(at);
+  if (!where || node_.options.connect) co_return found;
   channel_options asking = hello_to(0);
   asking.node = 0;
   asking.admit = nullptr;
   asking.handshake_timeout = asking.idle_timeout = std::max<duration>(limit / 2, std::chrono::milliseconds(1));
-  node_id its_id = 0;
-  group_id its_group = 0;
   try {
     auto stream = co_await node_.env.connect(*where, asking.handshake_timeout);
     basic_channel<Env> over(node_.env, std::move(stream), asking);
     (void)co_await over.handshake();
-    its_id = over.peer().node;
+    found.id = over.peer().node;
     const frame_view frame = co_await over.receive();
-    if (const auto notice = group_notice::decode(frame)) its_group = notice->group;
+    if (const auto notice = group_notice::decode(frame)) found.group = notice->group;
   } catch (const std::system_error& error) {
     if (is_cancelled(error.code())) throw;
-    if (error.code() == errc::wrong_cluster) co_return std::string(error.what()) + "; nothing was changed";
+    if (error.code() == errc::wrong_cluster) found.foreign = error.what();
   }
-  co_return objection_to_newcomer(wanted, its_id, its_group, node_.group());
+  co_return found;
+}
+
+template <environment Env>
+awaitable<std::string> node_links<Env>::examine(change wanted, duration limit) {
+  const identity there = co_await identify(wanted.address, limit);
+  if (!there.foreign.empty()) co_return there.foreign + "; nothing was changed";
+  co_return objection_to_newcomer(wanted, there.id, there.group, node_.group());
+}
+
+template <environment Env>
+awaitable<bool> node_links<Env>::answers_at(node_id id, std::string at) {
+  const identity there = co_await identify(std::move(at), 2 * node_.options.connect_timeout);
+  const bool is_that_member = there.id == id && there.group == node_.group();
+  co_return is_that_member;
 }
 
 // --- handshakes

@@ -227,4 +227,42 @@ awaitable<void> node_engine<Env>::publish_moves() {
   }
 }
 
+// The members for which node_options::members has another address than the configuration, and that address.
+template <environment Env>
+std::map<node_id, std::string> node_engine<Env>::listed_elsewhere() const {
+  const std::map<node_id, std::string>& known = core().members().addresses;
+  std::map<node_id, std::string> listed = node_.options.members;
+  std::erase_if(listed, [&known](const auto& each) {
+    const std::optional<address> where = address::parse(each.second);
+    const auto found = known.find(each.first);
+    return !where || where->is_wildcard() || found == known.end() || found->second == each.second;
+  });
+  return listed;
+}
+
+// The list may be older than the configuration. So the leader takes an address from it only if the member answers
+// there, and not at the group's address.
+template <environment Env>
+awaitable<void> node_engine<Env>::follow_listed_moves() {
+  for (typename Env::timer pause(node_.env);;) {
+    pause.expires_after(3 * node_.options.core.election_timeout);
+    if (const std::error_code cancelled = co_await pause.wait()) co_return;
+    const std::map<node_id, std::string> listed = listed_elsewhere();
+    if (node_.stopped() || listed.empty()) co_return;
+    const index_t examined = core().members_index();
+    const configuration members = core().members();
+    change_list moves;
+    for (const auto& each : listed) {
+      if (!node_.leads() || node_.stopped()) break;
+      bool has_moved = co_await links_.answers_at(each.first, each.second);
+      if (has_moved) has_moved = !co_await links_.answers_at(each.first, members.addresses.at(each.first));
+      if (has_moved) moves.changes.push_back(moved_to(members, each.first, each.second));
+    }
+    if (moves.changes.empty() || core().members_index() != examined) continue;
+    change_error why{};
+    auto publishing = change_members(moves, node_.options.core.election_timeout, why);
+    (void)co_await std::move(publishing);
+  }
+}
+
 }  // namespace lockstep::raft::detail
