@@ -31,10 +31,23 @@ awaitable<void> serve_leader(real::env& env, stop_signal& signal, const leader_c
   co_await signal.run_until(std::move(serving), close);
 }
 
+// The hello announces no lineage, which replicas accept as that of an older version.
+mend_options<real::env> from_replicas(const leader_command& command) {
+  mend_options<real::env> made(command.server.data_dir);
+  made.asks_followers = true;
+  made.serves_at = address(command.server.host, command.replication_port);
+  made.hello.cluster = cluster_name;
+  made.hello.node = basic_leader<real::env>::leader_node;
+  made.hello.purpose = replication_purpose;
+  made.on_damage = examples::warn_of_damage;
+  return made;
+}
+
 awaitable<void> lead(real::env& env, stop_signal& signal, leader_command command) {
   const auto log = examples::component_logger("leader");
   const examples::data_directory data = examples::open_data_directory(command.server.data_dir);
-  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, nullptr, log);
+  const mend_options<real::env> mending = from_replicas(command);
+  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, mending, log);
   replica_note about;
   about.role = leader_role;  // replaces the note of an earlier replica
   about.health = "leading";

@@ -1,7 +1,6 @@
 #include "cityhall/node_program.hpp"
 
 #include "cityhall/protocol.hpp"
-#include "cityhall/replica.hpp"
 #include "common/logging.hpp"
 
 #include <fmt/format.h>
@@ -24,18 +23,6 @@ store_options to_store_options(const node_options& from) {
   options.retain_bytes = from.retain_bytes;
   options.on_damage = examples::warn_of_damage;
   return options;
-}
-
-awaitable<std::uint64_t> mend_replica(real::env& env, std::string directory, const replica_options& replica,
-                                      const open_attempt& attempt) {
-  mend_options<real::env> options(std::move(directory));
-  options.names = {"snapshot", "log"};
-  options.sources["the leader"] = [&] {
-    return dial_channel(env, replica.leader, hello_of(replica), replica.idle_timeout);
-  };
-  options.on_damage = examples::warn_of_damage;
-  const std::uint64_t repairs = co_await open_or_mend(env, options, attempt);
-  co_return repairs;
 }
 
 std::string counted(std::uint64_t count, const char* one, const char* many) {
@@ -88,12 +75,11 @@ exit_code run_node(const node_options& options, const std::function<awaitable<vo
 }
 
 awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options,
-                                                  const replica_options* replica, std::shared_ptr<spdlog::logger> log) {
+                                                  const mend_options<real::env>& mending,
+                                                  std::shared_ptr<spdlog::logger> log) {
   store_options with = to_store_options(options);
-  with.start_over = replica != nullptr;
-  if (replica) {
-    with.mend = [&](const open_attempt& attempt) { return mend_replica(env, options.data_dir, *replica, attempt); };
-  }
+  with.start_over = !mending.asks_followers;
+  with.mend = [&](const open_attempt& attempt) { return open_or_mend(env, mending, attempt); };
   std::unique_ptr<node_store> store = co_await node_store::open(env, options.data_dir, with);
   tell_recovery(*log, *store);
   store->on_snapshot_failure = [log, &of = *store] { tell_snapshot_failure(*log, of); };

@@ -6,13 +6,14 @@
 #include "common/run.hpp"
 #include "monitoring/http_server.hpp"
 
+#include <lockstep/catchup/mend.hpp>
+
 #include <functional>
 #include <memory>
 #include <string>
 
 namespace lockstep::cityhall {
 
-struct replica_options;
 using node_store = basic_store<real::env>;
 
 /// Runs `node` until a signal stops it.
@@ -21,9 +22,10 @@ examples::exit_code run_node(const node_options& options,
                              const std::function<awaitable<void>(real::env&, stop_signal&)>& node);
 
 /// Opens the store in options.data_dir. Logs its contents now, and any failed snapshot or damage later.
-/// @param replica  null for a leader. Only a replica mends its files or starts over: it can fetch everything again.
+/// @param mending  where it finds copies. Only a replica starts over: it can fetch everything again.
 awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options,
-                                                  const replica_options* replica, std::shared_ptr<spdlog::logger> log);
+                                                  const mend_options<real::env>& mending,
+                                                  std::shared_ptr<spdlog::logger> log);
 
 /// @throws exit_error that names the address.
 real::acceptor listen(real::env& env, const std::string& host, std::uint16_t port);

@@ -53,11 +53,22 @@ awaitable<void> serve_replica(real::env& env, stop_signal& signal, const replica
   co_await note.keep_during(signal.run_until(std::move(serving), close));
 }
 
+mend_options<real::env> from_leader(real::env& env, std::string directory, const replica_options& replica) {
+  mend_options<real::env> made(std::move(directory));
+  made.names = {"snapshot", "log"};
+  made.sources["the leader"] = [&] {
+    return dial_channel(env, replica.leader, hello_of(replica), replica.idle_timeout);
+  };
+  made.on_damage = examples::warn_of_damage;
+  return made;
+}
+
 awaitable<void> follow(real::env& env, stop_signal& signal, replica_command command) {
   const auto log = examples::component_logger("replica");
   const examples::data_directory data = examples::open_data_directory(command.server.data_dir);
   const replica_options options = to_replica_options(command);
-  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, &options, log);
+  const mend_options<real::env> mending = from_leader(env, command.server.data_dir, options);
+  const std::unique_ptr<node_store> store = co_await open_store(env, command.server, mending, log);
   replica_note about;
   about.id = command.id;
   about.leader = command.leader->to_string();

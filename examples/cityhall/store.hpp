@@ -276,7 +276,8 @@ class basic_store : public snapshot_provider {
   }
 
   [[nodiscard]] bool snapshot_is_due() const {
-    if (options_.snapshot_every == 0 || rewind_pending_ || is_writing_snapshot()) return false;
+    if (rewind_pending_ || is_writing_snapshot()) return false;
+    if (is_snapshot_damaged_ || options_.snapshot_every == 0) return is_snapshot_damaged_;
     if (needs_snapshot_ || snapshot_failure_ || state_.at().index >= snapshot_.index + options_.snapshot_every)
       return true;
     const std::uint64_t grown = applied_bytes_ - snapshot_applied_bytes_;
@@ -350,7 +351,8 @@ class basic_store : public snapshot_provider {
   std::uint64_t snapshot_applied_bytes_ = 0;  // applied_bytes_ at the last snapshot
   std::error_code snapshot_failure_;
   bool passed_over_snapshot_ = false;
-  bool needs_snapshot_ = false;  // the snapshot is damaged, or a record after it
+  bool needs_snapshot_ = false;  // a record after the snapshot is damaged
+  bool is_snapshot_damaged_ = false;
   bool rewind_pending_ = false;  // the log is about to be truncated or reset: no snapshot may start
   std::uint64_t discards_ = 0;   // counts calls of discard_snapshot_after()
   wait_list applied_;

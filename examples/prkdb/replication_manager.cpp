@@ -9,6 +9,13 @@
 namespace lockstep::prkdb {
 namespace {
 
+env::acceptor listen_on(env& in, const std::string& own) {
+  std::error_code refused;
+  env::acceptor acceptor = in.listen(addresses_in("self_node", own).front(), refused);
+  if (refused) throw std::system_error(refused, "cannot listen on " + own);
+  return acceptor;
+}
+
 // A failure of `work` stops the node.
 awaitable<void> vital(node& self, first_failure& failure, awaitable<void> work) {
   co_await failure.of(std::move(work));
@@ -72,13 +79,13 @@ awaitable<void> replication_manager::start() {
   if (self.role) throw error(fault::invalid, "the database was started before; build it again");
   self.config.check(self.kept, is_encrypted(self.in));
   std::string& own = self.config.self_node.address;
-  const address where = addresses_in("self_node", own).front();
-  std::error_code refused;
-  env::acceptor acceptor = self.in.listen(where, refused);
-  if (refused) throw std::system_error(refused, "cannot listen on " + own);
-  if (where.port == 0) own = acceptor.local_address().to_string();
-  co_await self.open();
-  running_.spawn(run_node(node_, std::move(acceptor)));
+  self.port = listen_on(self.in, own);
+  if (addresses_in("self_node", own).front().port == 0) own = self.port->local_address().to_string();
+  first_failure opening;
+  co_await opening.of(self.open());
+  std::optional<env::acceptor> port = std::exchange(self.port, std::nullopt);
+  opening.rethrow();
+  running_.spawn(run_node(node_, port ? std::move(*port) : listen_on(self.in, own)));
 }
 
 awaitable<void> replication_manager::run() { return running_.join_passing_cancellation(); }

@@ -97,6 +97,32 @@ class Healing(Case):
             self.assertEqual(system.metric(2, "lockstep_repairs_total"), 1)
             system.stop()
 
+    def test_a_fixed_leader_is_damaged_while_it_is_stopped(self) -> None:
+        for system in CityHall(self), Prkdb(self):
+            keys = self.write_one_for_each(system)
+            system.stop(1)
+            damage(system, 1, keys[0])
+            system.start(1)
+            self.assertIn("is repaired from", system.log(1))
+            self.assertEqual(system.metric(1, "lockstep_repairs_total"), 1)
+            system.put("after")
+            for key in *keys, "after":
+                system.expect(key)
+            system.stop()
+
+    def test_all_members_move(self) -> None:
+        for system in Chat(self, "--election", "raft"), PrkdbCluster(self), Live(self):
+            self.write_one_for_each(system)
+            system.stop()
+            system.port.clear()
+            system.start()
+            system.put("after")
+            system.expect("after")
+            cluster = {Chat: "chat", PrkdbCluster: "prkdb", Live: "live_files"}[type(system)]
+            line = f"lockstep-ctl --cluster {cluster} --endpoints {system.nodes()} status"
+            until(lambda: system.succeeds(line))  # it asks each member at the address that the group has
+            system.stop()
+
     def test_a_new_follower_passes_a_damaged_record_of_its_leader(self) -> None:
         for system, has_copy in itertools.product((CityHall, Prkdb), (True, False)):
             self.passes_damage(system(self), has_copy)

@@ -9,8 +9,8 @@ namespace detail {
 
 /// Advice for the operator. The program never repairs damage by guessing.
 inline constexpr const char* damage_advice =
-    "; nothing was changed. A replica: start it again while its leader runs, which repairs it. "
-    "A leader: start it on a copy of a replica's directory, or on a backup";
+    "; nothing was deleted. Start it again while the other nodes run, which repair it. "
+    "If a leader still fails, start it on a copy of a replica's directory, or on a backup";
 
 inline std::string describe_damage(const recovery_report& report) {
   std::string text = "corrupt from record " + std::to_string(report.first_bad);
@@ -241,6 +241,7 @@ awaitable<std::error_code> basic_store<Env>::replace_snapshot() {
     ec = snapshots_.publish();
     if (ec) co_return ec;
     snapshot_ = at;
+    if (std::exchange(is_snapshot_damaged_, false)) ++repairs_;
     needs_snapshot_ = false;
     snapshot_applied_bytes_ = applied_bytes;
     ec = co_await snapshots_.sync();

@@ -35,8 +35,7 @@ awaitable<void> basic_store<Env>::reread_snapshot() {
 
 template <environment Env>
 void basic_store<Env>::renew_snapshot(const position& damaged) {
-  if (damaged != snapshot_ || rewind_pending_ || std::exchange(needs_snapshot_, true)) return;
-  ++repairs_;
+  if (damaged != snapshot_ || rewind_pending_ || std::exchange(is_snapshot_damaged_, true)) return;
   options_.on_damage(snapshots_.path() + " is damaged, and is repaired by a new snapshot. Check the disk");
   snapshot_due_.notify_all();
 }

@@ -34,11 +34,14 @@ channel_options hello_of(const replication_config& config) {
   return options;
 }
 
-awaitable<lineage> greet(basic_channel<env>& leader, const replication_config& config, const claim& latest) {
+/// @param copies  the log from which a damaged leader may repair its own; may be null.
+awaitable<lineage> greet(basic_channel<env>& leader, node& from, const claim& latest, const change_log* copies) {
+  const replication_config& config = from.config;
   const std::string said = to_bytes(greeting{config.access.own_token(), config.self_node.id, config.partition, latest});
   co_await leader.send(greeting_frame, 0, as_bytes(said));
   const frame_view frame = co_await leader.receive();
   const auto answer = from_bytes<welcome>(as_text(frame.payload));
+  if (copies != nullptr && answer.refusal == being_repaired) co_await supply_copies(from.in, *copies, leader);
   if (!answer.refusal.empty()) throw error(fault::unavailable, answer.refusal);
   co_return answer.leaders;
 }
@@ -47,8 +50,25 @@ awaitable<std::unique_ptr<basic_channel<env>>> dial(node& from, address leader) 
   const channel_options hello = hello_of(from.config);
   std::unique_ptr<basic_channel<env>> over = co_await dial_channel(from.in, leader, hello, hello.handshake_timeout);
   const claim unknown{};
-  (void)co_await greet(*over, from.config, unknown);
+  (void)co_await greet(*over, from, unknown, nullptr);
   co_return over;
+}
+
+awaitable<void> ask_for_copies(node& leader, basic_channel<env>& follower) {
+  const frame_view frame = co_await follower.receive();
+  leader.config.access.require(right::replicate, from_bytes<greeting>(as_text(frame.payload)).token);
+  const std::string answer = to_bytes(welcome{being_repaired, {}});
+  co_await follower.send(greeting_frame, 0, as_bytes(answer));
+}
+
+void mend_from_followers(node& leader, mend_options<env>& options) {
+  const replication_config& config = leader.config;
+  options.asks_followers = true;
+  options.serves_at = addresses_in("self_node", config.self_node.address).front();
+  options.hello = channel_for(follow_purpose);
+  options.patience = config.timing.backoff_max + options.patience;
+  options.greet = [&leader](basic_channel<env>& follower) { return ask_for_copies(leader, follower); };
+  options.free_port = [&leader] { leader.port.reset(); };
 }
 
 }  // namespace
@@ -60,6 +80,8 @@ awaitable<void> open_journal(node& of, journal& kept) {
   if (of.config.leader_address) {
     for (const address& each : addresses_in("leader_address", *of.config.leader_address))
       options.sources[each.to_string()] = [&of, each] { return dial(of, each); };
+  } else {
+    mend_from_followers(of, options);
   }
   const open_attempt attempt = [&kept] { return kept.try_open(); };
   const std::uint64_t repairs = co_await open_or_mend(of.in, options, attempt);
@@ -123,7 +145,7 @@ awaitable<void> following::follow(std::size_t leader) {
     if (is_stopped_) break;
     channel_.emplace(node_.in, std::move(stream), options);
     (void)co_await channel_->handshake();
-    leaders_epochs_ = co_await greet(*channel_, node_.config, node_.data.summary().leaders.latest);
+    leaders_epochs_ = co_await greet(*channel_, node_, node_.data.summary().leaders.latest, &journal_.log());
     current_ = leader;
     shared_ = node_.data.summary().leaders.last_shared(leaders_epochs_);
     if (shared_ && *shared_ < journal_.log().last().index) continue;

@@ -170,6 +170,7 @@ awaitable<void> journal::publish(new_file& written, position at) {
     co_await written.publish(snapshot_name);
     snapshot_ = image_of(node_.directory.map(snapshot_name), at);
     needs_snapshot_ = false;
+    if (std::exchange(is_snapshot_damaged_, false)) ++repairs;
   } catch (...) {
     has_failed_ = true;
     throw;
@@ -189,8 +190,8 @@ awaitable<void> journal::reread_snapshot(bool is_paced) {
     } while (!block.empty() && snapshot_.owner == image.owner);
   } catch (const std::system_error& why) {
     if (why.code() != errc::corrupt && why.code() != errc::truncated) throw;
-    if (snapshot_.owner != image.owner || std::exchange(needs_snapshot_, true)) co_return;
-    ++repairs;
+    if (snapshot_.owner != image.owner || std::exchange(is_snapshot_damaged_, true)) co_return;
+    needs_snapshot_ = true;
     node_.warn(node_.directory / snapshot_name + " is damaged, and is repaired by a new snapshot. Check the disk");
   }
 }

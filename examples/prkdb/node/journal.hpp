@@ -74,6 +74,7 @@ class journal {
   snapshot_image snapshot_;  // at index 0: there is none
   bool is_snapshot_suspected_ = false;
   bool needs_snapshot_ = false;  // the snapshot is damaged, or a record after it
+  bool is_snapshot_damaged_ = false;
   change_log::read_place place_;
   std::uint64_t place_rewinds_ = 0;
   std::uint64_t bytes_since_snapshot_ = 0;

@@ -105,6 +105,7 @@ class node final : public endpoint {
   timed_waits<env> state_changed;
   wait_list stopped;
   std::unique_ptr<replicator> role;
+  std::optional<env::acceptor> port;  ///< held during open(), unless a repair needs it
 
  private:
   using planner = std::function<void(byte_buffer& record)>;

@@ -14,7 +14,10 @@
 //   members   read       members_request   member_list
 //   change_members  replicate  member_change  member_list
 //
-// Purpose "follow" is a greeting and a welcome, each in a frame of greeting_frame, and then lockstep's catch-up.
+// A member of a cluster also serves lockstep/raft/operators.hpp there.
+//
+// Purpose "follow" is a greeting and a welcome, each in a frame of greeting_frame, and then lockstep's catch-up. After
+// the refusal `being_repaired` the leader asks for copies of its damaged records instead.
 #pragma once
 
 #include "prkdb/core/encoding.hpp"
@@ -28,6 +31,7 @@ namespace lockstep::prkdb {
 inline constexpr const char* client_purpose = "client";
 inline constexpr const char* follow_purpose = "follow";
 inline constexpr std::uint8_t greeting_frame = 64;
+inline constexpr const char* being_repaired = "it repairs its damaged files";
 
 enum class method : std::uint32_t {
   write = 1,

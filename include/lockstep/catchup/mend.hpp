@@ -7,7 +7,7 @@
 //
 // It replaces damaged records in place, by the copies of any source. If that is not enough, and enough sources have all
 // that this node needs, it moves the files to DIR/damaged-N: the node starts empty, and catches up. Nothing is deleted.
-// log/scrubber.hpp repairs a log that is open.
+// A fixed leader asks the followers that connect to it instead. log/scrubber.hpp repairs a log that is open.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
@@ -42,6 +42,13 @@ struct mend_options {
   /// If set, it listens there meanwhile, and supplies its intact records to nodes that are damaged too.
   std::optional<address> serves_at;
   channel_options hello;  ///< the identity for that, and the purpose that it serves
+  /// For a fixed leader, which has no `sources`: it asks the followers that connect to `serves_at` for the damaged
+  /// records. Its files are never moved away. The patience should outlast the followers' backoff.
+  bool asks_followers = false;
+  /// If set, it runs first on each such connection, for the program's own greeting. It throws to refuse the peer.
+  std::function<awaitable<void>(basic_channel<Env>&)> greet;
+  /// If set, it is called before listening, for a program that holds the port already.
+  std::function<void()> free_port;
 
   /// Gets a warning when the damage is found, before it listens, and for each repair.
   std::function<void(const std::string& text)> on_damage;
@@ -55,6 +62,18 @@ awaitable<std::unique_ptr<basic_channel<Env>>> dial_channel(Env& env, address wh
   auto over = std::make_unique<basic_channel<Env>>(env, std::move(stream), std::move(hello));
   (void)co_await over->handshake();
   co_return over;
+}
+
+/// Supplies the records of `log` to a leader with mend_options::asks_followers, until the connection ends. A
+/// basic_follower does that by itself. @throws system_error with the reason for the end.
+template <environment Env>
+awaitable<void> supply_copies(Env& env, const basic_append_log<Env>& log, basic_channel<Env>& to) {
+  for (;;) {
+    const frame_view frame = co_await to.receive();
+    const bool is_request = frame.kind == static_cast<std::uint8_t>(catchup::message::copy_request);
+    const auto asked = detail::decode_catchup<catchup::copy_request>(frame.payload, "copy request", is_request);
+    detail::supply_copy(env, log.directory(), log.acked().index, to, asked, false);
+  }
 }
 
 namespace detail {
@@ -90,6 +109,7 @@ class log_mender {
 
   // Without its port this node can still be repaired itself.
   void listen() {
+    if (options_.free_port) options_.free_port();
     std::error_code ec;
     typename Env::acceptor acceptor = env_.listen(*options_.serves_at, ec);
     if (ec) return;
@@ -97,7 +117,9 @@ class log_mender {
     serving.channel = options_.hello;
     serving.channel.purpose.clear();
     server_.emplace(env_, std::move(acceptor), std::move(serving));
-    server_->on(options_.hello.purpose, [this](basic_channel<Env>& from) { return supply(from); });
+    server_->on(options_.hello.purpose, [this](basic_channel<Env>& from) {
+      return options_.asks_followers ? take_copies(from) : supply(from);
+    });
     tasks_.spawn(server_->run());
   }
 
@@ -111,6 +133,26 @@ class log_mender {
     }
   }
 
+  awaitable<void> take_copies(basic_channel<Env>& from) {
+    if (options_.greet) co_await options_.greet(from);
+    const auto copy = std::make_shared<connected_copy<Env>>(env_, from);
+    followers_.push_back(copy);
+    for (;;) {
+      const frame_view frame = co_await from.receive();
+      if (frame.kind == static_cast<std::uint8_t>(catchup::message::copy)) copy->on_copy(frame.payload);
+    }
+  }
+
+  [[nodiscard]] log_copies connected_copies() {
+    log_copies copies;
+    for (const auto& each : sources_) {
+      if (each->is_connected()) copies.push_back(each);
+    }
+    std::erase_if(followers_, [](const auto& each) { return each.expired(); });
+    for (const auto& each : followers_) copies.push_back(each.lock());
+    return copies;
+  }
+
   awaitable<void> mend(std::exception_ptr damage) {
     constexpr int most_attempts = 8;  // the disk may damage each repair again
     const time_point until = saturating_add(env_.now(), options_.patience);
@@ -118,7 +160,8 @@ class log_mender {
     for (int attempts = 0; damage;) {
       const bool has_changed = co_await change_files();
       if (has_changed) damage = co_await attempt_();
-      if (damage && (has_changed ? ++attempts == most_attempts : env_.now() >= until)) std::rethrow_exception(damage);
+      const bool is_hopeless = env_.now() >= until || (sources_.empty() && lacks_records_ == false);
+      if (damage && (has_changed ? ++attempts == most_attempts : is_hopeless)) std::rethrow_exception(damage);
       if (has_changed) continue;
       timer.expires_after(std::chrono::milliseconds(200));
       (void)co_await timer.wait();
@@ -145,11 +188,13 @@ class log_mender {
       (void)co_await each->records_after(needed);
       if (each->has_vouched()) ++count;
     }
-    co_return count >= options_.enough;
+    co_return count >= options_.enough && !options_.asks_followers;
   }
 
   awaitable<void> replace_records() {
-    const log_copies copies(sources_.begin(), sources_.end());
+    const log_copies copies = connected_copies();
+    if (copies.empty() && lacks_records_.has_value()) co_return;
+    lacks_records_ = false;
     std::optional<segment_header> segment = files_.header_after(0);
     while (segment) {
       const std::optional<segment_header> next = files_.header_after(segment->first_index());
@@ -166,7 +211,10 @@ class log_mender {
       if (!files_.read(at, last, reread_bytes).empty()) continue;
       if (last == no_end && files_.ends_at(at)) co_return;
       const record_patch found = co_await fetch_patch(copies, files_, at, last);
-      if (found.records.empty()) co_return;
+      if (found.records.empty()) {
+        lacks_records_ = true;
+        co_return;
+      }
       co_await files_.overwrite(at, found.records.view(), sync_on::disk_thread);
       ++repairs_;
       warn(describe_repair(files_, at, found));
@@ -200,6 +248,8 @@ class log_mender {
   const std::string log_;
   segment_files<Env> files_;
   std::vector<std::shared_ptr<dialed_copy<Env>>> sources_;
+  std::vector<std::weak_ptr<connected_copy<Env>>> followers_;
+  std::optional<bool> lacks_records_;  // whether the last pass has left damaged records; unset before the first
   std::optional<basic_server<Env>> server_;
   std::uint64_t repairs_ = 0;
   bool is_open_ = false;
@@ -216,7 +266,7 @@ template <environment Env>
 awaitable<std::uint64_t> open_or_mend(Env& env, const mend_options<Env>& options, const open_attempt& attempt) {
   const std::exception_ptr damage = co_await attempt();
   if (!damage) co_return 0;
-  if (options.sources.empty()) std::rethrow_exception(damage);
+  if (options.sources.empty() && !options.asks_followers) std::rethrow_exception(damage);
   detail::log_mender<Env> mender(env, options, attempt);
   const std::uint64_t repairs = co_await mender.run(damage);
   co_return repairs;

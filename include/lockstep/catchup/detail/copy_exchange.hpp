@@ -127,6 +127,8 @@ class dialed_copy final : public log_copy {
     co_return std::move(*records);
   }
 
+  /// Whether the source has answered the last request.
+  [[nodiscard]] bool is_connected() const noexcept { return channel_ != nullptr; }
   /// Whether the last answer had catchup::vouches_id.
   [[nodiscard]] bool has_vouched() const noexcept { return has_vouched_; }
 
