@@ -2,6 +2,8 @@
 
 #include "chat/protocol.hpp"
 
+#include <lockstep/base/fields.hpp>
+
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -45,6 +47,13 @@ ordered_message number(const position& before, epoch_t term, std::uint64_t said_
 
 awaitable<void> numbering::snapshot(raft::snapshot_sink& /*to*/) { throw no_snapshots(); }
 awaitable<void> numbering::restore(raft::snapshot_source& /*from*/) { throw no_snapshots(); }
+
+// The last message's chain covers all before it.
+awaitable<void> numbering::digest(raft::snapshot_sink& to) const {
+  byte_buffer bytes;
+  field_writer(bytes).at(last_);
+  co_await to.write(bytes.view());
+}
 
 void numbering::apply(const raft::entry& next, byte_buffer& result) {
   const std::optional<sequencer::submission> submitted = decode_submission(next.payload);

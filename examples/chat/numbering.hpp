@@ -26,6 +26,7 @@ class numbering {
   void apply(const raft::entry& next, byte_buffer& result);
   awaitable<void> snapshot(raft::snapshot_sink& to);
   awaitable<void> restore(raft::snapshot_source& from);
+  awaitable<void> digest(raft::snapshot_sink& to) const;
 
   /// The action that the leader takes for a submission.
   enum class advice : std::uint8_t {

@@ -10,6 +10,7 @@
 #include <lockstep/async/gate.hpp>
 #include <lockstep/async/task_group.hpp>
 #include <lockstep/raft/mesh_member.hpp>
+#include <lockstep/raft/operators.hpp>
 
 #include <fmt/format.h>
 
@@ -45,7 +46,14 @@ class raft_order final : public order {
   }
 
   [[nodiscard]] channel_options hello() const override { return member_->hello(); }
-  void serve_on(server& by) override { member_->serve_on(by); }
+  void serve_on(server& by) override {
+    member_->serve_on(by);
+    raft::operator_options with;
+    with.not_ready = [this] { return trouble(); };
+    with.backs_up_log = true;
+    raft::serve_operators(env_, operators_, member_->node(), std::move(with));
+    by.on(raft::client_purpose, operators_);
+  }
   void serve_members(rpc_service& on) override { registrar_->serve_on(on); }
   [[nodiscard]] const std::map<node_id, address>& members() const override { return members_; }
   [[nodiscard]] bool is_removed() const override { return registrar_->is_removed(); }
@@ -212,6 +220,7 @@ class raft_order final : public order {
   numbering numbering_;
   std::unique_ptr<member_type> member_;
   std::optional<members::registrar> registrar_;  // set with member_
+  rpc_service operators_;
   std::map<node_id, address> members_;
   real::env::timer heartbeat_;
   index_t loaded_ = 0;

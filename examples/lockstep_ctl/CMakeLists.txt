@@ -1,3 +1,3 @@
-add_executable(lockstep-ctl commands.cpp lockstep_ctl.cpp)
+add_executable(lockstep-ctl commands.cpp lockstep_ctl.cpp route.cpp)
 target_link_libraries(lockstep-ctl PRIVATE lockstep_examples_common)
 lockstep_join_files(lockstep-ctl)

@@ -1,5 +1,10 @@
 #include "lockstep_ctl/commands.hpp"
 
+#include "common/data_directory.hpp"
+
+#include <lockstep/log/directory.hpp>
+#include <lockstep/log/journal.hpp>
+#include <lockstep/raft/host_options.hpp>
 #include <lockstep/raft/recover.hpp>
 
 #include <fmt/format.h>
@@ -15,9 +20,6 @@ using examples::exit_error;
 using json = nlohmann::ordered_json;
 
 namespace {
-
-/// For one question to one member, so that a frozen one leaves time for the others.
-constexpr duration member_limit = 2s;
 
 [[noreturn]] void refuse(const std::string& why) {
   throw exit_error(exit_code::negative, escape(why) + "; nothing was changed");
@@ -44,49 +46,9 @@ void print_json(const json& of) { examples::write_out(examples::json_text(of, 2)
 
 duration commands::left() const { return std::max<duration>(deadline_ - env_.now(), 1ms); }
 
-raft::client_options commands::client_options() const {
-  raft::client_options made;
-  made.members = given_.endpoints;
-  made.cluster = given_.cluster;
-  return made;
-}
-
-awaitable<commands::reply> commands::call(address at, std::uint32_t method, duration limit) {
-  rpc_client_options options({at}, raft::client_purpose, given_.cluster);
-  options.connect_timeout = std::min(limit, member_limit);
-  options.waits_for_server = false;
-  rpc_client member(env_, std::move(options));
-  reply made;
-  made.status = co_await member.call(method, bytes_view(), made.result, limit);
-  if (made.status.code() == errc::unknown_method) {
-    made.trouble = at.to_string() + " is of an older version, or no raft::member";
-  } else if (!made.status.ok()) {
-    const bool was_asked = member.is_connected() || made.status.outcome_unknown();
-    made.trouble = was_asked ? at.to_string() + ": " + made.status.message() : member.why_down();
-  }
-  co_await member.close();
-  co_return made;
-}
-
-// Prefers the view of a member that knows a leader.
-awaitable<raft::group_view> commands::find_group() {
-  if (given_.endpoints.empty()) throw examples::usage_error("--endpoints is required");
-  raft::group_view best;
-  std::string troubles;
-  for (const address& each : given_.endpoints) {
-    const reply got = co_await call(each, raft::find_leader_method, std::min(left(), member_limit));
-    std::optional<raft::group_view> seen = read_value<raft::group_view>(got.result.view());
-    if (got.status.ok() && seen && !seen->members.empty()) best = std::move(*seen);
-    if (best.leader != 0) break;
-    troubles += (troubles.empty() ? "" : "; ") + (got.status.ok() ? each.to_string() + " has no group" : got.trouble);
-  }
-  if (best.members.empty()) throw exit_error(exit_code::unreachable, escape(troubles));
-  co_return best;
-}
-
 // Without an answer the id is 0, and not_ready has the reason.
 awaitable<raft::member_view> commands::look_at(address at) {
-  const reply got = co_await call(at, raft::member_view_method, member_limit);
+  const reply got = co_await route_.call(at, raft::member_view_method, {}, member_limit);
   raft::member_view seen;
   seen.not_ready = got.status.ok() ? at.to_string() + ": malformed answer" : got.trouble;
   co_return got.status.ok() ? read_value<raft::member_view>(got.result.view()).value_or(seen) : seen;
@@ -152,11 +114,10 @@ awaitable<void> commands::verify() {
   const raft::group_view group = co_await find_group();
   if (!group.members.contains(group.leader)) throw exit_error(exit_code::unreachable, "no leader");
   const address leader = address::parse(group.members.at(group.leader)).value_or(address());
-  const reply got = co_await call(leader, raft::check_state_method, left());
+  const reply got = co_await route_.call(leader, raft::check_state_method, {}, left());
   if (!got.status.ok()) {
-    const bool differs =
-        got.status.code() == errc::remote_failure && got.status.remote_code() == raft::refused_diverged;
-    throw exit_error(differs ? exit_code::negative : exit_code::unreachable, escape(got.trouble));
+    const bool is_negative = got.is_refused(raft::refused_diverged) || got.is_refused(raft::refused_request);
+    throw exit_error(is_negative ? exit_code::negative : exit_code::unreachable, escape(got.trouble));
   }
   const index_t equal_at = field_reader(got.result.view()).at().index;
   print_done(fmt::format("all members have the same state after record {}", equal_at));
@@ -169,12 +130,10 @@ awaitable<void> commands::change(raft::change_type type, node_id node, std::stri
   one.type = type;
   one.node = node;
   one.address = std::move(at);
-  raft::client client(env_, client_options());
   raft::group_answer answer;
   do {  // the leader waits only briefly for a learner
-    answer = co_await client.change(one, left());
+    answer = co_await route_.change(one, left());
   } while (answer.text == describe(raft::change_error::not_caught_up) && env_.now() < deadline_);
-  co_await client.close();
   require_ok(answer);
 }
 
@@ -228,9 +187,7 @@ awaitable<void> commands::replace() {
 awaitable<void> commands::transfer() {
   raft::group_view group = co_await find_group();
   require_member(group, given_.node);
-  raft::client client(env_, client_options());
-  const raft::group_answer begun = co_await client.transfer(given_.node, left());
-  co_await client.close();
+  const raft::group_answer begun = co_await route_.transfer(given_.node, left());
   require_ok(begun);
   real::env::timer pause(env_);
   for (const time_point until = std::min(deadline_, env_.now() + 5s); group.leader != given_.node;) {
@@ -246,24 +203,36 @@ awaitable<void> commands::transfer() {
 // --- backups
 
 awaitable<void> commands::back_up() {
-  const raft::group_view group = co_await find_group();
-  raft::client_options options = client_options();
-  options.members = raft::detail::known_members(given_.endpoints, group);
-  raft::client client(env_, std::move(options));
-  const raft::snapshot_info stored = co_await client.back_up(given_.backup, left());
-  co_await client.close();
+  (void)co_await find_group();
+  const raft::snapshot_info stored = co_await route_.back_up(given_.backup, deadline_);
   print_done(fmt::format("{} has the complete state after record {}", given_.backup, stored.id.at.index));
 }
 
 awaitable<void> commands::restore() {
+  if (given_.group) throw examples::usage_error("for a group of a host, use restore-group");
   raft::recovery_options options;
   options.cluster = given_.cluster;
   options.id = given_.node;
-  options.directory = given_.data_dir;
+  options.directory = examples::open_data_directory(given_.data_dir).path;
   options.members[given_.node] = given_.at.to_string();
   const raft::recovered made = co_await raft::restore_group(env_, given_.backup, options);
   print_done(
       fmt::format("node {} is the only member of a new group, with the state after record {}", given_.node, made.last));
+}
+
+awaitable<void> commands::restore_hosted() {
+  if (!given_.group) throw examples::usage_error("--group is required");
+  raft::recovery_options options;
+  options.cluster = raft::hosted_cluster(given_.cluster, *given_.group);
+  options.id = given_.node;
+  const std::string host = examples::open_data_directory(given_.data_dir).path;
+  // After a crash the journal has records of the group's former log, which a start would write into the new one.
+  const auto unfinished = co_await journal::open(env_, host);
+  co_await unfinished->close();
+  options.directory = file_paths::join(host, raft::hosted_folder(*given_.group));
+  const raft::recovered made = co_await raft::restore_group(env_, given_.backup, options);
+  print_done(
+      fmt::format("machine {} has group {}, with the state after record {}", given_.node, *given_.group, made.last));
 }
 
 }  // namespace lockstep::ctl

@@ -2,19 +2,16 @@
 #pragma once
 
 #include <lockstep/env/real.hpp>
-#include <lockstep/raft/client.hpp>
 
 #include <string>
-#include <vector>
 
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
+#include "lockstep_ctl/route.hpp"
 
 namespace lockstep::ctl {
 
-struct arguments {
-  std::vector<address> endpoints;
-  std::string cluster;
+struct arguments : group_access {
   duration timeout = std::chrono::seconds(30);
   examples::output_format output = examples::output_format::text;
 
@@ -29,7 +26,7 @@ class commands {
  public:
   /// @param given  must outlive this.
   commands(real::env& env, const arguments& given)
-      : env_(env), given_(given), deadline_(saturating_add(env.now(), given.timeout)) {}
+      : env_(env), given_(given), route_(env, given), deadline_(saturating_add(env.now(), given.timeout)) {}
 
   awaitable<void> status();
   awaitable<void> members();
@@ -41,19 +38,11 @@ class commands {
   awaitable<void> verify();
   awaitable<void> back_up();
   awaitable<void> restore();
+  awaitable<void> restore_hosted();
 
  private:
-  /// A member's answer, or why there is none.
-  struct reply {
-    byte_buffer result;
-    rpc_status status;
-    std::string trouble;
-  };
-
   [[nodiscard]] duration left() const;
-  [[nodiscard]] raft::client_options client_options() const;
-  awaitable<reply> call(address at, std::uint32_t method, duration limit);
-  awaitable<raft::group_view> find_group();
+  awaitable<raft::group_view> find_group() { return route_.find_group(left()); }
   awaitable<raft::member_view> look_at(address at);
   awaitable<void> check_newcomer();
   awaitable<void> change(raft::change_type type, node_id node, std::string at);
@@ -61,6 +50,7 @@ class commands {
 
   real::env& env_;
   const arguments& given_;
+  route route_;
   const time_point deadline_;
 };
 

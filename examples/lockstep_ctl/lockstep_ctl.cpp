@@ -1,4 +1,4 @@
-// lockstep-ctl: operates any group whose nodes are raft::members, such as a raft::service.
+// lockstep-ctl: operates any Raft group: of raft::members, or of nodes that serve raft/operators.hpp.
 #include "lockstep_ctl/commands.hpp"
 
 #include "common/cli.hpp"
@@ -16,12 +16,18 @@ using command = awaitable<void> (ctl::commands::*)();
 
 awaitable<void> carry_out(real::env& env, const ctl::arguments& given, command which) {
   ctl::commands all(env, given);
-  co_await (all.*which)();
+  try {
+    co_await (all.*which)();
+  } catch (const std::system_error& error) {
+    if (error.code() != std::errc::invalid_argument) throw;
+    const std::string_view text = error.what();  // the library's refusal of a backup or of a directory
+    throw exit_error(exit_code::negative, escape(text.substr(0, text.rfind(": " + error.code().message()))));
+  }
 }
 
 address parse_member_address(std::string_view text) {
   address found = parse_address(text);
-  if (!found.is_unix() && (found.port == 0 || found.host == "0.0.0.0" || found.host == "::")) {
+  if (!found.is_unix() && (found.port == 0 || found.is_wildcard())) {
     throw std::invalid_argument("'" + std::string(text) + "': other nodes cannot reach this address");
   }
   return found;
@@ -30,11 +36,18 @@ address parse_member_address(std::string_view text) {
 class command_line {
  public:
   command_line()
-      : program_("lockstep-ctl", "Operate a Raft group: your own raft::service, or raft_node.",
+      : program_("lockstep-ctl", "Operate a Raft group: your own service, or one of the example programs.",
                  {{"is every member ready?", "lockstep-ctl --cluster bank --endpoints db1:7101,db2:7101 status"}}) {
     CLI::App& root = program_.root();
     add_option(root, "--cluster", given_.cluster, "The group's name")->type_name("NAME");
     add_parsed(root, "--endpoints", given_.endpoints, parse_addresses, "HOST:PORT,...", "Some of its members");
+    const auto parse_group = [](std::string_view text) {
+      return static_cast<std::uint32_t>(parse_number(text, 0, std::numeric_limits<std::uint32_t>::max()));
+    };
+    add_parsed(root, "--group", given_.group, parse_group, "NUMBER", "Which group, if the nodes are hosts of many");
+    add_option(root, "--bearer", given_.token, "The token, if the nodes require one")
+        ->envname("LOCKSTEP_BEARER")
+        ->type_name("SECRET");
     add_duration(root, "--timeout", given_.timeout, "How long to try");
     add_output(root, given_.output);
     add_tls_flags(program_);
@@ -73,6 +86,12 @@ class command_line {
     add_path(restore, "BACKUP", given_.backup, "The directory of the backup")->required();
     add_node_at(restore);
     add_path(restore, "DIR", given_.data_dir, "The node's data directory, which must have no data")->required();
+    CLI::App& hosted =
+        add("restore-group", " --group 7 /backups/bank-7 1 /var/lib/bank",
+            "Put a group's backup into a stopped host; its voters stay.", &ctl::commands::restore_hosted);
+    add_path(hosted, "BACKUP", given_.backup, "The directory of the backup")->required();
+    add_node(hosted, "ID", given_.node);
+    add_path(hosted, "DIR", given_.data_dir, "The host's directory, which must lack this group")->required();
   }
 
   CLI::App& add(const std::string& name, const std::string& sample, std::string description, command which) {
@@ -81,7 +100,7 @@ class command_line {
       run_client([&](real::env& env) { return carry_out(env, given_, which); });
       return exit_code::ok;
     };
-    const std::string endpoints = which == &ctl::commands::restore ? "" : "--endpoints db1:7101 ";
+    const std::string endpoints = name.starts_with("restore") ? "" : "--endpoints db1:7101 ";
     return program_.add_command(program_.root(), name, std::move(description),
                                 {{"for the group bank", "lockstep-ctl --cluster bank " + endpoints + name + sample}},
                                 action);

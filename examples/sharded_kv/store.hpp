@@ -76,6 +76,8 @@ class store {
     service_.on(status_method, [this](const rpc_request&, rpc_reply& out) { return list_leaders(out); });
     service_.on(ready_method, [this](const rpc_request&, rpc_reply& out) { return answer_ready(out); });
     host_->serve_on(server_);
+    host_->serve_operators(operators_);
+    server_.on(raft::client_purpose, operators_);
     channel_options to_clients;
     to_clients.cluster = name;
     to_clients.node = options_.host.id;
@@ -166,6 +168,7 @@ class store {
   const store_options options_;
   const std::unique_ptr<host_type> host_;
   rpc_service service_;
+  rpc_service operators_;
   basic_server<Env> server_;
 };
 

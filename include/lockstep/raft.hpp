@@ -12,6 +12,7 @@
 #include "lockstep/raft/mesh_member.hpp"
 #include "lockstep/raft/moved_members.hpp"
 #include "lockstep/raft/node.hpp"
+#include "lockstep/raft/operators.hpp"
 #include "lockstep/raft/recover.hpp"
 #include "lockstep/raft/service.hpp"
 #include "lockstep/raft/session_command.hpp"

@@ -1,14 +1,24 @@
-"""lockstep-ctl operates raft_node, and a service that knows nothing of it."""
+"""lockstep-ctl operates the systems on Raft, and a service that knows nothing of it."""
 
 import json
+import shutil
 
 from harness import Case, main, until
-from systems import Live, Raft
+from systems import Chat, Live, PrkdbCluster, Raft, Sharded, System
+
+CLUSTERS = {Raft: "raft_replication", Chat: "chat", PrkdbCluster: "prkdb", Sharded: "sharded_kv in 2 shards"}
 
 
 class Ctl(Case):
-    def ctl(self, system: Raft, line: str, code: int = 0) -> str:
-        done = self.attempt("lockstep-ctl", "--cluster=raft_replication", "--endpoints", system.nodes(), *line.split())
+    def program(self, system: System) -> list[str]:
+        endpoints = ["--endpoints", system.nodes()] if system.running else []
+        return ["lockstep-ctl", "--cluster", CLUSTERS[type(system)], *endpoints]
+
+    def await_ready(self, system: System, *flags: str) -> None:
+        until(lambda: self.attempt(*self.program(system), *flags, "status").returncode == 0)
+
+    def ctl(self, system: System, line: str, code: int = 0) -> str:
+        done = self.attempt(*self.program(system), *line.split())
         self.assertEqual(done.returncode, code, f"{line}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
@@ -33,7 +43,7 @@ class Ctl(Case):
         system.start(4)
         self.assertIn("is node 4", self.ctl(system, f"replace 3 5 {system.address(4)}", 1))
         self.ctl(system, f"replace 3 4 {system.address(4)}")
-        until(lambda: system.succeeds(f"lockstep-ctl --cluster raft_replication --endpoints {system.nodes()} status"))
+        self.await_ready(system)
         roles = {row["id"]: row["role"] for row in json.loads(self.ctl(system, "status -o json"))}
         self.assertEqual(sorted(roles), [1, 2, 4])
         self.assertEqual(sorted(roles.values()), ["leader", "voter", "voter"])
@@ -57,6 +67,86 @@ class Ctl(Case):
         self.assertIn("learner", self.ctl(system, f"add 2 {system.address(2)}"))
         self.ctl(system, "promote 2")
         system.expect("before", 2)
+
+    def is_operated(self, system: System, raft_folder: str) -> None:
+        system.start()
+        system.put("before")
+        self.await_ready(system)
+        self.assertIn("node 2 leads", self.ctl(system, "transfer 2"))
+        self.assertIn("complete", self.ctl(system, "backup copy"))
+        system.lose(3)
+        self.assertRegex(self.ctl(system, "status", 1), r"(?m)^3 .* unknown")
+        self.assertIn("majority", self.ctl(system, "remove 1", 1))
+        system.joining.add(4)
+        system.start(4)
+        self.ctl(system, f"replace 3 4 {system.address(4)}")
+        system.expect("before", 4)
+        self.await_ready(system)
+        self.assertIn("the same state", self.ctl(system, "--timeout 60s verify"))
+        system.put("later")
+        self.ctl(system, "backup copy")
+        system.lose()
+        where = f"1 {system.address(1)} {system.data(1) / raft_folder}"
+        self.assertIn("no complete backup", self.ctl(system, f"restore {system.home} {where}", 1))
+        self.ctl(system, f"restore copy {where}")
+        system.founders = (1,)
+        system.start(1)
+        system.put("after")
+        for key in "before", "later", "after":
+            system.expect(key)
+
+    def test_the_chat(self) -> None:
+        self.is_operated(Chat(self, "--election", "raft"), "node_1/raft")
+
+    def test_prkdb(self) -> None:
+        self.is_operated(PrkdbCluster(self), "raft")
+
+    def test_prkdb_requires_its_tokens(self) -> None:
+        (self.root / "tokens").write_text("read looking-0123456789\nreplicate changing-0123456789\n")
+        system = PrkdbCluster(self, "--tokens", "tokens")
+        system.start()
+        self.await_ready(system, "--bearer", "looking-0123456789")
+        self.assertIn("token", self.ctl(system, "status", 1))
+        for line in "transfer 2", "remove 3", "backup copy":
+            self.assertIn("replicate", self.ctl(system, f"--bearer looking-0123456789 {line}", 1))
+        self.environment["LOCKSTEP_BEARER"] = "changing-0123456789"
+        self.assertIn("node 2 leads", self.ctl(system, "transfer 2"))
+
+    def test_the_groups_of_a_host(self) -> None:
+        system = Sharded(self)
+        system.start()
+        keys = [f"key{each}" for each in range(8)]
+        for key in keys:
+            system.put(key)
+        self.assertIn("many groups", self.ctl(system, "status", 1))
+        self.assertIn("group 7 does not run", self.ctl(system, "--group 7 status", 3))
+        for group in "01":
+            self.await_ready(system, "--group", group)
+            self.assertIn("the same state", self.ctl(system, f"--group {group} --timeout 60s verify"))
+            self.ctl(system, f"--group {group} backup copy{group}")
+        self.assertIn("another group", self.ctl(system, "--group 0 backup copy1", 1))
+        self.ctl(system, "--group 1 remove 3")
+        self.assertEqual(len(json.loads(self.ctl(system, "--group 1 members -o json"))), 2)
+        self.ctl(system, f"--group 1 add 3 {system.address(3)}")
+        self.ctl(system, "--group 1 promote 3")
+        system.lose()
+        for node in system.founders:
+            for group in "01":
+                self.ctl(system, f"restore-group --group {group} copy{group} {node} {system.data(node)}")
+        system.start()
+        for key in keys:
+            system.expect(key, 1)
+            until(lambda: system.try_put(key, "a-mistake"))
+        self.ctl(system, f"restore-group --group 5 copy0 1 {system.data(1)}", 6)  # it runs
+        for node, process in system.running.items():  # the journal keeps the mistakes
+            process.kill()
+            process.wait()
+            for group in "01":
+                shutil.rmtree(system.data(node) / f"group-{group}")
+                self.ctl(system, f"restore-group --group {group} copy{group} {node} {system.data(node)}")
+        system.start()
+        for key in keys:
+            system.expect(key, 1)
 
     def test_live_files_are_a_group_too(self) -> None:
         system = Live(self)

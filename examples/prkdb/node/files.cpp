@@ -3,6 +3,7 @@
 #include "prkdb/core/error.hpp"
 
 #include <lockstep/env/replace_file.hpp>
+#include <lockstep/raft/hard_state_file.hpp>
 #include <lockstep/storage/node_directory.hpp>
 
 #include <filesystem>
@@ -41,7 +42,7 @@ awaitable<void> node_directory::require_layout(std::string layout) const {
   for (const std::string& name : names()) {
     const bool is_unfinished = name.ends_with(".tmp") && (name.starts_with("snapshot") || name.starts_with("lost-"));
     if (found && is_unfinished) remove(name);
-    if (!found && (name == "log" || name == "raft" || name == "snapshot")) {
+    if (!found && (name == "log" || name == "snapshot" || (name == "raft" && !holds_restored_member()))) {
       throw error(fault::invalid, path_ + " holds another program's data; choose an empty directory");
     }
   }
@@ -57,6 +58,12 @@ awaitable<void> node_directory::require_layout(std::string layout) const {
   }
   if (ec) throw std::system_error(ec, "cannot write to " + path_);
   co_await sync();  // the last process may have died between a rename and its sync
+}
+
+// lockstep-ctl restore makes only the folder `raft`. Its hard state has the name of the cluster.
+bool node_directory::holds_restored_member() const {
+  const auto state = map("raft/" + std::string(raft::hard_state_format::file_name));
+  return state && as_text(state->bytes).find(std::string_view("prkdb\0", 6)) != std::string_view::npos;
 }
 
 std::vector<std::string> node_directory::names() const {

@@ -35,6 +35,8 @@ class node_directory {
   awaitable<void> sync() const;
 
  private:
+  [[nodiscard]] bool holds_restored_member() const;
+
   friend class new_file;
 
   env& env_;

@@ -85,6 +85,27 @@ awaitable<member_list> membership::list(const members_request& asked) {
   co_return known();
 }
 
+// --- lockstep-ctl
+
+void membership::serve_operators(rpc_service& on) {
+  raft::operator_options with;
+  with.objection = [this](const raft::operator_request& asked) { return objection_to(asked); };
+  with.not_ready = [this] { return node_.status().health.error.value_or(""); };
+  raft::serve_operators(node_.in, on, raft_, std::move(with));
+}
+
+std::string membership::objection_to(const raft::operator_request& asked) {
+  const bool only_looks = asked.method == raft::find_leader_method || asked.method == raft::member_view_method;
+  try {
+    node_.config.access.require(only_looks ? right::read : right::replicate, asked.token);
+  } catch (const error& why) {
+    return why.what();
+  }
+  if (asked.method == raft::transfer_method || asked.method == raft::change_method)
+    hands_over_until_ = node_.in.now() + 2 * node_.config.timing.election_timeout;
+  return {};
+}
+
 // --- the leader's changes
 
 awaitable<void> membership::change(const member_change& wanted) {
@@ -134,9 +155,9 @@ awaitable<void> membership::remove(const std::string& name) {
   const raft::change removing{raft::change_type::remove, member_number(name), ""};
   refuse_for(raft_.check_change(removing), name);
   if (removing.node == raft_.core().id()) {  // as a follower it still learns the outcome of its pending writes
-    hands_over_ = true;
+    hands_over_until_ = time_point::max();
     (void)co_await raft_.hand_over(node_.config.timing.request_timeout);
-    if (node_.role->leads()) hands_over_ = false;
+    if (node_.role->leads()) hands_over_until_ = time_point();
     throw error(fault::unavailable, name + " leads, and must pass on the lead before it is removed");
   }
   co_await commit(removing, name, node_.config.timing.request_timeout);

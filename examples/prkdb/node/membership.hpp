@@ -8,6 +8,7 @@
 #include "prkdb/node/node.hpp"
 
 #include <lockstep/raft/node.hpp>
+#include <lockstep/raft/operators.hpp>
 
 namespace lockstep::prkdb {
 
@@ -32,8 +33,11 @@ class membership {
   /// Completes when the change is committed. @throws error. Cancellation: the outcome is unknown.
   awaitable<void> change(const member_change& wanted);
 
-  /// Whether this node has passed on the lead in order to be removed. True once.
-  bool take_hand_over() { return std::exchange(hands_over_, false); }
+  /// For lockstep-ctl. To look needs the right `read`, and all else `replicate`.
+  void serve_operators(rpc_service& on);
+
+  /// Whether an operator has just made this node give up the lead. True once.
+  bool take_hand_over() { return node_.in.now() < std::exchange(hands_over_until_, time_point()); }
 
  private:
   struct stored_name {
@@ -48,6 +52,7 @@ class membership {
 
   [[nodiscard]] std::string address_of(node_id number) const;
   bool is_called(node_id number, const std::string& name);
+  std::string objection_to(const raft::operator_request& asked);
   void require_member(const std::string& name);
   void require_free(const std::string& name, const std::string& address);
   awaitable<void> commit(const raft::change& one, const std::string& name, duration limit);
@@ -59,7 +64,7 @@ class membership {
 
   node& node_;
   raft_node& raft_;
-  bool hands_over_ = false;
+  time_point hands_over_until_{};
 };
 
 }  // namespace lockstep::prkdb

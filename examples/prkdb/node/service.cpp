@@ -102,6 +102,7 @@ rpc_service service_of(node& self) {
     made.on(static_cast<std::uint32_t>(each.number),
             [&self, &each](const rpc_request& in, rpc_reply& out) { return answer_call(self, each, in, out); });
   }
+  if (membership* const cluster = self.role->members()) cluster->serve_operators(made);
   return made;
 }
 

@@ -15,6 +15,11 @@
 //   L+6 member_view   nothing                                   a member_view (base/values.hpp)     every member
 //   L+7 check_state   nothing                                   | at |, where all states are equal  every member
 //
+// Bare nodes and hosts serve 4, 5, 100, L+6 and L+7 inside L+8, and L+5 inside L+9; see raft/operators.hpp:
+//
+//   L+8 operator         an operator_request (base/values.hpp)  the result of its method
+//   L+9 operator_backup  an operator_request                    a stream of items
+//
 // L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of raft/detail/service_shape.hpp.
 //
 // An item of a watch is one or more of these. A text is its length u32 and that many bytes.
@@ -23,7 +28,7 @@
 //   | 2 u8 | index u64 |                                progress: there are no other changes up to `index`
 //
 // The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 |. The others are the bytes
-// of that snapshot's file.
+// of that snapshot's file. With size 0 they are the encoded records of the log, from the first up to `at`.
 //
 // A program may serve its own methods under other numbers.
 #pragma once
@@ -54,6 +59,8 @@ enum group_method : std::uint32_t {
   backup_method = 0x4c530005,
   member_view_method = 0x4c530006,
   check_state_method = 0x4c530007,
+  operator_method = 0x4c530008,
+  operator_backup_method = 0x4c530009,
 };
 
 /// The reasons for which a member rejects a request; see rpc_status::remote_code().
@@ -84,6 +91,14 @@ struct member_view {
   epoch_t term = 0;
   index_t applied = 0;
   std::string not_ready;
+};
+
+/// An operator's call of `method`.
+struct operator_request {
+  std::uint32_t method = 0;
+  std::string arguments;
+  std::optional<std::uint32_t> group;  ///< on a host
+  std::string token;                   ///< for operator_options::objection
 };
 
 /// Selects the changes that a client watches.

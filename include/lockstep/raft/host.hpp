@@ -30,6 +30,7 @@
 #include "lockstep/mux/multiplexer.hpp"
 #include "lockstep/raft/detail/host_thread.hpp"
 #include "lockstep/raft/host_options.hpp"
+#include "lockstep/raft/operators.hpp"
 #include "lockstep/rpc/server.hpp"
 
 #include <functional>
@@ -52,6 +53,9 @@ class basic_host_base {
   [[nodiscard]] channel_options hello() const { return connections_->hello(); }
   /// Serves the other machines on `by`. Call it before the server runs; close the server before destroying the host.
   void serve_on(basic_server<Env>& by);
+  /// Lets `lockstep-ctl --group N` operate each group, if the server has `on` under raft::client_purpose. See
+  /// raft/operators.hpp. host_options::machines must include this machine.
+  void serve_operators(rpc_service& on, operator_options options = operator_options());
 
   /// Connects to the other machines, and waits until close(). Call it once.
   /// @throws the first failure that stopped a group; a system_error names the group. The other groups run until
@@ -91,6 +95,13 @@ class basic_host_base {
     return *threads_[mux::lane_of(group, threads_.size())];
   }
   [[nodiscard]] mux::multiplexer_options connection_options();
+
+  // detail/host_operators.hpp
+  awaitable<void> answer_operator(const operator_options& rules, const rpc_request& in, rpc_reply& out);
+  awaitable<void> send_backup(const operator_options& rules, const rpc_request& in, rpc_item_writer& out);
+  awaitable<void> operate(group_number group, const typename detail::host_thread<Env>::work& use);
+  [[nodiscard]] std::string address_of(node_id machine) const;
+  void replace_addresses(std::string& encoded_changes) const;
 
   Env& env_;
   host_options options_;  // constant after start(), because all threads read it
@@ -164,3 +175,4 @@ using host = basic_host<real::env, Machine>;
 }  // namespace lockstep::raft
 
 #include "lockstep/raft/detail/host_impl.hpp"
+#include "lockstep/raft/detail/host_operators.hpp"

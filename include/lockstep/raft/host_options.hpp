@@ -18,6 +18,15 @@ using group_number = std::uint32_t;
 /// The default purpose of the connections between hosts.
 inline constexpr const char* host_purpose = "raft.groups";
 
+/// What a hosted group stores as the address of each member: every founder must write the same first record.
+inline constexpr const char* hosted_address = "host";
+
+/// The name of a group, and its folder in the host's directory.
+inline std::string hosted_cluster(const std::string& of_hosts, group_number group) {
+  return of_hosts + "/" + std::to_string(group);
+}
+inline std::string hosted_folder(group_number group) { return "group-" + std::to_string(group); }
+
 struct host_options {
   /// Makes a group small while it is idle. A few busy groups are faster with the sizes of a plain node_options.
   host_options() {

@@ -21,6 +21,7 @@
 #include "lockstep/raft/command_session.hpp"
 #include "lockstep/raft/detail/member_leading.hpp"
 #include "lockstep/raft/detail/member_watcher.hpp"
+#include "lockstep/raft/detail/operator_answers.hpp"
 #include "lockstep/raft/feed_watch.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/node.hpp"
@@ -148,7 +149,6 @@ class basic_member_base : basic_leader_route<Env> {
   };
 
   static constexpr duration connect_limit = std::chrono::milliseconds(100);
-  static constexpr duration call_limit = std::chrono::seconds(2);
 
   awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
@@ -156,22 +156,16 @@ class basic_member_base : basic_leader_route<Env> {
   awaitable<group_answer> execute(std::uint32_t method, bytes_view arguments, duration limit);
   awaitable<group_answer> wait_until_ready(duration limit);
   awaitable<group_answer> execute_other(std::uint32_t method, bytes_view arguments, duration limit);
-  awaitable<group_answer> execute_change(bytes_view arguments, duration limit);
-  awaitable<group_answer> execute_transfer(bytes_view arguments);
-  [[nodiscard]] static group_answer answer_of_node(const std::error_code& error);
 
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
-  awaitable<void> answer_member_view(rpc_reply& out);
-  awaitable<void> answer_check_state(const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
   void answer_from_state(const rpc_request& in, rpc_reply& out);
   bool begin_answer_from_state(rpc_reply& out);
   awaitable<void> answer_backup(rpc_item_writer& out);
   awaitable<void> answer_watch(const rpc_request& in, rpc_item_writer& out);
   awaitable<void> catch_up();
-  [[nodiscard]] duration limit_of(const rpc_request& in) const;
-  [[nodiscard]] group_view view() const;
+  [[nodiscard]] duration limit_of(const rpc_request& in) const { return detail::limit_of(in, this->env().now()); }
   [[nodiscard]] node_id id() const { return node_->core().id(); }
   [[nodiscard]] basic_rpc_client<Env>* connection_to(node_id to);
   awaitable<void> follow_node(task_group& tasks);

@@ -64,7 +64,8 @@ awaitable<recovered> recover_group(Env& env, recovery_options options);
 
 /// Founds a new group from a directory that basic_client::back_up() has filled. The backup stays. A state on disk
 /// must be empty. After a crash, call it again.
-/// @param options  `directory` is created if missing, and must have no data of a group.
+/// @param options  `directory` is created if missing, and must have no data of a group. With no `members`, the voters
+///   and their addresses are those of the backup's snapshot, and each of them restores that same backup.
 /// @throws system_error: invalid_argument (the backup is incomplete, or the directory has data), and as
 /// recover_group().
 template <environment Env>
@@ -180,7 +181,7 @@ struct generation_files {
   std::string directory;
   std::uint64_t number;
   std::unique_ptr<basic_snapshot_store<Env>> snapshots;
-  std::unique_ptr<basic_append_log<Env>> log;  // a backup has none
+  std::unique_ptr<basic_append_log<Env>> log;  // a backup has either a snapshot or a log
 };
 
 /// Creates the files of `to` with the data of `from`, all marked as committed. The caller closes both logs.
@@ -210,9 +211,9 @@ awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generatio
 template <environment Env>
 awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generation_files<Env>& next,
                                  basic_hard_state_file<Env>& hard, const recovery_options& options,
-                                 const configuration& members) {
+                                 const configuration& members, group_id group) {
   recovered made;
-  made.group = draw_group(env.random());
+  made.group = group;
   std::exception_ptr failure;
   try {
     co_await copy_generation(env, old, next, options, members, made.group);
@@ -232,6 +233,35 @@ awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generatio
   co_return made;
 }
 
+template <environment Env>
+awaitable<void> open_log(Env& env, generation_files<Env>& of, const log_options& options) {
+  auto opened = co_await basic_append_log<Env>::open(env, of.path("log"), options);
+  if (!opened.log) throw std::system_error(errc::corrupt, of.path("log") + ": " + opened.report.reason);
+  of.log = std::move(opened.log);
+}
+
+/// Opens the snapshots of a backup. @return the position and the members of its state; a log has no members.
+template <environment Env>
+awaitable<snapshot_info> examine_backup(Env& env, generation_files<Env>& backup) {
+  const std::string& directory = backup.directory;
+  const std::string incomplete = directory + " holds no complete backup";
+  if (!has_entry(env, directory, "snapshots") || has_entry(env, directory, hard_state_format::file_name)) {
+    refuse_recovery(incomplete);
+  }
+  backup.snapshots = co_await basic_snapshot_store<Env>::open(env, backup.path("snapshots"));
+  if (const std::optional<snapshot_info> newest = backup.snapshots->newest()) co_return *newest;
+  if (!has_entry(env, directory, "log")) refuse_recovery(incomplete);
+  const position complete = basic_commit_file<Env>(env, backup.path(commit_format::file_name)).last();
+  const log_options defaults;
+  co_await open_log(env, backup, defaults);
+  snapshot_info found;
+  found.id.at = backup.log->last();
+  co_await backup.log->close();
+  backup.log.reset();
+  if (complete.index == 0 || found.id.at.index < complete.index) refuse_recovery(incomplete);
+  co_return found;
+}
+
 }  // namespace detail
 
 template <environment Env>
@@ -249,10 +279,8 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
   old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
-  auto opened = co_await basic_append_log<Env>::open(env, old.path("log"), options.log);
-  if (!opened.log) throw std::system_error(errc::corrupt, old.path("log") + ": " + opened.report.reason);
-  old.log = std::move(opened.log);
-  recovered made = co_await detail::found_group(env, old, next, *hard, options, members);
+  co_await detail::open_log(env, old, options.log);
+  recovered made = co_await detail::found_group(env, old, next, *hard, options, members, draw_group(env.random()));
   made.lacking = made.last < refill.index ? refill.index : 0;
   for (const std::string_view name : {"log", "snapshots"}) made.left.push_back(old.path(name));
   co_return made;
@@ -260,14 +288,16 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
 
 template <environment Env>
 awaitable<recovered> restore_group(Env& env, std::string backup, recovery_options options) {
-  const configuration members = detail::founding_members(options);
   const std::string& directory = options.directory;
-  const bool is_backup =
-      detail::has_entry(env, backup, "snapshots") && !detail::has_entry(env, backup, hard_state_format::file_name);
   detail::generation_files<Env> old(backup, 0);
-  if (is_backup) old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
-  const std::optional<snapshot_info> newest = is_backup ? old.snapshots->newest() : std::nullopt;
-  if (!newest) detail::refuse_recovery(backup + " holds no complete backup");
+  const snapshot_info newest = co_await detail::examine_backup(env, old);
+  group_id group = draw_group(env.random());
+  if (options.members.empty()) {
+    group = draw_group(newest.id.checksum);  // the same on each voter
+    options.members = newest.config.addresses;
+    std::erase_if(options.members, [&](const auto& each) { return !newest.config.voters.contains(each.first); });
+  }
+  const configuration members = detail::founding_members(options);
 
   const auto lock = lock_node_directory(env, directory);
   for (const std::string_view name : {std::string_view("snapshots"), refill_format::file_name}) {
@@ -275,10 +305,11 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
   }
   const node_identity identity = detail::identity_of(options);
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
-  const hard_state in_its_term{newest->id.at.epoch, 0};
+  const hard_state in_its_term{newest.id.at.epoch, 0};
   co_await hard->write(in_its_term);
   detail::generation_files<Env> next(directory, 1);
-  recovered made = co_await detail::found_group(env, old, next, *hard, options, members);
+  if (!old.snapshots->newest()) co_await detail::open_log(env, old, options.log);
+  recovered made = co_await detail::found_group(env, old, next, *hard, options, members, group);
   co_return made;
 }
 

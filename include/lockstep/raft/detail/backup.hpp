@@ -1,7 +1,9 @@
 // The client's side of a backup: see basic_client::back_up(). docs/formats.md has the directory's layout.
 #pragma once
 
+#include "lockstep/async/first_failure.hpp"
 #include "lockstep/base/fields.hpp"
+#include "lockstep/log/append_log.hpp"
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
@@ -22,8 +24,12 @@ struct backup_head {
   group_id group = 0;
   std::uint64_t log_time = 0;
 
-  void encode(byte_buffer& to) const {
+  [[nodiscard]] bool is_of_log() const noexcept { return id.bytes == 0; }
+
+  [[nodiscard]] byte_buffer encode() const {
+    byte_buffer to;
     field_writer(to).at(id.at).number(id.bytes).number(id.checksum).number(group).number(log_time);
+    return to;
   }
   static backup_head decode(bytes_view bytes) {
     field_reader from(bytes);
@@ -45,17 +51,21 @@ class backup_taker {
   backup_taker(Env& env, rpc_client_options members, std::string directory)
       : env_(env), rpc_(env, std::move(members)), directory_(std::move(directory)) {}
 
-  awaitable<snapshot_info> run(time_point deadline) {
+  /// @param method, arguments  of the request for the stream.
+  awaitable<snapshot_info> run(time_point deadline, std::uint32_t method = backup_method, bytes_view arguments = {}) {
     co_await open_directory();
     for (backoff pause(std::chrono::milliseconds(10), std::chrono::milliseconds(500));;) {
       const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_.connection(deadline);
       if (!member) throw std::system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
       const address asked = rpc_.where();
-      basic_rpc_stream<Env> items = co_await member->open_stream(backup_method, {});
+      basic_rpc_stream<Env> items = co_await member->open_stream(method, arguments);
       const std::optional<snapshot_info> whole = co_await receive(items);
       if (whole) {
         co_await store_->remove_older(1);
         co_return *whole;
+      }
+      if (items.status().code() == errc::remote_failure && items.status().remote_code() == refused_request) {
+        throw std::system_error(std::make_error_code(std::errc::invalid_argument), items.status().text());
       }
       typename Env::timer timer(env_);
       timer.expires_at(std::min(deadline, env_.now() + pause.next(env_.random())));
@@ -78,6 +88,7 @@ class backup_taker {
     std::error_code ec;
     const std::vector<std::string> names = env_.list(directory_, ec);
     if (std::find(names.begin(), names.end(), hard_state_format::file_name) != names.end()) refuse("a node");
+    has_log_ = std::find(names.begin(), names.end(), "log") != names.end();
     if (!ec) time_.emplace(env_, file_paths::join(directory_, commit_format::file_name));
     if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
     if (!ec) ec = co_await env_.sync_directory(file_paths::parent(directory_), sync_on::disk_thread);
@@ -90,9 +101,11 @@ class backup_taker {
     std::optional<bytes_view> item = co_await items.next();
     if (!item) co_return std::nullopt;
     const backup_head head = backup_head::decode(*item);
-    if (const std::optional<snapshot_info> old = store_->newest()) {
-      const bool is_foreign = old->group != head.group && old->group != 0;
-      if (is_foreign || old->id.at.index > head.id.at.index) refuse("the backup of another group");
+    const std::optional<snapshot_info> old = store_->newest();
+    if (head.is_of_log() ? old.has_value() : has_log_) refuse(foreign_backup);
+    if (head.is_of_log()) co_return co_await receive_log(items, head);
+    if (old && ((old->group != head.group && old->group != 0) || old->id.at.index > head.id.at.index)) {
+      refuse(foreign_backup);
     }
     const auto file = co_await store_->receive(head.id);
     for (std::uint64_t end = 0; !file->complete();) {
@@ -101,17 +114,60 @@ class backup_taker {
       end += item->size();
       if (end > file->offset()) co_await file->write(file->offset(), item->last(end - file->offset()));
     }
-    time_->note(head.id.at, head.log_time);
-    const std::error_code ec = co_await time_->sync();
-    if (ec) throw std::system_error(ec, "cannot sync " + file_paths::join(directory_, commit_format::file_name));
+    co_await note(head);
     const snapshot_info stored = co_await file->finish();
     co_return stored;
   }
+
+  awaitable<void> note(const backup_head& head) {
+    time_->note(head.id.at, head.log_time);
+    const std::error_code ec = co_await time_->sync();
+    if (ec) throw std::system_error(ec, "cannot sync " + file_paths::join(directory_, commit_format::file_name));
+  }
+
+  // Committed records never change, so a later backup extends the log of an earlier one.
+  awaitable<std::optional<snapshot_info>> receive_log(basic_rpc_stream<Env>& items, const backup_head& head) {
+    const std::string path = file_paths::join(directory_, "log");
+    const auto opened = co_await basic_append_log<Env>::open(env_, path);
+    if (!opened.log) throw std::system_error(errc::corrupt, path + ": " + opened.report.reason);
+    position received = opened.log->base();
+    first_failure steps;
+    co_await steps.of(extend(*opened.log, items, head.id.at, received));
+    co_await steps.of(opened.log->close());
+    steps.rethrow();
+    if (received != head.id.at) co_return std::nullopt;
+    co_await note(head);
+    snapshot_info stored;
+    stored.id = head.id;
+    stored.group = head.group;
+    co_return stored;
+  }
+
+  awaitable<void> extend(basic_append_log<Env>& log, basic_rpc_stream<Env>& items, position end, position& received) {
+    if (log.last().index > end.index) refuse(foreign_backup);
+    while (received.index < end.index) {
+      const std::optional<bytes_view> item = co_await items.next();
+      if (!item) co_return;
+      record next;
+      for (bytes_view rest = *item; !rest.empty(); rest = rest.subspan(log_format::record_bytes(next.payload.size()))) {
+        if (log_codec::decode_record(rest, received, next) != log_codec::record_verdict::ok) co_return;
+        received = next.position();
+        if (next.index == log.last().index && received != log.last()) refuse(foreign_backup);
+        if (next.index <= log.last().index) continue;
+        while (!log.has_room_for(log_format::record_bytes(next.payload.size()))) co_await log.make_room();
+        (void)log.append(next.epoch, next.payload, next.kind);
+      }
+    }
+    co_await log.sync();
+  }
+
+  static constexpr const char* foreign_backup = "the backup of another group";
 
   Env& env_;
   basic_rpc_client<Env> rpc_;
   const std::string directory_;
   typename Env::file_lock lock_;
+  bool has_log_ = false;
   std::optional<basic_commit_file<Env>> time_;
   std::unique_ptr<basic_snapshot_store<Env>> store_;
 };

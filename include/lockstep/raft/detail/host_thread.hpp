@@ -130,11 +130,10 @@ template <environment Env>
 node_options host_thread<Env>::options_of(group_number number, const group& of) {
   node_options made = options_.group;
   made.core.id = options_.id;
-  made.cluster = options_.cluster + "/" + std::to_string(number);
-  made.directory = file_paths::join(options_.directory, "group-" + std::to_string(number));
+  made.cluster = hosted_cluster(options_.cluster, number);
+  made.directory = file_paths::join(options_.directory, hosted_folder(number));
   made.members.clear();
-  // Every founder must write the same first record, however it spells the addresses.
-  for (const node_id id : of.founders) made.members[id] = "host";
+  for (const node_id id : of.founders) made.members[id] = hosted_address;
   made.connect = [this, number](node_id member) { return connect(number, member); };
   if (options_.on_damage)
     made.on_damage = [this, number](const std::string& text) { options_.on_damage(number, text); };

@@ -33,12 +33,16 @@ void basic_member_base<Env>::serve_clients() {
                 [this, method](const rpc_request& in, rpc_reply& out) { return answer_as_leader(method, in, out); });
   }
   service_.on(find_leader_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
-    write_value(out.body(), view());
+    write_value(out.body(), detail::group_view_of(*node_));
     co_return;
   });
-  service_.on(member_view_method, [this](const rpc_request&, rpc_reply& out) { return answer_member_view(out); });
-  service_.on(check_state_method,
-              [this](const rpc_request& in, rpc_reply& out) { return answer_check_state(in, out); });
+  service_.on(member_view_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
+    write_value(out.body(), detail::member_view_of(id(), node_->status()));
+    co_return;
+  });
+  service_.on(check_state_method, [this](const rpc_request& in, rpc_reply& out) {
+    return detail::answer_check_state(*node_, limit_of(in), out);
+  });
   service_.on(read_method, [this](const rpc_request& in, rpc_reply& out) { return answer_read(in, out); });
   service_.on(stale_read_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
     co_return answer_from_state(in, out);
@@ -135,29 +139,11 @@ awaitable<void> basic_member_base<Env>::cancel_when_deposed(task_group& working,
   working.cancel();
 }
 
-template <environment Env>
-group_view basic_member_base<Env>::view() const {
-  group_view seen;
-  seen.leader = node_->core().leader();
-  seen.term = node_->core().term();
-  seen.members = node_->core().members().addresses;
-  return seen;
-}
-
 // --- requests to the leader
 
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::apply(bytes_view command, duration limit) {
   return commands_.apply(command, saturating_add(this->env().now(), limit));
-}
-
-template <environment Env>
-group_answer basic_member_base<Env>::answer_of_node(const std::error_code& error) {
-  if (error == errc::closed) throw std::system_error(error, "this node is stopping");
-  group_answer answer;
-  answer.error = error == errc::overloaded ? make_error_code(errc::not_leader) : error;
-  answer.outcome_unknown = error == errc::timed_out;
-  return answer;
 }
 
 template <environment Env>
@@ -171,7 +157,7 @@ awaitable<group_answer> basic_member_base<Env>::ask_once(std::uint32_t method, b
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::forward(node_id leader, std::uint32_t method, bytes_view arguments,
                                                         duration limit) {
-  if (leader == 0) co_return answer_of_node(errc::not_leader);
+  if (leader == 0) co_return detail::answer_of_node(errc::not_leader);
   byte_buffer result;
   const rpc_status status = co_await call(leader, method, arguments, result, limit);
   group_answer answer = detail::answer_of(method, status, result.view());
@@ -214,7 +200,7 @@ awaitable<group_answer> basic_member_base<Env>::execute(std::uint32_t method, by
   byte_buffer rewritten;
   if (!answer.ok() || !leading_.admit(arguments, rewritten, answer)) co_return answer;
   outcome done = co_await node_->propose(arguments, limit);
-  if (done.error) answer = answer_of_node(done.error);
+  if (done.error) answer = detail::answer_of_node(done.error);
   if (done.error == errc::record_too_large) {
     answer.text = done.error.message() + ": " + std::to_string(arguments.size()) + " bytes, of " +
                   std::to_string(leading_.max_command_bytes()) + " allowed";
@@ -228,9 +214,10 @@ template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::wait_until_ready(duration limit) {
   const time_point deadline = saturating_add(this->env().now(), limit);
   while (!leading_.is_ready()) {
-    if (node_->core().leader() != id() || this->env().now() >= deadline) co_return answer_of_node(errc::not_leader);
+    if (node_->core().leader() != id() || this->env().now() >= deadline)
+      co_return detail::answer_of_node(errc::not_leader);
     const std::error_code closed = co_await node_->changed(deadline);
-    if (closed) co_return answer_of_node(closed);
+    if (closed) co_return detail::answer_of_node(closed);
   }
   co_return group_answer();
 }
@@ -238,44 +225,16 @@ awaitable<group_answer> basic_member_base<Env>::wait_until_ready(duration limit)
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::execute_other(std::uint32_t method, bytes_view arguments,
                                                               duration limit) {
-  if (method == change_method) co_return co_await execute_change(arguments, limit);
-  if (method == transfer_method) co_return co_await execute_transfer(arguments);
+  if (method == change_method) co_return co_await detail::execute_change(*node_, arguments, limit);
+  if (method == transfer_method) co_return co_await detail::execute_transfer(*node_, arguments);
   if (method == snapshot_method) {
     const std::error_code late = co_await node_->snapshot(limit);
-    group_answer answer = answer_of_node(late);
+    group_answer answer = detail::answer_of_node(late);
     answer.at.index = node_->snapshot_index();
     co_return answer;
   }
   group_answer answer = co_await wait_until_ready(limit);
   if (answer.ok()) answer.result.append(as_bytes(leading_.allowed()));
-  co_return answer;
-}
-
-template <environment Env>
-awaitable<group_answer> basic_member_base<Env>::execute_change(bytes_view arguments, duration limit) {
-  const std::optional<change_list> list = decode_changes(arguments);
-  if (!list || list->changes.size() != 1) co_return answer_of_node(errc::malformed);
-  auto changing = node_->apply_change(list->changes.front(), limit);
-  const change_outcome done = co_await std::move(changing);
-  group_answer answer = answer_of_node(done.error);
-  answer.at.index = node_->core().members_index();
-  answer.at.epoch = node_->core().term();
-  answer.text = done.text;
-  co_return answer;
-}
-
-template <environment Env>
-awaitable<group_answer> basic_member_base<Env>::execute_transfer(bytes_view arguments) {
-  field_reader from(arguments);
-  const auto to = from.number<std::uint64_t>();
-  if (!from.complete()) co_return answer_of_node(errc::malformed);
-  std::error_code error;
-  if (to != id()) error = co_await node_->transfer(to);
-  group_answer answer = answer_of_node(error);
-  if (error == errc::wrong_node) {
-    answer.error = std::make_error_code(std::errc::invalid_argument);
-    answer.text = "node " + std::to_string(to) + " is not a voter that could lead";
-  }
   co_return answer;
 }
 
@@ -352,65 +311,18 @@ std::string basic_member_base<Env>::trouble_with(node_id to) const {
 // --- serving clients
 
 template <environment Env>
-duration basic_member_base<Env>::limit_of(const rpc_request& in) const {
-  if (in.deadline == time_point::max()) return call_limit;
-  // Time out before the caller does, so that it still gets an answer.
-  return std::max<duration>(in.deadline - this->env().now(), std::chrono::milliseconds(1)) * 9 / 10;
-}
-
-template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out) {
   if (node_->core().leader() != id()) {
     out.fail(refused_not_leader, "this node does not lead");
     co_return;
   }
-  std::optional<group_answer> done;
   try {
-    done.emplace(co_await execute(method, in.arguments, limit_of(in)));
+    const group_answer done = co_await execute(method, in.arguments, limit_of(in));
+    detail::reply_with(done, out);
   } catch (const std::system_error& error) {
     if (error.code() != errc::closed) throw;
-  }
-  if (!done) {
     out.fail(refused_unknown, "this node is stopping");
-  } else if (done->ok()) {
-    field_writer(out.body()).at(done->at);
-    out.body().append(done->result.view());
-  } else if (done->error == errc::not_leader) {
-    out.fail(refused_not_leader, "this node does not lead");
-  } else if (done->outcome_unknown) {
-    out.fail(refused_unknown, "timed out");
-  } else if (done->is_unsupported) {
-    out.fail(refused_shape, done->text);
-  } else if (done->error == errc::overloaded) {
-    out.fail(refused_session, done->text);
-  } else if (done->error == errc::malformed) {
-    out.fail(refused_malformed, "malformed request");
-  } else {
-    const bool is_final = done->error == std::errc::invalid_argument || done->error == errc::record_too_large ||
-                          done->error == errc::wrong_node;
-    out.fail(is_final ? std::uint32_t{refused_request} : 0, done->message());
   }
-}
-
-template <environment Env>
-awaitable<void> basic_member_base<Env>::answer_member_view(rpc_reply& out) {
-  const node_status now = node_->status();
-  const bool votes = now.core.members.voters.contains(id());
-  const member_view seen{id(), now.group, now.core.leader == id(), votes, now.core.term, now.applied, now.not_ready};
-  write_value(out.body(), seen);
-  co_return;
-}
-
-template <environment Env>
-awaitable<void> basic_member_base<Env>::answer_check_state(const rpc_request& in, rpc_reply& out) {
-  const std::error_code error = co_await node_->check_state(limit_of(in));
-  const node_status now = node_->status();
-  if (error == errc::diverged) co_return out.fail(refused_diverged, now.divergence);
-  if (error == errc::wrong_node) co_return out.fail(refused_request, "this node does not compare states");
-  if (error) co_return out.fail(refused_unknown, "not every member has reported its state in time");
-  position at;
-  at.index = now.equal_at;
-  field_writer(out.body()).at(at);
 }
 
 template <environment Env>
@@ -447,19 +359,9 @@ bool basic_member_base<Env>::begin_answer_from_state(rpc_reply& out) {
 template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_backup(rpc_item_writer& out) {
   co_await catch_up();
-  detail::backup_head head;
-  const auto file = co_await node_->open_snapshot(head.log_time);
-  head.id = file->info().id;
-  head.group = file->info().group;
-  byte_buffer first;
-  head.encode(first);
-  co_await out.write(first.view());
-  for (std::uint64_t offset = 0; offset < head.id.bytes;) {
-    const bytes_view next = file->chunk(offset);
-    offset += next.size();
-    co_await out.write(next);
-    co_await asio::post(this->env().get_executor(), use_awaitable);  // a write to a fast client does not suspend
-  }
+  detail::outgoing_backup<Env> backup;
+  co_await backup.open(*node_);
+  co_await backup.send(out);
 }
 
 // --- watches
@@ -490,7 +392,7 @@ basic_feed_watch<Env> basic_member_base<Env>::watch_feed(std::string topic) {
 template <environment Env>
 awaitable<void> basic_member_base<Env>::catch_up() {
   const time_point asked = this->env().now();
-  const std::error_code late = co_await read_barrier(call_limit);
+  const std::error_code late = co_await read_barrier(detail::default_call_limit);
   if (late) throw rpc_error(refused_not_leader, "this node has no leader");
   caught_up_at_ = asked;
 }

@@ -1,0 +1,110 @@
+#include "lockstep_ctl/route.hpp"
+
+#include "common/exit_codes.hpp"
+#include "common/output.hpp"
+
+#include <algorithm>
+
+namespace lockstep::ctl {
+
+rpc_client_options route::connection_to(std::vector<address> nodes) const {
+  rpc_client_options options(std::move(nodes), raft::client_purpose, given_.cluster);
+  options.channel.expects_node_certificate = !given_.token.empty();
+  options.channel.keepalive = member_limit;  // a server may close a silent connection during a long call
+  options.connect_timeout = member_limit;
+  return options;
+}
+
+byte_buffer route::wrapped(std::uint32_t method, bytes_view arguments) const {
+  byte_buffer bytes;
+  write_value(bytes, raft::operator_request{method, std::string(as_text(arguments)), given_.group, given_.token});
+  return bytes;
+}
+
+awaitable<reply> route::call(address at, std::uint32_t method, bytes_view arguments, duration limit) {
+  rpc_client_options options = connection_to({at});
+  options.connect_timeout = limit;
+  options.waits_for_server = false;
+  rpc_client member(env(), std::move(options));
+  const byte_buffer request = wrapped(method, arguments);
+  if (wraps_) {
+    method = raft::operator_method;
+    arguments = request.view();
+  }
+  reply made;
+  made.status = co_await member.call(method, arguments, made.result, limit);
+  if (made.status.code() == errc::unknown_method) {
+    made.trouble = at.to_string() + " is of an older version, or no " + (given_.group ? "host" : "member") + " of Raft";
+  } else if (!made.status.ok()) {
+    const bool was_asked = member.is_connected() || made.status.outcome_unknown();
+    made.trouble = was_asked ? at.to_string() + ": " + made.status.message() : member.why_down();
+  }
+  co_await member.close();
+  co_return made;
+}
+
+// --- finding the group
+
+awaitable<reply> route::ask_for_group(address at, duration limit) {
+  reply got = co_await call(at, raft::find_leader_method, {}, limit);
+  if (wraps_ || got.status.code() != errc::unknown_method) co_return got;
+  wraps_ = true;
+  got = co_await call(at, raft::find_leader_method, {}, limit);
+  wraps_ = got.status.code() != errc::unknown_method;
+  co_return got;
+}
+
+// Sets seen_, if any node has a group. Returns what is wrong with those that were asked in vain.
+awaitable<std::string> route::look_for_group(std::vector<address> at, duration limit) {
+  std::string troubles;
+  for (const address& each : at) {
+    const reply got = co_await ask_for_group(each, std::min(limit, member_limit));
+    if (got.is_refused(raft::refused_request)) {
+      throw examples::exit_error(examples::exit_code::negative, examples::escape(got.trouble));
+    }
+    std::optional<raft::group_view> seen = read_value<raft::group_view>(got.result.view());
+    const bool has_group = got.status.ok() && seen && !seen->members.empty();
+    if (has_group) seen_ = std::move(*seen);
+    if (has_group && seen_.leader != 0) break;
+    troubles += (troubles.empty() ? "" : "; ") + (got.status.ok() ? each.to_string() + " has no group" : got.trouble);
+  }
+  co_return troubles;
+}
+
+awaitable<raft::group_view> route::find_group(duration limit) {
+  if (given_.endpoints.empty()) throw examples::usage_error("--endpoints is required");
+  const std::string troubles = co_await look_for_group(given_.endpoints, limit);
+  if (seen_.members.empty()) throw examples::exit_error(examples::exit_code::unreachable, examples::escape(troubles));
+  co_return seen_;
+}
+
+// --- requests to the leader
+
+awaitable<raft::group_answer> route::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
+  const auto listed = seen_.members.find(seen_.leader);
+  const std::optional<address> leader = listed == seen_.members.end() ? std::nullopt : address::parse(listed->second);
+  reply got;
+  got.status = rpc_status(errc::closed, 0, "no leader");
+  if (leader) got = co_await call(*leader, method, arguments, limit);
+  co_return raft::detail::answer_of(method, got.status, got.result.view());
+}
+
+awaitable<bool> route::find_leader(time_point deadline) {
+  real::env::timer pause(env());
+  pause.expires_at(std::min(deadline, env().now() + std::chrono::milliseconds(50)));
+  if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled);
+  (void)co_await look_for_group(raft::detail::known_members(given_.endpoints, seen_), member_limit);
+  co_return true;
+}
+
+awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point deadline) {
+  rpc_client_options members = connection_to(raft::detail::known_members(given_.endpoints, seen_));
+  raft::detail::backup_taker<real::env> taker(env(), std::move(members), std::move(directory));
+  byte_buffer request;
+  if (wraps_) request = wrapped(raft::backup_method, {});
+  const std::uint32_t method = wraps_ ? raft::operator_backup_method : raft::backup_method;
+  const raft::snapshot_info stored = co_await taker.run(deadline, method, request.view());
+  co_return stored;
+}
+
+}  // namespace lockstep::ctl

@@ -1,0 +1,61 @@
+// route: takes lockstep-ctl's requests to a member, or to the leader.
+#pragma once
+
+#include <lockstep/env/real.hpp>
+#include <lockstep/raft/client.hpp>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace lockstep::ctl {
+
+/// For one question to one member, so that a frozen one leaves time for the others.
+inline constexpr duration member_limit = std::chrono::seconds(2);
+
+struct group_access {
+  std::vector<address> endpoints;
+  std::string cluster;
+  std::optional<std::uint32_t> group;
+  std::string token;
+};
+
+/// A member's answer, or why there is none.
+struct reply {
+  byte_buffer result;
+  rpc_status status;
+  std::string trouble;
+
+  [[nodiscard]] bool is_refused(raft::group_refusal why) const {
+    return status.code() == errc::remote_failure && status.remote_code() == why;
+  }
+};
+
+/// Call find_group() first: it finds out whether the nodes are raft::members, or serve raft/operators.hpp.
+class route final : public raft::basic_leader_route<real::env> {
+ public:
+  /// @param given  must outlive this.
+  route(real::env& env, const group_access& given)
+      : basic_leader_route(env), given_(given), wraps_(given.group.has_value()) {}
+
+  /// Prefers the view of a member that knows a leader. @throws exit_error
+  awaitable<raft::group_view> find_group(duration limit);
+  awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit);
+  /// As raft::client::back_up().
+  awaitable<raft::snapshot_info> back_up(std::string directory, time_point deadline);
+
+ private:
+  awaitable<raft::group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
+  awaitable<bool> find_leader(time_point deadline) override;
+
+  awaitable<std::string> look_for_group(std::vector<address> at, duration limit);
+  awaitable<reply> ask_for_group(address at, duration limit);
+  [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const;
+  [[nodiscard]] byte_buffer wrapped(std::uint32_t method, bytes_view arguments) const;
+
+  const group_access& given_;
+  bool wraps_;  // requests travel inside raft::operator_method
+  raft::group_view seen_;
+};
+
+}  // namespace lockstep::ctl

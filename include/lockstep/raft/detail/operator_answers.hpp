@@ -1,0 +1,157 @@
+// A node's answers to the operators' methods of raft/group_calls.hpp. raft/member.hpp and raft/operators.hpp serve
+// them.
+#pragma once
+
+#include "lockstep/base/values.hpp"
+#include "lockstep/raft/detail/backup.hpp"
+#include "lockstep/raft/group_calls.hpp"
+#include "lockstep/raft/leader_route.hpp"
+#include "lockstep/raft/node.hpp"
+#include "lockstep/rpc/service.hpp"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+
+namespace lockstep::raft::detail {
+
+inline constexpr duration default_call_limit = std::chrono::seconds(2);
+
+/// Ends before the caller's deadline, so that it still gets an answer.
+inline duration limit_of(const rpc_request& in, time_point now) {
+  if (in.deadline == time_point::max()) return default_call_limit;
+  return std::max<duration>(in.deadline - now, std::chrono::milliseconds(1)) * 9 / 10;
+}
+
+/// @throws system_error: closed.
+inline group_answer answer_of_node(const std::error_code& error) {
+  if (error == errc::closed) throw std::system_error(error, "this node is stopping");
+  group_answer answer;
+  answer.error = error == errc::overloaded ? make_error_code(errc::not_leader) : error;
+  answer.outcome_unknown = error == errc::timed_out;
+  return answer;
+}
+
+/// The inverse of answer_of() in raft/client.hpp.
+inline void reply_with(const group_answer& done, rpc_reply& out) {
+  if (done.ok()) {
+    field_writer(out.body()).at(done.at);
+    out.body().append(done.result.view());
+  } else if (done.error == errc::not_leader) {
+    out.fail(refused_not_leader, "this node does not lead");
+  } else if (done.outcome_unknown) {
+    out.fail(refused_unknown, "timed out");
+  } else if (done.is_unsupported) {
+    out.fail(refused_shape, done.text);
+  } else if (done.error == errc::overloaded) {
+    out.fail(refused_session, done.text);
+  } else if (done.error == errc::malformed) {
+    out.fail(refused_malformed, "malformed request");
+  } else {
+    const bool is_final = done.error == std::errc::invalid_argument || done.error == errc::record_too_large ||
+                          done.error == errc::wrong_node;
+    out.fail(is_final ? std::uint32_t{refused_request} : 0, done.message());
+  }
+}
+
+// --- looking
+
+template <environment Env>
+group_view group_view_of(const node_engine<Env>& node) {
+  return {node.core().leader(), node.core().term(), node.core().members().addresses};
+}
+
+inline member_view member_view_of(node_id id, const node_status& now) {
+  const bool votes = now.core.members.voters.contains(id);
+  return {id, now.group, now.core.leader == id, votes, now.core.term, now.applied, now.not_ready};
+}
+
+template <environment Env>
+awaitable<void> answer_check_state(node_engine<Env>& node, duration limit, rpc_reply& out) {
+  const std::error_code error = co_await node.check_state(limit);
+  const node_status now = node.status();
+  if (error == errc::diverged) co_return out.fail(refused_diverged, now.divergence);
+  if (error == errc::wrong_node) co_return out.fail(refused_request, "this node does not compare states");
+  if (error) co_return out.fail(refused_unknown, "not every member has reported its state in time");
+  position at;
+  at.index = now.equal_at;
+  field_writer(out.body()).at(at);
+}
+
+// --- on the leader
+
+template <environment Env>
+awaitable<group_answer> execute_change(node_engine<Env>& node, bytes_view arguments, duration limit) {
+  const std::optional<change_list> list = decode_changes(arguments);
+  if (!list || list->changes.size() != 1) co_return answer_of_node(errc::malformed);
+  auto changing = node.apply_change(list->changes.front(), limit);
+  const change_outcome done = co_await std::move(changing);
+  group_answer answer = answer_of_node(done.error);
+  answer.at.index = node.core().members_index();
+  answer.at.epoch = node.core().term();
+  answer.text = done.text;
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<group_answer> execute_transfer(node_engine<Env>& node, bytes_view arguments) {
+  field_reader from(arguments);
+  const auto to = from.number<std::uint64_t>();
+  if (!from.complete()) co_return answer_of_node(errc::malformed);
+  std::error_code error;
+  if (to != node.core().id()) error = co_await node.transfer(to);
+  group_answer answer = answer_of_node(error);
+  if (error == errc::wrong_node) {
+    answer.error = std::make_error_code(std::errc::invalid_argument);
+    answer.text = "node " + std::to_string(to) + " is not a voter that could lead";
+  }
+  co_return answer;
+}
+
+// --- backups
+
+/// A snapshot on its way to a client. It no longer needs its node.
+template <environment Env>
+class outgoing_backup {
+ public:
+  awaitable<void> open(node_engine<Env>& node) {
+    file_ = co_await node.open_snapshot(head_.log_time);
+    head_.id = file_->info().id;
+    head_.group = file_->info().group;
+  }
+
+  awaitable<void> send(rpc_item_writer& out) {
+    const byte_buffer first = head_.encode();
+    co_await out.write(first.view());
+    const asio::any_io_executor executor = co_await this_coro::executor;
+    for (std::uint64_t offset = 0; offset < head_.id.bytes;) {
+      const bytes_view next = file_->chunk(offset);
+      offset += next.size();
+      co_await out.write(next);
+      co_await asio::post(executor, use_awaitable);  // a write to a fast client does not suspend
+    }
+  }
+
+ private:
+  backup_head head_;
+  std::unique_ptr<typename basic_snapshot_store<Env>::reader> file_;
+};
+
+/// Sends the applied records of a node that keeps its whole log.
+template <environment Env>
+awaitable<void> send_log_as_backup(node_engine<Env>& node, rpc_item_writer& out) {
+  constexpr std::size_t item_bytes = std::size_t{64} << 10;
+  backup_head head;
+  head.id.at = node.log().position_at(node.applied()).value_or(position());
+  head.group = node.core().group();
+  const byte_buffer first = head.encode();
+  co_await out.write(first.view());
+  const asio::any_io_executor executor = co_await this_coro::executor;
+  for (typename basic_append_log<Env>::read_place place; place.next <= head.id.at.index;) {
+    const record_batch next = node.log().read(place, item_bytes, visibility::staged).up_to(head.id.at.index);
+    co_await out.write(next.bytes());
+    co_await asio::post(executor, use_awaitable);
+  }
+}
+
+}  // namespace lockstep::raft::detail
