@@ -30,6 +30,8 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "catchup") order = {"catchup", "repair", "cityhall"};
   if (block == "cityhall") order = {"cityhall"};
   if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
+  if (block == "upkeep") order = {"raft_upkeep"};
+  if (block == "host") order = {"sharded_kv"};
   if (block == "sequencer") order = {"sequencer_core", "repair", "sequencer"};
   if (block == "election") order = {"election_core", "election"};
   if (block == "client") order = {"service_clients"};

@@ -308,6 +308,39 @@ void all_copies_are_damaged(copies& in) {
   });
 }
 
+awaitable<std::exception_ptr> try_to_open(sim::env& on, position& last) {
+  const log_options options = small_and_cold();
+  const auto opened = co_await log_type::open(on, "/log", options);
+  if (!opened.log) co_return std::make_exception_ptr(std::system_error(errc::corrupt, opened.report.reason));
+  last = opened.log->last();
+  co_await opened.log->close();
+  co_return nullptr;
+}
+
+awaitable<void> mend_from_followers(sim::env& on, copies& in) {
+  mend_options<sim::env> options("/");
+  options.asks_followers = true;
+  options.serves_at = address("0.0.0.0", 7000);
+  options.hello.purpose = "log";
+  const open_attempt attempt = [&] { return try_to_open(on, in.last[0]); };
+  in.repairs[0] = co_await open_or_mend(on, options, attempt);
+}
+
+void the_source_is_damaged_while_it_is_stopped(copies& in) {
+  add(in, 0);
+  add(in, 1);
+  sim::node& source = *in.run.in().nodes()[0];
+  source.crash();
+  std::string newest;  // a start reads the records of no other segment
+  for (const std::string& path : source.storage.files()) {
+    if (path.ends_with(".seg")) newest = std::max(newest, path);
+  }
+  source.storage.flip_bit(newest, log_format::segment_header_bytes + in.run.random("byte").below(400));
+  in.last[0] = position();
+  source.start([&in](sim::env& on) { return mend_from_followers(on, in); });
+  until(in.run, "the source is repaired", [&] { return in.repairs[0] != 0 && in.last[0] == in.last[1]; });
+}
+
 struct copy_in_files final : log_copy {
   explicit copy_in_files(sim::env& on) : log_copy("another log"), files(on, "/other") {}
   awaitable<byte_buffer> records_after(position before) override { co_return files.intact_after(before, 200, 1000); }
@@ -342,7 +375,9 @@ void run(sim::simulation& of) {
   if (which == 7) return a_copy_has_diverged(of);
   const auto in = std::make_shared<copies>(of);
   of.keep(in);
-  if (which == 8) the_source_is_damaged(*in);
+  const bool is_stopped = of.random("stopped").chance(0.4);
+  if (which == 8 && is_stopped) the_source_is_damaged_while_it_is_stopped(*in);
+  if (which == 8 && !is_stopped) the_source_is_damaged(*in);
   if (which == 9) all_copies_are_damaged(*in);
 }
 

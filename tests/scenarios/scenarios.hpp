@@ -23,6 +23,7 @@ sim::scenario raft_sessions();    // raft_sessions.cpp
 sim::scenario raft_files();       // raft_files.cpp
 sim::scenario raft_group();       // raft.cpp
 sim::scenario raft_snapshots();   // raft_snapshots.cpp
+sim::scenario raft_upkeeps();     // raft_upkeep.cpp
 sim::scenario service_clients();  // service_clients.cpp
 sim::scenario service_changes();  // service_changes.cpp
 sim::scenario service_on_disk();  // service_on_disk.cpp
@@ -40,7 +41,7 @@ inline std::vector<sim::scenario> all() {
           crowded_server(), catch_up(),        city_hall(),       raft_cores(),      raft_sessions(),
           raft_files(),     raft_group(),      raft_snapshots(),  service_clients(), sequencer_cores(),
           one_order(),      repairs(),         election_cores(),  elections(),       partitions(),
-          sharded_store(),  service_changes(), service_on_disk(), canary()};
+          sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),    canary()};
 }
 
 /// Waits on the node's own clock.

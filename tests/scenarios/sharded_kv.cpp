@@ -24,13 +24,22 @@ struct known {
   std::uint64_t longest_pause_ms = 0;
   sim::check::kv_history history;
   sim::check::value_id values = 0;
-  std::set<std::string> written;  // the keys of recent puts that succeeded
+  std::set<std::string> written;       // the keys of recent puts that succeeded
+  std::map<node_id, std::size_t> led;  // by machine; one that has an entry at its start keeps it current
 
   [[nodiscard]] sim::check::moment now() const { return static_cast<sim::check::moment>(world.elapsed().count()); }
 };
 
+awaitable<void> count_leaders(sim::env& on, sharded_kv::store<sim::env>& of, std::size_t& led) {
+  for (;;) {
+    const raft::host_status now = co_await of.status();
+    led = now.led;
+    co_await pause(on, 500ms);
+  }
+}
+
 // The lanes share the simulated thread, and their number changes at each start.
-awaitable<void> machine(sim::env& on, const known& in, node_id id) {
+awaitable<void> machine(sim::env& on, known& in, node_id id) {
   sharded_kv::store_options options = in.options;
   options.host.id = id;
   std::error_code ec;
@@ -39,7 +48,11 @@ awaitable<void> machine(sim::env& on, const known& in, node_id id) {
   std::vector<sim::env*> lanes(1 + on.random() % 3, &on);
   const auto store = co_await sharded_kv::store<sim::env>::open(on, options, std::move(listening), std::move(lanes));
   const std::function<void()> nothing = [] {};
-  co_await store->run(nothing);
+  if (!in.led.contains(id)) co_return co_await store->run(nothing);
+  task_group running(on.get_executor());
+  running.spawn(store->run(nothing));
+  running.spawn(count_leaders(on, *store, in.led[id]));
+  co_await running.join();
 }
 
 awaitable<void> put(sim::env& on, known& in, sharded_kv::client<sim::env>& store, std::uint64_t number,
@@ -83,6 +96,23 @@ void require_all_keys_served(sim::simulation& of, known& in, const std::string& 
   in.longest_pause_ms = 100;
   const auto all_written = [&in] { return in.written.size() == in.keys; };
   sim::simulation::require(of.in().run_until(all_written, 120s), "a shard took no put for 120 s " + when);
+}
+
+void require_spread_after_restarts(sim::simulation& of, known& in) {
+  const auto& nodes = of.in().nodes();
+  for (std::size_t client = 3; client < nodes.size(); ++client) nodes[client]->crash();
+  for (node_id id = 1; id <= 3; ++id) {
+    nodes[id - 1]->crash();
+    of.in().run_for(4s);
+    in.led[id] = 0;
+    nodes[id - 1]->start();
+    of.in().run_for(4s);
+  }
+  const auto is_spread = [&in] {
+    const auto [least, most] = std::minmax({in.led[1], in.led[2], in.led[3]});
+    return in.led[1] + in.led[2] + in.led[3] == in.options.shards && most <= least + 1;
+  };
+  sim::simulation::require(of.in().run_until(is_spread, 30s), "the leaders are not spread over the machines");
 }
 
 void draw_options(sim::simulation& of, known& in) {
@@ -140,6 +170,7 @@ void run(sim::simulation& of) {
       sim::simulation::require(!each->storage.exists(refill), each->name + " has lost acknowledged records: " + refill);
     }
   }
+  if (of.random("spread").chance(0.25)) require_spread_after_restarts(of, in);
 }
 
 }  // namespace sharded_kv_scenario

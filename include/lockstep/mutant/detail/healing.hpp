@@ -42,5 +42,27 @@
   X(take_unproven_patch, "log-take-unproven-patch", "log", \
     "A damaged record is replaced by any record that continues the log.") \
   X(keep_damaged_header, "log-keep-damaged-header", "log", \
-    "The scrubber does not reread the headers of segments.")
+    "The scrubber does not reread the headers of segments.") \
+  X(add_wrong_machine, "upkeep-add-wrong-machine", "upkeep", \
+    "A leader adds a member without looking at the node at its address.") \
+  X(ignore_listed_move, "upkeep-ignore-listed-move", "upkeep", \
+    "A leader never commits the address to which a member has moved.") \
+  X(trust_stale_list, "upkeep-trust-stale-list", "upkeep", \
+    "A leader commits a listed address at which the member does not answer.") \
+  X(never_tell_removed, "upkeep-never-tell-removed", "upkeep", \
+    "A member that was removed while it was down is not told.") \
+  X(ready_while_stalled, "upkeep-ready-while-stalled", "upkeep", \
+    "A node does not report a write that never ends.") \
+  X(ready_while_behind, "upkeep-ready-while-behind", "upkeep", \
+    "A follower is ready although it lacks committed records.") \
+  X(wait_for_dead_leader, "upkeep-wait-for-dead-leader", "upkeep", \
+    "Followers wait a whole election timeout for a leader whose port is closed.") \
+  X(never_fetch_snapshot, "upkeep-never-fetch-snapshot", "upkeep", \
+    "A node with a damaged snapshot takes no other member's.") \
+  X(keep_damaged_snapshot, "upkeep-keep-damaged-snapshot", "upkeep", \
+    "A running node does not reread its snapshot.") \
+  X(never_spread, "host-never-spread", "host", \
+    "A host leaves its leaders where they were elected.") \
+  X(mend_without_followers, "catchup-mend-without-followers", "catchup", \
+    "A fixed leader with a damaged log asks no follower.")
 // clang-format on
