@@ -40,7 +40,7 @@ class hosted_replica final : public host {
   awaitable<void> run() {
     task_group running(executor());
     running.spawn(member_->run());
-    running.spawn(replica_.run());
+    running.spawn(run_replica());
     co_await running.join_passing_cancellation();
   }
   /// Call it before the server is closed.
@@ -119,6 +119,15 @@ class hosted_replica final : public host {
     void ring() override { waits.notify_all(); }
     timed_waits<Env> waits;
   };
+
+  // When the member stops, its run() has the cause, such as raft::refill_begun.
+  awaitable<void> run_replica() {
+    try {
+      co_await replica_.run();
+    } catch (const std::system_error& error) {
+      if (error.code() != errc::closed) throw;
+    }
+  }
 
   awaitable<void> wait_until_applied(index_t index) {
     std::error_code late = errc::timed_out;

@@ -11,6 +11,7 @@ from harness import HOST, PORTS, Case, until
 
 class System(ABC):
     founders: tuple[int, ...] = (1, 2, 3)
+    cluster = ""  # for lockstep-ctl
     writer = 0  # where a client must choose a node; by default the first that runs
 
     def __init__(self, case: Case, *flags: str) -> None:
@@ -101,6 +102,13 @@ class System(ABC):
     def succeeds(self, line: str, text: str = "") -> bool:
         return self.case.attempt(*line.split(), text=text).returncode == 0
 
+    def ctl(self, *words: str) -> subprocess.CompletedProcess[str]:
+        endpoints = ["--endpoints", self.nodes()] if self.running else []
+        return self.case.attempt("lockstep-ctl", "--cluster", self.cluster, *endpoints, *words)
+
+    def obeys(self, *words: str) -> bool:
+        return self.ctl(*words).returncode == 0
+
     def answer(self, line: str) -> str:
         done = self.case.attempt(*line.split())
         return done.stdout + done.stderr
@@ -125,6 +133,7 @@ class CityHall(System):
 
 
 class Chat(System):
+    cluster = "chat"
     leader_timeout_ms = 800
     patience = "2s"
 
@@ -154,6 +163,8 @@ class Chat(System):
 
 
 class Raft(System):
+    cluster = "raft_replication"
+
     def command(self, node: int) -> list[str]:
         line = f"raft_node --id {node} --listen {self.address(node)} --data-dir {self.data(node)}"
         self.metrics_port = self.second_port
@@ -187,6 +198,7 @@ class Prkdb(System):
 
 
 class PrkdbCluster(Prkdb):
+    cluster = "prkdb"
     founders = (1, 2, 3)
 
     def role(self, node: int) -> list[str]:
@@ -194,6 +206,8 @@ class PrkdbCluster(Prkdb):
 
 
 class Live(System):
+    cluster = "live_files"
+
     def folder(self, node: int) -> Path:
         return self.data(node) / "files"
 
@@ -211,6 +225,8 @@ class Live(System):
 
 
 class Sharded(System):
+    cluster = "sharded_kv in 2 shards"
+
     def program(self) -> str:
         return f"sharded_kv --machines {self.peers()} --timeout 2s"
 

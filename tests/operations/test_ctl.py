@@ -6,19 +6,13 @@ import shutil
 from harness import Case, main, until
 from systems import Chat, Live, PrkdbCluster, Raft, Sharded, System
 
-CLUSTERS = {Raft: "raft_replication", Chat: "chat", PrkdbCluster: "prkdb", Sharded: "sharded_kv in 2 shards"}
-
 
 class Ctl(Case):
-    def program(self, system: System) -> list[str]:
-        endpoints = ["--endpoints", system.nodes()] if system.running else []
-        return ["lockstep-ctl", "--cluster", CLUSTERS[type(system)], *endpoints]
-
     def await_ready(self, system: System, *flags: str) -> None:
-        until(lambda: self.attempt(*self.program(system), *flags, "status").returncode == 0)
+        until(lambda: system.obeys(*flags, "status"))
 
     def ctl(self, system: System, line: str, code: int = 0) -> str:
-        done = self.attempt(*self.program(system), *line.split())
+        done = system.ctl(*line.split())
         self.assertEqual(done.returncode, code, f"{line}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
@@ -152,9 +146,8 @@ class Ctl(Case):
         system = Live(self)
         system.start()
         system.put("before")
-        line = f"lockstep-ctl --cluster live_files --endpoints {system.nodes()}"
-        until(lambda: system.succeeds(f"{line} status"))
-        self.assertIn("node 2 leads", self.output(*line.split(), "transfer", "2"))
+        self.await_ready(system)
+        self.assertIn("node 2 leads", self.ctl(system, "transfer 2"))
 
     def test_a_service_is_verified(self) -> None:
         for node in "123":

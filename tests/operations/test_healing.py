@@ -118,9 +118,20 @@ class Healing(Case):
             system.start()
             system.put("after")
             system.expect("after")
-            cluster = {Chat: "chat", PrkdbCluster: "prkdb", Live: "live_files"}[type(system)]
-            line = f"lockstep-ctl --cluster {cluster} --endpoints {system.nodes()} status"
-            until(lambda: system.succeeds(line))  # it asks each member at the address that the group has
+            until(lambda: system.obeys("status"))  # it asks each member at the address that the group has
+            system.stop()
+
+    def test_a_follower_returns_with_an_empty_disk(self) -> None:
+        for system in Raft(self), Chat(self, "--election", "raft"), PrkdbCluster(self), Live(self), Sharded(self):
+            group = ["--group", "1"] if isinstance(system, Sharded) else []
+            keys = self.write_one_for_each(system)
+            until(lambda: system.obeys(*group, "transfer", "1"))
+            system.lose(3)
+            system.start(3)
+            system.put("after")
+            for key in *keys, "after":
+                system.expect(key, 3)
+            until(lambda: system.obeys(*group, "status"))
             system.stop()
 
     def test_a_new_follower_passes_a_damaged_record_of_its_leader(self) -> None:
