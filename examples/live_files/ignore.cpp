@@ -1,5 +1,7 @@
 #include "live_files/ignore.hpp"
 
+#include "live_files/tree.hpp"
+
 #include <algorithm>
 #include <span>
 #include <stdexcept>
@@ -49,7 +51,12 @@ void ignore_rules::add_lines(std::string_view text) {
 }
 
 bool ignore_rules::matches(const std::string& path, bool is_folder) const {
-  if (rules_.empty()) return false;
+  if (rules_.empty() || !has_rule_for(path, is_folder)) return false;
+  const std::string original = original_of(path);
+  return original == path || has_rule_for(original, is_folder);
+}
+
+bool ignore_rules::has_rule_for(const std::string& path, bool is_folder) const {
   const std::vector<std::string> parts = split_at(path, "/");
   for (std::size_t depth = 1; depth <= parts.size(); ++depth) {
     const auto last = std::find_if(rules_.rbegin(), rules_.rend(), [&](const rule& each) {

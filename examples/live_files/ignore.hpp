@@ -14,10 +14,12 @@ class ignore_rules {
   /// Adds the patterns of a file, skipping comments and empty lines. @throws invalid_argument.
   void add_lines(std::string_view text);
 
-  /// Whether the path, or a folder above it, is ignored.
+  /// Whether the path, or a folder above it, is ignored. A conflict copy is ignored only if its original is.
   [[nodiscard]] bool matches(const std::string& path, bool is_folder) const;
 
  private:
+  [[nodiscard]] bool has_rule_for(const std::string& path, bool is_folder) const;
+
   struct rule {
     std::vector<std::string> parts;
     bool is_exception = false;

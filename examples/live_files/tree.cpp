@@ -37,6 +37,18 @@ std::string conflict_name(const std::string& name, node_id author, index_t at) {
   return stem + end;
 }
 
+std::string original_of(std::string path) {
+  for (std::size_t at = path.find(mark); at != std::string::npos; at = path.find(mark, at)) {
+    const std::size_t end = path.find_first_not_of("0123456789 ", at + mark.size());
+    if (end != std::string::npos && path[end] == ')') {
+      path.erase(at, end + 1 - at);
+    } else {
+      ++at;
+    }
+  }
+  return path;
+}
+
 bool is_path(const std::string& text) {
   if (text.find('\0') != std::string::npos) return false;
   for (std::size_t begin = 0; begin <= text.size();) {

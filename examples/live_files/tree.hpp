@@ -152,5 +152,7 @@ inline bool is_within(const std::string& path, const std::string& top) {
 
 /// "notes (conflict node2 1234).txt": at most 255 bytes long, as a name must be.
 std::string conflict_name(const std::string& name, node_id author, index_t at);
+/// The path without what conflict_name() has added to its parts.
+std::string original_of(std::string path);
 
 }  // namespace lockstep::live_files
