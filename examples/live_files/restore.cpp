@@ -1,5 +1,6 @@
 #include "live_files/restore.hpp"
 
+#include "common/values.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/outbox.hpp"
 #include "live_files/reading.hpp"
@@ -36,6 +37,23 @@ std::deque<edit> edits_back_to(const machine& files, index_t at, const std::stri
 
 bool puts_file(const edit& one) { return one.is && one.is->kind == item_kind::file; }
 wanted_content content_of(const edit& one) { return {one.is->hash, one.is->size, one.path, one.is->author}; }
+
+/// The room that the history needs for the contents that these edits take out of the folder.
+std::uint64_t bytes_to_undo(const tree& now, const std::deque<edit>& edits) {
+  std::map<content_hash, std::pair<std::size_t, std::uint64_t>> leaving;  // how many files, and their size
+  for (const edit& each : edits) {
+    const item* const old = now.find(each.path);
+    if (old && old->kind == item_kind::file) leaving[old->hash] = {leaving[old->hash].first + 1, old->size};
+  }
+  for (const edit& each : edits) {
+    if (puts_file(each)) leaving.erase(each.is->hash);
+  }
+  std::uint64_t bytes = 0;
+  for (const auto& [hash, files] : leaving) {
+    if (files.first == now.count(hash)) bytes += store::room_for(files.second);
+  }
+  return bytes;
+}
 
 /// @return why the content is unavailable; empty if the edit can be proposed.
 awaitable<std::string> attach_content(transfers& contents, edit& to) {
@@ -75,8 +93,15 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
   result.at = *at;
   result.before = of.files.past().all().back().index;
 
-  // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
   std::deque<edit> left = edits_back_to(of.files, *at, asked.path);
+  if (const std::uint64_t bytes = bytes_to_undo(of.files.all(), left); bytes > of.options.history_bytes) {
+    result.refusal = "nothing was restored, because it could not be undone: the newer files need " +
+                     examples::format_size(static_cast<double>(bytes)) +
+                     " of --history. Raise that, restore single paths, or move those files away first";
+    co_return result;
+  }
+
+  // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
   for (const edit& each : left) {
     if (!puts_file(each)) continue;
     const wanted_content wanted = content_of(each);

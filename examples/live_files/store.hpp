@@ -50,6 +50,7 @@ class store {
   side_path temporary_with(bytes_view content);
   [[nodiscard]] static std::string partial_path(const content_hash& hash);
 
+  [[nodiscard]] static std::uint64_t room_for(std::uint64_t size) { return std::max<std::uint64_t>(size, 4096); }
   /// Drops contents, the oldest first, when those that are not needed take more than `most_bytes`.
   void trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of);
   /// Removes unfinished transfers that were last written before that time.
@@ -66,7 +67,7 @@ class store {
   struct entry {
     std::uint64_t size;
     std::int64_t since_ns;
-    [[nodiscard]] std::uint64_t bytes() const { return std::max<std::uint64_t>(size, 4096); }
+    [[nodiscard]] std::uint64_t bytes() const { return room_for(size); }
   };
   static std::string stored_path(const slot& at);
   void keep_if_whole(const std::string& partial);
