@@ -12,7 +12,10 @@
 #include <lockstep/raft/hard_state_file.hpp>
 
 #include <filesystem>
+#include <set>
+#include <tuple>
 
+#include <fcntl.h>
 #include <sys/stat.h>
 
 using namespace lockstep;
@@ -44,6 +47,16 @@ void check_founders(const live_files::node_options& with) {
   raft_replication::check_peers(with.peers, with.id, with.listen, founds);
 }
 
+/// Follows links. The paths need not exist.
+bool is_inside(const std::string& path, const std::string& top) {
+  const auto resolved = [](const std::string& it) {
+    std::error_code unreadable;  // opening the directory reports that
+    return std::filesystem::weakly_canonical(std::filesystem::absolute(it), unreadable);
+  };
+  const std::filesystem::path way = resolved(path).lexically_relative(resolved(top));
+  return !way.empty() && *way.begin() != "..";
+}
+
 void check(node_command& command) {
   live_files::node_options& with = command.node;
   if (with.id == 0) throw usage_error("--id is required");
@@ -53,8 +66,7 @@ void check(node_command& command) {
   std::filesystem::path folder = std::filesystem::absolute(with.folder).lexically_normal();
   if (!folder.has_filename()) folder = folder.parent_path();  // it was given with a slash at its end
   if (with.state.empty()) with.state = (folder.parent_path() / ".replication" / folder.filename()).string();
-  const auto way = std::filesystem::absolute(with.state).lexically_normal().lexically_relative(folder);
-  if (*way.begin() != "..") throw usage_error("--state " + with.state + ": must be outside of --folder");
+  if (is_inside(with.state, with.folder)) throw usage_error("--state " + with.state + ": must be outside of --folder");
   if (!command.ignore_file.empty()) read_patterns(command.ignore_file, with.ignored);
   try {
     for (const std::string& each : command.patterns) with.ignored.add(each);
@@ -70,10 +82,26 @@ void check(node_command& command) {
 }
 
 /// Files are renamed between the two directories.
-bool is_one_file_system(const std::string& a, const std::string& b) {
-  struct stat first {};
-  struct stat second {};
-  return ::stat(a.c_str(), &first) == 0 && ::stat(b.c_str(), &second) == 0 && first.st_dev == second.st_dev;
+bool is_one_mount(const std::string& a, const std::string& b) {
+  const auto mount_of = [](const std::string& path) {
+    struct statx of {};
+    (void)::statx(AT_FDCWD, path.c_str(), 0, STATX_MNT_ID, &of);
+    return std::tuple(of.stx_dev_major, of.stx_dev_minor, of.stx_mnt_id);
+  };
+  return mount_of(a) == mount_of(b);
+}
+
+/// The log has the content of small files, whatever their mode.
+void hide_from_other_users(const std::string& state) {
+  namespace fs = std::filesystem;
+  for (const char* const name : {"/raft", "/seen"})
+    fs::permissions(open_data_directory(state + name).path, fs::perms::owner_all);
+  const std::set<fs::path> own{file_paths::lock, "raft", "seen", "stage", "history"};
+  for (const fs::directory_entry& each : fs::directory_iterator(state)) {
+    if (!own.contains(each.path().filename())) return;  // others use this directory too
+  }
+  std::error_code not_the_owner;
+  fs::permissions(state, fs::perms::owner_all, not_the_owner);
 }
 
 awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& command) {
@@ -81,10 +109,14 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   const auto log = component_logger("live");
   const data_directory users = open_data_directory(options.folder);
   (void)open_data_directory(options.state);
-  if (!is_one_file_system(options.folder, options.state)) {
-    throw usage_error("--state " + options.state + ": must be on the file system of --folder");
+  if (!is_one_mount(options.folder, options.state)) {
+    throw usage_error(
+        "--state " + options.state +
+        ": must be on the file system of --folder, in the same mount. If the folder is a disk or a volume, "
+        "replicate a subfolder of it");
   }
   const real::file_lock only_process = raft::lock_node_directory(env, options.state);
+  hide_from_other_users(options.state);
   const std::unique_ptr<node> self = co_await node::open(env, options, log);
   std::optional<http_server> http;
   if (command.http) {
