@@ -4,8 +4,10 @@
 #include "live_files/ctl.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <set>
 
 namespace lockstep::live_files {
 namespace {
@@ -64,12 +66,29 @@ std::string describe(const json& one) {
   return text;
 }
 
+/// Empty if there is none.
+std::string first_unreadable(const json& one) {
+  const json skipped = one.value("skipped", json::object());
+  for (const auto& [path, why] : skipped.items()) {
+    if (why.get<std::string>().starts_with(unreadable)) return path + " " + why.get<std::string>();
+  }
+  return "";
+}
+
+/// The members that any node knows of, and that have not answered.
+std::set<node_id> members_left_out(const json& all) {
+  std::set<node_id> members;
+  for (const json& each : all) members.merge(each.value("peers", std::set<node_id>()));
+  for (const json& each : all) members.erase(each.value("id", node_id{0}));
+  return members;
+}
+
 /// Whether every node has placed every change that any node knows of.
 bool are_equal(const json& all) {
   for (const json& each : all) {
     if (each.contains("error") || each["leader"].is_null() || !each.value("trouble", "").empty()) return false;
     if (each["to_send"] != 0 || each["to_place"] != 0) return false;
-    if (each["applied"] != all.front()["applied"]) return false;
+    if (each["applied"] != all.front()["applied"] || !first_unreadable(each).empty()) return false;
   }
   return true;
 }
@@ -109,6 +128,15 @@ awaitable<void> verify(real::env& env, const ctl_command& command, exit_code& co
     write_out(is_there ? fmt::format("node {}: {} items, {}\n", each["id"].dump(), each["items"].dump(),
                                      each["sum"].get<std::string>())
                        : summary(each) + "\n");
+    if (const auto unread = each.value("unread", std::uint64_t{0})) {
+      code = exit_code::negative;
+      write_out(fmt::format("  and {} that it may not read, such as {}\n", unread, each.value("first_unread", "")));
+    }
+  }
+  const std::set<node_id> others = members_left_out(all);
+  if (code == exit_code::ok && !others.empty()) {
+    co_return write_out(fmt::format("the folders are equal on {} of {} members; not asked: node {}\n", all.size(),
+                                    all.size() + others.size(), fmt::join(others, ", ")));
   }
   write_out(code == exit_code::ok ? "the folders are equal\n" : "the folders differ, or a node is missing\n");
 }
@@ -123,7 +151,10 @@ awaitable<void> wait_until_equal(real::env& env, const ctl_command& command, exi
     times = are_equal(all) ? times + 1 : 0;
     if (times == 0 && env.now() >= deadline) {
       std::string text = "the folders are not equal yet";
-      for (const json& each : all) text += "; " + summary(each);
+      for (const json& each : all) {
+        const std::string stuck = first_unreadable(each);
+        text += "; " + summary(each) + (stuck.empty() ? "" : ", " + stuck);
+      }
       throw exit_error(exit_code::negative, text);
     }
     pause.expires_after(20ms);

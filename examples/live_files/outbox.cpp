@@ -61,7 +61,7 @@ awaitable<void> outbox::send_large(finding found) {
   try {
     is_ready = co_await prepare_large(found);
   } catch (const std::system_error& error) {
-    scanner_.retry(found.what.path, found.disk->size, "cannot be read: " + reason_of(error));
+    scanner_.retry(found.what.path, found.disk->size, unreadable + reason_of(error));
   }
   if (!is_ready) {
     of_.busy.erase(found.what.path);

@@ -11,6 +11,9 @@ namespace lockstep::live_files {
 
 inline constexpr const char* default_cluster = "live_files";
 
+/// How the reason begins for which a node has skipped a path that it should send.
+inline constexpr const char* unreadable = "cannot be read: ";
+
 /// Larger files travel beside the log, in blocks.
 inline constexpr std::size_t largest_inside = 128 * 1024;
 inline constexpr std::size_t block_bytes = 256 * 1024;

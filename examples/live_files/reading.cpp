@@ -83,7 +83,9 @@ awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ign
       all.add(encoded(one).view());
       ++sum.items;
     } catch (const std::system_error& error) {
+      if (error.code() == std::errc::cross_device_link) continue;
       if (error.code() != std::errc::permission_denied) throw;
+      if (++sum.unread == 1) sum.first_unread = path;
     }
   }
   sum.hash = all.result();

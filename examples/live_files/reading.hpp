@@ -33,6 +33,8 @@ awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::ui
 struct folder_sum {
   content_hash hash;
   std::uint64_t items = 0;
+  std::uint64_t unread = 0;  ///< paths that this process may not read
+  std::string first_unread;
 };
 awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ignored);
 

@@ -72,6 +72,9 @@ void node::serve_status() {
     told["id"] = options_.id;
     told["items"] = sum.items;
     told["sum"] = to_text(sum.hash);
+    told["unread"] = sum.unread;
+    told["first_unread"] = escape(sum.first_unread);
+    told["peers"] = self_.peers();
     out.body().append(as_bytes(told.dump()));
   });
 }
