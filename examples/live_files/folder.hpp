@@ -1,6 +1,7 @@
 // folder: the file operations that a node needs, on a real directory (posix_folder.hpp) or on a simulated one.
 //
-// Paths are relative, and no link is followed. Failures are thrown as system_error, unless a function returns them.
+// Paths are relative, and no link is followed. Failures are thrown as system_error, unless a function returns them. A
+// path at or below a mount fails with cross_device_link.
 #pragma once
 
 #include "live_files/tree.hpp"
@@ -20,7 +21,7 @@ namespace lockstep::live_files {
 /// The result of stat(). An equal stamp means an unchanged file, except within one tick of the clock.
 struct stamp {
   item_kind kind = item_kind::other;
-  std::uint32_t mode = 0;
+  std::uint32_t mode = 0;  ///< a file's has no set-user-ID and set-group-ID bits: its owner differs between the nodes
   std::uint64_t inode = 0;
   std::uint64_t size = 0;
   std::int64_t modified_ns = 0;
@@ -55,7 +56,6 @@ class folder {
  public:
   virtual ~folder() = default;
 
-  [[nodiscard]] virtual std::uint64_t inode() const = 0;
   /// Whether its path still leads to it.
   [[nodiscard]] virtual bool is_there() const = 0;
 
@@ -75,6 +75,9 @@ class folder {
   virtual void make_link(const std::string& path, const std::string& target) = 0;
   /// Sets the mode and the modification time.
   virtual void set_attributes(const std::string& path, const item& as) = 0;
+  /// Gives an item the owner, group and ACL of the one that it will replace, or those that its new parent gives, as far
+  /// as this process may. @param to  a folder on the same file system.
+  virtual void inherit_access(const std::string& path, const folder& to, const std::string& to_path) = 0;
   /// Atomic. @param to  a folder on the same file system.
   virtual std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) = 0;
   /// Removes a file, a link or an empty folder.

@@ -214,6 +214,8 @@ void inbox::move_in(const ready_item& one) {
   // A version that was superseded during the sync is placed all the same: a file that changes all the time must arrive.
   const bool is_newer = wanted && (!known || known->version < one.is.version);
   if (!is_newer || !needs_change(path)) return of_.contents.keep(one.is.hash, one.at.path, one.content);
+  const bool is_renamed = one.content == store::use::kept;
+  if (!is_renamed) of_.state.inherit_access(one.at.path, of_.users, path);
   of_.state.set_attributes(one.at.path, one.is);
   const stamp placed = of_.state.look(one.at.path).value_or(stamp());
   const placement result = move_into(of_.users, path, one.at, known);

@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 namespace lockstep::live_files {
@@ -45,16 +46,24 @@ timespec to_timespec(std::int64_t ns) {
   return {seconds.count(), (std::chrono::nanoseconds(ns) - seconds).count()};
 }
 
+std::uint32_t replicated_bits(item_kind of, std::uint32_t mode) {
+  return of == item_kind::link ? 0 : mode & (of == item_kind::file ? 01777U : 07777U);
+}
+
+/// @param name  "" or ".": the descriptor itself, which may be a mount.
 std::optional<stamp> stamp_at(int directory, const char* name) {
   struct statx of {};
   if (is_missing(::statx(directory, name, AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, &of))) {
     return std::nullopt;
   }
+  const bool is_itself = *name == 0 || std::string_view(name) == ".";
+  if (!is_itself && (of.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0)
+    throw std::system_error(std::make_error_code(std::errc::cross_device_link));
   stamp made;
   if (S_ISREG(of.stx_mode)) made.kind = item_kind::file;
   if (S_ISDIR(of.stx_mode)) made.kind = item_kind::folder;
   if (S_ISLNK(of.stx_mode)) made.kind = item_kind::link;
-  made.mode = made.kind == item_kind::link ? 0 : of.stx_mode & 07777U;
+  made.mode = replicated_bits(made.kind, of.stx_mode);
   made.inode = of.stx_ino;
   made.born_ns = (of.stx_mask & STATX_BTIME) != 0 ? to_ns(of.stx_btime) : 0;
   if (made.kind == item_kind::folder) return made;
@@ -107,6 +116,21 @@ class posix_open_file final : public open_file {
   asio::thread_pool& syncing_;
 };
 
+constexpr const char* access_acl = "system.posix_acl_access";
+constexpr const char* default_acl = "system.posix_acl_default";
+
+/// Empty: there is none, or it cannot be read.
+std::string acl_of(int fd, const char* which) {
+  const ssize_t size = ::fgetxattr(fd, which, nullptr, 0);
+  std::string acl(static_cast<std::size_t>(std::max<ssize_t>(size, 0)), '\0');
+  if (!acl.empty() && ::fgetxattr(fd, which, acl.data(), acl.size()) != size) acl.clear();
+  return acl;
+}
+
+void set_acl(int fd, const char* which, const std::string& acl) {
+  (void)(acl.empty() ? ::fremovexattr(fd, which) : ::fsetxattr(fd, which, acl.data(), acl.size(), 0));
+}
+
 /// Lets the owner write to a read-only folder while this lives.
 class write_permit {
  public:
@@ -131,7 +155,6 @@ class posix_folder final : public folder {
     if (self_.get() < 0 || ::fstat(self_.get(), &opened_) != 0) throw std::system_error(error_of(-1), root_);
   }
 
-  [[nodiscard]] std::uint64_t inode() const override { return opened_.st_ino; }
   [[nodiscard]] bool is_there() const override {
     struct stat found {};
     return ::stat(root_.c_str(), &found) == 0 && found.st_ino == opened_.st_ino && found.st_dev == opened_.st_dev;
@@ -191,9 +214,34 @@ class posix_folder final : public folder {
   void set_attributes(const std::string& path, const item& as) override {
     if (as.kind == item_kind::link) return;
     const entry at = need(path);
-    must(::fchmodat(at.parent, at.name, as.mode, 0));
+    must(::fchmodat(at.parent, at.name, replicated_bits(as.kind, as.mode), 0));
     const std::array<timespec, 2> times{timespec{0, UTIME_OMIT}, to_timespec(as.modified_ns)};
     if (as.kind == item_kind::file) must(::utimensat(at.parent, at.name, times.data(), AT_SYMLINK_NOFOLLOW));
+  }
+  void inherit_access(const std::string& path, const folder& to, const std::string& to_path) override {
+    const entry own = need(path);
+    const std::optional<entry> target = dynamic_cast<const posix_folder&>(to).find(to_path);
+    struct stat is {};
+    struct stat model {};
+    if (!target || ::fstatat(own.parent, own.name, &is, AT_SYMLINK_NOFOLLOW) != 0) return;
+    const bool replaces = ::fstatat(target->parent, target->name, &model, AT_SYMLINK_NOFOLLOW) == 0 &&
+                          (model.st_mode & S_IFMT) == (is.st_mode & S_IFMT);
+    if (!replaces) {
+      must(::fstat(target->parent, &model));
+      model.st_uid = ::geteuid();
+      if ((model.st_mode & S_ISGID) == 0) model.st_gid = ::getegid();
+    }
+    if (!S_ISLNK(is.st_mode)) {
+      const unique_fd item(::openat(own.parent, own.name, reading));
+      const unique_fd source(::openat(target->parent, replaces ? target->name : ".", reading));
+      const std::string acl = acl_of(source.get(), replaces ? access_acl : default_acl);
+      set_acl(item.get(), access_acl, acl);
+      if (S_ISDIR(is.st_mode)) set_acl(item.get(), default_acl, acl_of(source.get(), default_acl));
+    }
+    if (is.st_uid == model.st_uid && is.st_gid == model.st_gid) return;
+    for (const uid_t owner : {model.st_uid, is.st_uid}) {  // only root may change the owner
+      if (::fchownat(own.parent, own.name, owner, model.st_gid, AT_SYMLINK_NOFOLLOW) == 0) return;
+    }
   }
   std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) override {
     const std::optional<entry> a = find(path);
@@ -245,7 +293,7 @@ class posix_folder final : public folder {
     entry at{self_.get(), ".", unique_fd()};
     std::size_t begin = 0;
     if (const std::size_t last = path.rfind('/'); last != std::string::npos) {
-      const open_how how{O_PATH | O_DIRECTORY | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS};
+      const open_how how{O_PATH | O_DIRECTORY | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
       const auto fd =
           static_cast<int>(::syscall(SYS_openat2, at.parent, path.substr(0, last).c_str(), &how, sizeof how));
       if (fd >= 0) return entry{fd, path.c_str() + last + 1, unique_fd(fd)};
@@ -253,6 +301,7 @@ class posix_folder final : public folder {
     // Walks the path part by part: to find the error, for paths beyond PATH_MAX, and before Linux 5.6.
     for (std::size_t slash = 0; (slash = path.find('/', begin)) != std::string::npos; begin = slash + 1) {
       const std::string part = path.substr(begin, slash - begin);
+      if (!stamp_at(at.parent, part.c_str())) return std::nullopt;
       at.parent = ::openat(at.parent, part.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
       if (is_missing(at.parent)) return std::nullopt;
       at.owned = unique_fd(at.parent);

@@ -26,7 +26,8 @@ std::string replica::begin() {
   seen& known = space_.known;
   std::string refilled;
   if (!known.all().empty() && space_.users.list("").empty()) refilled = "empty";
-  if (!known.all().empty() && known.root_inode() != space_.users.inode()) refilled = "not the folder that it was";
+  if (!known.all().empty() && !known.describes(space_.users)) refilled = "not the folder that it was";
+  is_replaced_ = !refilled.empty();
   // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
   const seen::items before = known.all();
   for (const auto& [path, each] : before) {
@@ -58,9 +59,22 @@ awaitable<void> replica::start() {
     if (each.before) unknown.erase(each.before->hash);
   }
   for (const content_hash& each : unknown) transfers_.pin(each);
+  if (is_replaced_) expect_old_versions();
   space_.tasks.spawn(out_.run());
   space_.tasks.spawn(in_.run());
   co_await keep_house();
+}
+
+// The new folder may be a backup.
+void replica::expect_old_versions() {
+  const auto& events = space_.files.past().all();
+  for (auto each = events.rbegin(); each != events.rend(); ++each) {
+    try {
+      if (each->before && space_.users.look(each->path)) space_.maybe_restored.emplace(each->path, *each->before);
+    } catch (const std::system_error&) {
+      // The scanner reports this path.
+    }
+  }
 }
 
 awaitable<void> replica::close() {

@@ -34,6 +34,7 @@ class replica {
 
  private:
   awaitable<void> start();
+  void expect_old_versions();
   awaitable<void> keep_house();
   [[nodiscard]] missing_files missing_up_to(index_t index) const;
   [[nodiscard]] store::worth worth_of(const content_hash& hash) const;
@@ -44,6 +45,7 @@ class replica {
   outbox out_;
   inbox in_;
   const std::unique_ptr<bell> pause_;
+  bool is_replaced_ = false;
 };
 
 }  // namespace lockstep::live_files

@@ -104,10 +104,19 @@ void scanner::find_present(batch& into) {
     try {
       if (std::optional<finding> found = compare(taken.key(), taken.mapped())) collect(std::move(*found), into);
     } catch (const std::system_error& error) {
-      skipped_[taken.key()] = "cannot be read: " + error.code().message();
+      skip(taken.key(), error.code());
     }
     each = due_.upper_bound(taken.key());
   }
+}
+
+void scanner::skip(const std::string& path, std::error_code why) {
+  if (why != std::errc::cross_device_link) {
+    skipped_[path] = unreadable + why.message();
+    return;
+  }
+  skipped_[path] = of_.ignores(path, item_kind::folder) ? "ignored" : "another file system is mounted here";
+  of_.known.erase(path);  // so that it does not count as deleted when the mount is gone
 }
 
 void scanner::descend(const std::string& path) {
@@ -216,6 +225,7 @@ bool scanner::needs_content(const edit& of) {
 
 bool scanner::is_edit(const finding& found) {
   const std::optional<index_t> version = earlier_version(found);
+  of_.maybe_restored.erase(found.what.path);
   if (!version) return true;
   of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
   of_.put_in_place(found.what.path);
@@ -229,6 +239,10 @@ std::optional<index_t> scanner::earlier_version(const finding& found) const {
   const item* const agreed = of_.files.all().find(path);
   if (agreed && agreed->looks_like(is)) return agreed->version;
   const known_item* const known = of_.known.find(path);
+  // Archives round the times, so only the content counts.
+  for (auto [old, end] = of_.maybe_restored.equal_range(path); old != end && !known; ++old) {
+    if (old->second.has_content_of(is) && !(agreed && agreed->has_content_of(is))) return old->second.version;
+  }
   const bool is_same_file = known && known->disk.is_same_file(*found.disk) && known->disk.mode == is.mode;
   if (is_same_file && known->hash == is.hash) return known->version;
   index_t version = 0;

@@ -58,6 +58,7 @@ class scanner {
   std::optional<finding> read_file(finding found, const due_path& why);
   bool is_renamed(finding& found);
   std::optional<finding> find_removal(const std::string& path);
+  void skip(const std::string& path, std::error_code why);
   void descend(const std::string& path);
   bool waits_for_children(const std::string& path);
   [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;

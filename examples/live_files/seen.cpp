@@ -40,7 +40,7 @@ void seen::take(const record& next) {
     if (std::exchange(boot_id_, next.boot_id) != next.boot_id) {
       for (const auto& [each, round] : unsynced_) in_doubt_.insert(each);
     }
-    root_inode_ = next.now ? next.now->disk.inode : 0;
+    root_ = next.now ? next.now->disk : stamp();
     durable_round_ = next.round;
     std::erase_if(unsynced_, [this](const auto& each) { return each.second <= durable_round_; });
     return;
@@ -66,13 +66,19 @@ void seen::write(record next) {
 
 seen::record seen::root_record() const {
   known_item root;
-  root.disk.inode = root_inode_;
+  root.disk = root_;
   return {"", root, upto_, durable_round_, boot_id_, false};
+}
+
+bool seen::describes(const folder& it) const {
+  stamp was = root_;
+  was.kind = item_kind::folder;  // 0.2.0 stored only the inode
+  return was.is_same_file(it.look("").value_or(stamp()));
 }
 
 void seen::begin(const folder& of) {
   record root = root_record();
-  root.now->disk.inode = of.inode();
+  root.now->disk = of.look("").value_or(stamp());
   root.boot_id = of.boot_id();
   write(root);
 }

@@ -44,8 +44,8 @@ class seen {
 
   /// How far the group's log was applied at the last record. An older tree must not be compared with this.
   [[nodiscard]] index_t upto() const noexcept { return upto_; }
-  /// The inode of the folder that the records describe; 0 if there are no records.
-  [[nodiscard]] std::uint64_t root_inode() const noexcept { return root_inode_; }
+  /// Whether the records are about this folder, and not about an earlier one at its path.
+  [[nodiscard]] bool describes(const folder& it) const;
 
   /// A path stays in doubt until its next set() or erase().
   [[nodiscard]] bool is_in_doubt(const std::string& path) const { return in_doubt_.contains(path); }
@@ -69,7 +69,7 @@ class seen {
   items items_;
   std::set<std::pair<content_hash, std::string>> files_;
   std::set<std::pair<std::uint64_t, std::string>> inodes_;
-  std::uint64_t root_inode_ = 0;
+  stamp root_;
   index_t upto_ = 0;
 
   std::string boot_id_;

@@ -43,7 +43,6 @@ class memory_disk::directory final : public folder {
  public:
   directory(memory_disk& on, std::string root) : disk_(on), root_(std::move(root)) {}
 
-  [[nodiscard]] std::uint64_t inode() const override { return need("")->is.inode; }
   [[nodiscard]] bool is_there() const override { return true; }
   [[nodiscard]] std::optional<stamp> look(const std::string& path) const override {
     const inode_ptr found = disk_.find(full(path));
@@ -80,6 +79,7 @@ class memory_disk::directory final : public folder {
     is.modified_ns = as.modified_ns;
     is.changed_ns = disk_.tick();
   }
+  void inherit_access(const std::string&, const folder&, const std::string&) override {}  // it has one user
   std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) override {
     if (&to != this) disk_.before_move(this == disk_.users_.get() ? path : to_path);
     const std::string a = full(path);

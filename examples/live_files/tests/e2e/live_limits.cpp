@@ -1,6 +1,8 @@
 // live_node without permission, without room and without watches, each in a user namespace of the test's own.
 #include "support/live_group.hpp"
 
+#include <gmock/gmock.h>
+
 namespace lockstep::e2e {
 namespace {
 
@@ -22,6 +24,10 @@ TEST_F(live_limits, what_cannot_be_read_is_named_stops_nothing_else_and_is_not_d
   shell("echo s >secret; chmod 0 secret node1/closed; mv secret node1; echo ok >node1/next");
   expect_status("secret: skipped, cannot be read: Permission denied");
   EXPECT_TRUE(comes_true([&] { return read(2, "next") == "ok\n"; }));
+  const run_result verified = ctl({"verify"});
+  EXPECT_EQ(verified.code, 1);
+  EXPECT_THAT(verified.out, testing::HasSubstr("and 2 that it may not read, such as closed"));
+  EXPECT_EQ(ctl({"wait", "--timeout", "200ms"}).code, 1);
   ASSERT_TRUE(start_confined("-U", "true"));
   expect_status("closed/f: skipped, cannot be read");
   settle("chmod 700 node1/secret node1/closed");
@@ -56,6 +62,29 @@ TEST_F(live_limits, a_node_without_room_reports_how_much_it_lacks_and_gets_the_o
   shell("rm " + inside + "/filler");
   EXPECT_EQ(ctl({"wait", "--timeout", "240s"}).code, 0);
   EXPECT_EQ(shell("diff -r node3 " + inside + "/node1; cat node3/small"), "new\n");
+}
+
+TEST_F(live_limits, a_mount_is_skipped_and_deletes_nothing_when_it_comes_or_goes) {
+  start_all();
+  settle("mkdir node1/photos disk; echo 1 >node1/photos/shared; echo 2 >disk/local; echo 3 >node1/other");
+  if (!start_confined("-Urm", "mount --bind " + directory() + "/disk " + at(1, "photos")))
+    GTEST_SKIP() << "no mount namespaces";
+  expect_status("photos: skipped, another file system is mounted here");
+  write(1, "other", "4");
+  EXPECT_TRUE(comes_true([&] { return read(2, "other") == "4"; }));
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("ls node2/photos disk"), "disk:\nlocal\n\nnode2/photos:\nshared\n");
+}
+
+TEST_F(live_limits, a_folder_that_is_a_bind_mount_is_refused_with_advice) {
+  if (run({"unshare", "-Urm", "true"}).code != 0) GTEST_SKIP() << "no mount namespaces";
+  shell("mkdir node1");
+  const run_result refused =
+      run({"unshare", "-Urm", "sh", "-ec", "mount --bind $1 $1; exec $0 --folder $1 --id 1 --join --listen $2:1",
+           test::bin_directory() + "/live_node", folder(1), host()});
+  EXPECT_EQ(refused.code, 2);
+  EXPECT_THAT(refused.err, testing::HasSubstr("replicate a subfolder"));
 }
 
 TEST_F(live_limits, with_too_few_watches_a_node_names_the_sysctl_and_polls) {

@@ -1,0 +1,107 @@
+// Replication loses no user's file, and changes no user's access.
+#include "support/live_group.hpp"
+
+#include <gmock/gmock.h>
+
+#include <sys/xattr.h>
+#include <unistd.h>
+
+namespace lockstep::e2e {
+namespace {
+
+class live_safety : public testing::Test, protected live_group {
+ protected:
+  void stop(id which) {
+    node(which).signal(SIGTERM);
+    EXPECT_EQ(node(which).wait_exit(), 0);
+  }
+  [[nodiscard]] std::string acl_of(const std::string& path, const char* which) const {
+    std::string acl(256, '\0');
+    const ssize_t size = ::getxattr(at(1, path).c_str(), which, acl.data(), acl.size());
+    return acl.substr(0, size < 0 ? 0 : static_cast<std::size_t>(size));
+  }
+};
+
+TEST_F(live_safety, a_folder_from_a_backup_deletes_and_reverts_nothing) {
+  start_all();
+  settle("echo old >node1/doc; mkdir node1/dropped; echo 1 >node1/dropped/f; yes | head -c 1M >node1/large");
+  shell("tar cf backup.tar node2");
+  settle("echo new >node1/doc; echo new >node1/later; rm -r node1/dropped; echo more >>node1/large");
+  stop(2);
+  shell("rm -r node2; tar xf backup.tar; echo mine >node2/own");  // ext4 tends to reuse the inode number
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("ls node1; cat node1/doc; tail -n 1 node1/large"), "doc\nlarge\nlater\nown\nnew\nmore\n");
+  settle("mkdir node2/dropped; echo 1 >node2/dropped/f; echo old >node2/doc");
+  EXPECT_EQ(shell("cat node1/dropped/f node1/doc"), "1\nold\n") << "from now on these are edits";
+}
+
+TEST_F(live_safety, a_restore_that_could_not_be_undone_is_refused) {
+  start_all({"--history", "1MiB"});
+  settle("echo a >node1/a");
+  const std::string before = history().back()["index"].dump();
+  settle("yes | head -c 2M >video; mv video node1");
+  const run_result refused = ctl({"restore", "--at", before});
+  EXPECT_EQ(refused.code, 1);
+  EXPECT_THAT(refused.err, testing::HasSubstr("could not be undone"));
+  const std::string with_video = history().back()["index"].dump();
+  settle("mv node1/video node1/film");
+  EXPECT_EQ(ctl({"restore", "--at", with_video}).code, 0) << "the content stays in the folder";
+  expect_equal();
+  EXPECT_EQ(shell("ls node2"), "a\nvideo\n");
+}
+
+TEST_F(live_safety, a_conflict_copy_is_placed_whatever_the_patterns_say_of_its_name) {
+  const std::vector<std::string> only_notes{"--ignore", "*", "--ignore", "!notes.txt"};
+  start_all(only_notes);
+  settle("echo base >node1/notes.txt");
+  stop(2);
+  shell("echo one >node1/notes.txt; echo two >node2/notes.txt");
+  ASSERT_TRUE(comes_true([&] { return read(3, "notes.txt") == "one\n"; }));
+  start(2, only_notes);
+  expect_equal();
+  EXPECT_EQ(shell("cat node3/* | sort"), "one\ntwo\n");
+  EXPECT_THAT(ctl_of(1, {"verify"}).out, testing::HasSubstr("on 1 of 3 members; not asked: node 2, 3"));
+}
+
+TEST_F(live_safety, the_state_is_private_and_outside_of_the_folder) {
+  shell("mkdir -p -m 755 .replication/node1/raft node2");
+  start(1);
+  EXPECT_EQ(shell("stat -c %a .replication/node1 .replication/node1/raft"), "700\n700\n");
+  shell("ln -s node2 link");
+  const run_result refused = run({test::bin_directory() + "/live_node", "--id", "2", "--join", "--listen",
+                                  host() + ":1", "--folder", directory() + "/link", "--state", at(2, "state")});
+  EXPECT_THAT(refused.err, testing::HasSubstr("must be outside of --folder"));
+}
+
+TEST_F(live_safety, files_keep_their_local_owner_and_get_their_folders_group) {
+  if (::geteuid() != 0) GTEST_SKIP() << "only root can give files away";
+  shell("mkdir node3; chgrp 1000 node3; chmod 2775 node3");
+  start_all();
+  settle("echo a >f; chown 1001:1002 f; chmod 4755 f; mv f node1");
+  EXPECT_EQ(shell("stat -c '%u %g %a' node?/f"), "1001 1002 4755\n0 0 755\n0 1000 755\n");
+  settle("echo b >>node2/f");
+  settle("mv node2/f node2/g");
+  EXPECT_EQ(shell("stat -c '%u %g %a' node?/g"), "1001 1002 755\n0 0 755\n0 1000 755\n");
+}
+
+TEST_F(live_safety, files_keep_their_local_acl_and_get_their_folders) {
+  // Version 2. Each entry is a tag, the rights and an id: owner rwx, this user rw, group r, mask rwx, others nothing.
+  const std::uint32_t entries[] = {2, 0x70001, ~0U, 0x60002, ::geteuid(), 0x40004, ~0U, 0x70010, ~0U, 0x20, ~0U};
+  constexpr const char* of_item = "system.posix_acl_access";
+  constexpr const char* for_children = "system.posix_acl_default";
+  shell("mkdir node1");
+  if (::setxattr(folder(1).c_str(), for_children, entries, sizeof entries, 0) != 0) GTEST_SKIP() << "no ACLs";
+  start_all();
+  settle("mkdir node2/d; echo a >node2/d/f");
+  EXPECT_EQ(acl_of("d", for_children), acl_of("", for_children));
+  const std::string inherited = acl_of("d/f", of_item);
+  EXPECT_EQ(inherited.size(), sizeof entries);
+  ASSERT_EQ(::removexattr(at(1, "d").c_str(), for_children), 0);
+  settle("echo b >>node2/d/f; echo c >node2/d/g");
+  EXPECT_EQ(acl_of("d/f", of_item), inherited);
+  EXPECT_EQ(acl_of("d/g", of_item), "");
+}
+
+}  // namespace
+}  // namespace lockstep::e2e
