@@ -93,15 +93,8 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
   result.at = *at;
   result.before = of.files.past().all().back().index;
 
-  std::deque<edit> left = edits_back_to(of.files, *at, asked.path);
-  if (const std::uint64_t bytes = bytes_to_undo(of.files.all(), left); bytes > of.options.history_bytes) {
-    result.refusal = "nothing was restored, because it could not be undone: the newer files need " +
-                     examples::format_size(static_cast<double>(bytes)) +
-                     " of --history. Raise that, restore single paths, or move those files away first";
-    co_return result;
-  }
-
   // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
+  std::deque<edit> left = edits_back_to(of.files, *at, asked.path);
   for (const edit& each : left) {
     if (!puts_file(each)) continue;
     const wanted_content wanted = content_of(each);
@@ -110,6 +103,12 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
   }
   if (!result.failed.empty()) {
     result.refusal = "old versions are missing, so nothing was restored; start all nodes, or restore single paths";
+    co_return result;
+  }
+  if (const std::uint64_t bytes = bytes_to_undo(of.files.all(), left); bytes > of.options.history_bytes) {
+    result.refusal = "nothing was restored, because it could not be undone: the newer files need " +
+                     examples::format_size(static_cast<double>(bytes)) +
+                     " of --history. Raise that, restore single paths, or move those files away first";
     co_return result;
   }
   for (const edit& each : left) {
