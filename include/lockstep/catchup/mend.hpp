@@ -12,8 +12,10 @@
 
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/catchup/detail/copy_exchange.hpp"
+#include "lockstep/log/append_log.hpp"
 #include "lockstep/rpc/server.hpp"
 
+#include <algorithm>
 #include <exception>
 #include <limits>
 #include <map>
@@ -225,7 +227,7 @@ class log_mender {
   awaitable<void> move_away() {
     std::error_code ec;
     const std::vector<std::string> present = env_.list(options_.directory, ec);
-    const auto has = [&](const std::string& name) { return std::ranges::count(present, name) != 0; };
+    const auto has = [&](const std::string& name) { return std::count(present.begin(), present.end(), name) != 0; };
     int number = 1;
     while (has("damaged-" + std::to_string(number))) ++number;
     const std::string kept = file_paths::join(options_.directory, "damaged-" + std::to_string(number));
