@@ -3,6 +3,7 @@
 
 #include "scenarios.hpp"
 
+#include "lockstep/async/first_failure.hpp"
 #include "lockstep/raft/node.hpp"
 
 #include <algorithm>
@@ -160,18 +161,10 @@ inline awaitable<void> live(sim::env& on, slip& in, std::size_t i) {
   running.spawn(server.run());
   running.spawn(node->run());
   running.spawn(propose(on, in, i));
-  std::exception_ptr failure;
-  try {
-    co_await running.join();
-  } catch (...) {
-    failure = std::current_exception();
-  }
-  try {
-    co_await node->close();
-  } catch (const std::system_error&) {
-    // The error that ended the node is the root cause.
-  }
-  if (failure) std::rethrow_exception(failure);
+  first_failure steps;
+  co_await steps.of(running.join());
+  co_await steps.of(node->close());
+  steps.rethrow();
 }
 
 inline void start(slip& in, bool together) {
