@@ -8,6 +8,6 @@ lockstep_add_page(raft_node)
 lockstep_join_files(raft_node)
 target_link_libraries(raft_node PRIVATE raft_replication)
 
-add_executable(raft_ctl ctl_ask.cpp ctl_bench.cpp ctl_pairs.cpp ctl_watch.cpp raft_ctl.cpp result_file.cpp)
+add_executable(raft_ctl ctl_ask.cpp ctl_bench.cpp ctl_pairs.cpp ctl_watch.cpp raft_ctl.cpp)
 target_link_libraries(raft_ctl PRIVATE raft_replication lockstep_examples_load)
 lockstep_join_files(raft_ctl)

@@ -1,4 +1,4 @@
-#include "raft_replication/result_file.hpp"
+#include "common/result_file.hpp"
 
 #include "common/exit_codes.hpp"
 #include "common/output.hpp"
@@ -15,14 +15,12 @@
 #include <system_error>
 #include <utility>
 
-namespace lockstep::raft_replication {
+namespace lockstep::examples {
 
-using examples::exit_code;
-using examples::exit_error;
 
 namespace {
 
-std::string words_of(int error) { return examples::describe(std::error_code(error, std::generic_category())); }
+std::string errno_text(int error) { return describe(std::error_code(error, std::generic_category())); }
 
 }  // namespace
 
@@ -37,7 +35,7 @@ result_file::result_file(std::string path) : path_(std::move(path)) {
   fd_ = ::open(opened.c_str(), O_WRONLY | O_CLOEXEC | (is_special ? 0 : O_CREAT | O_TRUNC), 0666);
   if (fd_ < 0) {
     unfinished_.clear();
-    throw examples::usage_error(fmt::format("--file: cannot write {}: {}", path_, words_of(errno)));
+    throw usage_error(fmt::format("--file: cannot write {}: {}", path_, errno_text(errno)));
   }
   struct stat before {};
   if (!is_special && ::stat(path_.c_str(), &before) == 0) (void)!::fchmod(fd_, before.st_mode & 07777);
@@ -49,11 +47,11 @@ result_file::~result_file() {
 }
 
 void result_file::fail(int error) const {
-  throw exit_error(exit_code::failure, fmt::format("cannot write {}: {}", path_, words_of(error)));
+  throw exit_error(exit_code::failure, fmt::format("cannot write {}: {}", path_, errno_text(error)));
 }
 
 void result_file::write(std::string_view bytes) {
-  if (fd_ < 0) return examples::write_out(bytes);
+  if (fd_ < 0) return write_out(bytes);
   while (!bytes.empty()) {
     const ssize_t count = ::write(fd_, bytes.data(), bytes.size());
     if (count < 0 && errno == EINTR) continue;
@@ -63,7 +61,7 @@ void result_file::write(std::string_view bytes) {
 }
 
 void result_file::finish() {
-  if (fd_ < 0) return examples::flush_out();
+  if (fd_ < 0) return flush_out();
   const bool is_file = !unfinished_.empty();
   if (is_file && ::fsync(fd_) != 0) fail(errno);
   if (::close(std::exchange(fd_, -1)) != 0) fail(errno);
@@ -71,4 +69,4 @@ void result_file::finish() {
   unfinished_.clear();
 }
 
-}  // namespace lockstep::raft_replication
+}  // namespace lockstep::examples
