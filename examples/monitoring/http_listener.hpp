@@ -20,6 +20,8 @@ class http_exchange {
   virtual ~http_exchange() = default;
 
   [[nodiscard]] virtual std::string_view verb() const = 0;
+  /// The path and the query, as they were sent.
+  [[nodiscard]] virtual const std::string& target() const = 0;
   /// Both are decoded. @throws bad_request.
   [[nodiscard]] virtual std::string path() const = 0;
   [[nodiscard]] virtual std::map<std::string, std::string> query() const = 0;
@@ -27,6 +29,8 @@ class http_exchange {
   [[nodiscard]] virtual std::string header(std::string_view name) const = 0;
   [[nodiscard]] virtual bool accepts_zstd() const = 0;
   [[nodiscard]] virtual const std::string& body() const = 0;
+  /// Whether the client has closed the connection, or its sending half. It costs a system call.
+  [[nodiscard]] virtual bool has_client_left() const = 0;
 
   /// The response's headers.
   std::map<std::string, std::string> headers{
@@ -43,10 +47,12 @@ class http_exchange {
 
 struct http_options {
   bool encrypts = true;                                ///< HTTPS, if the environment has certificates
-  std::size_t max_body_bytes = std::size_t{16} << 20;  ///< a larger request ends its connection
+  std::size_t max_body_bytes = std::size_t{16} << 20;  ///< a larger request gets 413
   /// Further connections wait to be accepted. A quarter of the process's descriptors is a second limit.
   std::size_t max_connections = 10'000;
-  duration read_timeout = std::chrono::minutes(1);  ///< for the next request to arrive whole
+  /// For the next request. Each byte of content gives back a millisecond, so an upload may take long if it keeps
+  /// flowing.
+  duration read_timeout = std::chrono::minutes(1);
 };
 
 /// Thread safety: none; everything on the environment's executor, which must belong to an io_context.
