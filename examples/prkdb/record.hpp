@@ -15,6 +15,7 @@
 #include "common/utf8.hpp"
 #include "prkdb/core/registry.hpp"
 
+#include <array>
 #include <charconv>
 #include <cmath>
 #include <limits>
@@ -55,6 +56,14 @@ void for_each_field(Visit visit) {
   std::apply([&](const auto&... each) { (visit(each.name, each.member), ...); }, record_of<T>::fields);
 }
 
+/// 0.1 for 0.1f, not 0.10000000149011612.
+inline double with_same_digits(float value) {
+  std::array<char, 32> text{};
+  const double made = json::parse(text.data(), std::to_chars(text.begin(), text.end(), value).ptr).get<double>();
+  const bool reads_back = std::abs(made) <= std::numeric_limits<float>::max() && static_cast<float>(made) == value;
+  return reads_back ? made : value;
+}
+
 /// @param structs  gets the paths of the structs, except in vectors, whose elements may have moved.
 template <class T>
 json write(const T& value, const path& at, std::vector<std::string>* structs) {
@@ -75,6 +84,7 @@ json write(const T& value, const path& at, std::vector<std::string>* structs) {
     return value;
   } else if constexpr (std::is_arithmetic_v<T>) {
     expect(std::isfinite(value), at, "a finite number");
+    if constexpr (std::is_same_v<T, float>) return with_same_digits(value);
     return value;
   } else {
     if (structs) structs->push_back(at.to_string());

@@ -9,8 +9,6 @@ namespace {
 
 auto order_of(const revision& one) { return std::tie(one.time, one.origin); }
 
-json fields_of(std::string_view value) { return value.empty() ? json::object() : json::parse(value); }
-
 bool has_seen(const key_history& in, const revision& one) {
   const auto last = in.seen.find(one.origin);
   return last != in.seen.end() && last->second >= one.time;
@@ -22,9 +20,9 @@ bool holds(const key_history& in, const revision& one) {
 }
 
 // A revision that was written under another strategy has changed all of its fields.
-std::map<std::string, std::uint64_t> times_of(const revision& one, const json& fields) {
+std::map<std::string, std::uint64_t> times_of(const revision& one, const field_texts& fields) {
   std::map<std::string, std::uint64_t> times = one.field_times;
-  for (const auto& field : fields.items()) times.emplace(field.key(), one.time);
+  for (const auto& [name, each] : fields) times.emplace(name, one.time);
   return times;
 }
 
@@ -33,12 +31,12 @@ void stamp_fields(revision& next, const std::vector<revision>& replaced, std::st
     for (const auto& [name, time] : times_of(each, fields_of(each.value)))
       next.field_times[name] = std::max(next.field_times[name], time);
   }
-  const json before = fields_of(visible);
-  const json after = fields_of(next.value);
-  for (const json* const side : {&before, &after}) {
-    for (const auto& field : side->items()) {
-      const std::string& name = field.key();
-      if (!before.contains(name) || !after.contains(name) || before[name] != after[name])
+  const field_texts before = fields_of(visible);
+  const field_texts after = fields_of(next.value);
+  for (const field_texts* const side : {&before, &after}) {
+    for (const auto& [name, each] : *side) {
+      if (!before.contains(name) || !after.contains(name) ||
+          !is_same_value(before.at(name).value, after.at(name).value))
         next.field_times[name] = next.time;
     }
   }
@@ -46,19 +44,19 @@ void stamp_fields(revision& next, const std::vector<revision>& replaced, std::st
 
 std::string newest_fields(const std::vector<revision>& all) {
   if (all.back().value.empty()) return {};
-  json merged = json::object();
+  field_texts merged;
   std::map<std::string, std::uint64_t> newest;
   for (const revision& each : all) {
     if (each.value.empty()) continue;
-    const json fields = fields_of(each.value);
+    const field_texts fields = fields_of(each.value);
     for (const auto& [name, time] : times_of(each, fields)) {
       if (time < newest[name]) continue;
       newest[name] = time;
       merged.erase(name);
-      if (fields.contains(name)) merged[name] = fields[name];
+      if (fields.contains(name)) merged[name] = fields.at(name);
     }
   }
-  return merged.dump();
+  return object_text(merged);
 }
 
 std::string chosen_by(const strategy::function& choose, const std::vector<revision>& all) {
@@ -68,7 +66,15 @@ std::string chosen_by(const strategy::function& choose, const std::vector<revisi
     if (!each.value.empty()) next.emplace(json::parse(each.value));
     chosen = &each == &all.front() ? next : choose(chosen, next);
   }
-  return chosen ? document_text(*chosen) : std::string();
+  if (!chosen) return {};
+  // The function has seen rounded numbers.
+  for (auto each = all.rbegin(); each != all.rend(); ++each) {
+    if (!each->value.empty() && json::parse(each->value) == *chosen) return each->value;
+  }
+  std::string text = document_text(*chosen);
+  check_document(text);
+  for (const revision& each : all) text = keep_unknown_fields(each.value, text, {});
+  return text;
 }
 
 }  // namespace

@@ -18,6 +18,10 @@ struct document_check : nlohmann::detail::json_sax_acceptor<json> {
   bool end_array() { return end_object(); }
   static bool parse_error(std::size_t /*at*/, const std::string& /*token*/, const json::exception& why) {
     const std::string text = why.what();
+    if (why.id == 406) throw error(fault::invalid, "the value has a number beyond 1.8e308; store it as a string");
+    if (text.find("invalid string: surrogate") != std::string::npos)
+      throw error(fault::invalid,
+                  "the value has half of a surrogate pair, as from a cut emoji; UTF-8 cannot hold that");
     throw error(fault::invalid, "the value is not JSON:" + text.substr(text.find(']') + 1, 200));
   }
 };
@@ -38,20 +42,6 @@ void check_document(std::string_view text) {
 
 std::string document_text(const json& value) try { return value.dump(); } catch (const json::type_error&) {
   throw error(fault::invalid, "the value has text that is not UTF-8");
-}
-
-std::string keep_unknown_fields(std::string_view old, std::string_view next,
-                                const std::vector<std::string>& pointers) try {
-  const json before = json::parse(old);
-  json after = json::parse(next);
-  for (const std::string& each : pointers) {
-    const json::json_pointer at(each);
-    if (!before.contains(at) || !before[at].is_object()) continue;
-    after.at(at).insert(before[at].begin(), before[at].end());
-  }
-  return after.dump();
-} catch (const json::exception& why) {
-  throw error(fault::invalid, std::string("cannot keep unknown fields: ") + why.what());
 }
 
 std::string one_line(std::string_view document) {

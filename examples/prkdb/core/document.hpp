@@ -1,6 +1,8 @@
 // A stored value is the text of a JSON object, exactly as its writer gave it.
 #pragma once
 
+#include "prkdb/core/exact_text.hpp"
+
 #include <nlohmann/json.hpp>
 
 #include <string>
@@ -18,9 +20,6 @@ void check_document(std::string_view text);
 
 /// @throws error: invalid, for text that is not UTF-8.
 std::string document_text(const json& value);
-
-/// `next`, with the fields of `old` that it lacks in the objects at these JSON pointers.
-std::string keep_unknown_fields(std::string_view old, std::string_view next, const std::vector<std::string>& pointers);
 
 /// Puts a checked document on one line, for embedding in other JSON. Numbers keep their digits.
 std::string one_line(std::string_view document);
