@@ -7,8 +7,12 @@ if(NOT ROCKSDB_LIBRARY OR NOT ZSTD_LIBRARY OR NOT absl_FOUND)
   return()
 endif()
 
+include(sources.cmake)
+foreach(part IN ITEMS core node http)
+  list(TRANSFORM prkdb_${part}_sources REPLACE "^prkdb/" "" OUTPUT_VARIABLE ${part}_sources)
+endforeach()
+
 # What needs no environment.
-file(GLOB core_sources CONFIGURE_DEPENDS core/*.cpp)
 add_library(prkdb_core STATIC ${core_sources})
 target_link_libraries(prkdb_core PUBLIC lockstep_examples_common PRIVATE absl::btree "${ROCKSDB_LIBRARY}" "${ZSTD_LIBRARY}")
 get_directory_property(asio_settings COMPILE_DEFINITIONS)  # another project's files must agree on them
@@ -16,11 +20,11 @@ target_compile_definitions(prkdb_core INTERFACE ${asio_settings})
 lockstep_join_files(prkdb_core)
 
 # What a program links with: for real::env, or for the simulator.
-file(GLOB node_sources CONFIGURE_DEPENDS node/*.cpp client.cpp replication_manager.cpp)
-add_library(prkdb_library STATIC ${node_sources} http/http_api.cpp http/metrics_server.cpp)
+add_library(prkdb_library STATIC ${node_sources} ${http_sources})
+add_library(lockstep::prkdb ALIAS prkdb_library)
 target_link_libraries(prkdb_library PUBLIC prkdb_core)
 lockstep_add_page(prkdb_library)
-lockstep_join_files(prkdb_library node ${node_sources} http/http_api.cpp http/metrics_server.cpp)
+lockstep_join_files(prkdb_library node ${node_sources} ${http_sources})
 
 add_library(prkdb_simulated STATIC EXCLUDE_FROM_ALL ${node_sources})
 target_link_libraries(prkdb_simulated PUBLIC prkdb_core lockstep_compiled_sim_raft)
@@ -28,8 +32,8 @@ target_compile_definitions(prkdb_simulated PUBLIC PRKDB_SIMULATED)
 lockstep_optimize_for_tests(prkdb_simulated)
 lockstep_join_files(prkdb_simulated)
 
-add_executable(prkdb program/bench.cpp program/client_commands.cpp program/demo.cpp program/main.cpp
-                     program/member_commands.cpp program/node_commands.cpp)
+file(GLOB program_sources CONFIGURE_DEPENDS program/*.cpp)
+add_executable(prkdb ${program_sources})
 target_link_libraries(prkdb PRIVATE prkdb_library lockstep_examples_load)
 lockstep_join_files(prkdb)
 

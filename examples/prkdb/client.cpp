@@ -70,8 +70,20 @@ awaitable<void> client::follow(const referral& named, duration limit) {
 }
 
 awaitable<std::string> client::call(method what, std::string arguments, duration wait) {
+  return call(what, std::move(arguments), wait, nullptr);
+}
+
+awaitable<std::optional<std::string>> client::call_if_known(method what, std::string arguments, duration wait) {
+  bool is_unknown = false;
+  std::optional<std::string> answer = co_await call(what, std::move(arguments), wait, &is_unknown);
+  if (is_unknown) answer.reset();
+  co_return answer;
+}
+
+awaitable<std::string> client::call(method what, std::string arguments, duration wait, bool* is_unknown) {
   const byte_buffer request = request_with(arguments);
-  const bool changes_data = what == method::write || what == method::promote || what == method::change_members;
+  const bool changes_data = what == method::write || what == method::write_with_version || what == method::promote ||
+                            what == method::change_members || what == method::configure;
   const bool seeks_leader = what == method::members || what == method::change_members;
   byte_buffer result;
   const time_point deadline = saturating_add(saturating_add(env_.now(), options_.timeout), wait);
@@ -83,6 +95,10 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
     const duration left = std::max(deadline - env_.now(), pause);
     const rpc_status ended = co_await over->call(static_cast<std::uint32_t>(what), request.view(), result, left);
     if (ended.ok()) co_return as_text(result.view());
+    if (is_unknown != nullptr && ended.code() == errc::unknown_method) {
+      *is_unknown = true;
+      co_return std::string();
+    }
     const error why = error_of(ended, changes_data);
     if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
     const bool may_retry = why.kind() == fault::unavailable || why.kind() == fault::not_leader;
@@ -115,6 +131,22 @@ awaitable<member_list> client::change_members(const member_change& wanted) {
 awaitable<write_token> client::write(const write_batch& batch) {
   const std::string answer = co_await call(method::write, to_bytes(batch));
   co_return from_bytes<write_token>(answer);
+}
+
+awaitable<versioned_write> client::write_with_version(const write_batch& batch) {
+  const std::optional<std::string> answer = co_await call_if_known(method::write_with_version, to_bytes(batch));
+  if (answer) co_return from_bytes<versioned_write>(*answer);
+  versioned_write made;
+  made.token = co_await write(batch);
+  for (const position& each : made.token.positions) made.version = std::max(made.version, each.index);
+  co_return made;
+}
+
+awaitable<void> client::renew_versions() { (void)co_await call_if_known(method::renew_versions, std::string()); }
+
+awaitable<database_settings> client::configure(const database_settings& changes) {
+  const std::string answer = co_await call(method::configure, to_bytes(changes));
+  co_return from_bytes<database_settings>(answer);
 }
 
 awaitable<page> client::scan(const scan_request& asked) {

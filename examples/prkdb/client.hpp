@@ -5,6 +5,7 @@
 
 #include "prkdb/core/endpoint.hpp"
 #include "prkdb/core/members.hpp"
+#include "prkdb/core/settings.hpp"
 #include "prkdb/environment.hpp"
 
 #include <memory>
@@ -23,6 +24,11 @@ struct client_options {
   duration timeout = std::chrono::seconds(10);
 };
 
+struct versioned_write {
+  write_token token;
+  index_t version = 0;  ///< of all its records
+};
+
 /// If a node is unreachable or not the leader, it tries the next of its addresses, until the timeout. If it has several
 /// and none of them leads, it also tries the leader that a cluster's member names. It never resends a write whose
 /// outcome is unknown.
@@ -35,6 +41,12 @@ class client final : public endpoint {
   awaitable<page> scan(const scan_request& asked) override;
   awaitable<page> changes(const changes_request& asked) override;
 
+  awaitable<versioned_write> write_with_version(const write_batch& batch);
+  /// Makes sure that later writes get no version that another database has given out.
+  awaitable<void> renew_versions();
+  /// As replication_manager::configure(). It finds the leader among the addresses.
+  awaitable<database_settings> configure(const database_settings& changes);
+
   /// The members of a cluster. Like change_members(), it waits for an election even if it has only one address.
   /// @param latest  false: what a member knows without its leader.
   awaitable<member_list> members(bool latest);
@@ -44,6 +56,8 @@ class client final : public endpoint {
 
   /// Calls any method of node/protocol.hpp. @param wait  how long the request may wait, in addition to the timeout.
   awaitable<std::string> call(method what, std::string arguments, duration wait = duration(0));
+  /// Like call(). @return nothing if the node runs an earlier version, which lacks the method.
+  awaitable<std::optional<std::string>> call_if_known(method what, std::string arguments, duration wait = duration(0));
 
  private:
   using connection = std::shared_ptr<basic_rpc_client<env>>;
@@ -55,6 +69,7 @@ class client final : public endpoint {
 
   connection connection_to(std::size_t node);
   [[nodiscard]] byte_buffer request_with(std::string_view arguments) const;
+  awaitable<std::string> call(method what, std::string arguments, duration wait, bool* is_unknown);
   awaitable<void> follow(const referral& named, duration limit);
 
   env& env_;

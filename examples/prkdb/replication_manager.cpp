@@ -1,6 +1,6 @@
 #include "prkdb/replication_manager.hpp"
 
-#include "prkdb/node/node.hpp"
+#include "prkdb/node/neighbours.hpp"
 #include "prkdb/node/regions.hpp"
 #include "prkdb/node/service.hpp"
 
@@ -38,7 +38,8 @@ awaitable<void> run_node(std::shared_ptr<node> self, env::acceptor acceptor) {
 
   first_failure failure;
   task_group regions(self->in.get_executor());
-  for (const replica_node& each : self->config.regions) regions.spawn(merge_region(*self, each));
+  regions.spawn(merge_regions(*self, regions));
+  regions.spawn(keep_comparing(*self));
   task_group parts(self->in.get_executor());
   parts.spawn(vital(*self, failure, listener.run()));
   parts.spawn(vital(*self, failure, role.run()));
@@ -72,6 +73,7 @@ replication_manager::replication_manager(const database& of, replication_config 
     : node_(of.node_), running_(node_->in.get_executor()) {
   if (node_->role) throw error(fault::invalid, "the database was started before; build it again");
   node_->config = std::move(config);
+  node_->is_starting = true;
 }
 
 awaitable<void> replication_manager::start() {
@@ -83,6 +85,7 @@ awaitable<void> replication_manager::start() {
   if (addresses_in("self_node", own).front().port == 0) own = self.port->local_address().to_string();
   first_failure opening;
   co_await opening.of(self.open());
+  self.is_starting = false;
   std::optional<env::acceptor> port = std::exchange(self.port, std::nullopt);
   opening.rethrow();
   running_.spawn(run_node(node_, port ? std::move(*port) : listen_on(self.in, own)));
@@ -95,7 +98,14 @@ awaitable<void> replication_manager::close() {
   co_await running_.join();
 }
 
-awaitable<void> replication_manager::promote() { co_await node_->running().promote(); }
+awaitable<void> replication_manager::promote() { (void)co_await node_->running().promote(false); }
+awaitable<void> replication_manager::force_promotion() { (void)co_await node_->running().promote(true); }
+
+awaitable<database_settings> replication_manager::configure(const database_settings& changes) {
+  co_await node_->change_settings(changes);
+  co_return node_->data.settings();
+}
+
 bool replication_manager::is_leader() const { return node_->is_running && node_->role->leads(); }
 node_status replication_manager::get_status() const { return node_->status(); }
 const replica_node& replication_manager::self() const { return node_->config.self_node; }

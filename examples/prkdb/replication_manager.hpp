@@ -1,6 +1,7 @@
 // replication_manager: runs a database as a leader, a follower or a member of a cluster.
 #pragma once
 
+#include "prkdb/core/settings.hpp"
 #include "prkdb/core/status.hpp"
 #include "prkdb/database.hpp"
 
@@ -20,11 +21,18 @@ class replication_manager {
   /// Waits until the node has stopped. @throws the failure of its disk, if that was why.
   /// Cancellation: closes the node.
   awaitable<void> run();
-  /// Stops the node. A cluster's leader hands over first. Idempotent. @throws as run().
+  /// Stops the node. A cluster's leader hands over first, and another leader lets its followers finish. Idempotent.
+  /// @throws as run().
   awaitable<void> close();
 
-  /// Makes a follower, or a fenced leader, the leader of a new epoch. @throws error: invalid, unavailable.
+  /// Makes a follower, or a fenced leader, the leader of a new epoch. If the former leader answers, it is fenced, and
+  /// no write is lost. @throws error: invalid; unavailable or refused, if it answers and that cannot be done.
   awaitable<void> promote();
+  /// Like promote(), but goes on where that would refuse to lose writes.
+  awaitable<void> force_promotion();
+
+  /// At the leader, sets the strategies and regions that `changes` names. @return all settings. @throws error.
+  awaitable<database_settings> configure(const database_settings& changes);
 
   [[nodiscard]] bool is_leader() const;
   [[nodiscard]] replication_state get_state() const { return get_status().state; }

@@ -1,6 +1,5 @@
 """Each backup of the page restores its system after all nodes are lost."""
 
-import json
 import re
 
 import page
@@ -79,13 +78,13 @@ class Backup(Case):
         odd = ["--", "other", "-clé 1"]
         value = '{"n":18446744073709551615,"text":"é\\n"}'
         self.output("prkdb", "put", "--addr", old.nodes(), *odd, value)
-        self.follow("prkdb-export", http=old.http(2), backup="backup")
+        self.follow("prkdb-export", nodes=old.nodes(), backup="backup")
         old.lose()
         new.start()
         self.follow("prkdb-import", nodes=new.nodes(), backup="backup")
         self.check(new)
         restored = self.output("prkdb", "get", "--addr", new.address(1), *odd)
-        self.assertEqual(json.loads(restored), json.loads(value))
+        self.assertEqual(restored.strip(), value)
 
     def test_raft(self) -> None:
         system = Raft(self)

@@ -85,6 +85,10 @@ void replication_config::check(const storage& in, bool is_encrypted) const {
     require_setting(each.id != self_node.id && each.address != self_node.address,
                     "followers: " + each.id + " is this node itself");
   }
+  for (const replica_node& each : regions) {
+    require_setting(addresses_in("regions", each.address) != addresses_in("self_node", self_node.address),
+                    "regions: " + each.id + " is this node itself");
+  }
   require_setting(partition.index < partition.count && partition.count <= 256,
                   "partition: expected an index below the count, and a count up to 256");
   require_setting(in.retain_bytes != 0, "retain_bytes must be above 0");

@@ -65,6 +65,7 @@ struct replication_config {
   /// Not empty: the founders of a Raft cluster, this one among them. Ids end with different numbers: node-1, node-2.
   std::vector<replica_node> members{};
   /// The other regions, whose changes this node merges while it leads. An address may list several of a region's nodes.
+  /// The database keeps them: see settings.hpp.
   std::vector<replica_node> regions{};
   prkdb::partition partition{};
   access_rules access{};

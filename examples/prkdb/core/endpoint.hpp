@@ -22,6 +22,8 @@ struct write_op {
 
 /// Applied whole or not at all. No key twice.
 using write_batch = std::vector<write_op>;
+/// With the limit of its bytes, this lets a record's changes fit into one message.
+inline constexpr std::size_t max_batch_changes = 4096;
 
 /// How new a read must be. By default a node answers with what it has.
 struct freshness {
@@ -39,6 +41,9 @@ struct scan_request {
   std::uint32_t limit = 1000;
   freshness fresh{};
   bool with_history = false;  ///< for regions: also removed keys
+
+  /// Narrows the bounds to the keys that begin with `prefix`, and are no whole numbers.
+  void keep_to_prefix(const std::string& prefix);
 };
 
 struct changes_request {
@@ -69,6 +74,9 @@ struct item {
 /// A page ends early after about this much.
 inline constexpr std::size_t page_bytes = std::size_t{1} << 20;
 
+/// Of a node that has not caught up since its start.
+inline constexpr duration unknown_staleness = duration::max();
+
 struct page {
   std::vector<item> items;
   write_token token;  ///< the state that was scanned; for changes, where to resume
@@ -91,6 +99,8 @@ class endpoint {
   awaitable<page> get(std::string collection, std::string key, const freshness& fresh);
   /// The token of all that is applied now.
   awaitable<write_token> current_token();
+  /// The names of the collections that have a record, in order.
+  awaitable<std::vector<std::string>> collections(freshness fresh);
 };
 
 }  // namespace lockstep::prkdb

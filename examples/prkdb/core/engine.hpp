@@ -26,6 +26,9 @@ class engine {
   /// @return empty when the key is missing. Valid until the next call.
   virtual std::string_view get(const std::string& key) = 0;
   virtual std::unique_ptr<view> view_from(std::string_view key) = 0;
+  /// The entries from `first` up to `end`, without tombstones (entry.hpp), and without the cost of walking over removed
+  /// keys again and again. Nothing may be written while it is used.
+  virtual std::unique_ptr<view> values_between(std::string first, std::string end) = 0;
 
   /// An empty value removes the key. Nothing may be read between put() and commit().
   virtual void put(std::string key, std::string value) = 0;

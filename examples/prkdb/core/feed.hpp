@@ -27,7 +27,9 @@ class feed {
   }
 
   /// The next pages have all stored records, without tokens. Then come the changes since the first of these pages.
-  void resync() { copying_ = scan_request{.collection = asked_.collection, .with_history = asked_.with_history}; }
+  void resync(const freshness& fresh = {}) {
+    copying_ = scan_request{.collection = asked_.collection, .fresh = fresh, .with_history = asked_.with_history};
+  }
 
   [[nodiscard]] bool is_copying() const noexcept { return copying_.has_value(); }
   /// Where to resume, unless is_copying().

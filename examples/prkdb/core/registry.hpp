@@ -15,6 +15,8 @@ struct collection_type {
 };
 
 class registry {
+  using by_name = std::map<std::string, collection_type, std::less<>>;
+
  public:
   /// The name "*" stands for all collections without a type of their own. @throws error: invalid.
   void add(const std::string& name, collection_type type) {
@@ -47,8 +49,11 @@ class registry {
     return all;
   }
 
+  /// With "*".
+  [[nodiscard]] const by_name& all() const noexcept { return types_; }
+
  private:
-  std::map<std::string, collection_type, std::less<>> types_;
+  by_name types_;
 };
 
 }  // namespace lockstep::prkdb

@@ -2,11 +2,14 @@
 // commit.
 
 #include "prkdb/core/engine.hpp"
+#include "prkdb/core/entry.hpp"
+#include "prkdb/core/key_gaps.hpp"
 
 #include <lockstep/async/run_on.hpp>
 #include <lockstep/base/errors.hpp>
 
 #include <rocksdb/db.h>
+#include <rocksdb/perf_context.h>
 #include <rocksdb/write_batch.h>
 #include <asio/thread_pool.hpp>
 
@@ -53,6 +56,57 @@ class rocksdb_view final : public engine::view {
   bool has_begun_ = false;
 };
 
+// RocksDB walks over each deleted key that it has not compacted away, and this class over each tombstone.
+class rocksdb_range final : public engine::view {
+ public:
+  rocksdb_range(::rocksdb::DB& of, key_gaps& known, std::string first, std::string end)
+      : db_(of), gaps_(known), after_last_(std::move(first)), end_(std::move(end)), stretch_end_(after_last_) {}
+
+  bool next(std::string_view& key, std::string_view& value) override {
+    const std::uint64_t& deleted = ::rocksdb::get_perf_context()->internal_delete_skipped_count;
+    const std::uint64_t deleted_before = deleted;
+    passed_ = 0;
+    bool is_found = step(key, value);
+    for (; is_found && is_tombstone(key, value); is_found = step(key, value)) ++passed_;
+    if (passed_ + deleted - deleted_before >= worth_noting) gaps_.add(after_last_, is_found ? std::string(key) : end_);
+    if (is_found) after_last_.assign(key) += '\0';
+    return is_found;
+  }
+
+ private:
+  static constexpr std::uint64_t worth_noting = 32;
+
+  // Each stretch between two known gaps has its own iterator.
+  bool step(std::string_view& key, std::string_view& value) {
+    if (place_ && place_->Valid()) place_->Next();
+    while (!place_ || !place_->Valid()) {
+      if (place_) check_status(place_->status());
+      place_.reset();
+      const std::string first = gaps_.skip(stretch_end_);
+      if (first != stretch_end_) passed_ += worth_noting;  // so that the gap grows
+      if (first >= end_) return false;
+      stretch_end_ = gaps_.next_before(first, end_);
+      bound_ = stretch_end_;
+      ::rocksdb::ReadOptions options;
+      options.iterate_upper_bound = &bound_;
+      place_.reset(db_.NewIterator(options));
+      place_->Seek(first);
+    }
+    key = place_->key().ToStringView();
+    value = place_->value().ToStringView();
+    return true;
+  }
+
+  ::rocksdb::DB& db_;
+  key_gaps& gaps_;
+  std::string after_last_;
+  const std::string end_;
+  std::string stretch_end_;
+  ::rocksdb::Slice bound_;
+  std::unique_ptr<::rocksdb::Iterator> place_;
+  std::uint64_t passed_ = 0;
+};
+
 class rocksdb_engine final : public engine {
  public:
   explicit rocksdb_engine(const std::string& directory) {
@@ -79,7 +133,12 @@ class rocksdb_engine final : public engine {
 
   std::unique_ptr<view> view_from(std::string_view key) override { return std::make_unique<rocksdb_view>(db_, key); }
 
+  std::unique_ptr<view> values_between(std::string first, std::string end) override {
+    return std::make_unique<rocksdb_range>(*db_, gaps_, std::move(first), std::move(end));
+  }
+
   void put(std::string key, std::string value) override {
+    if (!value.empty() && !is_tombstone(key, value)) gaps_.fill(key);
     check_status(value.empty() ? batch_.Delete(key) : batch_.Put(key, value));
   }
 
@@ -114,6 +173,7 @@ class rocksdb_engine final : public engine {
   std::shared_ptr<::rocksdb::DB> db_;
   ::rocksdb::WriteBatch batch_;
   std::string found_;
+  key_gaps gaps_;
   asio::thread_pool waiting_{1};
 };
 

@@ -12,6 +12,14 @@ std::string mark_key() { return {}; }
 std::string rejection_key(index_t index) { return storage_key(internal_collection, std::to_string(index)); }
 std::string summary_key() { return storage_key(internal_collection, {}); }
 
+std::string count_key(std::string_view name) {
+  return storage_key(internal_collection, "changes " + std::string(name));
+}
+constexpr std::string_view era_prefix = "era ";  // it sorts after the counts, and before the other internal entries
+
+// The summary is stored with each record, so it must stay small.
+constexpr std::size_t most_recent_counts = 8;
+
 std::string stored_entry(const mutation& by, index_t version) {
   if (by.value.empty() && by.history.empty()) return {};
   std::array<std::byte, 12> head{};
@@ -33,29 +41,67 @@ void count_changes(const std::vector<mutation>& all, counts& in) {
 
 }  // namespace
 
-entry entry::of(std::string_view stored) {
-  field_reader from(as_bytes(stored));
-  return {from.number<index_t>(), from.text(), as_text(from.rest())};
-}
-
 state::state(std::unique_ptr<engine> in) : engine_(std::move(in)) {
   const std::string_view kept = engine_->get(summary_key());
   if (kept.empty()) {
     engine_->clear();  // a crash may have interrupted restore()
-  } else {
-    summary_ = from_bytes<state_summary>(kept);
+    return;
+  }
+  summary_ = from_bytes<state_summary>(kept);
+  recent_ = summary_.changes;
+  const auto all = engine_->values_between(count_key(""), count_key("\xff"));
+  for (std::string_view key, count; all->next(key, count);)
+    summary_.changes.emplace(key.substr(count_key("").size()), from_bytes<std::uint64_t>(count));
+  read_internal_entries();
+}
+
+/// Counts `all`. The summary changes only if the engine takes the commit.
+template <class Change>
+void state::commit_with(Change change, const std::vector<mutation>& all) {
+  if (engine_->outlives_process()) {
+    state_summary next{summary_.at, summary_.leaders, recent_};
+    change(next);
+    for (const mutation& each : all) {
+      if (const auto found = summary_.changes.find(each.collection); found != summary_.changes.end())
+        next.changes.insert(*found);
+    }
+    count_changes(all, next.changes);
+    if (next.changes.size() > most_recent_counts) {
+      for (const auto& [name, count] : std::exchange(next.changes, {})) engine_->put(count_key(name), to_bytes(count));
+    }
+    engine_->put(summary_key(), to_bytes(next));
+    engine_->commit();
+    recent_ = std::move(next.changes);
+  }
+  change(summary_);
+  count_changes(all, summary_.changes);
+}
+
+void state::read_internal_entries() {
+  settings_ = {};
+  eras_ = {};
+  ++settings_revision_;
+  const auto all = engine_->values_between(storage_key(internal_collection, era_prefix), std::string(first_user_key));
+  for (std::string_view key, stored; all->next(key, stored);)
+    note_internal(split_storage_key(key).second, entry::of(stored));
+}
+
+void state::note_internal(std::string_view key, const entry& written) {
+  const bool kept_history = settings_.keeps_history;
+  if (key.starts_with(era_prefix)) {
+    eras_.first_versions[written.version] = read_value<index_t>(as_bytes(written.value)).value_or(0);
+  } else if (key == settings_key) {
+    settings_ = read_value<database_settings>(as_bytes(written.value)).value_or(settings_);
+    settings_.keeps_history = settings_.keeps_history || kept_history;
+    ++settings_revision_;
+  } else if (key.starts_with("region ")) {  // how far a region is merged; version 0.2.0 stores no settings
+    settings_.keeps_history = true;
   }
 }
 
-/// The summary changes only if the engine takes the commit.
-template <class Change>
-void state::commit_with(Change change) {
-  if (!engine_->outlives_process()) return change(summary_);
-  state_summary next = summary_;
-  change(next);
-  engine_->put(summary_key(), to_bytes(next));
-  engine_->commit();
-  summary_ = std::move(next);
+void state::append_era(byte_buffer& record, index_t first_version) {
+  const std::string key = std::string(era_prefix) + std::to_string(first_version);
+  append_mutation(record, {internal_collection, key, to_bytes(first_version), {}, {}});
 }
 
 entry state::find(std::string_view collection, std::string_view key) {
@@ -76,17 +122,22 @@ void state::apply(const raft::entry& next, byte_buffer& result) {
   }
   for (const mutation& each : all)
     engine_->put(storage_key(each.collection, each.key), stored_entry(each, next.at.index));
-  commit_with([&](state_summary& now) {
-    now.at = next.at;
-    count_changes(all, now.changes);
-  });
+  const position before = at();
+  commit_with([&](state_summary& now) { now.at = next.at; }, all);
   if (next.at.index > counted_after) count_changes(all, counted);
+  for (const mutation& each : all) {
+    if (each.collection == internal_collection) {
+      note_internal(each.key, {next.at.index, {}, each.value});
+    } else {
+      on_change(each.collection, before);
+    }
+  }
 }
 
-void state::begin_epoch(const position& at, claim by) {
+void state::begin_epoch(const position& at, const claim& by) {
   commit_with([&](state_summary& now) {
     now.at = at;
-    now.leaders.latest = std::move(by);
+    now.leaders.latest = by;
     now.leaders.epochs.push_back(at);
   });
 }
@@ -94,12 +145,12 @@ void state::begin_epoch(const position& at, claim by) {
 bool state::was_rejected(index_t index) { return !engine_->get(rejection_key(index)).empty(); }
 
 void state::forget_rejections(index_t before) {
-  const std::string end = rejection_key(before);
-  const auto all = engine_->view_from(rejection_key(0));
-  for (std::string_view key, value; all->next(key, value) && key < end;) {
-    engine_->put(std::string(key), {});
-    engine_->commit();
-  }
+  std::vector<std::string> keys;
+  auto all = engine_->values_between(rejection_key(0), rejection_key(before));
+  for (std::string_view key, value; all->next(key, value);) keys.emplace_back(key);
+  all.reset();
+  for (std::string& each : keys) engine_->put(std::move(each), {});
+  if (!keys.empty()) engine_->commit();
 }
 
 awaitable<void> state::snapshot(raft::snapshot_sink& to) {
@@ -117,11 +168,13 @@ awaitable<void> state::digest(raft::snapshot_sink& to) {
 }
 
 awaitable<void> state::write_entries(engine::view& all, raft::snapshot_sink& to) {
+  const std::string of_counts = count_key("");
   byte_buffer block;
   do {
     block.clear();
-    for (std::string_view key, value; block.size() < (64 << 10) && all.next(key, value);)
-      field_writer(block).text(key).text(value);
+    for (std::string_view key, value; block.size() < (64 << 10) && all.next(key, value);) {
+      if (!key.starts_with(of_counts)) field_writer(block).text(key).text(value);
+    }
     co_await write_block(to, block.view());
   } while (!block.empty());
 }
@@ -141,7 +194,9 @@ awaitable<void> state::restore(raft::snapshot_source& from) {
     engine_->commit();
   } while (!block.empty());
   commit_with([&](state_summary& now) { now = restored; });
+  read_internal_entries();
   is_whole_ = true;
+  on_change({}, {});
 }
 
 std::optional<std::string> state::stored() {
@@ -159,8 +214,11 @@ void state::commit(std::string_view mark) {
 void state::clear() {
   engine_->clear();
   summary_ = {};
+  recent_.clear();
+  read_internal_entries();
   is_whole_ = true;
   ++generation_;
+  on_change({}, {});
 }
 
 }  // namespace lockstep::prkdb

@@ -3,8 +3,10 @@
 #pragma once
 
 #include "prkdb/core/engine.hpp"
+#include "prkdb/core/entry.hpp"
 #include "prkdb/core/lineage.hpp"
 #include "prkdb/core/mutation.hpp"
+#include "prkdb/core/settings.hpp"
 
 #include <lockstep/raft/state_machine.hpp>
 
@@ -12,16 +14,16 @@
 
 namespace lockstep::prkdb {
 
-/// Stored as `| version u64 | history (text) | value |`. The views are valid until the state is next used.
-struct entry {
-  index_t version = 0;  ///< of the record that wrote it; 0: there is no entry
-  std::string_view history;
-  std::string_view value;  ///< empty: removed
+/// The version that users see of a write is its record's index, until a leader begins an era. It does so when the
+/// indexes after its log's end may have named other writes: after a promotion or a restore.
+struct version_eras {
+  std::map<index_t, index_t> first_versions;  ///< by the index of the era's first record
 
-  static entry of(std::string_view stored);
+  [[nodiscard]] index_t of(index_t index) const {
+    const auto next = first_versions.upper_bound(index);
+    return next == first_versions.begin() ? index : std::prev(next)->second + index - std::prev(next)->first;
+  }
 };
-
-using counts = std::map<std::string, std::uint64_t, std::less<>>;
 
 /// Committed together with the entries.
 struct state_summary {
@@ -44,10 +46,24 @@ class state {
 
   entry find(std::string_view collection, std::string_view key);
   std::unique_ptr<engine::view> view_from(std::string_view storage_key) { return engine_->view_from(storage_key); }
+  std::unique_ptr<engine::view> values_between(std::string first, std::string end) {
+    return engine_->values_between(std::move(first), std::move(end));
+  }
+
+  /// The internal entry with the database_settings.
+  static constexpr std::string_view settings_key = "settings";
+  [[nodiscard]] const database_settings& settings() const noexcept { return settings_; }
+  /// Rises when they may have changed.
+  [[nodiscard]] std::uint64_t settings_revision() const noexcept { return settings_revision_; }
+
+  [[nodiscard]] const version_eras& eras() const noexcept { return eras_; }
+  [[nodiscard]] index_t version_of(index_t index) const { return eras_.of(index); }
+  /// Appends the mutation that begins an era.
+  static void append_era(byte_buffer& record, index_t first_version);
 
   /// Appends a byte to `result` if the record is rejected. Skips what the engine has kept from the last process.
   void apply(const raft::entry& next, byte_buffer& result);
-  void begin_epoch(const position& at, claim by);
+  void begin_epoch(const position& at, const claim& by);
 
   /// Whether a condition of the record failed. Such a record is in the log, and has changed nothing.
   bool was_rejected(index_t index);
@@ -68,14 +84,22 @@ class state {
   /// Changes by collection that this process has applied after the record `counted_after`. They never fall.
   counts counted;
   index_t counted_after = 0;
+  /// Is told each change's collection, and the position before its record. No collection: the state was replaced.
+  std::function<void(std::string_view collection, const position& before)> on_change = [](auto, const auto&) {};
 
  private:
   template <class Change>
-  void commit_with(Change change);
+  void commit_with(Change change, const std::vector<mutation>& all = {});
+  void read_internal_entries();
+  void note_internal(std::string_view key, const entry& written);
   static awaitable<void> write_entries(engine::view& all, raft::snapshot_sink& to);
 
   const std::unique_ptr<engine> engine_;
   state_summary summary_;
+  counts recent_;  // those in the stored summary; each of the others has a key of its own
+  database_settings settings_;
+  std::uint64_t settings_revision_ = 0;
+  version_eras eras_;
   mutation_reader reader_;
   index_t given_ = 0;  // the last record that apply() was given
   bool is_whole_ = true;

@@ -47,7 +47,8 @@ nlohmann::ordered_json node_status::health_json() const {
           {"lag_seconds", health.lag_seconds},
           {"last_sync", health.last_sync},
           {"outbox_drift", health.outbox_drift},
-          {"error", text_or_null(health.error)}};
+          {"error", text_or_null(health.error)},
+          {"warning", text_or_null(health.warning)}};
 }
 
 nlohmann::ordered_json node_status::whole_json() const {

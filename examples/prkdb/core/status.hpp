@@ -26,7 +26,8 @@ struct replication_health {
   double lag_seconds = 0;
   std::int64_t last_sync = 0;  ///< as last_sync_ts
   std::uint64_t outbox_drift = 0;
-  std::optional<std::string> error;  ///< why it is not healthy
+  std::optional<std::string> error;    ///< why it is not healthy
+  std::optional<std::string> warning;  ///< its clock differs from a leader's
 };
 
 enum class error_type : std::uint8_t { sync_failed, apply_failed, connection_error };
@@ -89,7 +90,8 @@ struct node_status {
   member_role in_cluster = member_role::none;
   std::size_t voters = 0;  ///< of its cluster, as far as it knows
   std::size_t learners = 0;
-  std::uint64_t repairs = 0;  ///< of its damaged files
+  std::uint64_t repairs = 0;                 ///< of its damaged files
+  std::optional<double> clock_skew_seconds;  ///< between its clock and its leader's, once it is known
 
   [[nodiscard]] const char* role() const;
   [[nodiscard]] nlohmann::ordered_json state_json() const;

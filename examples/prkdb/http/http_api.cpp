@@ -2,7 +2,8 @@
 
 #include "common/output.hpp"
 #include "common/values.hpp"
-#include "prkdb/node/node.hpp"
+#include "prkdb/core/export_format.hpp"
+#include "prkdb/node/neighbours.hpp"
 
 #include <fmt/format.h>
 #include <strings.h>
@@ -29,9 +30,10 @@ std::uint16_t status_of(fault kind) {
   return 500;
 }
 
-std::string error_json(const error& why) {
+std::string error_json(const error& why, const std::string& leader_url = {}) {
   nlohmann::ordered_json made{{"error", why.what()}};
   if (!why.leader().empty()) made["leader"] = why.leader();
+  if (!leader_url.empty()) made["leader_url"] = leader_url;
   if (needs_resync(why)) made["snapshot"] = "/replication/snapshot";
   return examples::json_text(made);
 }
@@ -48,11 +50,7 @@ class api_request {
 
   awaitable<void> answer() {
     try {
-      co_await route();
-    } catch (const error& why) {
-      if (why.kind() == fault::unauthorized) http_.headers["WWW-Authenticate"] = R"(Bearer realm="prkdb")";
-      if (why.kind() == fault::unavailable) http_.headers["Retry-After"] = "1";
-      if (!is_streaming_) respond(status_of(why.kind()), error_json(why));
+      co_await answer_or_refuse();
     } catch (const examples::bad_request& why) {
       refuse(400, why.what());
     } catch (const std::exception& why) {
@@ -60,10 +58,50 @@ class api_request {
     }
   }
 
+  /// A stream notices by itself, when it sends.
+  [[nodiscard]] bool is_abandoned() const { return !is_streaming_ && http_.has_client_left(); }
+
  private:
+  awaitable<void> answer_or_refuse() {
+    std::optional<error> why;
+    try {
+      path_ = http_.path();
+      query_ = http_.query();
+      if (node_.is_starting && path_ != "/replication/health" && path_ != "/replication/state")
+        co_await wait_for_start();
+      co_await route();
+    } catch (const error& thrown) {
+      why = thrown;
+    }
+    if (!why || is_streaming_) co_return;
+    if (why->kind() == fault::not_leader) co_return co_await refer_to_leader(*why);
+    if (why->kind() == fault::unauthorized) http_.headers["WWW-Authenticate"] = R"(Bearer realm="prkdb")";
+    if (why->kind() == fault::unavailable) http_.headers["Retry-After"] = "1";
+    // An EventSource reconnects after a stream that has ended, and never after an error's status.
+    if (why->kind() == fault::unavailable && path_ == "/replication/stream" &&
+        http_.header("Accept").find("text/event-stream") != std::string::npos) {
+      co_return co_await end_events(*why);
+    }
+    respond(status_of(why->kind()), error_json(*why));
+  }
+
+  awaitable<void> wait_for_start() {
+    const time_point deadline = node_.in.now() + std::chrono::minutes(1);
+    while (node_.is_starting && node_.in.now() < deadline) co_await sleep_for(node_.in, std::chrono::milliseconds(50));
+  }
+
+  /// 307 only on request: a client that follows no redirect, such as `curl -f`, would take it for a success.
+  awaitable<void> refer_to_leader(const error& why) {
+    std::string url = co_await http_url_of_leader(node_, why.leader());
+    const bool redirects = !url.empty() && number("redirect", 0, 1) == 1;
+    if (!url.empty()) http_.headers["Location"] = url + http_.target();
+    respond(redirects ? 307 : 421, error_json(why, url));
+  }
+
   awaitable<void> route() {
-    const std::string path = http_.path();
-    query_ = http_.query();
+    const std::string& path = path_;
+    if (path == "/collections" || path == "/collections/") return read(list());
+    if (path == "/batch") return http_.verb() == "POST" ? write_all() : refuse_verb("POST");
     constexpr std::string_view collections = "/collections/";
     if (path.starts_with(collections)) {
       const std::size_t slash = path.find('/', collections.size());
@@ -81,9 +119,11 @@ class api_request {
   }
 
   awaitable<void> read(awaitable<void> getting, const char* allowed = "GET, HEAD") {
-    if (http_.verb() == "GET" || http_.verb() == "HEAD") co_return co_await std::move(getting);
+    return http_.verb() == "GET" || http_.verb() == "HEAD" ? std::move(getting) : refuse_verb(allowed);
+  }
+  awaitable<void> refuse_verb(const char* allowed) {
     http_.headers["Allow"] = allowed;
-    refuse(405, std::string("allowed: ") + allowed);
+    co_return refuse(405, std::string("allowed: ") + allowed);
   }
 
   // --- the request ---
@@ -94,9 +134,10 @@ class api_request {
     const bool is_bearer = ::strncasecmp(given.c_str(), "Bearer ", 7) == 0;
     node_.config.access.require(needed, is_bearer ? given.substr(given.find_first_not_of(' ', 7)) : "");
     for (const auto& [name, value] : query_) {
-      if (std::find(parameters.begin(), parameters.end(), name) != parameters.end()) continue;
+      if (name == "redirect" || std::find(parameters.begin(), parameters.end(), name) != parameters.end()) continue;
       throw error(fault::invalid, fmt::format("unknown parameter '{}'; known: {}", name, fmt::join(parameters, ", ")));
     }
+    (void)number("redirect", 0, 1);
   }
 
   template <class Parse>
@@ -122,7 +163,11 @@ class api_request {
     const std::string given = http_.header(header);
     return given.empty() ? otherwise : write_token::parse(given);
   }
-  [[nodiscard]] write_token since() const { return parameter("since", write_token::parse).value_or(beginning); }
+  awaitable<write_token> since() {
+    const auto given = query_.find("since");
+    if (given != query_.end() && given->second == "now") co_return co_await node_.current_token();
+    co_return parameter("since", write_token::parse).value_or(beginning);
+  }
   [[nodiscard]] freshness fresh() const {
     return {token_in("Prkdb-After", beginning), wait(freshness().wait),
             parameter("max_staleness", examples::parse_duration), number("latest", 0, 1) == 1};
@@ -141,11 +186,20 @@ class api_request {
   void refuse(std::uint16_t status, const std::string& why) { respond(status, error_json(error(fault::invalid, why))); }
   void tell_position(const page& of) {
     http_.headers["Prkdb-Position"] = of.token.text();
-    http_.headers["Prkdb-Staleness"] = fmt::format("{:.3f}", seconds_of(of.staleness));
+    http_.headers["Prkdb-Staleness"] =
+        of.staleness == unknown_staleness ? "Infinity" : fmt::format("{:.3f}", seconds_of(of.staleness));
   }
   void begin_stream(const char* type) {
     http_.headers["Content-Type"] = type;
     is_streaming_ = true;
+  }
+
+  awaitable<void> end_events(const error& why) {
+    begin_stream("text/event-stream");
+    std::string last =
+        fmt::format("event: {}\ndata: {}\n\n", needs_resync(why) ? "gone" : "unavailable", error_json(why));
+    co_await http_.stream(std::move(last));
+    http_.end_stream();
   }
 
   // --- the paths ---
@@ -157,10 +211,26 @@ class api_request {
     write_batch batch(1);
     batch[0] = {collection_, key_, std::nullopt, number("if_version", 0, UINT64_MAX)};
     if (http_.verb() == "PUT") batch[0].value = http_.body();
+    co_await commit(batch);
+  }
+
+  awaitable<void> write_all() {
+    admit(right::write, {});
+    write_batch batch;
+    export_reader lines;
+    for (std::string_view rest = http_.body(); !rest.empty() && batch.size() <= max_batch_changes;) {
+      const std::string_view line = rest.substr(0, rest.find('\n'));
+      rest.remove_prefix(std::min(line.size() + 1, rest.size()));
+      if (std::optional<write_op> one = lines.take(line)) batch.push_back(std::move(*one));
+    }
+    if (!batch.empty() && batch.size() <= max_batch_changes) lines.finish();
+    co_await commit(batch);
+  }
+
+  awaitable<void> commit(const write_batch& batch) {
     const write_token written = co_await node_.write(batch);
     http_.headers["Prkdb-Position"] = written.text();
-    respond(200,
-            fmt::format(R"({{"token":"{}","version":{}}})", written.text(), written.at(node_.config.partition).index));
+    respond(200, fmt::format(R"({{"token":"{}","version":{}}})", written.text(), node_.version_of(written)));
   }
 
   awaitable<void> get() {
@@ -173,10 +243,18 @@ class api_request {
     respond(200, one_line(found.items[0].value));
   }
 
+  awaitable<void> list() {
+    admit(right::read, {"wait", "max_staleness", "latest"});
+    const freshness wanted = fresh();
+    const std::vector<std::string> names = co_await node_.collections(wanted);
+    respond(200, examples::json_text({{"collections", names}}));
+  }
+
   awaitable<void> scan() {
-    admit(right::read, {"from", "to", "limit", "wait", "max_staleness", "latest"});
+    admit(right::read, {"from", "to", "prefix", "limit", "wait", "max_staleness", "latest"});
     check_name("collection", collection_);
-    const scan_request asked{collection_, query_["from"], query_["to"], {}, limit(), fresh()};
+    scan_request asked{collection_, query_["from"], query_["to"], {}, limit(), fresh()};
+    asked.keep_to_prefix(query_["prefix"]);
     const page found = co_await node_.scan(asked);
     tell_position(found);
     const json next = found.has_more ? json(split_storage_key(found.resume).second) : json();
@@ -185,7 +263,8 @@ class api_request {
 
   awaitable<void> changes() {
     admit(right::read, {"since", "collection", "limit", "wait"});
-    const changes_request asked{query_["collection"], since(), limit(), wait(duration(0))};
+    const write_token after = co_await since();
+    const changes_request asked{query_["collection"], after, limit(), wait(duration(0))};
     const page found = co_await node_.changes(asked);
     tell_position(found);
     respond(200, fmt::format(R"({{"changes":{},"next":"{}","has_more":{}}})", json_array(found.items),
@@ -194,13 +273,14 @@ class api_request {
 
   awaitable<void> stream() {
     admit(right::read, {"since", "collection"});
-    changes_request asked{query_["collection"], token_in("Last-Event-ID", since()), 1000};
+    const write_token after = co_await since();
+    changes_request asked{query_["collection"], token_in("Last-Event-ID", after), 1000};
     const freshness reached{asked.since};
     co_await node_.be_fresh(reached);
     page found = co_await node_.changes(asked);
     begin_stream("text/event-stream");
     asked.wait = std::chrono::seconds(5);
-    std::string last;
+    std::optional<error> ending;
     try {
       for (;;) {
         std::string events;
@@ -211,10 +291,9 @@ class api_request {
         found = co_await node_.changes(asked);
       }
     } catch (const error& why) {
-      last = fmt::format("event: {}\ndata: {}\n\n", needs_resync(why) ? "gone" : "unavailable", error_json(why));
+      ending = why;
     }
-    co_await http_.stream(std::move(last));
-    http_.end_stream();
+    co_await end_events(*ending);
   }
 
   awaitable<void> snapshot() {
@@ -222,6 +301,7 @@ class api_request {
     const freshness wanted = fresh();
     co_await node_.be_fresh(wanted);
     const auto all = node_.data.view_from(first_user_key);
+    const version_eras versions = node_.data.eras();
     http_.headers["Prkdb-Position"] = node_.applied_token().text();
     const bool compresses = http_.accepts_zstd();
     if (compresses) http_.headers["Content-Encoding"] = "zstd";
@@ -229,7 +309,8 @@ class api_request {
     for (bool has_more = true; has_more;) {
       std::string lines;
       for (std::string_view key, stored; lines.size() < page_bytes && all->next(key, stored);) {
-        const item found = item::of(key, stored);
+        item found = item::of(key, stored);
+        found.version = versions.of(found.version);
         if (!found.value.empty()) lines += found.line() + "\n";
       }
       has_more = lines.size() >= page_bytes;
@@ -247,15 +328,33 @@ class api_request {
 
   node& node_;
   http_exchange& http_;
+  std::string path_;
   std::map<std::string, std::string> query_;
   std::string collection_;
   std::string key_;
   bool is_streaming_ = false;
 };
 
+awaitable<void> answer_and_cancel(api_request& request, task_group& both) {
+  co_await request.answer();
+  both.cancel();
+}
+
+awaitable<void> cancel_when_client_leaves(env& in, const api_request& request, task_group& both) {
+  do {  // not at once: a client may close its sending half after its request
+    co_await sleep_for(in, std::chrono::seconds(2));
+  } while (!request.is_abandoned());
+  both.cancel();
+}
+
 awaitable<void> answer_http(std::shared_ptr<node> at, std::shared_ptr<http_exchange> with) {
   api_request request(*at, *with);
-  co_await request.answer();
+  const bool may_wait_long = with->verb() == "GET" && with->target().find("wait=") != std::string::npos;
+  if (!may_wait_long) co_return co_await request.answer();
+  task_group both(at->in.get_executor());
+  both.spawn(answer_and_cancel(request, both));
+  both.spawn(cancel_when_client_leaves(at->in, request, both));
+  co_await both.join_passing_cancellation();
 }
 
 }  // namespace
@@ -267,6 +366,7 @@ http_api::http_api(const database& of, const address& where) : requests_(of.node
   };
   listener_ = http_listener::open(of.node_->in, where, answer, {.max_body_bytes = 4 * max_value_bytes});
   local_ = listener_->local;
+  of.node_->http_address = local_.to_string();
 }
 
 awaitable<void> http_api::close() {

@@ -62,6 +62,8 @@ class node_metrics {
     gauge("lag_seconds", "Replication lag in seconds", of_.health.lag_seconds, leader);
     gauge("follower_connected", "Connection status (1=connected)", of_.state.connected, leader);
     gauge("last_sync_timestamp_seconds", "Last successful sync", of_.state.last_sync_ts);
+    if (of_.clock_skew_seconds)
+      gauge("clock_skew_seconds", "Difference between this node's clock and its leader's", *of_.clock_skew_seconds);
     add_histogram("sync_duration_seconds", "Sync operation duration", of_.counted.sync_seconds);
     add_histogram("batch_size", "Changes per sync batch", of_.counted.batch_size);
   }

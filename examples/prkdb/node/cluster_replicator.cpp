@@ -27,6 +27,7 @@ class cluster_replicator final : public replicator {
     members_.emplace(node_, *raft_);
     node_.data.counted_after = log().last().index;
     generation_ = node_.data.generation();
+    node_.needs_era = log().last().index > 1;  // beyond its founding; all members may have been restored
   }
 
   channel_options hello() override { return raft_->hello(); }
@@ -85,7 +86,19 @@ class cluster_replicator final : public replicator {
     if (late) throw error(fault::unavailable, no_leader);
   }
 
-  awaitable<void> promote() override { throw error(fault::invalid, "a cluster elects its leader by itself"); }
+  bool is_current() override {
+    if (current_in_ != raft_->core().term() && applied().epoch == raft_->core().term()) current_in_ = applied().epoch;
+    return current_in_ == raft_->core().term();
+  }
+
+  awaitable<bool> will_never_reach(position at) override {
+    if (raft_->core().leader() == 0) co_return false;
+    const std::error_code late = co_await raft_->read_barrier(node_.as_impatient_client().timeout);
+    co_return !late && at.index > applied().index;
+  }
+
+  awaitable<std::string> promote(bool /*forces*/) override { throw error(fault::invalid, elects_itself); }
+  awaitable<handed_over> hand_over(claim /*successor*/) override { throw error(fault::invalid, elects_itself); }
   awaitable<standing> meet(const standing& /*other*/) override { co_return standing(); }
 
   void describe(node_status& into) override {
@@ -116,6 +129,7 @@ class cluster_replicator final : public replicator {
 
  private:
   static constexpr std::size_t expected_members = 9;  // connections are reserved only once, before members are added
+  static constexpr const char* elects_itself = "a cluster elects its leader by itself";
 
   [[nodiscard]] raft::node_options options() const {
     raft::node_options made;
@@ -232,6 +246,7 @@ class cluster_replicator final : public replicator {
         node_.counted.sync_seconds.observe(seconds_of(node_.in.now() - asked));
         node_.sync.succeeded(node_.in.wall_now());
         node_.sync.was_equal(asked);
+        if (!leads()) node_.needs_era = false;  // that was the duty of the first leader after a restore
         if (node_.data.is_whole()) node_.data.forget_rejections(log().first_index());
         node_.state_changed.notify_all();
       }
@@ -244,6 +259,7 @@ class cluster_replicator final : public replicator {
   std::optional<membership> members_;
   bool is_cut_off_ = false;  // it has led, and knows no leader since
   std::uint64_t generation_ = 0;
+  epoch_t current_in_ = 0;
   timed_waits<env> new_leader_{node_.in};
   task_group tasks_;
 };

@@ -6,6 +6,9 @@
 #include <lockstep/raft/hard_state_file.hpp>
 #include <lockstep/storage/node_directory.hpp>
 
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <filesystem>
 
 namespace lockstep::prkdb {
@@ -13,13 +16,30 @@ namespace {
 
 constexpr bool has_real_files = std::is_same_v<env, real::env>;
 
+constexpr std::string_view temporary_prefix = "prkdb-memory-";
+constexpr const char* temporary_mark = "temporary";  // made once the directory is locked
+
+/// Removes what killed processes of this user have left.
+void remove_abandoned(env& in, const std::filesystem::path& parent) {
+  std::error_code ec;
+  for (const std::string& name : in.list(parent, ec)) {
+    const std::filesystem::path path = parent / name;
+    struct stat found {};
+    if (!name.starts_with(temporary_prefix) || ::lstat(path.c_str(), &found) != 0) continue;
+    if (!S_ISDIR(found.st_mode) || found.st_uid != ::geteuid() || !exists(path / temporary_mark, ec)) continue;
+    const env::file_lock unused = in.lock(file_paths::join(path.string(), file_paths::lock), ec);
+    if (!ec) remove_all(path, ec);
+  }
+}
+
 std::string make_directory(env& in, const std::string& path) {
   if (!has_real_files) return path.empty() ? "prkdb-" + std::to_string(in.random()) : path;
   if (!path.empty()) {
     std::filesystem::create_directories(path);
     return absolute_path(in, path);
   }
-  std::string made = std::filesystem::temp_directory_path() / "prkdb-XXXXXX";
+  remove_abandoned(in, std::filesystem::temp_directory_path());
+  std::string made = std::filesystem::temp_directory_path() / (std::string(temporary_prefix) + "XXXXXX");
   if (::mkdtemp(made.data()) == nullptr) throw std::system_error(errno, std::system_category(), "cannot make " + made);
   return made;
 }
@@ -30,7 +50,10 @@ node_directory::node_directory(env& in, const std::string& path)
     : env_(in),
       is_temporary_(path.empty()),
       path_(make_directory(in, path)),
-      lock_(lockstep::node_storage::lock_node_directory(in, path_)) {}
+      lock_(lockstep::node_storage::lock_node_directory(in, path_)) {
+  std::error_code ignored;
+  if (is_temporary_) (void)in.open(*this / temporary_mark, open_mode::truncate, ignored);
+}
 
 node_directory::~node_directory() {
   std::error_code ignored;

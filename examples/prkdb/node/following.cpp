@@ -100,15 +100,23 @@ void following::stop() {
   node_.state_changed.notify_all();
 }
 
+void following::hurry() {
+  const bool is_connected = channel_ && node_.sync.connected;
+  if (is_connected && (snapshot_ || node_.config.mode != delivery::pull)) return;
+  is_hurried_ = true;
+  if (is_connected) channel_->abort();
+  node_.state_changed.notify_all();
+}
+
 awaitable<void> following::run() {
   while (!is_stopped_) {
     failure failures;
     const std::size_t first = current_;
-    for (std::size_t i = 0; i < leaders_.size() && !is_stopped_; ++i)
+    for (std::size_t i = 0; i < leaders_.size() && !is_stopped_ && !is_hurried_; ++i)
       co_await attempt((first + i) % leaders_.size(), failures);
-    if (is_stopped_) break;
+    if (is_stopped_ || std::exchange(is_hurried_, false)) continue;
     const time_point next = node_.in.now() + node_.failed(node_.sync, failures.type, failures.text);
-    while (!is_stopped_ && node_.in.now() < next) co_await node_.wait_for_change(next);
+    while (!is_stopped_ && !is_hurried_ && node_.in.now() < next) co_await node_.wait_for_change(next);
   }
 }
 
@@ -121,6 +129,12 @@ awaitable<void> following::attempt(std::size_t leader, failure& failures) {
     now = {error_type::sync_failed, why.what()};
   } catch (const std::system_error& why) {
     if (journal_.has_failed()) throw;
+    // A leader that stops or hands over closes the connection. It may have more records, or a successor.
+    const bool was_dismissed = why.code() == asio::error::eof || why.code() == asio::error::connection_reset;
+    if (was_dismissed && node_.sync.connected && node_.in.now() >= reconnects_at_once_from_) {
+      reconnects_at_once_from_ = node_.in.now() + node_.config.timing.backoff(1);
+      is_hurried_ = true;
+    }
     now = {type_of(why.code()),
            why.code() == asio::error::eof ? "it has closed the connection" : examples::describe(why)};
   }
@@ -173,6 +187,7 @@ void following::heartbeat_heard(index_t source_last) {
 }
 
 void following::received(index_t first, index_t last, std::size_t /*bytes*/) {
+  ++progress_;
   leader_last_ = std::max(leader_last_, last);
   if (const std::uint64_t writes = leaders_epochs_.writes_between(first - 1, last))
     node_.counted.batch_size.observe(static_cast<double>(writes));

@@ -19,6 +19,10 @@ class following final : follower_events {
   /// Runs until stop(). @throws when the journal has failed.
   awaitable<void> run();
   void stop();
+  /// Ends the pause between two polls or two retries.
+  void hurry();
+  /// Rises with all that arrives from the leader, except heartbeats.
+  [[nodiscard]] std::uint64_t progress() const noexcept { return progress_; }
 
   /// The address that has last answered as the leader; at first, the first one.
   [[nodiscard]] std::string leader_address() const { return leaders_[current_].to_string(); }
@@ -45,7 +49,10 @@ class following final : follower_events {
   void received(index_t first, index_t last, std::size_t bytes) override;
   awaitable<void> diverged(position common, index_t first_lost, index_t last_lost, std::string saved_to) override;
   awaitable<void> snapshot_begin(position upto, std::uint64_t size) override;
-  awaitable<void> snapshot_chunk(bytes_view bytes) override { return snapshot_->write(bytes); }
+  awaitable<void> snapshot_chunk(bytes_view bytes) override {
+    ++progress_;
+    return snapshot_->write(bytes);
+  }
   awaitable<void> snapshot_end() override;
 
   node& node_;
@@ -53,6 +60,9 @@ class following final : follower_events {
   const std::vector<address> leaders_;
   std::size_t current_ = 0;
   bool is_stopped_ = false;
+  bool is_hurried_ = false;
+  time_point reconnects_at_once_from_{};
+  std::uint64_t progress_ = 0;
 
   std::optional<basic_channel<env>> channel_;
   std::optional<new_file> snapshot_;

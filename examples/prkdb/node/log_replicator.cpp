@@ -3,6 +3,7 @@
 #include "prkdb/node/following.hpp"
 #include "prkdb/node/lost_writes.hpp"
 #include "prkdb/node/shipping.hpp"
+#include "prkdb/node/succession.hpp"
 
 #include <lockstep/async/first_failure.hpp>
 #include <lockstep/env/replace_file.hpp>
@@ -52,9 +53,12 @@ class log_replicator final : public replicator {
 
   awaitable<void> close() override {
     if (following_) following_->stop();
+    first_failure failure;
+    if (is_leader_ && !tasks_.cancelled() && !journal_.has_failed())
+      co_await failure.of(shipping_.let_followers_finish());
+    is_closed_ = true;
     shipping_.dismiss_all();
     tasks_.cancel();
-    first_failure failure;
     co_await failure.of(tasks_.join());
     co_await failure.of(log().close());
     failure.rethrow();
@@ -99,20 +103,60 @@ class log_replicator final : public replicator {
     co_return;
   }
 
-  awaitable<void> promote() override {
-    if (leads()) co_return;
+  bool is_current() override { return true; }
+
+  awaitable<bool> will_never_reach(position at) override {
+    if (leads()) co_return at.epoch > latest().epoch || at.index > log().last().index;
+    if (is_leader_ || !node_.sync.connected) co_return false;
+    client leader(node_.in, leader_address(), node_.as_impatient_client());
+    const scan_request nothing{
+        .collection = {}, .limit = 0, .fresh = {write_token::of(at, node_.config.partition), {}}};
+    try {
+      (void)co_await leader.scan(nothing);
+    } catch (const error& why) {
+      co_return why.kind() == fault::other_history;
+    }
+    co_return false;
+  }
+
+  awaitable<std::string> promote(bool forces) override {
+    while ((is_succeeding_ || is_handing_over_) && node_.is_running) co_await node_.wait_for_change();
+    if (leads()) co_return std::string();
     if (database() == 0 || !node_.is_in_step())
       throw error(fault::unavailable, id() + " has no copy of the database yet; promote another follower");
-    is_promoted_ = true;
-    if (following_) following_->stop();
-    promotions_.notify_all();
-    while (is_promoted_ && node_.is_running) co_await node_.wait_for_change();
+    is_succeeding_ = true;
+    std::string loss;
+    first_failure failure;
+    co_await this_coro::reset_cancellation_state(asio::disable_cancellation());  // a fenced leader needs its successor
+    co_await failure.of(succeed(forces, loss));
+    is_succeeding_ = false;
+    node_.state_changed.notify_all();
+    failure.rethrow();
     node_.require_leader();
+    co_return loss;
+  }
+
+  awaitable<handed_over> hand_over(claim successor) override {
+    if (!is_leader_) throw not_leader(id(), leader_address());
+    if (successor.database != database() || successor.leader == id())
+      throw error(fault::invalid, "the successor is no follower of " + id());
+    if (is_handing_over_ || is_succeeding_) throw error(fault::refused, "another promotion is under way");
+    is_handing_over_ = true;
+    handed_over made;
+    first_failure failure;
+    co_await this_coro::reset_cancellation_state(asio::disable_cancellation());
+    co_await failure.of(yield_to(successor, made));
+    is_handing_over_ = false;
+    node_.state_changed.notify_all();
+    failure.rethrow();
+    co_return made;
   }
 
   awaitable<standing> meet(const standing& other) override {
     const standing own{latest(), leads()};
     const claim& theirs = other.latest;
+    if (is_succeeding_ && !other.leads && !theirs.outranks(own.latest)) co_return standing{latest(), true};
+    if (other.leads && theirs.outranks(own.latest)) shipping_.dismiss_all();
     if (own.leads && other.leads && own.latest.outranks(theirs) &&
         deposed_.emplace(theirs.epoch, theirs.leader).second) {
       node_.split_brain(
@@ -123,11 +167,8 @@ class log_replicator final : public replicator {
     successor_ = theirs;
     if (own.leads) {
       node_.split_brain(why_fenced());
-      node_.sync.fresh_at = node_.in.now();
-      node_.sync.has_been_equal = false;
       shipping_.dismiss_all();
-      const std::string bytes = to_bytes(successor_);
-      const std::error_code ec = co_await replace_file(node_.in, node_.directory / "successor", as_bytes(bytes));
+      const std::error_code ec = co_await store_successor();
       if (ec) node_.warn("cannot store that this node is fenced: " + ec.message());
     }
     co_return own;
@@ -154,6 +195,59 @@ class log_replicator final : public replicator {
                        successor_.epoch, successor_.address);
   }
 
+  awaitable<std::error_code> store_successor() {
+    node_.sync.fresh_at = node_.in.now();
+    node_.sync.has_been_equal = false;
+    const std::string bytes = to_bytes(successor_);
+    co_return co_await replace_file(node_.in, node_.directory / "successor", as_bytes(bytes));
+  }
+
+  awaitable<void> yield_to(claim& successor, handed_over& made) {
+    const bool is_repeated = !leads() && successor_.leader == successor.leader;
+    made.is_whole = leads() || is_repeated;
+    if (!made.is_whole) co_await require_no_leader_at(node_, successor_.address);
+    successor.epoch = is_repeated ? successor_.epoch : std::max(latest().epoch, successor_.epoch) + 1;
+    successor_ = successor;  // it refuses writes from here on
+    made.epoch = successor.epoch;
+    made.last = log().last();
+    node_.inform(fmt::format("handing over to {}, which leads in epoch {}", successor.leader, successor.epoch));
+    const std::error_code ec = co_await store_successor();
+    if (ec) throw error(fault::unavailable, id() + " cannot store that it is fenced: " + ec.message());
+    co_await log().durable(made.last.index);
+    try {
+      if (node_.config.min_followers != 0) co_await shipping_.acknowledged(made.last.index);
+    } catch (const error&) {
+      // The clients of those writes are told.
+    }
+  }
+
+  awaitable<void> succeed(bool forces, std::string& loss) {
+    loss = co_await fetch_all_writes(forces);
+    is_promoted_ = true;
+    if (following_) following_->stop();
+    promotions_.notify_all();
+    while (is_promoted_ && node_.is_running) co_await node_.wait_for_change();
+    if (!loss.empty() && leads()) node_.warn(fmt::format("promoted with a possible loss: {}", loss));
+  }
+
+  /// @return why writes may be missing.
+  awaitable<std::string> fetch_all_writes(bool forces) {
+    try {
+      if (is_leader_) {
+        co_await require_no_leader_at(node_, successor_.address);
+        co_return successor_.leader + " did not answer as the leader, so any writes that it took are missing";
+      }
+      const succession done = co_await succeed_leader(node_, *following_);
+      least_epoch_ = done.least_epoch;
+      co_return done.is_whole ? "" : "the last leader did not answer, so any writes that only it has are missing";
+    } catch (const error& why) {
+      const std::string reason = why.what();
+      if (forces) co_return "the promotion was forced, so writes may be missing: " + reason;
+      throw error(why.kind() == fault::outcome_unknown ? fault::unavailable : why.kind(),
+                  id() + " was not promoted, since writes would be lost: " + reason + "; repeat it, or use --force");
+    }
+  }
+
   awaitable<void> recover() {
     co_await open_journal(node_, journal_);
     if (const auto stored = node_.directory.map("successor")) successor_ = from_bytes<claim>(as_text(stored->bytes));
@@ -161,6 +255,7 @@ class log_replicator final : public replicator {
       following_.emplace(node_, journal_);
       co_return;
     }
+    node_.needs_era = database() != 0;  // the directory may be a backup
     if (database() == 0) co_await begin_epoch();
     if (latest().leader != id()) {
       throw error(fault::invalid,
@@ -172,7 +267,8 @@ class log_replicator final : public replicator {
 
   awaitable<void> begin_epoch() {
     const claim own{database() != 0 ? database() : node_.in.random() | 1,
-                    std::max(latest().epoch, successor_.epoch) + 1, id(), node_.config.self_node.address};
+                    std::max({latest().epoch + 1, successor_.epoch + 1, least_epoch_}), id(),
+                    node_.config.self_node.address};
     const position at = log().append(own.epoch, as_bytes(to_bytes(own)), claim_record);
     co_await log().sync();
     while (applied().index < at.index) journal_.apply_some();
@@ -188,9 +284,11 @@ class log_replicator final : public replicator {
       if (database() == 0)
         throw std::system_error(errc::diverged, "promoted while it gave up its copy; start it again as a follower");
       co_await begin_epoch();
+      node_.needs_era = true;
       is_leader_ = true;
       is_promoted_ = false;
       node_.sync.succeeded(node_.in.wall_now());
+      has_become_leader_.notify_all();
       node_.state_changed.notify_all();
     }
   }
@@ -208,8 +306,13 @@ class log_replicator final : public replicator {
           // The node is unreachable.
         }
       }
-      co_await sleep_for(node_.in, std::chrono::seconds(1));
+      (void)co_await has_become_leader_.wait(node_.in.now() + std::chrono::seconds(1));
     }
+  }
+
+  /// A leader that hands over serves its successor, until that leads.
+  bool serves(const greeting& to) {
+    return leads() || (is_leader_ && to.id == successor_.leader && !to.latest.outranks(latest()));
   }
 
   awaitable<void> admit(const greeting& from) {
@@ -217,7 +320,7 @@ class log_replicator final : public replicator {
     check_name("id", from.id);
     const standing theirs{from.latest, false};
     (void)co_await meet(theirs);
-    node_.require_leader();
+    if (!serves(from)) throw not_leader(id(), leader_address());
     if (from.id == id()) throw error(fault::invalid, "the follower has the leader's id");
     if (from.of != node_.config.partition)
       throw error(fault::invalid,
@@ -241,7 +344,7 @@ class log_replicator final : public replicator {
     }
     const std::string bytes = to_bytes(answer);
     co_await from.send(greeting_frame, 0, as_bytes(bytes));
-    if (answer.refusal.empty() && node_.is_running && leads()) co_await shipping_.serve(said.id, from);
+    if (answer.refusal.empty() && !is_closed_ && serves(said)) co_await shipping_.serve(said.id, from);
   }
 
   node& node_;
@@ -250,7 +353,12 @@ class log_replicator final : public replicator {
   std::optional<following> following_;  // stays after a promotion
   bool is_leader_ = false;              // also when it is fenced
   bool is_promoted_ = false;            // and play_role() has not done it yet
+  bool is_succeeding_ = false;          // promote() is under way
+  bool is_handing_over_ = false;
+  bool is_closed_ = false;
+  epoch_t least_epoch_ = 0;  // that the former leader has stored for this node
   wait_list promotions_{node_.in.get_executor()};
+  timed_waits<env> has_become_leader_{node_.in};
   claim successor_;  // the highest claim that this node has heard of
   std::set<std::pair<epoch_t, std::string>> deposed_;
   std::string write_failure_;

@@ -11,10 +11,13 @@ struct lost_files {
   lost_files(const node_directory& in, const std::string& name)
       : lines(in, name + ".jsonl"), unsent(in, name + ".unsent") {}
 
-  awaitable<void> add(std::vector<item>& all) {
+  awaitable<void> add(std::vector<item>& all, const state& of) {
     count += all.size();
     std::string text;
-    for (const item& each : all) text += each.line() + "\n";
+    for (item& each : all) {
+      each.version = of.version_of(each.version);
+      text += each.line() + "\n";
+    }
     co_await lines.write(as_bytes(text));
     std::erase_if(all, [](const item& each) { return each.history.empty(); });
     const std::string block = to_bytes(all);
@@ -52,14 +55,14 @@ awaitable<void> save_lost_writes(node& of, index_t shared) {
   for (bool has_more = shared < base; has_more;) {
     page got = of.read_entries(entries);
     std::erase_if(got.items, [&](const item& each) { return each.version <= shared || each.version > base; });
-    co_await files.add(got.items);
+    co_await files.add(got.items, of.data);
     entries.resume = got.resume;
     has_more = got.has_more;
   }
   const changes_request records{.collection = {}, .limit = 1000, .with_history = true};
   for (position after = log.position_at(std::max(shared, base)).value(); after != log.last();) {
     page got = of.read_changes(records, after);
-    co_await files.add(got.items);
+    co_await files.add(got.items, of.data);
     after = got.token.at(of.config.partition);
   }
 

@@ -31,7 +31,9 @@ node::node(env& on, storage with, registry known)
       data(kept.uses_rocksdb ? open_rocksdb_engine(directory / "rocksdb") : open_memory_engine()),
       state_changed(in),
       stopped(in.get_executor()),
-      keys_freed_(in.get_executor()) {}
+      keys_freed_(in.get_executor()) {
+  data.on_change = [this](std::string_view collection, const position& before) { note_change(collection, before); };
+}
 
 awaitable<void> node::open() {
   const bool is_member = config.is_in_cluster();
@@ -49,6 +51,7 @@ void node::stop() {
   if (std::exchange(is_running, false)) why_stopped = "it has stopped";
   state_changed.notify_all();
   stopped.notify_all();
+  for (const auto& [name, each] : std::exchange(idle_readers_, {})) each->woken.notify_all();
 }
 
 replicator& node::running() {
@@ -83,15 +86,37 @@ void node::check_partition(std::string_view key) const {
                                                   config.self_node.id, config.partition.text()));
 }
 
+void node::note_change(std::string_view collection, const position& before) {
+  if (collection.empty()) {
+    was_replaced_ = true;
+    for (const auto& [name, each] : std::exchange(idle_readers_, {})) each->woken.notify_all();
+    return;
+  }
+  if (types.find(collection) == nullptr) changed_unregistered_.emplace(collection);
+  const auto waiting = idle_readers_.find(collection);
+  if (waiting == idle_readers_.end()) return;
+  waiting->second->before_change = before;
+  waiting->second->woken.notify_all();
+  idle_readers_.erase(waiting);
+}
+
 void node::has_applied() {
   state_changed.notify_all();
-  for (const auto& [name, count] : data.summary().changes) {
-    if (types.find(name) != nullptr) continue;
-    std::uint64_t& reported = reported_unapplied_[name];
-    if (reported == 0) warn("collection " + name + " is not registered; its changes are kept aside");
-    if (count > reported) counted.errors[static_cast<std::size_t>(error_type::apply_failed)] += count - reported;
-    reported = std::max(reported, count);
+  const counts& changes = data.summary().changes;
+  if (std::exchange(was_replaced_, false)) {
+    for (const auto& [name, count] : changes) report_unregistered(name, count);
+  } else {
+    for (const std::string& each : changed_unregistered_) report_unregistered(each, changes.at(each));
   }
+  changed_unregistered_.clear();
+}
+
+void node::report_unregistered(const std::string& collection, std::uint64_t changes) {
+  if (types.find(collection) != nullptr) return;
+  std::uint64_t& reported = reported_unapplied_[collection];
+  if (reported == 0) warn("collection " + collection + " is not registered; its changes are kept aside");
+  if (changes > reported) counted.errors[static_cast<std::size_t>(error_type::apply_failed)] += changes - reported;
+  reported = std::max(reported, changes);
 }
 
 awaitable<void> node::wait_for_change(time_point deadline) {
@@ -151,6 +176,10 @@ node_status node::status() {
   for (const auto& [id, each] : now.followers)
     now.health.outbox_drift = std::max(now.health.outbox_drift, each.pending);
   for (const auto& [name, each] : regions) now.regions[name] = {seconds_of(in.now() - each.fresh_at), each.last_error};
+  for (const auto& [name, each] : clocks) {
+    if (!each.warning.empty()) now.health.warning = each.warning;
+    if (name == own_leader_name) now.clock_skew_seconds = seconds_of(each.skew);
+  }
   if (!now.health.error) now.health.error = why_unhealthy(*this, now);
   if (!now.health.error && !is_readable()) now.health.error = "loading a snapshot";
   now.health.healthy = !now.health.error;

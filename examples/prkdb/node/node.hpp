@@ -1,4 +1,4 @@
-// node: the state that the parts of a running database share, and its endpoint (reads.cpp, writes.cpp).
+// node: what the parts of a running database share, and its endpoint (reads, writes and preparing.cpp).
 #pragma once
 
 #include "prkdb/client.hpp"
@@ -37,6 +37,21 @@ struct sync_record {
   }
 };
 
+struct clock_reading {
+  duration skew{0};
+  std::string warning;
+};
+inline constexpr const char* own_leader_name = "the leader";
+
+struct leader_contact {
+  std::string address;
+  std::string http_url;
+  time_point asked_at{};
+};
+
+/// The revision of the stored settings, and the number of registered types.
+using settings_inputs = std::pair<std::uint64_t, std::size_t>;
+
 class node final : public endpoint {
  public:
   node(env& on, storage with, registry known);
@@ -56,15 +71,28 @@ class node final : public endpoint {
 
   awaitable<write_token> write(const write_batch& batch) override;
   /// Takes the writes of another leader, with their histories. Idempotent.
-  awaitable<void> merge(const std::vector<item>& theirs);
+  /// @param their_settings  of another region. @throws error: refused, at a conflict that it resolves differently.
+  awaitable<void> merge(const std::vector<item>& theirs, const database_settings* their_settings = nullptr);
   /// Writes an entry of PrkDB's own.
   awaitable<void> write_internal(std::string key, std::string value);
+
+  /// Logs what a leader must log before it writes. @throws error; the outcome is never unknown.
+  awaitable<void> prepare();
+  /// Logs the settings that this node's configuration adds. @throws as prepare().
+  awaitable<void> store_settings();
+  /// The same with `changes`.
+  awaitable<void> change_settings(const database_settings& changes);
+  [[nodiscard]] database_settings wanted_settings() const;
+  [[nodiscard]] settings_inputs inputs_of_settings() const { return {data.settings_revision(), types.all().size()}; }
+  [[nodiscard]] index_t version_of(const write_token& written) const {
+    return data.version_of(written.at(config.partition).index);
+  }
 
   awaitable<page> scan(const scan_request& asked) override;
   awaitable<page> changes(const changes_request& asked) override;
   /// Completes when the state may be read. @throws error.
   awaitable<void> be_fresh(const freshness& wanted);
-  /// Reads without checks or waits, and returns histories as they are stored.
+  /// Reads without checks or waits, and returns versions and histories as they are stored.
   page read_entries(const scan_request& asked);
   page read_changes(const changes_request& asked, position after);
   /// Whether the state is whole, and the log continues it.
@@ -87,6 +115,10 @@ class node final : public endpoint {
   awaitable<void> wait_for_change(time_point deadline = time_point::max());
   [[nodiscard]] time_point request_deadline() const { return in.now() + config.timing.request_timeout; }
   [[nodiscard]] client_options as_client() const { return {config.access.own_token(), config.timing.request_timeout}; }
+  /// For a question that a client's request waits for.
+  [[nodiscard]] client_options as_impatient_client() const {
+    return {config.access.own_token(), std::min<duration>(config.timing.request_timeout, std::chrono::seconds(1))};
+  }
 
   env& in;
   const storage kept;
@@ -95,11 +127,16 @@ class node final : public endpoint {
   replication_config config;
   state data;
   index_t readable_from = 0;  ///< a state that is being rebuilt is not shown before this record
+  bool needs_era = false;     ///< the indexes after the log's end may have named other writes
+  std::string http_address;   ///< of its http_api
 
   counters counted;
   sync_record sync;
   std::map<std::string, sync_record> regions;
+  std::map<std::string, clock_reading> clocks;  ///< own_leader_name, and "region NAME"
+  leader_contact own_leader;
 
+  bool is_starting = false;  ///< from the construction of its replication_manager until open() has ended
   bool is_running = false;
   std::string why_stopped = "it is not running; start its replication_manager";
   timed_waits<env> state_changed;
@@ -109,18 +146,34 @@ class node final : public endpoint {
 
  private:
   using planner = std::function<void(byte_buffer& record)>;
+  /// The readers that wait for the next change of one collection.
+  struct idle_readers {
+    explicit idle_readers(env& on) : woken(on) {}
+    timed_waits<env> woken;
+    std::optional<position> before_change;
+  };
 
   void check_partition(std::string_view key) const;
   bool is_readable();
   bool has_reached(const position& at);
   page empty_page();
-  void complete_histories(page& of);
+  void finish_page(page& of, bool with_history);
+  [[nodiscard]] error not_reached(const write_token& wanted);
+  awaitable<position> wait_for_change_in(const std::string& collection, time_point deadline);
+  void note_change(std::string_view collection, const position& before);
+  void report_unregistered(const std::string& collection, std::uint64_t changes);
+
+  bool has_stored_settings() { return prepared_for_ == inputs_of_settings() && role->is_current(); }
+  bool is_prepared() { return !needs_era && has_stored_settings(); }
+  std::uint64_t first_version_of_era();
+  awaitable<void> commit_own(std::string_view key, const planner& plan);
 
   bool check(const write_batch& batch);
-  [[nodiscard]] const strategy& strategy_of(std::string_view collection) const;
+  [[nodiscard]] strategy strategy_of(std::string_view collection) const;
   [[nodiscard]] bool keeps_history(std::string_view collection) const;
   void plan_write(const write_op& one, byte_buffer& record);
-  bool plan_merge(std::string_view stored_key, const key_history& theirs, byte_buffer& record);
+  bool plan_merge(std::string_view stored_key, const key_history& theirs, const database_settings* their_settings,
+                  byte_buffer& record);
   awaitable<std::optional<position>> commit(byte_buffer& record);
   awaitable<position> commit_planned(const planner& plan);
   awaitable<position> commit_in_turn(const std::vector<std::string>& keys, const planner& plan);
@@ -129,6 +182,10 @@ class node final : public endpoint {
   std::set<std::string> busy_keys_;                                    // of writes that depend on what is stored
   wait_list keys_freed_;
   counts reported_unapplied_;
+  std::set<std::string, std::less<>> changed_unregistered_;  // since has_applied()
+  bool was_replaced_ = true;                                 // the state, since has_applied()
+  std::optional<settings_inputs> prepared_for_;
+  std::map<std::string, std::shared_ptr<idle_readers>, std::less<>> idle_readers_;  // by collection
 };
 
 }  // namespace lockstep::prkdb

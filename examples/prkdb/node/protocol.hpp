@@ -8,11 +8,16 @@
 //   scan      read       scan_request      pack() of a page
 //   changes   read       changes_request   pack() of a page
 //   state, health  none                    JSON
-//   promote   replicate
+//   promote   replicate  promote_request   promotion
 //   merge     replicate  vector<item>
 //   meet      replicate  standing          standing
 //   members   read       members_request   member_list
 //   change_members  replicate  member_change  member_list
+//   hand_over  replicate  claim            handed_over
+//   introduce  read                        introduction
+//   configure  replicate  database_settings  database_settings
+//   write_with_version  write  write_batch  versioned_write
+//   renew_versions  write
 //
 // A member of a cluster also serves lockstep/raft/operators.hpp there.
 //
@@ -22,6 +27,7 @@
 
 #include "prkdb/core/encoding.hpp"
 #include "prkdb/core/lineage.hpp"
+#include "prkdb/core/settings.hpp"
 #include "prkdb/core/token.hpp"
 
 #include <lockstep/frame/channel_options.hpp>
@@ -43,12 +49,41 @@ enum class method : std::uint32_t {
   merge,
   meet,
   members,
-  change_members
+  change_members,
+  hand_over,
+  introduce,
+  configure,
+  write_with_version,
+  renew_versions
 };
 
 struct standing {
   claim latest;
   bool leads = false;
+};
+
+struct promote_request {
+  bool forces = false;
+};
+
+struct promotion {
+  std::string loss;  ///< why writes may be missing; empty: none is
+};
+
+struct handed_over {
+  epoch_t epoch = 0;      ///< the successor's
+  position last;          ///< of the former leader's log
+  bool is_whole = false;  ///< false: another node may have led since
+};
+
+/// A leader's.
+struct introduction {
+  std::string id;
+  std::uint64_t database = 0;
+  wall_time now;
+  std::string http_address;  ///< empty: none
+  bool is_encrypted = false;
+  database_settings settings;
 };
 
 struct greeting {

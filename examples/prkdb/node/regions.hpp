@@ -4,9 +4,11 @@
 
 #include "prkdb/node/node.hpp"
 
+#include <lockstep/async/task_group.hpp>
+
 namespace lockstep::prkdb {
 
-/// Does so whenever this node leads, until it is cancelled. @param other  outlives it.
-awaitable<void> merge_region(node& self, const replica_node& other);
+/// Does so for the regions in the database's settings whenever this node leads, until it is cancelled.
+awaitable<void> merge_regions(node& self, task_group& readers);
 
 }  // namespace lockstep::prkdb

@@ -39,7 +39,14 @@ class replicator {
   virtual awaitable<std::optional<position>> commit(bytes_view record) = 0;
   /// Completes when the state has all acknowledged writes. @throws error.
   virtual awaitable<void> barrier() = 0;
-  virtual awaitable<void> promote() = 0;
+  /// Whether a leader has applied all records of the leaders before it.
+  virtual bool is_current() = 0;
+  /// Whether the leader lacks this record, which this node has not applied. False if that cannot be found out.
+  virtual awaitable<bool> will_never_reach(position at) = 0;
+  /// @return why writes may be missing; empty: none is.
+  virtual awaitable<std::string> promote(bool forces) = 0;
+  /// Fences this leader in favour of `successor`, whose epoch it chooses. @throws error.
+  virtual awaitable<handed_over> hand_over(claim successor) = 0;
   /// Takes note of another node's standing, and returns this node's.
   virtual awaitable<standing> meet(const standing& other) = 0;
 

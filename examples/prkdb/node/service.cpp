@@ -32,7 +32,42 @@ awaitable<void> answer_status(node& self, bytes_view /*in*/, byte_buffer& out) {
   co_return;
 }
 
-awaitable<void> answer_promote(node& self, bytes_view /*in*/, byte_buffer& /*out*/) { return self.running().promote(); }
+awaitable<void> answer_promote(node& self, bytes_view in, byte_buffer& out) {
+  promotion made;
+  made.loss = co_await self.running().promote(argument<promote_request>(in).forces);
+  write_value(out, made);
+}
+
+awaitable<void> answer_hand_over(node& self, bytes_view in, byte_buffer& out) {
+  const auto successor = argument<claim>(in);
+  const handed_over done = co_await self.running().hand_over(successor);
+  write_value(out, done);
+}
+
+awaitable<void> answer_introduce(node& self, bytes_view /*in*/, byte_buffer& out) {
+  self.require_leader();
+  if (!self.role->is_current()) co_await self.role->barrier();
+  write_value(out, introduction{self.config.self_node.id, self.role->database(), self.in.wall_now(), self.http_address,
+                                is_encrypted(self.in), self.wanted_settings()});
+}
+
+awaitable<void> answer_configure(node& self, bytes_view in, byte_buffer& out) {
+  const auto changes = argument<database_settings>(in);
+  co_await self.change_settings(changes);
+  write_value(out, self.data.settings());
+}
+
+awaitable<void> answer_write_with_version(node& self, bytes_view in, byte_buffer& out) {
+  const auto batch = argument<write_batch>(in);
+  const write_token written = co_await self.write(batch);
+  write_value(out, versioned_write{written, self.version_of(written)});
+}
+
+awaitable<void> answer_renew_versions(node& self, bytes_view /*in*/, byte_buffer& /*out*/) {
+  self.require_leader();
+  self.needs_era = true;
+  co_await self.prepare();
+}
 
 awaitable<void> answer_merge(node& self, bytes_view in, byte_buffer& /*out*/) {
   const auto items = argument<std::vector<item>>(in);
@@ -70,7 +105,7 @@ struct served_method {
   awaitable<void> (*answer)(node&, bytes_view, byte_buffer&);
 };
 
-constexpr std::array<served_method, 10> served_methods{{
+constexpr std::array<served_method, 15> served_methods{{
     {method::write, right::write, answer_write},
     {method::scan, right::read, answer_read<scan_request, &node::scan>},
     {method::changes, right::read, answer_read<changes_request, &node::changes>},
@@ -81,6 +116,11 @@ constexpr std::array<served_method, 10> served_methods{{
     {method::meet, right::replicate, answer_meet},
     {method::members, right::read, answer_members},
     {method::change_members, right::replicate, answer_change_members},
+    {method::hand_over, right::replicate, answer_hand_over},
+    {method::introduce, right::read, answer_introduce},
+    {method::configure, right::replicate, answer_configure},
+    {method::write_with_version, right::write, answer_write_with_version},
+    {method::renew_versions, right::write, answer_renew_versions},
 }};
 
 awaitable<void> answer_call(node& self, const served_method& called, const rpc_request& in, rpc_reply& out) {

@@ -41,7 +41,8 @@ awaitable<void> shipping::serve(std::string id, basic_channel<env>& to) {
   source_options options;
   options.max_fetch_records = changes_per_request;
   options.scrubber = &journal_.scrubber();
-  options.on_ack = [this, &of = *mine](const follower_status& now) {
+  options.on_ack = [this, &id, &of = *mine](const follower_status& now) {
+    if (!finishing_.empty() && finishing_.contains(id)) finishing_[id] = now.acked.index;
     of.acked = of.needs_after = now.acked.index;
     of.awaits_snapshot = false;
     acks_.notify_all();
@@ -61,7 +62,30 @@ awaitable<void> shipping::serve(std::string id, basic_channel<env>& to) {
   if (node_.is_running) node_.inform("follower " + id + " has left" + why);
 }
 
+awaitable<void> shipping::let_followers_finish() {
+  const index_t last = journal_.log().last().index;
+  const time_point end = node_.in.now() + std::chrono::minutes(1);
+  for (const auto& [id, each] : connected_) finishing_[id] = each->acked;
+  co_await wait_for_finishing(last, std::chrono::milliseconds(1200), end);
+  for (const auto& [id, each] : connected_) {  // a follower that pauses between polls reconnects at once
+    if (finishing_.contains(id)) each->channel.abort();
+  }
+  co_await wait_for_finishing(last, node_.config.timing.request_timeout, end);
+  for (const auto& [id, acked] : finishing_)
+    node_.warn(fmt::format("stopping, although follower {} lacks {} records", id, last - std::min(last, acked)));
+}
+
+awaitable<void> shipping::wait_for_finishing(index_t last, duration silence, time_point end) {
+  for (std::error_code late;;) {
+    std::erase_if(finishing_, [last](const auto& each) { return each.second >= last; });
+    if (late || finishing_.empty()) co_return;
+    const time_point deadline = std::min(node_.in.now() + silence, end);
+    late = co_await acks_.wait(deadline);
+  }
+}
+
 void shipping::dismiss_all() {
+  ++dismissals_;
   for (const auto& [id, each] : std::exchange(connected_, {})) each->channel.abort();
   acks_.notify_all();
 }
@@ -74,9 +98,10 @@ void shipping::require_followers() const {
 
 awaitable<void> shipping::acknowledged(index_t index) {
   const time_point deadline = node_.request_deadline();
+  const std::uint64_t dismissals = dismissals_;
   const auto has_it = [index](const auto& each) { return each.second->acked >= index; };
   while (std::cmp_less(std::count_if(connected_.begin(), connected_.end(), has_it), node_.config.min_followers)) {
-    if (node_.in.now() >= deadline || !node_.is_running || !node_.role->leads()) {
+    if (node_.in.now() >= deadline || dismissals != dismissals_) {
       throw error(fault::outcome_unknown,
                   "the leader has the write, but too few followers have acknowledged it; outcome unknown");
     }

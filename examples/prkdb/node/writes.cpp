@@ -8,9 +8,6 @@
 namespace lockstep::prkdb {
 namespace {
 
-// With the limit of its bytes, this lets a record's changes fit into one message.
-constexpr std::size_t max_batch_changes = 4096;
-
 std::string_view value_of(const write_op& one) { return one.value ? std::string_view(*one.value) : std::string_view(); }
 
 std::vector<std::string> keys_of(const write_batch& batch) {
@@ -24,14 +21,16 @@ std::vector<std::string> keys_of(const write_batch& batch) {
 
 }  // namespace
 
-const strategy& node::strategy_of(std::string_view collection) const {
-  static const strategy of_unregistered;
-  const collection_type* const type = types.find(collection);
-  return type != nullptr ? type->conflicts : of_unregistered;
+/// Its function is null if the database's strategy is custom, and this node's is not.
+strategy node::strategy_of(std::string_view collection) const {
+  strategy made{data.settings().rule_of(collection)};
+  const collection_type* const type = made.by == strategy::rule::custom ? types.find(collection) : nullptr;
+  if (type != nullptr) made.choose = type->conflicts.choose;
+  return made;
 }
 
 bool node::keeps_history(std::string_view collection) const {
-  return !config.regions.empty() || strategy_of(collection).by != strategy::rule::keep_leader;
+  return data.settings().keeps_history || data.settings().rule_of(collection) != strategy::rule::keep_leader;
 }
 
 /// @return whether the batch depends on what is stored.
@@ -45,15 +44,17 @@ bool node::check(const write_batch& batch) {
     check_partition(each.key);
     if (each.value) check_document(*each.value);
     if (type.check) type.check(each.key, each.value ? json::parse(*each.value) : json::object());
-    depends = depends || each.if_version || !each.keeps_fields_in.empty() || keeps_history(each.collection);
+    depends = depends || each.if_version || !each.keeps_fields_in.empty();
   }
   return depends;
 }
 
 awaitable<write_token> node::write(const write_batch& batch) {
   require_leader();
+  const bool depends = check(batch);
+  if (!is_prepared()) co_await prepare();
   std::optional<position> at;
-  if (check(batch)) {
+  if (depends || keeps_history(batch[0].collection)) {
     const std::vector<std::string> keys = keys_of(batch);
     const planner plan = [&](byte_buffer& record) {
       for (const write_op& each : batch) plan_write(each, record);
@@ -75,7 +76,7 @@ awaitable<void> node::write_internal(std::string key, std::string value) {
 
 void node::plan_write(const write_op& one, byte_buffer& record) {
   const entry old = data.find(one.collection, one.key);
-  const index_t version = old.value.empty() ? 0 : old.version;
+  const index_t version = old.value.empty() ? 0 : data.version_of(old.version);
   if (one.if_version && *one.if_version != version) {
     throw error(fault::version_mismatch,
                 fmt::format("{} {} {}", one.collection, one.key.substr(0, 200),
@@ -87,7 +88,7 @@ void node::plan_write(const write_op& one, byte_buffer& record) {
     check_document(value);
   }
   std::string history;
-  if (keeps_history(one.collection)) {
+  if (keeps_history(one.collection) || !old.history.empty()) {
     key_history past = key_history::of(old.value, old.history, old.version, role->database());
     const auto now = static_cast<std::uint64_t>(std::max<std::int64_t>(in.wall_now().time_since_epoch().count(), 1));
     const claim& leader = data.summary().leaders.latest;  // none in a cluster, which loses no write
@@ -98,7 +99,8 @@ void node::plan_write(const write_op& one, byte_buffer& record) {
   append_mutation(record, {one.collection, one.key, value, history, old.version});
 }
 
-awaitable<void> node::merge(const std::vector<item>& theirs) {
+awaitable<void> node::merge(const std::vector<item>& theirs, const database_settings* their_settings) {
+  if (!theirs.empty()) co_await prepare();
   std::map<std::string, key_history> histories;
   for (const item& each : theirs) {
     check_name("collection", each.collection);
@@ -113,7 +115,7 @@ awaitable<void> node::merge(const std::vector<item>& theirs) {
   const planner plan = [&](byte_buffer& record) {
     conflicts = 0;
     for (taken = 0; taken < std::min(keys.size(), max_batch_changes) && record.size() < page_bytes; ++taken) {
-      conflicts += plan_merge(keys[taken], histories[keys[taken]], record) ? 1 : 0;
+      conflicts += plan_merge(keys[taken], histories[keys[taken]], their_settings, record) ? 1 : 0;
     }
   };
   while (!keys.empty()) {
@@ -124,14 +126,22 @@ awaitable<void> node::merge(const std::vector<item>& theirs) {
 }
 
 /// @return whether it has met a concurrent write.
-bool node::plan_merge(std::string_view stored_key, const key_history& theirs, byte_buffer& record) {
+bool node::plan_merge(std::string_view stored_key, const key_history& theirs, const database_settings* their_settings,
+                      byte_buffer& record) {
   const auto [collection, key] = split_storage_key(stored_key);
   const entry old = data.find(collection, key);
   key_history past = key_history::of(old.value, old.history, old.version, role->database());
   if (!past.merge(theirs)) return false;
+  const strategy by = strategy_of(collection);
+  if (past.concurrent.size() > 1) {
+    std::string why = their_settings != nullptr ? data.settings().dispute(*their_settings, collection) : "";
+    if (by.by == strategy::rule::custom && !by.choose)
+      why = "collection " + collection + " has a custom strategy, and this node lacks its function";
+    if (!why.empty()) throw error(fault::refused, why + "; merging has stopped at a conflict");
+  }
   std::string value;
   try {
-    value = past.resolve(strategy_of(collection));
+    value = past.resolve(by);
   } catch (const std::exception& why) {
     warn(fmt::format("{} {}: the conflict strategy has failed, so the last write wins: {}", collection, key,
                      why.what()));

@@ -1,14 +1,11 @@
-// prkdb put, get, del, scan, watch, state, health, promote and bench.
+// prkdb put, get, del, scan, collections, watch, state, health, promote and bench.
 
-#include "common/converse.hpp"
 #include "common/logging.hpp"
 #include "common/value_argument.hpp"
 #include "load/bench.hpp"
-#include "load/flags.hpp"
 #include "prkdb/node/protocol.hpp"
 #include "prkdb/program/bench.hpp"
-#include "prkdb/program/commands.hpp"
-#include "prkdb/program/connection_flags.hpp"
+#include "prkdb/program/client_command.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -17,27 +14,6 @@ namespace lockstep::prkdb {
 using namespace examples;
 
 namespace {
-
-struct client_flags : connection_flags {
-  std::string collection, key, value, from, to;
-  std::optional<index_t> if_version;
-  freshness fresh;
-  std::optional<write_token> since;
-  std::uint64_t limit = UINT64_MAX;
-  bool resyncs = false;
-  load::options bench;
-
-  [[nodiscard]] std::shared_ptr<endpoint> database(env& in) const {
-    std::vector<std::shared_ptr<endpoint>> parts;
-    for (const std::string& each : addresses) parts.push_back(connect(in, each, options));
-    return partitions(std::move(parts));
-  }
-  [[nodiscard]] client one_node(env& in) const {
-    if (addresses.size() != 1 || addresses[0].find(',') != std::string::npos)
-      throw usage_error("--addr: this command is for one node");
-    return {in, addresses[0], options};
-  }
-};
 
 /// Uses JSON escapes for characters that a terminal would interpret or hide.
 std::string for_terminal(const std::string& json_line) {
@@ -54,11 +30,10 @@ void print_item(const client_flags& flags, const item& one, const std::string& t
 awaitable<void> write_one(env& in, const client_flags& flags, std::optional<std::string> value) {
   write_batch batch(1);
   batch[0] = {flags.collection, flags.key, std::move(value), flags.if_version};
-  const auto db = flags.database(in);
-  const write_token written = co_await db->write(batch);
-  if (!flags.prints_json()) co_return write_out(written.text() + "\n");
-  const index_t version = written.positions.at(partition_of(flags.key, written.positions.size())).index;
-  report().add("Token", written.text()).add("Version", version).print(flags.format);
+  client owner(in, flags.addresses[partition_of(flags.key, flags.addresses.size())], flags.options);
+  const versioned_write written = co_await owner.write_with_version(batch);
+  if (!flags.prints_json()) co_return write_out(written.token.text() + "\n");
+  report().add("Token", written.token.text()).add("Version", written.version).print(flags.format);
 }
 awaitable<void> run_put(env& in, const client_flags& flags) { return write_one(in, flags, flags.value); }
 awaitable<void> run_del(env& in, const client_flags& flags) { return write_one(in, flags, std::nullopt); }
@@ -66,10 +41,7 @@ awaitable<void> run_del(env& in, const client_flags& flags) { return write_one(i
 awaitable<void> run_get(env& in, const client_flags& flags) {
   const auto db = flags.database(in);
   const page found = co_await db->get(flags.collection, flags.key, flags.fresh);
-  if (found.staleness != duration(0) && flags.fresh.after == beginning && !flags.fresh.latest) {
-    spdlog::info("this follower's copy is {} old",
-                 format_duration(std::chrono::ceil<std::chrono::milliseconds>(found.staleness)));
-  }
+  tell_staleness(found, flags.fresh);
   if (found.items.empty())
     throw exit_error(exit_code::negative, flags.collection + " " + flags.key + " does not exist");
   print_item(flags, found.items[0], "");
@@ -79,6 +51,7 @@ awaitable<void> run_scan(env& in, const client_flags& flags) {
   check_name("collection", flags.collection);
   const auto db = flags.database(in);
   scan_request asked{.collection = flags.collection, .from = flags.from, .to = flags.to, .fresh = flags.fresh};
+  asked.keep_to_prefix(flags.prefix);
   for (std::uint64_t left = flags.limit; left != 0;) {
     asked.limit = static_cast<std::uint32_t>(std::min<std::uint64_t>(left, asked.limit));
     const page found = co_await db->scan(asked);
@@ -86,6 +59,13 @@ awaitable<void> run_scan(env& in, const client_flags& flags) {
     left = found.has_more ? left - found.items.size() : 0;
     asked.resume = found.resume;
   }
+}
+
+awaitable<void> run_collections(env& in, const client_flags& flags) {
+  const auto db = flags.database(in);
+  const std::vector<std::string> names = co_await db->collections(flags.fresh);
+  if (flags.prints_json()) co_return report().add("Collections", names).print(flags.format);
+  for (const std::string& each : names) write_out(escape(each) + "\n");
 }
 
 /// Keeps retrying while a node is unreachable.
@@ -142,7 +122,12 @@ awaitable<void> run_health(env& in, const client_flags& flags) { return print_st
 
 awaitable<void> run_promote(env& in, const client_flags& flags) {
   client asked = flags.one_node(in);
-  (void)co_await asked.call(method::promote, std::string());
+  const std::string request = to_bytes(promote_request{flags.forces});
+  const std::string answer = co_await asked.call(method::promote, request, std::chrono::minutes(1));
+  const std::string loss =
+      answer.empty() ? "the node runs an earlier version of PrkDB, which does not fetch the leader's last writes"
+                     : from_bytes<promotion>(answer).loss;
+  if (!loss.empty()) spdlog::warn("promoted with a possible loss: {}", escape(loss));
   co_await run_state(in, flags);
 }
 
@@ -154,60 +139,15 @@ void run_bench(const client_flags& flags) {
   load::bench(flags.bench, flags.format, [&](env& in) { return bench_connection_to(flags.database(in), target); });
 }
 
-write_token parse_token(std::string_view text) try { return write_token::parse(text); } catch (const error& why) {
-  throw std::invalid_argument(why.what());
-}
-
-// Adds a command, and then the flags that several commands have.
-class client_command {
- public:
-  client_command(program& to, const char* name, const char* description, const example& shown,
-                 awaitable<void> (*work)(env&, const client_flags&))
-      : client_command(to, name, description, shown,
-                       [work](const client_flags& given) { run_client([&](env& in) { return work(in, given); }); }) {}
-
-  /// For a command that runs its own event loop.
-  client_command(program& to, const char* name, const char* description, const example& shown,
-                 const std::function<void(const client_flags&)>& work)
-      : app(to.add_command(to.root(), name, description, {shown}, action_of([given = flags, work] {
-                             given->complete();
-                             given->fresh.wait = given->options.timeout;
-                             work(*given);
-                           }))) {
-    flags->add_to(app, "Nodes to try; repeat the flag for each partition");
-  }
-
-  client_command& of_key() {
-    add_collection();
-    add_option(app, "key", flags->key, "The record's key")->required();
-    return *this;
-  }
-  client_command& of_many() {
-    add_collection();
-    add_parsed(
-        app, "--limit", flags->limit, [](std::string_view text) { return parse_number(text, 1, UINT64_MAX); }, "N",
-        "End after so many");
-    return *this;
-  }
-  void writes() {
-    add_parsed(
-        app, "--if-version", flags->if_version, [](std::string_view text) { return parse_number(text, 0, UINT64_MAX); },
-        "N", "Only if the record has this version; 0: only if it is missing");
-  }
-  void reads() {
-    add_parsed(app, "--after", flags->fresh.after, parse_token, "TOKEN", "Wait until the node has this write");
-    add_duration(app, "--max-staleness", flags->fresh.max_staleness, "Fail if the node lags by more");
-    add_flag(app, "--latest", flags->fresh.latest, "See all acknowledged writes");
-  }
-
-  const std::shared_ptr<client_flags> flags = std::make_shared<client_flags>();
-  CLI::App& app;
-
- private:
-  void add_collection() { add_option(app, "collection", flags->collection, "The collection's name")->required(); }
-};
-
 }  // namespace
+
+void tell_staleness(const page& found, const freshness& wanted) {
+  if (found.staleness == duration(0) || wanted.after != beginning || wanted.latest) return;
+  if (found.staleness == unknown_staleness)
+    return spdlog::info("this follower's copy is of unknown age: it has not caught up since its start");
+  spdlog::info("this follower's copy is {} old",
+               format_duration(std::chrono::ceil<std::chrono::milliseconds>(found.staleness)));
+}
 
 void add_client_commands(program& to) {
   client_command put(to, "put", "Write a record, and print the write's token.",
@@ -227,11 +167,19 @@ void add_client_commands(program& to) {
   scan.of_many().reads();
   add_option(scan.app, "--from", scan.flags->from, "The first key")->type_name("KEY");
   add_option(scan.app, "--to", scan.flags->to, "The last key")->type_name("KEY");
+  add_option(scan.app, "--prefix", scan.flags->prefix, "Only text keys that begin with this")->type_name("TEXT");
+  client_command(to, "collections", "Print the collections that have records.",
+                 {"as JSON", "prkdb collections -o json"}, run_collections)
+      .reads();
 
   client_command changes(to, "watch", "Print changes as they come.",
                          {"from the beginning", "prkdb watch order --since 0"}, run_watch);
-  add_parsed(changes.of_many().app, "--since", changes.flags->since, parse_token, "TOKEN",
-             "Begin after this write, not now; 0: at the beginning");
+  const auto parse_since = [](std::string_view text) {
+    return text == "now" ? std::nullopt : std::make_optional(parse_token(text));
+  };
+  add_parsed(changes.of_many().app, "--since", changes.flags->since, parse_since, "TOKEN",
+             "Begin after this write; 0: at the beginning")
+      ->default_str("now");
   add_flag(changes.app, "--resync", changes.flags->resyncs,
            "When changes are no longer kept, print all records and go on");
 
@@ -239,8 +187,11 @@ void add_client_commands(program& to) {
                              {"of a follower", "prkdb state --addr localhost:8081"}, run_state);
   const client_command health(to, "health", "Print a node's health; exit code 1 if it is unhealthy.",
                               {"as JSON", "prkdb health -o json"}, run_health);
-  const client_command promote(to, "promote", "Make a follower the leader.",
-                               {"when the leader is lost", "prkdb promote --addr localhost:8081"}, run_promote);
+  const client_command promote(to, "promote", "Make a follower the leader; a leader that answers hands over.",
+                               {"for maintenance, or when the leader is lost", "prkdb promote --addr localhost:8081"},
+                               run_promote);
+  add_flag(promote.app, "--force", promote.flags->forces,
+           "Go on if the leader answers and its writes cannot be fetched");
 
   const client_command bench(to, "bench", load::description,
                              {"ten seconds of puts and gets", "prkdb bench --addr localhost:8080"}, run_bench);

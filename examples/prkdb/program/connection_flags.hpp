@@ -4,6 +4,8 @@
 #include "common/cli.hpp"
 #include "prkdb/client.hpp"
 
+#include <sstream>
+
 namespace lockstep::prkdb {
 
 struct connection_flags {
@@ -25,8 +27,22 @@ struct connection_flags {
   /// Call it after parsing.
   void complete() {
     if (options.timeout == duration(0)) options.timeout = duration::max();
+    CLI::detail::trim(options.token);  // as a node reads its file of tokens
+    if (addresses.size() == 1 && !addresses[0].starts_with("unix:")) split_partitions();
   }
   [[nodiscard]] bool prints_json() const { return format == examples::output_format::json; }
+
+ private:
+  /// White space separates partitions, unless it stands beside a comma.
+  void split_partitions() {
+    std::vector<std::string> all;
+    std::istringstream words(addresses[0]);
+    for (std::string word; words >> word;) {
+      if (all.empty() || !(all.back().ends_with(',') || word.starts_with(','))) all.emplace_back();
+      all.back() += word;
+    }
+    if (!all.empty()) addresses = std::move(all);
+  }
 };
 
 }  // namespace lockstep::prkdb

@@ -30,6 +30,33 @@ program::action action_of(std::function<void()> work) {
   };
 }
 
+std::vector<replica_node> parse_nodes(const std::string& flag, const std::vector<std::string>& lists) {
+  std::vector<replica_node> all;
+  for (const std::string& list : lists) {
+    const std::size_t before = all.size();
+    for (std::string part : CLI::detail::split(list, ',')) {
+      const std::size_t sign = CLI::detail::trim(part).find('=');
+      if (sign != std::string::npos) {
+        all.push_back({part.substr(0, sign), part.substr(sign + 1)});
+      } else if (all.size() != before) {
+        all.back().address += "," + part;
+      } else {
+        throw error(fault::invalid, flag + " '" + list + "': expected NAME=HOST:PORT");
+      }
+    }
+  }
+  return all;
+}
+
+std::pair<std::string, strategy::rule> parse_collection(const std::string& given) {
+  const std::size_t sign = given.find('=');
+  for (const strategy& each : {keep_leader(), last_write(), field_by_field()}) {
+    if (sign == std::string::npos || given.substr(sign + 1) == name_of(each.by))
+      return {given.substr(0, sign), each.by};
+  }
+  throw error(fault::invalid, "--collection " + given + ": expected keep_leader, last_write or field_by_field");
+}
+
 address parse_http_address(std::string_view text) {
   if (text.starts_with("unix:")) throw std::invalid_argument("HTTP needs a TCP port");
   return text.find(':') == std::string_view::npos ? address("127.0.0.1", parse_port(text)) : parse_address(text);
@@ -48,5 +75,7 @@ int main(int argc, char** argv) {
   prkdb::add_node_commands(all);
   prkdb::add_member_commands(all);
   prkdb::add_client_commands(all);
+  prkdb::add_export_commands(all);
+  prkdb::add_settings_command(all);
   return all.run(argc, argv);
 }

@@ -76,8 +76,8 @@ awaitable<void> change_members(env& in, const members_flags& flags) {
 }
 
 void run_for_cluster(members_flags& flags, awaitable<void> (*work)(env&, const members_flags&)) {
-  if (flags.addresses.size() != 1) throw usage_error("--addr: give it once; each partition is a cluster of its own");
   flags.complete();
+  if (flags.addresses.size() != 1) throw usage_error("--addr: give it once; each partition is a cluster of its own");
   flags.change.wait = flags.options.timeout;
   run_client([&](env& in) { return work(in, flags); });
 }

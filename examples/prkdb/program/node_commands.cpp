@@ -23,40 +23,11 @@ struct node_flags {
   std::optional<address> http, metrics;
 };
 
-/// NAME=HOST:PORT, with commas. An address without a name belongs to the name before it.
-std::vector<replica_node> parse_nodes(const std::string& flag, const std::vector<std::string>& lists) {
-  std::vector<replica_node> all;
-  for (const std::string& list : lists) {
-    const std::size_t before = all.size();
-    for (std::string part : CLI::detail::split(list, ',')) {
-      const std::size_t sign = CLI::detail::trim(part).find('=');
-      if (sign != std::string::npos) {
-        all.push_back({part.substr(0, sign), part.substr(sign + 1)});
-      } else if (all.size() != before) {
-        all.back().address += "," + part;
-      } else {
-        throw error(fault::invalid, flag + " '" + list + "': expected NAME=HOST:PORT");
-      }
-    }
-  }
-  return all;
-}
-
 partition parse_partition(std::string_view text) {
   const std::size_t slash = text.find('/');
   if (slash == std::string_view::npos) throw std::invalid_argument("expected INDEX/COUNT, such as 0/4");
   const auto count = static_cast<std::uint32_t>(parse_number(text.substr(slash + 1), 1, 256));
   return {static_cast<std::uint32_t>(parse_number(text.substr(0, slash), 0, count - 1)), count};
-}
-
-void register_named(builder& in, const std::string& given) {
-  const std::map<std::string, strategy> known{
-      {"keep_leader", keep_leader()}, {"last_write", last_write()}, {"field_by_field", field_by_field()}};
-  const std::size_t sign = given.find('=');
-  const auto chosen = known.find(sign == std::string::npos ? "keep_leader" : given.substr(sign + 1));
-  if (chosen == known.end())
-    throw error(fault::invalid, "--collection " + given + ": expected keep_leader, last_write or field_by_field");
-  in.register_collection(given.substr(0, sign), chosen->second);
 }
 
 void complete(node_flags& flags) {
@@ -83,7 +54,10 @@ void complete(node_flags& flags) {
 
 awaitable<void> serve_node(env& in, stop_signal& signal, const node_flags& flags) {
   builder parts(in);
-  for (const std::string& each : flags.collections) register_named(parts, each);
+  for (const std::string& each : flags.collections) {
+    const auto [name, rule] = parse_collection(each);
+    parts.register_collection(name, {rule});
+  }
   flags.config.check(flags.kept, is_encrypted(in));  // before the directory is made
   if (flags.http) flags.config.access.check_listener(*flags.http, is_encrypted(in));
   data_directory data;

@@ -42,6 +42,11 @@ struct prkdb_collection : simulated_test {
   [[nodiscard]] collection<invoice> invoices() const { return a.live().db.collection<invoice>(); }
 };
 
+awaitable<void> take_one(watch<invoice>& from, std::string& key) {
+  const change<invoice> next = co_await from.next();
+  key = next.key;
+}
+
 std::vector<std::uint64_t> ids_of(const std::vector<order>& all) {
   std::vector<std::uint64_t> ids;
   for (const order& each : all) ids.push_back(each.id);
@@ -69,6 +74,25 @@ TEST_F(prkdb_collection, missing_fields_get_defaults_and_unknown_ones_survive_a_
   a.finish(invoices().put({"x", {"Rome"}}));
   EXPECT_EQ(a.all()["invoice x"],
             R"({"is":0,"note":"hi","number":"x","parts":[],"taxes":{},"to":{"city":"Rome","zip":1},"urgent":null})");
+}
+
+TEST_F(prkdb_collection, a_typed_write_keeps_the_digits_of_numbers_that_it_has_not_changed) {
+  a.write("invoice", "x", R"({"wei":123456789012345678901234,"taxes":{"a":12345678901234567.89,"b":1.50}})");
+  a.finish(invoices().update("x", [](invoice& one) { one.taxes["b"] = 2.5; }));
+  EXPECT_THAT(a.all()["invoice x"], AllOf(HasSubstr(R"("taxes":{"a":12345678901234567.89,"b":2.5})"),
+                                          HasSubstr(R"("wei":123456789012345678901234})")));
+  EXPECT_EQ(mapping::write(0.1F, mapping::path(), nullptr).dump(), "0.1");
+}
+
+TEST_F(prkdb_collection, an_idle_watch_passes_the_writes_of_other_collections_without_reading_them) {
+  watch<invoice> quiet = invoices().watch(a.put_orders(1, 1));
+  std::string seen;
+  a.begin(take_one(quiet, seen));
+  for (int i = 0; i < 300; ++i) a.put_orders(2, 3);
+  world.run_for(2s);
+  EXPECT_FAULT(a.finish(a.orders().watch(beginning).next()), gone, "");
+  a.finish(invoices().put({"x"}));
+  EXPECT_TRUE(comes_true([&] { return seen == "x"; }, 20ms));
 }
 
 TEST_F(prkdb_collection, a_value_that_does_not_fit_is_refused_with_its_field) {

@@ -1,10 +1,14 @@
 // The parts without an environment: keys, tokens, records, engines and settings. Random inputs are seeded.
 
+#include "prkdb/core/export_format.hpp"
 #include "prkdb/core/state.hpp"
 #include "prkdb/tests/sites.hpp"
 #include "temporary_directory.hpp"
 
+#include <rocksdb/perf_context.h>
+
 #include <random>
+#include <sstream>
 
 namespace lockstep::prkdb {
 namespace {
@@ -79,6 +83,134 @@ TEST(prkdb_engines, a_view_keeps_its_moment_while_writes_go_on) {
   const test::temporary_directory directory;
   check_views_keep_their_moment(*open_memory_engine());
   check_views_keep_their_moment(*open_rocksdb_engine(directory.path()));
+}
+
+void check_ranges_have_each_value_and_no_tombstone(engine& tested) {
+  std::mt19937 random(1);
+  const std::string tombstone = std::string(8, '\1') + std::string("\1\0\0\0h", 5);
+  const auto any_number = [&] { return 1000 + random() % 600; };
+  contents model;
+  for (int round = 0; round < 400; ++round) {
+    const std::string stored = std::array{std::string(), tombstone, tombstone + "{}"}[random() % 3];
+    for (auto key = any_number(), end = key + (random() % 2 == 0 ? 1 : 100); key < end; ++key)
+      tested.put(std::to_string(key), model[std::to_string(key)] = stored);
+    tested.commit();
+    const std::string first = std::to_string(any_number()), end = std::to_string(any_number() + 200);
+    contents expected, found;
+    for (const auto& [key, value] : model) {
+      if (key >= first && key < end && value.ends_with('}')) expected[key] = value;
+    }
+    const auto range = tested.values_between(first, end);
+    for (std::string_view key, value; range->next(key, value);) ASSERT_TRUE(found.emplace(key, value).second);
+    ASSERT_EQ(found, expected);
+  }
+  std::erase_if(model, [](const auto& each) { return each.second.empty(); });
+  std::vector<contents::value_type> all;
+  const auto view = tested.view_from("");
+  for (std::string_view key, value; view->next(key, value); tested.commit()) {
+    all.emplace_back(key, value);
+    tested.put(std::to_string(any_number()), tombstone + (random() % 2 == 0 ? "" : "{}"));
+  }
+  EXPECT_EQ(all, std::vector<contents::value_type>(model.begin(), model.end()));
+}
+
+TEST(prkdb_engines, a_range_has_each_value_and_only_a_view_has_the_tombstones) {
+  const test::temporary_directory directory;
+  check_ranges_have_each_value_and_no_tombstone(*open_memory_engine());
+  check_ranges_have_each_value_and_no_tombstone(*open_rocksdb_engine(directory.path()));
+}
+
+TEST(prkdb_engines, rocksdb_walks_over_the_removed_keys_of_a_queue_once) {
+  const test::temporary_directory directory;
+  const std::unique_ptr<engine> tested = open_rocksdb_engine(directory.path());
+  const std::string stored = std::string(12, '\0') + "{}";
+  const auto name = [](int number) { return std::to_string(10'000 + number); };
+  for (int i = 0; i <= 2000; ++i) tested->put(name(i), stored);
+  ::rocksdb::get_perf_context()->Reset();
+  for (int i = 0; i < 2000; ++i) {
+    tested->put(name(i), {});
+    tested->commit();
+    const auto head = tested->values_between("1", "2");
+    std::string_view key, value;
+    ASSERT_TRUE(head->next(key, value));
+    ASSERT_EQ(key, name(i + 1));
+  }
+  EXPECT_THAT(::rocksdb::get_perf_context()->internal_delete_skipped_count,
+              ::testing::AllOf(::testing::Ge(2000u), ::testing::Lt(4000u)));
+}
+
+TEST(prkdb_engines, rocksdb_keeps_the_counts_of_many_collections_outside_its_summary) {
+  const test::temporary_directory directory;
+  counts expected;
+  for (index_t index = 1; index <= 90;) {
+    state tested(open_rocksdb_engine(directory.path()));
+    ASSERT_EQ(tested.summary().changes, expected);
+    for (const index_t end = index + 30; index < end; ++index) {
+      const std::string name = "c" + std::to_string(index % 40);
+      byte_buffer plain, result;
+      append_mutation(plain, {name, "k", "{}", "", {}});
+      tested.apply({{1, index, 7}, 0, as_bytes(pack(as_text(plain.view())))}, result);
+      ++expected[name];
+    }
+  }
+  const std::unique_ptr<engine> stored = open_rocksdb_engine(directory.path());
+  EXPECT_LE(from_bytes<state_summary>(stored->get(storage_key({}, {}))).changes.size(), 8u);
+}
+
+TEST(prkdb_text, values_are_the_same_only_if_all_digits_are) {
+  for (const auto& [one, other] : {std::pair("1.50", "15e-1"),
+                                   {"0", "-0.0E+3"},
+                                   {"100", "1e2"},
+                                   {R"("\u00e9")", R"("é")"},
+                                   {R"({"a":[1, {}],"b":"}"})", R"({ "b":"}", "\u0061":[1.0,{ }] })"}})
+    EXPECT_TRUE(is_same_value(one, other)) << one;
+  for (const auto& [one, other] : {std::pair("123456789012345678901234", "123456789012345678901235"),
+                                   {"1", "-1"},
+                                   {"0.1", "0.01"},
+                                   {"1", R"("1")"},
+                                   {"[1]", "[1,1]"},
+                                   {"true", "false"},
+                                   {"{}", "[]"}})
+    EXPECT_FALSE(is_same_value(one, other)) << one;
+}
+
+json any_json(std::mt19937& random, int depth) {
+  const auto any_text = [&] { return std::array{"", "a", "\"", "\\", "}],:", "é\n"}[random() % 6]; };
+  const auto kind = depth == 0 ? 0 : random() % (depth > 3 ? 1 : 4) + (depth > 3 ? 2 : 0);
+  if (kind == 2) return any_text();
+  if (kind == 3) return std::array{json(), json(true), json(-1.5e300), json(7)}[random() % 4];
+  json made = kind == 0 ? json::object() : json::array();
+  for (auto left = random() % 4; left != 0; --left)
+    (kind == 0 ? made[any_text()] : made[made.size()]) = any_json(random, depth + 1);
+  return made;
+}
+
+TEST(prkdb_text, is_taken_apart_as_a_parser_does) {
+  std::mt19937 random(1);
+  for (int round = 0; round < 1000; ++round) {
+    const json old = any_json(random, 0), next = any_json(random, 0);
+    const std::string text = old.dump(round % 3 - 1, ' ', round % 2 == 0);
+    ASSERT_EQ(json::parse(object_text(fields_of(text))), old);
+    ASSERT_TRUE(is_same_value(text, old.dump()));
+    ASSERT_EQ(is_same_value(text, next.dump()), old == next);
+    ASSERT_EQ(json::parse(keep_unknown_fields(text, next.dump(), {})), next);
+  }
+}
+
+TEST(prkdb_export, a_file_that_is_cut_at_any_byte_is_refused) {
+  const std::string whole =
+      export_start() + export_line({"c", "k", "{}"}) + export_line({"c", "\n", "{\n}"}) + export_end(2);
+  const auto read = [](const std::string& text) {
+    export_reader reader;
+    std::istringstream lines(text);
+    for (std::string line; std::getline(lines, line);) (void)reader.take(line);
+    reader.finish();
+  };
+  EXPECT_NO_THROW(read(whole + whole));
+  for (std::size_t size = 0; size + 1 < whole.size(); ++size) {
+    EXPECT_THROW(read(whole.substr(0, size)), error) << size;
+    EXPECT_THROW(read(whole.substr(size + 1)), error) << size;
+  }
 }
 
 TEST(prkdb_engines, rocksdb_keeps_the_position_with_the_data_and_applies_no_record_twice) {

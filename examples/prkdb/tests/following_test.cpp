@@ -36,6 +36,18 @@ TEST_F(prkdb_following, a_follower_polls_each_second_and_its_lag_stays_small_whi
   EXPECT_NEAR(static_cast<double>(b.status().counted.sync_seconds.count - syncs), 61, 2);
 }
 
+TEST_F(prkdb_following, health_reports_a_clock_that_differs_from_the_leaders) {
+  b.machine->clock.wall_offset = -1h;
+  c.machine->clock.wall_offset = 2s;
+  start_all();
+  world.run_for(2s);
+  EXPECT_EQ(b.status().health.warning, "this node's clock is 1h behind that of the leader");
+  EXPECT_EQ(c.status().health.warning, std::nullopt);
+  EXPECT_NEAR(c.status().clock_skew_seconds.value(), 2, 0.1);
+  b.machine->clock.wall_offset = 0s;
+  EXPECT_TRUE(comes_true([&] { return !b.status().health.warning; }, 10s));
+}
+
 TEST_F(prkdb_following, lag_grows_while_the_leader_is_frozen_and_health_says_why) {
   start_all();
   a.machine->pause();

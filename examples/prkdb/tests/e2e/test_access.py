@@ -40,7 +40,7 @@ class Access(Test):
         self.follower(leader, name="stranger").complains("token is required")
         follower = self.follower(leader, "--tokens", "tokens")
         until(lambda: follower.status()["healthy"])
-        self.assertEqual(follower.cli("get", "order", "1", "--bearer", "r"), "{}")
+        self.assertEqual(follower.cli("get", "order", "1", "--bearer", "r\r"), "{}")
         self.assertIn("right to replicate", follower.cli("promote", "--bearer", "w", code=2))
 
     def issue_certificates(self, name="node"):

@@ -7,7 +7,7 @@ import signal
 import subprocess
 import unittest
 
-from nodes import BIN, Node, Test, elected, until
+from nodes import BIN, Node, Test, elected, new_address, until
 
 
 class Commands(Test):
@@ -72,6 +72,7 @@ class Commands(Test):
         old.put(2, note="only here")
         old.kill()
         self.assertRegex(new.start().cli("promote"), "Role: +leader")
+        self.assertIn("promoted with a possible loss", new.log.read_text())
         written = new.put(3)
         old.start().complains("fenced")
         self.assertIn(new.address, old.cli("put", "order", "4", "{}", code=3))
@@ -108,12 +109,50 @@ class Commands(Test):
         until(lambda: east.records() == west.records() == {"1": {"cents": 2, "status": "paid"}})
         self.assertLess(east.metric("region_lag_seconds", 'region="west"'), 60)
 
+    def test_the_settings_are_shown_and_changed(self):
+        leader = self.leader("--collection", "order=last_write", "--region", f"west={new_address()}")
+        changes = ("--collection", "order=field_by_field", "--region", "west=none")
+        expected = {"strategies": {"order": "field_by_field"}, "regions": {}, "history": True}
+        self.assertEqual(json.loads(leader.cli("settings", *changes, "-o", "json")), expected)
+        leader.stop()
+        self.assertEqual(json.loads(leader.start().cli("settings", "-o", "json")), expected)
+        until(lambda: "has the strategy field_by_field, not last_write" in leader.log.read_text())
+        self.assertIn("north is not a region", leader.cli("settings", "--region", "north=none", code=1))
+        other = Node(self, "other")
+        self.assertIn("itself", self.cli(*other.command("leader", "--region", f"west={other.address}"), code=2))
+
+    def test_every_answer_has_the_same_version_after_a_restart(self):
+        leader = self.leader()
+        leader.stop()
+        version = json.loads(leader.start().cli("put", "order", "1", "{}", "-o", "json"))["version"]
+        self.assertTrue(10**15 < version < 2**53)
+        self.assertEqual(leader.http("GET", "/collections/order/1").headers["Prkdb-Version"], str(version))
+        for path in "/collections/order", "/replication/changes", "/replication/snapshot":
+            self.assertIn(f'"version":{version},', leader.http("GET", path).text)
+        self.assertEqual(leader.http("DELETE", f"/collections/order/1?if_version={version}").json()["version"], version + 1)
+
+    def test_the_files_of_a_killed_node_in_memory_are_removed_by_the_next(self):
+        def start():
+            command = (BIN / "prkdb", "leader", "--storage", "memory", "--listen", new_address())
+            process = self.spawn("env", f"TMPDIR={self.root}", *command)
+            process.stdout.readline()
+            return process, set(self.root.glob("prkdb-*"))
+
+        _, running = start()
+        killed, both = start()
+        killed.kill()
+        killed.wait()
+        _, now = start()
+        self.assertEqual((len(both), len(now), both & now), (2, 2, running))
+
     def test_partitions_are_one_collection_for_the_commands(self):
         parts = [Node(self, f"part-{index}").start("leader", "--partition", f"{index}/2") for index in (0, 1)]
         both = ("--addr", parts[0].address, "--addr", parts[1].address)
         for key in "123456":
             self.cli("put", "order", key, "{}", *both)
         self.assertEqual(self.cli("scan", "order", "--limit", "5", *both).split()[::2], list("12345"))
+        spaced = f"{parts[0].address} , {parts[0].address} {parts[1].address}"
+        self.assertEqual(len(self.cli("scan", "order", "--addr", spaced).splitlines()), 6)
         self.assertEqual(parts[0].http("PUT", f"/collections/order/{min(parts[1].records())}", "{}").status, 421)
         self.assertIn("name all partitions", parts[0].cli("scan", "order", code=2))
 

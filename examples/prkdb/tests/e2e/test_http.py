@@ -9,15 +9,16 @@ from contextlib import closing
 from http.client import HTTPConnection
 from urllib.parse import quote
 
-from nodes import Test, needs, until
+from nodes import Node, Test, needs, until
 
 
 class Http(Test):
-    def events(self, node, **headers):
+    def events(self, node, query="", **headers):
         connection = self.enterContext(closing(HTTPConnection(node.api, timeout=60)))
-        connection.request("GET", "/replication/stream", headers=headers)
+        connection.request("GET", "/replication/stream" + query, headers=headers)
         answer = connection.getresponse()
         self.assertEqual(answer.headers["Content-Type"], "text/event-stream")
+        self.assertEqual(answer.headers["X-Accel-Buffering"], "no")
         return (line.decode().strip() for line in answer)
 
     def test_a_follower_answers_with_the_write_of_a_token(self):
@@ -39,6 +40,7 @@ class Http(Test):
         leader = self.leader("--collection", "order")
         written = leader.put(1)
         one = "/collections/order/1"
+        change = '{"collection":"order","key":"2","value":{}}\n'
         for status, words, verb, path, body in [
             (400, "not JSON", "PUT", one, "{"),
             (400, "not JSON", "PUT", one, ""),
@@ -62,13 +64,19 @@ class Http(Test):
             (409, "another database", "GET", "/replication/changes?since=1-2-3", None),
             (413, "64 KiB", "PUT", one + "k" * 65536, "{}"),
             (413, "4 MiB", "PUT", one, "{}" + " " * (4 << 20)),
-            (503, "has not reached", "GET", "/replication/changes?since=1-99-3", None),
+            (409, "by a restore", "GET", "/replication/changes?since=1-99-3", None),
+            (400, "beyond 1.8e308", "PUT", one, '{"a":1e400}'),
+            (400, "surrogate pair", "PUT", one, '{"a":"\\ud83d"}'),
+            (400, "redirect", "PUT", one + "?redirect=yes", "{}"),
+            (400, "line 2: unknown field ifversion", "POST", "/batch", change + change[:-2] + ',"ifversion":1}'),
+            (400, "empty", "POST", "/batch", ""),
+            (405, "POST", "GET", "/batch", None),
+            (409, "exists", "POST", "/batch", change + '{"collection":"order","key":"1","value":null,"if_version":0}'),
         ]:
             with self.subTest(words):
                 answer = leader.http(verb, path, body)
                 self.assertEqual(answer.status, status, answer.text)
                 self.assertIn(words, answer.json()["error"])
-                self.assertEqual("Retry-After" in answer.headers, status == 503)
         self.assertEqual(leader.http("GET", "/replication/state").json()["last_change_id"], written)
 
     def test_changes_come_in_pages_of_100_and_a_long_poll_waits(self):
@@ -99,6 +107,54 @@ class Http(Test):
         self.assertEqual(next(lines), f"id: {second}")
         self.assertEqual(json.loads(next(lines).removeprefix("data: "))["value"], {"text": "a\nb"})
         follower.stop()
+
+    def test_since_now_skips_the_past(self):
+        leader = self.leader()
+        old = leader.put(1)
+        page = leader.http("GET", "/replication/changes?since=now").json()
+        self.assertEqual((page["changes"], page["next"]), ([], old))
+        lines = self.events(leader, "?since=now")
+        self.assertEqual(next(lines), f"id: {old}")
+        leader.put(2)
+        self.assertIn('"key":"2"', next(line for line in lines if line.startswith("data: ")))
+
+    def test_a_node_without_a_copy_answers_no_read_and_lets_an_event_source_retry(self):
+        leader = Node(self, "lead")
+        follower = self.follower(leader)
+        refused = follower.http("GET", "/collections/order/1?wait=0")
+        self.assertEqual((refused.status, refused.headers["Retry-After"]), (503, "1"))
+        lines = list(self.events(follower, Accept="text/event-stream"))
+        self.assertEqual(lines[0], "event: unavailable")
+        self.assertIn("has no copy", lines[1])
+        follower.records(after=leader.start("leader").put(1))
+        follower.stop()
+        leader.stop()
+        self.assertEqual(follower.start().http("GET", "/collections/order/1").headers["Prkdb-Staleness"], "Infinity")
+        self.assertIn("unknown age", follower.cli("get", "order", "2", code=1))
+
+    def test_a_follower_refers_a_writer_to_the_leaders_http_port(self):
+        leader = self.leader()
+        follower = self.follower(leader)
+        for query, status in ("", 421), ("?redirect=1", 307):
+            path = f"/collections/order/a%20b{query}"
+            answer = until(lambda: "Location" in (got := follower.http("PUT", path, "{}")).headers and got)
+            self.assertEqual((answer.status, answer.headers["Location"]), (status, f"http://{leader.api}{path}"))
+            self.assertEqual(answer.json()["leader_url"], f"http://{leader.api}")
+            self.assertEqual(leader.http("PUT", path, "{}").status, 200)
+
+    def test_batches_prefixes_and_the_list_of_collections(self):
+        leader = self.leader()
+        keys = ["2024", "2023-12-31", "2024-01-05", "2024-é", "2025-01-01"]
+        lines = [{"collection": "day", "key": each, "value": {}} for each in keys]
+        lines += [{"collection": each, "key": "1", "value": {}} for each in ("day.old", "emptied")]
+        written = leader.http("POST", "/batch", "\r\n".join(map(json.dumps, lines))).json()
+        leader.cli("del", "emptied", "1", "--if-version", str(written["version"]))
+        self.assertEqual(leader.http("GET", "/collections").json(), {"collections": ["day", "day.old"]})
+        self.assertEqual(leader.cli("collections"), "day\nday.old")
+        self.assertEqual(leader.cli("scan", "day", "--prefix", "2024").split()[::2], keys[2:4])
+        page = leader.http("GET", "/collections/day?prefix=2024-&limit=1").json()
+        page = leader.http("GET", f"/collections/day?prefix=2024-&from={quote(page['next'])}").json()
+        self.assertEqual(([each["key"] for each in page["records"]], page["next"]), (["2024-é"], None))
 
     def test_a_stream_that_is_read_too_slowly_ends_where_its_gap_begins(self):
         leader = self.leader("--retain", "64k")

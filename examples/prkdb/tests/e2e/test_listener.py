@@ -52,7 +52,34 @@ class Listener(Test):
     def test_the_metrics_port_does_not_wait_for_a_large_body(self):
         leader = self.leader()
         sent = b"POST /metrics HTTP/1.1\r\nContent-Length: 1000000\r\nExpect: 100-continue\r\n\r\n"
-        self.assertEqual(self.whole_answer(leader.monitor, sent), b"")
+        self.assertRegex(self.whole_answer(leader.monitor, sent), rb"\AHTTP/1.1 413 ")
+
+    def test_a_request_beyond_a_limit_gets_its_status(self):
+        leader = self.leader()
+        one, large = "/collections/order/1", b" " * (17 << 20)
+        self.assertEqual(leader.http("PUT", one, large).status, 413)
+        self.assertEqual(leader.http("PUT", one, iter([large])).status, 413)
+        self.assertEqual(leader.http("GET", one + "k" * 90_000).status, 400)
+        self.assertRegex(self.whole_answer(leader.api, b"hello\r\n\r\n"), rb"\AHTTP/1.1 400 ")
+        self.assertEqual(leader.http("GET", one, headers={"Cookie": "c" * 40_000}).status, 431)
+        self.assertEqual(leader.records(), {})
+
+    def test_a_long_poll_ends_with_its_client(self):
+        leader = self.leader()
+        written = leader.put(1)
+        paths = [f"/replication/changes?since={written}&collection=quiet&wait=5m"] * 10
+        paths += ["/collections/order/1?wait=5m"] * 10
+        sent = "GET {} HTTP/1.1\r\nPrkdb-After: 9-9-9\r\n\r\n"
+
+        def descriptors():
+            return len(os.listdir(f"/proc/{leader.process.pid}/fd"))
+
+        before = descriptors()
+        polls = [self.connect(leader.api, sent.format(each).encode()) for each in paths]
+        until(lambda: descriptors() >= before + 19)
+        for each in polls:
+            each.close()
+        until(lambda: descriptors() <= before, seconds=30)
 
     @needs("prlimit")
     def test_a_crowd_leaves_descriptors_for_the_node_and_open_pages_leave_room_for_probes(self):

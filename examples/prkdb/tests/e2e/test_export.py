@@ -1,0 +1,83 @@
+"""prkdb export and import."""
+
+import json
+import subprocess
+import unittest
+
+from nodes import BIN, Node, Test
+
+VALUES = {
+    "1": '{"sum":12345678901234567.89, "wei":123456789012345678901234}',
+    "ü\r\n": '\ufeff{\r\n\t"text": "\\u00e9"\r\n}\n',
+    "large": '{"text":"' + "Привет " * 200_000 + '"}',
+}
+
+
+class Export(Test):
+    def run_with(self, addresses, *arguments, given=b""):
+        flags = [word for each in addresses for word in ("--addr", each.address)]
+        return subprocess.run([BIN / "prkdb", *arguments, *flags], input=given, capture_output=True, timeout=90)
+
+    def test_an_export_comes_back_byte_for_byte_from_other_partitions_and_storages(self):
+        old = self.leader()
+        lines = [{"collection": "odd", "key": key, "text": value} for key, value in VALUES.items()]
+        lines += [{"collection": "many", "key": str(key), "value": {}} for key in range(2500)]
+        self.assertEqual(old.http("POST", "/batch", "\n".join(map(json.dumps, lines))).status, 200)
+        old.cli("export", "--file", self.root / "backup")
+        backup = (self.root / "backup").read_bytes()
+        self.assertIn(VALUES["1"].encode(), backup)
+        self.assertIn(VALUES["ü\r\n"], [json.loads(line).get("text") for line in backup.splitlines()])
+
+        flags = ("leader", "--storage", "rocksdb", "--partition")
+        parts = [Node(self, f"part-{index}").start(*flags, f"{index}/2") for index in (0, 1)]
+        self.assertIn(b"2503", self.run_with(parts, "import", given=backup).stdout)
+        self.assertEqual(self.run_with(parts, "export").stdout, backup)
+        self.assertLess(int(parts[0].status()["last_change_id"].split("-")[1]), 10, "it has sent batches")
+
+    def test_a_file_with_a_fault_is_refused_before_the_first_write(self):
+        old, new = self.leader(), Node(self, "new").start("leader", "--collection", "order")
+        old.put(1)
+        old.put(2)
+        whole = old.cli("export") + "\n"
+        lines = whole.splitlines(keepends=True)
+        for words, given in [
+            ("cut short after line 3", "".join(lines[:-1])),
+            ("line 3: it is not a JSON object", whole[:-20]),
+            ("had 2 records, and 1 were found", whole.replace(lines[2], "")),
+            ("empty", ""),
+            ("collection other is not registered", whole.replace('"order","key":"2"', '"other","key":"2"')),
+        ]:
+            self.assertIn(words, new.cli("import", given=given, code=2))
+        self.assertIn("cannot read", new.cli("import", "--file", self.root / "missing", code=2))
+        self.assertEqual(new.records(), {})
+        self.assertEqual(self.run_with([new], "import", given=whole.replace("\n", "\r\n").encode("utf-16")).returncode, 0)
+        self.assertEqual(new.records(), old.records())
+
+    def test_a_snapshot_of_the_http_api_is_imported_with_a_warning_and_new_versions(self):
+        old, new = self.leader(), Node(self, "new").start("leader")
+        old.put(1, n=1)
+        done = self.run_with([new], "import", given=old.http("GET", "/replication/snapshot").content)
+        self.assertIn(b"a cut cannot be noticed", done.stderr)
+        self.assertEqual(new.records(), old.records())
+        self.assertGreater(int(new.http("GET", "/collections/order/1").headers["Prkdb-Version"]), 10**15)
+
+    def test_an_export_is_of_one_moment_while_writes_go_on(self):
+        old, new = self.leader(), Node(self, "new").start("leader")
+        for key in range(1, 5):
+            old.put(key, padding="x" * 600_000)
+
+        def write_both_ends(number):
+            lines = (json.dumps({"collection": "order", "key": key, "value": {"n": number}}) for key in ("0", "9"))
+            old.http("POST", "/batch", "\n".join(lines))
+
+        write_both_ends(1)
+        export = self.spawn(BIN / "prkdb", "export", "--addr", old.address)
+        begun = export.stdout.readline()  # its first page does not fit into the pipe
+        write_both_ends(2)
+        new.cli("import", given=begun + export.stdout.read())
+        self.assertEqual(export.wait(60), 0)
+        self.assertEqual(new.records(), old.records())
+
+
+if __name__ == "__main__":
+    unittest.main()

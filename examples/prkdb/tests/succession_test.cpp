@@ -1,0 +1,256 @@
+// What outlives a leader: its writes, the meaning of its versions, and the database's settings.
+
+#include "prkdb/tests/sites.hpp"
+
+namespace lockstep::prkdb {
+namespace {
+
+using ::testing::AllOf;
+
+struct prkdb_succession : simulated_test {
+  prkdb_succession() {
+    as_leader_and_followers();
+    for (site& each : sites) each.config.timing.follower_poll_interval = 1h;  // no poll comes to the rescue
+  }
+  void start_with_unsent_writes() {
+    start_all();
+    a.put_orders(1, 250);
+    ASSERT_FALSE(b.get(1));
+  }
+};
+
+awaitable<void> write_until_stopped(env& in, std::vector<std::uint64_t>& acknowledged, const bool& is_stopped) {
+  const collection<order> orders(connect(in, "n1:1,n2:1"));
+  while (!is_stopped) {
+    const order next{acknowledged.size() + 1, "ann"};
+    (void)co_await orders.put(next);
+    acknowledged.push_back(next.id);
+  }
+}
+
+TEST_F(prkdb_succession, a_promotion_fences_a_leader_that_answers_and_fetches_its_writes) {
+  start_with_unsent_writes();
+  b.promote();
+  EXPECT_EQ(b.all().size(), 250u);
+  isolate(a);
+  a.restart();
+  EXPECT_FAULT(a.put_orders(9, 9), not_leader, "n2:1");
+  EXPECT_EQ(b.status().counted.split_brains, 0u);
+}
+
+TEST_F(prkdb_succession, a_client_that_writes_throughout_a_promotion_loses_nothing_and_sees_no_error) {
+  a.config.min_followers = 1;
+  b.config.mode = delivery::push;
+  start_all();
+  std::vector<std::uint64_t> acknowledged;
+  bool is_stopped = false;
+  const site::ending writing = c.begin(write_until_stopped(c.live().in, acknowledged, is_stopped));
+  ASSERT_TRUE(comes_true([&] { return acknowledged.size() > 20; }));
+  b.promote();
+  const std::size_t before = acknowledged.size();
+  ASSERT_TRUE(comes_true([&] { return acknowledged.size() > before + 20; }, 5s));
+  is_stopped = true;
+  ASSERT_TRUE(comes_true([&] { return writing->has_value(); }));
+  EXPECT_FALSE(**writing);
+  EXPECT_EQ(b.all().size(), acknowledged.size());
+}
+
+TEST_F(prkdb_succession, a_leader_that_stops_lets_its_followers_finish) {
+  start_with_unsent_writes();
+  a.begin(a.live().manager.close());
+  ASSERT_TRUE(comes_true([&] { return !a.is_up(); }, 3s));
+  EXPECT_EQ(b.all().size(), 250u);
+  EXPECT_EQ(c.all().size(), 250u);
+}
+
+TEST_F(prkdb_succession, a_frozen_follower_delays_a_stop_only_for_seconds) {
+  start_with_unsent_writes();
+  c.machine->pause();
+  a.begin(a.live().manager.close());
+  EXPECT_TRUE(comes_true([&] { return !a.is_up(); }, 15s));
+}
+
+TEST_F(prkdb_succession, a_follower_that_cannot_fetch_is_promoted_only_by_force) {
+  start_with_unsent_writes();
+  a.config.access.add_tokens("replicate secret");
+  a.restart();
+  EXPECT_FAULT(b.promote(), unauthorized, "writes would be lost");
+  EXPECT_TRUE(a.leads());
+  b.finish(b.live().manager.force_promotion());
+  EXPECT_TRUE(b.leads());
+}
+
+TEST_F(prkdb_succession, no_node_is_promoted_past_a_successor_that_leads) {
+  start_with_unsent_writes();
+  b.promote();
+  EXPECT_FAULT(a.promote(), refused, "n2:1 leads");
+  EXPECT_FAULT(c.promote(), refused, "n2:1 leads");
+  b.machine->crash();
+  c.promote();
+  EXPECT_EQ(c.all().size(), 250u) << "from the fenced leader";
+  EXPECT_EQ(c.status().epoch, 3u);
+}
+
+TEST_F(prkdb_succession, a_version_that_a_lost_leader_gave_out_matches_no_later_write) {
+  start_all();
+  a.put_orders(1, 5);
+  a.put({9, "ann"});
+  const if_version seen(a.finish(a.orders().get_versioned(9)).version);
+  a.machine->crash();
+  b.promote();
+  for (int i = 0; i < 10; ++i) {
+    b.put({9, "bob"});
+    EXPECT_FAULT(b.finish(b.orders().put({9, "ann"}, seen)), version_mismatch, "exists");
+  }
+  const index_t now = b.finish(b.orders().get_versioned(9)).version;
+  b.config.leader_address.reset();
+  b.restart();
+  EXPECT_NO_THROW(b.finish(b.orders().put({9, "eve"}, if_version(now))));
+}
+
+TEST_F(prkdb_succession, leader_and_follower_refuse_a_token_that_cannot_come) {
+  b.config.timing.follower_poll_interval = 1s;
+  start_all();
+  write_token ahead = a.put_orders(1, 1);
+  ahead.positions[0].index += 20;
+  const duration begun = world.elapsed();
+  EXPECT_FAULT(a.finish(a.orders().watch(ahead).next()), other_history, "by a restore");
+  EXPECT_FAULT(b.get(1, after(ahead, 1h)), other_history, "by a restore");
+  EXPECT_LT(world.elapsed() - begun, 3s);
+  ++ahead.positions[0].epoch;
+  EXPECT_FAULT(b.get(1, after(ahead, 1s)), other_history, "by a restore");
+}
+
+struct prkdb_cluster_versions : simulated_test {};
+
+TEST_F(prkdb_cluster_versions, jump_only_when_all_members_have_restarted) {
+  as_cluster();
+  start_all();
+  const auto next_version = [&] {
+    const collection<order> orders(connect(a.live().in, "n1:1,n2:1,n3:1"));
+    a.finish(orders.put({1, "ann"}));
+    return a.finish(orders.get_versioned(1, latest())).version;
+  };
+  for (site& each : sites) {
+    EXPECT_LT(next_version(), 100u);
+    each.machine->crash();
+    world.run_for(5s);
+    each.start();
+    world.run_for(5s);
+  }
+  for (site& each : sites) each.machine->crash();
+  start_all();
+  EXPECT_GT(next_version(), 1'000'000u);
+  write_token ahead = a.finish(a.orders().current_token());
+  ahead.positions[0].index += 20;
+  for (site& each : sites) EXPECT_FAULT(each.get(1, after(ahead, 1h)), other_history, "by a restore");
+}
+
+/// The regions `a` and `c`; `b` follows `a`, and names neither a region nor a strategy.
+struct prkdb_settings : simulated_test {
+  prkdb_settings() {
+    a.config.regions = {c.config.self_node};
+    b.config.leader_address = "n1:1";
+    c.config.regions = {{"east", "n1:1,n2:1"}};
+    for (site& each : sites) each.config.timing.backoff_max = 2s;
+  }
+  static void resolve(site& at, const strategy& by) {
+    at.registers = [by](builder& with) { with.register_collection<order>(by); };
+  }
+  void fail_over() {
+    ASSERT_TRUE(become_equal(a, c) && become_equal(a, b));
+    a.machine->crash();
+    b.promote();
+  }
+  void write_apart(site& east, const std::string& here, const std::string& there) {
+    isolate(c);
+    world.run_for(10s);
+    east.write("order", "1", here);
+    c.write("order", "1", there);
+    rejoin(c);
+    world.run_for(20s);
+  }
+};
+
+TEST_F(prkdb_settings, a_promoted_follower_keeps_the_history_and_the_regions) {
+  start_all();
+  a.put_orders(1, 2);
+  fail_over();
+  b.put({1, "ann", 1, "paid"});
+  b.finish(b.orders().remove(2));
+  c.put_orders(3, 3);
+  world.run_for(20s);
+  EXPECT_EQ(b.all(), c.all());
+  EXPECT_EQ(c.get(1).value().status, "paid");
+  EXPECT_FALSE(c.get(2));
+  EXPECT_TRUE(b.get(3));
+}
+
+TEST_F(prkdb_settings, a_promoted_follower_merges_by_the_databases_strategy_and_keeps_all_digits) {
+  resolve(a, field_by_field());
+  resolve(b, last_write());
+  resolve(c, field_by_field());
+  start_all();
+  a.write("order", "1", R"({"a":1,"sum":12345678901234567.89,"wei":123456789012345678901234})");
+  fail_over();
+  write_apart(b, R"({"a":1,"sum":12345678901234567.89,"wei":123456789012345678901235})",
+              R"({"a":2,"sum":12345678901234567.89,"wei":123456789012345678901234})");
+  EXPECT_EQ(b.all()["order 1"], R"({"a":2,"sum":12345678901234567.89,"wei":123456789012345678901235})");
+  EXPECT_EQ(b.all(), c.all());
+}
+
+TEST_F(prkdb_settings, a_function_keeps_all_digits_and_a_node_without_it_merges_no_conflict) {
+  const auto sum = [](const std::optional<order>& earlier, std::optional<order> later) {
+    later.value().cents += earlier.value().cents;
+    return later;
+  };
+  resolve(a, resolve_with<order>(sum));
+  resolve(c, resolve_with<order>(sum));
+  start_all();
+  write_apart(a, R"({"cents":1,"wei":123456789012345678901234})", R"({"cents":2})");
+  EXPECT_THAT(c.all()["order 1"], AllOf(HasSubstr(R"("cents":3)"), HasSubstr("123456789012345678901234")));
+  fail_over();
+  write_apart(b, R"({"cents":4})", R"({"cents":5})");
+  EXPECT_THAT(b.status().regions.at("n3").error, HasSubstr("lacks its function"));
+  EXPECT_EQ(b.get(1).value().cents, 4u);
+}
+
+TEST_F(prkdb_settings, a_database_that_a_region_reads_keeps_a_history) {
+  a.config.regions.clear();
+  start_all();
+  c.put({1, "old"});
+  world.run_for(2s);
+  a.put({1, "new"});
+  EXPECT_TRUE(comes_true([&] { return c.get(1).value().customer == "new"; }));
+}
+
+TEST_F(prkdb_settings, regions_with_different_strategies_say_so_and_converge_once_they_agree) {
+  resolve(a, field_by_field());
+  start_all();
+  a.write("order", "1", R"({"a":1,"b":1})");
+  ASSERT_TRUE(become_equal(a, c));
+  EXPECT_EQ(c.status().regions.at("east").error,
+            "collection order has the strategy field_by_field there, and keep_leader here");
+  write_apart(a, R"({"a":2,"b":1})", R"({"a":1,"b":2})");
+  EXPECT_THAT(a.status().regions.at("n3").error, HasSubstr("stopped at a conflict"));
+  database_settings changes;
+  changes.strategies["order"] = strategy::rule::field_by_field;
+  c.finish(c.live().manager.configure(changes));
+  EXPECT_TRUE(become_equal(a, c));
+  EXPECT_TRUE(comes_true([&] { return c.status().regions.at("east").error.empty(); }));
+}
+
+TEST_F(prkdb_settings, a_removed_region_stays_removed_whatever_the_flags_say) {
+  start_all();
+  database_settings changes;
+  changes.regions["n3"] = "";
+  a.finish(a.live().manager.configure(changes));
+  EXPECT_TRUE(comes_true([&] { return a.status().regions.empty(); }));
+  a.restart();
+  c.put_orders(1, 1);
+  world.run_for(10s);
+  EXPECT_FALSE(a.get(1));
+}
+
+}  // namespace
+}  // namespace lockstep::prkdb
