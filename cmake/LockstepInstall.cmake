@@ -33,6 +33,22 @@ install(
         cmake/FindxxHash.cmake
   DESTINATION "${lockstep_cmake_dir}")
 
+# The sources of lockstep::prkdb. A package of the library alone has no examples.
+if(EXISTS "${PROJECT_SOURCE_DIR}/examples/prkdb")
+  include(examples/prkdb/sources.cmake)
+  file(GLOB prkdb_headers CONFIGURE_DEPENDS RELATIVE "${PROJECT_SOURCE_DIR}/examples" examples/monitoring/*.hpp
+       examples/prkdb/*.hpp examples/prkdb/core/*.hpp examples/prkdb/http/*.hpp examples/prkdb/node/*.hpp)
+  list(TRANSFORM prkdb_common_sources REPLACE "cpp$" "hpp" OUTPUT_VARIABLE prkdb_common_headers)
+  foreach(file IN LISTS prkdb_headers prkdb_common_headers prkdb_core_sources prkdb_node_sources prkdb_http_sources
+                        prkdb_common_sources prkdb_monitoring_sources
+               ITEMS prkdb/sources.cmake prkdb/page.html monitoring/page.cmake monitoring/page.css monitoring/page.js
+                     monitoring/page.hpp.in)
+    cmake_path(GET file PARENT_PATH folder)
+    install(FILES "examples/${file}" DESTINATION "${lockstep_cmake_dir}/prkdb/${folder}")
+  endforeach()
+  install(FILES cmake/lockstepPrkdb.cmake DESTINATION "${lockstep_cmake_dir}")
+endif()
+
 if(IS_ABSOLUTE "${CMAKE_INSTALL_DATADIR}" OR IS_ABSOLUTE "${CMAKE_INSTALL_INCLUDEDIR}")
   set(lockstep_pc_prefix "${CMAKE_INSTALL_PREFIX}")
   set(lockstep_pc_includedir "${CMAKE_INSTALL_FULL_INCLUDEDIR}")

@@ -17,7 +17,6 @@
 
 namespace lockstep::examples {
 
-
 namespace {
 
 std::string errno_text(int error) { return describe(std::error_code(error, std::generic_category())); }

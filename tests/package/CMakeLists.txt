@@ -1,12 +1,12 @@
 # Another project uses lockstep, in every way it can. Label: package.
 
 set(work "${CMAKE_CURRENT_BINARY_DIR}/work")
-foreach(way IN ITEMS install find_package pkg_config add_subdirectory fetch_content)
+foreach(way IN ITEMS install find_package pkg_config add_subdirectory fetch_content prkdb)
   add_test(NAME package.${way} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/check.sh" ${way} "${work}")
   list(APPEND package_tests package.${way})
 endforeach()
 set_tests_properties(package.install PROPERTIES FIXTURES_SETUP lockstep_moved_prefix)
-set_tests_properties(package.find_package package.pkg_config PROPERTIES FIXTURES_REQUIRED lockstep_moved_prefix)
+set_tests_properties(package.find_package package.pkg_config package.prkdb PROPERTIES FIXTURES_REQUIRED lockstep_moved_prefix)
 
 add_test(NAME package.versions COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/versions.sh")
 add_test(NAME package.conan COMMAND "${BASH_PROGRAM}" "${PROJECT_SOURCE_DIR}/conan/check.sh")

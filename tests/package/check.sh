@@ -6,6 +6,7 @@
 #   check.sh pkg_config WORK        from WORK/moved
 #   check.sh add_subdirectory WORK  from a source tree, also through FetchContent's OVERRIDE_FIND_PACKAGE
 #   check.sh fetch_content WORK     from a git URL, with the README's lines
+#   check.sh prkdb WORK             PrkDB's example from WORK/moved, with its README's lines
 #
 # CXX chooses the compiler (default c++).
 set -euo pipefail
@@ -18,6 +19,7 @@ check_install() {
   rm -rf "$work/source" "$work/user" "$work/moved"
   # Installs from a temporary copy, because the installed package must not need its source.
   copy_library "$work/source"
+  tar -C "$source" -c examples/{common,monitoring,prkdb} | tar -C "$work/source" -x
   # As on a machine that has only the library's own dependencies. debian.sh does it on such a machine.
   echo 'set(CMAKE_DISABLE_FIND_PACKAGE_OpenSSL ON)' >"$work/bare.cmake"
   command=$(readme_command "a prefix")
@@ -154,6 +156,33 @@ check_fetch_content() {
   "$project/replicates.sh" "$project/build/lock_service"
 }
 
+check_prkdb() {
+  local project=$work/prkdb
+  rm -rf "$project"
+  mkdir "$project"
+  sed 's/:808\([0-9]\)/:0/; s/"localhost:0"});/leader.self().address});/; s/:9091/:0/; /\.followers = /s/.*/});/' \
+    "$source/examples/prkdb/replication.cpp" >"$project/shop.cpp"
+  {
+    printf 'cmake_minimum_required(VERSION 3.24)\nproject(shop LANGUAGES CXX)\nadd_executable(shop shop.cpp)\n'
+    sed -n '/^find_package(lockstep/,/^target_link/p' "$source/examples/prkdb/README.md"
+  } >"$project/CMakeLists.txt"
+  local configure=(cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved"
+    -DCMAKE_DISABLE_FIND_PACKAGE_{CLI11,Curses,yaml-cpp}=ON --no-warn-unused-cli)
+  if "${configure[@]}" -DCMAKE_DISABLE_FIND_PACKAGE_absl=ON >"$project/log" 2>&1; then fail "Abseil is not missed"; fi
+  grep "The component prkdb needs absl" "$project/log" || fail "the missing package is not named"
+  "${configure[@]}" -DCMAKE_DISABLE_FIND_PACKAGE_absl=OFF
+  cmake --build "$project/build"
+  if { ninja -C "$project/build" -t deps && ldd "$project/build/shop"; } | grep -E 'CLI/|curses|histedit|libedit|yaml'; then
+    fail "it uses a package of the other examples"
+  fi
+  local pid healthy
+  exec {shown}< <(exec "$project/build/shop")
+  pid=$!
+  healthy=$(sed '/^Metrics/q' <&"$shown" | grep -c 'Healthy: true') || true
+  kill "$pid"
+  [ "$healthy" = 3 ] || fail "$healthy of three nodes are healthy"
+}
+
 check_pkg_config() {
   local flags
   export PKG_CONFIG_PATH=$work/moved/share/pkgconfig
@@ -167,10 +196,10 @@ check_pkg_config() {
 }
 
 case $#:${1:-} in
-  2:install | 2:find_package | 2:pkg_config | 2:add_subdirectory | 2:fetch_content)
+  2:install | 2:find_package | 2:pkg_config | 2:add_subdirectory | 2:fetch_content | 2:prkdb)
     mkdir -p "$2"
     work=$(cd "$2" && pwd)
     "check_$1"
     ;;
-  *) fail "usage: $0 install|find_package|pkg_config|add_subdirectory|fetch_content WORK" ;;
+  *) fail "usage: $0 install|find_package|pkg_config|add_subdirectory|fetch_content|prkdb WORK" ;;
 esac
