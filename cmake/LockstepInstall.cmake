@@ -41,8 +41,8 @@ if(EXISTS "${PROJECT_SOURCE_DIR}/examples/prkdb")
   list(TRANSFORM prkdb_common_sources REPLACE "cpp$" "hpp" OUTPUT_VARIABLE prkdb_common_headers)
   foreach(file IN LISTS prkdb_headers prkdb_common_headers prkdb_core_sources prkdb_node_sources prkdb_http_sources
                         prkdb_common_sources prkdb_monitoring_sources
-               ITEMS prkdb/sources.cmake prkdb/page.html monitoring/page.cmake monitoring/page.css monitoring/page.js
-                     monitoring/page.hpp.in)
+               ITEMS common/data_directory.hpp common/ready.hpp prkdb/sources.cmake prkdb/page.html
+                     monitoring/page.cmake monitoring/page.css monitoring/page.js monitoring/page.hpp.in)
     cmake_path(GET file PARENT_PATH folder)
     install(FILES "examples/${file}" DESTINATION "${lockstep_cmake_dir}/prkdb/${folder}")
   endforeach()

@@ -160,8 +160,8 @@ check_prkdb() {
   local project=$work/prkdb
   rm -rf "$project"
   mkdir "$project"
-  sed 's/:808\([0-9]\)/:0/; s/"localhost:0"});/leader.self().address});/; s/:9091/:0/; /\.followers = /s/.*/});/' \
-    "$source/examples/prkdb/replication.cpp" >"$project/shop.cpp"
+  local host=127.21.$(($$ / 250 % 250)).$(($$ % 250 + 1)) # its ports are fixed
+  sed "s/localhost\|127.0.0.1/$host/g" "$source/examples/prkdb/replication.cpp" >"$project/shop.cpp"
   {
     printf 'cmake_minimum_required(VERSION 3.24)\nproject(shop LANGUAGES CXX)\nadd_executable(shop shop.cpp)\n'
     sed -n '/^find_package(lockstep/,/^target_link/p' "$source/examples/prkdb/README.md"
