@@ -76,7 +76,7 @@ awaitable<void> answer_merge(node& self, bytes_view in, byte_buffer& /*out*/) {
 
 awaitable<void> answer_meet(node& self, bytes_view in, byte_buffer& out) {
   const auto theirs = argument<standing>(in);
-  const standing own = co_await self.running().meet(theirs);
+  const standing own = co_await self.role->meet(theirs);  // also while it stops, for succession.cpp
   write_value(out, own);
 }
 

@@ -41,14 +41,28 @@ awaitable<void> fetch_up_to(node& self, following& copying, position last) {
   }
 }
 
+/// @return false: the leader is stopping, and ships its last writes by itself.
+awaitable<bool> catch_up_with(node& self, following& copying, client& leader) {
+  std::optional<write_token> now;
+  try {
+    now = co_await leader.current_token();
+  } catch (const error& why) {
+    if (why.kind() != fault::unavailable || !self.is_running) throw;
+  }
+  if (now) co_await fetch_up_to(self, copying, now->at(self.config.partition));
+  if (!now) co_await sleep_for(self.in, std::chrono::milliseconds(100));
+  co_return now.has_value();
+}
+
 /// @return nothing if the node there has not led.
 awaitable<std::optional<succession>> succeed_at(node& self, following& copying, std::string where) {
   client leader(self.in, where, self.as_client());
-  const std::optional<standing> theirs = co_await standing_of(self, leader);
-  if (!theirs) co_return std::nullopt;
-  if (theirs->leads) {
-    const write_token now = co_await leader.current_token();
-    co_await fetch_up_to(self, copying, now.at(self.config.partition));
+  std::optional<standing> theirs;
+  for (bool is_near = false; !is_near;) {
+    theirs = co_await standing_of(self, leader);
+    if (!theirs) co_return std::nullopt;
+    if (!theirs->leads) break;
+    is_near = co_await catch_up_with(self, copying, leader);
   }
   const replica_node& own = self.config.self_node;
   const std::string wanted = to_bytes(claim{own_claim(self).database, 0, own.id, own.address});

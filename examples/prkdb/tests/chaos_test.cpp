@@ -91,6 +91,15 @@ class chaos_run {
     ++updates_;
   }
 
+  /// In one region, a version names one write at all nodes and times.
+  awaitable<void> check_version(collection<order> orders) {
+    const change<order> found = co_await orders.get_versioned(random_.between(1, 4));
+    if (!found.value || trios_.size() != 1) co_return;
+    const std::string value = collection<order>::putting(*found.value).value.value();
+    if (values_.emplace(std::pair(found.key, found.version), value).first->second != value)
+      violation_ = "two writes have one version";
+  }
+
   awaitable<void> keep_writing(site::process& at) {
     for (node_status before; is_writing_;) {
       node_status now = at.manager.get_status();
@@ -101,6 +110,7 @@ class chaos_run {
       before = now;
       try {
         if (now.leads) co_await write_once(at.db.collection<order>());
+        co_await check_version(at.db.collection<order>());
       } catch (const error&) {
         // Not acknowledged.
       }
@@ -115,6 +125,7 @@ class chaos_run {
   bool is_writing_ = true;
   std::uint64_t last_id_ = 100;
   std::vector<std::uint64_t> acknowledged_;
+  std::map<std::pair<std::uint64_t, index_t>, std::string> values_;  // by key and version
   std::uint64_t updates_ = 0;
   std::uint64_t doubtful_updates_ = 0;
   std::optional<std::string> violation_;

@@ -63,6 +63,14 @@ TEST_F(prkdb_succession, a_leader_that_stops_lets_its_followers_finish) {
   EXPECT_EQ(c.all().size(), 250u);
 }
 
+TEST_F(prkdb_succession, a_promotion_waits_for_a_leader_that_is_stopping) {
+  start_with_unsent_writes();
+  a.begin(a.live().manager.close());
+  world.run_for(10ms);
+  b.promote();
+  EXPECT_EQ(b.all().size(), 250u);
+}
+
 TEST_F(prkdb_succession, a_frozen_follower_delays_a_stop_only_for_seconds) {
   start_with_unsent_writes();
   c.machine->pause();
