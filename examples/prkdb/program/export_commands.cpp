@@ -6,7 +6,7 @@
 #include "prkdb/core/export_format.hpp"
 #include "prkdb/program/client_command.hpp"
 
-#include <fmt/format.h>
+#include <unistd.h>
 
 #include <cstdio>
 #include <set>
@@ -52,10 +52,9 @@ class import_file {
  public:
   explicit import_file(const std::string& path)
       : name(path == "-" ? "standard input" : path),
-        file_(std::fopen(path == "-" ? "/dev/stdin" : path.c_str(), "rbe"), std::fclose) {
-    if (!file_ && path == "-") file_.reset(::fdopen(::dup(STDIN_FILENO), "rb"));
+        file_(path == "-" ? ::fdopen(::dup(STDIN_FILENO), "rb") : std::fopen(path.c_str(), "rb"), std::fclose) {
     if (!file_) fail();
-    if (std::fseek(file_.get(), 0, SEEK_CUR) == 0) return;
+    if (std::ftell(file_.get()) == 0) return;
     copy_.reset(std::tmpfile());
     if (!copy_) fail();
   }

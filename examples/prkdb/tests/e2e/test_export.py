@@ -16,14 +16,17 @@ VALUES = {
 class Export(Test):
     def run_with(self, addresses, *arguments, given=b""):
         flags = [word for each in addresses for word in ("--addr", each.address)]
-        return subprocess.run([BIN / "prkdb", *arguments, *flags], input=given, capture_output=True, timeout=90)
+        command = [BIN / "prkdb", *arguments, *flags, "--timeout", "60s"]
+        done = subprocess.run(command, input=given, capture_output=True, timeout=200)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done
 
     def test_an_export_comes_back_byte_for_byte_from_other_partitions_and_storages(self):
         old = self.leader()
         lines = [{"collection": "odd", "key": key, "text": value} for key, value in VALUES.items()]
         lines += [{"collection": "many", "key": str(key), "value": {}} for key in range(2500)]
         self.assertEqual(old.http("POST", "/batch", "\n".join(map(json.dumps, lines))).status, 200)
-        old.cli("export", "--file", self.root / "backup")
+        self.run_with([old], "export", "--file", self.root / "backup")
         backup = (self.root / "backup").read_bytes()
         self.assertIn(VALUES["1"].encode(), backup)
         self.assertIn(VALUES["ü\r\n"], [json.loads(line).get("text") for line in backup.splitlines()])
@@ -50,7 +53,7 @@ class Export(Test):
             self.assertIn(words, new.cli("import", given=given, code=2))
         self.assertIn("cannot read", new.cli("import", "--file", self.root / "missing", code=2))
         self.assertEqual(new.records(), {})
-        self.assertEqual(self.run_with([new], "import", given=whole.replace("\n", "\r\n").encode("utf-16")).returncode, 0)
+        self.run_with([new], "import", given=whole.replace("\n", "\r\n").encode("utf-16"))
         self.assertEqual(new.records(), old.records())
 
     def test_a_snapshot_of_the_http_api_is_imported_with_a_warning_and_new_versions(self):
@@ -71,10 +74,10 @@ class Export(Test):
             old.http("POST", "/batch", "\n".join(lines))
 
         write_both_ends(1)
-        export = self.spawn(BIN / "prkdb", "export", "--addr", old.address)
+        export = self.spawn(BIN / "prkdb", "export", "--addr", old.address, "--timeout", "60s")
         begun = export.stdout.readline()  # its first page does not fit into the pipe
         write_both_ends(2)
-        new.cli("import", given=begun + export.stdout.read())
+        self.run_with([new], "import", given=(begun + export.stdout.read()).encode())
         self.assertEqual(export.wait(60), 0)
         self.assertEqual(new.records(), old.records())
 
