@@ -1,5 +1,5 @@
-# lockstep::prkdb: a static library that is built in the user's project from the installed sources, as lockstep::compiled
-# is. Sets lockstep_prkdb_FOUND, or names the missing packages.
+# lockstep::prkdb: a static library that is built in the user's project from the installed sources, as
+# lockstep::compiled is. Sets lockstep_prkdb_FOUND, or names the missing packages.
 
 function(lockstep_add_prkdb root)
   set(missing "")

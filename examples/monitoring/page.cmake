@@ -3,7 +3,8 @@
 function(lockstep_embed_page target folder)
   set(here "${CMAKE_CURRENT_FUNCTION_LIST_DIR}")
   get_filename_component(EXAMPLE "${folder}" NAME)
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${folder}/page.html" "${here}/page.css" "${here}/page.js")
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
+               "${folder}/page.html" "${here}/page.css" "${here}/page.js")
   file(READ "${here}/page.css" STYLE)
   file(READ "${here}/page.js" SCRIPT)
   file(READ "${folder}/page.html" PAGE)

@@ -172,7 +172,8 @@ check_prkdb() {
   grep "The component prkdb needs absl" "$project/log" || fail "the missing package is not named"
   "${configure[@]}" -DCMAKE_DISABLE_FIND_PACKAGE_absl=OFF
   cmake --build "$project/build"
-  if { ninja -C "$project/build" -t deps && ldd "$project/build/shop"; } | grep -E 'CLI/|curses|histedit|libedit|yaml'; then
+  if { ninja -C "$project/build" -t deps && ldd "$project/build/shop"; } |
+    grep -E 'CLI/|curses|histedit|libedit|yaml'; then
     fail "it uses a package of the other examples"
   fi
   local pid healthy

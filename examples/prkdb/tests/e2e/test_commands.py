@@ -129,7 +129,8 @@ class Commands(Test):
         self.assertEqual(leader.http("GET", "/collections/order/1").headers["Prkdb-Version"], str(version))
         for path in "/collections/order", "/replication/changes", "/replication/snapshot":
             self.assertIn(f'"version":{version},', leader.http("GET", path).text)
-        self.assertEqual(leader.http("DELETE", f"/collections/order/1?if_version={version}").json()["version"], version + 1)
+        removed = leader.http("DELETE", f"/collections/order/1?if_version={version}")
+        self.assertEqual(removed.json()["version"], version + 1)
 
     def test_the_files_of_a_killed_node_in_memory_are_removed_by_the_next(self):
         def start():
