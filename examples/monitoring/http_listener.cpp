@@ -313,8 +313,9 @@ class doorway : public std::enable_shared_from_this<doorway> {
       (void)co_await self->tick_.wait();
       for (const auto& [id, each] : self->visits_) {
         const std::shared_ptr<visit> open = each.lock();
-        if (open->time_left && ((*open->time_left -= period) < 0s || !self->answer_))
-          ::shutdown(open->socket, SHUT_RDWR);
+        if (!open->time_left) continue;
+        *open->time_left -= period;
+        if (*open->time_left < 0s || !self->answer_) ::shutdown(open->socket, SHUT_RDWR);
       }
     }
   }

@@ -167,7 +167,7 @@ check_prkdb() {
     sed -n '/^find_package(lockstep/,/^target_link/p' "$source/examples/prkdb/README.md"
   } >"$project/CMakeLists.txt"
   local configure=(cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved"
-    -DCMAKE_DISABLE_FIND_PACKAGE_{CLI11,Curses,yaml-cpp}=ON --no-warn-unused-cli)
+    -DCMAKE_DISABLE_FIND_PACKAGE_{CLI11,Curses,yaml-cpp}"=ON" --no-warn-unused-cli)
   if "${configure[@]}" -DCMAKE_DISABLE_FIND_PACKAGE_absl=ON >"$project/log" 2>&1; then fail "Abseil is not missed"; fi
   grep "The component prkdb needs absl" "$project/log" || fail "the missing package is not named"
   "${configure[@]}" -DCMAKE_DISABLE_FIND_PACKAGE_absl=OFF

@@ -201,6 +201,7 @@ void following::note_sync(index_t last) {
 
 void following::note_applied() {
   const index_t applied = node_.data.at().index;
+  if (!node_.sync.has_been_equal) node_.state_changed.notify_all();  // reads may wait for that
   for (; !heard_.empty() && heard_.front().index <= applied; heard_.pop_front())
     node_.sync.was_equal(heard_.front().at);
   for (; !syncs_.empty() && syncs_.front().index <= applied; syncs_.pop_front()) {

@@ -43,6 +43,7 @@ awaitable<void> node::open() {
   role = is_member ? make_cluster_replicator(*this) : make_log_replicator(*this);
   sync.fresh_at = in.now();
   co_await role->open();
+  awaits_first_copy = role->log().last().index <= 1 && data.summary().leaders.epochs.empty();
   is_running = true;
   has_applied();
 }

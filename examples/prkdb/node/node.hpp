@@ -128,7 +128,8 @@ class node final : public endpoint {
   state data;
   index_t readable_from = 0;  ///< a state that is being rebuilt is not shown before this record
   bool needs_era = false;     ///< the indexes after the log's end may have named other writes
-  std::string http_address;   ///< of its http_api
+  bool awaits_first_copy = false;
+  std::string http_address;  ///< of its http_api
 
   counters counted;
   sync_record sync;
@@ -155,6 +156,7 @@ class node final : public endpoint {
 
   void check_partition(std::string_view key) const;
   bool is_readable();
+  bool has_copy();
   bool has_reached(const position& at);
   page empty_page();
   void finish_page(page& of, bool with_history);

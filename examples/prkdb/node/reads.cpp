@@ -34,7 +34,6 @@ bool node::is_readable() { return running().applied().index >= readable_from && 
 bool node::has_reached(const position& at) {
   if (!is_readable()) return false;
   const position applied = role->applied();
-  if (applied.index == 0) return false;  // it has no copy
   if (at.index == 0 || at == applied) return true;
   if (at.epoch > applied.epoch || (at.epoch == applied.epoch && at.index > applied.index)) return false;
   if (at.index <= applied.index) {
@@ -44,10 +43,17 @@ bool node::has_reached(const position& at) {
   throw lost_write(write_token::of(at, config.partition));
 }
 
+/// A node that has begun empty has none until it has caught up.
+bool node::has_copy() {
+  if (running().applied().index == 0) return false;
+  awaits_first_copy = awaits_first_copy && !sync.has_been_equal && !role->leads();
+  return !awaits_first_copy;
+}
+
 error node::not_reached(const write_token& wanted) {
   const std::string& id = config.self_node.id;
   if (!is_readable()) return {fault::unavailable, id + " is loading a snapshot"};
-  if (role->applied().index == 0) return {fault::unavailable, id + " has no copy of the database yet"};
+  if (!has_copy()) return {fault::unavailable, id + " has no copy of the database yet"};
   return {fault::unavailable,
           fmt::format("{} has not reached {} in time; it is at {}", id, wanted.text(), applied_token().text())};
 }
@@ -59,14 +65,14 @@ awaitable<void> node::be_fresh(const freshness& wanted) {
   if (!waits_as_it_joins) require_membership();
   if (wanted.latest) co_await running().barrier();
   const time_point begun = in.now();
-  const bool only_lacks_copy = at.index == 0 && running().applied().index == 0;
+  const bool only_lacks_copy = at.index == 0 && !wanted.latest && !has_copy();
   const time_point deadline =
       saturating_add(begun, only_lacks_copy ? std::min(wanted.wait, wait_for_copy) : wanted.wait);
-  for (bool may_ask = at.index != 0; !has_reached(at);) {
+  for (bool may_ask = at.index != 0; !has_reached(at) || (only_lacks_copy && !has_copy());) {
     const bool is_late = in.now() >= deadline;
     // A write of a later epoch gets all its time, since this node may be about to learn of that leader.
     const bool is_overdue = at.epoch <= role->applied().epoch && (role->leads() || sync.fresh_at > begun);
-    if (may_ask && (is_late || is_overdue) && is_readable()) {
+    if (may_ask && (is_late || is_overdue) && is_readable() && has_copy()) {
       may_ask = false;
       const bool is_lost = co_await role->will_never_reach(at);
       if (is_lost) throw lost_write(wanted.after);

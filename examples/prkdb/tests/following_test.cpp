@@ -189,6 +189,18 @@ TEST_F(prkdb_following, a_follower_is_not_healthy_before_it_has_caught_up) {
   EXPECT_THAT(reasons, Contains(HasSubstr("behind by 500 changes")));
 }
 
+TEST_F(prkdb_following, a_new_follower_answers_no_read_from_a_part_of_its_first_copy) {
+  a.start();
+  a.put_orders(1, 500);
+  b.start();
+  ASSERT_TRUE(world.run_until([&] { return b.status().state.changes_applied != 0; }, 1min));
+  isolate(b);
+  EXPECT_FAULT(b.get(500), unavailable, "has no copy");
+  rejoin(b);
+  ASSERT_TRUE(comes_true([&] { return b.is_healthy(); }));
+  EXPECT_TRUE(b.get(500));
+}
+
 TEST_F(prkdb_following, a_read_with_a_token_sees_the_write_or_times_out) {
   start_all();
   isolate(b);
