@@ -89,6 +89,7 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
   const time_point deadline = saturating_add(saturating_add(env_.now(), options_.timeout), wait);
   constexpr duration pause = std::chrono::milliseconds(25);
   std::optional<referral> named;
+  bool may_reconnect = !changes_data && given_ == 1 && connections_[current_] != nullptr;
   for (std::size_t attempts = 1;; ++attempts) {
     const std::size_t node = current_;
     const connection over = connection_to(node);
@@ -101,6 +102,12 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
     }
     const error why = error_of(ended, changes_data);
     if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
+    // The node closes the connection of a client that was blocked, as by a full pipe.
+    if (std::exchange(may_reconnect, false) && ended.code() == errc::closed) {
+      connections_[node] = nullptr;
+      attempts = 0;
+      continue;
+    }
     const bool may_retry = why.kind() == fault::unavailable || why.kind() == fault::not_leader;
     if (current_ == node && (may_retry || why.kind() == fault::outcome_unknown))
       current_ = (node + 1) % addresses_.size();

@@ -119,13 +119,17 @@ class import_batch {
     bytes_ += one.key.size() + (one.value ? one.value->size() : 0);
     changes_.push_back(std::move(one));
   }
+  /// A batch may be written twice.
   awaitable<void> send(endpoint& to) {
-    try {
-      if (!changes_.empty()) (void)co_await to.write(changes_);
-    } catch (const error& why) {
-      throw error(why.kind(), why.what() + std::string("; the import is incomplete, and can be repeated"));
+    for (int attempts = 1; !changes_.empty(); ++attempts) {
+      try {
+        (void)co_await to.write(changes_);
+        *this = {};
+      } catch (const error& why) {
+        if (attempts < 3 && (why.kind() == fault::outcome_unknown || why.kind() == fault::unavailable)) continue;
+        throw error(why.kind(), why.what() + std::string("; the import is incomplete, and can be repeated"));
+      }
     }
-    *this = {};
   }
 
  private:

@@ -1,16 +1,24 @@
 """prkdb export and import."""
 
 import json
+import socket
 import subprocess
 import unittest
+from pathlib import Path
 
-from nodes import BIN, Node, Test
+from nodes import BIN, Node, Test, until
 
 VALUES = {
     "1": '{"sum":12345678901234567.89, "wei":123456789012345678901234}',
     "ü\r\n": '\ufeff{\r\n\t"text": "\\u00e9"\r\n}\n',
     "large": '{"text":"' + "Привет " * 200_000 + '"}',
 }
+
+
+def is_connected_to(address):
+    host, port = address.split(":")
+    established = f"{socket.inet_aton(host)[::-1].hex().upper()}:{int(port):04X} 01 "
+    return established in Path("/proc/net/tcp").read_text()
 
 
 class Export(Test):
@@ -64,8 +72,8 @@ class Export(Test):
         self.assertEqual(new.records(), old.records())
         self.assertGreater(int(new.http("GET", "/collections/order/1").headers["Prkdb-Version"]), 10**15)
 
-    def test_an_export_is_of_one_moment_while_writes_go_on(self):
-        old, new = self.leader(), Node(self, "new").start("leader")
+    def test_an_export_is_of_one_moment_while_writes_go_on_and_its_reader_stalls(self):
+        old, new = self.leader("--request-timeout", "3s"), Node(self, "new").start("leader")
         for key in range(1, 5):
             old.put(key, padding="x" * 600_000)
 
@@ -77,6 +85,7 @@ class Export(Test):
         export = self.spawn(BIN / "prkdb", "export", "--addr", old.address, "--timeout", "60s")
         begun = export.stdout.readline()  # its first page does not fit into the pipe
         write_both_ends(2)
+        until(lambda: not is_connected_to(old.address))  # the node gives up on a silent client
         self.run_with([new], "import", given=(begun + export.stdout.read()).encode())
         self.assertEqual(export.wait(60), 0)
         self.assertEqual(new.records(), old.records())
