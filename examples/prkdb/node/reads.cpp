@@ -79,7 +79,8 @@ awaitable<void> node::be_fresh(const freshness& wanted) {
     } else if (is_late) {
       throw not_reached(wanted.after);
     } else {
-      co_await wait_for_change(may_ask ? std::min(deadline, in.now() + std::chrono::seconds(1)) : deadline);
+      const time_point next_look = may_ask ? std::min(deadline, in.now() + std::chrono::seconds(1)) : deadline;
+      co_await wait_for_change(next_look);
     }
   }
   const std::string& id = config.self_node.id;
