@@ -125,6 +125,7 @@ class log_replicator final : public replicator {
     if (database() == 0 || !node_.is_in_step())
       throw error(fault::unavailable, id() + " has no copy of the database yet; promote another follower");
     is_succeeding_ = true;
+    succession_ = {};
     std::string loss;
     first_failure failure;
     co_await this_coro::reset_cancellation_state(asio::disable_cancellation());  // a fenced leader needs its successor
@@ -155,7 +156,8 @@ class log_replicator final : public replicator {
   awaitable<standing> meet(const standing& other) override {
     const standing own{latest(), leads()};
     const claim& theirs = other.latest;
-    if (is_succeeding_ && !other.leads && !theirs.outranks(own.latest)) co_return standing{latest(), true};
+    if (is_succeeding_ && succession_.epoch != 0 && !other.leads && !theirs.outranks(own.latest))
+      co_return standing{latest(), true};
     if (other.leads && theirs.outranks(own.latest)) shipping_.dismiss_all();
     if (own.leads && other.leads && own.latest.outranks(theirs) &&
         deposed_.emplace(theirs.epoch, theirs.leader).second) {
@@ -237,9 +239,9 @@ class log_replicator final : public replicator {
         co_await require_no_leader_at(node_, successor_.address);
         co_return successor_.leader + " did not answer as the leader, so any writes that it took are missing";
       }
-      const succession done = co_await succeed_leader(node_, *following_);
-      least_epoch_ = done.least_epoch;
-      co_return done.is_whole ? "" : "the last leader did not answer, so any writes that only it has are missing";
+      co_await succeed_leader(node_, *following_, succession_);
+      co_return succession_.is_whole ? ""
+                                     : "the last leader did not answer, so any writes that only it has are missing";
     } catch (const error& why) {
       const std::string reason = why.what();
       if (forces) co_return "the promotion was forced, so writes may be missing: " + reason;
@@ -267,7 +269,7 @@ class log_replicator final : public replicator {
 
   awaitable<void> begin_epoch() {
     const claim own{database() != 0 ? database() : node_.in.random() | 1,
-                    std::max({latest().epoch + 1, successor_.epoch + 1, least_epoch_}), id(),
+                    std::max({latest().epoch + 1, successor_.epoch + 1, succession_.epoch}), id(),
                     node_.config.self_node.address};
     const position at = log().append(own.epoch, as_bytes(to_bytes(own)), claim_record);
     co_await log().sync();
@@ -356,7 +358,7 @@ class log_replicator final : public replicator {
   bool is_succeeding_ = false;          // promote() is under way
   bool is_handing_over_ = false;
   bool is_closed_ = false;
-  epoch_t least_epoch_ = 0;  // that the former leader has stored for this node
+  handed_over succession_;  // to this node; from then on it tells other candidates that it leads
   wait_list promotions_{node_.in.get_executor()};
   timed_waits<env> has_become_leader_{node_.in};
   claim successor_;  // the highest claim that this node has heard of

@@ -42,27 +42,28 @@ awaitable<void> fetch_up_to(node& self, following& copying, position last) {
 }
 
 /// @return false: the leader is stopping, and ships its last writes by itself.
-awaitable<bool> catch_up_with(node& self, following& copying, client& leader) {
+awaitable<bool> catch_up_with(node& self, following& copying, client& leader, time_point deadline) {
   std::optional<write_token> now;
   try {
     now = co_await leader.current_token();
   } catch (const error& why) {
-    if (why.kind() != fault::unavailable || !self.is_running) throw;
+    if (why.kind() != fault::unavailable || !self.is_running || self.in.now() >= deadline) throw;
   }
   if (now) co_await fetch_up_to(self, copying, now->at(self.config.partition));
   if (!now) co_await sleep_for(self.in, std::chrono::milliseconds(100));
   co_return now.has_value();
 }
 
-/// @return nothing if the node there has not led.
-awaitable<std::optional<succession>> succeed_at(node& self, following& copying, std::string where) {
+/// @return false if the node there has not led.
+awaitable<bool> succeed_at(node& self, following& copying, std::string where, handed_over& to_self) {
   client leader(self.in, where, self.as_client());
   std::optional<standing> theirs;
+  const time_point deadline = self.in.now() + std::chrono::minutes(1);
   for (bool is_near = false; !is_near;) {
     theirs = co_await standing_of(self, leader);
-    if (!theirs) co_return std::nullopt;
+    if (!theirs) co_return false;
     if (!theirs->leads) break;
-    is_near = co_await catch_up_with(self, copying, leader);
+    is_near = co_await catch_up_with(self, copying, leader, deadline);
   }
   const replica_node& own = self.config.self_node;
   const std::string wanted = to_bytes(claim{own_claim(self).database, 0, own.id, own.address});
@@ -76,26 +77,25 @@ awaitable<std::optional<succession>> succeed_at(node& self, following& copying, 
     throw error(fault::refused, "the leader runs an earlier version of PrkDB, which cannot hand over");
   if (!answer) {
     if (theirs->latest.outranks(own_claim(self))) co_await require_no_leader_at(self, theirs->latest.address);
-    co_return std::nullopt;
+    co_return false;
   }
-  const auto handed = from_bytes<handed_over>(*answer);
-  co_await fetch_up_to(self, copying, handed.last);
-  co_return succession{handed.epoch, handed.is_whole};
+  to_self = from_bytes<handed_over>(*answer);
+  co_await fetch_up_to(self, copying, to_self.last);
+  co_return true;
 }
 
 }  // namespace
 
-awaitable<succession> succeed_leader(node& self, following& copying) {
+awaitable<void> succeed_leader(node& self, following& copying, handed_over& to_self) {
   std::vector<std::string> candidates(1, copying.leader_address());
   for (const address& each : addresses_in("leader_address", *self.config.leader_address)) {
     if (each.to_string() != candidates[0]) candidates.push_back(each.to_string());
   }
   for (const std::string& each : candidates) {
     if (each == self.config.self_node.address) continue;
-    const std::optional<succession> done = co_await succeed_at(self, copying, each);
-    if (done) co_return *done;
+    const bool is_done = co_await succeed_at(self, copying, each, to_self);
+    if (is_done) co_return;
   }
-  co_return succession();
 }
 
 awaitable<void> require_no_leader_at(node& self, std::string where) {

@@ -9,14 +9,10 @@
 
 namespace lockstep::prkdb {
 
-struct succession {
-  epoch_t least_epoch = 0;
-  bool is_whole = false;  ///< this node has every write that the last leader acknowledged
-};
-
 /// Takes all records from the former leader, if it answers. Changes nothing otherwise.
+/// @param to_self  is set at step 2.
 /// @throws error: it answers, and the steps have failed. They may be repeated.
-awaitable<succession> succeed_leader(node& self, following& copying);
+awaitable<void> succeed_leader(node& self, following& copying, handed_over& to_self);
 
 /// @throws error: refused, if the node at `where` leads this database, or is about to.
 awaitable<void> require_no_leader_at(node& self, std::string where);
