@@ -126,15 +126,12 @@ class log_replicator final : public replicator {
       throw error(fault::unavailable, id() + " has no copy of the database yet; promote another follower");
     is_succeeding_ = true;
     succession_ = {};
-    std::string loss;
-    first_failure failure;
-    co_await this_coro::reset_cancellation_state(asio::disable_cancellation());  // a fenced leader needs its successor
-    co_await failure.of(succeed(forces, loss));
-    is_succeeding_ = false;
-    node_.state_changed.notify_all();
-    failure.rethrow();
+    const auto result = std::make_shared<promotion_result>();
+    tasks_.spawn(succeed(forces, result));  // not cancelled with the caller: a fenced leader needs its successor
+    while (!result->has_ended && node_.is_running) co_await node_.wait_for_change();
+    if (result->refusal) throw error(*result->refusal);
     node_.require_leader();
-    co_return loss;
+    co_return result->loss;
   }
 
   awaitable<handed_over> hand_over(claim successor) override {
@@ -145,7 +142,6 @@ class log_replicator final : public replicator {
     is_handing_over_ = true;
     handed_over made;
     first_failure failure;
-    co_await this_coro::reset_cancellation_state(asio::disable_cancellation());
     co_await failure.of(yield_to(successor, made));
     is_handing_over_ = false;
     node_.state_changed.notify_all();
@@ -190,6 +186,12 @@ class log_replicator final : public replicator {
   }
 
  private:
+  struct promotion_result {
+    bool has_ended = false;
+    std::optional<error> refusal;
+    std::string loss;
+  };
+
   [[nodiscard]] const claim& latest() const { return node_.data.summary().leaders.latest; }
   [[nodiscard]] const std::string& id() const { return node_.config.self_node.id; }
   [[nodiscard]] std::string why_fenced() const {
@@ -223,13 +225,20 @@ class log_replicator final : public replicator {
     }
   }
 
-  awaitable<void> succeed(bool forces, std::string& loss) {
-    loss = co_await fetch_all_writes(forces);
-    is_promoted_ = true;
-    if (following_) following_->stop();
-    promotions_.notify_all();
-    while (is_promoted_ && node_.is_running) co_await node_.wait_for_change();
-    if (!loss.empty() && leads()) node_.warn(fmt::format("promoted with a possible loss: {}", loss));
+  awaitable<void> succeed(bool forces, std::shared_ptr<promotion_result> result) {
+    try {
+      result->loss = co_await fetch_all_writes(forces);
+      is_promoted_ = true;
+      if (following_) following_->stop();
+      promotions_.notify_all();
+      while (is_promoted_) co_await node_.wait_for_change();
+      if (!result->loss.empty()) node_.warn(fmt::format("promoted with a possible loss: {}", result->loss));
+    } catch (const error& why) {
+      result->refusal = why;
+    }
+    result->has_ended = true;
+    is_succeeding_ = false;
+    node_.state_changed.notify_all();
   }
 
   /// @return why writes may be missing.
@@ -243,6 +252,7 @@ class log_replicator final : public replicator {
       co_return succession_.is_whole ? ""
                                      : "the last leader did not answer, so any writes that only it has are missing";
     } catch (const error& why) {
+      if (!node_.is_running) throw;
       const std::string reason = why.what();
       if (forces) co_return "the promotion was forced, so writes may be missing: " + reason;
       throw error(why.kind() == fault::outcome_unknown ? fault::unavailable : why.kind(),

@@ -15,7 +15,7 @@ awaitable<std::optional<standing>> standing_of(node& self, client& other) {
     const std::string answer = co_await other.call(method::meet, own);
     theirs = from_bytes<standing>(answer);
   } catch (const error& why) {
-    if (why.kind() != fault::unavailable) throw;
+    if (why.kind() != fault::unavailable || !self.is_running) throw;
   }
   if (theirs && (theirs->latest.database != own_claim(self).database || own_claim(self).outranks(theirs->latest)))
     theirs.reset();
