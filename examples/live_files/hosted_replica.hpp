@@ -20,8 +20,8 @@ class hosted_replica final : public host {
   hosted_replica(Env& env, replica_options options, folder& users, folder& state)
       : env_(env), replica_(*this, std::move(options), users, state) {}
 
-  /// Call it once, before anything else. @return as replica::begin(). @throws system_error.
-  awaitable<std::string> open(raft::node_options joining, std::string journal_directory) {
+  /// Call it once, before anything else. @throws system_error.
+  awaitable<void> open(raft::node_options joining, std::string journal_directory) {
     joining.core.id = replica_.space().options.id;
     joining.core.election_timeout = std::chrono::milliseconds(500);
     joining.core.heartbeat_interval = std::chrono::milliseconds(50);
@@ -33,7 +33,7 @@ class hosted_replica final : public host {
       });
     }
     co_await open_journal(journal_directory);
-    co_return replica_.begin();
+    co_await replica_.begin();
   }
 
   /// Runs until close(). Call it once. @throws the error that stopped it.

@@ -21,7 +21,11 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
                  self_.files().look_at_everything();
                }),
       looking_(env.get_executor()) {
-  self_.files().space().watch = std::bind_front(&watcher::add, &watcher_);
+  workspace& space = self_.files().space();
+  space.watch = std::bind_front(&watcher::add, &watcher_);
+  space.on_refill = [this](const std::string& why) {
+    log_->warn("{} is {}: no file counts as deleted; missing files are restored", options_.folder, why);
+  };
 }
 
 awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options, std::shared_ptr<spdlog::logger> log) {
@@ -37,10 +41,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   joining.members = options.peers;
   joining.log.sync = options.sync;
   joining.on_damage = examples::warn_of_damage;
-  const std::string refilled = co_await made->self_.open(joining, options.state + "/seen");
-  if (!refilled.empty()) {
-    log->warn("{} is {}: no file counts as deleted; missing files are restored", options.folder, refilled);
-  }
+  co_await made->self_.open(joining, options.state + "/seen");
   made->serve_members();
   made->serve_status();
   server_options serving;

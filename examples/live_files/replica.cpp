@@ -9,7 +9,8 @@ using namespace std::chrono_literals;
 replica::replica(host& on, replica_options options, folder& users, folder& state)
     : space_(on, std::move(options), users, state),
       transfers_(space_),
-      scanner_(space_),
+      restored_(space_),
+      scanner_(space_, restored_),
       out_(space_, scanner_, transfers_),
       in_(space_, transfers_),
       pause_(on.make_bell()) {
@@ -22,20 +23,16 @@ replica::replica(host& on, replica_options options, folder& users, folder& state
   };
 }
 
-std::string replica::begin() {
-  seen& known = space_.known;
-  std::string refilled;
-  if (!known.all().empty() && space_.users.list("").empty()) refilled = "empty";
-  if (!known.all().empty() && !known.describes(space_.users)) refilled = "not the folder that it was";
-  is_replaced_ = !refilled.empty();
+awaitable<void> replica::begin() {
+  co_await restored_.check_folder();
   // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
-  const seen::items before = known.all();
-  for (const auto& [path, each] : before) {
-    if (!refilled.empty() || space_.ignores(path, each.disk.kind)) known.erase(path);
+  std::vector<std::string> ignored;
+  for (const auto& [path, each] : space_.known.all()) {
+    if (space_.ignores(path, each.disk.kind)) ignored.push_back(path);
   }
-  known.begin(space_.users);
+  for (const std::string& path : ignored) space_.known.erase(path);
+  space_.known.begin(space_.users);
   look_at_everything();
-  return refilled;
 }
 
 void replica::look_at_everything() {
@@ -59,28 +56,17 @@ awaitable<void> replica::start() {
     if (each.before) unknown.erase(each.before->hash);
   }
   for (const content_hash& each : unknown) transfers_.pin(each);
-  if (is_replaced_) expect_old_versions();
+  co_await restored_.check_files();
   space_.tasks.spawn(out_.run());
   space_.tasks.spawn(in_.run());
   co_await keep_house();
-}
-
-// The new folder may be a backup.
-void replica::expect_old_versions() {
-  const auto& events = space_.files.past().all();
-  for (auto each = events.rbegin(); each != events.rend(); ++each) {
-    try {
-      if (each->before && space_.users.look(each->path)) space_.maybe_restored.emplace(each->path, *each->before);
-    } catch (const std::system_error&) {
-      // The scanner reports this path.
-    }
-  }
 }
 
 awaitable<void> replica::close() {
   space_.tasks.cancel();
   co_await space_.tasks.join();
   if (space_.options.syncs) co_await space_.known.checkpoint(space_.users);
+  restored_.finish_if_cleared();
 }
 
 awaitable<void> replica::keep_house() {
@@ -91,7 +77,9 @@ awaitable<void> replica::keep_house() {
       space_.contents.trim(space_.options.history_bytes, worth);
       (void)space_.contents.flush();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
-      if (seconds % 30 == 0) co_await space_.known.checkpoint(space_.users);
+      if (seconds % 30 != 0) continue;
+      co_await space_.known.checkpoint(space_.users);
+      restored_.finish_if_cleared();
     } catch (const std::system_error& error) {
       if (is_cancelled(error.code())) throw;  // otherwise it is tried again
     }

@@ -13,8 +13,7 @@ class replica {
   replica(host& on, replica_options options, folder& users, folder& state);
 
   /// Call it after the journal of `seen` is loaded.
-  /// @return why missing files are restored instead of counting as deleted; empty if it is still the same folder.
-  std::string begin();
+  awaitable<void> begin();
   /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
   awaitable<void> close();
@@ -34,18 +33,17 @@ class replica {
 
  private:
   awaitable<void> start();
-  void expect_old_versions();
   awaitable<void> keep_house();
   [[nodiscard]] missing_files missing_up_to(index_t index) const;
   [[nodiscard]] store::worth worth_of(const content_hash& hash) const;
 
   workspace space_;
   transfers transfers_;
+  backups restored_;
   scanner scanner_;
   outbox out_;
   inbox in_;
   const std::unique_ptr<bell> pause_;
-  bool is_replaced_ = false;
 };
 
 }  // namespace lockstep::live_files

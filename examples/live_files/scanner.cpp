@@ -131,7 +131,10 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   const bool is_left_out = disk && (disk->kind == item_kind::other || of_.ignores(path, disk->kind));
   if (is_left_out) skipped_[path] = of_.ignores(path, disk->kind) ? "ignored" : "a pipe, a socket or a device";
   if (!disk) gone_.insert(path);
-  if (!disk || is_left_out) return std::nullopt;
+  if (!disk || is_left_out) {
+    restored_.clear(path);
+    return std::nullopt;
+  }
 
   const bool has_changed = !known || *disk != known->disk;
   if (disk->kind == item_kind::folder && (why.descends || was_skipped || has_changed)) {
@@ -225,24 +228,37 @@ bool scanner::needs_content(const edit& of) {
 
 bool scanner::is_edit(const finding& found) {
   const std::optional<index_t> version = earlier_version(found);
-  of_.maybe_restored.erase(found.what.path);
-  if (!version) return true;
+  const bool is_set_aside = !version && sets_aside_if_outdated(found);
+  restored_.clear(found.what.path);
+  if (!version) return !is_set_aside;
   of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
   of_.put_in_place(found.what.path);
   return false;
 }
 
-/// @return the file's version; 0 if it is the remainder of one after a power loss; nothing if a user made it.
+/// A file from a backup that is older than the history must not replace the current one. It becomes a conflict copy.
+bool scanner::sets_aside_if_outdated(const finding& found) {
+  const std::string& path = found.what.path;
+  const item* const agreed = of_.files.all().find(path);
+  if (!restored_.suspects(path) || !agreed || found.disk->kind != item_kind::file) return false;
+  if (agreed->kind != item_kind::file || found.disk->modified_ns >= agreed->modified_ns) return false;
+  const std::size_t name = path.rfind('/') + 1;  // 0 when there is none
+  const std::string copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, of_.on.applied());
+  if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return false;
+  of_.known.erase(path);
+  of_.put_in_place(path);
+  add(copy, hint::written);
+  return true;
+}
+
+/// @return the file's version; 0 if it is a damaged or inexact copy of one; nothing if a user made it.
 std::optional<index_t> scanner::earlier_version(const finding& found) const {
   const std::string& path = found.what.path;
   const item& is = *found.what.is;
   const item* const agreed = of_.files.all().find(path);
   if (agreed && agreed->looks_like(is)) return agreed->version;
   const known_item* const known = of_.known.find(path);
-  // Archives round the times, so only the content counts.
-  for (auto [old, end] = of_.maybe_restored.equal_range(path); old != end && !known; ++old) {
-    if (old->second.has_content_of(is) && !(agreed && agreed->has_content_of(is))) return old->second.version;
-  }
+  if (const std::optional<index_t> old = restored_.version_of(path, is)) return old;
   const bool is_same_file = known && known->disk.is_same_file(*found.disk) && known->disk.mode == is.mode;
   if (is_same_file && known->hash == is.hash) return known->version;
   index_t version = 0;

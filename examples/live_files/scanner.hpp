@@ -1,7 +1,7 @@
 // scanner: compares paths of the folder with what was last seen there, and finds the users' edits.
 #pragma once
 
-#include "live_files/workspace.hpp"
+#include "live_files/backups.hpp"
 
 namespace lockstep::live_files {
 
@@ -13,8 +13,8 @@ struct finding {
 /// Thread safety: none.
 class scanner {
  public:
-  /// @param of  outlives it.
-  explicit scanner(workspace& of) : of_(of), path_due_(of.on.make_bell()) {}
+  /// @param of, restored  outlive it.
+  scanner(workspace& of, backups& restored) : of_(of), restored_(restored), path_due_(of.on.make_bell()) {}
 
   /// Schedules a comparison of the path.
   void add(const std::string& path, hint what);
@@ -61,11 +61,13 @@ class scanner {
   void skip(const std::string& path, std::error_code why);
   void descend(const std::string& path);
   bool waits_for_children(const std::string& path);
+  bool sets_aside_if_outdated(const finding& found);
   [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;
   template <class Map>
   void add_below(const Map& paths, const std::string& path);
 
   workspace& of_;
+  backups& restored_;
   const std::unique_ptr<bell> path_due_;
   std::map<std::string, due_path> due_;
   std::map<std::string, std::string> skipped_;

@@ -75,13 +75,13 @@ struct workspace {
   seen known;
 
   std::set<std::string> busy;  ///< paths whose edits are in flight
-  /// After the folder was replaced: the old versions of its paths, newest first, until each path has been compared.
-  std::multimap<std::string, item> maybe_restored;
 
   std::function<void(const std::string& path, hint what)> look_at;  ///< for the outbox
   std::function<void(const std::string& path)> put_in_place;        ///< for the inbox
   /// Asks for hints about a folder's items. Called before the folder is listed.
   std::function<void(const std::string& path)> watch = [](const std::string&) {};
+  /// Tells why missing files are restored instead of counting as deleted.
+  std::function<void(const std::string& why)> on_refill = [](const std::string&) {};
 
   task_group tasks;
 };

@@ -42,7 +42,7 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id) {
   joining.directory = "/raft";
   joining.members = {{1, "n1:8001"}, {2, "n2:8001"}, {3, "n3:8001"}};
   joining.snapshot_after_bytes = joining.keep_log_bytes = joining.log.segment_bytes = 8192;
-  (void)co_await self.open(joining, "/seen");
+  co_await self.open(joining, "/seen");
   server_options serving;
   serving.channel = self.member().hello();
   basic_server<sim::env> server(env, address(joining.members[id]), serving);

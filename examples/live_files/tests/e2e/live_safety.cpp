@@ -22,18 +22,53 @@ class live_safety : public testing::Test, protected live_group {
   }
 };
 
-TEST_F(live_safety, a_folder_from_a_backup_deletes_and_reverts_nothing) {
+class live_backup : public live_safety, public testing::WithParamInterface<const char*> {};
+
+TEST_P(live_backup, deletes_and_reverts_nothing) {
   start_all();
   settle("echo old >node1/doc; mkdir node1/dropped; echo 1 >node1/dropped/f; yes | head -c 1M >node1/large");
-  shell("tar cf backup.tar node2");
+  shell("tar cf backup.tar node2; cp -a node2 copy");
   settle("echo new >node1/doc; echo new >node1/later; rm -r node1/dropped; echo more >>node1/large");
   stop(2);
-  shell("rm -r node2; tar xf backup.tar; echo mine >node2/own");  // ext4 tends to reuse the inode number
-  start(2);
+  shell(GetParam() + std::string("; echo mine >node2/own"));
+  (void)start(2).err().wait_for("no file counts as deleted");
   expect_equal();
   EXPECT_EQ(shell("ls node1; cat node1/doc; tail -n 1 node1/large"), "doc\nlarge\nlater\nown\nnew\nmore\n");
   settle("mkdir node2/dropped; echo 1 >node2/dropped/f; echo old >node2/doc");
   EXPECT_EQ(shell("cat node1/dropped/f node1/doc"), "1\nold\n") << "from now on these are edits";
+  stop(2);
+  shell("rm node2/later; echo new >node2/doc");
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("ls node1; cat node1/doc"), "doc\ndropped\nlarge\nown\nnew\n") << "also while the node is off";
+}
+
+INSTANTIATE_TEST_SUITE_P(unpacked, live_backup,
+                         testing::Values("rm -r node2 && tar xf backup.tar",  // ext4 tends to reuse the inode number
+                                         "tar xf backup.tar", "rm node2/later && cp -a copy/* node2",
+                                         "rm -r node2/* && cp -r copy/* node2"));
+
+TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
+  start_all();
+  settle("echo old >node1/doc; echo same >node1/kept");
+  settle("echo new >node1/doc; echo new >node1/later");
+  for (const id each : all) stop(each);
+  shell("mv node2 away; mkdir node2; mv away/kept node2; echo old >node2/doc");
+  start(2);  // without a majority it compares nothing
+  stop(2);
+  start_all();
+  expect_equal();
+  EXPECT_EQ(shell("ls node1; cat node1/doc"), "doc\nkept\nlater\nnew\n");
+}
+
+TEST_F(live_safety, a_file_that_is_older_than_the_history_becomes_a_conflict_copy) {
+  start_all();
+  settle("echo new >node2/doc");
+  stop(2);
+  shell("mv node2 away; mkdir node2; echo ancient >node2/doc; touch -d 2001-01-01 node2/doc");
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("cat node1/doc node1/*conflict*"), "new\nancient\n");
 }
 
 TEST_F(live_safety, a_restore_that_could_not_be_undone_is_refused) {
