@@ -45,15 +45,41 @@ void outbox::settle(const finding& found, const verdict& is) {
   of_.busy.erase(path);
   if (is.is == verdict::what::needs_content) return scanner_.resend(path);
   if (found.disk) {
-    // Of two equal contents, the first in the log decides mode and time.
-    const item* const agreed = of_.files.all().find(path);
-    const bool differs = agreed && agreed->version == is.version && !agreed->looks_like(*found.what.is);
-    const index_t version = is.is == verdict::what::taken && !differs ? is.version : 0;
-    of_.known.set(path, {*found.disk, found.what.is->hash, version});
+    const bool is_taken = is.is == verdict::what::taken;
+    of_.known.set(path, {*found.disk, found.what.is->hash, is_taken ? version_at(path, found, is.version) : 0});
+    if (is.is == verdict::what::kept_elsewhere) move_to_copy(found, is.path);
   } else {
     of_.forget(path);
   }
   of_.put_in_place(path);
+}
+
+/// Of two equal contents, the first in the log decides mode and time. @return 0 if the file does not have those.
+index_t outbox::version_at(const std::string& path, const finding& found, index_t version) const {
+  const item* const agreed = of_.files.all().find(path);
+  return agreed && agreed->version == version && !agreed->looks_like(*found.what.is) ? 0 : version;
+}
+
+/// An open file that has lost a conflict is renamed to its copy. Otherwise each later write would be a new conflict.
+void outbox::move_to_copy(const finding& found, const std::string& copy) try {
+  const std::string& path = found.what.path;
+  const item* const agreed = of_.files.all().find(copy);
+  if (!agreed || !agreed->has_content_of(*found.what.is) || of_.busy.contains(copy)) return;
+  if (agreed->kind != item_kind::file || !of_.users.has_writer(path)) return;
+  if (of_.users.look(path).value_or(stamp()).inode != found.disk->inode) return;
+  if (const known_item* const placed = of_.known.find(copy)) {
+    const side_path side = of_.contents.temporary();
+    if (move_out_of(of_.users, copy, side, *placed) != placement::done) return;
+    of_.contents.keep(placed->hash, side.path, store::use::kept);
+    of_.known.erase(copy);
+    of_.put_in_place(copy);
+  }
+  if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return;
+  of_.known.erase(path);
+  of_.known.set(copy, {*found.disk, agreed->hash, version_at(copy, found, agreed->version)});
+  of_.look_at(copy, hint::written);
+} catch (const std::system_error&) {
+  // The file stays at its name.
 }
 
 awaitable<void> outbox::send_large(finding found) {

@@ -19,6 +19,8 @@ class outbox {
  private:
   awaitable<void> send(std::vector<finding> all);
   void settle(const finding& found, const verdict& is);
+  [[nodiscard]] index_t version_at(const std::string& path, const finding& found, index_t version) const;
+  void move_to_copy(const finding& found, const std::string& copy);
   awaitable<void> send_large(finding found);
   awaitable<bool> prepare_large(finding& found);
 

@@ -138,5 +138,21 @@ TEST_F(live_safety, files_keep_their_local_acl_and_get_their_folders) {
   EXPECT_EQ(acl_of("d/g", of_item), "");
 }
 
+TEST_F(live_safety, one_conflict_of_an_open_file_makes_one_copy_that_later_writes_update) {
+  start_all();
+  settle("echo first >node1/log");
+  std::ofstream open(at(1, "log"), std::ios::app);
+  shell("echo theirs >log; mv log node2");
+  expect_status("log: skipped, a program has it open for writing");
+  std::string lines = "first\n";
+  for (const char* const line : {"1\n", "2\n", "3\n"}) {
+    open << line << std::flush;
+    lines += line;
+    ASSERT_TRUE(comes_true([&] { return shell("cat node3/*conflict* || true").ends_with(lines); }));
+  }
+  expect_equal();
+  EXPECT_EQ(shell("cat node1/log node1/*conflict*"), "theirs\n" + lines);
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
