@@ -127,9 +127,7 @@ bool inbox::needs_change(const std::string& path) {
   const item* const wanted = of_.files.all().find(path);
   const known_item* const known = of_.known.find(path);
   if (wanted && of_.ignores(path, wanted->kind)) {
-    const std::size_t slash = path.rfind('/');
-    if (slash == std::string::npos || !of_.ignores(path.substr(0, slash), item_kind::folder))
-      skipped_[path] = "ignored";
+    if (!of_.ignores(parent_of(path), item_kind::folder)) skipped_[path] = "ignored";
     return false;
   }
   const bool is_current = wanted ? known && known->version == wanted->version : !known;

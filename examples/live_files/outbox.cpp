@@ -28,6 +28,8 @@ awaitable<void> outbox::run() {
 awaitable<void> outbox::send(std::vector<finding> all) {
   change made;
   made.author = of_.options.id;
+  made.edits = parents_of(all);
+  const std::size_t first = made.edits.size();
   for (finding& each : all) {
     const edit& one = made.edits.emplace_back(std::move(each.what));
     // Stores the content now, since this node may get the record only as part of a snapshot.
@@ -35,9 +37,33 @@ awaitable<void> outbox::send(std::vector<finding> all) {
   }
   const std::vector<verdict> verdicts = co_await commit_change(of_.on, made);
   for (std::size_t i = 0; i < all.size(); ++i) {
-    all[i].what = std::move(made.edits[i]);
-    settle(all[i], verdicts.at(i));
+    all[i].what = std::move(made.edits[first + i]);
+    settle(all[i], verdicts.at(first + i));
   }
+}
+
+/// Another node may have removed the folders above an edit, and the tree would make them again with the default mode.
+/// These edits name the real modes, and change nothing while the folders exist.
+std::vector<edit> outbox::parents_of(const std::vector<finding>& all) const {
+  std::set<std::string> paths;
+  for (const finding& each : all) {
+    if (!each.disk) continue;
+    std::string path = parent_of(each.what.path);
+    while (!path.empty() && paths.insert(path).second) path = parent_of(path);
+  }
+  std::vector<edit> parents;
+  std::size_t bytes = 0;
+  for (const std::string& path : paths) {
+    const known_item* const known = of_.known.find(path);
+    if (!known || known->disk.kind != item_kind::folder || known->disk.mode == default_folder_mode) continue;
+    if (of_.busy.contains(path)) continue;  // it has an edit of its own
+    bytes += path.size();
+    if (bytes > most_record_bytes) break;
+    edit& made = parents.emplace_back();
+    made.path = path;
+    made.is = item_of(known->disk);
+  }
+  return parents;
 }
 
 void outbox::settle(const finding& found, const verdict& is) {

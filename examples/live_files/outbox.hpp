@@ -18,6 +18,7 @@ class outbox {
 
  private:
   awaitable<void> send(std::vector<finding> all);
+  [[nodiscard]] std::vector<edit> parents_of(const std::vector<finding>& all) const;
   void settle(const finding& found, const verdict& is);
   [[nodiscard]] index_t version_at(const std::string& path, const finding& found, index_t version) const;
   void move_to_copy(const finding& found, const std::string& copy);

@@ -32,6 +32,14 @@ std::deque<edit> edits_back_to(const machine& files, index_t at, const std::stri
     made.base = now ? now->version : 0;
     made.is = was;
   }
+  // The folders above a restored path come back with their modes.
+  const bool puts_any = !all.empty() && all.back().is;
+  for (std::string above = parent_of(within); puts_any && !above.empty(); above = parent_of(above)) {
+    if (files.all().find(above)) break;
+    edit& made = all.emplace_front();
+    made.path = above;
+    made.is = files.past().changed_since(at, above)[above];
+  }
   return all;
 }
 

@@ -175,7 +175,7 @@ std::string tree::copy_beside(const std::string& path, const item& like, const c
 std::string tree::make_parents(std::string path, const context& by) {
   item folder;
   folder.kind = item_kind::folder;
-  folder.mode = 0755;
+  folder.mode = default_folder_mode;
   for (std::size_t slash = path.find('/'); slash != std::string::npos; slash = path.find('/', slash + 1)) {
     std::string parent = path.substr(0, slash);
     const item* const now = find(parent);

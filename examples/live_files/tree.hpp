@@ -77,6 +77,9 @@ inline std::size_t bytes_of(const edit& one) {
   return one.path.size() + one.content.size() + (one.is ? one.is->target.size() : 0);
 }
 
+/// The mode of a missing folder that the tree makes for an item.
+inline constexpr std::uint32_t default_folder_mode = 0755;
+
 /// One step of the tree.
 struct difference {
   std::string path;
@@ -144,6 +147,11 @@ bool is_path(const std::string& text);
 
 inline std::string join_path(const std::string& above, const std::string& name) {
   return above.empty() ? name : above + "/" + name;
+}
+/// "" for an item of the folder itself.
+inline std::string parent_of(const std::string& path) {
+  const std::size_t slash = path.rfind('/');
+  return path.substr(0, slash == std::string::npos ? 0 : slash);
 }
 /// Whether `path` is `top` or below it. "" is the whole folder.
 inline bool is_within(const std::string& path, const std::string& top) {

@@ -61,9 +61,7 @@ struct workspace {
   /// Forgets a path that has left the folder. The removal of its parent may have waited for that.
   void forget(const std::string& path) {
     known.erase(path);
-    if (const std::size_t slash = path.rfind('/'); slash != std::string::npos) {
-      look_at(path.substr(0, slash), hint::found);
-    }
+    if (const std::string above = parent_of(path); !above.empty()) look_at(above, hint::found);
   }
 
   host& on;

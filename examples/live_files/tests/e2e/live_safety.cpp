@@ -154,5 +154,21 @@ TEST_F(live_safety, one_conflict_of_an_open_file_makes_one_copy_that_later_write
   EXPECT_EQ(shell("cat node1/log node1/*conflict*"), "theirs\n" + lines);
 }
 
+TEST_F(live_safety, a_folder_that_comes_back_keeps_its_mode) {
+  start_all();
+  settle("mkdir -m 700 node1/private; mkdir -m 750 node1/private/d; echo a >node1/private/d/f");
+  stop(2);
+  shell("mv node1/private node1/personal; echo b >>node2/private/d/f");
+  ASSERT_TRUE(comes_true([&] { return shell("ls node3") == "personal\n"; }));
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %a node3/private node3/private/d"), "700\n750\n");
+  const std::string before = history().back()["index"].dump();
+  settle("rm -r node1/private");
+  EXPECT_EQ(ctl({"restore", "--at", before, "private/d/f"}).code, 0);
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %a node3/private node3/private/d"), "700\n750\n");
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
