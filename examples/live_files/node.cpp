@@ -103,7 +103,8 @@ awaitable<void> node::keep_looking() {
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);
     // A poll that is still running is not started over.
     const bool polls = watcher_.is_incomplete() && self_.files().to_send() < most_edits;
-    if (users_->is_there() && (polls || is_news || seconds % 60 == 0)) self_.files().look_at_everything();
+    const sweep why = polls || is_news ? sweep::missed_hints : sweep::routine;
+    if (users_->is_there() && (why != sweep::routine || seconds % 60 == 0)) self_.files().look_at_everything(why);
   }
 }
 

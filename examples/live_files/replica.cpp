@@ -35,8 +35,8 @@ awaitable<void> replica::begin() {
   look_at_everything();
 }
 
-void replica::look_at_everything() {
-  scanner_.add_tree("");
+void replica::look_at_everything(sweep why) {
+  scanner_.add_all(why);
   for (const auto& [path, each] : space_.files.all().all()) {
     if (!space_.known.find(path)) in_.add(path);  // the scanner hands on the others
   }

@@ -18,8 +18,8 @@ class replica {
   awaitable<void> run();
   awaitable<void> close();
 
-  /// Rescans the whole folder. Call it when hints may have been lost.
-  void look_at_everything();
+  /// Rescans the whole folder.
+  void look_at_everything(sweep why = sweep::missed_hints);
   /// Serves a method of protocol.hpp, except status and verify. @throws system_error.
   awaitable<void> answer(method asked, bytes_view arguments, byte_buffer& result);
 

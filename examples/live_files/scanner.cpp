@@ -40,15 +40,18 @@ void scanner::resend(const std::string& path) {
 template <class Map>
 void scanner::add_below(const Map& paths, const std::string& path) {
   const std::string below = join_path(path, "");
+  auto next = listed_.lower_bound(below);
   for (auto each = paths.lower_bound(below); each != paths.end() && each->first.starts_with(below); ++each) {
-    if (!each->first.empty()) add(each->first, hint::found);
+    if (!each->first.empty()) next = std::next(listed_.try_emplace(next, each->first, false));
   }
 }
 
-void scanner::add_tree(const std::string& path) {
-  add(path, hint::unknown);
-  add_below(of_.known.all(), path);
-  add_below(skipped_, path);
+void scanner::add_all(sweep why) {
+  expects_news_ |= why != sweep::routine;
+  listed_[""] = true;
+  add_below(of_.known.all(), "");
+  add_below(skipped_, "");
+  path_due_->ring();
 }
 
 time_point scanner::next_due() const {
@@ -71,9 +74,10 @@ awaitable<std::vector<finding>> scanner::next() {
     renamed_.clear();
     // Removals wait for the rest of a renamed tree, however long that takes, but only briefly for other edits.
     const time_point due = next_due();
-    if (due > of_.on.now() || of_.on.now() > gone_since_ + 5s) find_removed(gone_, found);
+    if (listed_.empty()) expects_news_ = false;
+    if ((due > of_.on.now() && !expects_news_) || of_.on.now() > gone_since_ + 5s) find_removed(gone_, found);
     if (!found.all.empty()) co_return std::move(found.all);
-    const time_point wake = gone_.empty() ? next_due() : of_.on.now();
+    const time_point wake = gone_.empty() && listed_.empty() ? next_due() : of_.on.now();
     if (wake > of_.on.now()) {
       co_await path_due_->wait(wake);
     } else {
@@ -101,13 +105,36 @@ void scanner::find_present(batch& into) {
     }
     --left;
     const auto taken = due_.extract(each);
-    try {
-      if (std::optional<finding> found = compare(taken.key(), taken.mapped())) collect(std::move(*found), into);
-    } catch (const std::system_error& error) {
-      skip(taken.key(), error.code());
+    // A listed folder above it goes first: it may be new, or have replaced a file.
+    const std::string& path = taken.key();
+    for (std::size_t slash = 0; !listed_.empty() && (slash = path.find('/', slash + 1)) != std::string::npos;) {
+      examine_listed(path.substr(0, slash), into);
     }
-    each = due_.upper_bound(taken.key());
+    examine(path, taken.mapped(), into);
+    each = due_.upper_bound(path);
   }
+  constexpr std::size_t beside_edits = 16;  // so that neither delays the other for long
+  find_listed(into.all.empty() ? left : std::min(left, beside_edits), into);
+}
+
+void scanner::find_listed(std::size_t most, batch& into) {
+  for (; most != 0 && !listed_.empty() && !into.is_full(); --most) {
+    const std::string path = listed_.begin()->first;
+    examine_listed(path, into);
+  }
+}
+
+void scanner::examine_listed(const std::string& path, batch& into) {
+  const auto taken = listed_.extract(path);
+  if (!taken) return;
+  if (of_.busy.contains(path) || due_.contains(path)) return add(path, taken.mapped() ? hint::unknown : hint::found);
+  examine(path, due_path{.at = of_.on.now(), .descends = taken.mapped(), .is_listed = true}, into);
+}
+
+void scanner::examine(const std::string& path, const due_path& why, batch& into) try {
+  if (std::optional<finding> found = compare(path, why)) collect(std::move(*found), into);
+} catch (const std::system_error& error) {
+  skip(path, error.code());
 }
 
 void scanner::skip(const std::string& path, std::error_code why) {
@@ -121,7 +148,7 @@ void scanner::skip(const std::string& path, std::error_code why) {
 
 void scanner::descend(const std::string& path) {
   of_.watch(path);
-  for (const std::string& name : of_.users.list(path)) add(join_path(path, name), hint::unknown);
+  for (const std::string& name : of_.users.list(path)) listed_[join_path(path, name)] = true;
 }
 
 std::optional<finding> scanner::compare(const std::string& path, const due_path& why) {
@@ -131,6 +158,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   const bool is_left_out = disk && (disk->kind == item_kind::other || of_.ignores(path, disk->kind));
   if (is_left_out) skipped_[path] = of_.ignores(path, disk->kind) ? "ignored" : "a pipe, a socket or a device";
   if (!disk) gone_.insert(path);
+  if (!disk && known && why.is_listed) expects_news_ = true;
   if (!disk || is_left_out) {
     restored_.clear(path);
     return std::nullopt;
@@ -138,6 +166,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
 
   const bool has_changed = !known || *disk != known->disk;
   if (disk->kind == item_kind::folder && (why.descends || was_skipped || has_changed)) {
+    expects_news_ |= !why.is_listed || (has_changed && !path.empty());
     descend(path);
     if (was_skipped || (!known && !path.empty())) add_below(of_.known.all(), path);
   }
@@ -291,11 +320,13 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
     add(path, hint::gone);
     return std::nullopt;
   }
+  const std::size_t listed = listed_.size();
   add_below(skipped_, path);
+  if (!of_.known.find(path) || of_.known.is_in_doubt(path)) add_below(of_.known.all(), path);  // forgotten with it
+  expects_news_ |= listed_.size() != listed;
   if (of_.known.is_in_doubt(path)) of_.forget(path);  // the power loss may have removed it
   const known_item* const known = of_.known.find(path);
   if (!known) {
-    add_below(of_.known.all(), path);  // its children were forgotten with it
     of_.put_in_place(path);
     return std::nullopt;
   }
@@ -320,9 +351,10 @@ bool scanner::waits_for_children(const std::string& path) {
   }
   for (auto each = all.lower_bound(below); each != all.end() && each->first.starts_with(below); ++each) {
     if (going_.contains(each->first)) continue;
-    if (!gone_.contains(each->first)) add(each->first, hint::found);
+    if (!gone_.contains(each->first)) listed_.try_emplace(each->first, false);
     waits = true;
   }
+  expects_news_ |= waits;
   return waits;
 }
 

@@ -5,6 +5,11 @@
 
 namespace lockstep::live_files {
 
+enum class sweep : std::uint8_t {
+  routine,      ///< for writes that raise no event; it does not count as waiting
+  missed_hints  ///< any path may have changed
+};
+
 struct finding {
   edit what;                  ///< with content_way::beside, the file has not been read yet
   std::optional<stamp> disk;  ///< nothing: a removal
@@ -22,8 +27,8 @@ class scanner {
   void retry(const std::string& path, std::uint64_t file_bytes, const std::string& why);
   /// Makes the scanner report the file again, with its content.
   void resend(const std::string& path);
-  /// Compares the folder at `path` ("": all), and everything that is or was below it.
-  void add_tree(const std::string& path);
+  /// Schedules a comparison of everything that is or was in the folder. Paths with a hint overtake it.
+  void add_all(sweep why);
 
   /// Waits for edits and returns those for one record. Their paths are busy from then on.
   awaitable<std::vector<finding>> next();
@@ -32,7 +37,9 @@ class scanner {
   /// Whether the other nodes lack a finding's content.
   bool needs_content(const edit& of);
 
-  [[nodiscard]] std::size_t waiting() const noexcept { return due_.size() + gone_.size(); }
+  [[nodiscard]] std::size_t waiting() const noexcept {
+    return due_.size() + gone_.size() + (expects_news_ ? listed_.size() : 0);
+  }
   /// Paths that are not sent, and why.
   [[nodiscard]] const std::map<std::string, std::string>& skipped() const noexcept { return skipped_; }
 
@@ -43,6 +50,7 @@ class scanner {
     bool descends = false;
     std::optional<time_point> growing_since{};  // only while it has had no other hint
     bool has_rested = false;
+    bool is_listed = false;
   };
   struct batch {
     std::vector<finding> all;
@@ -52,6 +60,9 @@ class scanner {
 
   [[nodiscard]] time_point next_due() const;
   void find_present(batch& into);
+  void find_listed(std::size_t most, batch& into);
+  void examine(const std::string& path, const due_path& why, batch& into);
+  void examine_listed(const std::string& path, batch& into);
   void find_removed(std::set<std::string>& among, batch& into);
   void collect(finding found, batch& into);
   std::optional<finding> compare(const std::string& path, const due_path& why);
@@ -69,7 +80,9 @@ class scanner {
   workspace& of_;
   backups& restored_;
   const std::unique_ptr<bell> path_due_;
-  std::map<std::string, due_path> due_;
+  std::map<std::string, due_path> due_;  // paths with a hint
+  std::map<std::string, bool> listed_;   // paths of a scan, and whether it descends into them
+  bool expects_news_ = false;            // the scan is more than routine, and may find the new name of a missing file
   std::map<std::string, std::string> skipped_;
   std::set<std::string> with_content_;  // whose content the other nodes no longer have
   std::set<std::string> gone_;          // found missing

@@ -204,5 +204,15 @@ TEST_F(live_scenario, a_folder_that_is_moved_away_under_a_running_node_deletes_n
   EXPECT_EQ(read(1, "f"), "1\n");
 }
 
+TEST_F(live_scenario, an_edit_overtakes_a_scan) {
+  node(1).signal(SIGSTOP);
+  shell("mkdir many; (cd many; seq 1100 | xargs touch); mv many node1; echo 1 >node1/zebra");
+  node(1).signal(SIGCONT);
+  expect_equal();
+  const nlohmann::json events = history();
+  const auto edit = std::ranges::find_if(events, [](const auto& each) { return each["path"] == "zebra"; });
+  EXPECT_LT(edit - events.begin(), 600);
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
