@@ -1,9 +1,9 @@
 # What runs in live_node and in the simulator.
 add_library(
   live_files STATIC
-  backups.cpp content_hash.cpp download.cpp history.cpp ignore.cpp inbox.cpp machine.cpp moment.cpp outbox.cpp
-  placing.cpp posix_folder.cpp reading.cpp replica.cpp restore.cpp scanner.cpp seen.cpp store.cpp transfers.cpp
-  tree.cpp)
+  backups.cpp content_hash.cpp download.cpp folder_renames.cpp history.cpp ignore.cpp inbox.cpp machine.cpp moment.cpp
+  outbox.cpp placing.cpp posix_folder.cpp reading.cpp replica.cpp restore.cpp scanner.cpp seen.cpp store.cpp
+  transfers.cpp tree.cpp)
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 

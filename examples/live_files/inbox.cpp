@@ -9,8 +9,16 @@ using namespace std::chrono_literals;
 
 constexpr std::size_t placed_at_once = 512;
 
-inbox::inbox(workspace& of, transfers& contents) : of_(of), transfers_(contents), path_due_(of.on.make_bell()) {
+inbox::inbox(workspace& of, transfers& contents)
+    : of_(of), transfers_(contents), renames_(of), path_due_(of.on.make_bell()) {
   transfers_.on_end = std::bind_front(&inbox::end_of_transfer, this);
+  of_.files.on_renamed = std::bind_front(&folder_renames::add, &renames_);
+  of_.files.on_changed = [this](const std::string& path) {
+    const item* const now = of_.files.all().find(path);
+    if (now) transfers_.unpin(now->hash);
+    if (!now) renames_.note_removal(path);
+    add(path);
+  };
 }
 
 // --- scheduling
@@ -52,7 +60,8 @@ void inbox::end_of_transfer(const content_hash& hash, const std::string& trouble
 
 awaitable<void> inbox::run() {
   for (time_point removed_at = of_.on.now();;) {
-    const time_point next = wake_late();
+    const time_point next_rename = renames_.settle();
+    const time_point next = std::min(next_rename, wake_late());
     if (due_.empty() && to_remove_.empty()) {
       co_await path_due_->wait(next);
       continue;
@@ -124,6 +133,7 @@ void inbox::remove_some() {
 
 /// Whether the folder is behind the tree. A user's edit goes to the scanner first, which hands the path back.
 bool inbox::needs_change(const std::string& path) {
+  if (renames_.holds(path)) return false;
   const item* const wanted = of_.files.all().find(path);
   const known_item* const known = of_.known.find(path);
   if (wanted && of_.ignores(path, wanted->kind)) {
@@ -264,6 +274,7 @@ void inbox::set_aside_leftovers(const std::string& path) {
     while (of_.state.look(to)) to += "~";
     if (const auto failed = of_.users.move(below, of_.state, to, move_mode::no_replace))
       throw std::system_error(failed);
+    of_.on_set_aside(below, to);
     of_.look_at(below, hint::found);
   }
 }

@@ -1,6 +1,7 @@
 // inbox: applies the group's committed changes to a node's folder.
 #pragma once
 
+#include "live_files/folder_renames.hpp"
 #include "live_files/transfers.hpp"
 
 namespace lockstep::live_files {
@@ -17,7 +18,7 @@ class inbox {
   awaitable<void> run();
 
   [[nodiscard]] std::size_t waiting() const noexcept {
-    return due_.size() + to_remove_.size() + late_.size() + fetching_.size() + under_way_;
+    return due_.size() + to_remove_.size() + late_.size() + fetching_.size() + under_way_ + renames_.waiting();
   }
   /// The paths that could not be placed yet, with the time of the next attempt.
   [[nodiscard]] const std::map<std::string, time_point>& late() const noexcept { return late_; }
@@ -53,6 +54,7 @@ class inbox {
 
   workspace& of_;
   transfers& transfers_;
+  folder_renames renames_;
   const std::unique_ptr<bell> path_due_;
   std::set<std::string> due_;
   std::set<std::string> to_remove_;  // handled after due_, which may reuse their files for renames

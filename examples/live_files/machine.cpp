@@ -65,6 +65,10 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
   const std::vector<verdict> verdicts = tree_.apply(*all, next.at.index, changed);
   keep_contents(*all, verdicts);
   write_value(result, verdicts);
+  for (const edit& each : all->edits) {
+    const bool is_rename = each.is && each.is->kind == item_kind::folder && is_path(each.content);
+    if (is_rename && all->author != id_) on_renamed(each.content, each.path);
+  }
   if (all->author == id_) own_session_ = std::max(own_session_, next.session);
   const bool is_stale = all->author == id_ && next.session < own_session_;
   for (difference& each : changed) {

@@ -31,6 +31,8 @@ class machine {
 
   /// Called with each path whose item has changed. Set it before the node is opened.
   std::function<void(const std::string& path)> on_changed = [](const std::string&) {};
+  /// Called before that when another node has renamed a folder.
+  std::function<void(const std::string& from, const std::string& to)> on_renamed = [](auto&, auto&) {};
 
   void apply(const raft::entry& next, byte_buffer& result);
   awaitable<void> snapshot(raft::snapshot_sink& to);

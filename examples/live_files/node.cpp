@@ -26,6 +26,10 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
   space.on_refill = [this](const std::string& why) {
     log_->warn("{} is {}: no file counts as deleted; missing files are restored", options_.folder, why);
   };
+  space.on_set_aside = [this](const std::string& path, const std::string& to) {
+    log_->warn("{} was in a folder that another node deleted; it is now {}", examples::escape(path),
+               examples::escape(options_.state + "/" + to));
+  };
 }
 
 awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options, std::shared_ptr<spdlog::logger> log) {

@@ -17,10 +17,6 @@ replica::replica(host& on, replica_options options, folder& users, folder& state
   space_.look_at = std::bind_front(&scanner::add, &scanner_);
   space_.put_in_place = std::bind_front(&inbox::add, &in_);
   space_.known.applied = [&on] { return on.applied(); };
-  space_.files.on_changed = [this](const std::string& path) {
-    if (const item* const now = space_.files.all().find(path)) transfers_.unpin(now->hash);
-    in_.add(path);
-  };
 }
 
 awaitable<void> replica::begin() {

@@ -186,6 +186,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   found.what.base = known ? known->version : 0;
   found.what.is = item_of(*disk);
   if (disk->kind == item_kind::file) return read_file(std::move(found), why);
+  if (disk->kind == item_kind::folder && !known) found.what.content = former_path(*disk);
   if (disk->kind == item_kind::link) found.what.is->target = of_.users.target_of(path);
   return is_edit(found) ? std::optional(std::move(found)) : std::nullopt;
 }
@@ -232,6 +233,14 @@ std::optional<finding> scanner::read_file(finding found, const due_path& why) {
     found.what.content = std::move(content);
   }
   return found;
+}
+
+/// @return where a renamed folder was; empty if it is new, or that path is in use again.
+std::string scanner::former_path(const stamp& folder) const {
+  for (const std::string& other : of_.known.paths_of(folder.inode)) {
+    if (of_.known.find(other)->disk.is_same_file(folder) && !of_.users.look(other)) return other;
+  }
+  return "";
 }
 
 /// Takes the hash from the file's old path. Its other hard links, which raise no event, are compared too.

@@ -67,6 +67,7 @@ class scanner {
   void collect(finding found, batch& into);
   std::optional<finding> compare(const std::string& path, const due_path& why);
   std::optional<finding> read_file(finding found, const due_path& why);
+  [[nodiscard]] std::string former_path(const stamp& folder) const;
   bool is_renamed(finding& found);
   std::optional<finding> find_removal(const std::string& path);
   void skip(const std::string& path, std::error_code why);

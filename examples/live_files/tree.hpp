@@ -59,7 +59,7 @@ struct edit {
   index_t base = 0;        ///< the version that this node had there before; 0: none
   std::optional<item> is;  ///< nothing: it was removed
   content_way way = content_way::known;
-  std::string content;
+  std::string content;  ///< of a new folder: the path from which it was renamed, if any
   std::uint64_t upload = 0;
   std::uint64_t pieces = 0;  ///< how many; zeros need none
 };

@@ -80,6 +80,8 @@ struct workspace {
   std::function<void(const std::string& path)> watch = [](const std::string&) {};
   /// Tells why missing files are restored instead of counting as deleted.
   std::function<void(const std::string& why)> on_refill = [](const std::string&) {};
+  /// Tells where in the node's directory an ignored item of a deleted folder is now.
+  std::function<void(const std::string& path, const std::string& to)> on_set_aside = [](auto&, auto&) {};
 
   task_group tasks;
 };

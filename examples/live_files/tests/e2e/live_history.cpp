@@ -75,6 +75,24 @@ TEST_F(live_features, ignored_files_stay_local_and_do_not_keep_a_deleted_folder_
   EXPECT_EQ(ctl({"verify"}).code, 0);
   settle("rm -r node1/p");
   EXPECT_EQ(shell("ls node2; cat .replication/node2/history/*/p/a.o"), "object");
+  EXPECT_THAT(node(2).err().text(), HasSubstr("p/a.o was in a folder that another node deleted"));
+}
+
+TEST_F(live_features, a_renamed_folder_takes_its_ignored_files_along) {
+  const std::vector<std::string> flags{"--ignore", ".env", "--ignore", "/last/d/key"};
+  start_all(flags);
+  settle("mkdir -p node1/proj/d; cd node1/proj/d; seq 600 | xargs touch; ln -s 1 link");  // more than one record
+  const std::string inodes = shell("echo K | tee node{1,2,3}/proj/d/.env >/dev/null; stat -c %i node?/proj");
+  node(3).kill();
+  shell("mv node1/proj node1/work");
+  ASSERT_TRUE(comes_true([&] { return read(2, "work/d/.env") == "K\n"; }));
+  shell("mv node1/work node1/last");
+  ASSERT_TRUE(comes_true([&] { return read(2, "last/d/.env") == "K\n"; }));
+  start(3, flags);
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %i node?/last"), inodes);
+  settle("rm node?/last/d/.env; echo secret >node2/last/d/key; mv node1/last node1/public");
+  EXPECT_EQ(shell("find node? -name key; cat .replication/node2/history/*/last/d/key"), "secret\n");
 }
 
 TEST_F(live_features, dropping_an_ignore_pattern_deletes_nothing) {
