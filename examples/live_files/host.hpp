@@ -44,6 +44,8 @@ class host {
   /// Calls a method of protocol.hpp, without retries.
   virtual awaitable<std::error_code> call(node_id to, std::uint32_t method, bytes_view arguments,
                                           byte_buffer& result) = 0;
+  /// Rewrites the journal of `seen` if most of its records are outdated. @throws system_error.
+  virtual awaitable<void> compact_journal() = 0;
 
   /// Lets other coroutines run.
   awaitable<void> yield() { co_await asio::post(executor(), use_awaitable); }

@@ -106,6 +106,22 @@ class hosted_replica final : public host {
     co_return status.code();
   }
 
+  awaitable<void> compact_journal() override {
+    seen& known = replica_.space().known;
+    const index_t next = journal_->last().index + 1;
+    if (next < std::max(journal_->first_index(), outdated_before_) + 2 * known.all().size() + 5000) co_return;
+    const std::uint64_t lost = lost_records_;
+    const std::vector<std::string> paths = known.paths_to_rewrite();
+    for (std::size_t i = 0; i < paths.size() && lost_records_ == lost; ++i) {
+      known.rewrite(paths[i]);
+      if (i % 1000 == 999) co_await journal_->durable(journal_->last().index);
+    }
+    if (lost_records_ != lost) co_return;
+    outdated_before_ = journal_->last().index - std::min<index_t>(known.all().size(), paths.size());
+    co_await journal_->sync();
+    (void)co_await journal_->compact_prefix(next);
+  }
+
  private:
   static constexpr duration attempt_limit = std::chrono::seconds(10);
   static constexpr duration retry_pause = std::chrono::milliseconds(100);
@@ -138,7 +154,7 @@ class hosted_replica final : public host {
   awaitable<void> open_journal(std::string directory) {
     log_options options;
     options.sync = sync_policy::never;  // comparing contents makes up for lost records
-    options.segment_bytes = 8 << 20;
+    options.segment_bytes = 1 << 20;
     auto opened = co_await basic_append_log<Env>::open(env_, directory, options);
     if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + opened.report.reason);
     journal_ = std::move(opened.log);
@@ -157,17 +173,17 @@ class hosted_replica final : public host {
         journal_->append(1, record);
       } catch (const std::system_error&) {
         // The disk is full. After a restart the contents are compared instead.
+        ++lost_records_;
       }
     };
-    if (last < journal_->first_index() + 2 * known.all().size() + 10'000) co_return;
-    known.rewrite();
-    if (journal_->last().index > last + known.all().size()) (void)co_await journal_->compact_prefix(last + 1);
   }
 
   Env& env_;
   replica replica_;
   std::unique_ptr<member_type> member_;
   std::unique_ptr<basic_append_log<Env>> journal_;
+  std::uint64_t lost_records_ = 0;
+  index_t outdated_before_ = 0;  // as of the last rewrite; only whole segments are removed
 };
 
 }  // namespace lockstep::live_files

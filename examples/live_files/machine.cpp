@@ -63,7 +63,7 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
   if (!all) return;
   std::vector<difference> changed;
   const std::vector<verdict> verdicts = tree_.apply(*all, next.at.index, changed);
-  keep_contents(*all, verdicts);
+  keep_contents(*all, next.at.index, verdicts);
   write_value(result, verdicts);
   for (const edit& each : all->edits) {
     const bool is_rename = each.is && each.is->kind == item_kind::folder && is_path(each.content);
@@ -80,14 +80,15 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
 }
 
 /// The author stores the content too, for the history: users on all nodes may overwrite their files in place.
-void machine::keep_contents(const change& of, const std::vector<verdict>& verdicts) {
+void machine::keep_contents(const change& of, index_t at, const std::vector<verdict>& verdicts) {
   const store::use as = of.author == id_ ? store::use::kept : store::use::fresh;
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     const edit& each = of.edits[i];
     const bool is_in = verdicts[i].is == verdict::what::taken || verdicts[i].is == verdict::what::kept_elsewhere;
     if (!is_in || !each.is || each.is->kind != item_kind::file) continue;
     if (each.way == content_way::pieces) contents_.finish(each.upload, each.is->hash, each.is->size);
-    if (each.way == content_way::inside) contents_.put(each.is->hash, as_bytes(each.content), as);
+    if (each.way != content_way::inside || (of.author != id_ && is_placed(at, each.is->hash))) continue;
+    contents_.put(each.is->hash, as_bytes(each.content), as);
   }
 }
 

@@ -33,6 +33,8 @@ class machine {
   std::function<void(const std::string& path)> on_changed = [](const std::string&) {};
   /// Called before that when another node has renamed a folder.
   std::function<void(const std::string& from, const std::string& to)> on_renamed = [](auto&, auto&) {};
+  /// Whether the content of a record from another node is in the folder already, as when the log is replayed.
+  std::function<bool(index_t record, const content_hash&)> is_placed = [](index_t, auto&) { return false; };
 
   void apply(const raft::entry& next, byte_buffer& result);
   awaitable<void> snapshot(raft::snapshot_sink& to);
@@ -48,7 +50,7 @@ class machine {
   bool was_overtaken(const std::string& path, index_t version) { return overtaken_.erase({path, version}) != 0; }
 
  private:
-  void keep_contents(const change& of, const std::vector<verdict>& verdicts);
+  void keep_contents(const change& of, index_t at, const std::vector<verdict>& verdicts);
 
   store& contents_;
   const node_id id_;

@@ -72,6 +72,7 @@ awaitable<void> replica::keep_house() {
     try {
       space_.contents.trim(space_.options.history_bytes, worth);
       (void)space_.contents.flush();
+      co_await space_.on.compact_journal();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
       if (seconds % 30 != 0) continue;
       co_await space_.known.checkpoint(space_.users);

@@ -37,7 +37,9 @@ void seen::take(const record& next) {
   upto_ = std::max(upto_, next.upto);
   round_ = std::max(round_, next.round + (path.empty() ? 1 : 0));
   if (path.empty()) {
-    if (std::exchange(boot_id_, next.boot_id) != next.boot_id) {
+    // A compacted journal begins with some records whose boot is unknown. They have been rewritten.
+    const std::string boot_before = std::exchange(boot_id_, next.boot_id);
+    if (!boot_before.empty() && boot_before != next.boot_id) {
       for (const auto& [each, round] : unsynced_) in_doubt_.insert(each);
     }
     root_ = next.now ? next.now->disk : stamp();
@@ -89,11 +91,23 @@ void seen::erase(const std::string& path) {
   if (items_.contains(path) || is_in_doubt(path)) write({path, std::nullopt, 0, round_, "", false});
 }
 
-void seen::rewrite() {
-  append(encoded(root_record()).view());
-  for (const auto& [path, now] : items_) {
-    append(encoded(record{path, now, upto_, unsynced_.contains(path) ? round_ : 0, "", is_in_doubt(path)}).view());
+std::vector<std::string> seen::paths_to_rewrite() const {
+  std::vector<std::string> all{""};
+  for (const auto& [path, now] : items_) all.push_back(path);
+  // A power loss can bring an erased path back.
+  for (const auto& [path, round] : unsynced_) {
+    if (!items_.contains(path)) all.push_back(path);
   }
+  for (const std::string& path : in_doubt_) {
+    if (!items_.contains(path)) all.push_back(path);
+  }
+  return all;
+}
+
+void seen::rewrite(const std::string& path) {
+  record now{path, std::nullopt, upto_, unsynced_.contains(path) ? round_ : 0, "", is_in_doubt(path)};
+  if (const known_item* const known = find(path)) now.now = *known;
+  append(encoded(path.empty() ? root_record() : now).view());
 }
 
 awaitable<void> seen::checkpoint(folder& of) {

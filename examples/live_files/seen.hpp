@@ -29,8 +29,9 @@ class seen {
   std::function<void(bytes_view record)> append;
   std::function<index_t()> applied;
   void begin(const folder& of);
-  /// Appends the whole state, so that earlier records can be dropped.
-  void rewrite();
+  /// Earlier records can be dropped once rewrite() was called for each of these, in order. Other calls may intervene.
+  [[nodiscard]] std::vector<std::string> paths_to_rewrite() const;
+  void rewrite(const std::string& path);
 
   [[nodiscard]] const known_item* find(const std::string& path) const;
   [[nodiscard]] const items& all() const noexcept { return items_; }

@@ -214,5 +214,21 @@ TEST_F(live_scenario, an_edit_overtakes_a_scan) {
   EXPECT_LT(edit - events.begin(), 600);
 }
 
+TEST_F(live_scenario, the_state_grows_neither_with_the_changes_nor_with_a_restart) {
+  settle("cd node1; for i in $(seq 500); do echo $i >$i; done");
+  const auto first_segment = [this] { return shell("ls .replication/node2/seen | grep -m 1 seg"); };
+  const std::string first = first_segment();
+  EXPECT_TRUE(comes_true([&] {
+    shell("touch node1/*");
+    return ctl({"wait"}).code == 0 && first_segment() != first;
+  }));
+  node(2).kill();
+  shell("rm node2/1");
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("ls node1 | wc -l"), "499\n") << "the compacted journal knows the file";
+  EXPECT_LE(status(2)["stored_bytes"], 4096);
+}
+
 }  // namespace
 }  // namespace lockstep::e2e

@@ -1,0 +1,40 @@
+#include "live_files/seen.hpp"
+
+#include "live_files/posix_folder.hpp"
+#include "live_files/protocol.hpp"
+
+#include "temporary_directory.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::live_files {
+namespace {
+
+TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
+  const test::temporary_directory directory;
+  asio::thread_pool syncing{1};
+  const std::unique_ptr<folder> users = open_posix_folder(directory.file(""), syncing);
+  seen before;
+  before.applied = [] { return index_t{1}; };
+  before.append = [](bytes_view) {};
+  before.begin(*users);
+  before.set("kept", {});
+  before.set("erased", {});
+  before.erase("erased");
+
+  seen after;
+  before.append = [&](bytes_view record) { after.load(record); };
+  for (const std::string& path : before.paths_to_rewrite()) before.rewrite(path);
+  EXPECT_TRUE(after.describes(*users));
+  EXPECT_FALSE(after.is_in_doubt("kept"));
+
+  // The folder's record, as the next boot writes it.
+  after.load(encoded(std::tuple(std::string(), std::optional<known_item>(), index_t{1}, std::uint64_t{0},
+                                std::string("another boot"), false))
+                 .view());
+  EXPECT_TRUE(after.find("kept") && after.is_in_doubt("kept"));
+  EXPECT_TRUE(!after.find("erased") && after.is_in_doubt("erased"));
+}
+
+}  // namespace
+}  // namespace lockstep::live_files
