@@ -153,7 +153,30 @@ bool download::find_locally(block& one) {
   return true;
 }
 
+/// Takes the start of a block from the end of the older file, and only the rest from the peer.
+/// @return false: that does not give the block.
+awaitable<bool> download::receive_appended(node_id peer, block& one) {
+  if (!older_) co_return false;
+  read_block(*older_, one);
+  const std::size_t kept = one.bytes.size();
+  const std::size_t size = size_at(one.offset);
+  const std::size_t number = one.offset / block_bytes;
+  if (kept == 0 || kept == size || (number >= sums_.size() && size != wanted_.size)) co_return false;
+  const byte_buffer asked = request_for(one.offset + kept);
+  byte_buffer rest;
+  const std::error_code failed = co_await of_.on.call(peer, content_method, asked.view(), rest);
+  if (failed || rest.size() < size - kept) co_return false;
+  one.bytes.append(rest.view().first(size - kept));
+  counted_.received_bytes += size - kept;
+  const bytes_view whole = one.bytes.view();
+  const bool is_right = size == wanted_.size ? hash_of(whole) == wanted_.hash : sum_of_block(whole) == sums_[number];
+  if (is_right) counted_.reused_bytes += kept;
+  co_return is_right;
+}
+
 awaitable<void> download::receive(node_id peer, block& one) {
+  const bool is_appended = co_await receive_appended(peer, one);
+  if (is_appended) co_return;
   const byte_buffer asked = request_for(one.offset);
   one.bytes.clear();
   const std::error_code failed = co_await of_.on.call(peer, content_method, asked.view(), one.bytes);

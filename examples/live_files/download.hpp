@@ -46,6 +46,7 @@ class download {
   awaitable<void> fill(const source& from, std::span<block> blocks);
   bool find_locally(block& one);
   void read_block(const open_file& from, block& one) const;
+  awaitable<bool> receive_appended(node_id peer, block& one);
   awaitable<void> receive(node_id peer, block& one);
   [[nodiscard]] std::size_t size_at(std::uint64_t offset) const;
   [[nodiscard]] byte_buffer request_for(std::uint64_t offset) const;

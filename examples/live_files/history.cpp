@@ -1,13 +1,81 @@
 #include "live_files/history.hpp"
 
+#include <set>
+#include <string_view>
+#include <unordered_map>
+
 namespace lockstep::live_files {
 
 void history::add(event next) {
   if (begin_.index == unknown.index) begin_ = {next.index - 1, next.time_ns};
   events_.push_back(std::move(next));
+  if (until_thinning_ != 0) --until_thinning_;
+  if (events_.size() > most_ && until_thinning_ == 0) thin();
   if (events_.size() <= most_) return;
   begin_ = {events_.front().index, events_.front().time_ns};
   events_.pop_front();
+}
+
+/// Each file keeps its newest changes, a hundredth of the limit. Of its older ones, each second is merged into the
+/// next.
+void history::thin() {
+  struct file {
+    std::size_t changes = 0;
+    event* last = nullptr;
+  };
+  const auto is_change = [](const event& one) {
+    return one.before && one.after && one.before->kind == item_kind::file && one.after->kind == item_kind::file;
+  };
+  std::unordered_map<std::string_view, file> files;
+  for (auto each = events_.rbegin(); each != events_.rend(); ++each) {
+    file& of = files[each->path];
+    event* const next = std::exchange(of.last, is_change(*each) ? &*each : nullptr);
+    if (!of.last || ++of.changes <= most_ / 100 + 1 || !next) continue;
+    next->before = each->before;
+    each->index = 0;
+    of.last = nullptr;
+  }
+  std::erase_if(events_, [](const event& each) { return each.index == 0; });
+  until_thinning_ = most_ / 16;
+}
+
+std::vector<content_hash> history::longer_versions(const content_hash& of,
+                                                   const std::function<bool(const content_hash&)>& is_stored) const {
+  std::vector<content_hash> found;
+  std::set<std::string_view> growing;
+  for (const event& each : events_) {
+    if (each.before && each.before->hash == of) growing.insert(each.path);
+    if (!growing.contains(each.path)) continue;
+    const bool is_found = keeps_or_adds_bytes(each) && is_stored(each.after->hash);
+    if (is_found) found.push_back(each.after->hash);
+    if (is_found || !keeps_or_adds_bytes(each)) growing.erase(each.path);
+  }
+  return found;
+}
+
+std::map<content_hash, std::uint64_t> history::surplus(
+    std::uint64_t share, const std::function<std::uint64_t(const content_hash&)>& room_of) const {
+  constexpr std::uint64_t minute_ns = 60'000'000'000;
+  std::unordered_map<std::string_view, std::uint64_t> newer_bytes;
+  std::map<content_hash, std::uint64_t> found;
+  std::set<content_hash> spared;
+  for (auto each = events_.rbegin(); each != events_.rend(); ++each) {
+    const bool replaces = each->before && !(each->after && each->after->has_content_of(*each->before));
+    const std::uint64_t room = replaces ? room_of(each->before->hash) : 0;
+    if (room == 0) continue;
+    const auto made = std::ranges::lower_bound(events_, each->before->version, {}, &event::index);
+    const bool is_brief =
+        made != events_.end() && made->index == each->before->version && each->time_ns < made->time_ns + minute_ns;
+    std::uint64_t& newer = newer_bytes[each->path];
+    if (newer > share || (newer != 0 && is_brief)) {
+      found.try_emplace(each->before->hash, newer);
+    } else {
+      spared.insert(each->before->hash);
+    }
+    newer += room;
+  }
+  for (const content_hash& each : spared) found.erase(each);
+  return found;
 }
 
 std::vector<event> history::newest(const std::string& path, std::size_t limit) const {

@@ -3,7 +3,9 @@
 
 #include "live_files/tree.hpp"
 
+#include <algorithm>
 #include <deque>
+#include <functional>
 
 namespace lockstep::live_files {
 
@@ -15,6 +17,12 @@ struct event {
   std::optional<item> before;
   std::optional<item> after;
 };
+
+/// Whether a file has become longer or has kept its content, so that its old content may be the start of the new one.
+inline bool keeps_or_adds_bytes(const event& one) {
+  if (!one.before || !one.after || one.before->kind != item_kind::file) return false;
+  return one.after->size > one.before->size || one.after->has_content_of(*one.before);
+}
 
 /// Thread safety: none.
 class history {
@@ -30,7 +38,10 @@ class history {
   history() = default;
   explicit history(horizon from, std::size_t most_events = default_events) : begin_(from), most_(most_events) {}
 
+  /// When the history is full, the older changes of busy files are merged. Only then are the oldest events dropped.
   void add(event next);
+  /// Raises the limit to at least that many events.
+  void make_room_for(std::size_t events) { most_ = std::max(most_, events); }
   [[nodiscard]] const std::deque<event>& all() const noexcept { return events_; }
   [[nodiscard]] horizon begin() const noexcept { return begin_; }
 
@@ -42,13 +53,23 @@ class history {
   [[nodiscard]] std::map<std::string, std::optional<item>> changed_since(index_t index, const std::string& path) const;
   /// The version later than `after` in which `path` was equal to `like`; 0: there is none.
   [[nodiscard]] index_t version_of(const std::string& path, const item& like, index_t after) const;
+  /// For each time that a file had this content: the first later content that `is_stored`, if the file only grew.
+  [[nodiscard]] std::vector<content_hash> longer_versions(
+      const content_hash& of, const std::function<bool(const content_hash&)>& is_stored) const;
+  /// The old contents of busy files, each with the room that the newer ones of its path take. A content is left out if
+  /// it is the newest old one of a path, or if it lasted a minute and the newer ones take less than `share`.
+  [[nodiscard]] std::map<content_hash, std::uint64_t> surplus(
+      std::uint64_t share, const std::function<std::uint64_t(const content_hash&)>& room_of) const;
 
  private:
   static constexpr std::size_t default_events = 100'000;
 
+  void thin();
+
   std::deque<event> events_;
   horizon begin_;
   std::size_t most_ = default_events;
+  std::size_t until_thinning_ = 0;  // in events; thin() visits all of them
 };
 
 }  // namespace lockstep::live_files

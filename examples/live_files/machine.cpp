@@ -71,6 +71,7 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
   }
   if (all->author == id_) own_session_ = std::max(own_session_, next.session);
   const bool is_stale = all->author == id_ && next.session < own_session_;
+  history_.make_room_for(2 * tree_.all().size());  // so that the removal of everything can be undone
   for (difference& each : changed) {
     if (is_stale && each.before && each.before->version > own_session_)
       overtaken_.emplace(each.path, each.before->version);
@@ -128,6 +129,7 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
     head = decoded<snapshot_head>(one.view());
   }
   history past(head.begin);
+  past.make_room_for(head.events);
   tree::items read;
   for (std::uint64_t count = 0;; ++count) {
     const bool has_more = co_await read_sized(from, one);

@@ -132,6 +132,8 @@ awaitable<bool> outbox::prepare_large(finding& found) {
   if (file) {
     found.disk = file->look();
     read = co_await digest_of(of_.on, file, found.disk->size);
+    // The scanner has not let a small file rest. Without its ctime, the next comparison reads it.
+    if (found.disk->size <= largest_inside) found.disk->changed_ns = 0;
   }
   if (!read) {
     scanner_.add(path, hint::growing);
@@ -148,7 +150,7 @@ awaitable<bool> outbox::prepare_large(finding& found) {
   const wanted_content wanted{is.hash, is.size, path, 0};
   const std::string trouble = co_await transfers_.spread(wanted, file, std::move(read->sums));
   if (trouble.empty()) co_return true;
-  scanner_.retry(path, is.size, file->look() == *found.disk ? trouble : "it changed while it was read");
+  scanner_.retry(path, is.size, file->look().is_same_file(*found.disk) ? trouble : "it changed while it was read");
   co_return false;
 }
 

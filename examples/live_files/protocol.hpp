@@ -16,6 +16,8 @@ inline constexpr const char* unreadable = "cannot be read: ";
 
 /// Larger files travel beside the log, in blocks.
 inline constexpr std::size_t largest_inside = 128 * 1024;
+/// So does what is appended to a file of this size or more.
+inline constexpr std::size_t smallest_appended = 32 * 1024;
 inline constexpr std::size_t block_bytes = 256 * 1024;
 inline constexpr std::size_t sums_at_once = 64;
 

@@ -13,6 +13,7 @@ replica::replica(host& on, replica_options options, folder& users, folder& state
       scanner_(space_, restored_),
       out_(space_, scanner_, transfers_),
       in_(space_, transfers_),
+      old_(space_, transfers_),
       pause_(on.make_bell()) {
   space_.look_at = std::bind_front(&scanner::add, &scanner_);
   space_.put_in_place = std::bind_front(&inbox::add, &in_);
@@ -66,11 +67,10 @@ awaitable<void> replica::close() {
 }
 
 awaitable<void> replica::keep_house() {
-  const std::function<store::worth(const content_hash&)> worth = std::bind_front(&replica::worth_of, this);
   for (std::uint64_t seconds = 1;; ++seconds) {
     co_await pause_->wait(space_.on.now() + 1s);
     try {
-      space_.contents.trim(space_.options.history_bytes, worth);
+      co_await old_.tidy();
       (void)space_.contents.flush();
       co_await space_.on.compact_journal();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
@@ -81,12 +81,6 @@ awaitable<void> replica::keep_house() {
       if (is_cancelled(error.code())) throw;  // otherwise it is tried again
     }
   }
-}
-
-store::worth replica::worth_of(const content_hash& hash) const {
-  if (transfers_.is_pinned(hash)) return store::worth::needed;
-  if (!space_.files.all().has_content(hash)) return store::worth::old_version;
-  return space_.known.files_with(hash).empty() ? store::worth::needed : store::worth::duplicate;
 }
 
 missing_files replica::missing_up_to(index_t index) const {

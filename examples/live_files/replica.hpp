@@ -2,6 +2,7 @@
 #pragma once
 
 #include "live_files/inbox.hpp"
+#include "live_files/old_versions.hpp"
 #include "live_files/outbox.hpp"
 
 namespace lockstep::live_files {
@@ -35,7 +36,6 @@ class replica {
   awaitable<void> start();
   awaitable<void> keep_house();
   [[nodiscard]] missing_files missing_up_to(index_t index) const;
-  [[nodiscard]] store::worth worth_of(const content_hash& hash) const;
 
   workspace space_;
   transfers transfers_;
@@ -43,6 +43,7 @@ class replica {
   scanner scanner_;
   outbox out_;
   inbox in_;
+  old_versions old_;
   const std::unique_ptr<bell> pause_;
 };
 

@@ -9,6 +9,12 @@ namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
 
+/// Whether the other nodes have a start of the content that is worth reusing.
+static bool is_append(const known_item* known, std::string_view content) {
+  if (!known || known->disk.size < smallest_appended || known->disk.size >= content.size()) return false;
+  return hash_of(as_bytes(content.substr(0, known->disk.size))) == known->hash;
+}
+
 // --- scheduling
 
 void scanner::add(const std::string& path, hint what) {
@@ -228,7 +234,9 @@ std::optional<finding> scanner::read_file(finding found, const due_path& why) {
   // Such a young stamp may stay the same over another write. Without its ctime, the next comparison reads the file.
   if (age < tick) found.disk->changed_ns = 0;
   if (!is_edit(found)) return std::nullopt;
-  if (needs_content(found.what)) {
+  if (is_append(of_.known.find(path), content)) {
+    found.what.way = content_way::beside;
+  } else if (needs_content(found.what)) {
     found.what.way = content_way::inside;
     found.what.content = std::move(content);
   }

@@ -11,7 +11,7 @@ enum class sweep : std::uint8_t {
 };
 
 struct finding {
-  edit what;                  ///< with content_way::beside, the file has not been read yet
+  edit what;                  ///< with content_way::beside, the outbox reads the file
   std::optional<stamp> disk;  ///< nothing: a removal
 };
 

@@ -74,21 +74,30 @@ void store::unlist(const slot& at) {
   if (const auto old = files_.extract(at)) bytes_ -= old.mapped().bytes();
 }
 
-void store::drop(const slot& at) {
+void store::erase(const slot& at) {
   (void)state_.erase(stored_path(at));
   unlist(at);
+}
+
+void store::drop(const content_hash& hash) {
+  for (const use each : {use::fresh, use::kept}) erase({hash, each});
+}
+
+std::uint64_t store::room_of(const content_hash& hash) const {
+  const auto found = files_.lower_bound({hash, use::fresh});
+  return found != files_.end() && found->first.first == hash ? found->second.bytes() : 0;
 }
 
 void store::put(const content_hash& hash, bytes_view content, use is) try {
   if (is == use::kept && has_fresh(hash)) retain(hash);
   if (const file_ptr old = open(hash); old && hash_at_once(*old) == hash) return;
   // Removes the file instead of overwriting it, because it may be a hard link to a user's file.
-  if (files_.contains({hash, use::kept})) drop({hash, use::kept});
+  if (files_.contains({hash, use::kept})) erase({hash, use::kept});
   const file_ptr to = state_.create(stored_path({hash, is}));
   to->write(0, content);
   list({hash, is}, to->look());
 } catch (const std::system_error&) {
-  drop({hash, is});
+  erase({hash, is});
   unwritten_.emplace(hash, as_text(content));
 }
 
@@ -158,24 +167,27 @@ side_path store::take(const content_hash& hash) {
   return to;
 }
 
-void store::trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of) {
+void store::trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of,
+                 const std::function<std::uint64_t(const content_hash&)>& surplus_of) {
   if (bytes_ <= most_bytes) return;
-  std::vector<std::tuple<worth, std::int64_t, slot>> spare;
+  std::vector<std::tuple<worth, std::uint64_t, std::int64_t, slot>> spare;
   std::uint64_t spare_bytes = 0;
   for (const auto& [at, each] : files_) {
     const worth is = worth_of(at.first);
     if (is == worth::needed) continue;
     // A content that can never fit must not evict all the others first.
-    spare.emplace_back(each.bytes() > most_bytes ? worth::duplicate : is, each.since_ns, at);
+    spare.emplace_back(each.bytes() > most_bytes ? worth::duplicate : is, 0, each.since_ns, at);
     spare_bytes += each.bytes();
   }
+  if (spare_bytes <= most_bytes) return;
+  for (auto& [is, rank, since, at] : spare) rank = UINT64_MAX - surplus_of(at.first);
   std::sort(spare.begin(), spare.end());
   constexpr std::size_t at_once = 2000;  // the caller's thread also sends heartbeats
   spare.resize(std::min(spare.size(), at_once));
-  for (const auto& [is, since, at] : spare) {
+  for (const auto& [is, rank, since, at] : spare) {
     if (spare_bytes <= most_bytes) break;
     spare_bytes -= files_.at(at).bytes();
-    drop(at);
+    erase(at);
   }
 }
 

@@ -52,8 +52,13 @@ class store {
   [[nodiscard]] static std::string partial_path(const content_hash& hash);
 
   [[nodiscard]] static std::uint64_t room_for(std::uint64_t size) { return std::max<std::uint64_t>(size, 4096); }
-  /// Drops contents, the oldest first, when those that are not needed take more than `most_bytes`.
-  void trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of);
+  /// What a content counts towards bytes(); 0: it is not here.
+  [[nodiscard]] std::uint64_t room_of(const content_hash& hash) const;
+  void drop(const content_hash& hash);
+  /// Drops contents while those that are not needed take more than `most_bytes`. Among those of equal worth, the
+  /// highest surplus goes first, and then the oldest.
+  void trim(std::uint64_t most_bytes, const std::function<worth(const content_hash&)>& worth_of,
+            const std::function<std::uint64_t(const content_hash&)>& surplus_of);
   /// Removes unfinished transfers that were last written before that time.
   void drop_partials(std::int64_t before_ns);
   [[nodiscard]] std::set<content_hash> hashes() const;
@@ -74,7 +79,7 @@ class store {
   void keep_if_whole(const std::string& partial);
   void list(const slot& at, const stamp& file);
   void unlist(const slot& at);
-  void drop(const slot& at);
+  void erase(const slot& at);
 
   folder& state_;
   std::map<slot, entry> files_;

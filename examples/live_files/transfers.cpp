@@ -124,6 +124,11 @@ std::vector<file_ptr> transfers::local_sources(const content_hash& hash) const {
   if (stored && of_.contents.has_fresh(hash)) return {stored};
   const std::shared_ptr<offer> offered = offer_of(hash);
   std::vector<file_ptr> all{of_.open_known(hash), offered ? offered->file : nullptr, stored};
+  if (!stored && !offered && !of_.files.all().has_content(hash)) {
+    const auto is_stored = [this](const content_hash& each) { return of_.contents.room_of(each) != 0; };
+    for (const content_hash& each : of_.files.past().longer_versions(hash, is_stored))
+      all.push_back(of_.contents.open(each));
+  }
   std::erase(all, nullptr);
   return all;
 }

@@ -27,7 +27,7 @@ class transfers {
   void read_block(const content_request& asked, byte_buffer& into) const;
   awaitable<block_sums> read_sums(content_request asked);
   [[nodiscard]] file_ptr open(const content_hash& hash) const;
-  /// Files that should have the content, the most reliable first.
+  /// Files that should have the content, or begin with it, the most reliable first.
   [[nodiscard]] std::vector<file_ptr> local_sources(const content_hash& hash) const;
 
   /// Protects a content from store::trim() until unpin(), or for an hour.

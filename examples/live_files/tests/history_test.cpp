@@ -39,6 +39,37 @@ TEST(live_history, has_no_index_for_a_time_before_its_oldest_event) {
   EXPECT_EQ(four_events(2).index_at(9), 40U);
 }
 
+/// Adds a version whose size is also its hash.
+void save(history& to, const std::string& path, std::uint64_t size, std::uint64_t second = 0) {
+  const std::vector<event> last = to.newest(path, 1);
+  item made;
+  made.size = made.hash.low = size;
+  made.version = to.all().empty() ? 1 : to.all().back().index + 1;
+  to.add({made.version, second * 1'000'000'000, 1, path, last.empty() ? std::nullopt : last[0].after, made});
+}
+
+TEST(live_history, a_busy_file_does_not_push_the_changes_of_others_out) {
+  history all({}, 200);
+  save(all, "thesis", 1);
+  save(all, "thesis", 2);
+  for (std::uint64_t size = 10; size < 2000; ++size) save(all, "log", size);
+  EXPECT_LE(all.all().size(), 200U);
+  EXPECT_EQ(all.begin().index, 0U);
+  EXPECT_EQ(all.changed_since(1, "").at("thesis")->size, 1U);
+  EXPECT_EQ(all.changed_since(1990, "").at("log")->size, 1997U) << "the newest changes are all there";
+  EXPECT_LE(all.changed_since(1000, "").at("log")->version, 1000U) << "a merged change gives an earlier version";
+}
+
+TEST(live_history, the_surplus_is_what_lasted_briefly_or_exceeds_a_share) {
+  history all;
+  for (const std::uint64_t size : {1U, 2U, 3U}) save(all, "daily", size, size * 86'400);
+  for (const std::uint64_t size : {11U, 12U, 13U}) save(all, "busy", size, 300'000);
+  const auto room = [](const content_hash& of) { return of.low; };
+  using surplus = std::map<content_hash, std::uint64_t>;
+  EXPECT_EQ(all.surplus(100, room), (surplus{{{11, 0}, 12}}));
+  EXPECT_EQ(all.surplus(1, room), (surplus{{{1, 0}, 2}, {{11, 0}, 12}}));
+}
+
 TEST(live_moment, is_an_index_a_time_or_an_age) {
   constexpr std::uint64_t second = 1'000'000'000;
   constexpr std::uint64_t now = 1'772'366'400 * second;  // 2026-03-01 12:00 UTC

@@ -123,5 +123,30 @@ TEST_F(live_features, the_metrics_and_the_page_show_the_group_and_names_stay_tex
                           HasSubstr("<td>&lt;/script&gt;&lt;b&gt;x</td>")));
 }
 
+TEST_F(live_features, a_busy_file_does_not_evict_the_versions_of_others) {
+  start_all({"--history", "2MiB"});
+  settle("echo v1 >node1/thesis");
+  const std::string first = last_index();
+  settle("echo v2 >node1/thesis");
+  for (int i = 0; i < 5; ++i) settle("head -c 600K /dev/urandom >busy; mv busy node1");
+  for (const id each : all) EXPECT_TRUE(comes_true([&] { return status(each)["stored_bytes"] <= 2 << 20; }));
+  restore(first, "thesis");
+  EXPECT_EQ(read(3, "thesis"), "v1\n");
+}
+
+TEST_F(live_features, an_append_costs_about_its_own_size_and_can_be_undone) {
+  start_all();
+  settle("mkdir new; head -c 600K /dev/urandom >new/large; head -c 60K /dev/urandom >new/small; cp new/* node1");
+  const std::string first = last_index();
+  const int received = status(2)["received_bytes"];
+  for (int i = 0; i < 4; ++i) settle("echo line | tee -a node1/large node1/small");
+  EXPECT_EQ(status(2)["received_bytes"], received + 4 * 2 * 5);
+  for (const id each : all) {  // one old version of each file, and the author's copy of the current one
+    EXPECT_TRUE(comes_true([&] { return status(each)["stored_bytes"] < (each == 1 ? 2 : 1) * 661 * 1024; }));
+  }
+  restore(first);
+  shell("diff -r new node3");
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
