@@ -87,12 +87,11 @@ std::vector<event> history::newest(const std::string& path, std::size_t limit) c
 }
 
 std::optional<index_t> history::index_at(std::uint64_t time_ns) const {
-  if (time_ns < begin_.time_ns) return std::nullopt;
   for (auto each = events_.rbegin(); each != events_.rend(); ++each) {
     if (each->time_ns <= time_ns) return each->index;
   }
   // Before a group's first change, its folders were not empty but unknown.
-  return begin_.index == 0 ? std::nullopt : std::optional(begin_.index);
+  return begin_.index == 0 || time_ns < begin_.time_ns ? std::nullopt : std::optional(begin_.index);
 }
 
 std::map<std::string, std::optional<item>> history::changed_since(index_t index, const std::string& path) const {

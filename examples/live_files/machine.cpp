@@ -12,6 +12,7 @@ namespace {
 constexpr std::uint8_t piece_command = 1;
 constexpr std::uint8_t change_command = 2;
 constexpr std::uint32_t snapshot_version = 2;
+constexpr std::uint64_t has_clock_error = UINT64_MAX;  // in the first edit's `pieces`; its `upload` is the error then
 
 struct snapshot_head {
   history::horizon begin;
@@ -38,6 +39,11 @@ awaitable<bool> read_sized(raft::snapshot_source& from, byte_buffer& into) {
   co_return true;
 }
 
+std::uint64_t calendar_time(const change& of, std::uint64_t log_time_ns) {
+  const bool has_error = !of.edits.empty() && of.edits.front().pieces == has_clock_error;
+  return log_time_ns - (has_error ? of.edits.front().upload : 0);
+}
+
 void append_items(byte_buffer& to, const tree& of) {
   for (const auto& each : of.all()) append_sized(to, std::pair<std::string, item>(each));
 }
@@ -51,7 +57,14 @@ byte_buffer to_command(const change& of) {
   return bytes;
 }
 
+void set_clock_error(change& of, duration ahead) {
+  if (of.edits.empty()) return;
+  of.edits.front().pieces = has_clock_error;
+  of.edits.front().upload = static_cast<std::uint64_t>(ahead.count());
+}
+
 void machine::apply(const raft::entry& next, byte_buffer& result) {
+  time_ns_ = next.time_ns;
   if (next.payload.empty()) return;
   const auto kind = std::to_integer<std::uint8_t>(next.payload.front());
   const bytes_view rest = next.payload.subspan(1);
@@ -76,7 +89,8 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
     if (is_stale && each.before && each.before->version > own_session_)
       overtaken_.emplace(each.path, each.before->version);
     on_changed(each.path);
-    history_.add({next.at.index, next.time_ns, all->author, std::move(each.path), each.before, each.after});
+    history_.add(
+        {next.at.index, calendar_time(*all, next.time_ns), all->author, std::move(each.path), each.before, each.after});
   }
 }
 

@@ -22,6 +22,9 @@ struct piece {
 };
 
 byte_buffer to_command(const change& of);
+/// Tells the history how far log time is ahead of the author's calendar. Log time never goes back, so a clock that was
+/// wrong once leaves it wrong. Older versions ignore the fields that carry this.
+void set_clock_error(change& of, duration ahead);
 
 /// Thread safety: none.
 class machine {
@@ -45,6 +48,9 @@ class machine {
   [[nodiscard]] const tree& all() const noexcept { return tree_; }
   [[nodiscard]] const history& past() const noexcept { return history_; }
 
+  /// The log time of the last command.
+  [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
+
   /// Whether this node's edit with that version was replaced by an older edit, which a killed incarnation of this node
   /// still had in flight. Returns true only once.
   bool was_overtaken(const std::string& path, index_t version) { return overtaken_.erase({path, version}) != 0; }
@@ -56,6 +62,7 @@ class machine {
   const node_id id_;
   tree tree_;
   history history_;
+  std::uint64_t time_ns_ = 0;
   index_t own_session_ = 0;  // the newest; its id is the index at which it was opened
   std::set<std::pair<std::string, index_t>> overtaken_;
 };

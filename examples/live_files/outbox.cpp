@@ -4,12 +4,6 @@
 
 namespace lockstep::live_files {
 
-awaitable<std::vector<verdict>> commit_change(host& on, const change& made) {
-  const byte_buffer command = to_command(made);
-  const byte_buffer answer = co_await on.commit(command.view());
-  co_return decoded<std::vector<verdict>>(answer.view());
-}
-
 awaitable<void> outbox::run() {
   for (;;) {
     std::vector<finding> found = co_await scanner_.next();
@@ -35,7 +29,7 @@ awaitable<void> outbox::send(std::vector<finding> all) {
     // Stores the content now, since this node may get the record only as part of a snapshot.
     if (one.way == content_way::inside) of_.contents.put(one.is->hash, as_bytes(one.content), store::use::kept);
   }
-  const std::vector<verdict> verdicts = co_await commit_change(of_.on, made);
+  const std::vector<verdict> verdicts = co_await of_.changes.commit(made);
   for (std::size_t i = 0; i < all.size(); ++i) {
     all[i].what = std::move(made.edits[first + i]);
     settle(all[i], verdicts.at(first + i));

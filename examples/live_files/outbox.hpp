@@ -31,7 +31,4 @@ class outbox {
   work_queue large_;
 };
 
-/// @return a verdict for each edit, when this node has applied them.
-awaitable<std::vector<verdict>> commit_change(host& on, const change& made);
-
 }  // namespace lockstep::live_files

@@ -2,7 +2,6 @@
 
 #include "common/values.hpp"
 #include "live_files/content_hash.hpp"
-#include "live_files/outbox.hpp"
 #include "live_files/reading.hpp"
 
 #include <fmt/format.h>
@@ -79,8 +78,8 @@ awaitable<std::string> attach_content(transfers& contents, edit& to) {
   co_return hash_of(as_bytes(to.content)) == wanted.hash ? "" : download::unavailable;
 }
 
-awaitable<void> commit_restored(host& on, const change& made, restore_result& result) {
-  const std::vector<verdict> verdicts = co_await commit_change(on, made);
+awaitable<void> commit_restored(proposer& changes, change& made, restore_result& result) {
+  const std::vector<verdict> verdicts = co_await changes.commit(made);
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     if (verdicts[i].is == verdict::what::taken) {
       ++result.changed;
@@ -137,7 +136,7 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
         result.failed[next.path] = trouble;
       }
     }
-    co_await commit_restored(of.on, made, result);
+    co_await commit_restored(of.changes, made, result);
   }
   co_return result;
 }

@@ -61,7 +61,7 @@ struct edit {
   content_way way = content_way::known;
   std::string content;  ///< of a new folder: the path from which it was renamed, if any
   std::uint64_t upload = 0;
-  std::uint64_t pieces = 0;  ///< how many; zeros need none
+  std::uint64_t pieces = 0;  ///< how many; zeros need none. See also set_clock_error()
 };
 
 /// Edits of one node. New items come before removals, so that a renamed file keeps its content.

@@ -5,6 +5,7 @@
 #include "live_files/host.hpp"
 #include "live_files/ignore.hpp"
 #include "live_files/machine.hpp"
+#include "live_files/proposer.hpp"
 #include "live_files/seen.hpp"
 #include "live_files/store.hpp"
 
@@ -36,6 +37,7 @@ struct workspace {
         state(own),
         contents(own),
         files(contents, options.id),
+        changes(in, files),
         tasks(in.executor()) {}
   workspace(const workspace&) = delete;
 
@@ -70,6 +72,7 @@ struct workspace {
   folder& state;
   store contents;
   machine files;
+  proposer changes;
   seen known;
 
   std::set<std::string> busy;  ///< paths whose edits are in flight
