@@ -1,15 +1,36 @@
 #include "live_files/watcher.hpp"
 
+#include "common/unique_fd.hpp"
 #include "live_files/tree.hpp"
 
 #include <array>
 #include <cerrno>
+#include <climits>
 #include <cstring>
 
+#include <fcntl.h>
 #include <sys/inotify.h>
 #include <sys/stat.h>
 
 namespace lockstep::live_files {
+namespace {
+
+/// A path that system calls accept, however long the original is. It is valid while this lives.
+struct short_path {
+  explicit short_path(std::string original) : text(std::move(original)) {
+    while (text.size() >= PATH_MAX) {
+      const std::size_t slash = text.rfind('/', PATH_MAX - 1);
+      above = examples::unique_fd(::open(text.substr(0, slash).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+      if (above.get() < 0) return;
+      text.replace(0, slash, "/proc/self/fd/" + std::to_string(above.get()));
+    }
+  }
+
+  std::string text;
+  examples::unique_fd above;
+};
+
+}  // namespace
 
 watcher::watcher(const asio::any_io_executor& executor, std::string root, listener tell, std::function<void()> lost)
     : root_(std::move(root)), tell_(std::move(tell)), lost_(std::move(lost)), events_(executor) {
@@ -21,9 +42,10 @@ watcher::watcher(const asio::any_io_executor& executor, std::string root, listen
 void watcher::add(const std::string& path) {
   constexpr std::uint32_t all = IN_CLOSE_WRITE | IN_MODIFY | IN_ATTRIB | IN_CREATE | IN_DELETE | IN_MOVED_FROM |
                                 IN_MOVED_TO | IN_ONLYDIR | IN_DONT_FOLLOW | IN_EXCL_UNLINK;
-  const int watch = ::inotify_add_watch(events_.native_handle(), (root_ + "/" + path).c_str(), all);
+  const short_path at(root_ + "/" + path);
+  const int watch = ::inotify_add_watch(events_.native_handle(), at.text.c_str(), all);
   if (watch < 0) {
-    is_incomplete_ = is_incomplete_ || errno == ENOSPC;
+    is_incomplete_ = is_incomplete_ || errno == ENOSPC || errno == ENOMEM;  // otherwise it cannot be listed either
     return;
   }
   // If the events of a rename are lost or unread, the watch or the path still has an old entry.
@@ -47,15 +69,19 @@ void watcher::forget(const std::string& path) {
   }
 }
 
+std::optional<mode_t> watcher::mode_of(const std::string& path) const {
+  struct stat found {};
+  return ::lstat(short_path(root_ + "/" + path).text.c_str(), &found) == 0 ? std::optional(found.st_mode)
+                                                                           : std::nullopt;
+}
+
 hint watcher::hint_of(const inotify_event& event, const std::string& path) const {
   if ((event.mask & IN_CLOSE_WRITE) != 0) return hint::written;
   if ((event.mask & IN_MODIFY) != 0) return hint::growing;
   if ((event.mask & (IN_MOVED_FROM | IN_DELETE)) != 0) return hint::gone;
   // A new file is about to be written, as a rule.
   const bool is_new = (event.mask & IN_CREATE) != 0 && (event.mask & IN_ISDIR) == 0;
-  struct stat found {};
-  const bool is_file = is_new && ::lstat((root_ + "/" + path).c_str(), &found) == 0 && S_ISREG(found.st_mode);
-  return is_file ? hint::growing : hint::found;
+  return is_new && S_ISREG(mode_of(path).value_or(0)) ? hint::growing : hint::found;
 }
 
 void watcher::hear(const inotify_event& event) {
@@ -68,8 +94,7 @@ void watcher::hear(const inotify_event& event) {
   if ((event.mask & IN_ISDIR) == 0 || (event.mask & another) == 0) return;
   // Uses the current state: for an exchange, inotify reports the arrival before the departure.
   forget(path);
-  struct stat found {};
-  if (::lstat((root_ + "/" + path).c_str(), &found) == 0) tell_(path, hint::unknown);
+  if (mode_of(path)) tell_(path, hint::unknown);
 }
 
 awaitable<void> watcher::run() {

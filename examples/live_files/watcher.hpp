@@ -9,7 +9,10 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
+
+#include <sys/types.h>
 
 struct inotify_event;
 
@@ -39,6 +42,7 @@ class watcher {
  private:
   void hear(const inotify_event& event);
   [[nodiscard]] hint hint_of(const inotify_event& event, const std::string& path) const;
+  [[nodiscard]] std::optional<mode_t> mode_of(const std::string& path) const;
   void forget(const std::string& path);
 
   const std::string root_;

@@ -230,5 +230,17 @@ TEST_F(live_scenario, the_state_grows_neither_with_the_changes_nor_with_a_restar
   EXPECT_LE(status(2)["stored_bytes"], 4096);
 }
 
+TEST_F(live_scenario, a_path_beyond_4096_bytes_is_watched) {
+  const std::string down = "for i in $(seq 45); do mkdir -p " + std::string(200, 'x') + "; cd x*; done; ";
+  for (const std::string& step : {down, down + "echo 1 >deep"}) {
+    shell("cd node1; " + step);
+    EXPECT_EQ(ctl({"wait"}).code, 0);
+  }
+  EXPECT_EQ(shell("find node2 -name deep -printf %s"), "2");
+  EXPECT_EQ(ctl({"verify"}).code, 0);
+  for (const id each : all) node(each).kill();
+  shell("rm -r node?");
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
