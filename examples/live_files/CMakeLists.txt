@@ -7,7 +7,7 @@ add_library(
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 
-add_executable(live_node live_node.cpp node.cpp promotion.cpp status.cpp watcher.cpp)
+add_executable(live_node directories.cpp live_node.cpp node.cpp promotion.cpp status.cpp watcher.cpp)
 target_link_libraries(live_node PRIVATE live_files lockstep_examples_members raft_replication)
 lockstep_add_page(live_node)
 lockstep_join_files(live_node)

@@ -51,6 +51,7 @@ void ignore_rules::add_lines(std::string_view text) {
 }
 
 bool ignore_rules::matches(const std::string& path, bool is_folder) const {
+  if (path.starts_with(own_directory) && is_within(path, own_directory)) return true;
   if (rules_.empty() || !has_rule_for(path, is_folder)) return false;
   const std::string original = original_of(path);
   return original == path || has_rule_for(original, is_folder);

@@ -7,6 +7,9 @@
 
 namespace lockstep::live_files {
 
+/// In a folder that is a mount of its own, a node keeps its store here. Every node ignores this path.
+inline constexpr const char* own_directory = ".live_node";
+
 class ignore_rules {
  public:
   /// Adds a pattern, which overrides earlier ones. @throws invalid_argument if it contains no name.

@@ -5,6 +5,7 @@
 #include "common/ready.hpp"
 #include "common/run_member.hpp"
 #include "common/text_input.hpp"
+#include "live_files/directories.hpp"
 #include "live_files/node.hpp"
 #include "raft_replication/topology.hpp"
 
@@ -12,11 +13,6 @@
 #include <lockstep/raft/hard_state_file.hpp>
 
 #include <filesystem>
-#include <set>
-#include <tuple>
-
-#include <fcntl.h>
-#include <sys/stat.h>
 
 using namespace lockstep;
 using namespace lockstep::examples;
@@ -81,42 +77,15 @@ void check(node_command& command) {
   }
 }
 
-/// Files are renamed between the two directories.
-bool is_one_mount(const std::string& a, const std::string& b) {
-  const auto mount_of = [](const std::string& path) {
-    struct statx of {};
-    (void)::statx(AT_FDCWD, path.c_str(), 0, STATX_MNT_ID, &of);
-    return std::tuple(of.stx_dev_major, of.stx_dev_minor, of.stx_mnt_id);
-  };
-  return mount_of(a) == mount_of(b);
-}
-
-/// The log has the content of small files, whatever their mode.
-void hide_from_other_users(const std::string& state) {
-  namespace fs = std::filesystem;
-  for (const char* const name : {"/raft", "/seen"})
-    fs::permissions(open_data_directory(state + name).path, fs::perms::owner_all);
-  const std::set<fs::path> own{file_paths::lock, "raft", "seen", "stage", "history"};
-  for (const fs::directory_entry& each : fs::directory_iterator(state)) {
-    if (!own.contains(each.path().filename())) return;  // others use this directory too
-  }
-  std::error_code not_the_owner;
-  fs::permissions(state, fs::perms::owner_all, not_the_owner);
-}
-
 awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& command) {
-  const live_files::node_options& options = command.node;
+  live_files::node_options options = command.node;
   const auto log = component_logger("live");
   const data_directory users = open_data_directory(options.folder);
   (void)open_data_directory(options.state);
-  if (!is_one_mount(options.folder, options.state)) {
-    throw usage_error(
-        "--state " + options.state +
-        ": must be on the file system of --folder, in the same mount. If the folder is a disk or a volume, "
-        "replicate a subfolder of it");
-  }
   const real::file_lock only_process = raft::lock_node_directory(env, options.state);
-  hide_from_other_users(options.state);
+  live_files::hide_from_other_users(options.state);
+  options.store = live_files::open_store_directory(options.folder, options.state);
+  if (live_files::is_mount_point(options.folder)) options.ignored.add("/lost+found/");
   const std::unique_ptr<node> self = co_await node::open(env, options, log);
   std::optional<http_server> http;
   if (command.http) {
@@ -161,7 +130,7 @@ int main(int argc, char** argv) {
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
   add_flag(root, "--join", command.join, "Wait to be added to an existing group; --peer is not used");
   add_path(root, "--folder", with.folder, "The folder; created when missing");
-  add_path(root, "--state", with.state, "The node's own data directory, on the same file system")
+  add_path(root, "--state", with.state, "The node's own data directory, outside of the folder")
       ->default_str("FOLDER/../.replication/NAME");
   add_repeated(root, "--ignore", command.patterns, "PATTERN",
                "Neither send these paths nor put them into the folder, as in .gitignore; may be repeated");

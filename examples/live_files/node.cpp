@@ -13,8 +13,8 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
       options_(std::move(options)),
       log_(std::move(log)),
       users_(open_posix_folder(options_.folder, syncing_)),
-      state_(open_posix_folder(options_.state, syncing_)),
-      self_(env, options_, *users_, *state_),
+      store_(open_posix_folder(options_.store, syncing_)),
+      self_(env, options_, *users_, *store_),
       watcher_(env.get_executor(), options_.folder, self_.files().space().look_at,
                [this] {
                  log_->warn("the system dropped events: looking at everything again");
@@ -28,7 +28,7 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
   };
   space.on_set_aside = [this](const std::string& path, const std::string& to) {
     log_->warn("{} was in a folder that another node deleted; it is now {}", examples::escape(path),
-               examples::escape(options_.state + "/" + to));
+               examples::escape(options_.store + "/" + to));
   };
 }
 

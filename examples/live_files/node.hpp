@@ -17,7 +17,8 @@ struct node_options : replica_options {
   address listen;
   std::map<node_id, std::string> peers;  ///< the founders, this node too; empty: it waits to be added
   std::string folder;                    ///< the user's
-  std::string state;                     ///< beside it, on the same file system
+  std::string state;                     ///< outside of it; has raft/ and seen/
+  std::string store;                     ///< in the folder's mount; has stage/ and history/
   std::string cluster = default_cluster;
   sync_policy sync = sync_policy::always;
 };
@@ -64,7 +65,7 @@ class node {
   const std::shared_ptr<spdlog::logger> log_;
   asio::thread_pool syncing_{6};
   const std::unique_ptr<folder> users_;
-  const std::unique_ptr<folder> state_;
+  const std::unique_ptr<folder> store_;
   hosted_replica<real::env> self_;
   watcher watcher_;
   std::optional<members::registrar> registrar_;  // set by open()

@@ -155,6 +155,7 @@ void scanner::skip(const std::string& path, std::error_code why) {
 void scanner::descend(const std::string& path) {
   of_.watch(path);
   for (const std::string& name : of_.users.list(path)) listed_[join_path(path, name)] = true;
+  if (path.empty()) listed_.erase(own_directory);
 }
 
 std::optional<finding> scanner::compare(const std::string& path, const due_path& why) {

@@ -17,8 +17,8 @@ std::string node::trouble() {
 }
 
 std::string node::fault() {
-  if (users_->is_there()) return escape(self_.member().node().status().trouble);
-  return escape(options_.folder) +
+  if (users_->is_there() && store_->is_there()) return escape(self_.member().node().status().trouble);
+  return escape(users_->is_there() ? options_.store : options_.folder) +
          " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
 }
 

@@ -77,14 +77,34 @@ TEST_F(live_limits, a_mount_is_skipped_and_deletes_nothing_when_it_comes_or_goes
   EXPECT_EQ(shell("ls node2/photos disk"), "disk:\nlocal\n\nnode2/photos:\nshared\n");
 }
 
-TEST_F(live_limits, a_folder_that_is_a_bind_mount_is_refused_with_advice) {
-  if (run({"unshare", "-Urm", "true"}).code != 0) GTEST_SKIP() << "no mount namespaces";
-  shell("mkdir node1");
-  const run_result refused =
-      run({"unshare", "-Urm", "sh", "-ec", "mount --bind $1 $1; exec $0 --folder $1 --id 1 --join --listen $2:1",
-           test::bin_directory() + "/live_node", folder(1), host()});
-  EXPECT_EQ(refused.code, 2);
-  EXPECT_THAT(refused.err, testing::HasSubstr("replicate a subfolder"));
+TEST_F(live_limits, a_folder_that_becomes_a_bind_mount_and_back_keeps_its_files_and_old_versions) {
+  start_all();
+  settle("echo 1 >node1/f");
+  const std::string first = history().back()["index"].dump();
+  settle("echo 2 >node1/f");
+  for (const id each : all) node(each).kill();
+  shell("rm -r .replication/node[23]/stage");
+  if (!start_confined("-Urm", "mount --bind " + folder(1) + " " + folder(1))) GTEST_SKIP() << "no mount namespaces";
+  shell("echo up >node1/up; echo down >node2/down");
+  EXPECT_EQ(ctl({"wait"}).code, 0);
+  EXPECT_EQ(ctl({"verify"}).code, 0);
+  EXPECT_EQ(shell("ls -A node3; cat node1/down; stat -c %a node1/.live_node"), "down\nf\nup\ndown\n700\n");
+  const std::string find_old = "grep -rlx 1 node1/.live_node .replication/node1/stage 2>/dev/null | cut -d / -f 1";
+  EXPECT_EQ(shell(find_old), "node1\n");
+  start(1);
+  EXPECT_EQ(shell(find_old), ".replication\n");
+  EXPECT_EQ(ctl({"restore", "--at", first, "f"}).code, 0);
+  EXPECT_TRUE(comes_true([&] { return read(2, "f") == "1\n"; }));
+}
+
+TEST_F(live_limits, a_new_disk_as_the_folder_is_filled) {
+  start_all();
+  settle("mkdir node2/d; echo 1 >node2/d/f");
+  if (!start_confined("-Urm", "mount -t tmpfs disk " + folder(1) + "; mkdir " + at(1, "lost+found")))
+    GTEST_SKIP() << "no mount namespaces";
+  EXPECT_EQ(ctl({"wait"}).code, 0);
+  EXPECT_EQ(ctl({"verify"}).code, 0);
+  EXPECT_EQ(shell("ls -A node2; cat /proc/" + std::to_string(node(1).pid()) + "/root" + at(1, "d/f")), "d\n1\n");
 }
 
 TEST_F(live_limits, with_too_few_watches_a_node_names_the_sysctl_and_polls) {
