@@ -93,6 +93,18 @@ awaitable<void> node::log_leaders() {
   }
 }
 
+void node::log_conflicts() {
+  constexpr std::size_t most_lines = 20;
+  const std::set<std::string>& now = self_.files().space().files.all().conflicts();
+  if (now == logged_conflicts_) return;
+  std::size_t lines = 0;
+  for (const std::string& path : now) {
+    if (logged_conflicts_.contains(path) || ++lines > most_lines) continue;
+    log_->warn("conflict: another edit has kept the name; this one is {}", examples::escape(path));
+  }
+  logged_conflicts_ = now;
+}
+
 /// Polls if the system has too few watches, and sweeps for changes without an event, such as writes to a mapping.
 awaitable<void> node::keep_looking() {
   bool has_told = false;
@@ -105,6 +117,7 @@ awaitable<void> node::keep_looking() {
     const bool is_news = std::exchange(last_trouble, now) != now;
     if (is_news && !now.empty()) log_->error("{}", now);
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);
+    log_conflicts();
     // A poll that is still running is not started over.
     const bool polls = watcher_.is_incomplete() && self_.files().to_send() < most_edits;
     const sweep why = polls || is_news ? sweep::missed_hints : sweep::routine;

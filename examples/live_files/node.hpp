@@ -46,6 +46,7 @@ class node {
   void serve_members();
   awaitable<void> log_leaders();
   awaitable<void> keep_looking();
+  void log_conflicts();
 
   // --- defined in promotion.cpp
   awaitable<std::string> why_not_promote(node_id learner, time_point deadline);
@@ -70,6 +71,7 @@ class node {
   watcher watcher_;
   std::optional<members::registrar> registrar_;  // set by open()
   std::unique_ptr<server> server_;
+  std::set<std::string> logged_conflicts_;
   task_group looking_;
 };
 

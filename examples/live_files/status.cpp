@@ -24,6 +24,7 @@ std::string node::fault() {
 
 node::json node::status() {
   constexpr std::size_t most_paths = 2000;  // an answer is one frame
+  constexpr std::size_t most_conflicts = 200;
   replica& files = self_.files();
   const auto& core = self_.member().node().core();
   json told;
@@ -47,6 +48,12 @@ node::json node::status() {
   told["late"] = json::array();
   for (const auto& [path, at] : files.incoming().late()) {
     if (told["late"].size() < most_paths) told["late"].push_back(escape(path));
+  }
+  const std::set<std::string>& conflicts = files.space().files.all().conflicts();
+  told["conflict_count"] = conflicts.size();
+  told["conflicts"] = json::array();
+  for (auto each = conflicts.begin(); each != conflicts.end() && told["conflicts"].size() < most_conflicts; ++each) {
+    told["conflicts"].push_back(escape(*each));
   }
   const std::map<std::string, std::string> skipped = files.skipped();
   told["skipped_count"] = skipped.size();
@@ -110,6 +117,7 @@ std::string node::metrics() {
   gauge("live_paths_to_send", "to_send", "Local paths that are not compared or committed yet");
   gauge("live_paths_to_place", "to_place", "Committed paths that are not in the folder yet");
   gauge("live_paths_skipped", "skipped_count", "Paths that status lists as skipped");
+  gauge("live_conflicts", "conflict_count", "Conflict copies in the agreed tree");
   gauge("live_stored_bytes", "stored_bytes", "Old versions, and contents that wait to be placed");
   all.gauge("live_polling", "1 when there are too few inotify watches", watcher_.is_incomplete() ? 1 : 0);
   const transfer_counters& counted = self_.files().contents().counters();

@@ -75,7 +75,14 @@ void tree::erase(items::iterator at) {
     const auto count = contents_.find(at->second.hash);
     if (--count->second == 0) contents_.erase(count);
   }
+  conflicts_.erase(at->first);
   items_.erase(at);
+}
+
+void tree::note_if_conflict(const std::string& path) {
+  if (path.find(mark) == std::string::npos) return;
+  const std::string name = split_path(path).second;
+  if (original_of(name) != name) conflicts_.insert(path);
 }
 
 /// Whether the edit's author has seen the current item. A node has seen its own edits, even if it stopped before they
@@ -94,12 +101,15 @@ void tree::set(const std::string& path, item to, const context& by) {
   if (to.kind == item_kind::file) ++contents_[to.hash];  // before the old content is released
   if (const auto old = items_.find(path); old != items_.end()) erase(old);
   items_.emplace(path, std::move(to));
+  note_if_conflict(path);
 }
 
 void tree::replace(items by) {
   items_ = std::move(by);
   contents_.clear();
+  conflicts_.clear();
   for (const auto& [path, each] : items_) {
+    note_if_conflict(path);
     if (each.kind == item_kind::file) ++contents_[each.hash];
   }
 }

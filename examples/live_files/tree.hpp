@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -118,6 +119,8 @@ class tree {
     return found == contents_.end() ? 0 : found->second;
   }
   [[nodiscard]] const items& all() const noexcept { return items_; }
+  /// The paths whose last part is a conflict name.
+  [[nodiscard]] const std::set<std::string>& conflicts() const noexcept { return conflicts_; }
   /// Replaces all items with those of a snapshot.
   void replace(items by);
 
@@ -137,9 +140,11 @@ class tree {
   [[nodiscard]] bool has_children(const std::string& path) const;
   void set(const std::string& path, item to, const context& by);
   void erase(items::iterator at);
+  void note_if_conflict(const std::string& path);
 
   items items_;
   std::map<content_hash, std::size_t> contents_;  // the number of files with each content
+  std::set<std::string> conflicts_;
 };
 
 /// Whether `text` is a valid path that stays within the folder.

@@ -108,10 +108,11 @@ TEST_F(live_features, dropping_an_ignore_pattern_deletes_nothing) {
 
 TEST_F(live_features, the_metrics_and_the_page_show_the_group_and_names_stay_text) {
   start_all({"--http", "0"});
-  settle("mkdir 'node1/<'; echo 1 >'node1/</script><b>x'");
+  settle("mkdir 'node1/<'; echo 1 >'node1/</script><b>x'; touch 'node1/<i> (conflict node1 2)'");
   const std::uint16_t port = node(2).wait_ready().port("http");
-  EXPECT_THAT(http_get(host(), port, "/metrics").body,
-              AllOf(HasSubstr("\nlive_items 2"), HasSubstr("\nlive_paths_to_place 0")));
+  EXPECT_THAT(
+      http_get(host(), port, "/metrics").body,
+      AllOf(HasSubstr("\nlive_items 3"), HasSubstr("\nlive_conflicts 1"), HasSubstr("\nlive_paths_to_place 0")));
   EXPECT_EQ(http_get(host(), port, "/readyz").status, 200);
   if (chromium().empty()) GTEST_SKIP() << "there is no chromium here to look at the page with";
   std::string page;  // a busy browser may print the page before its scripts have filled it
@@ -119,8 +120,9 @@ TEST_F(live_features, the_metrics_and_the_page_show_the_group_and_names_stay_tex
     page = rendered_page(host(), port).out;
     return page.find("<td>&lt;/script") != std::string::npos;
   });
-  EXPECT_THAT(page, AllOf(HasSubstr("of 3 folders are up to date"), HasSubstr("node 3"),
-                          HasSubstr("<td>&lt;/script&gt;&lt;b&gt;x</td>")));
+  EXPECT_THAT(
+      page, AllOf(HasSubstr("of 3 folders are up to date"), HasSubstr("node 3"),
+                  HasSubstr("<li>&lt;i&gt; (conflict node1 2)</li>"), HasSubstr("<td>&lt;/script&gt;&lt;b&gt;x</td>")));
 }
 
 TEST_F(live_features, a_busy_file_does_not_evict_the_versions_of_others) {

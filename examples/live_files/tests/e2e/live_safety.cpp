@@ -152,6 +152,11 @@ TEST_F(live_safety, one_conflict_of_an_open_file_makes_one_copy_that_later_write
   }
   expect_equal();
   EXPECT_EQ(shell("cat node1/log node1/*conflict*"), "theirs\n" + lines);
+  expect_status(R"(\nconflict: log \(conflict node1 [0-9]+\)\n)");
+  (void)node(3).err().wait_for("conflict: another edit has kept the name");
+  open.close();
+  settle("rm node2/*conflict*");
+  EXPECT_EQ(status(3)["conflict_count"], 0);
 }
 
 TEST_F(live_safety, a_folder_that_comes_back_keeps_its_mode) {
