@@ -150,23 +150,5 @@ TEST_F(live_features, an_append_costs_about_its_own_size_and_can_be_undone) {
   shell("diff -r new node3");
 }
 
-TEST_F(live_features, times_follow_the_calendar_again_after_a_start_with_a_wrong_clock) {
-  const std::string library = shell("ls /usr/lib/*/faketime/libfaketimeMT.so.1 2>/dev/null | tr -d '\\n'");
-  if (library.empty()) GTEST_SKIP() << "there is no libfaketime here";
-  const std::vector<std::string> ahead{"env", "LD_PRELOAD=" + library, "FAKETIME=+1h", "DONT_FAKE_MONOTONIC=1"};
-  for (const id each : all) start(each, {}, ahead);
-  settle("echo x >node1/x");
-  for (const id each : all) node(each).kill();
-  start_all();
-  settle("echo 1 >node2/f");
-  const nlohmann::json events = history();
-  const auto seconds_ahead = [](const auto& event) {
-    return event["time_ms"].template get<std::time_t>() / 1000 - std::time(nullptr);
-  };
-  EXPECT_GT(seconds_ahead(events.front()), 3000);
-  EXPECT_LT(std::abs(seconds_ahead(events.back())), 300);
-  EXPECT_THAT(ctl({"restore", "--at", "0s"}).out, HasSubstr("nothing differs"));
-}
-
 }  // namespace
 }  // namespace lockstep::e2e

@@ -1,0 +1,80 @@
+#include "live_files/proposer.hpp"
+
+#include "live_files/posix_folder.hpp"
+
+#include "temporary_directory.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::live_files {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// A group of one, whose log time differs from the calendar.
+class live_proposer : public testing::Test, public host {
+ protected:
+  /// @return the time that the history shows, relative to the start.
+  duration save(const std::string& path) {
+    change made{1, {}};
+    made.edits.emplace_back().path = path;
+    made.edits.back().is.emplace().kind = item_kind::folder;
+    asio::co_spawn(io, changes.commit(made), asio::detached);
+    io.restart();
+    io.run();
+    return duration(files.past().newest(path, 1).at(0).time_ns) - start;
+  }
+
+  asio::any_io_executor executor() override { return io.get_executor(); }
+  time_point now() override { return time_point(elapsed); }
+  wall_time wall_now() override { return wall_time(start + elapsed); }
+  std::unique_ptr<bell> make_bell() override { return nullptr; }
+  std::vector<node_id> peers() override { return {}; }
+  std::set<node_id> voters() override { return {1}; }
+  index_t applied() override { return last; }
+  awaitable<void> catch_up(index_t) override { co_return; }
+  awaitable<void> compact_journal() override { co_return; }
+  awaitable<std::error_code> call(node_id, std::uint32_t, bytes_view, byte_buffer&) override { co_return errc::closed; }
+  awaitable<byte_buffer> commit(bytes_view command) override {
+    elapsed += std::exchange(without_majority, 0s);
+    raft::entry next;
+    next.at.index = ++last;
+    next.time_ns = static_cast<std::uint64_t>((start + elapsed + log_ahead).count());
+    next.payload = command;
+    byte_buffer answer;
+    files.apply(next, answer);
+    co_return answer;
+  }
+
+  static constexpr duration start = 490'000h;
+  duration elapsed{0};
+  duration log_ahead{0};
+  duration without_majority{0};
+  index_t last = 0;
+  asio::io_context io;
+  test::temporary_directory directory;
+  asio::thread_pool syncing{1};
+  const std::unique_ptr<folder> state = open_posix_folder(directory.file(""), syncing);
+  store contents{*state};
+  machine files{contents, 1};
+  proposer changes{*this, files};
+};
+
+TEST_F(live_proposer, changes_are_dated_by_the_calendar_when_log_time_has_strayed) {
+  log_ahead = 1h;
+  EXPECT_EQ(save("a"), 0s);
+  elapsed = 1min;
+  log_ahead = -24h;
+  EXPECT_EQ(save("b"), 1min);
+  EXPECT_EQ(files.past().index_at(static_cast<std::uint64_t>((start + 30s).count())), files.all().find("a")->version);
+}
+
+TEST_F(live_proposer, a_change_that_waits_for_a_majority_is_dated_by_its_commit) {
+  (void)save("a");
+  without_majority = 1h;
+  EXPECT_EQ(save("b"), 1h);
+  EXPECT_EQ(save("c"), 1h);
+}
+
+}  // namespace
+}  // namespace lockstep::live_files
