@@ -12,7 +12,7 @@ target_link_libraries(live_node PRIVATE live_files lockstep_examples_members raf
 lockstep_add_page(live_node)
 lockstep_join_files(live_node)
 
-add_executable(live_ctl ctl_history.cpp ctl_status.cpp live_ctl.cpp)
+add_executable(live_ctl ctl_copy.cpp ctl_history.cpp ctl_status.cpp live_ctl.cpp)
 target_link_libraries(live_ctl PRIVATE live_files lockstep_examples_members)
 lockstep_join_files(live_ctl)
 

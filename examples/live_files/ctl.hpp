@@ -19,6 +19,8 @@ struct ctl_command {
   std::string path;
   std::uint64_t limit = 50;
   moment at;
+  bool is_dry_run = false;
+  std::string to;  ///< not empty: restore writes to this directory, and changes no folder
 
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const {
     rpc_client_options made(std::move(nodes), raft::client_purpose, cluster);
@@ -28,6 +30,12 @@ struct ctl_command {
 };
 
 using ctl_action = awaitable<void>(real::env& env, const ctl_command& command, examples::exit_code& code);
-ctl_action show_status, verify, wait_until_equal, show_history, restore_files;
+ctl_action show_status, verify, wait_until_equal, show_history, restore_files, copy_earlier_files;
+
+/// Connects to a node that has a leader. Unless it `needs_leader`, any node will do when there is none.
+/// @throws exit_error.
+awaitable<std::shared_ptr<rpc_peer>> choose_node(rpc_client& client, time_point deadline, bool needs_leader);
+/// Calls a method that changes nothing. @throws exit_error.
+awaitable<byte_buffer> ask(rpc_peer& node, method what, bytes_view request, duration limit);
 
 }  // namespace lockstep::live_files

@@ -68,6 +68,9 @@ int main(int argc, char** argv) {
   add_parsed(restoring, "--at", command.at, parse_at, "INDEX|TIME",
              "An index of the history, a time (14:30, '2026-03-01 14:30:05') or an age (10m)")
       ->required();
+  CLI::Option* const dry_run =
+      add_flag(restoring, "--dry-run", command.is_dry_run, "List what would change, and change nothing");
+  add_path(restoring, "--to", command.to, "Copy that state to a new or empty directory instead")->excludes(dry_run);
   add_duration(restoring, "--timeout", command.restore_timeout, "How long");
   members::add_commands(p, members::placement::beside_members, "", [&command] {
     return members::contacts{command.endpoints, {command.cluster, raft::client_purpose}, "is of an older version"};

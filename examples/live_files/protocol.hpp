@@ -30,6 +30,8 @@ enum method : std::uint32_t {
   history_method = 205,  ///< history_request → a list of events, the newest first
   restore_method = 206,  ///< restore_request → restore_result
   lacks_method = 207,    ///< an index → missing_files
+  preview_method = 208,  ///< restore_request → restore_preview; changes nothing
+  listing_method = 209,  ///< listing_request → listing_page
 };
 
 struct content_request {
@@ -74,6 +76,22 @@ struct restore_result {
   index_t before = 0;  ///< a restore to this index undoes it
   std::uint64_t changed = 0;
   std::map<std::string, std::string> failed;  ///< paths, and why
+};
+
+struct restore_preview {
+  restore_result result;     ///< as the restore would answer
+  std::vector<event> steps;  ///< the first of those that it would take
+};
+
+struct listing_request {
+  restore_request of;
+  std::string after;  ///< the last path of the previous page
+};
+/// Items as they were at an index, in the order of their paths.
+struct listing_page {
+  std::string refusal;
+  index_t at = 0;
+  tree::items items;  ///< empty: there are no more
 };
 
 template <class T>

@@ -122,6 +122,15 @@ awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer&
     co_await space_.on.catch_up(0);
     const restore_result done = co_await restore(space_, transfers_, request);
     write_value(result, done);
+  } else if (asked == preview_method) {
+    const auto request = decoded<restore_request>(arguments);
+    co_await space_.on.catch_up(0);
+    const restore_preview plan = co_await preview_restore(space_, transfers_, request);
+    write_value(result, plan);
+  } else if (asked == listing_method) {
+    const auto request = decoded<listing_request>(arguments);
+    co_await space_.on.catch_up(0);
+    write_value(result, list_earlier(space_, request));
   }
 }
 

@@ -90,18 +90,22 @@ awaitable<void> commit_restored(proposer& changes, change& made, restore_result&
   }
 }
 
-}  // namespace
+std::optional<index_t> index_of(const workspace& of, const restore_request& asked) {
+  return asked.index ? asked.index : of.files.past().index_at(asked.time_ns);
+}
 
-awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked) {
+/// Finds the edits, and checks that they can be made and undone.
+awaitable<restore_result> prepare(workspace& of, transfers& contents, const restore_request& asked,
+                                  std::deque<edit>& left) {
   restore_result result;
-  const std::optional<index_t> at = asked.index ? asked.index : of.files.past().index_at(asked.time_ns);
+  const std::optional<index_t> at = index_of(of, asked);
   result.refusal = refusal_of(of, asked.path, at);
   if (!result.refusal.empty()) co_return result;
   result.at = *at;
   result.before = of.files.past().all().back().index;
 
   // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
-  std::deque<edit> left = edits_back_to(of.files, *at, asked.path);
+  left = edits_back_to(of.files, *at, asked.path);
   for (const edit& each : left) {
     if (!puts_file(each)) continue;
     const wanted_content wanted = content_of(each);
@@ -116,8 +120,60 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
     result.refusal = "nothing was restored, because it could not be undone: the newer files need " +
                      examples::format_size(static_cast<double>(bytes)) +
                      " of --history. Raise that, restore single paths, or move those files away first";
-    co_return result;
   }
+  co_return result;
+}
+
+/// An answer is one frame.
+constexpr std::size_t most_listed_bytes = 256 * 1024;
+std::size_t listed_bytes(const std::string& path, const std::optional<item>& is) {
+  return path.size() + 2 * sizeof(item) + (is ? is->target.size() : 0);
+}
+
+}  // namespace
+
+awaitable<restore_preview> preview_restore(workspace& of, transfers& contents, restore_request asked) {
+  std::deque<edit> edits;
+  restore_preview plan;
+  plan.result = co_await prepare(of, contents, asked, edits);
+  plan.result.changed = edits.size();
+  std::size_t bytes = 0;
+  for (const edit& each : edits) {
+    if (puts_file(each)) contents.unpin(each.is->hash);
+    bytes += listed_bytes(each.path, each.is);
+    if (bytes > most_listed_bytes) continue;
+    const item* const now = of.files.all().find(each.path);
+    plan.steps.push_back({0, 0, 0, each.path, now ? std::optional(*now) : std::nullopt, each.is});
+  }
+  co_return plan;
+}
+
+listing_page list_earlier(const workspace& of, const listing_request& asked) {
+  listing_page page;
+  const std::optional<index_t> at = index_of(of, asked.of);
+  page.refusal = refusal_of(of, asked.of.path, at);
+  if (!page.refusal.empty()) return page;
+  page.at = *at;
+  std::map<std::string, std::optional<item>> then = of.files.past().changed_since(*at, asked.of.path);
+  const tree::items& now = of.files.all().all();
+  std::size_t bytes = 0;
+  for (auto each = now.upper_bound(asked.after); each != now.end() && bytes < most_listed_bytes; ++each) {
+    if (is_within(each->first, asked.of.path) && then.insert(*each).second)
+      bytes += listed_bytes(each->first, each->second);
+  }
+  bytes = 0;
+  for (auto each = then.upper_bound(asked.after); each != then.end() && bytes < most_listed_bytes; ++each) {
+    if (!each->second) continue;
+    bytes += listed_bytes(each->first, each->second);
+    page.items.emplace(each->first, *each->second);
+  }
+  return page;
+}
+
+awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked) {
+  std::deque<edit> left;
+  restore_result result = co_await prepare(of, contents, asked, left);
+  if (!result.refusal.empty()) co_return result;
   for (const edit& each : left) {
     if (puts_file(each)) contents.pin(each.is->hash);
   }

@@ -7,5 +7,8 @@ namespace lockstep::live_files {
 
 /// Not atomic: it takes several records, and a path that is edited meanwhile keeps its edit.
 awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked);
+/// Makes the same checks, and so fetches the old versions into the store.
+awaitable<restore_preview> preview_restore(workspace& of, transfers& contents, restore_request asked);
+listing_page list_earlier(const workspace& of, const listing_request& asked);
 
 }  // namespace lockstep::live_files

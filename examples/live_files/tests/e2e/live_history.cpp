@@ -58,6 +58,9 @@ TEST_F(live_features, a_restore_that_cannot_be_done_changes_nothing) {
     return std::to_string(done.code) + " " + done.out + done.err;
   };
   EXPECT_THAT(refusal(first, "."), HasSubstr("1 f: not restored, no reachable node has its content"));
+  EXPECT_EQ(ctl({"restore", "--at", first, "--dry-run"}).code, 1);
+  EXPECT_THAT(ctl({"restore", "--at", first, "--to", directory() + "/copy"}).out, HasSubstr("f: not restored"));
+  EXPECT_EQ(shell("ls copy"), "");
   EXPECT_THAT(refusal("99999", "."), HasSubstr("in the future"));
   EXPECT_THAT(refusal("2001-01-01", "."), HasSubstr("does not reach back"));
   EXPECT_THAT(refusal(first, "typo"), HasSubstr("neither the folder nor the history has 'typo'"));
@@ -148,6 +151,26 @@ TEST_F(live_features, an_append_costs_about_its_own_size_and_can_be_undone) {
   }
   restore(first);
   shell("diff -r new node3");
+}
+
+TEST_F(live_features, a_dry_run_and_a_copy_show_an_earlier_state_and_change_nothing) {
+  start_all();
+  settle("cd node1; mkdir -m 750 d; echo 1 >d/f; ln -s d l; head -c 300K /dev/urandom >big; touch d/" +
+         std::string(200, 'x') + "{1..700}; cp -a . ../first");  // more than one page
+  const std::string first = last_index();
+  settle("cd node2; rm l; echo 2 >d/f; echo 3 >new; echo more >>big");
+  const std::string last = last_index();
+  EXPECT_EQ(ctl({"restore", "--at", first, "--dry-run"}).out,
+            "delete  new\nchange  big\nchange  d/f\ncreate  l\nwould restore 4 paths to index " + first +
+                "; nothing was changed\n");
+  const run_result copied = ctl({"restore", "--at", first, "--to", directory() + "/copy"});
+  EXPECT_EQ(copied.code, 0) << copied.out << copied.err;
+  shell("diff -r --no-dereference first copy");
+  EXPECT_EQ(shell("stat -c '%a %y' copy/d/f; stat -c %a copy/d"), shell("stat -c '%a %y' first/d/f; echo 750"));
+  EXPECT_EQ(ctl({"restore", "--at", first, "--to", directory() + "/one", "d/f"}).code, 0);
+  EXPECT_EQ(shell("find one -type f"), "one/d/f\n");
+  EXPECT_THAT(ctl({"restore", "--at", last, "--to", directory() + "/one"}).err, HasSubstr("must be empty"));
+  EXPECT_EQ(last_index(), last);
 }
 
 }  // namespace
