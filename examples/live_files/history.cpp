@@ -42,13 +42,20 @@ void history::thin() {
 std::vector<content_hash> history::longer_versions(const content_hash& of,
                                                    const std::function<bool(const content_hash&)>& is_stored) const {
   std::vector<content_hash> found;
-  std::set<std::string_view> growing;
-  for (const event& each : events_) {
-    if (each.before && each.before->hash == of) growing.insert(each.path);
-    if (!growing.contains(each.path)) continue;
-    const bool is_found = keeps_or_adds_bytes(each) && is_stored(each.after->hash);
-    if (is_found) found.push_back(each.after->hash);
-    if (is_found || !keeps_or_adds_bytes(each)) growing.erase(each.path);
+  // Follows contents, not paths: a file may have been renamed or copied between two appends.
+  std::set<content_hash> reached{of};
+  std::set<content_hash> followed{of};
+  for (std::size_t before = 0; std::exchange(before, followed.size()) != followed.size();) {
+    for (const event& each : events_) {
+      if (!keeps_or_adds_bytes(each) || !followed.contains(each.before->hash)) continue;
+      const content_hash& next = each.after->hash;
+      if (!reached.insert(next).second) continue;
+      if (is_stored(next)) {
+        found.push_back(next);
+      } else {
+        followed.insert(next);
+      }
+    }
   }
   return found;
 }

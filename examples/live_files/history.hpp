@@ -53,7 +53,7 @@ class history {
   [[nodiscard]] std::map<std::string, std::optional<item>> changed_since(index_t index, const std::string& path) const;
   /// The version later than `after` in which `path` was equal to `like`; 0: there is none.
   [[nodiscard]] index_t version_of(const std::string& path, const item& like, index_t after) const;
-  /// For each time that a file had this content: the first later content that `is_stored`, if the file only grew.
+  /// The nearest stored contents that files with this content have grown to. They may begin with it.
   [[nodiscard]] std::vector<content_hash> longer_versions(
       const content_hash& of, const std::function<bool(const content_hash&)>& is_stored) const;
   /// The old contents of busy files, each with the room that the newer ones of its path take. A content is left out if

@@ -70,6 +70,15 @@ TEST(live_history, the_surplus_is_what_lasted_briefly_or_exceeds_a_share) {
   EXPECT_EQ(all.surplus(1, room), (surplus{{{1, 0}, 2}, {{11, 0}, 12}}));
 }
 
+TEST(live_history, a_longer_version_is_found_also_under_another_name) {
+  history all;
+  for (const std::uint64_t size : {2U, 3U, 4U}) save(all, "copy", size);
+  for (const std::uint64_t size : {9U, 1U, 2U}) save(all, "log", size);
+  const auto is_stored = [](const content_hash& each) { return each.low >= 3; };
+  EXPECT_EQ(all.longer_versions({1, 0}, is_stored), (std::vector<content_hash>{{3, 0}}));
+  EXPECT_TRUE(all.longer_versions({9, 0}, is_stored).empty());
+}
+
 TEST(live_moment, is_an_index_a_time_or_an_age) {
   constexpr std::uint64_t second = 1'000'000'000;
   constexpr std::uint64_t now = 1'772'366'400 * second;  // 2026-03-01 12:00 UTC
