@@ -6,6 +6,7 @@ namespace lockstep::live_files {
 namespace {
 
 constexpr const char* marker = "stage/restored";
+constexpr const char* restored = "restored from a backup";
 
 /// Archives keep a file's time, but may round it to one or two seconds.
 bool is_copy_of(const stamp& disk, std::uint64_t size, std::int64_t modified_ns) {
@@ -38,23 +39,45 @@ awaitable<void> backups::expect(std::string why) {
   }
 }
 
+void backups::clear_tree(const std::string& path) {
+  clear(path);
+  auto each = suspects_.lower_bound(path + "/");
+  while (each != suspects_.end() && is_within(each->first, path)) each = suspects_.erase(each);
+}
+
 void backups::finish_if_cleared() {
   if (is_expected_ && has_checked_ && suspects_.empty() && !of_.state.erase(marker)) is_expected_ = false;
 }
 
 awaitable<void> backups::check_files() {
   const listing found = co_await list_all();
-  if (!is_expected_ && (has_copies(found) || has_only_new_files(found))) co_await expect("restored from a backup");
-  has_checked_ = true;
-  if (!is_expected_) co_return;
   std::vector<std::string> missing;
+  std::size_t files = 0;
+  bool lacks_a_file = false;
   for (const auto& [path, each] : of_.known.all()) {
-    if (!found.contains(path)) missing.push_back(path);
+    const bool is_file = each.disk.kind == item_kind::file && !of_.known.is_in_doubt(path);
+    files += is_file ? 1U : 0U;
+    if (found.contains(path)) continue;
+    missing.push_back(path);
+    lacks_a_file |= is_file;
+  }
+  // The folder was emptied, and perhaps filled again by a program that does not keep times.
+  const bool is_all_new = !is_expected_ && !has_a_known_inode(found);
+  if (!is_expected_ && ((is_all_new && lacks_a_file) || has_copies(found))) co_await expect(restored);
+  has_checked_ = true;
+  if (!is_expected_) {
+    // An editor replaces files too, so only their old versions are suspect.
+    if (!is_all_new || files < 2) co_return;
+    of_.on_refill(restored);
   }
   for (const std::string& path : missing) of_.known.erase(path);
   for (const auto& [path, disk] : found) {
     const known_item* const known = of_.known.find(path);
-    if (!known || !known->disk.is_same_file(disk) || known->disk.mode != disk.mode) suspects_.try_emplace(path);
+    if (known && known->disk.is_same_file(disk) && known->disk.mode == disk.mode) continue;
+    suspects_.try_emplace(path);
+    if (!known) continue;
+    const bool is_another = known->disk.inode != disk.inode || known->disk.born_ns != disk.born_ns;
+    if ((is_expected_ && is_another) || disk.modified_ns < known->disk.modified_ns) of_.known.erase(path);
   }
   const auto& events = of_.files.past().all();
   for (auto each = events.rbegin(); each != events.rend(); ++each) {
@@ -107,18 +130,12 @@ bool backups::has_copies(const listing& found) const {
   });
 }
 
-/// Whether the folder was emptied, and perhaps filled again by a program that does not keep times.
-bool backups::has_only_new_files(const listing& found) const {
+bool backups::has_a_known_inode(const listing& found) const {
   for (const auto& [path, disk] : found) {
     if (disk.kind != item_kind::file) continue;
     for (const std::string& other : of_.known.paths_of(disk.inode)) {
-      if (of_.known.find(other)->disk.born_ns == disk.born_ns) return false;
+      if (of_.known.find(other)->disk.born_ns == disk.born_ns) return true;
     }
-  }
-  std::size_t files = 0;
-  for (const auto& [path, each] : of_.known.all()) {
-    if (each.disk.kind != item_kind::file || of_.known.is_in_doubt(path)) continue;
-    if (!found.contains(path) || ++files > 1) return true;  // an editor replaces a single file
   }
   return false;
 }

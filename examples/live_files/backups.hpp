@@ -22,6 +22,8 @@ class backups {
   /// The version of a suspect that has this content; 0: the current one; nothing: there is none.
   [[nodiscard]] std::optional<index_t> version_of(const std::string& path, const item& is) const;
   void clear(const std::string& path) { suspects_.erase(path); }
+  /// Clears the path and all below it.
+  void clear_tree(const std::string& path);
   /// Call it after a checkpoint. Until all suspects are cleared, a restart continues with them.
   void finish_if_cleared();
 
@@ -31,7 +33,7 @@ class backups {
   awaitable<void> expect(std::string why);
   awaitable<listing> list_all();
   [[nodiscard]] bool has_copies(const listing& found) const;
-  [[nodiscard]] bool has_only_new_files(const listing& found) const;
+  [[nodiscard]] bool has_a_known_inode(const listing& found) const;
   [[nodiscard]] bool is_known_file(const stamp& disk) const;
 
   workspace& of_;

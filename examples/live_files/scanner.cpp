@@ -167,7 +167,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   if (!disk) gone_.insert(path);
   if (!disk && known && why.is_listed) expects_news_ = true;
   if (!disk || is_left_out) {
-    restored_.clear(path);
+    restored_.clear_tree(path);
     return std::nullopt;
   }
 
@@ -275,7 +275,7 @@ bool scanner::needs_content(const edit& of) {
 
 bool scanner::is_edit(const finding& found) {
   const std::optional<index_t> version = earlier_version(found);
-  const bool is_set_aside = !version && sets_aside_if_outdated(found);
+  const bool is_set_aside = !version && sets_aside_if_foreign(found);
   restored_.clear(found.what.path);
   if (!version) return !is_set_aside;
   of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
@@ -283,18 +283,17 @@ bool scanner::is_edit(const finding& found) {
   return false;
 }
 
-/// A file from a backup that is older than the history must not replace the current one. It becomes a conflict copy.
-bool scanner::sets_aside_if_outdated(const finding& found) {
+/// An unknown item of a restored folder must not replace the current one. It becomes a conflict copy.
+bool scanner::sets_aside_if_foreign(const finding& found) {
   const std::string& path = found.what.path;
   const item* const agreed = of_.files.all().find(path);
-  if (!restored_.suspects(path) || !agreed || found.disk->kind != item_kind::file) return false;
-  if (agreed->kind != item_kind::file || found.disk->modified_ns >= agreed->modified_ns) return false;
+  if (!restored_.suspects(path) || !agreed || of_.known.find(path)) return false;
   const std::size_t name = path.rfind('/') + 1;  // 0 when there is none
   const std::string copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, of_.on.applied());
   if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return false;
-  of_.known.erase(path);
+  restored_.clear_tree(path);
   of_.put_in_place(path);
-  add(copy, hint::written);
+  add(copy, hint::unknown);
   return true;
 }
 

@@ -73,7 +73,7 @@ class scanner {
   void skip(const std::string& path, std::error_code why);
   void descend(const std::string& path);
   bool waits_for_children(const std::string& path);
-  bool sets_aside_if_outdated(const finding& found);
+  bool sets_aside_if_foreign(const finding& found);
   [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;
   template <class Map>
   void add_below(const Map& paths, const std::string& path);

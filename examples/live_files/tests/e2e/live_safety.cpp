@@ -61,7 +61,7 @@ TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
   EXPECT_EQ(shell("ls node1; cat node1/doc"), "doc\nkept\nlater\nnew\n");
 }
 
-TEST_F(live_safety, a_file_that_is_older_than_the_history_becomes_a_conflict_copy) {
+TEST_F(live_safety, a_restored_file_that_the_history_does_not_know_becomes_a_conflict_copy) {
   start_all();
   settle("echo new >node2/doc");
   stop(2);
@@ -173,6 +173,16 @@ TEST_F(live_safety, a_folder_that_comes_back_keeps_its_mode) {
   EXPECT_EQ(ctl({"restore", "--at", before, "private/d/f"}).code, 0);
   expect_equal();
   EXPECT_EQ(shell("stat -c %a node3/private node3/private/d"), "700\n750\n");
+}
+
+TEST_F(live_safety, files_that_an_editor_has_replaced_while_the_node_was_off_are_edits) {
+  start_all();
+  settle("echo old | tee node1/a node1/b");
+  stop(2);
+  shell("sed -i s/old/new/ node2/*");
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("cat node1/*"), "new\nnew\n");
 }
 
 }  // namespace
