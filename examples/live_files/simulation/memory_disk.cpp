@@ -6,6 +6,7 @@ struct memory_disk::inode {
   stamp is;
   std::string content;
   std::optional<std::pair<std::string, std::int64_t>> durable;  // content and time, while there are unsynced writes
+  std::weak_ptr<open_file> writer;
 };
 
 class memory_disk::file final : public open_file {
@@ -62,7 +63,10 @@ class memory_disk::directory final : public folder {
     return found && found->is.kind == item_kind::file ? std::make_shared<file>(disk_, found) : nullptr;
   }
   [[nodiscard]] std::string target_of(const std::string& path) const override { return need(path)->content; }
-  [[nodiscard]] bool has_writer(const std::string&) const override { return false; }
+  [[nodiscard]] bool has_writer(const std::string& path) const override {
+    const inode_ptr found = disk_.find(full(path));
+    return found && !found->writer.expired();
+  }
 
   file_ptr create(const std::string& path) override {
     if (!open(path)) disk_.make(full(path), item_kind::file);
@@ -103,8 +107,7 @@ class memory_disk::directory final : public folder {
   [[nodiscard]] std::uint64_t free_bytes() const override { return disk_.is_full() ? 0 : UINT64_MAX; }
   awaitable<void> sync_all() override {
     co_await disk_.wait_for_disk();
-    for (const auto& [path, each] : disk_.names_) each->durable.reset();
-    disk_.durable_names_ = disk_.names_;
+    disk_.sync_now();
   }
   [[nodiscard]] std::string boot_id() const override { return std::to_string(disk_.boots_); }
 
@@ -165,6 +168,29 @@ memory_disk::names memory_disk::cut_out(const std::string& path) {
 void memory_disk::put_in(const std::string& path, const names& tree) {
   for (const auto& [rest, each] : tree) names_[path + rest] = each;
   if (stamp& moved = find(path)->is; moved.kind != item_kind::folder) moved.changed_ns = tick();
+}
+
+file_ptr memory_disk::open_for_writing(const std::string& path) {
+  file_ptr opened = users_->open(path);
+  if (opened) find("users/" + path)->writer = opened;
+  return opened;
+}
+
+std::string memory_disk::path_of(const open_file& it) const {
+  for (const auto& [path, each] : names_) {
+    if (each->is.inode == it.look().inode && path.starts_with("users/")) return path.substr(path.find('/') + 1);
+  }
+  return "";
+}
+
+void memory_disk::replace_folder() {
+  (void)cut_out("users");
+  make("users", item_kind::folder);
+}
+
+void memory_disk::sync_now() {
+  for (const auto& [path, each] : names_) each->durable.reset();
+  durable_names_ = names_;
 }
 
 void memory_disk::lose_power(sim::random_stream& random) {

@@ -20,6 +20,14 @@ class memory_disk {
   [[nodiscard]] folder& users() const { return *users_; }
   [[nodiscard]] folder& state() const { return *state_; }
 
+  /// has_writer() is true for the file while the result lives. @return null if there is no file.
+  file_ptr open_for_writing(const std::string& path);
+  /// Where in the user's folder a file is now; empty: nowhere.
+  [[nodiscard]] std::string path_of(const open_file& it) const;
+  /// Replaces the user's folder by a new and empty one.
+  void replace_folder();
+  void sync_now();
+
   /// Randomly rolls the names, and each file's content, back to the last sync or keeps them.
   void lose_power(sim::random_stream& random);
 

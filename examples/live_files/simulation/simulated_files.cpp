@@ -71,12 +71,13 @@ class scenario {
     for (duration at{0}; at < faults.lasts; at += duration(random_.below(1'000'000'000 >> random_.below(12)))) {
       run_.in().at(at, [this] {
         site& where = sites_[random_.below(3)];
-        if (!where.disk.is_full()) note(where, where.editor->do_something());
+        if (!where.disk.is_full()) note(where, act(where));
       });
     }
     run_.chaos(faults);
     run_.calm();
     is_calm_ = true;
+    for (site& each : sites_) each.editor->close();
     (void)run_.in().run_until([this] { return !unfinished(); }, 300s);
     if (sites_[0].running) note_history();
     sim::simulation::require(unfinished());
@@ -88,10 +89,9 @@ class scenario {
   void add_site(node_id id) {
     site& at = sites_[id - 1];
     const std::string name = "n" + std::to_string(id);
-    at.editor.emplace(at.disk.users(), ledger_, run_.random("user of " + name),
-                      [&at](const std::string& path, hint what) {
-                        if (at.running) at.running->space().look_at(path, what);
-                      });
+    at.editor.emplace(at.disk, ledger_, run_.random("user of " + name), [&at](const std::string& path, hint what) {
+      if (at.running) at.running->space().look_at(path, what);
+    });
     at.disk.now_ns = [this, &at] {
       return (sim::wall_begin + run_.in().elapsed() + at.computer->clock.wall_offset).count();
     };
@@ -103,6 +103,13 @@ class scenario {
       if (std::exchange(at.raced_at, run_.in().elapsed()) != run_.in().elapsed()) note(at, at.editor->save(path));
     };
     at.computer = &run_.add(name, [&at, id](sim::env& env) { return take_part(env, at, id); });
+  }
+
+  std::string act(site& at) {
+    if (random_.chance(0.02)) at.editor->take_backup();
+    if (!at.computer->running() && restores_ && random_.chance(0.1))
+      return at.editor->restore_backup(random_.chance(0.5));
+    return at.editor->do_something();
   }
 
   void note(const site& at, const std::string& text) {
@@ -128,6 +135,7 @@ class scenario {
       ledger_.not_stored.merge(missing_from(at.disk.state(), items_in(at.disk.users())));
     }
     if (fault.family != sim::fault_family::power_loss) return;
+    at.editor->close();
     const tree::items in_folder = items_in(at.disk.users());
     const tree::items in_store = items_in(at.disk.state());
     at.disk.lose_power(random_);
@@ -162,35 +170,42 @@ class scenario {
 
   void check_texts() {
     const machine& files = sites_[0].running->space().files;
-    std::set<content_hash> committed;
+    std::map<content_hash, std::uint64_t> committed;  // with the sizes
     for (const event& each : files.past().all()) {
-      if (each.after) committed.insert(each.after->hash);
+      if (each.after) committed[each.after->hash] = each.after->size;
     }
     run_.require(!committed.empty(), "nothing was replicated");
     for (const auto& [hash, text] : ledger_.saved) {
       if (files.all().has_content(hash)) continue;
       // Before its commit, a text exists only in its own folder, where a user or a power loss can destroy it.
       const bool was_destroyed = ledger_.given_up.contains(hash) || ledger_.cut_off.contains(hash);
-      if (!committed.contains(hash)) run_.require(was_destroyed, text + " was never sent");
+      if (!committed.contains(hash)) {
+        run_.require(was_destroyed || ledger_.discarded.contains(hash), text + " was never sent");
+        continue;
+      }
       // The history's copy is not synced at once, and needs room. If it is lost, users can destroy all the others.
-      const bool is_excused = ledger_.given_up.contains(hash) && ledger_.not_stored.contains(hash);
-      if (committed.contains(hash) && !is_excused) run_.require(is_stored(hash), text + " is not in the history");
+      const bool is_excused =
+          (ledger_.given_up.contains(hash) || ledger_.discarded.contains(hash)) && ledger_.not_stored.contains(hash);
+      if (!is_excused) run_.require(is_stored(hash, committed[hash]), text + " is not in the history");
       // Unless a power loss has rolled a disk back, only a user can remove a committed text from the folders.
       run_.require(was_destroyed || !ledger_.cut_off.empty(), text + " has left the folders, and no user removed it");
     }
   }
 
-  [[nodiscard]] bool is_stored(const content_hash& hash) const {
-    return std::any_of(sites_.begin(), sites_.end(), [&](const site& each) {
-      const file_ptr file = each.running->space().contents.open(hash);
-      return file && hash_at_once(*file) == hash;
-    });
+  [[nodiscard]] bool is_stored(const content_hash& hash, std::uint64_t size) const {
+    for (const site& each : sites_) {
+      for (const file_ptr& file : each.running->contents().local_sources(hash)) {
+        if (hash_of(as_bytes(read_start(*file, size))) == hash) return true;
+      }
+    }
+    return false;
   }
 
   sim::simulation& run_;
   sim::random_stream random_;
   ledger ledger_;
   std::array<site, 3> sites_;
+  const bool restores_ = random_.chance(0.5);
   bool is_calm_ = false;
 };
 

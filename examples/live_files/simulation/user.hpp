@@ -4,6 +4,7 @@
 #include "live_files/content_hash.hpp"
 #include "live_files/hint.hpp"
 #include "live_files/reading.hpp"
+#include "live_files/simulation/memory_disk.hpp"
 
 #include <lockstep/sim/random.hpp>
 
@@ -36,6 +37,7 @@ inline std::set<content_hash> missing_from(const folder& now, const tree::items&
 struct ledger {
   std::map<content_hash, std::string> saved;  ///< each text, and where it was saved
   std::set<content_hash> given_up;            ///< overwritten or deleted by a user
+  std::set<content_hash> discarded;           ///< replaced by a backup, which is no deletion
   std::set<content_hash> cut_off;             ///< taken from a folder by a power loss
   std::set<content_hash> not_stored;          ///< taken from a store by a power loss, or kept out by a full disk
 };
@@ -43,13 +45,13 @@ struct ledger {
 class user {
  public:
   /// @param tell  takes the place of inotify.
-  user(folder& in, ledger& notes, sim::random_stream random, std::function<void(const std::string&, hint)> tell)
-      : folder_(in), ledger_(notes), random_(random), tell_(std::move(tell)) {}
+  user(memory_disk& on, ledger& notes, sim::random_stream random, std::function<void(const std::string&, hint)> tell)
+      : disk_(on), folder_(on.users()), ledger_(notes), random_(random), tell_(std::move(tell)) {}
 
   /// @return what it did. Many operations fail, and change nothing.
   std::string do_something() try {
     const std::string path = some_path();
-    switch (random_.below(12)) {
+    switch (random_.below(16)) {
       case 0: remove(path); return "removes " + path;
       case 1:
       case 2: return rename(path, some_path());
@@ -57,9 +59,13 @@ class user {
       case 4: chmod(path); break;
       case 5:
       case 6: folder_.make_folder(path); break;
+      case 7: return keep_open(path);
+      case 8:
+      case 9:
+      case 10: return append();
       default: return save(path);
     }
-    tell_(path, hint::unknown);
+    tell(path, hint::unknown);
     return "makes or chmods " + path;
   } catch (const std::system_error&) {
     return "";
@@ -68,21 +74,85 @@ class user {
   /// Saves in place or by replacing the file. Large texts share their first block.
   std::string save(const std::string& path) try {
     const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
-    const std::string text = std::string(random_.chance(0.08) ? block_bytes : 0, 'x') + name;
+    const std::size_t padding = random_.chance(0.08) ? block_bytes : random_.chance(0.04) ? smallest_appended : 0;
+    const std::string text = std::string(padding, 'x') + name;
     if (folder_.open(path)) {
       give_up(path);
-      if (random_.chance(0.3)) (void)folder_.erase(path);
+      if (random_.chance(0.3)) (void)erase(path);
     }
     const file_ptr file = folder_.create(path);
     file->resize(0);
     file->write(0, as_bytes(text));
-    tell_(path, hint::written);
+    tell(path, hint::written);
     return "saves " + (ledger_.saved[hash_of(as_bytes(text))] = name + " at " + path);
   } catch (const std::system_error&) {
     return "";
   }
 
+  void close() {
+    if (const file_ptr file = std::exchange(open_, nullptr)) tell_(disk_.path_of(*file), hint::written);
+  }
+
+  void take_backup() {
+    backup_.clear();
+    for (const auto& [path, is] : items_in(folder_)) {
+      backup_[path] = {is, is.kind == item_kind::file ? read_start(*folder_.open(path), is.size) : ""};
+    }
+  }
+
+  /// Only while the node is off. @param is_new_folder  false: the backup is unpacked over what is there.
+  std::string restore_backup(bool is_new_folder) {
+    close();
+    if (is_new_folder) {
+      for (const auto& [path, is] : items_in(folder_)) discarded_.emplace(path, is.hash);
+      disk_.replace_folder();
+    }
+    for (const auto& [path, each] : backup_) {
+      const auto& [is, content] = each;
+      if (is.kind == item_kind::folder && folder_.look(path).value_or(stamp()).kind == is.kind) continue;
+      for (const auto& [below, old] : items_in(folder_, path)) discarded_.emplace(below, old.hash);
+      discard(path);
+      if (is.kind == item_kind::folder) folder_.make_folder(path);
+      if (is.kind == item_kind::link) folder_.make_link(path, is.target);
+      if (is.kind == item_kind::file) folder_.create(path)->write(0, as_bytes(content));
+      folder_.set_attributes(path, is);
+    }
+    for (const auto& [path, hash] : discarded_) ledger_.discarded.insert(hash);
+    disk_.sync_now();
+    return "unpacks " + std::to_string(backup_.size()) + (is_new_folder ? " items into a new folder" : " items");
+  }
+
  private:
+  /// A user who edits a path gives up what this node had there before a backup.
+  void tell(const std::string& path, hint what) {
+    for (const auto& [was_at, hash] : discarded_) {
+      if (is_within(was_at, path)) ledger_.given_up.insert(hash);
+    }
+    tell_(path, what);
+  }
+  std::string keep_open(const std::string& path) {
+    close();
+    open_ = disk_.open_for_writing(path);
+    return open_ ? "opens " + path : "";
+  }
+  /// The text is lost if the node has taken the open file out of the folder.
+  std::string append() {
+    if (!open_) return "";
+    const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
+    const std::string path = disk_.path_of(*open_);
+    ledger_.given_up.insert(hash_at_once(*open_));
+    open_->write(open_->look().size, as_bytes(name));
+    if (!path.empty()) tell(path, hint::growing);
+    return "appends " + (ledger_.saved[hash_at_once(*open_)] = name + " at " + path);
+  }
+  std::error_code erase(const std::string& path) {
+    if (open_ && disk_.path_of(*open_) == path) open_ = nullptr;
+    return folder_.erase(path);
+  }
+  void discard(const std::string& path) {
+    for (const std::string& name : folder_.list(path)) discard(join_path(path, name));
+    (void)folder_.erase(path);
+  }
   std::string some_path() {
     constexpr const char* names[] = {"a", "ab", "c.txt", "d"};
     std::string path = names[random_.below(4)];
@@ -95,12 +165,12 @@ class user {
   void remove(const std::string& path) {
     for (const std::string& name : folder_.list(path)) remove(join_path(path, name));
     give_up(path);
-    if (!folder_.erase(path)) tell_(path, hint::gone);
+    if (!erase(path)) tell(path, hint::gone);
   }
   std::string rename(const std::string& from, const std::string& to) {
     if (folder_.move(from, folder_, to, move_mode::no_replace)) return "";
     tell_(from, hint::gone);
-    tell_(to, hint::unknown);
+    tell(to, hint::unknown);
     return "renames " + from + " to " + to;
   }
   void chmod(const std::string& path) {
@@ -109,10 +179,14 @@ class user {
     folder_.set_attributes(path, as);
   }
 
+  memory_disk& disk_;
   folder& folder_;
   ledger& ledger_;
   sim::random_stream random_;
   const std::function<void(const std::string&, hint)> tell_;
+  file_ptr open_;
+  std::multimap<std::string, content_hash> discarded_;
+  std::map<std::string, std::pair<item, std::string>> backup_;  // with the contents
 };
 
 }  // namespace lockstep::live_files
