@@ -1,5 +1,6 @@
-// Three replicas in the simulator, with users who edit on all of them, under crashes, power losses, full disks and
-// partitions: `simulated_files [SEEDS [FIRST_SEED]]`. A single failing seed is shrunk to the faults that matter.
+// Three replicas in the simulator, with users who edit on all of them, under crashes, power losses, full disks,
+// partitions and restored backups: `simulated_files [SEEDS [FIRST_SEED]]`. A single failing seed is shrunk to the
+// faults that matter.
 //
 // The rule: at the end all folders are equal, and every saved text is in them or can be restored from the history.
 // check_texts() names the two exceptions.
@@ -107,7 +108,7 @@ class scenario {
 
   std::string act(site& at) {
     if (random_.chance(0.02)) at.editor->take_backup();
-    if (!at.computer->running() && restores_ && random_.chance(0.1))
+    if (!at.computer->running() && at.computer->index == restored_site_ && random_.chance(0.2))
       return at.editor->restore_backup(random_.chance(0.5));
     return at.editor->do_something();
   }
@@ -205,7 +206,8 @@ class scenario {
   sim::random_stream random_;
   ledger ledger_;
   std::array<site, 3> sites_;
-  const bool restores_ = random_.chance(0.5);
+  // A placed content may exist only in the folders of a majority, so at most one site loses its folder.
+  const std::uint64_t restored_site_ = random_.below(4);
   bool is_calm_ = false;
 };
 
