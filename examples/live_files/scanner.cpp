@@ -289,7 +289,10 @@ bool scanner::sets_aside_if_foreign(const finding& found) {
   const item* const agreed = of_.files.all().find(path);
   if (!restored_.suspects(path) || !agreed || of_.known.find(path)) return false;
   const std::size_t name = path.rfind('/') + 1;  // 0 when there is none
-  const std::string copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, of_.on.applied());
+  std::string copy = path;
+  for (index_t at = of_.on.applied(); of_.files.all().find(copy); --at) {  // later records name their own copies
+    copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, at);
+  }
   if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return false;
   restored_.clear_tree(path);
   of_.put_in_place(path);
