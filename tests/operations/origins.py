@@ -94,7 +94,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
         Origin("examples/live_files/watcher.hpp", r"too_few_watches =")
     ],
     ("live_files/node.cpp", '"{}", now'): [
-        Origin("examples/live_files/status.cpp", r"return escape\(options_.folder\)"),
+        Origin("examples/live_files/status.cpp", r"return escape\(users_"),
         Origin(*RAFT_TROUBLE, "No space left on device"),
         Origin(*RAFT_TROUBLE, "Disk quota exceeded"),
         Origin("include/lockstep/raft/detail/node_calls.hpp", r'made.trouble = "the disk'),
