@@ -107,7 +107,9 @@ class scenario {
   }
 
   std::string act(site& at) {
-    if (random_.chance(0.02)) at.editor->take_backup();
+    // A backup is recognized by the versions that the history knows, so it is taken after `wait`.
+    const bool is_idle = at.running && at.running->to_send() == 0 && at.running->incoming().waiting() == 0;
+    if (is_idle && random_.chance(0.1)) at.editor->take_backup();
     if (!at.computer->running() && at.computer->index == restored_site_ && random_.chance(0.2))
       return at.editor->restore_backup(random_.chance(0.5));
     return at.editor->do_something();

@@ -109,9 +109,12 @@ class user {
     }
     for (const auto& [path, each] : backup_) {
       const auto& [is, content] = each;
-      if (is.kind == item_kind::folder && folder_.look(path).value_or(stamp()).kind == is.kind) continue;
-      for (const auto& [below, old] : items_in(folder_, path)) discarded_.emplace(below, old.hash);
-      discard(path);
+      // As with cp -a, an item of another kind stays.
+      const std::optional<stamp> old = folder_.look(path);
+      if (old && (old->kind != is.kind || is.kind == item_kind::folder)) continue;
+      if (folder_.look(parent_of(path)).value_or(stamp()).kind != item_kind::folder) continue;
+      if (old) discarded_.emplace(path, items_in(folder_, path).at(path).hash);
+      (void)folder_.erase(path);
       if (is.kind == item_kind::folder) folder_.make_folder(path);
       if (is.kind == item_kind::link) folder_.make_link(path, is.target);
       if (is.kind == item_kind::file) folder_.create(path)->write(0, as_bytes(content));
@@ -149,10 +152,7 @@ class user {
     if (open_ && disk_.path_of(*open_) == path) open_ = nullptr;
     return folder_.erase(path);
   }
-  void discard(const std::string& path) {
-    for (const std::string& name : folder_.list(path)) discard(join_path(path, name));
-    (void)folder_.erase(path);
-  }
+
   std::string some_path() {
     constexpr const char* names[] = {"a", "ab", "c.txt", "d"};
     std::string path = names[random_.below(4)];
