@@ -11,10 +11,11 @@ class outbox {
  public:
   /// @param of, finds, contents  outlive it.
   outbox(workspace& of, scanner& finds, transfers& contents)
-      : of_(of), scanner_(finds), transfers_(contents), large_(of.tasks) {}
+      : of_(of), scanner_(finds), transfers_(contents), large_(of.tasks), has_copies_(of.on.make_bell()) {}
 
-  /// Runs until it is cancelled.
+  /// Both run until they are cancelled.
   awaitable<void> run();
+  awaitable<void> sync_copies();
 
  private:
   awaitable<void> send(std::vector<finding> all);
@@ -29,6 +30,8 @@ class outbox {
   scanner& scanner_;
   transfers& transfers_;
   work_queue large_;
+  const std::unique_ptr<bell> has_copies_;
+  std::vector<content_hash> unsynced_copies_;
 };
 
 }  // namespace lockstep::live_files
