@@ -4,6 +4,9 @@
 
 namespace lockstep::live_files {
 
+/// The first text that sorts after all paths below this one.
+static std::string after_children(const std::string& path) { return path + char{'/' + 1}; }
+
 void folder_renames::add(std::string from, const std::string& to) {
   if (const auto earlier = pending_.extract(from)) {  // renamed twice
     if (!of_.known.find(from)) from = earlier.mapped().from;
@@ -66,6 +69,7 @@ bool folder_renames::is_settled(const std::string& to, pending& one) try {
 /// Whether the folder is as this node last saw it, and the same items are ignored under both names.
 bool folder_renames::is_movable(const std::string& from, const std::string& to) const {
   if (!of_.known.find(from) || of_.known.find(to) || of_.busy.contains(to)) return false;
+  std::ptrdiff_t found = 0;
   for (std::vector<std::string> left{from}; !left.empty();) {
     const std::string path = std::move(left.back());
     left.pop_back();
@@ -76,9 +80,12 @@ bool folder_renames::is_movable(const std::string& from, const std::string& to) 
     if (is_ignored || disk->kind == item_kind::other) continue;
     const known_item* const known = of_.known.find(path);
     if (!known || !known->disk.is_same_file(*disk) || known->disk.mode != disk->mode) return false;
+    ++found;
     if (disk->kind != item_kind::folder) continue;
     for (const std::string& name : of_.users.list(path)) left.push_back(join_path(path, name));
   }
+  const seen::items& all = of_.known.all();
+  if (found != 1 + std::distance(all.lower_bound(from + "/"), all.lower_bound(after_children(from)))) return false;
   const auto busy = of_.busy.lower_bound(from + "/");
   return busy == of_.busy.end() || !is_within(*busy, from);
 }
@@ -87,7 +94,7 @@ void folder_renames::move(const std::string& from, const std::string& to) {
   if (of_.users.move(from, of_.users, to, move_mode::no_replace)) return;
   const seen::items& all = of_.known.all();
   std::vector<std::pair<std::string, known_item>> moved{*all.find(from)};
-  moved.insert(moved.end(), all.lower_bound(from + "/"), all.lower_bound(from + char{'/' + 1}));
+  moved.insert(moved.end(), all.lower_bound(from + "/"), all.lower_bound(after_children(from)));
   for (auto& [path, known] : moved) {
     const std::string now = to + path.substr(from.size());
     const item* const agreed = of_.files.all().find(now);
@@ -99,6 +106,7 @@ void folder_renames::move(const std::string& from, const std::string& to) {
     of_.put_in_place(now);
   }
   of_.forget(from);
+  of_.look_at(to, hint::unknown);  // pending hints name the old paths
 }
 
 }  // namespace lockstep::live_files
