@@ -133,7 +133,7 @@ TEST_F(live_features, a_busy_file_does_not_evict_the_versions_of_others) {
   settle("echo v1 >node1/thesis");
   const std::string first = last_index();
   settle("echo v2 >node1/thesis");
-  for (int i = 0; i < 5; ++i) settle("head -c 600K /dev/urandom >busy; mv busy node1");
+  for (int i = 0; i < 6; ++i) settle("head -c 900K /dev/urandom >busy; mv busy node" + std::to_string(i % 3 + 1));
   for (const id each : all) EXPECT_TRUE(comes_true([&] { return status(each)["stored_bytes"] <= 2 << 20; }));
   restore(first, "thesis");
   EXPECT_EQ(read(3, "thesis"), "v1\n");
