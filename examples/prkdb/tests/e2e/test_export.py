@@ -8,6 +8,8 @@ from pathlib import Path
 
 from nodes import BIN, Node, Test, until
 
+# An unoptimized node on a busy machine checks megabytes for seconds, and would then find its client silent.
+PATIENT = ("--request-timeout", "60s")
 VALUES = {
     "1": '{"sum":12345678901234567.89, "wei":123456789012345678901234}',
     "ü\r\n": '\ufeff{\r\n\t"text": "\\u00e9"\r\n}\n',
@@ -30,7 +32,7 @@ class Export(Test):
         return done
 
     def test_an_export_comes_back_byte_for_byte_from_other_partitions_and_storages(self):
-        old = self.leader()
+        old = self.leader(*PATIENT)
         lines = [{"collection": "odd", "key": key, "text": value} for key, value in VALUES.items()]
         lines += [{"collection": "many", "key": str(key), "value": {}} for key in range(2500)]
         self.assertEqual(old.http("POST", "/batch", "\n".join(map(json.dumps, lines))).status, 200)
@@ -39,7 +41,7 @@ class Export(Test):
         self.assertIn(VALUES["1"].encode(), backup)
         self.assertIn(VALUES["ü\r\n"], [json.loads(line).get("text") for line in backup.splitlines()])
 
-        flags = ("leader", "--storage", "rocksdb", "--partition")
+        flags = ("leader", *PATIENT, "--storage", "rocksdb", "--partition")
         parts = [Node(self, f"part-{index}").start(*flags, f"{index}/2") for index in (0, 1)]
         self.assertIn(b"2503", self.run_with(parts, "import", given=backup).stdout)
         self.assertEqual(self.run_with(parts, "export").stdout, backup)
@@ -73,7 +75,7 @@ class Export(Test):
         self.assertGreater(int(new.http("GET", "/collections/order/1").headers["Prkdb-Version"]), 10**15)
 
     def test_an_export_is_of_one_moment_while_writes_go_on_and_its_reader_stalls(self):
-        old, new = self.leader("--request-timeout", "3s"), Node(self, "new").start("leader")
+        old, new = self.leader("--request-timeout", "3s"), Node(self, "new").start("leader", *PATIENT)
         for key in range(1, 5):
             old.put(key, padding="x" * 600_000)
 
