@@ -127,7 +127,7 @@ awaitable<void> run_promote(env& in, const client_flags& flags) {
   const std::string loss =
       answer.empty() ? "the node runs an earlier version of PrkDB, which does not fetch the leader's last writes"
                      : from_bytes<promotion>(answer).loss;
-  if (!loss.empty()) spdlog::warn("promoted with a possible loss: {}", escape(loss));
+  if (!loss.empty()) spdlog::warn("the promotion may have lost writes: {}", escape(loss));
   co_await run_state(in, flags);
 }
 
