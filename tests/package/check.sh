@@ -19,7 +19,7 @@ check_install() {
   rm -rf "$work/source" "$work/user" "$work/moved"
   # Installs from a temporary copy, because the installed package must not need its source.
   copy_library "$work/source"
-  tar -C "$source" -c examples/{common,monitoring,prkdb} | tar -C "$work/source" -x
+  tar -C "$source" -c examples | tar -C "$work/source" -x
   # As on a machine that has only the library's own dependencies. debian.sh does it on such a machine.
   echo 'set(CMAKE_DISABLE_FIND_PACKAGE_OpenSSL ON)' >"$work/bare.cmake"
   command=$(readme_command "a prefix")
