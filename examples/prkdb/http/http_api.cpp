@@ -99,22 +99,21 @@ class api_request {
   }
 
   awaitable<void> route() {
-    const std::string& path = path_;
-    if (path == "/collections" || path == "/collections/") return read(list());
-    if (path == "/batch") return http_.verb() == "POST" ? write_all() : refuse_verb("POST");
+    if (path_ == "/collections" || path_ == "/collections/") return read(list());
+    if (path_ == "/batch") return http_.verb() == "POST" ? write_all() : refuse_verb("POST");
     constexpr std::string_view collections = "/collections/";
-    if (path.starts_with(collections)) {
-      const std::size_t slash = path.find('/', collections.size());
-      collection_ = path.substr(collections.size(), slash - collections.size());
+    if (path_.starts_with(collections)) {
+      const std::size_t slash = path_.find('/', collections.size());
+      collection_ = path_.substr(collections.size(), slash - collections.size());
       if (slash == std::string::npos) return read(scan());
-      key_ = path.substr(slash + 1);
+      key_ = path_.substr(slash + 1);
       return http_.verb() == "PUT" || http_.verb() == "DELETE" ? write() : read(get(), "GET, HEAD, PUT, DELETE");
     }
-    if (path == "/replication/changes") return read(changes());
-    if (path == "/replication/stream") return read(stream());
-    if (path == "/replication/snapshot") return read(snapshot());
-    if (path == "/replication/health") return read(health());
-    if (path == "/replication/state") return read(state());
+    if (path_ == "/replication/changes") return read(changes());
+    if (path_ == "/replication/stream") return read(stream());
+    if (path_ == "/replication/snapshot") return read(snapshot());
+    if (path_ == "/replication/health") return read(health());
+    if (path_ == "/replication/state") return read(state());
     throw error(fault::unknown_collection, "no such path; see /collections/NAME and /replication/changes");
   }
 

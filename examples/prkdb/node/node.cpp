@@ -52,7 +52,7 @@ void node::stop() {
   if (std::exchange(is_running, false)) why_stopped = "it has stopped";
   state_changed.notify_all();
   stopped.notify_all();
-  for (const auto& [name, each] : std::exchange(idle_readers_, {})) each->woken.notify_all();
+  wake_idle_readers();
 }
 
 replicator& node::running() {
@@ -87,11 +87,14 @@ void node::check_partition(std::string_view key) const {
                                                   config.self_node.id, config.partition.text()));
 }
 
+void node::wake_idle_readers() {
+  for (const auto& [name, each] : std::exchange(idle_readers_, {})) each->woken.notify_all();
+}
+
 void node::note_change(std::string_view collection, const position& before) {
   if (collection.empty()) {
     was_replaced_ = true;
-    for (const auto& [name, each] : std::exchange(idle_readers_, {})) each->woken.notify_all();
-    return;
+    return wake_idle_readers();
   }
   if (types.find(collection) == nullptr) changed_unregistered_.emplace(collection);
   const auto waiting = idle_readers_.find(collection);

@@ -162,6 +162,7 @@ class node final : public endpoint {
   void finish_page(page& of, bool with_history);
   [[nodiscard]] error not_reached(const write_token& wanted);
   awaitable<position> wait_for_change_in(const std::string& collection, time_point deadline);
+  void wake_idle_readers();
   void note_change(std::string_view collection, const position& before);
   void report_unregistered(const std::string& collection, std::uint64_t changes);
 

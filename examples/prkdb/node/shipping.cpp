@@ -42,7 +42,7 @@ awaitable<void> shipping::serve(std::string id, basic_channel<env>& to) {
   options.max_fetch_records = changes_per_request;
   options.scrubber = &journal_.scrubber();
   options.on_ack = [this, &id, &of = *mine](const follower_status& now) {
-    if (!finishing_.empty() && finishing_.contains(id)) finishing_[id] = now.acked.index;
+    if (const auto awaited = finishing_.find(id); awaited != finishing_.end()) awaited->second = now.acked.index;
     of.acked = of.needs_after = now.acked.index;
     of.awaits_snapshot = false;
     acks_.notify_all();
