@@ -297,6 +297,7 @@ class log_replicator final : public replicator {
         throw std::system_error(errc::diverged, "promoted while it gave up its copy; start it again as a follower");
       co_await begin_epoch();
       node_.needs_era = true;
+      node_.awaits_first_copy = false;
       is_leader_ = true;
       is_promoted_ = false;
       node_.sync.succeeded(node_.in.wall_now());

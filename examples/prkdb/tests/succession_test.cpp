@@ -88,6 +88,17 @@ TEST_F(prkdb_succession, a_follower_that_cannot_fetch_is_promoted_only_by_force)
   EXPECT_TRUE(b.leads());
 }
 
+TEST_F(prkdb_succession, a_follower_that_began_empty_still_has_its_copy_after_it_has_led_and_was_fenced) {
+  start_all();
+  a.put_orders(1, 1);
+  b.promote();
+  isolate(b);
+  a.promote();
+  rejoin(b);
+  ASSERT_TRUE(comes_true([&] { return b.status().fenced; }));
+  EXPECT_TRUE(b.get(1));
+}
+
 TEST_F(prkdb_succession, no_node_is_promoted_past_a_successor_that_leads) {
   start_with_unsent_writes();
   b.promote();
