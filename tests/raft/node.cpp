@@ -285,6 +285,38 @@ TEST(raft_node, a_second_process_with_the_id_of_a_member_is_refused_with_the_rea
   EXPECT_TRUE(of.nodes[0]->connected(2));
 }
 
+TEST(raft_node, a_late_handshake_of_an_earlier_incarnation_does_not_lock_out_the_current_one) {
+  group of(7, node_options(), 4);
+  of.founders = 3;
+  of.world.nodes()[3]->crash();
+  ASSERT_TRUE(of.goes_on(20));
+  // This port admits everyone, as the node's own did before node 2 had connected.
+  of.tasks[0].push_back([](sim::env& on, node_type& node) {
+    channel_options hello = node.hello();
+    hello.admit = nullptr;
+    return serve_as(
+        on, hello, [&node](channel_type& from) { return node.serve(from); }, 7001);
+  });
+  ASSERT_TRUE(of.goes_on(20));
+  const auto admits_as_node_2 = [&](std::uint64_t incarnation) {
+    peer_info peer;
+    peer.node = 2;
+    peer.features = incarnation;
+    return !of.nodes[0]->hello().admit(peer);
+  };
+  of.run_alone(3, [&](sim::env& on) -> awaitable<void> {
+    const address where("n1:7001");
+    auto stream = co_await on.connect(where, 1s);
+    channel_type late(on, std::move(stream), as_member(2));
+    (void)co_await late.handshake();
+    sim::env::timer timer(on);
+    timer.expires_after(100ms);
+    (void)co_await timer.wait();
+    EXPECT_FALSE(admits_as_node_2(as_member(2).features));
+    EXPECT_TRUE(admits_as_node_2(of.nodes[1]->hello().features));
+  });
+}
+
 TEST(raft_node, status_describes_the_node_and_the_other_members) {
   group of(8);
   ASSERT_TRUE(of.goes_on(20));

@@ -116,6 +116,7 @@ class node_links {
   [[nodiscard]] bool yields_to(const remote& peer) const { return node_.options.connect && peer.id < node_.id(); }
   [[nodiscard]] channel_options hello_to(node_id id) const;
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
+  void require_admitted(const peer_info& peer) const;
   awaitable<void> run_connection(remote& peer, any_channel& over, opened_by opener);
   void report_disconnect(node_id id);
   void report_refusal(node_id id);
@@ -211,6 +212,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
     std::optional<time_point> connected_at;
     try {
       const std::unique_ptr<any_channel> over = co_await connect(peer);
+      require_admitted(over->peer());
       peer.trouble.clear();
       if (yields_to(peer) && !peer.connections.empty()) continue;
       connected_at = env.now();
@@ -232,11 +234,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
 template <environment Env>
 awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& peer) {
   const node_options& options = node_.options;
-  if (options.connect) {
-    std::unique_ptr<any_channel> provided = co_await options.connect(peer.id);
-    if (const auto refused = admit(provided->peer())) throw std::system_error(refused->cause, refused->reason);
-    co_return provided;
-  }
+  if (options.connect) co_return co_await options.connect(peer.id);
   std::exception_ptr failure;
   try {
     co_return co_await connect_at(peer.id, peer.where);
@@ -345,6 +343,12 @@ std::optional<refusal> node_links<Env>::admit(const peer_info& peer) const {
                                        ": either two nodes use this id, or the node has just restarted");
 }
 
+// Another incarnation may have connected during the handshake, and node_options::connect has no handshake.
+template <environment Env>
+void node_links<Env>::require_admitted(const peer_info& peer) const {
+  if (const auto refused = admit(peer)) throw std::system_error(refused->cause, refused->reason);
+}
+
 // --- open connections
 
 template <environment Env>
@@ -364,9 +368,7 @@ awaitable<void> node_links<Env>::serve(any_channel& from) {
   }
   if (from.peer().node == 0) throw std::system_error(errc::wrong_node, "only members may open a Raft connection");
   if (node_.stopped()) throw std::system_error(errc::closed);
-  if (node_.options.connect) {  // no handshake has checked this
-    if (const auto refused = admit(from.peer())) throw std::system_error(refused->cause, refused->reason);
-  }
+  require_admitted(from.peer());
   remote& peer = remote_of(from.peer().node);
   if (peer.reconnect) peer.reconnect->cancel();  // the peer is up, so dial it now
   // The peer opens one connection at a time, so its earlier ones are dead.
