@@ -42,6 +42,10 @@ client::connection client::connection_to(std::size_t node) {
     with.channel = channel_for(client_purpose);
     with.channel.expects_node_certificate = !options_.token.empty();
     with.waits_for_server = false;
+    if (given_ == 1) {  // there is no other node to turn to, so a busy one gets the caller's time
+      with.rpc.silence_limit = std::max(with.rpc.silence_limit, options_.timeout);
+      with.connect_timeout = std::max(with.connect_timeout, options_.timeout / 2);
+    }
     connections_[node] = std::make_shared<basic_rpc_client<env>>(env_, std::move(with));
   }
   return connections_[node];

@@ -170,6 +170,20 @@ TEST_F(prkdb_cluster, a_client_with_all_addresses_finds_the_next_leader) {
   EXPECT_EQ(home.finish(orders.scan(latest())).size(), 2u);
 }
 
+struct prkdb_client : simulated_test {};
+
+TEST_F(prkdb_client, waits_for_its_only_node_as_long_as_its_timeout_allows) {
+  a.start();
+  b.start();
+  const collection<order> orders(connect(b.live().in, "n1:1", {.timeout = 30s}));
+  for (const std::uint64_t id : {1u, 2u}) {  // it is busy at the handshake, and then with the connection open
+    a.machine->pause();
+    world.at(world.elapsed() + 10s, [this] { a.machine->resume(); });
+    b.finish(orders.put({id, "ann"}));
+    EXPECT_TRUE(a.get(id));
+  }
+}
+
 struct prkdb_referral : simulated_test {};
 
 TEST_F(prkdb_referral, a_client_of_the_founders_finds_a_leader_that_has_joined) {
