@@ -2,8 +2,8 @@
 add_library(
   live_files STATIC
   backups.cpp content_hash.cpp download.cpp folder_renames.cpp history.cpp ignore.cpp inbox.cpp machine.cpp moment.cpp
-  old_versions.cpp outbox.cpp placing.cpp posix_folder.cpp proposer.cpp reading.cpp replica.cpp restore.cpp
-  scanner.cpp seen.cpp store.cpp transfers.cpp tree.cpp)
+  old_versions.cpp outbox.cpp placing.cpp posix_folder.cpp proposer.cpp reading.cpp recent_contents.cpp replica.cpp
+  restore.cpp scanner.cpp seen.cpp store.cpp transfers.cpp tree.cpp)
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 

@@ -12,8 +12,8 @@ constexpr std::size_t placed_at_once = 512;
 inbox::inbox(workspace& of, transfers& contents)
     : of_(of), transfers_(contents), renames_(of), path_due_(of.on.make_bell()) {
   transfers_.on_end = std::bind_front(&inbox::end_of_transfer, this);
-  of_.files.is_placed = [this](index_t record, const content_hash& hash) {
-    return record <= of_.known.upto() && of_.open_known(hash);
+  of_.files.is_placed = [this](index_t version, const content_hash& hash) {
+    return version <= of_.known.upto() && of_.open_known(hash);
   };
   of_.files.on_renamed = std::bind_front(&folder_renames::add, &renames_);
   of_.files.on_changed = [this](const std::string& path) {

@@ -76,7 +76,7 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
   if (!all) return;
   std::vector<difference> changed;
   const std::vector<verdict> verdicts = tree_.apply(*all, next.at.index, changed);
-  keep_contents(*all, next.at.index, verdicts);
+  keep_contents(*all, next.session, verdicts);
   write_value(result, verdicts);
   for (const edit& each : all->edits) {
     const bool is_rename = each.is && each.is->kind == item_kind::folder && is_path(each.content);
@@ -95,14 +95,16 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
 }
 
 /// The author stores the content too, for the history: users on all nodes may overwrite their files in place.
-void machine::keep_contents(const change& of, index_t at, const std::vector<verdict>& verdicts) {
+void machine::keep_contents(const change& of, index_t session, const std::vector<verdict>& verdicts) {
   const store::use as = of.author == id_ ? store::use::kept : store::use::fresh;
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     const edit& each = of.edits[i];
     const bool is_in = verdicts[i].is == verdict::what::taken || verdicts[i].is == verdict::what::kept_elsewhere;
     if (!is_in || !each.is || each.is->kind != item_kind::file) continue;
     if (each.way == content_way::pieces) contents_.finish(each.upload, each.is->hash, each.is->size);
-    if (each.way != content_way::inside || (of.author != id_ && is_placed(at, each.is->hash))) continue;
+    if (each.way != content_way::inside) continue;
+    if (of.author != id_) recent_.remember(session, each.is->hash, each.content);
+    if (of.author != id_ && is_placed(verdicts[i].version, each.is->hash)) continue;
     contents_.put(each.is->hash, as_bytes(each.content), as);
   }
 }
@@ -110,6 +112,7 @@ void machine::keep_contents(const change& of, index_t at, const std::vector<verd
 // | version u32 | snapshot_head | its events | pairs of path and item |, each value prefixed by its size (u32).
 // Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
+  co_await recent_.store_all();
   // The log is the only durable copy of contents that are not written yet.
   if (!contents_.flush()) throw std::system_error(std::make_error_code(std::errc::no_space_on_device), "file contents");
   byte_buffer all;

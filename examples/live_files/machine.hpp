@@ -5,6 +5,7 @@
 #pragma once
 
 #include "live_files/history.hpp"
+#include "live_files/recent_contents.hpp"
 #include "live_files/store.hpp"
 #include "live_files/tree.hpp"
 
@@ -29,15 +30,15 @@ void set_clock_error(change& of, duration ahead);
 /// Thread safety: none.
 class machine {
  public:
-  /// @param contents  outlives it; gets the contents that come in the log. @param id  this node's.
-  machine(store& contents, node_id id) : contents_(contents), id_(id) {}
+  /// @param contents, recent  outlive it; get the contents that come in the log. @param id  this node's.
+  machine(store& contents, recent_contents& recent, node_id id) : contents_(contents), recent_(recent), id_(id) {}
 
   /// Called with each path whose item has changed. Set it before the node is opened.
   std::function<void(const std::string& path)> on_changed = [](const std::string&) {};
   /// Called before that when another node has renamed a folder.
   std::function<void(const std::string& from, const std::string& to)> on_renamed = [](auto&, auto&) {};
-  /// Whether the content of a record from another node is in the folder already, as when the log is replayed.
-  std::function<bool(index_t record, const content_hash&)> is_placed = [](index_t, auto&) { return false; };
+  /// Whether a version from another node is in the folder already, as when the log is replayed or a change is retried.
+  std::function<bool(index_t version, const content_hash&)> is_placed = [](index_t, auto&) { return false; };
 
   void apply(const raft::entry& next, byte_buffer& result);
   awaitable<void> snapshot(raft::snapshot_sink& to);
@@ -56,9 +57,10 @@ class machine {
   bool was_overtaken(const std::string& path, index_t version) { return overtaken_.erase({path, version}) != 0; }
 
  private:
-  void keep_contents(const change& of, index_t at, const std::vector<verdict>& verdicts);
+  void keep_contents(const change& of, index_t session, const std::vector<verdict>& verdicts);
 
   store& contents_;
+  recent_contents& recent_;
   const node_id id_;
   tree tree_;
   history history_;

@@ -4,25 +4,6 @@
 
 namespace lockstep::live_files {
 
-/// Users on all nodes may overwrite a version in place, and the author's copy is then the only one. Syncing it before
-/// the proposal would delay each edit by a third, so it is synced soon after. A bulk copy waits for the checkpoint.
-awaitable<void> outbox::sync_copies() {
-  constexpr std::size_t bulk = 32;
-  for (;;) {
-    while (unsynced_copies_.empty()) co_await has_copies_->wait(time_point::max());
-    co_await has_copies_->wait(of_.on.now() + std::chrono::milliseconds(100));
-    const std::vector<content_hash> all = std::exchange(unsynced_copies_, {});
-    if (all.size() > bulk || !of_.options.syncs) continue;
-    try {
-      for (const content_hash& each : all) {
-        if (const file_ptr file = of_.contents.open(each)) co_await file->sync();
-      }
-    } catch (const std::system_error& error) {
-      if (is_cancelled(error.code())) throw;
-    }
-  }
-}
-
 awaitable<void> outbox::run() {
   for (;;) {
     std::vector<finding> found = co_await scanner_.next();
@@ -43,15 +24,8 @@ awaitable<void> outbox::send(std::vector<finding> all) {
   made.author = of_.options.id;
   made.edits = parents_of(all);
   const std::size_t first = made.edits.size();
-  for (finding& each : all) {
-    const edit& one = made.edits.emplace_back(std::move(each.what));
-    if (one.way != content_way::inside) continue;
-    // Stores the content now, since this node may get the record only as part of a snapshot.
-    of_.contents.put(one.is->hash, as_bytes(one.content), store::use::kept);
-    if (unsynced_copies_.empty()) has_copies_->ring();
-    unsynced_copies_.push_back(one.is->hash);
-  }
-  const std::vector<verdict> verdicts = co_await of_.changes.commit(made);
+  for (finding& each : all) made.edits.push_back(std::move(each.what));
+  const std::vector<verdict> verdicts = co_await of_.commit(made);
   for (std::size_t i = 0; i < all.size(); ++i) {
     all[i].what = std::move(made.edits[first + i]);
     settle(all[i], verdicts.at(first + i));

@@ -11,11 +11,10 @@ class outbox {
  public:
   /// @param of, finds, contents  outlive it.
   outbox(workspace& of, scanner& finds, transfers& contents)
-      : of_(of), scanner_(finds), transfers_(contents), large_(of.tasks), has_copies_(of.on.make_bell()) {}
+      : of_(of), scanner_(finds), transfers_(contents), large_(of.tasks) {}
 
-  /// Both run until they are cancelled.
+  /// Runs until it is cancelled.
   awaitable<void> run();
-  awaitable<void> sync_copies();
 
  private:
   awaitable<void> send(std::vector<finding> all);
@@ -30,8 +29,6 @@ class outbox {
   scanner& scanner_;
   transfers& transfers_;
   work_queue large_;
-  const std::unique_ptr<bell> has_copies_;
-  std::vector<content_hash> unsynced_copies_;
 };
 
 }  // namespace lockstep::live_files

@@ -55,7 +55,6 @@ awaitable<void> replica::start() {
   for (const content_hash& each : unknown) transfers_.pin(each);
   co_await restored_.check_files();
   space_.tasks.spawn(out_.run());
-  space_.tasks.spawn(out_.sync_copies());
   space_.tasks.spawn(in_.run());
   co_await keep_house();
 }

@@ -78,8 +78,8 @@ awaitable<std::string> attach_content(transfers& contents, edit& to) {
   co_return hash_of(as_bytes(to.content)) == wanted.hash ? "" : download::unavailable;
 }
 
-awaitable<void> commit_restored(proposer& changes, change& made, restore_result& result) {
-  const std::vector<verdict> verdicts = co_await changes.commit(made);
+awaitable<void> commit_restored(workspace& of, change& made, restore_result& result) {
+  const std::vector<verdict> verdicts = co_await of.commit(made);
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     if (verdicts[i].is == verdict::what::taken) {
       ++result.changed;
@@ -192,7 +192,7 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
         result.failed[next.path] = trouble;
       }
     }
-    co_await commit_restored(of.changes, made, result);
+    co_await commit_restored(of, made, result);
   }
   co_return result;
 }

@@ -27,6 +27,7 @@ struct replica_options {
   std::uint64_t history_bytes = std::uint64_t{1} << 30;
   /// Large files leave this much of the disk to the Raft log and to small files.
   std::uint64_t reserve_bytes = 64 << 20;
+  std::uint64_t unsynced_bytes = recent_contents::default_budget;
 };
 
 struct workspace {
@@ -36,7 +37,8 @@ struct workspace {
         users(of_users),
         state(own),
         contents(own),
-        files(contents, options.id),
+        recent(contents, options.unsynced_bytes),
+        files(contents, recent, options.id),
         changes(in, files),
         tasks(in.executor()) {}
   workspace(const workspace&) = delete;
@@ -60,6 +62,12 @@ struct workspace {
     return options.ignored.matches(path, kind == item_kind::folder);
   }
 
+  /// @return a verdict for each edit, when this node has applied them.
+  awaitable<std::vector<verdict>> commit(change& made) {
+    co_await recent.keep_copies(made, options.syncs);
+    co_return co_await changes.commit(made);
+  }
+
   /// Forgets a path that has left the folder. The removal of its parent may have waited for that.
   void forget(const std::string& path) {
     known.erase(path);
@@ -71,6 +79,7 @@ struct workspace {
   folder& users;
   folder& state;
   store contents;
+  recent_contents recent;
   machine files;
   proposer changes;
   seen known;

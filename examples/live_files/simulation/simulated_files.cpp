@@ -37,6 +37,7 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id) {
   at.disk.wait_for_disk = [&env] { return take_disk_time(env); };
   replica_options options;
   options.id = id;
+  options.unsynced_bytes = 8 * store::room_for(0);
   hosted_replica<sim::env> self(env, options, at.disk.users(), at.disk.state());
   raft::node_options joining;
   joining.cluster = default_cluster;
@@ -140,10 +141,8 @@ class scenario {
     if (fault.family != sim::fault_family::power_loss) return;
     at.editor->close();
     const tree::items in_folder = items_in(at.disk.users());
-    const tree::items in_store = items_in(at.disk.state());
     at.disk.lose_power(random_);
     ledger_.cut_off.merge(missing_from(at.disk.users(), in_folder));
-    ledger_.not_stored.merge(missing_from(at.disk.state(), in_store));
   }
 
   std::optional<std::string> unfinished() {
@@ -186,9 +185,9 @@ class scenario {
         run_.require(was_destroyed || ledger_.discarded.contains(hash), text + " was never sent");
         continue;
       }
-      // The history's copy is not synced at once, and needs room. If it is lost, users can destroy all the others.
-      const bool is_excused =
-          (ledger_.given_up.contains(hash) || ledger_.discarded.contains(hash)) && ledger_.not_stored.contains(hash);
+      // The author's copy of a large file needs room. Without it, users can destroy all the others.
+      const bool is_excused = committed[hash] >= smallest_appended && ledger_.not_stored.contains(hash) &&
+                              (ledger_.given_up.contains(hash) || ledger_.discarded.contains(hash));
       if (!is_excused) run_.require(is_stored(hash, committed[hash]), text + " is not in the history");
       // Unless a power loss has rolled a disk back, only a user can remove a committed text from the folders.
       run_.require(was_destroyed || !ledger_.cut_off.empty(), text + " has left the folders, and no user removed it");

@@ -56,7 +56,8 @@ class live_proposer : public testing::Test, public host {
   asio::thread_pool syncing{1};
   const std::unique_ptr<folder> state = open_posix_folder(directory.file(""), syncing);
   store contents{*state};
-  machine files{contents, 1};
+  recent_contents recent{contents};
+  machine files{contents, recent, 1};
   proposer changes{*this, files};
 };
 

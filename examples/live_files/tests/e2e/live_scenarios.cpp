@@ -222,12 +222,13 @@ TEST_F(live_scenario, the_state_grows_neither_with_the_changes_nor_with_a_restar
     shell("touch node1/*");
     return ctl({"wait"}).code == 0 && first_segment() != first;
   }));
+  const std::uint64_t stored = status(2)["stored_bytes"];
   node(2).kill();
   shell("rm node2/1");
   start(2);
   expect_equal();
   EXPECT_EQ(shell("ls node1 | wc -l"), "499\n") << "the compacted journal knows the file";
-  EXPECT_LE(status(2)["stored_bytes"], 4096);
+  EXPECT_LE(status(2)["stored_bytes"], stored + 4096);
 }
 
 TEST_F(live_scenario, a_path_beyond_4096_bytes_is_watched) {

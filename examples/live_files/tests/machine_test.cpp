@@ -1,0 +1,69 @@
+#include "live_files/machine.hpp"
+
+#include "live_files/content_hash.hpp"
+#include "live_files/posix_folder.hpp"
+
+#include "temporary_directory.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::live_files {
+namespace {
+
+/// Node 1, which applies the changes of node 2.
+class live_machine : public testing::Test, public raft::snapshot_sink {
+ protected:
+  static content_hash hash_of_text(const std::string& text) { return hash_of(as_bytes(text)); }
+
+  /// The file is named after its text.
+  void save(index_t session, const std::string& text) {
+    change made{2, {}};
+    edit& one = made.edits.emplace_back();
+    one.path = one.content = text;
+    one.way = content_way::inside;
+    one.is.emplace().kind = item_kind::file;
+    one.is->size = text.size();
+    one.is->hash = hash_of_text(text);
+    const byte_buffer command = to_command(made);
+    raft::entry next;
+    next.at.index = ++last;
+    next.session = session;
+    next.payload = command.view();
+    byte_buffer answer;
+    files.apply(next, answer);
+  }
+  void place(const std::string& text) { contents.drop(hash_of_text(text)); }
+  void take_snapshot() {
+    asio::io_context io;
+    asio::co_spawn(io, files.snapshot(*this), [](const std::exception_ptr& failure) { EXPECT_FALSE(failure); });
+    io.run();
+  }
+  awaitable<void> write(bytes_view) override { co_return; }
+
+  index_t last = 0;
+  test::temporary_directory directory;
+  asio::thread_pool syncing{1};
+  const std::unique_ptr<folder> state = open_posix_folder(directory.file(""), syncing);
+  store contents{*state};
+  recent_contents recent{contents, store::room_for(0)};
+  machine files{contents, recent, 1};
+};
+
+TEST_F(live_machine, a_snapshot_stores_the_placed_contents_that_their_author_may_not_have_synced) {
+  save(7, "before a restart");
+  for (const char* text : {"a", "b", "c"}) save(8, text);
+  for (const char* text : {"before a restart", "a", "b", "c"}) place(text);
+  take_snapshot();
+  EXPECT_EQ(contents.hashes(), (std::set{hash_of_text("before a restart"), hash_of_text("b"), hash_of_text("c")}));
+}
+
+TEST_F(live_machine, a_retried_change_does_not_store_a_placed_content_again) {
+  save(7, "a");
+  place("a");
+  files.is_placed = [placed = last](index_t version, const content_hash&) { return version <= placed; };
+  save(7, "a");
+  EXPECT_EQ(contents.bytes(), 0u);
+}
+
+}  // namespace
+}  // namespace lockstep::live_files
