@@ -13,6 +13,8 @@
 #include "lockstep/raft/host.hpp"
 #include "raft_member.hpp"
 
+#include <lockstep/env/sleep.hpp>
+
 namespace lockstep::bench {
 namespace {
 
@@ -36,12 +38,6 @@ struct shape {
   syncing sync = syncing::shared;
   bool plain_sizes = false;  // those of a raft::node, which suit a busy group
 };
-
-awaitable<void> pause(real::env& env, duration how_long) {
-  real::timer timer(env);
-  timer.expires_after(how_long);
-  (void)co_await timer.wait();
-}
 
 /// A host with its server.
 struct machine {
@@ -117,7 +113,7 @@ struct cluster {
       const raft::outcome done = co_await leader().propose(group, as_bytes("first"), 10s);
       if (done.ok()) ++group;
       if (env.now() > deadline) throw std::system_error(done.error, "group " + std::to_string(group));
-      if (!done.ok()) co_await pause(env, 10ms);
+      if (!done.ok()) co_await sleep_for(env, 10ms);
     }
   }
   awaitable<void> close() {
@@ -149,9 +145,9 @@ double anonymous_kib() {
 }
 
 awaitable<void> print_idle_cost(real::env& env, const cluster& all, const char* when, double seconds) {
-  co_await pause(env, 4s);  // longer than a group takes to go quiet
+  co_await sleep_for(env, 4s);  // longer than a group takes to go quiet
   const double leader = other_process::own_processor_seconds(), follower = all.others.front().processor_seconds();
-  co_await pause(env, std::chrono::duration_cast<duration>(std::chrono::duration<double>(seconds)));
+  co_await sleep_for(env, std::chrono::duration_cast<duration>(std::chrono::duration<double>(seconds)));
   std::printf("%s: the leaders' host takes %.2f %% of a core, a followers' host %.2f %%\n", when,
               100 * (other_process::own_processor_seconds() - leader) / seconds,
               100 * (all.others.front().processor_seconds() - follower) / seconds);
@@ -220,11 +216,11 @@ awaitable<void> measure_busy(node& on, cluster& all, std::size_t clients, double
   task_group loads(on.env.get_executor());
   for (std::uint32_t group = 0; group < all.of.groups; ++group) loads.spawn(load_group(all.leader(), group, under));
   const auto lasts = std::chrono::duration_cast<duration>(std::chrono::duration<double>(seconds));
-  co_await pause(on.env, lasts / 2);
+  co_await sleep_for(on.env, lasts / 2);
   const stopwatch watch;
   const double used = all.processor_seconds();
   const double before = co_await count_applied(all);
-  co_await pause(on.env, lasts);
+  co_await sleep_for(on.env, lasts);
   const double after = co_await count_applied(all);
   into.per_second.push_back((after - before) / watch.seconds());
   into.cores.push_back((all.processor_seconds() - used) / watch.seconds());

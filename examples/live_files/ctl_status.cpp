@@ -3,6 +3,8 @@
 #include "common/values.hpp"
 #include "live_files/ctl.hpp"
 
+#include <lockstep/env/sleep.hpp>
+
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
@@ -157,7 +159,6 @@ awaitable<void> verify(real::env& env, const ctl_command& command, exit_code& co
 awaitable<void> wait_until_equal(real::env& env, const ctl_command& command, exit_code&) {
   std::optional<progress> bar;
   const time_point deadline = env.now() + command.timeout;
-  real::env::timer pause(env);
   for (int times = 0; times < 2;) {  // nodes are asked in turn, so a second round catches changes that were in flight
     const json all = co_await ask_all(env, command, status_method, 5s);
     show_progress(all, bar);
@@ -170,8 +171,7 @@ awaitable<void> wait_until_equal(real::env& env, const ctl_command& command, exi
       }
       throw exit_error(exit_code::negative, text);
     }
-    pause.expires_after(20ms);
-    (void)co_await pause.wait();
+    co_await sleep_for(env, 20ms);
   }
 }
 

@@ -3,6 +3,8 @@
 #include "common/output.hpp"
 #include "live_files/node.hpp"
 
+#include <lockstep/env/sleep.hpp>
+
 #include <fmt/format.h>
 
 namespace lockstep::live_files {
@@ -11,7 +13,6 @@ awaitable<std::string> node::why_not_promote(node_id learner, time_point deadlin
   constexpr duration interval = std::chrono::milliseconds(200);
   const byte_buffer index = encoded(self_.member().node().core().commit());
   std::string objection(raft::describe(raft::change_error::not_caught_up));
-  real::env::timer pause(env_);
   for (;;) {
     byte_buffer answer;
     const duration left = std::max(deadline - env_.now(), interval);
@@ -24,8 +25,7 @@ awaitable<std::string> node::why_not_promote(node_id learner, time_point deadlin
                               missing.count, examples::escape(missing.first));
     }
     if (env_.now() + interval >= deadline) co_return objection;
-    pause.expires_after(interval);
-    if (const std::error_code ended = co_await pause.wait()) throw std::system_error(ended);
+    co_await sleep_for(env_, interval);
   }
 }
 

@@ -2,6 +2,8 @@
 
 #include "common/progress.hpp"
 
+#include <lockstep/env/sleep.hpp>
+
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -18,13 +20,6 @@ constexpr std::size_t distinct_values = 4096;
 constexpr duration tick = std::chrono::milliseconds(100);
 // Without it, a client whose requests fail at once would take the processor from a recovering server.
 constexpr duration pause_after_error = std::chrono::milliseconds(50);
-
-awaitable<void> sleep_for(real::env& env, duration time) {
-  real::env::timer timer(env);
-  timer.expires_at(env.now() + time);
-  const std::error_code cancelled = co_await timer.wait();
-  if (cancelled) throw std::system_error(cancelled);
-}
 
 bool had_no_effect(const exit_error& error) {
   const exit_code code = error.code();

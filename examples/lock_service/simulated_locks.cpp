@@ -38,7 +38,6 @@ template <class Service>
 awaitable<void> take_turns(sim::env& env, const raft::cluster& cluster, std::uint64_t& last) {
   typename Service::template client<sim::env> client(env, cluster);
   const release freed{"file"};
-  sim::env::timer timer(env);
   for (;;) {
     const time_point asked = env.now();
     const auto wanted = wanted_from(Service(), env);
@@ -52,8 +51,7 @@ awaitable<void> take_turns(sim::env& env, const raft::cluster& cluster, std::uin
       sim::simulation::require(gone.done || is_late, "a client could not release what it holds");
       env.note("has released it");
     }
-    timer.expires_after(std::chrono::milliseconds(env.random() % 100));
-    (void)co_await timer.wait();
+    co_await sleep_for(env, std::chrono::milliseconds(env.random() % 100));
   }
 }
 

@@ -2,6 +2,7 @@
 
 #include "common/data_directory.hpp"
 
+#include <lockstep/env/sleep.hpp>
 #include <lockstep/log/directory.hpp>
 #include <lockstep/log/journal.hpp>
 #include <lockstep/raft/host_options.hpp>
@@ -189,12 +190,10 @@ awaitable<void> commands::transfer() {
   require_member(group, given_.node);
   const raft::group_answer begun = co_await route_.transfer(given_.node, left());
   require_ok(begun);
-  real::env::timer pause(env_);
   for (const time_point until = std::min(deadline_, env_.now() + 5s); group.leader != given_.node;) {
     if (env_.now() >= until)
       throw exit_error(exit_code::negative, fmt::format("node {} did not take over", given_.node));
-    pause.expires_after(20ms);
-    (void)co_await pause.wait();
+    co_await sleep_for(env_, 20ms);
     group = co_await find_group();
   }
   print_done(fmt::format("node {} leads term {}", given_.node, group.term));

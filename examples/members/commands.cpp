@@ -4,6 +4,8 @@
 #include "raft_replication/tables.hpp"
 #include "raft_replication/topology.hpp"
 
+#include <lockstep/env/sleep.hpp>
+
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -33,7 +35,6 @@ class search {
 
   /// @return the leader's answer; for a list, a member's if there is no leader. @throws exit_error.
   awaitable<answer> run() {
-    real::env::timer pause(env_);
     for (;;) {
       std::optional<answer> done = co_await ask_each();
       if (done) co_return std::move(*done);
@@ -41,8 +42,7 @@ class search {
       if (!of_member_ && !unsupported_.empty()) throw usage_error(unsupported_ + " " + group_.if_unsupported);
       const bool keeps_trying = of_member_ || command_.timeout;
       if (!keeps_trying || env_.now() + 200ms >= deadline_) break;
-      pause.expires_after(100ms);
-      (void)co_await pause.wait();
+      co_await sleep_for(env_, 100ms);
     }
     throw exit_error(exit_code::unreachable, of_member_ ? of_member_->text + "; nothing was changed" : troubles_);
   }

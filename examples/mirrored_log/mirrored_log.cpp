@@ -14,12 +14,10 @@ awaitable<std::unique_ptr<append_log>> open_log(real::env& env, std::string dire
 }
 
 awaitable<void> write_lines(real::env& env, append_log& log) {
-  for (real::env::timer timer(env);;) {
+  for (;;) {
     const std::string line = "line " + std::to_string(log.last().index + 1);
     log.append(log.last().epoch, as_bytes(line));
-    timer.expires_after(10ms);
-    const std::error_code stopped = co_await timer.wait();
-    if (stopped) co_return;
+    co_await sleep_for(env, 10ms);
   }
 }
 

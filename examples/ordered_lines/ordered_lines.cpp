@@ -12,12 +12,10 @@ struct printer final : sequencer::receiver {
 
 // Each line is ordered once, even if the leader changes and the line is resent.
 awaitable<void> talk(real::env& env, sequencer::member& self, node_id id) {
-  real::env::timer timer(env);
   for (int line = 1;; ++line) {
     const std::string text = "line " + std::to_string(line) + " of process " + std::to_string(id);
     (void)co_await self.say(as_bytes(text));
-    timer.expires_after(std::chrono::milliseconds(100));
-    (void)co_await timer.wait();
+    co_await sleep_for(env, std::chrono::milliseconds(100));
   }
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <lockstep/env/real.hpp>
+#include <lockstep/env/sleep.hpp>
 #ifdef PRKDB_SIMULATED
 #include <lockstep/sim.hpp>
 #endif
@@ -17,12 +18,6 @@ using env = real::env;
 inline bool is_encrypted(const env& in) { return in.encrypted_by() != nullptr; }
 #endif
 
-/// Cancellation: throws operation_aborted.
-inline awaitable<void> sleep_for(env& in, duration time) {
-  env::timer timer(in);
-  timer.expires_at(saturating_add(in.now(), time));
-  const std::error_code cancelled = co_await timer.wait();
-  if (cancelled) throw std::system_error(cancelled);
-}
+using lockstep::sleep_for;
 
 }  // namespace lockstep::prkdb

@@ -6,6 +6,7 @@
 #include "raft_replication/tables.hpp"
 
 #include <lockstep/base/fields.hpp>
+#include <lockstep/env/sleep.hpp>
 #include <lockstep/raft/client.hpp>
 
 #include <spdlog/spdlog.h>
@@ -67,9 +68,7 @@ class watcher {
       if (!std::exchange(has_warned, true)) {
         spdlog::warn("no endpoint can be watched, retrying: {}", examples::escape(trouble));
       }
-      real::timer pause(env_);
-      pause.expires_after(500ms);
-      (void)co_await pause.wait();
+      co_await sleep_for(env_, 500ms);
     }
   }
 

@@ -24,10 +24,8 @@ struct counter {
 };
 
 awaitable<void> count(real::env& env, raft::node<counter>& node) {
-  real::env::timer timer(env);
   for (;;) {
-    timer.expires_after(std::chrono::milliseconds(100));
-    if (const std::error_code cancelled = co_await timer.wait()) co_return;
+    co_await sleep_for(env, std::chrono::milliseconds(100));
     const raft::outcome done = co_await node.propose(as_bytes("x"), std::chrono::seconds(2));
     if (done.ok()) std::cout << load_le<std::uint64_t>(done.result.data()) << std::endl;  // on the leader only
   }

@@ -5,6 +5,7 @@
 #include "sharded_kv/protocol.hpp"
 
 #include <lockstep/base/fields.hpp>
+#include <lockstep/env/sleep.hpp>
 #include <lockstep/rpc/client.hpp>
 
 #include <map>
@@ -48,7 +49,7 @@ class client {
       to = follows_hint ? leader : next_after(to);
       if (!leaders_.empty()) leader_of(wanted.key) = to;
       if (got.is != verdict::not_done || env_.now() >= deadline) co_return got;
-      if (attempts % machines_.size() == 0) co_await pause();
+      if (attempts % machines_.size() == 0) co_await sleep_for(env_, std::chrono::milliseconds(50));
     }
   }
 
@@ -109,13 +110,6 @@ class client {
     if (got.is == verdict::done) got.outcome = result->is;
     got.text = got.is == verdict::done ? result->value : as_text(rest);
     co_return got;
-  }
-
-  awaitable<void> pause() {
-    typename Env::timer timer(env_);
-    timer.expires_after(std::chrono::milliseconds(50));
-    const std::error_code cancelled = co_await timer.wait();
-    if (cancelled) throw std::system_error(cancelled);
   }
 
   Env& env_;

@@ -2,6 +2,7 @@
 // It is meant for tests and is not part of lockstep.hpp. The manual is docs/simulation.md.
 #pragma once
 
+#include "lockstep/env/sleep.hpp"
 #include "lockstep/mutant.hpp"
 #include "lockstep/sim/check/commit_order.hpp"
 #include "lockstep/sim/check/convergence.hpp"

@@ -29,7 +29,7 @@ awaitable<void> careless(sim::env& on, ledger& book) {
     file.pwrite(0, {&view, 1}, ec);
     if (ec) throw std::system_error(ec, "/count");
     book.promised = count;  // before the sync
-    co_await pause(on, 100ms);
+    co_await sleep_for(on, 100ms);
     ec = co_await file.datasync(sync_on::disk_thread);
     if (!ec) ec = co_await on.sync_directory("/", sync_on::disk_thread);
     if (ec) throw std::system_error(ec, "/count");
@@ -44,7 +44,7 @@ void run(sim::simulation& of) {
     if (name[0] == 'b')
       of.add(name, [&book](sim::env& on) { return careless(on, book); });
     else
-      of.add(name, [](sim::env& on) { return pause(on, 1h); });
+      of.add(name, [](sim::env& on) { return sleep_for(on, 1h); });
   }
   of.chaos();
   of.calm();

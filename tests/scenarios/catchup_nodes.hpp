@@ -77,7 +77,7 @@ class leading final : public snapshot_provider {
     for (;;) {
       while (in_.quiet && !in_.one_more) {
         if (log_.failure()) throw std::system_error(log_.failure(), log_.directory());
-        co_await pause(on_, 5ms);
+        co_await sleep_for(on_, 5ms);
       }
       in_.one_more = false;
       const std::uint64_t many = random_.chance(0.05) ? 50 : 5;
@@ -89,14 +89,14 @@ class leading final : public snapshot_provider {
         in_.one_more = in_.quiet;
       }
       if (random_.chance(0.5)) co_await log_.durable(log_.last().index);
-      if (random_.chance(in_.slow)) co_await pause(on_, std::chrono::microseconds(random_.below(200'000)));
-      co_await pause(on_, std::chrono::microseconds(random_.below(20'000)));
+      if (random_.chance(in_.slow)) co_await sleep_for(on_, std::chrono::microseconds(random_.below(200'000)));
+      co_await sleep_for(on_, std::chrono::microseconds(random_.below(20'000)));
     }
   }
 
   awaitable<void> compact() {
     for (;;) {
-      co_await pause(on_, in_.compacts_every);
+      co_await sleep_for(on_, in_.compacts_every);
       snapshot_ = log_.acked().index;
       (void)co_await log_.compact_prefix(snapshot_ + 1);
     }
@@ -291,7 +291,7 @@ class following final : public follower_events {
 
   awaitable<void> compact() {
     for (;;) {
-      co_await pause(on_, is_.compacts_every);
+      co_await sleep_for(on_, is_.compacts_every);
       const index_t kept = log_.acked().index - (log_.acked().index - log_.base().index) / 2;
       is_.compacted_to = std::max(is_.compacted_to, kept);
       (void)co_await log_.compact_prefix(kept + 1);

@@ -172,8 +172,8 @@ awaitable<void> converse(sim::env& on, city& in, peer_type& with, session& mine,
     else
       co_await read_something(on, in, with, mine, key, at_leader);
     if (in.answers[mine.client] == answered) co_return;  // try another node
-    co_await pause(on,
-                   duration(static_cast<std::int64_t>(on.random() % static_cast<std::uint64_t>(in.load.slow.count()))));
+    co_await sleep_for(
+        on, duration(static_cast<std::int64_t>(on.random() % static_cast<std::uint64_t>(in.load.slow.count()))));
   }
 }
 
@@ -221,7 +221,7 @@ awaitable<void> ask_forever(sim::env& on, city& in, std::uint64_t id) {
     } catch (const std::system_error&) {
       // The connection failed; retry.
     }
-    co_await pause(on, std::chrono::milliseconds(10 + on.random() % 200));
+    co_await sleep_for(on, std::chrono::milliseconds(10 + on.random() % 200));
   }
 }
 

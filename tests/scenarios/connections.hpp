@@ -76,7 +76,7 @@ inline awaitable<void> cancel_after(sim::env& on, awaitable<void> task, duration
   one.spawn(std::move(task));
   std::exception_ptr failure;
   try {
-    co_await pause(on, after);
+    co_await sleep_for(on, after);
   } catch (const std::system_error&) {
     failure = std::current_exception();
   }

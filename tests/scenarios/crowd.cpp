@@ -37,7 +37,7 @@ awaitable<void> open_files(sim::env& on, log_type& log, crowd_book& know) {
     (void)on.open("/checkpoint", open_mode::create, ec);  // and closed again
     know.wrong.must(ec != std::errc::too_many_files_open, "connections have left the program no file to open");
     know.wrong.must(!log.failure(), "the log has failed under a crowd of clients");
-    co_await pause(on, 20ms);
+    co_await sleep_for(on, 20ms);
   }
 }
 
@@ -74,7 +74,7 @@ awaitable<void> ask_once(sim::env& on, const char* purpose, std::uint64_t& answe
   co_await up.send(1, 1, text);
   (void)co_await up.receive();
   ++answers;
-  co_await pause(on, stays);
+  co_await sleep_for(on, stays);
 }
 
 awaitable<void> come_again(sim::env& on, const char* purpose, std::uint64_t& answers, std::uint64_t seed) {
@@ -85,7 +85,7 @@ awaitable<void> come_again(sim::env& on, const char* purpose, std::uint64_t& ans
       co_await ask_once(on, purpose, answers, stays);
     } catch (const std::system_error&) {  // refused or disconnected; retry
     }
-    co_await pause(on, std::chrono::milliseconds(random.between(10, 200)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.between(10, 200)));
   }
 }
 

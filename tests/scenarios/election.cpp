@@ -202,7 +202,7 @@ struct known {
 awaitable<void> live(sim::env& on, known& in, node_id id) {
   machine& here = in.at(id);
   here.list_epoch = 0;
-  while (here.gone) co_await pause(on, 1h);
+  while (here.gone) co_await sleep_for(on, 1h);
   member_options options;
   options.mesh.cluster = cluster_name;
   options.mesh.id = id;

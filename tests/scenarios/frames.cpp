@@ -104,8 +104,8 @@ awaitable<void> send_frames(session& of, std::uint64_t seed) {
       co_await of.over.flush();
     }
     of.check_queue();
-    if (random.chance(0.5)) co_await pause(of.on, std::chrono::microseconds(random.below(longest_pause_us)));
-    if (random.chance(0.01)) co_await pause(of.on, std::chrono::milliseconds(random.below(3000)));
+    if (random.chance(0.5)) co_await sleep_for(of.on, std::chrono::microseconds(random.below(longest_pause_us)));
+    if (random.chance(0.01)) co_await sleep_for(of.on, std::chrono::milliseconds(random.below(3000)));
   }
   --of.senders;  // a sender that throws cancels the others
   of.changed.notify_all();
@@ -114,7 +114,7 @@ awaitable<void> send_frames(session& of, std::uint64_t seed) {
 // A view is valid until the next receive, whatever arrives meanwhile.
 awaitable<void> keep_for_a_while(session& of, frame_view frame, duration how_long) {
   const std::uint64_t before = xxh3_64(frame.payload);
-  co_await pause(of.on, how_long);
+  co_await sleep_for(of.on, how_long);
   of.know.wrong.must(xxh3_64(frame.payload) == before, "a frame changed while its receiver used it");
 }
 
@@ -171,7 +171,7 @@ awaitable<void> receive_frames(session& of, std::uint64_t seed) {
   try {
     for (;;) {
       co_await receive_some(of, random);
-      if (slow && random.chance(0.1)) co_await pause(of.on, std::chrono::milliseconds(random.below(300)));
+      if (slow && random.chance(0.1)) co_await sleep_for(of.on, std::chrono::milliseconds(random.below(300)));
     }
   } catch (const std::system_error& error) {
     code = error.code();
@@ -202,7 +202,7 @@ awaitable<void> after_the_end(session& of) {
 }
 
 awaitable<void> wake_after(session& of, duration lasts) {
-  co_await pause(of.on, lasts);
+  co_await sleep_for(of.on, lasts);
   of.stop();
 }
 
@@ -298,7 +298,7 @@ awaitable<void> serve_frames(sim::env& on, frames_book& know, channel_options op
   tasks.spawn(server.run());
   sim::random_stream random(on.random());
   if (random.chance(0.3)) {
-    co_await pause(on, std::chrono::milliseconds(random.below(10'000)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(10'000)));
     co_await server.close();
     know.wrong.must(server.connections() == 0, "a closed server has connections");
   }
@@ -318,7 +318,7 @@ awaitable<void> ask_whether_up(sim::env& on, link_type& link, frames_book& know)
       know.wrong.must(ec == errc::timed_out && on.now() >= deadline && !link.is_up(),
                       "waiting for a link ended wrong: " + ec.message());
     }
-    co_await pause(on, 500ms);
+    co_await sleep_for(on, 500ms);
   }
 }
 
@@ -334,7 +334,7 @@ awaitable<void> keep_link(sim::env& on, frames_book& know, link_options options)
   tasks.spawn(ask_whether_up(on, link, know));
   sim::random_stream random(on.random());
   if (random.chance(0.3)) {
-    co_await pause(on, std::chrono::milliseconds(random.below(10'000)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(10'000)));
     closing = true;
     co_await link.close();
     know.wrong.must(link.report().state == link_state::closed, "a closed link is not closed");
@@ -353,7 +353,7 @@ awaitable<void> reconnect_by_hand(sim::env& on, frames_book& know, channel_optio
     } catch (const std::system_error& error) {
       know.wrong.must(know.wrong.may_end_by(error.code()), std::string("a connection ended by: ") + error.what());
     }
-    co_await pause(on, 200ms);
+    co_await sleep_for(on, 200ms);
   }
 }
 
@@ -377,7 +377,7 @@ awaitable<void> come_from_another_cluster(sim::env& on, frames_book& know, chann
         know.wrong.must(know.wrong.may_end_by(error.code()), "a stranger was refused by: " + words);
       }
     }
-    co_await pause(on, 500ms);
+    co_await sleep_for(on, 500ms);
   }
 }
 
@@ -408,7 +408,7 @@ awaitable<void> connect_and_be_mute(sim::env& on, frames_book& know) {
     } catch (const std::system_error& error) {
       know.wrong.must(know.wrong.may_end_by(error.code()), std::string("a connect failed by: ") + error.what());
     }
-    co_await pause(on, 100ms);
+    co_await sleep_for(on, 100ms);
   }
 }
 

@@ -160,7 +160,7 @@ awaitable<void> append_and_wait(sim::env& on, log_type& log, model& know, std::u
     } catch (const std::system_error& error) {
       if (error.code() != errc::out_of_range) throw;
     }
-    if (random.chance(0.5)) co_await pause(on, std::chrono::microseconds(random.below(20'000)));
+    if (random.chance(0.5)) co_await sleep_for(on, std::chrono::microseconds(random.below(20'000)));
   }
 }
 
@@ -220,7 +220,7 @@ awaitable<void> sync_all(log_type& log, model& know) {
 awaitable<void> change_ends(sim::env& on, log_type& log, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
-    co_await pause(on, std::chrono::milliseconds(random.below(300)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(300)));
     const index_t base = log.base().index, last = log.last().index;
     const std::uint64_t which = random.below(8);
     if (which == 0) {
@@ -279,7 +279,7 @@ awaitable<void> read_on(sim::env& on, log_type& log, model& know, std::uint64_t 
       damage_found = error.code() == errc::corrupt && know.damaged;
       if (!damage_found && error.code() != errc::compacted && error.code() != errc::diverged) throw;
     }
-    co_await pause(on, 1ms);
+    co_await sleep_for(on, 1ms);
   }
 }
 
@@ -347,7 +347,7 @@ bool is_as_promised(log_type& log, model& know, const evidence& before, const re
 struct planned_stop {};
 
 awaitable<void> end_after(sim::env& on, duration how_long) {
-  co_await pause(on, how_long);
+  co_await sleep_for(on, how_long);
   throw planned_stop();
 }
 

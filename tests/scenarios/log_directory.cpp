@@ -56,7 +56,7 @@ awaitable<void> write(sim::env& on, log_type& log, model& know) {
     // The log checks its directory before it acknowledges, unless it did so within the last 10 ms.
     sim::simulation::require(!know.lost_at || world_time(on) <= *know.lost_at + 11ms,
                              "a record was acknowledged that is in no directory (D4)");
-    if (random.chance(0.7)) co_await pause(on, std::chrono::microseconds(random.below(30'000)));
+    if (random.chance(0.7)) co_await sleep_for(on, std::chrono::microseconds(random.below(30'000)));
   }
 }
 

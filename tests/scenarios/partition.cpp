@@ -143,7 +143,7 @@ awaitable<void> talk_to_sequencer(sim::env& on, group& in, sequencer_node& node,
         is_ordered = done.ordered();
         if (is_ordered) in.acknowledge(id, text, done.index);
       }
-      co_await pause(on, 50ms);
+      co_await sleep_for(on, 50ms);
     }
   }
 }
@@ -225,7 +225,7 @@ awaitable<void> talk_to_raft(sim::env& on, group& in, raft_node& node, node_id i
       const raft::outcome done = co_await node.propose(as_bytes(text), answer_limit);
       if (done.ok()) in.acknowledge(id, text, field_reader(done.result.view()).number<std::uint64_t>());
     }
-    co_await pause(on, 50ms);
+    co_await sleep_for(on, 50ms);
   }
 }
 

@@ -52,7 +52,7 @@ awaitable<bool> ask(sim::env& on, model& in, std::uint32_t method, bytes_view ar
     } catch (const std::system_error&) {
       // The connection failed; retry.
     }
-    co_await pause(on, std::chrono::milliseconds(5 + on.random() % 100));
+    co_await sleep_for(on, std::chrono::milliseconds(5 + on.random() % 100));
   }
   co_return false;
 }
@@ -141,7 +141,7 @@ awaitable<void> ask_forever(sim::env& on, model& in, std::uint64_t number) {
       else
         co_await look_up(on, in, mine);
       const auto slow = static_cast<std::uint64_t>(in.slow.count());
-      co_await pause(on, duration(static_cast<std::int64_t>(on.random() % slow)));
+      co_await sleep_for(on, duration(static_cast<std::int64_t>(on.random() % slow)));
     }
   }
 }
@@ -194,7 +194,7 @@ awaitable<void> change_something(sim::env& on, model& in) {
 
 awaitable<void> administer(sim::env& on, model& in) {
   for (;;) {
-    co_await pause(on, std::chrono::milliseconds(200 + on.random() % 3000));
+    co_await sleep_for(on, std::chrono::milliseconds(200 + on.random() % 3000));
     if (in.changes) co_await change_something(on, in);
   }
 }

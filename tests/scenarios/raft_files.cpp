@@ -171,7 +171,7 @@ awaitable<void> vote(sim::env& on, hard_state_type& file, model& know, std::uint
   sim::random_stream random(seed);
   for (;;) {
     co_await vote_once(file, know, random);
-    if (random.chance(0.7)) co_await pause(on, std::chrono::microseconds(random.below(50'000)));
+    if (random.chance(0.7)) co_await sleep_for(on, std::chrono::microseconds(random.below(50'000)));
   }
 }
 
@@ -205,7 +205,7 @@ awaitable<void> take_one(store_type& store, model& know, sim::random_stream& ran
 awaitable<void> take(sim::env& on, store_type& store, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
-    co_await pause(on, std::chrono::milliseconds(random.below(know.taken_every_ms)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(know.taken_every_ms)));
     co_await take_one(store, know, random);
     if (random.chance(0.3)) co_await store.remove_older(1 + random.below(3));
   }
@@ -231,7 +231,7 @@ awaitable<bool> bring(sim::env& on, store_type::receiver& to, const announced& f
       must(is_wrong || know.damaged, "a valid chunk of a snapshot was rejected");
       is_wrong = false;
     }
-    if (random.chance(0.3)) co_await pause(on, std::chrono::milliseconds(random.below(20)));
+    if (random.chance(0.3)) co_await sleep_for(on, std::chrono::milliseconds(random.below(20)));
   }
   must(!is_wrong, "a corrupt chunk of a snapshot was accepted");
   co_return true;
@@ -258,7 +258,7 @@ awaitable<snapshot_info> finish_arrival(store_type::receiver& of) {
 awaitable<void> receive(sim::env& on, store_type& store, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
-    co_await pause(on, std::chrono::milliseconds(random.below(know.received_every_ms)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(know.received_every_ms)));
     if (!know.arriving || random.chance(0.1)) {
       const index_t index = know.arriving && random.chance(0.5) ? know.arriving->id.at.index : know.begin_one(random);
       const auto block_bytes = static_cast<std::uint32_t>(500 + 20 * random.below(10));
@@ -279,7 +279,7 @@ awaitable<void> receive(sim::env& on, store_type& store, model& know, std::uint6
 struct planned_stop {};
 
 awaitable<void> end_after(sim::env& on, duration how_long) {
-  co_await pause(on, how_long);
+  co_await sleep_for(on, how_long);
   throw planned_stop();
 }
 
@@ -303,7 +303,7 @@ awaitable<void> program(sim::env& on, model& know) {
     // Vote before anything else syncs the directory.
     sim::random_stream random(on.random());
     if (random.chance(0.5)) co_await vote_once(*file, know, random);
-    if (random.chance(0.3)) co_await pause(on, std::chrono::milliseconds(random.below(300)));
+    if (random.chance(0.3)) co_await sleep_for(on, std::chrono::milliseconds(random.below(300)));
     const auto store = co_await open_snapshots(on, know);
     co_await use(on, *file, *store, know);
   } catch (const std::system_error& error) {

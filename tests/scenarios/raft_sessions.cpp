@@ -98,7 +98,7 @@ class slow_sink final : public snapshot_sink {
   slow_sink(sim::env& on, duration slow) : on_(on), slow_(slow) {}
 
   awaitable<void> write(bytes_view bytes) override {
-    co_await pause(on_, slow_);
+    co_await sleep_for(on_, slow_);
     bytes_.append(bytes);
   }
   [[nodiscard]] bytes_view bytes() const { return bytes_.view(); }
@@ -170,7 +170,7 @@ awaitable<void> restart(sim::env& on, group& in) {
 awaitable<void> restart_again_and_again(sim::env& on, group& in) {
   while (!in.ended) {
     co_await restart(on, in);
-    co_await pause(on, std::chrono::milliseconds(in.clients.below(100)));
+    co_await sleep_for(on, std::chrono::milliseconds(in.clients.below(100)));
   }
 }
 
@@ -179,7 +179,7 @@ awaitable<void> live(sim::env& on, group& in) {
   running.spawn(restart_again_and_again(on, in));
   for (int i = 0; i < 600; ++i) {
     in.go_on();
-    co_await pause(on, 1ms);
+    co_await sleep_for(on, 1ms);
   }
   in.ended = true;
   co_await running.join();

@@ -81,7 +81,7 @@ struct group {
 // The second member says all messages.
 awaitable<void> talk(sim::env& on, group& in, member_type& self) {
   for (;;) {
-    co_await pause(on, 5ms);
+    co_await sleep_for(on, 5ms);
     if (in.to_say == 0) continue;
     --in.to_say;
     std::string text = std::to_string(++in.said) + " ";
@@ -250,7 +250,7 @@ awaitable<void> show(sim::env& on, copies& in, std::size_t i, log_type& log, bas
   for (;;) {
     in.last[i] = log.acked();
     in.repairs[i] = scrubber.repairs();
-    co_await pause(on, 20ms);
+    co_await sleep_for(on, 20ms);
   }
 }
 

@@ -79,13 +79,13 @@ awaitable<void> echo(const rpc_request& in, rpc_reply& out) {
 
 awaitable<void> echo_slowly(sim::env& on, const rpc_request& in, rpc_reply& out) {
   const asked what = asked::decode(in.arguments);
-  co_await pause(on, std::chrono::microseconds(what.wait_us));
+  co_await sleep_for(on, std::chrono::microseconds(what.wait_us));
   out.body().append(in.arguments);
 }
 
 awaitable<void> fail_as_asked(sim::env& on, const rpc_request& in, rpc_reply& out) {
   const asked what = asked::decode(in.arguments);
-  if (what.wait_us % 2 == 0) co_await pause(on, std::chrono::microseconds(what.wait_us));
+  if (what.wait_us % 2 == 0) co_await sleep_for(on, std::chrono::microseconds(what.wait_us));
   const std::string words = "request " + std::to_string(what.number) + " fails";
   switch (what.fails % 4) {
     case 0: throw rpc_error(static_cast<std::uint32_t>(what.number), words);
@@ -97,9 +97,9 @@ awaitable<void> fail_as_asked(sim::env& on, const rpc_request& in, rpc_reply& ou
 
 awaitable<void> count_once(sim::env& on, calls_book& know, const rpc_request& in, rpc_reply& out) {
   const asked what = asked::decode(in.arguments);
-  if (what.wait_us % 2 == 0) co_await pause(on, std::chrono::microseconds(what.wait_us));
+  if (what.wait_us % 2 == 0) co_await sleep_for(on, std::chrono::microseconds(what.wait_us));
   ++know.applied[what.number];
-  if (what.wait_us % 3 == 0) co_await pause(on, std::chrono::microseconds(what.wait_us));
+  if (what.wait_us % 3 == 0) co_await sleep_for(on, std::chrono::microseconds(what.wait_us));
   out.body().append(in.arguments);
 }
 
@@ -113,7 +113,7 @@ awaitable<void> stream_items(sim::env& on, const rpc_request& in, rpc_item_write
   const asked what = asked::decode(in.arguments);
   std::vector<std::byte> item;
   for (std::uint32_t i = 0; i < what.items; ++i) {
-    if (i % 8 == 0 && what.wait_us % 2 == 0) co_await pause(on, std::chrono::microseconds(what.wait_us / 8));
+    if (i % 8 == 0 && what.wait_us % 2 == 0) co_await sleep_for(on, std::chrono::microseconds(what.wait_us / 8));
     fill_item(item, what, i);
     co_await out.write(item);
   }
@@ -254,7 +254,7 @@ awaitable<void> read_items(call_site& of, drawn_call& drawn, std::uint64_t seed)
                        drawn.name() + " got a wrong item where item " + std::to_string(next) + " was next");
     ++next;
     if (next == enough) co_return;  // the rest is not wanted
-    if (slow) co_await pause(of.on, std::chrono::microseconds(random.below(3000)));
+    if (slow) co_await sleep_for(of.on, std::chrono::microseconds(random.below(3000)));
   }
   const rpc_status& status = stream.status();
   if (!slow) of.check_time(drawn, begin, begin_in_world);
@@ -289,12 +289,12 @@ awaitable<void> ask(call_site& of, std::uint64_t seed) {
     } else {
       co_await ask_once(of, drawn, random());
     }
-    if (random.chance(0.5)) co_await pause(of.on, std::chrono::microseconds(random.below(longest_pause_us)));
+    if (random.chance(0.5)) co_await sleep_for(of.on, std::chrono::microseconds(random.below(longest_pause_us)));
   }
 }
 
 awaitable<void> close_after(call_site& of, duration lasts, bool gracefully) {
-  co_await pause(of.on, lasts);
+  co_await sleep_for(of.on, lasts);
   of.closing = true;
   if (gracefully) {
     co_await of.peer.close();
@@ -380,7 +380,7 @@ awaitable<void> serve_calls(sim::env& on, calls_book& know, channel_options opti
   tasks.spawn(server.run());
   sim::random_stream random(on.random());
   if (random.chance(0.3)) {
-    co_await pause(on, std::chrono::milliseconds(random.below(10'000)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(10'000)));
     co_await server.close();
     know.wrong.must(server.connections() == 0, "a closed server has connections");
   }
@@ -390,7 +390,7 @@ awaitable<void> serve_calls(sim::env& on, calls_book& know, channel_options opti
 awaitable<void> go_from_server_to_server(sim::env& on, link_type& link, link_watch& watch, std::uint64_t seed) {
   sim::random_stream random(seed);
   for (;;) {
-    co_await pause(on, std::chrono::milliseconds(random.below(4000)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(4000)));
     watch.redirect(link, address(random.chance(0.5) ? "server" : "server2", port));
   }
 }
@@ -413,7 +413,7 @@ awaitable<void> call_for_a_while(sim::env& on, calls_book& know, link_options op
   if (setup.two_servers) tasks.spawn(go_from_server_to_server(on, link, watch, random()));
   if (setup.limited()) {
     (void)co_await link.wait_until_up(on.now() + 10s);
-    co_await pause(on, std::chrono::milliseconds(random.below(3000)));
+    co_await sleep_for(on, std::chrono::milliseconds(random.below(3000)));
     closing = true;
     co_await link.close();
     tasks.cancel();
@@ -425,7 +425,7 @@ awaitable<void> keep_calling(sim::env& on, calls_book& know, link_options option
                              calls_setup setup) {
   for (;;) {
     co_await call_for_a_while(on, know, options, with, setup);
-    co_await pause(on, 2500ms);  // lets the waiting clients connect
+    co_await sleep_for(on, 2500ms);  // lets the waiting clients connect
   }
 }
 

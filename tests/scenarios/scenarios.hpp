@@ -44,14 +44,6 @@ inline std::vector<sim::scenario> all() {
           sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),    canary()};
 }
 
-/// Waits on the node's own clock.
-inline awaitable<void> pause(sim::env& on, duration how_long) {
-  sim::env::timer timer(on);
-  timer.expires_after(how_long);
-  const std::error_code cancelled = co_await timer.wait();
-  if (cancelled) throw std::system_error(asio::error::operation_aborted);
-}
-
 /// Small segments, so that short runs roll, recycle and compact them.
 inline log_options drawn_log_options(sim::random_stream random) {
   log_options options;

@@ -49,7 +49,7 @@ struct client {
         bytes.append(next->payload);
         co_await over.send(submit_kind, 0, bytes.view());
       }
-      co_await pause(
+      co_await sleep_for(
           on, duration(static_cast<std::int64_t>(on.random() % static_cast<std::uint64_t>(in.load.slow.count()))));
     }
     throw std::system_error(errc::closed, "goes elsewhere");
@@ -104,7 +104,7 @@ awaitable<void> speak(sim::env& on, model& in, std::size_t number, sender_id& la
     } catch (const std::system_error&) {
       // The connection failed; try another node.
     }
-    co_await pause(on, std::chrono::milliseconds(5 + on.random() % 100));
+    co_await sleep_for(on, std::chrono::milliseconds(5 + on.random() % 100));
   }
 }
 

@@ -118,7 +118,7 @@ awaitable<void> deposit_forever(sim::env& on, known& in) {
   next.account = ++in.accounts;
   next.amount = 1;
   for (std::int64_t balance = 0; !in.is_closed;) {
-    co_await pause(on, std::chrono::milliseconds(on.random() % 300));
+    co_await sleep_for(on, std::chrono::milliseconds(on.random() % 300));
     std::int64_t bonus = 0;
     if constexpr (requires { next.bonus; }) bonus = next.bonus = on.random() % 3 == 0 ? 100 : 0;
     try {
@@ -132,7 +132,7 @@ awaitable<void> deposit_forever(sim::env& on, known& in) {
       if (error.effect() != raft::call_effect::not_applied) throw;
     }
   }
-  co_await pause(on, 1h);
+  co_await sleep_for(on, 1h);
 }
 
 // Sends the new field without asking for the group's shape, as a client of an older release does.
@@ -144,9 +144,9 @@ awaitable<void> insist(sim::env& on, known& in) {
   write_value(command, with_bonus);
   while (!in.is_closed) {
     (void)co_await client.untyped().apply(command.view());
-    co_await pause(on, 700ms);
+    co_await sleep_for(on, 700ms);
   }
-  co_await pause(on, 1h);
+  co_await sleep_for(on, 1h);
 }
 
 void visit(sim::simulation& of, known& in, awaitable<void> (*work)(sim::env&, known&)) {
@@ -163,7 +163,7 @@ awaitable<void> await_reminder(sim::env& on, known& in) {
   const remind soon{1s};
   co_await client.apply(soon);
   const std::int64_t before = co_await client.read(reminders());
-  co_await pause(on, 5s);
+  co_await sleep_for(on, 5s);
   const std::int64_t after = co_await client.read(reminders());
   sim::simulation::require(after == before + 1, "a deadline has passed unnoticed in an idle group");
 }
@@ -179,7 +179,7 @@ awaitable<void> outlast_other_sessions(sim::env& on, known& in) {
     v2::service::client other(on, in.group.cluster(), brief);
     co_await other.apply(late);
   }
-  co_await pause(on, 3s);
+  co_await sleep_for(on, 3s);
   co_await holder.apply(late);
   sim::simulation::require(holder.session() == mine, "other clients have ended a live session");
 }
@@ -187,7 +187,7 @@ awaitable<void> outlast_other_sessions(sim::env& on, known& in) {
 template <bool Shows>
 awaitable<void> cause_drift(sim::env& on, known& in) {
   v2::service::client client(on, in.group.cluster());
-  co_await pause(on, 3s);  // so that all members apply the whole period
+  co_await sleep_for(on, 3s);  // so that all members apply the whole period
   (void)co_await client.apply(drift{Shows});
 }
 

@@ -141,7 +141,7 @@ awaitable<void> visit(sim::env& on, known& in, std::uint64_t number) {
       task_group together(on.get_executor());
       for (std::uint64_t count = 1 + on.random() % 3; count != 0; --count) together.spawn(self.do_something());
       co_await together.join();
-      co_await pause(on, std::chrono::milliseconds(on.random() % 200));
+      co_await sleep_for(on, std::chrono::milliseconds(on.random() % 200));
     }
     if (on.random() % 2 == 0) co_await self.client.close();
   }
@@ -238,7 +238,7 @@ awaitable<void> look_on(sim::env& on, known& in, std::uint64_t number) {
     for (std::uint64_t interruptions = on.random() % 3;; --interruptions) {
       task_group watching(on.get_executor());
       watching.spawn(self.run());
-      co_await pause(on, std::chrono::milliseconds(on.random() % longest_ms));
+      co_await sleep_for(on, std::chrono::milliseconds(on.random() % longest_ms));
       watching.cancel();  // cancelling must lose no change
       co_await watching.join();
       if (interruptions == 0) break;

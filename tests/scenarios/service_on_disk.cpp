@@ -31,7 +31,7 @@ struct counter {
   void commit(std::string_view mark) { disk.committed = {all, std::string(mark)}; }
   awaitable<void> sync() {
     const database::content syncing = disk.committed;
-    co_await pause(env, 5ms);
+    co_await sleep_for(env, 5ms);
     disk.durable = syncing;
   }
   awaitable<void> snapshot(raft::snapshot_sink& to) const { return raft::write_snapshot(to, all); }
@@ -58,7 +58,7 @@ using counting_member = raft::service_member<sim::env, counting>;
 
 awaitable<void> lead(sim::env& on, const counting_member& self, node_id id) {
   for (bool was_deposed = false;;) {  // the cancellation may come in the same moment as the timer
-    co_await pause(on, 200ms);
+    co_await sleep_for(on, 200ms);
     sim::simulation::require(!was_deposed, "a deposed leader goes on with the leader's work");
     was_deposed = self.status().core.leader != id;
   }
@@ -94,7 +94,7 @@ awaitable<void> count_forever(sim::env& on, known& in) {
       if (error.effect() == raft::call_effect::applied) ++counted;
     }
     ++in.answers;
-    co_await pause(on, std::chrono::milliseconds(on.random() % 100));
+    co_await sleep_for(on, std::chrono::milliseconds(on.random() % 100));
   }
 }
 

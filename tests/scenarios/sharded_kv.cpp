@@ -34,7 +34,7 @@ awaitable<void> count_leaders(sim::env& on, sharded_kv::store<sim::env>& of, std
   for (;;) {
     const raft::host_status now = co_await of.status();
     led = now.led;
-    co_await pause(on, 500ms);
+    co_await sleep_for(on, 500ms);
   }
 }
 
@@ -87,7 +87,7 @@ awaitable<void> visit(sim::env& on, known& in, std::uint64_t number) {
     const std::string key = "key" + std::to_string(on.random() % in.keys);
     if (on.random() % 2 == 0) co_await get(in, store, number, key);
     co_await put(on, in, store, number, key);
-    co_await pause(on, std::chrono::milliseconds(on.random() % in.longest_pause_ms));
+    co_await sleep_for(on, std::chrono::milliseconds(on.random() % in.longest_pause_ms));
   }
 }
 

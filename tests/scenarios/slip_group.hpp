@@ -109,7 +109,7 @@ inline std::string address_of(node_id id) { return "n" + std::to_string(id) + ":
 
 inline awaitable<void> propose(sim::env& on, slip& in, std::size_t i) {
   for (;;) {
-    co_await pause(on, 20ms);
+    co_await sleep_for(on, 20ms);
     node_type& node = *in.places[i].node;
     if (node.core().role() != role::leader) continue;
     std::string command = std::to_string(++in.proposed) + " ";
