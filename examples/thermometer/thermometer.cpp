@@ -9,29 +9,22 @@ struct reading {  // a plain struct, serialized field by field
   std::string room;
   double degrees = 0;
 };
-enum method : std::uint32_t { report_method = 1, watch_method = 2 };
+constexpr rpc_method<reading, std::uint64_t> report_method{1};  // its arguments, its result, and its number
+constexpr rpc_stream_method<rpc_nothing, reading> watch_method{2};
 const address station("unix:thermometer.socket");
 
 awaitable<void> serve(real::env& env) {
   std::vector<reading> readings;
   wait_list news(env.get_executor());
   rpc_service service;
-  service.on(report_method, [&](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
-    const std::optional<reading> got = read_value<reading>(in.arguments);
-    if (!got) throw rpc_error(1, "this is no reading");  // the caller gets it
-    readings.push_back(*got);
+  service.on(report_method, [&](const reading& got) -> awaitable<std::uint64_t> {
+    readings.push_back(got);
     news.notify_all();
-    write_value(out.body(), static_cast<std::uint64_t>(readings.size()));
-    co_return;
+    co_return readings.size();
   });
-  service.on_stream(watch_method, [&](const rpc_request&, rpc_item_writer& out) -> awaitable<void> {
-    byte_buffer item;
+  service.on(watch_method, [&](rpc_nothing, rpc_writer<reading>& out) -> awaitable<void> {
     for (std::size_t next = 0;;) {
-      for (; next != readings.size(); ++next) {
-        item.clear();
-        write_value(item, readings[next]);
-        co_await out.write(item.view());  // waits while the reader is slow
-      }
+      for (; next != readings.size(); ++next) co_await out.write(readings[next]);  // waits while the reader is slow
       const std::error_code ended = co_await news.wait();
       if (ended) co_return;
     }
@@ -43,21 +36,18 @@ awaitable<void> serve(real::env& env) {
 
 awaitable<void> report(real::env& env, reading of) {
   rpc_client client(env, rpc_client_options({station}, "weather"));
-  byte_buffer arguments, result;
-  write_value(arguments, of);
-  const rpc_status done = co_await client.call(report_method, arguments.view(), result, 5s);
+  const rpc_result<std::uint64_t> done = co_await client.call(report_method, of, 5s);
   done.throw_if_failed();
-  std::cout << "reading " << read_value<std::uint64_t>(result.view()).value() << '\n';
+  std::cout << "reading " << done.value() << '\n';
 }
 
 awaitable<void> watch(real::env& env) {
   rpc_client client(env, rpc_client_options({station}, "weather"));
   const auto there = co_await client.connection(env.now() + 5s);
   if (!there) throw std::runtime_error(client.why_down());
-  rpc_stream items = co_await there->open_stream(watch_method, {});
-  while (const std::optional<bytes_view> item = co_await items.next()) {
-    const reading got = read_value<reading>(*item).value();
-    std::cout << got.room << ": " << got.degrees << std::endl;
+  auto items = co_await there->open_stream(watch_method, {});
+  while (const std::optional<reading> got = co_await items.next()) {
+    std::cout << got->room << ": " << got->degrees << std::endl;
   }
   items.status().throw_if_failed();
 }

@@ -8,6 +8,7 @@
 #include "lockstep/rpc/link.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/mesh_calls.hpp"
+#include "lockstep/rpc/method.hpp"
 #include "lockstep/rpc/peer.hpp"
 #include "lockstep/rpc/rpc_options.hpp"
 #include "lockstep/rpc/serve.hpp"

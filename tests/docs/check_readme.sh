@@ -28,7 +28,7 @@ shows README.md examples/quickstart/quickstart.cpp 25
 shows README.md examples/lock_service/locks.hpp 42
 shows README.md examples/lock_service/lock_service.cpp 18
 shows docs/log.md examples/job_queue/job_queue.cpp 45
-shows docs/rpc.md examples/thermometer/thermometer.cpp 70
+shows docs/rpc.md examples/thermometer/thermometer.cpp 60
 shows docs/catchup.md examples/mirrored_log/mirrored_log.cpp 65
 shows docs/simulation.md examples/tickets/tickets.hpp 60
 shows docs/simulation.md examples/tickets/simulated_tickets.cpp 40

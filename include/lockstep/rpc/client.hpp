@@ -3,8 +3,8 @@
 // @code
 //   lockstep::rpc_client_options options({address("10.0.0.1:7879"), address("10.0.0.2:7879")}, "kv");
 //   lockstep::rpc_client client(env, options);
-//   lockstep::byte_buffer result;
-//   const lockstep::rpc_status done = co_await client.call(get_method, key, result, 2s);
+//   constexpr lockstep::rpc_method<std::string, std::optional<std::string>> get{1};   // see rpc/method.hpp
+//   const auto found = co_await client.call(get, key, 2s);
 // @endcode
 //
 // The client connects on first use, reconnects automatically, and moves to the next address when one does not answer.
@@ -84,6 +84,13 @@ class basic_rpc_client {
   ///   waits_for_server) and message() gives the reason. A failed call has outcome_unknown() if any attempt had it.
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration timeout,
                              rpc_repeat repeat = rpc_repeat::if_not_begun);
+  /// The same with types; see rpc/method.hpp.
+  template <class Arguments, class Result>
+  awaitable<rpc_result<Result>> call(rpc_method<Arguments, Result> method,
+                                     const std::type_identity_t<Arguments>& arguments, duration timeout,
+                                     rpc_repeat repeat = rpc_repeat::if_not_begun) {
+    return detail::call_typed<Result>(*this, method.number, detail::rpc_arguments(arguments), timeout, repeat);
+  }
 
   /// Returns the current connection, for streams and related calls. It may end at any time and does not reconnect.
   /// @return null if there is none by `deadline` or, without waits_for_server, once each address has failed. why_down()

@@ -119,11 +119,24 @@ class basic_rpc_peer {
   /// @return the status. A failed call does not throw.
   /// Cancellation: cancels the handler and throws operation_aborted. The outcome is unknown.
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration timeout);
+  /// The same with types; see rpc/method.hpp.
+  template <class Arguments, class Result>
+  awaitable<rpc_result<Result>> call(rpc_method<Arguments, Result> method,
+                                     const std::type_identity_t<Arguments>& arguments, duration timeout) {
+    return detail::call_typed<Result>(*this, method.number, detail::rpc_arguments(arguments), timeout);
+  }
 
   /// Requests the items of `method`. If the stream cannot start, it has already ended; see its status().
   /// The caller may reuse `arguments` once this completes. `timeout` covers the whole stream; 0 means none.
   /// Cancellation: cancels the handler, if it has started, and throws operation_aborted.
   awaitable<stream_type> open_stream(std::uint32_t method, bytes_view arguments, duration timeout = duration(0));
+  /// The same with types.
+  template <class Arguments, class Item>
+  awaitable<rpc_reader<Item, stream_type>> open_stream(rpc_stream_method<Arguments, Item> method,
+                                                       const std::type_identity_t<Arguments>& arguments,
+                                                       duration timeout = duration(0)) {
+    return detail::open_typed_stream<Item>(*this, method.number, detail::rpc_arguments(arguments), timeout);
+  }
 
   /// Sends goodbye, after which neither side starts a call. Then cancels streams, waits up to drain_timeout for calls
   /// and handlers, closes the channel gracefully, and waits for run() to end.

@@ -5,9 +5,11 @@
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/frame/channel_options.hpp"
+#include "lockstep/rpc/method.hpp"
 #include "lockstep/rpc/status.hpp"
 
 #include <cassert>
+#include <concepts>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -59,6 +61,24 @@ class rpc_item_writer {
   ~rpc_item_writer() = default;
 };
 
+/// The writing end of an rpc_stream_method. See rpc_item_writer.
+template <class Item>
+class rpc_writer {
+ public:
+  explicit rpc_writer(rpc_item_writer& to) : to_(to) {}
+
+  /// Encodes `item` at once. One write at a time.
+  awaitable<void> write(const Item& item) {
+    bytes_.clear();
+    write_value(bytes_, item);
+    return to_.write(bytes_.view());
+  }
+
+ private:
+  rpc_item_writer& to_;
+  byte_buffer bytes_;
+};
+
 /// Handlers by method number. Any number of peers may share one service, which must outlive them.
 /// A handler is a coroutine. It is cancelled (operation_aborted) when its caller gives up or the connection ends, and
 /// is joined before its peer's run() ends. If it throws, the caller gets errc::remote_failure with the code and text of
@@ -73,7 +93,24 @@ class rpc_service {
     stream_handler stream;
   };
 
-  /// Registers a method with one reply. `method` must be below rpc_probe_method.
+  /// Registers `awaitable<Result> handler(Arguments)`, or `awaitable<void>` for rpc_nothing. A handler may take a
+  /// `const rpc_request&` as its last parameter, for the caller and the deadline.
+  template <class Arguments, class Result, class Handler>
+  rpc_service& on(rpc_method<Arguments, Result> method, Handler handler) {
+    return on(method.number, [held = std::move(handler)](const rpc_request& in, rpc_reply& out) mutable {
+      return answer_typed<Arguments, Result>(held, in, out);
+    });
+  }
+
+  /// Registers `awaitable<void> handler(Arguments, rpc_writer<Item>&)`, with the same optional parameter.
+  template <class Arguments, class Item, class Handler>
+  rpc_service& on(rpc_stream_method<Arguments, Item> method, Handler handler) {
+    return on_stream(method.number, [held = std::move(handler)](const rpc_request& in, rpc_item_writer& out) mutable {
+      return stream_typed<Arguments, Item>(held, in, out);
+    });
+  }
+
+  /// Registers a method whose arguments and reply are bytes. `method` must be below rpc_probe_method.
   rpc_service& on(std::uint32_t method, unary_handler handler);
 
   /// Registers a method that replies with any number of items. The stream ends when the handler returns.
@@ -83,8 +120,53 @@ class rpc_service {
   [[nodiscard]] const entry* find(std::uint32_t method) const;
 
  private:
+  template <class Arguments>
+  static Arguments arguments_of(const rpc_request& in);
+  template <class Handler, class... Given>
+  static auto start_handler(Handler& handler, const rpc_request& in, Given&&... given);
+  template <class Arguments, class Result, class Handler>
+  static awaitable<void> answer_typed(Handler& handler, const rpc_request& in, rpc_reply& out);
+  template <class Arguments, class Item, class Handler>
+  static awaitable<void> stream_typed(Handler& handler, const rpc_request& in, rpc_item_writer& out);
+
   std::map<std::uint32_t, entry> entries_;
 };
+
+// --- implementation
+
+template <class Arguments>
+Arguments rpc_service::arguments_of(const rpc_request& in) {
+  std::optional<Arguments> given = read_value<Arguments>(in.arguments);
+  if (!given) throw rpc_error(0, detail::undecodable_rpc("the arguments", in.method));
+  return std::move(*given);
+}
+
+template <class Handler, class... Given>
+auto rpc_service::start_handler(Handler& handler, const rpc_request& in, Given&&... given) {
+  if constexpr (std::invocable<Handler&, Given..., const rpc_request&>) {
+    return handler(std::forward<Given>(given)..., in);
+  } else {
+    return handler(std::forward<Given>(given)...);
+  }
+}
+
+template <class Arguments, class Result, class Handler>
+awaitable<void> rpc_service::answer_typed(Handler& handler, const rpc_request& in, rpc_reply& out) {
+  auto given = arguments_of<Arguments>(in);
+  if constexpr (std::same_as<Result, rpc_nothing>) {
+    co_await start_handler(handler, in, std::move(given));
+  } else {
+    const Result result = co_await start_handler(handler, in, std::move(given));
+    write_value(out.body(), result);
+  }
+}
+
+template <class Arguments, class Item, class Handler>
+awaitable<void> rpc_service::stream_typed(Handler& handler, const rpc_request& in, rpc_item_writer& out) {
+  auto given = arguments_of<Arguments>(in);
+  rpc_writer<Item> items(out);
+  co_await start_handler(handler, in, std::move(given), items);
+}
 
 }  // namespace lockstep
 
