@@ -38,14 +38,14 @@ SERVER_EVENTS = [
 UNREACHABLE = [Origin("include/lockstep/rpc/detail/mesh_impl.hpp", r'text = "Failed')]
 DAMAGE = [
     Origin("include/lockstep/raft/heal.hpp", r'"; the group refills', section="All programs"),
-    Origin("include/lockstep/raft/detail/node_*.hpp", r"node_\.(warn|note_repair)\(", section="All programs"),
+    Origin("include/lockstep/raft/detail/node/*.hpp", r"node_\.(warn|note_repair)\(", section="All programs"),
     Origin("include/lockstep/log/scrubber.hpp", r'warn\((std::string|detail::)|files_.path_of\(', section="All programs"),
     Origin("include/lockstep/log/detail/record_patch.hpp", r"return describe_damage", section="All programs"),
     Origin("include/lockstep/catchup/mend.hpp", r'warn\((options_|")', section="All programs"),
     Origin("include/lockstep/sequencer/detail/node_copies.hpp", r"return options.directory", section="All programs"),
     Origin("examples/cityhall/detail/store_scrubbing.hpp", r"options_.on_damage\(", section="All programs"),
 ]
-RAFT_TROUBLE = "include/lockstep/raft/detail/node_context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
+RAFT_TROUBLE = "include/lockstep/raft/detail/node/context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
 
 # The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
 # texts of other calls.
@@ -97,7 +97,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
         Origin("examples/live_files/status.cpp", r"return escape\(users_"),
         Origin(*RAFT_TROUBLE, "No space left on device"),
         Origin(*RAFT_TROUBLE, "Disk quota exceeded"),
-        Origin("include/lockstep/raft/detail/node_calls.hpp", r'made.trouble = "the disk'),
+        Origin("include/lockstep/raft/detail/node/calls.hpp", r'made.trouble = "the disk'),
     ],
 }
 

@@ -4,12 +4,12 @@
 #include "lockstep/compiled/detail/lists.hpp"
 #include "lockstep/raft.hpp"
 #include "lockstep/raft/detail/divergence_impl.hpp"
-#include "lockstep/raft/detail/member_event_impl.hpp"
-#include "lockstep/raft/detail/member_watcher_impl.hpp"
-#include "lockstep/raft/detail/node_pending_impl.hpp"
-#include "lockstep/raft/detail/service_rules_impl.hpp"
-#include "lockstep/raft/detail/service_shape_impl.hpp"
-#include "lockstep/raft/detail/shape_impl.hpp"
+#include "lockstep/raft/detail/member/member_event_impl.hpp"
+#include "lockstep/raft/detail/member/watcher_impl.hpp"
+#include "lockstep/raft/detail/node/pending_impl.hpp"
+#include "lockstep/raft/detail/service/rules_impl.hpp"
+#include "lockstep/raft/detail/service/service_shape_impl.hpp"
+#include "lockstep/raft/detail/service/shape_impl.hpp"
 
 namespace lockstep {
 

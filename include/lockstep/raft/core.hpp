@@ -16,7 +16,7 @@
 // joint configurations that take effect when they are appended (4.1, 4.3), and a leader that writes to its own disk in
 // parallel with its followers (10.2.1).
 //
-// To follow a proposal, read detail/core_replication.hpp. tests/traces/ shows the messages of typical scenarios.
+// To follow a proposal, read detail/core/replication.hpp. tests/traces/ shows the messages of typical scenarios.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -366,7 +366,7 @@ class core {
     std::optional<instant> disk_waits_since;  // the disk's last progress; set while records wait for it
   };
 
-  // --- detail/core_inputs.hpp
+  // --- detail/core/inputs.hpp
   void begin(instant now);
   const effects& done();
   void tick_leader();
@@ -380,7 +380,7 @@ class core {
   void wake();
   void resume();
 
-  // --- detail/core_election.hpp
+  // --- detail/core/election.hpp
   void reset_election_deadline();
   [[nodiscard]] instant delay_by_priority() const;
   void hurry();
@@ -400,7 +400,7 @@ class core {
   void follow(node_id new_leader);
   [[nodiscard]] bool hears_quorum();
 
-  // --- detail/core_replication.hpp
+  // --- detail/core/replication.hpp
   void append_as_leader(record_kind kind, bytes_view payload);
   void on_append(const message& in);
   void append_records(const message& in);
@@ -415,14 +415,14 @@ class core {
   void follow_commit();
   void commit_to(index_t index);
 
-  // --- detail/core_leader_checks.hpp
+  // --- detail/core/leader_checks.hpp
   bool accept_leader(const message& in);
   bool agrees_with_commit(const message& in, const position& theirs);
   void refuse_leader(const message& in, std::string why);
   [[nodiscard]] bool chain_differs(const position& theirs) const;
   bool same_history(const position& theirs, bytes_view first_members = {});
 
-  // --- detail/core_reads.hpp
+  // --- detail/core/reads.hpp
   void broadcast_heartbeat();
   void on_heartbeat(const message& in);
   void on_heartbeat_response(const message& in);
@@ -435,7 +435,7 @@ class core {
   void on_read_response(const message& in);
   void refuse_reads();
 
-  // --- detail/core_members.hpp
+  // --- detail/core/members.hpp
   bool may_change_members(std::error_code& ec, change_error& why);
   [[nodiscard]] bool must_delay_change() const;
   void append_configuration(configuration config);
@@ -444,15 +444,15 @@ class core {
   [[nodiscard]] bool needs_payloads(const peer& witness) const;
   [[nodiscard]] index_t durable_at_full_voters();
 
-  // --- detail/core_transfer.hpp
+  // --- detail/core/transfer.hpp
   void send_timeout_now_if_ready(const peer& to);
   void hand_over();
   void on_timeout_now(const message& in);
 
-  // --- detail/core_snapshots.hpp
+  // --- detail/core/snapshots.hpp
   void on_snapshot_offer(const message& in);
 
-  // --- detail/core_state.hpp
+  // --- detail/core/state.hpp
   peer* find_peer(node_id id);
   void refresh_log_end();
   [[nodiscard]] term_t term_at(index_t index);
@@ -493,12 +493,12 @@ class core {
 
 }  // namespace lockstep::raft
 
-#include "lockstep/raft/detail/core_election.hpp"
-#include "lockstep/raft/detail/core_inputs.hpp"
-#include "lockstep/raft/detail/core_leader_checks.hpp"
-#include "lockstep/raft/detail/core_members.hpp"
-#include "lockstep/raft/detail/core_reads.hpp"
-#include "lockstep/raft/detail/core_replication.hpp"
-#include "lockstep/raft/detail/core_snapshots.hpp"
-#include "lockstep/raft/detail/core_state.hpp"
-#include "lockstep/raft/detail/core_transfer.hpp"
+#include "lockstep/raft/detail/core/election.hpp"
+#include "lockstep/raft/detail/core/inputs.hpp"
+#include "lockstep/raft/detail/core/leader_checks.hpp"
+#include "lockstep/raft/detail/core/members.hpp"
+#include "lockstep/raft/detail/core/reads.hpp"
+#include "lockstep/raft/detail/core/replication.hpp"
+#include "lockstep/raft/detail/core/snapshots.hpp"
+#include "lockstep/raft/detail/core/state.hpp"
+#include "lockstep/raft/detail/core/transfer.hpp"

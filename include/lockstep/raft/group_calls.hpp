@@ -20,7 +20,8 @@
 //   L+8 operator         an operator_request (base/values.hpp)  the result of its method
 //   L+9 operator_backup  an operator_request                    a stream of items
 //
-// L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of raft/detail/service_shape.hpp.
+// L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of
+// raft/detail/service/service_shape.hpp.
 //
 // An item of a watch is one or more of these. A text is its length u32 and that many bytes.
 //   | 0 u8 | index u64 | topic (text) | body (text) |   a change; all changes of record `index` are in the same item

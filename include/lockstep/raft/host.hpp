@@ -28,7 +28,7 @@
 
 #include "lockstep/async/run_on.hpp"
 #include "lockstep/mux/multiplexer.hpp"
-#include "lockstep/raft/detail/host_thread.hpp"
+#include "lockstep/raft/detail/host/thread.hpp"
 #include "lockstep/raft/host_options.hpp"
 #include "lockstep/raft/operators.hpp"
 #include "lockstep/rpc/server.hpp"
@@ -96,7 +96,7 @@ class basic_host_base {
   }
   [[nodiscard]] mux::multiplexer_options connection_options();
 
-  // detail/host_operators.hpp
+  // detail/host/operators.hpp
   awaitable<void> answer_operator(const operator_options& rules, const rpc_request& in, rpc_reply& out);
   awaitable<void> send_backup(const operator_options& rules, const rpc_request& in, rpc_item_writer& out);
   awaitable<void> operate(group_number group, const typename detail::host_thread<Env>::work& use);
@@ -174,5 +174,5 @@ using host = basic_host<real::env, Machine>;
 
 }  // namespace lockstep::raft
 
-#include "lockstep/raft/detail/host_impl.hpp"
-#include "lockstep/raft/detail/host_operators.hpp"
+#include "lockstep/raft/detail/host/host_impl.hpp"
+#include "lockstep/raft/detail/host/operators.hpp"

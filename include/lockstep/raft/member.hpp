@@ -19,9 +19,9 @@
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/client.hpp"
 #include "lockstep/raft/command_session.hpp"
-#include "lockstep/raft/detail/member_leading.hpp"
-#include "lockstep/raft/detail/member_watcher.hpp"
-#include "lockstep/raft/detail/operator_answers.hpp"
+#include "lockstep/raft/detail/member/leading.hpp"
+#include "lockstep/raft/detail/member/operator_answers.hpp"
+#include "lockstep/raft/detail/member/watcher.hpp"
 #include "lockstep/raft/feed_watch.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/node.hpp"
@@ -267,4 +267,4 @@ using member = basic_member<real::env, Machine>;
 template <lockstep::environment Env>
 inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_member_base<Env>> = true;
 
-#include "lockstep/raft/detail/member_impl.hpp"
+#include "lockstep/raft/detail/member/member_impl.hpp"

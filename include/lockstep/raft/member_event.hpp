@@ -25,5 +25,5 @@ std::string metrics_text(const node_status& status, std::size_t sessions, const 
 }  // namespace lockstep::raft
 
 #ifndef LOCKSTEP_SEPARATE_COMPILATION
-#include "lockstep/raft/detail/member_event_impl.hpp"
+#include "lockstep/raft/detail/member/member_event_impl.hpp"
 #endif

@@ -24,13 +24,13 @@
 // - A command that is proposed again may be applied twice. raft/sessions.hpp prevents that.
 // - Without read_barrier(), a read of the state machine may be stale.
 //
-// To follow a proposal through the code, read raft/detail/node_replication.hpp.
+// To follow a proposal through the code, read raft/detail/node/replication.hpp.
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/env/vitals.hpp"
-#include "lockstep/raft/detail/node_repair.hpp"
+#include "lockstep/raft/detail/node/repair.hpp"
 #include "lockstep/raft/member_change.hpp"
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/node_status.hpp"
@@ -191,20 +191,20 @@ class node_engine : lockstep::detail::core_host<effects> {
   friend awaitable<void> open_node(node_engine<E>& unopened);
   friend class member_leading<Env>;
 
-  // node_lifetime.hpp
+  // node/lifetime.hpp
   awaitable<void> open_directory();
   awaitable<void> load();
   awaitable<void> end_refill();
   void on_stop() override;
   awaitable<void> release() override;
 
-  // node_replication.hpp
+  // node/replication.hpp
   [[nodiscard]] std::error_code check_room(bytes_view command) const;
   [[nodiscard]] std::error_code step_proposal(bytes_view command);
   void perform(const effects& decided) override;
   void append(const effects& decided, step_result& result);
 
-  // node_steps.hpp
+  // node/steps.hpp
   [[nodiscard]] instant deadline() const override;
   const effects& tick() override;
   void hand_over_if_slow();
@@ -215,10 +215,10 @@ class node_engine : lockstep::detail::core_host<effects> {
   void on_append_error(const effects& decided, const step_result& result);
   void adopt(const record_batch& records, const step_result& result);
 
-  // node_calls.hpp
+  // node/calls.hpp
   [[nodiscard]] node_id successor(std::size_t attempt) const;
 
-  // node_membership.hpp
+  // node/membership.hpp
   using change_input = std::function<const effects&(std::error_code& refused)>;
   awaitable<std::error_code> change_one(change wanted, duration limit, change_error& why);
   awaitable<std::error_code> reconfigure(change_input input, duration limit, const change_error& why);
@@ -289,8 +289,8 @@ extern template class detail::node_engine<real::env>;
 template <lockstep::environment Env>
 inline constexpr bool lockstep::recycles_frames<lockstep::raft::detail::node_engine<Env>> = true;
 
-#include "lockstep/raft/detail/node_calls.hpp"
-#include "lockstep/raft/detail/node_lifetime.hpp"
-#include "lockstep/raft/detail/node_membership.hpp"
-#include "lockstep/raft/detail/node_replication.hpp"
-#include "lockstep/raft/detail/node_steps.hpp"
+#include "lockstep/raft/detail/node/calls.hpp"
+#include "lockstep/raft/detail/node/lifetime.hpp"
+#include "lockstep/raft/detail/node/membership.hpp"
+#include "lockstep/raft/detail/node/replication.hpp"
+#include "lockstep/raft/detail/node/steps.hpp"

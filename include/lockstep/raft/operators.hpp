@@ -7,7 +7,7 @@
 // A host has basic_host::serve_operators(). raft/group_calls.hpp has the methods.
 #pragma once
 
-#include "lockstep/raft/detail/operator_answers.hpp"
+#include "lockstep/raft/detail/member/operator_answers.hpp"
 
 #include <functional>
 #include <memory>

@@ -46,7 +46,7 @@
 
 #include "lockstep/raft/cluster.hpp"
 #include "lockstep/raft/cow_map.hpp"
-#include "lockstep/raft/detail/service_machine.hpp"
+#include "lockstep/raft/detail/service/machine.hpp"
 #include "lockstep/raft/heal.hpp"
 #include "lockstep/raft/service_client.hpp"
 #include "lockstep/raft/service_context.hpp"

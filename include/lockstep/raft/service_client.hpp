@@ -5,8 +5,8 @@
 
 #include "lockstep/raft/client.hpp"
 #include "lockstep/raft/cluster.hpp"
-#include "lockstep/raft/detail/service_calls.hpp"
-#include "lockstep/raft/detail/service_requests.hpp"
+#include "lockstep/raft/detail/service/calls.hpp"
+#include "lockstep/raft/detail/service/requests.hpp"
 
 #include <memory>
 #include <optional>

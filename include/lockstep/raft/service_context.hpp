@@ -3,7 +3,7 @@
 
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/change_feed.hpp"
-#include "lockstep/raft/detail/service_rules.hpp"
+#include "lockstep/raft/detail/service/rules.hpp"
 #include "lockstep/raft/session_command.hpp"
 
 #include <chrono>

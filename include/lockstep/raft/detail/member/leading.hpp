@@ -1,0 +1,210 @@
+// member_leading: the decisions that a member makes only as the leader. It writes the records that no client asks for,
+// ticks and upgrades, and refuses the requests that must not enter the log.
+//
+// This is the one gate for new kinds of records: each member announces what it knows, and the leader uses a feature
+// once all of them have announced it. An announcement is `features` and a line feed, then a service's shape, if any.
+#pragma once
+
+#include "lockstep/raft/detail/service/rules.hpp"
+#include "lockstep/raft/group_calls.hpp"
+#include "lockstep/raft/leader_route.hpp"
+#include "lockstep/raft/node.hpp"
+#include "lockstep/raft/session_table.hpp"
+
+#include <functional>
+#include <string>
+#include <tuple>
+
+namespace lockstep::raft::detail {
+
+/// A member's view of its sessions<Machine>.
+struct sessions_access {
+  const session_table* table = nullptr;
+  std::function<std::optional<std::uint64_t>(std::uint64_t now_ns)> next_expiry_ns;
+  service_rules* service = nullptr;  ///< null unless the machine is a service's
+};
+
+template <environment Env>
+class member_leading {
+ public:
+  member_leading(node_engine<Env>& node, sessions_access sessions, std::uint32_t max_sessions,
+                 std::uint32_t max_response_bytes);
+
+  /// Call it after each change of the node. Starts the writing of a record in `tasks` if one is due.
+  /// @return when to call it again even if nothing changes.
+  time_point look(task_group& tasks);
+
+  /// Whether this node leads, and has applied all records of earlier terms.
+  [[nodiscard]] bool is_established() const {
+    return node_.node_.leads() && node_.applier_.applied().epoch == node_.core().term() && has_state();
+  }
+  [[nodiscard]] bool has_stopped() const noexcept { return node_.node_.stopped(); }
+  /// Whether the state machine may be read.
+  [[nodiscard]] bool has_state() const noexcept {
+    return node_.applier_.is_usable() && !has_stopped() && !node_.node_.options.witness;
+  }
+  /// Whether admit() and allowed() may be used. If not, wait for a change of the node.
+  [[nodiscard]] bool is_ready();
+
+  /// Decides whether a client's session_request may enter the log, and may replace it by a view of `rewritten`.
+  /// @return false, with the reason in `refusal`.
+  bool admit(bytes_view& request, byte_buffer& rewritten, group_answer& refusal);
+  /// The requests that a service's clients may send. Empty if the machine is no service.
+  [[nodiscard]] std::string allowed() const { return sessions_.service ? plan_.allowed.text() : std::string(); }
+  [[nodiscard]] const std::string& blocked() const noexcept { return plan_.blocked; }
+  [[nodiscard]] std::size_t max_command_bytes() const noexcept {
+    return node_.node_.options.log.max_payload_bytes - timestamp_bytes;
+  }
+
+ private:
+  /// 1: own limits of sessions, ticks and upgrades. A later release adds words, separated by spaces.
+  static constexpr std::string_view features = "1";
+
+  void plan_if_changed();
+  [[nodiscard]] std::optional<std::uint64_t> next_deadline_ns(std::uint64_t now_ns) const;
+  awaitable<void> write(std::string record);
+
+  node_engine<Env>& node_;
+  const sessions_access sessions_;
+  const std::uint32_t max_sessions_;
+  const std::uint32_t max_response_bytes_;
+
+  std::tuple<term_t, index_t, std::uint64_t, std::uint64_t> planned_for_;  // term, members, announcements, writes
+  bool all_have_features_ = false;
+  shape_plan plan_;
+  bool allows_all_ = false;
+
+  bool is_writing_ = false;
+  std::uint64_t writes_ = 0;
+  time_point write_again_at_{};
+};
+
+template <environment Env>
+member_leading<Env>::member_leading(node_engine<Env>& node, sessions_access sessions, std::uint32_t max_sessions,
+                                    std::uint32_t max_response_bytes)
+    : node_(node),
+      sessions_(std::move(sessions)),
+      max_sessions_(max_sessions),
+      max_response_bytes_(max_response_bytes) {
+  node_.node_.checks.announce(std::string(features) + "\n" +
+                              (sessions_.service ? sessions_.service->own().text() : ""));
+}
+
+template <environment Env>
+void member_leading<Env>::plan_if_changed() {
+  const divergence_check& reports = node_.node_.checks;
+  const auto now = std::tuple(node_.core().term(), node_.core().members_index(), reports.announcements(), writes_);
+  if (std::exchange(planned_for_, now) == now) return;
+  const configuration& members = node_.core().members();
+  std::vector<std::pair<node_id, std::string>> shapes;
+  bool are_all_connected = true;
+  bool is_one_older = false;
+  members.for_each_member([&](node_id id) {
+    if (id == node_.node_.id() || members.witnesses.contains(id)) return;
+    const std::string* const said = reports.announcement_of(id);
+    if (said) shapes.emplace_back(id, said->substr(said->find('\n') + 1));
+    are_all_connected = are_all_connected && said;
+    is_one_older = is_one_older || (!said && node_.connected(id));
+  });
+  all_have_features_ = are_all_connected;
+  const service_rules* const service = sessions_.service;
+  if (!service) return;
+  // A new group need not wait for a founder that is down. If that one does not fit, it stops at the first record.
+  const bool is_new = sessions_.table->time_ns() == 0;
+  plan_ = plan_shapes(service->own(), service->agreed(), shapes, are_all_connected || (is_new && !is_one_older));
+  service->retire_in(plan_.allowed);
+  allows_all_ = plan_.allowed.text(with_names::no) == service->own().text(with_names::no);
+}
+
+template <environment Env>
+bool member_leading<Env>::is_ready() {
+  if (!sessions_.service) return true;
+  if (!is_established()) return false;
+  plan_if_changed();
+  return plan_.next.empty();
+}
+
+// --- records of the leader
+
+template <environment Env>
+time_point member_leading<Env>::look(task_group& tasks) {
+  node_context<Env>& context = node_.node_;
+  context.needs_reports = sessions_.table->has_own_limits();
+  if (is_writing_ || !is_established()) return time_point::max();
+  plan_if_changed();
+  const time_point now = context.env.now();
+  time_point due = write_again_at_;
+  if (plan_.next.empty()) {
+    if (sessions_.table->time_ns() == 0) return time_point::max();  // the first record starts the clock
+    const std::uint64_t now_ns = context.clock.time_at(now);
+    const std::optional<std::uint64_t> deadline_ns = next_deadline_ns(now_ns);
+    if (!deadline_ns) return time_point::max();
+    constexpr std::uint64_t longest_wait_ns = std::uint64_t{1} << 56;
+    const std::uint64_t left_ns = *deadline_ns - std::min(*deadline_ns, now_ns);
+    due = std::max(due, now + std::chrono::nanoseconds(static_cast<std::int64_t>(std::min(left_ns, longest_wait_ns))));
+  }
+  if (due > now) return due;
+  is_writing_ = true;
+  tasks.spawn(write(plan_.next.empty() ? std::string(tick_request) : std::string(upgrade_request) + plan_.next));
+  return time_point::max();
+}
+
+template <environment Env>
+std::optional<std::uint64_t> member_leading<Env>::next_deadline_ns(std::uint64_t now_ns) const {
+  if (!sessions_.table->has_own_limits() && !all_have_features_) return std::nullopt;
+  const std::optional<std::uint64_t> expiry = sessions_.next_expiry_ns(now_ns);
+  const std::optional<std::uint64_t> timer = sessions_.service ? sessions_.service->next_deadline_ns() : std::nullopt;
+  return expiry && timer ? std::min(expiry, timer) : expiry ? expiry : timer;
+}
+
+template <environment Env>
+awaitable<void> member_leading<Env>::write(std::string record) {
+  using std::chrono::milliseconds;
+  const outcome done = co_await node_.propose(as_bytes(record), duration::max());
+  is_writing_ = false;
+  ++writes_;
+  write_again_at_ = node_.node_.deadline_after(done.ok() ? milliseconds(1) : milliseconds(100));
+  node_.node_.notify_changed();
+}
+
+// --- requests of clients
+
+template <environment Env>
+bool member_leading<Env>::admit(bytes_view& request, byte_buffer& rewritten, group_answer& refusal) {
+  const auto refuse = [&refusal](errc code, std::string why) {
+    refusal.error = code;
+    refusal.text = std::move(why);
+    refusal.is_unsupported = code == errc::remote_failure;
+    return false;
+  };
+  if (const std::optional<bytes_view> command = command_in(request)) {
+    if (!sessions_.service) return true;
+    if (!plan_.blocked.empty()) return refuse(errc::remote_failure, plan_.blocked);
+    std::string why = sessions_.service->why_refused(*command, plan_.allowed, allows_all_);
+    return why.empty() || refuse(errc::remote_failure, std::move(why));
+  }
+  const std::optional<session_request> asked = decode_session_request(request);
+  if (!asked) return refuse(errc::malformed, {});
+  const auto* const open = std::get_if<open_session>(&*asked);
+  if (!open) return true;
+  // A session would make a new group wait for all its founders.
+  if (!plan_.blocked.empty()) return refuse(errc::remote_failure, plan_.blocked);
+
+  if (is_established()) plan_if_changed();
+  open_session granted = *open;
+  if (sessions_.table->has_own_limits() || (is_established() && all_have_features_)) {
+    if (sessions_.table->size() >= max_sessions_) {
+      return refuse(errc::overloaded, "the group has " + std::to_string(max_sessions_) +
+                                          " open sessions, its limit: clients must close() theirs, or let them expire");
+    }
+    granted.limits.max_sessions = own_limits_mark;
+  } else {
+    granted.limits.max_sessions = std::min(std::max(granted.limits.max_sessions, max_sessions_), own_limits_mark - 1);
+  }
+  granted.limits.max_response_bytes = std::max(granted.limits.max_response_bytes, max_response_bytes_);
+  encode_session_request(rewritten, granted);
+  request = rewritten.view();
+  return true;
+}
+
+}  // namespace lockstep::raft::detail

@@ -1,0 +1,47 @@
+// member_watcher: turns the changes of a node's status into events.
+#pragma once
+
+#include "lockstep/raft/member_event.hpp"
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+
+namespace lockstep::raft::detail {
+
+class member_watcher {
+ public:
+  explicit member_watcher(std::function<void(const member_event&)> report) : report_(std::move(report)) {}
+
+  [[nodiscard]] bool is_wanted() const noexcept { return report_ != nullptr; }
+
+  /// Reports what has changed since the last call.
+  /// @param agreed, blocked  of a service: see shape_plan.
+  /// @return when to call it again even if nothing changes.
+  time_point look(const node_status& status, const std::string& agreed, const std::string& blocked, time_point now);
+
+ private:
+  using about = member_event::about;
+
+  time_point look_at_leader(const node_status& status, time_point now);
+  void look_at_peer(const member_status& peer);
+  void report_if_new(about is, std::string& before, const std::string& now) const;
+  void report(about is, bool is_trouble, std::string text) const;
+
+  const std::function<void(const member_event&)> report_;
+  node_id leader_ = 0;
+  term_t term_ = 0;
+  std::optional<time_point> leaderless_since_;
+  bool has_reported_no_leader_ = false;
+  std::map<node_id, std::string> unreachable_;  // with the reason that was reported
+  index_t snapshot_ = 0;
+  bool is_removed_ = false;
+  std::string refused_, trouble_, divergence_, agreed_, blocked_;
+};
+
+}  // namespace lockstep::raft::detail
+
+#ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/raft/detail/member/watcher_impl.hpp"
+#endif

@@ -1,0 +1,129 @@
+// What a Raft node does with frames other than the core's messages, and with a message that the core or the log has
+// rejected. node/replication.hpp has the loops that send and receive.
+#pragma once
+
+#include "lockstep/raft/detail/node/links.hpp"
+
+namespace lockstep::raft::detail {
+
+// An exception ends the connection, and the leader sends the records again on the next one.
+template <environment Env>
+void node_links<Env>::after_message(remote& peer, connection& via, const message& in, const step_result& result) {
+  if (result.read_error) throw std::system_error(*result.read_error);
+  if (!result.refused.empty()) refuse(peer, via, errc::diverged, result.refused);
+  if (in.type == message_type::append) {
+    if (result.append_error) throw std::system_error(*result.append_error);
+    removed_at_ = 0;
+    if (result.bad_records) throw std::system_error(errc::bad_checksum, "records of node " + std::to_string(peer.id));
+  }
+}
+
+// The record of a removal need not reach the removed node, which keeps connecting to the members that it knows.
+template <environment Env>
+void node_links<Env>::tell_if_removed(const remote& peer, connection& via) {
+  if (!node_.leads() || node_.core->progress_of(peer.id) || !node_.members_are_committed() || via.refused()) return;
+  if (via.announced_removal() != node_.core->members_index()) via.announce_removal(node_.core->members_index());
+}
+
+template <environment Env>
+awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via, const frame_view& frame) {
+  if (frame.kind == static_cast<std::uint8_t>(snapshot_frame::chunk)) {
+    const std::optional<snapshot_chunk> chunk = snapshot_chunk::decode(frame);
+    if (!chunk) throw std::system_error(errc::malformed, "snapshot chunk");
+    co_await recipient_.on_chunk(*chunk, via.channel());
+    co_return;
+  }
+  if (frame.kind != static_cast<std::uint8_t>(message_type::snapshot_offer)) co_return peer.snapshot.on_reply(frame);
+
+  const std::optional<snapshot_offer> offer = decode_snapshot_offer(frame);
+  if (!offer || offer->announced.from != peer.id || offer->announced.to != node_.id()) {
+    throw std::system_error(errc::malformed, "snapshot offer");
+  }
+  co_await node_.wait_while_busy();
+  step_result result;
+  node_.receive(result, offer->announced);
+  co_await node_.wait_until_performed(result);
+  if (result.read_error) throw std::system_error(*result.read_error);
+  if (!result.refused.empty()) {
+    refuse(peer, via, errc::diverged, result.refused);
+  } else if (result.offer_accepted) {
+    node_.health.on_snapshot(offer->announced.at.index, node_.env.now());
+    co_await recipient_.accept(*offer, via.channel());
+  } else {
+    co_await recipient_.refuse(*offer, via.channel());
+  }
+}
+
+template <environment Env>
+void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame_view& frame) {
+  const std::string sender = "node " + std::to_string(peer.id);
+  const auto notice = group_notice::decode(frame);
+  if (!notice) throw std::system_error(errc::malformed, "from " + sender);
+  if (notice->code != 0) {
+    last_refusal_ = sender + " has refused this node: " + std::string(notice->why);
+    throw std::system_error(static_cast<errc>(notice->code), last_refusal_);
+  }
+  if (notice->removed != 0) {
+    removed_at_ = notice->removed;
+    node_.notify_changed();
+  }
+  via.on_notice(*notice);
+  if (via.refused()) return;
+  if (!via.is_foreign()) {
+    const bool is_sound = notice->why.empty() || node_.checks.take_report(peer.id, as_bytes(notice->why));
+    if (!is_sound) throw std::system_error(errc::malformed, "the report of " + sender);
+    return node_.notify_changed();
+  }
+  refuse(peer, via, errc::wrong_cluster,
+         sender + " belongs to group " + name_of(notice->group) + ", and node " + std::to_string(node_.id()) +
+             " to group " + name_of(node_.core->group()) +
+             ": they were founded apart, and their data cannot be merged");
+}
+
+// A snapshot can stand in for a damaged record that has been applied. Otherwise the node stops, and so it does if it
+// takes no snapshots: its program may read old records from the log.
+template <environment Env>
+bool node_links<Env>::is_intact(const record_batch& records, const position& before) {
+  lockstep::detail::record_verifier verifier(records, before, records.last());
+  index_t next = before.index + 1;
+  try {
+    for (const record each : records) {
+      verifier.verify(each, node_.log().directory());
+      ++next;
+    }
+  } catch (const std::system_error&) {
+    const bool has_stand_in = next <= node_.storage.commits().last().index && node_.options.snapshot_after_bytes != 0;
+    if (!has_stand_in) node_.driver.fail(std::current_exception());
+    if (has_stand_in && node_.damaged != next) {
+      node_.warn(node_.log().directory() + ": record " + std::to_string(next) +
+                 " is damaged, and a snapshot is sent in its place. Check the disk");
+    }
+    node_.damaged = next;
+    node_.notify_changed();
+    return false;
+  }
+  return true;
+}
+
+// An older release would misread the records or the snapshot. A witness reads neither.
+template <environment Env>
+bool node_links<Env>::may_ship(remote& peer, connection& via) {
+  if (node_.driver.busy() || via.refused()) return false;
+  if (!node_.needs_reports || via.peer_reports() == true || node_.core->members().witnesses.contains(peer.id))
+    return true;
+  if (via.peer_reports() == false) {
+    refuse(peer, via, errc::wrong_version,
+           "node " + std::to_string(peer.id) +
+               " runs lockstep 0.2.0 or older, and its group has been upgraded beyond that: upgrade this node too");
+  }
+  return false;
+}
+
+template <environment Env>
+void node_links<Env>::refuse(remote& peer, connection& via, errc cause, const std::string& why) {
+  peer.trouble = last_refusal_ = why;
+  node_.notify_changed();
+  via.refuse(cause, why);
+}
+
+}  // namespace lockstep::raft::detail

@@ -1,0 +1,335 @@
+// A Raft node: the path of a proposal, in order, from propose() to the state machine.
+//
+//   node      function here     input to the core  effect
+//   leader    propose()         propose()          append the record
+//   leader    ship()            next_append()      send it
+//   follower  receive()         receive()          append the record
+//   both      (the log syncs)   persisted()        the follower acknowledges
+//   leader    receive()         receive()          apply the record; propose() returns
+//
+// core/replication.hpp has the core's side. driver/driver.hpp passes each input to the core and its effects to
+// perform(); its report_durable_records() is the step after a sync.
+#pragma once
+
+#include "lockstep/base/invariants.hpp"
+#include "lockstep/raft/node.hpp"
+
+#include <asio/post.hpp>
+
+#include <array>
+#include <cassert>
+#include <memory>
+
+namespace lockstep::raft::detail {
+
+// --- the leader takes a proposal
+
+template <environment Env>
+awaitable<outcome> node_engine<Env>::propose(bytes_view command, duration limit) {
+  const gate::holder inside(node_.driver.callers());
+  const time_point until = node_.deadline_after(limit);
+  outcome result;
+  result.error = check_room(command);
+  if (result.error) co_return result;
+
+  if (node_.driver.busy()) co_await node_.wait_while_busy(until);
+  result.error = node_.driver.busy() && !node_.stopped() ? make_error_code(errc::overloaded) : step_proposal(command);
+  if (!result.error) {
+    pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
+    while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
+    if (!pending.done()) result.error = errc::timed_out;  // also if the node has stopped: the record is in the log
+  }
+  result.leader = core().leader();
+  co_return result;
+}
+
+template <environment Env>
+std::error_code node_engine<Env>::check_room(bytes_view command) const {
+  const std::size_t bytes = timestamp_bytes + command.size();
+  if (bytes > node_.options.log.max_payload_bytes) return errc::record_too_large;
+  if (!node_.log().has_room_for(log_format::record_bytes(bytes))) return errc::overloaded;
+  return {};
+}
+
+// On success, the command is the last record of the log.
+template <environment Env>
+std::error_code node_engine<Env>::step_proposal(bytes_view command) {
+  std::error_code refused;
+  step_result result;
+  node_.step(result, [&]() -> const effects& { return node_.core->propose(data_record, command, refused); });
+  assert(result.performed || node_.stopped());
+  if (!result.performed) return errc::closed;
+  return result.append_error ? result.append_error->code() : refused;
+}
+
+// --- every step ends here
+
+// An exception from here stops the node.
+template <environment Env>
+void node_engine<Env>::perform(const effects& decided) {
+  step_result unused;
+  step_result* const wanted = node_.take_result();
+  step_result& result = wanted ? *wanted : unused;
+  stop_if_broken(decided);
+  applier_.release_reads(decided.reads);
+  applier_.apply_up_to(decided.apply);
+  append(decided, result);
+  result.performed = true;
+  result.offer_accepted = decided.offer_accepted;
+  if (!decided.refused.empty()) result.refused = decided.refused;
+  if (result.append_error) return on_append_error(decided, result);
+
+  for (const message& each : decided.send) links_.send(each);
+  if (!decided.append.empty()) adopt(decided.append, result);
+  if (checks_invariants && !result.bad_records) {
+    if (const std::string broken = core().broken_rule(); !broken.empty())
+      throw std::system_error(errc::diverged, broken);
+  }
+}
+
+// Stages the records. The log makes them durable in the background.
+template <environment Env>
+void node_engine<Env>::append(const effects& decided, step_result& result) {
+  if (decided.append.empty() && decided.append_own.empty()) return;
+  if (!node_.log_waits()) node_.health.log_moved(node_.env.now());
+  try {
+    if (node_.options.witness) {
+      for (const record each : decided.append) (void)log().append(each.epoch, each.payload, each.kind);
+    } else if (!decided.append.empty()) {
+      bytes_view encoded = decided.append.bytes();
+      result.bad_records = log().append_encoded(encoded) != log_codec::record_verdict::ok;
+    }
+    for (const own_record& each : decided.append_own) {
+      if (each.kind == data_record) {
+        const auto timestamp = node_.clock.stamp();
+        const std::array<bytes_view, 2> payload{bytes_view(timestamp), each.payload};
+        (void)log().append(core().term(), payload, each.kind);
+      } else {
+        (void)log().append(core().term(), each.payload, each.kind);
+      }
+    }
+    node_.trouble.clear();
+  } catch (const std::system_error& error) {
+    result.append_error = error;
+  }
+}
+
+// --- the leader ships the record
+
+// After each step, asks the core what `peer` needs next. A full channel suspends this loop, which limits its rate.
+template <environment Env>
+awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
+  while (!node_.stopped()) {
+    if (&peer.connections.front() != &via) {
+      (void)co_await primary_changed_.wait();
+      continue;
+    }
+    if (via.must_announce_group() && !via.refused()) co_await via.announce_group();
+    if (has_records_frame(peer) && !via.refused()) {
+      co_await send_records_frame(peer, via);
+      continue;
+    }
+    const append_plan plan = may_ship(peer, via) ? node_.core->next_append(peer.id) : append_plan();
+    if (plan.send == append_plan::what::nothing) {
+      tell_if_removed(peer, via);
+      (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
+    } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged) {
+      co_await peer.snapshot.send(via.channel(), peer.damaged);
+    } else if (const std::optional<message> out = read_append(peer, plan)) {
+      node_.core->sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
+      const encoded_words words = encode_message(*out);
+      const std::array<bytes_view, 2> parts{words.view(), out->records.bytes()};
+      co_await via.channel().send(static_cast<std::uint8_t>(out->type), parts, frame_flags_of(out->type));
+    }
+  }
+}
+
+/// Copies `records` without their commands. A witness encodes its own records from the copy.
+inline record_batch strip_commands(const record_batch& records) {
+  const auto bytes = std::make_shared<byte_buffer>();
+  position before;
+  for (const record each : records) {
+    const bytes_view payload = each.kind == data_record ? bytes_view() : each.payload;
+    before.index = each.index - 1;
+    std::byte* const to = bytes->extend(log_format::record_bytes(payload.size()));
+    const record_kind kind = each.kind == data_record ? witness_record : each.kind;
+    before = log_codec::encode_record(to, before, each.epoch, kind, {&payload, 1});
+  }
+  return {bytes->view(), records.first(), before.index, bytes};
+}
+
+// Builds the planned message from the log, and advances peer.shipped to its last record. Empty if one is damaged.
+template <environment Env>
+std::optional<message> node_links<Env>::read_append(remote& peer, const append_plan& plan) {
+  basic_append_log<Env>& log = node_.log();
+  if (peer.place.next != plan.next || log.position_at(plan.next - 1) != peer.shipped) {
+    peer.place = {};
+    peer.place.next = plan.next;
+    peer.shipped = *log.position_at(plan.next - 1);
+  }
+  message out;
+  out.type = message_type::append;
+  out.from = node_.id();
+  out.to = peer.id;
+  out.term = node_.core->term();
+  out.commit = plan.commit;
+  out.at = peer.shipped;
+  if (plan.send == append_plan::what::records) {
+    out.records = log.read(peer.place, node_.options.max_batch_bytes, visibility::staged).up_to(plan.last);
+    // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here.
+    if (plan.next <= peer.ever_shipped && !is_intact(out.records, out.at)) {
+      peer.damaged = node_.damaged;
+      return std::nullopt;
+    }
+    peer.ever_shipped = std::max(peer.ever_shipped, out.records.last());
+    if (!plan.payloads) out.records = strip_commands(out.records);
+    for (const record each : out.records) peer.shipped = each.position();
+  }
+  return out;
+}
+
+// --- the follower receives it, and later the leader its acknowledgement
+
+template <environment Env>
+awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
+  for (;;) {
+    co_await this_coro::throw_if_cancelled(true);
+    const frame_view frame = co_await via.channel().receive();
+    co_await this_coro::throw_if_cancelled(false);  // the frame must stay valid until its effects are performed
+    if (frame.kind == group_notice::kind) on_group_notice(peer, via, frame);
+    if (frame.kind == group_notice::kind || via.refused()) continue;
+    if (records_frame::has_kind(frame.kind)) {
+      on_records_frame(peer, frame);
+      continue;
+    }
+    if (node_.storage.may_mend()) {
+      ignore(frame);
+      continue;
+    }
+    peer.last_message = node_.env.now();
+    if (node_.core->leader() == peer.id) last_leader_message_ = peer.last_message;
+    if (is_of_snapshots(frame.kind)) {
+      co_await on_snapshot_frame(peer, via, frame);
+      continue;
+    }
+    std::optional<message> in = decode_message(frame);
+    if (!in || in->from != peer.id || in->to != node_.id()) {
+      throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
+    }
+    if (in->type == message_type::append) {
+      node_.health.on_commit(in->commit, node_.core->applicable(), *peer.last_message);
+    }
+    while (!node_.log().has_room_for(in->records.bytes().size())) co_await node_.log().make_room();
+    // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.
+    if (!peer.connections.front().is_outbound() && !node_.options.connect) in->quiet = false;
+
+    if (node_.driver.busy()) co_await node_.wait_while_busy();
+    step_result result;
+    node_.receive(result, *in);
+    if (!result.performed) co_await node_.wait_until_performed(result);
+    after_message(peer, via, *in, result);
+  }
+}
+
+// A read can fail for a while, for example without memory or file descriptors. That costs only the connection.
+template <environment Env>
+void node_context<Env>::receive(step_result& result, const message& in) {
+  step(result, [&]() -> const effects& {
+    try {
+      return core->receive(in, now());
+    } catch (const std::system_error& error) {
+      if (error.code() == errc::corrupt) throw;
+      result.read_error = error;
+      return core->disconnected(in.from, now());  // also persists a term that the message has begun
+    }
+  });
+}
+
+// --- the follower sends that acknowledgement
+
+/// Whether the term and the vote that `out` reveals are durable. A pre-vote is exempt: its term may never begin.
+inline bool is_backed_by(const hard_state& durable, const message& out) noexcept {
+  if (out.pre) return true;
+  if (out.granted) return out.term == durable.term && out.to == durable.vote;
+  return out.term <= durable.term;
+}
+
+template <environment Env>
+void node_links<Env>::send(const message& out) {
+  if (!is_backed_by(node_.storage.hard().state(), out)) {
+    throw std::system_error(errc::diverged, "the term or vote of an outgoing message is not durable");
+  }
+  const auto found = remotes_.find(out.to);
+  if (found != remotes_.end() && !found->second.connections.empty()) found->second.connections.front().send(out);
+}
+
+// --- both apply the record
+
+template <environment Env>
+awaitable<void> node_applier<Env>::run() {
+  seek(applied_.index + 1);
+  while (!node_.stopped()) {
+    if (node_.checks.must_judge()) judge();
+    if (is_unconfirmed_ && applied_.index <= limit_) confirm_stored();
+    if (node_.must_store_group()) {
+      co_await node_.store_group();
+    } else if (applied_.index < limit_ && !is_torn_ && !is_held_) {
+      apply_batch();
+      if (is_on_disk_) commit_if_due();
+      idle_at_ = node_.deadline_after(node_.check_period());
+      node_.storage.commits().note(applied_, node_.clock.last_ns());
+      node_.notify_changed();
+      node_.index_applied.notify_up_to(applied_.index);
+      co_await asio::post(node_.env.get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
+    } else {
+      check_while_idle();
+      (void)co_await node_.wait_for_change(idle_at_);  // woken by the step that commits a record
+    }
+  }
+}
+
+template <environment Env>
+void node_applier<Env>::apply_batch() {
+  const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
+  const index_t verify_up_to = node_.options.witness ? 0 : node_.storage.last_at_open();
+  lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
+  for (const record each : batch) {
+    if (each.index > limit_) return seek(each.index);
+    verifier.verify(each, node_.log().directory());
+    const bool is_command = each.kind == data_record && !node_.options.witness;
+    const std::optional<std::uint64_t> time_ns = is_command ? timestamp_of(each.payload) : std::nullopt;
+    if (time_ns && node_.checks.ends_period(*time_ns)) {
+      make_checkpoint();
+      node_.checks.end_period();
+      if (is_held_) return seek(each.index);
+    }
+    apply(each, time_ns);
+  }
+}
+
+template <environment Env>
+void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> time_ns) {
+  result_.clear();
+  if (time_ns) {
+    entry command;
+    command.at = next.position();
+    command.time_ns = *time_ns;
+    command.payload = next.payload.subspan(timestamp_bytes);
+    try {
+      const any_machine::fingerprint made = machine_->apply(command, result_);
+      node_.checks.add_result(next.index, *time_ns, made.format, made.of_result);
+    } catch (...) {
+      is_torn_ = true;  // the state may be half changed, and must reach no reader and no snapshot
+      fail_at(next.index);
+    }
+    has_state_ = true;
+  } else if (next.kind == config_record) {
+    if (auto config = decode_configuration(next.payload)) members_ = std::move(*config);
+  }
+  applied_ = next.position();
+  applied_bytes_ += next.payload.size();
+  machine_->on_applied(next.index);
+  proposals_.complete(applied_, result_.view());
+}
+
+}  // namespace lockstep::raft::detail

@@ -1,0 +1,284 @@
+// node_snapshots: takes snapshots and compacts the log, and installs the snapshots that a leader has sent.
+// node/snapshot_transfer.hpp moves them between nodes.
+//
+// The snapshot of a state on disk holds only a placeholder, except while a member needs the whole state.
+#pragma once
+
+#include "lockstep/raft/detail/node/applier.hpp"
+
+#include <algorithm>
+
+namespace lockstep::raft::detail {
+
+template <environment Env>
+class node_snapshots {
+ public:
+  using store_type = basic_snapshot_store<Env>;
+
+  node_snapshots(node_context<Env>& context, node_applier<Env>& applier)
+      : node_(context), applier_(applier), machine_lock_(applier.machine_lock()) {}
+
+  /// Takes a snapshot whenever one is due, until the node stops.
+  awaitable<void> run();
+  /// Makes a snapshot due, unless one covers `index` already.
+  void request(index_t index) {
+    requested_ = std::max(requested_, index);
+    node_.notify_changed();
+  }
+  [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
+
+  /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
+  bool prepare_sending(index_t index = 0) {
+    if (has_whole_state_ && newest_index_ >= index) return true;
+    if (!lacks_space()) want(content::whole);
+    return false;
+  }
+  /// Whether the disk was too full for a snapshot a moment ago.
+  [[nodiscard]] bool lacks_space() const { return node_.env.now() < lacks_space_until_; }
+  /// The newest snapshot is no longer needed for a transfer.
+  void release_whole() {
+    if (applier_.is_on_disk() && has_whole_state_) want(content::placeholder);
+  }
+
+  /// Makes a snapshot due, because the newest one is damaged.
+  void renew() { want(applier_.is_on_disk() ? content::placeholder : content::whole); }
+  /// Takes a snapshot that was copied into the store, and restores it unless the state is that far already.
+  awaitable<void> adopt(const snapshot_info& copied) {
+    if (applier_.applied().index < copied.id.at.index) co_await restore(copied.id.at.index);
+    newest_index_ = copied.id.at.index;
+    has_whole_state_ = !holds_placeholder(store(), copied);
+    release_whole();
+  }
+
+  /// Brings the state machine to the `newest` snapshot, unless it has stored a later state by itself.
+  awaitable<void> load(const std::optional<snapshot_info>& newest);
+  /// Stores a completely received snapshot, and replaces the state and the log with it. Must not be cancelled.
+  awaitable<void> install(std::unique_ptr<typename store_type::receiver> received);
+
+ private:
+  struct file_sink;
+  struct file_source;
+  enum class content : std::uint8_t { placeholder, whole };
+
+  void want(content next) {
+    if (std::exchange(wanted_, next) != next) node_.notify_changed();
+  }
+  awaitable<void> restore(index_t index);
+  [[nodiscard]] std::uint64_t stagger(std::uint64_t period) const;
+  [[nodiscard]] store_type& store() const noexcept { return node_.storage.snapshots(); }
+  [[nodiscard]] bool is_due() const;
+  awaitable<void> take();
+  awaitable<void> replace_state(const snapshot_info& info);
+
+  node_context<Env>& node_;
+  node_applier<Env>& applier_;
+  index_t newest_index_ = 0;
+  std::uint64_t newest_bytes_ = 0;
+  std::uint64_t applied_bytes_before_ = 0;  // the applier's count at the last snapshot or attempt
+  index_t requested_ = 0;
+  bool is_staggered_ = false;  // a snapshot was taken since the start or the last installation
+  bool has_whole_state_ = true;
+  std::optional<content> wanted_;  // makes a snapshot due
+  time_point lacks_space_until_{};
+  gate& machine_lock_;
+};
+
+// --- taking
+
+/// A proposal takes several turns of the event loop, and each turn may have to wait for this much of a snapshot.
+inline constexpr std::size_t snapshot_bytes_per_turn = 64 << 10;
+
+template <environment Env>
+struct node_snapshots<Env>::file_sink final : snapshot_sink {
+  explicit file_sink(typename store_type::writer& to) : file(to) {}
+  awaitable<void> write(bytes_view bytes) override {
+    bytes_since_yield += bytes.size();
+    return bytes_since_yield < snapshot_bytes_per_turn ? file.write(bytes) : write_and_yield(bytes);
+  }
+  awaitable<void> write_and_yield(bytes_view bytes) {
+    const auto executor = co_await this_coro::executor;
+    while (!bytes.empty()) {
+      const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * snapshot_bytes_per_turn));
+      co_await file.write(piece);
+      co_await asio::post(executor, use_awaitable);
+      bytes = bytes.subspan(piece.size());
+    }
+    bytes_since_yield = 0;
+  }
+  typename store_type::writer& file;
+  std::size_t bytes_since_yield = 0;
+};
+
+template <environment Env>
+bool node_snapshots<Env>::is_due() const {
+  if (newest_index_ < requested_ || wanted_) return true;
+  if (node_.options.snapshot_after_bytes == 0) return false;
+  const std::uint64_t period = std::max(node_.options.snapshot_after_bytes, newest_bytes_);
+  const std::uint64_t applied = applier_.applied_bytes() - applied_bytes_before_;
+  return applied >= period && (is_staggered_ || applied - period >= stagger(period));
+}
+
+// Members that start together would otherwise be due at the same record, and stall the group together.
+template <environment Env>
+std::uint64_t node_snapshots<Env>::stagger(std::uint64_t period) const {
+  std::uint64_t count = 0;
+  std::uint64_t rank = 0;
+  applier_.members().for_each_member([&](node_id id) {
+    ++count;
+    if (id < node_.id()) ++rank;
+  });
+  return count == 0 ? 0 : period / (2 * count) * rank;
+}
+
+template <environment Env>
+awaitable<void> node_snapshots<Env>::run() {
+  while (!node_.stopped()) {
+    if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
+      (void)co_await node_.wait_for_change();
+      continue;
+    }
+    try {
+      co_await take();
+    } catch (const std::system_error& error) {
+      // A full disk only postpones the snapshot and the compaction until the next snapshot is due.
+      if (!is_disk_full(error.code()) || store().failure() || node_.log().failure()) throw;
+      lacks_space_until_ = node_.env.now() + std::chrono::seconds(1);
+    }
+    node_.notify_changed();
+  }
+}
+
+template <environment Env>
+awaitable<void> node_snapshots<Env>::take() {
+  const gate::holder locked(machine_lock_);
+  applied_bytes_before_ = applier_.applied_bytes();
+  requested_ = 0;
+  is_staggered_ = true;
+  const bool is_whole = std::exchange(wanted_, std::nullopt) == content::whole || !applier_.is_on_disk();
+  has_whole_state_ = has_whole_state_ && is_whole;
+  const position at = applier_.applied();
+  retention kept;
+  kept.max_bytes = std::max<std::uint64_t>(node_.options.keep_log_bytes, 1);
+  {
+    const auto writer = store().begin(at, applier_.members(), node_.core->group_is_certain() ? node_.core->group() : 0);
+    file_sink to(*writer);
+    if (!is_whole) {
+      co_await applier_.store();
+      co_await to.write(as_bytes(snapshot_format::placeholder));
+    } else if (!node_.options.witness) {
+      co_await applier_.save(to);
+    }
+    // open() takes a log that ends before the snapshot for an interrupted installation. With the watermark synced,
+    // a damaged log cannot look like that.
+    co_await node_.log().sync_watermark();
+    const snapshot_info written = co_await writer->finish();
+    newest_bytes_ = written.state_bytes;
+    has_whole_state_ = is_whole;
+    if (is_whole) applier_.note_state_bytes(written.state_bytes);
+    if (is_whole && wanted_ == content::whole) wanted_.reset();
+  }
+  newest_index_ = at.index;
+  co_await store().remove_older(1);
+  (void)co_await node_.log().apply_retention(kept, at.index);
+}
+
+// --- restoring and installing
+
+// Yields now and then, so that the node answers heartbeats while the state machine reads a big state.
+template <environment Env>
+struct node_snapshots<Env>::file_source final : snapshot_source {
+  explicit file_source(typename store_type::reader& from) : file(from) {}
+  awaitable<std::size_t> read(mutable_bytes into) override {
+    constexpr std::size_t yield_after_bytes = 256 << 10;
+    if (bytes_since_yield >= yield_after_bytes) {
+      bytes_since_yield = 0;
+      const auto executor = co_await this_coro::executor;
+      co_await asio::post(executor, use_awaitable);
+    }
+    const std::size_t count = file.read(into);
+    bytes_since_yield += count;
+    co_return count;
+  }
+  typename store_type::reader& file;
+  std::size_t bytes_since_yield = 0;
+};
+
+template <environment Env>
+awaitable<void> node_snapshots<Env>::load(const std::optional<snapshot_info>& newest) {
+  const bool has_resumed = applier_.resume(newest);
+  if (!newest) co_return;
+  newest_index_ = newest->id.at.index;
+  has_whole_state_ = !holds_placeholder(store(), *newest);
+  if (!has_resumed && !has_whole_state_) {
+    throw std::system_error(errc::corrupt, "the state machine no longer has the state that it stored at record " +
+                                               std::to_string(newest_index_) + ", and " + store().directory() +
+                                               " has no copy of it");
+  }
+  if (!has_resumed) co_await restore(newest_index_);
+  release_whole();
+}
+
+template <environment Env>
+awaitable<void> node_snapshots<Env>::restore(index_t index) {
+  const auto reader = store().read(index);
+  file_source from(*reader);
+  const auto explain = [&](const std::exception& error) {
+    return "cannot restore " + file_paths::join(store().directory(), log_files::numbered(index, ".snap")) + ": " +
+           error.what();
+  };
+  try {
+    co_await applier_.restore(from, reader->info());
+  } catch (const apply_failed& error) {
+    throw apply_failed(index, explain(error));
+  } catch (const std::system_error& error) {
+    if (error.code() != errc::malformed && error.code() != errc::truncated) throw;
+    throw lockstep::detail::worded_error(error.code(), explain(error));
+  }
+  applied_bytes_before_ = applier_.applied_bytes();
+  newest_index_ = index;
+  newest_bytes_ = reader->info().state_bytes;
+  is_staggered_ = false;
+  has_whole_state_ = true;
+}
+
+// The snapshot is durable before the log is reset (D1, D3). After a crash or a stop in between, open() resets the log.
+template <environment Env>
+awaitable<void> node_snapshots<Env>::install(std::unique_ptr<typename store_type::receiver> received) {
+  if (const group_id group = received->group(); node_.is_other_group(group)) {
+    throw std::system_error(errc::wrong_cluster, "a snapshot of group " + name_of(group) +
+                                                     " was sent to this node of group " + name_of(node_.core->group()));
+  }
+  const snapshot_info info = co_await received->finish();
+  const auto is_idle = [this] { return machine_lock_.empty() && !node_.driver.busy(); };
+  const std::error_code closed = co_await node_.driver.wait_until(is_idle);
+  if (closed) throw std::system_error(closed);
+  if (!node_.core->needs_snapshot(info.id.at)) co_return;
+  try {
+    co_await replace_state(info);
+  } catch (...) {
+    node_.driver.fail(std::current_exception());
+    throw;
+  }
+  node_.index_applied.notify_up_to(info.id.at.index);
+  co_await store().remove_older(1);
+  release_whole();
+}
+
+template <environment Env>
+awaitable<void> node_snapshots<Env>::replace_state(const snapshot_info& info) {
+  const gate::holder locked(machine_lock_);
+  node_.driver.pause();
+  co_await restore(info.id.at.index);
+  node_.trouble.clear();
+  applier_.abandon_proposals_after(0);
+  const std::function<awaitable<void>()> reset_log = [&] { return node_.log().reset(info.id.at); };
+  co_await node_.retry_while_disk_full(reset_log);
+  // The core must learn of the new log before any other input. resume() runs this step.
+  node_.driver.post_first([&] {
+    node_.driver.step(
+        [&]() -> const effects& { return node_.core->installed(info.id.at, info.config, node_.now(), info.group); });
+  });
+  node_.driver.resume();
+}
+
+}  // namespace lockstep::raft::detail

@@ -1,0 +1,90 @@
+// How a Raft node works with a state on disk (stored_machine). The machine stores this mark with each commit:
+//
+//   | "LOCKMRK1" | position of the last applied record | group u32 | the state's size as last seen, u64 | configuration
+//   |
+#pragma once
+
+#include "lockstep/base/fields.hpp"
+#include "lockstep/raft/detail/node/applier.hpp"
+
+namespace lockstep::raft::detail {
+
+inline constexpr std::uint64_t mark_magic = 0x314b524d'4b434f4c;
+
+template <environment Env>
+void node_applier<Env>::commit() {
+  mark_.clear();
+  field_writer(mark_)
+      .number(mark_magic)
+      .at(applied_)
+      .number(node_.storage.hard().identity().group)
+      .number(state_bytes_);
+  encode_configuration(mark_, members_);
+  mark_bytes_ = machine_->commit(as_text(mark_.view()));
+  committed_ = applied_.index;
+}
+
+// Thousands of sessions make the mark large. Batches are then joined, so that it costs a record at most 1 KiB.
+template <environment Env>
+void node_applier<Env>::commit_if_due() {
+  constexpr std::size_t free_kib = 64;
+  if (applied_.index != committed_ && (mark_bytes_ >> 10) <= free_kib + applied_.index - committed_) commit();
+}
+
+template <environment Env>
+awaitable<void> node_applier<Env>::store() {
+  if (committed_ != applied_.index) commit();
+  return machine_->sync();
+}
+
+template <environment Env>
+bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
+  const std::optional<std::string> mark = node_.options.witness ? std::nullopt : machine_->stored();
+  is_on_disk_ = mark.has_value();
+  if (!mark || mark->empty()) return false;
+  field_reader from(as_bytes(*mark));
+  const bool is_mark = from.number<std::uint64_t>() == mark_magic;
+  const position at = from.at();
+  stored_group_ = from.number<group_id>();
+  const auto state_bytes = from.number<std::uint64_t>();
+  std::optional<configuration> members = decode_configuration(from.rest());
+  if (!is_mark || !members)
+    throw std::system_error(errc::malformed, "stored() has not returned what commit() was given");
+  if (newest && at.index < newest->id.at.index) return false;
+  applied_ = at;
+  committed_ = at.index;
+  members_ = std::move(*members);
+  state_bytes_ = state_bytes;
+  has_state_ = is_unconfirmed_ = true;
+  machine_->on_restored(at.index);
+  return true;
+}
+
+inline std::system_error foreign_state(const std::string& directory, index_t index) {
+  return {errc::diverged, "the state machine has stored its state at record " + std::to_string(index) +
+                              ", which is not in the history of " + directory +
+                              ": the two belong to different nodes, or one was removed or restored alone"};
+}
+
+template <environment Env>
+void node_applier<Env>::check_stored_against_log() {
+  if (!is_unconfirmed_) return;
+  const std::optional<position> logged = node_.log().position_at(applied_.index);
+  const bool was_recovered = node_.storage.was_rebuilt() && node_.core->group() != stored_group_;
+  if (was_recovered && logged && logged->epoch == applied_.epoch) {  // recover_group() has rewritten chain and members
+    applied_ = *logged;
+    members_ = node_.core->members();
+  }
+  // A log that is being rebuilt, or that does not sync each record, gets the missing records from the group.
+  const bool may_lag = node_.storage.was_rebuilt() || node_.options.log.sync != sync_policy::always;
+  if (!may_lag && logged != applied_) throw foreign_state(node_.options.directory, applied_.index);
+}
+
+template <environment Env>
+void node_applier<Env>::confirm_stored() {
+  if (node_.log().position_at(applied_.index) != applied_) throw foreign_state(node_.options.directory, applied_.index);
+  is_unconfirmed_ = false;
+  node_.wake_callers();
+}
+
+}  // namespace lockstep::raft::detail

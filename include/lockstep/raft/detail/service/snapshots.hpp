@@ -1,0 +1,257 @@
+// The snapshots of a service's state that has no snapshot() of its own: its encoding by base/values.hpp, in the shape
+// that the group has agreed on. Fields of the state that are a cow_map are written and read in pieces.
+#pragma once
+
+#include "lockstep/raft/cow_map.hpp"
+#include "lockstep/raft/detail/service/shape_of.hpp"
+#include "lockstep/raft/state_machine.hpp"
+
+#include <algorithm>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <stdexcept>
+
+namespace lockstep::raft::detail {
+
+inline constexpr std::size_t snapshot_piece = std::size_t{64} << 10;
+
+template <class T>
+inline constexpr bool is_cow_map = false;
+template <class Key, class Value, class Compare>
+inline constexpr bool is_cow_map<cow_map<Key, Value, Compare>> = true;
+
+template <class State>
+concept is_made_of_fields = lockstep::detail::value_aggregate<State> && !lockstep::detail::value_converted<State> &&
+                            !lockstep::detail::value_container<State>;
+
+/// Calls `visit(field, its number)` for each field of an aggregate.
+template <class State, class Visit>
+void for_each_field(State& state, Visit visit) {
+  [[maybe_unused]] std::size_t number = 0;
+  std::apply([&](auto&... each) { (visit(each, number++), ...); }, lockstep::detail::tie_fields(state));
+}
+
+inline void require_fit(narrowed result) {
+  if (result != narrowed::invalid) return;
+  throw std::runtime_error("the state holds an alternative of a variant that not every member has yet");
+}
+
+// --- writing
+
+/// A state at one moment: encoded bytes, between maps that are yet to be encoded.
+class captured_state {
+ public:
+  /// @param as  null: the state's own shape.
+  template <class State>
+  captured_state(const State& state, const shape* as) {
+    if (as) as_ = *as;
+    if constexpr (is_made_of_fields<State>) {
+      for_each_field(state, [this](const auto& field, std::size_t number) {
+        if (!as_ || number < as_->parts.size()) this->add_field(field, number);
+      });
+    } else {
+      write_value(as ? scratch_ : parts_.back().bytes, state);
+      if (as) require_fit(narrow(scratch_.view(), *as, parts_.back().bytes));
+    }
+  }
+  captured_state(const captured_state&) = delete;
+
+  awaitable<void> write(snapshot_sink& to) {
+    for (; !parts_.empty(); parts_.pop_front()) {
+      part& next = parts_.front();
+      for (bool has_more = true; has_more; next.bytes.clear()) {
+        has_more = next.read_more && next.read_more(next.bytes);
+        for (bytes_view rest = next.bytes.view(); !rest.empty();) {
+          const bytes_view piece = rest.first(std::min(rest.size(), 2 * snapshot_piece));
+          co_await to.write(piece);
+          rest = rest.subspan(piece.size());
+        }
+      }
+    }
+  }
+
+ private:
+  struct part {
+    byte_buffer bytes;
+    std::function<bool(byte_buffer&)> read_more;  // appends a piece of the map that follows; false: it was the last
+  };
+
+  template <class Field>
+  void add_field(const Field& field, std::size_t number) {
+    byte_buffer& to = parts_.back().bytes;
+    if constexpr (is_cow_map<Field>) {
+      write_value(to, static_cast<std::uint32_t>(field.size()));
+      parts_.back().read_more = [this, number,
+                                 view = std::make_shared<typename Field::view>(field)](byte_buffer& more) {
+        return view->read([&](const auto& key, const auto& value) {
+          this->append(more, &narrow_entry, number, key, value);
+          return more.size() < snapshot_piece;
+        });
+      };
+      parts_.emplace_back();
+    } else {
+      append(to, &narrow_field, number, field);
+    }
+  }
+
+  template <class... Values>
+  void append(byte_buffer& to, decltype(&narrow_field) narrowing, std::size_t field, const Values&... values) {
+    scratch_.clear();
+    lockstep::detail::value_writer writer(as_ ? scratch_ : to);
+    (writer.write(values), ...);
+    if (as_) require_fit(narrowing(scratch_.view(), *as_, field, to));
+  }
+
+  std::optional<shape> as_;
+  std::deque<part> parts_{1};
+  byte_buffer scratch_;
+};
+
+// --- reading
+
+/// Decodes values from a snapshot, and holds little more than the largest one in memory.
+class snapshot_values {
+ public:
+  /// Takes values off the front of `rest`. @return false if it needs more bytes.
+  using step = std::function<bool(bytes_view& rest)>;
+
+  template <class T>
+  static bool take(bytes_view& rest, T& into) {
+    lockstep::detail::value_reader reader(rest);
+    reader.read(into);
+    if (reader.good()) rest = rest.last(reader.left());
+    return reader.good();
+  }
+
+  template <class Field>
+  static step step_for(Field& field) {
+    if constexpr (is_cow_map<Field>) {
+      return [&field, left = std::optional<std::uint32_t>()](bytes_view& rest) mutable {
+        if (std::uint32_t count = 0; !left && take(rest, count)) {
+          left = count;
+          field.clear();
+        }
+        while (left.value_or(0) != 0 && take_entry(rest, field)) --*left;
+        return left == 0U;
+      };
+    } else {
+      return [&field](bytes_view& rest) { return take(rest, field); };
+    }
+  }
+
+  /// Runs the steps in turn. The snapshot may end before any of them, but not within one.
+  static awaitable<void> read(snapshot_source& from, std::vector<step> steps) {
+    byte_buffer bytes;
+    bool has_ended = false;
+    for (step& next : steps) {
+      if (bytes.empty()) has_ended = co_await read_more(from, bytes, snapshot_piece);
+      if (bytes.empty()) co_return;
+      for (;;) {
+        bytes_view rest = bytes.view();
+        const bool is_done = next(rest);
+        bytes.consume(bytes.size() - rest.size());
+        if (is_done) break;
+        if (has_ended) throw undecodable();
+        has_ended = co_await read_more(from, bytes, std::max(snapshot_piece, 3 * bytes.size()));
+      }
+    }
+    if (bytes.empty()) (void)co_await read_more(from, bytes, 1);
+    if (!bytes.empty()) throw undecodable();
+  }
+
+  /// Appends at least `wanted` bytes. @return true if the source has ended before that.
+  static awaitable<bool> read_more(snapshot_source& from, byte_buffer& to, std::size_t wanted) {
+    for (const std::size_t begin = to.size(); to.size() - begin < wanted;) {
+      const std::size_t before = to.size();
+      const mutable_bytes room(to.extend(snapshot_piece), snapshot_piece);
+      const std::size_t count = co_await from.read(room);
+      to.resize(before + count);
+      if (count == 0) co_return true;
+    }
+    co_return false;
+  }
+
+  static std::system_error undecodable() {
+    return {errc::malformed,
+            "cannot decode the service's state; a program with other fields in it may have written it"};
+  }
+
+ private:
+  template <class Map>
+  static bool take_entry(bytes_view& rest, Map& into) {
+    using key_type = typename Map::key_type;
+    using mapped_type = typename Map::mapped_type;
+    lockstep::detail::value_reader reader(rest);
+    reader.read_new<key_type>([&](key_type&& key) {
+      if (!into.empty() && !into.key_comp()(into.rbegin()->first, key)) throw undecodable();
+      reader.read_new<mapped_type>(
+          [&](mapped_type&& value) { into.emplace_hint(into.end(), std::move(key), std::move(value)); });
+    });
+    if (reader.good()) rest = rest.last(reader.left());
+    return reader.good();
+  }
+};
+
+// A class, because g++ 12 warns about a free coroutine whose State is in an anonymous namespace.
+template <class State>
+struct state_snapshots {
+  static awaitable<void> restore(snapshot_source& from, State& into) {
+    if constexpr (is_made_of_fields<State>) {
+      const auto made = std::make_unique<State>();
+      std::vector<snapshot_values::step> steps;
+      for_each_field(*made, [&steps](auto& field, std::size_t) { steps.push_back(snapshot_values::step_for(field)); });
+      co_await snapshot_values::read(from, std::move(steps));
+      into = std::move(*made);
+    } else {
+      byte_buffer bytes;
+      (void)co_await snapshot_values::read_more(from, bytes, ~std::size_t{0});
+      std::optional<State> made = read_value<State>(bytes.view());
+      if (!made) throw snapshot_values::undecodable();
+      into = std::move(*made);
+    }
+  }
+
+  static awaitable<State> read(snapshot_source& from) {
+    State value{};
+    co_await restore(from, value);
+    co_return value;
+  }
+  static awaitable<void> write(snapshot_sink& to, State value) {
+    captured_state captured(value, nullptr);
+    co_await captured.write(to);
+  }
+};
+
+// --- upgrading
+
+/// Gives the fields that `as` lacks their default values. Encodes only the fields of the state that contain such ones.
+template <class State>
+void reset_new_fields(State& state, const shape& own, const shape& as) {
+  byte_buffer whole;
+  byte_buffer shorter;
+  if constexpr (is_made_of_fields<State>) {
+    const auto defaults = std::make_unique<State>();
+    std::vector<void*> default_fields;
+    for_each_field(*defaults, [&](auto& field, std::size_t) { default_fields.push_back(std::addressof(field)); });
+    for_each_field(state, [&]<class Field>(Field& field, std::size_t number) {
+      Field& fresh = *static_cast<Field*>(default_fields[number]);
+      if (number < as.parts.size()) {
+        if (is_alike(own.parts[number], as.parts[number])) return;
+        whole.clear();
+        shorter.clear();
+        lockstep::detail::value_writer(whole).write(field);
+        require_fit(narrow_field(whole.view(), as, number, shorter));
+        bytes_view rest = shorter.view();
+        if (!snapshot_values::take(rest, fresh)) throw snapshot_values::undecodable();
+      }
+      field = std::move(fresh);
+    });
+  } else {
+    write_value(whole, state);
+    require_fit(narrow(whole.view(), as, shorter));
+    state = read_value<State>(shorter.view()).value();
+  }
+}
+
+}  // namespace lockstep::raft::detail
