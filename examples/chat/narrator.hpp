@@ -3,7 +3,7 @@
 
 #include "chat/log_lines.hpp"
 
-#include <lockstep/election/elector.hpp>
+#include <lockstep/election/node.hpp>
 #include <lockstep/membership/core.hpp>
 #include <lockstep/rpc/mesh.hpp>
 #include <lockstep/rpc/server.hpp>

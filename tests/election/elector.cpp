@@ -1,4 +1,4 @@
-#include "lockstep/election/elector.hpp"
+#include "lockstep/election/node.hpp"
 
 #include "sim_member.hpp"
 
@@ -91,7 +91,7 @@ struct cluster {
   }
 
   std::deque<machine> machines;
-  raft::majority all;
+  quorums::majority all;
   sim::world in{1};
 };
 

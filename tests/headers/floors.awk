@@ -28,6 +28,12 @@ FNR == 1 { here = floor_of(FILENAME) }
     print FILENAME ":" FNR ": floor " here " includes " target " of floor " there
     bad = 1
   }
+  # Only the former path of the elector brings a part of Raft along.
+  is_other_block = there >= 3 && (target !~ /^lockstep\/election\// || target ~ /\/elector\.hpp$/)
+  if (FILENAME ~ /^lockstep\/election\// && FILENAME !~ /\/elector\.hpp$/ && is_other_block) {
+    print FILENAME ":" FNR ": election depends on no other block, but includes " target
+    bad = 1
+  }
 }
 
 /^[ \t]*#[ \t]*include[ \t]*"/ && !/"lockstep[\/.]/ {

@@ -9,7 +9,7 @@
 #include "scenarios.hpp"
 
 #include "lockstep/base/fields.hpp"
-#include "lockstep/election/elector.hpp"
+#include "lockstep/election/node.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/server.hpp"

@@ -2,7 +2,7 @@
 // and leave, a membership node.
 #pragma once
 
-#include "lockstep/election/elector.hpp"
+#include "lockstep/election/node.hpp"
 #include "lockstep/membership/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/server.hpp"
