@@ -2,8 +2,8 @@
 # Creates the checkout's package and the generated one with a private Conan, and builds a consumer of each (see
 # README.md). Only pip uses the network, to get Conan from PyPI. Exits 77 (skipped) where that is not possible.
 set -euo pipefail
-# shellcheck source=registries/tests/support.sh
-. "$(dirname "$0")/../registries/tests/support.sh"
+# shellcheck source=scripts/registries/tests/support.sh
+. "$(dirname "$0")/../scripts/registries/tests/support.sh"
 
 get_conan() {
   step "get Conan"
@@ -69,7 +69,7 @@ check_checkout_recipe() {
 check_generated_recipe() {
   step "the generated recipe, with TLS"
   local build=$scratch/tls recipe=$scratch/index/recipes/lockstep/all
-  python3 -B "$source/registries/generate.py" --owner Example-Owner --archive "$archive" --conan "$scratch/index"
+  python3 -B "$source/scripts/registries/generate.py" --owner Example-Owner --archive "$archive" --conan "$scratch/index"
   conan create "$recipe" --version "$version" --build=missing -s compiler.cppstd=20 -o 'lockstep/*:with_tls=True'
   install_package "$build" -o 'lockstep/*:with_tls=True'
   build_consumer "$build" -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake" -DTLS=ON

@@ -2,8 +2,8 @@
 # Installs the checkout's port and the generated one with a real vcpkg, and builds a consumer of each (see README.md).
 # Only micromamba uses the network, to get vcpkg from conda-forge. Exits 77 (skipped) where that is not possible.
 set -euo pipefail
-# shellcheck source=registries/tests/support.sh
-. "$(dirname "$0")/../registries/tests/support.sh"
+# shellcheck source=scripts/registries/tests/support.sh
+. "$(dirname "$0")/../scripts/registries/tests/support.sh"
 
 owner=Example-Owner
 port=example-owner-lockstep
@@ -16,7 +16,7 @@ check_without_vcpkg() {
   if grep '^Libs' cmake/*.pc.in; then fail "vcpkg rejects a .pc file with Libs in share/pkgconfig"; fi
   grep -qF "\"version\": \"$version\"" vcpkg/ports/lockstep/vcpkg.json || fail "the port's version is not $version"
   command -v python3 >/dev/null || skip "python3 is not installed"
-  python3 -B "$source/registries/generate.py" --owner $owner --archive "$archive" --vcpkg "$VCPKG_ROOT"
+  python3 -B "$source/scripts/registries/generate.py" --owner $owner --archive "$archive" --vcpkg "$VCPKG_ROOT"
 }
 
 # Turns $VCPKG_ROOT, which has the generated port, into a small clone of microsoft/vcpkg that never downloads.

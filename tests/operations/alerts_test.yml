@@ -1,6 +1,6 @@
 # promtool test rules alerts_test.yml: after 40 minutes exactly these alerts fire.
 # "well" is healthy, and "brief" has each fault for less time than its rule waits.
-rule_files: [../../monitoring/lockstep.yml, ../../monitoring/raft.yml, ../../monitoring/live_files.yml]
+rule_files: [../../deploy/monitoring/lockstep.yml, ../../deploy/monitoring/raft.yml, ../../deploy/monitoring/live_files.yml]
 tests:
   - interval: 1m
     input_series:

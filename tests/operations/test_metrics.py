@@ -9,7 +9,7 @@ import page
 from harness import Case, main, shell, until
 from systems import Chat, CityHall, Live, Prkdb, Raft, Sharded
 
-MONITORING = page.SOURCE / "monitoring"
+MONITORING = page.SOURCE / "deploy/monitoring"
 RULES = "".join((MONITORING / f"{name}.yml").read_text() for name in ("lockstep", "raft", "live_files"))
 needs_promtool = unittest.skipUnless(shutil.which("promtool"), "needs promtool")
 

@@ -22,7 +22,7 @@ set_tests_properties(package.debian.clean_root package.debian.image PROPERTIES F
 
 # Debian's Python, which has its python3-yaml.
 find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
-add_test(NAME package.registries COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${PROJECT_SOURCE_DIR}/registries/tests/generate_test.py")
+add_test(NAME package.registries COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${PROJECT_SOURCE_DIR}/scripts/registries/tests/generate_test.py")
 list(APPEND package_tests package.registries package.versions package.conan package.vcpkg package.static_chat)
 
 set_tests_properties(

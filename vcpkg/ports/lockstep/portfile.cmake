@@ -1,5 +1,5 @@
-# Installs the checkout that contains this port. registries/generate.py makes the registry's port from this file: it
-# replaces everything above VCPKG_BUILD_TYPE with the download of a release, and drops the comment lines.
+# Installs the checkout that contains this port. scripts/registries/generate.py makes the registry's port from this
+# file: it replaces everything above VCPKG_BUILD_TYPE with the download of a release, and drops the comment lines.
 get_filename_component(SOURCE_PATH "${CMAKE_CURRENT_LIST_DIR}/../../.." ABSOLUTE)
 if(NOT _VCPKG_EDITABLE)
     message(WARNING "vcpkg's binary cache does not notice edits in ${SOURCE_PATH}. "

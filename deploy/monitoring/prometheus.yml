@@ -1,9 +1,9 @@
-# prometheus --config.file=monitoring/prometheus.yml
+# prometheus --config.file=deploy/monitoring/prometheus.yml
 # Replace the targets with your nodes. The rules select nodes by these job names.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
-rule_files: [lockstep.yml, raft.yml, live_files.yml, ../examples/prkdb/monitoring/alerts.yml]
+rule_files: [lockstep.yml, raft.yml, live_files.yml, ../../examples/prkdb/monitoring/alerts.yml]
 scrape_configs:
   - job_name: lockstep # cityhall, chat_node and sharded_kv with --http
     static_configs:

@@ -2,7 +2,7 @@
 # Shared by conan/check.sh and vcpkg/check.sh. Sets $source, $version and $scratch, and changes into $scratch/checkout:
 # a copy of the checkout that the test may edit. $archive is a release archive of that copy.
 
-source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
 version=$(sed -n 's/^ *VERSION \([0-9][0-9.]*\)$/\1/p' "$source/CMakeLists.txt")
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -33,7 +33,7 @@ run_documented() { # MANUAL COMMAND...
 configure_consumer() { # BUILD [CMAKE ARGUMENT...]
   local build=$1
   shift
-  cmake -G Ninja -S "$source/registries/tests/consumer" -B "$build" -DCMAKE_BUILD_TYPE=Debug "$@"
+  cmake -G Ninja -S "$source/scripts/registries/tests/consumer" -B "$build" -DCMAKE_BUILD_TYPE=Debug "$@"
 }
 
 # Builds the programs of consumer/, which run as part of the build.

@@ -5,4 +5,4 @@
 #error "lockstep::lockstep does not link the package manager's Asio and xxHash"
 #endif
 
-#include "../../../tests/package/consumer/mutants.cpp"
+#include "../../../../tests/package/consumer/mutants.cpp"
