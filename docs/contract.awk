@@ -41,11 +41,6 @@ function print_contract_line(text,    is_block) {
   next
 }
 !in_body && NR > 1 { print (in_block ? " @endcode" : "") }
-# The public calls of a Raft node are declared in its base class, so that class is shown outside `detail`.
-FILENAME ~ /raft\/node\.hpp$/ {
-  sub(/^namespace detail /, "extern \"C++\" ")
-  sub(/public detail::node_engine/, "public node_engine")
-}
 {
   in_body = 1
   print

@@ -14,7 +14,7 @@
 namespace lockstep::members {
 
 /// The base of every raft::node, whatever its state machine.
-using any_node = raft::detail::node_engine<real::env>;
+using any_node = raft::basic_node_base<real::env>;
 
 /// Thread safety: none.
 class registrar {

@@ -148,7 +148,7 @@ class basic_host : public basic_host_base<Env> {
 
  private:
   struct node_and_machine final : detail::hosted_node<Env> {
-    detail::node_engine<Env>& engine() noexcept override { return *node; }
+    basic_node_base<Env>& engine() noexcept override { return *node; }
     std::unique_ptr<Machine> machine;
     std::unique_ptr<node_type> node;
   };

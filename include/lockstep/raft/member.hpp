@@ -136,10 +136,10 @@ class basic_member_base : basic_leader_route<Env> {
     detail::sessions_access sessions;
   };
 
-  basic_member_base(Env& env, member_options with, std::unique_ptr<detail::node_engine<Env>> unopened,
+  basic_member_base(Env& env, member_options with, std::unique_ptr<basic_node_base<Env>> unopened,
                     machine_access machine);
 
-  [[nodiscard]] detail::node_engine<Env>& engine() const noexcept { return *node_; }
+  [[nodiscard]] basic_node_base<Env>& engine() const noexcept { return *node_; }
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
  private:
@@ -176,7 +176,7 @@ class basic_member_base : basic_leader_route<Env> {
 
   const member_options options_;
   const machine_access machine_;
-  const std::unique_ptr<detail::node_engine<Env>> node_;
+  const std::unique_ptr<basic_node_base<Env>> node_;
   detail::member_leading<Env> leading_;
   detail::member_watcher watcher_;
   time_point next_report_{};

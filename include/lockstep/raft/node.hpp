@@ -47,24 +47,31 @@ namespace lockstep::raft {
 template <environment Env, state_machine Machine>
 class basic_node;
 
+template <environment Env>
+class basic_node_base;
+
 namespace detail {
 
 template <environment Env>
 class member_leading;
+template <environment Env>
+awaitable<void> open_node(basic_node_base<Env>& unopened);
+
+}  // namespace detail
 
 /// All calls of basic_node except open(). They do not depend on the state machine's type, so they are compiled once.
 template <environment Env>
-class node_engine : lockstep::detail::core_host<effects> {
+class basic_node_base : lockstep::detail::core_host<effects> {
  public:
   using log_type = basic_append_log<Env>;
   using channel_type = basic_channel<Env>;
-  using log_view = node_log_view<Env>;
+  using log_view = detail::node_log_view<Env>;
   using core_type = raft::core<log_view>;
   using store_type = basic_snapshot_store<Env>;
 
-  node_engine(const node_engine&) = delete;
-  node_engine& operator=(const node_engine&) = delete;
-  virtual ~node_engine();
+  basic_node_base(const basic_node_base&) = delete;
+  basic_node_base& operator=(const basic_node_base&) = delete;
+  virtual ~basic_node_base();
 
   // --- running
 
@@ -184,12 +191,12 @@ class node_engine : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
 
  protected:
-  node_engine(Env& env, node_options options, std::unique_ptr<any_machine> machine);
+  basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine);
 
  private:
   template <environment E>
-  friend awaitable<void> open_node(node_engine<E>& unopened);
-  friend class member_leading<Env>;
+  friend awaitable<void> detail::open_node(basic_node_base<E>& unopened);
+  friend class detail::member_leading<Env>;
 
   // node/lifetime.hpp
   awaitable<void> open_directory();
@@ -202,7 +209,7 @@ class node_engine : lockstep::detail::core_host<effects> {
   [[nodiscard]] std::error_code check_room(bytes_view command) const;
   [[nodiscard]] std::error_code step_proposal(bytes_view command);
   void perform(const effects& decided) override;
-  void append(const effects& decided, step_result& result);
+  void append(const effects& decided, detail::step_result& result);
 
   // node/steps.hpp
   [[nodiscard]] instant deadline() const override;
@@ -212,8 +219,8 @@ class node_engine : lockstep::detail::core_host<effects> {
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> write_and_truncate(const effects& decided);
   void stop_if_broken(const effects& decided);
-  void on_append_error(const effects& decided, const step_result& result);
-  void adopt(const record_batch& records, const step_result& result);
+  void on_append_error(const effects& decided, const detail::step_result& result);
+  void adopt(const record_batch& records, const detail::step_result& result);
 
   // node/calls.hpp
   [[nodiscard]] node_id successor(std::size_t attempt) const;
@@ -230,13 +237,15 @@ class node_engine : lockstep::detail::core_host<effects> {
   [[nodiscard]] std::map<node_id, std::string> listed_elsewhere() const;
   awaitable<void> follow_listed_moves();
 
-  node_context<Env> node_;  // the core, its driver and the files
-  node_applier<Env> applier_;
-  node_snapshots<Env> snapshots_;
-  node_links<Env> links_;
-  node_repair<Env> repair_;
+  detail::node_context<Env> node_;  // the core, its driver and the files
+  detail::node_applier<Env> applier_;
+  detail::node_snapshots<Env> snapshots_;
+  detail::node_links<Env> links_;
+  detail::node_repair<Env> repair_;
   time_point next_hand_over_{};
 };
+
+namespace detail {
 
 // The two halves of basic_node::open(). Only the first depends on the state machine's type.
 template <environment Env, state_machine Machine>
@@ -244,16 +253,19 @@ std::unique_ptr<basic_node<Env, Machine>> unopened_node(Env& env, node_options o
   return std::unique_ptr<basic_node<Env, Machine>>(new basic_node<Env, Machine>(env, std::move(options), machine));
 }
 template <environment Env>
-awaitable<void> open_node(node_engine<Env>& unopened) {
+awaitable<void> open_node(basic_node_base<Env>& unopened) {
   return unopened.open_directory();
 }
 
+template <environment Env>
+using node_engine = basic_node_base<Env>;  // its former name
+
 }  // namespace detail
 
-/// A member of a Raft group. It inherits all calls except open() from the class above.
+/// A member of a Raft group. It inherits all calls except open() from basic_node_base.
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env, state_machine Machine>
-class basic_node : public detail::node_engine<Env> {
+class basic_node : public basic_node_base<Env> {
  public:
   /// Opens or creates the directory. `machine` must be in its initial state, unless it is a stored_machine: the node
   /// applies the committed commands to it again. `env` and `machine` must outlive the node.
@@ -272,8 +284,7 @@ class basic_node : public detail::node_engine<Env> {
   friend std::unique_ptr<basic_node> detail::unopened_node<Env, Machine>(Env&, node_options, Machine&);
 
   basic_node(Env& env, node_options options, Machine& machine)
-      : detail::node_engine<Env>(env, std::move(options), std::make_unique<detail::machine_adaptor<Machine>>(machine)) {
-  }
+      : basic_node_base<Env>(env, std::move(options), std::make_unique<detail::machine_adaptor<Machine>>(machine)) {}
 };
 
 template <state_machine Machine>
@@ -281,13 +292,13 @@ using node = basic_node<real::env, Machine>;
 
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
 extern template class core<detail::node_log_view<real::env>>;
-extern template class detail::node_engine<real::env>;
+extern template class basic_node_base<real::env>;
 #endif
 
 }  // namespace lockstep::raft
 
 template <lockstep::environment Env>
-inline constexpr bool lockstep::recycles_frames<lockstep::raft::detail::node_engine<Env>> = true;
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_node_base<Env>> = true;
 
 #include "lockstep/raft/detail/node/calls.hpp"
 #include "lockstep/raft/detail/node/lifetime.hpp"

@@ -43,7 +43,7 @@ inline operator_request admit_operator(const operator_options& options, const rp
 }
 
 template <environment Env>
-awaitable<void> answer_operator_as_leader(node_engine<Env>& node, const operator_request& asked, duration limit,
+awaitable<void> answer_operator_as_leader(basic_node_base<Env>& node, const operator_request& asked, duration limit,
                                           rpc_reply& out) {
   if (node.core().leader() != node.core().id()) co_return out.fail(refused_not_leader, "this node does not lead");
   group_answer done;
@@ -59,7 +59,7 @@ awaitable<void> answer_operator_as_leader(node_engine<Env>& node, const operator
 
 /// @param not_ready  may be empty.
 template <environment Env>
-awaitable<void> answer_operator(node_engine<Env>& node, const operator_request& asked, duration limit,
+awaitable<void> answer_operator(basic_node_base<Env>& node, const operator_request& asked, duration limit,
                                 const std::function<std::string()>& not_ready, rpc_reply& out) {
   if (asked.method == find_leader_method) {
     write_value(out.body(), group_view_of(node));
@@ -78,13 +78,13 @@ awaitable<void> answer_operator(node_engine<Env>& node, const operator_request& 
 
 /// A backup has every acknowledged command. If this throws, the client tries another member.
 template <environment Env>
-awaitable<void> catch_up_for_backup(node_engine<Env>& node) {
+awaitable<void> catch_up_for_backup(basic_node_base<Env>& node) {
   const std::error_code late = co_await node.read_barrier(default_call_limit);
   if (late) throw rpc_error(refused_not_leader, "this node has no leader");
 }
 
 template <environment Env>
-awaitable<void> open_backup(node_engine<Env>& node, outgoing_backup<Env>& into) {
+awaitable<void> open_backup(basic_node_base<Env>& node, outgoing_backup<Env>& into) {
   co_await catch_up_for_backup(node);
   co_await into.open(node);
 }
@@ -108,7 +108,7 @@ struct node_operators {
   }
 
   Env& env;
-  node_engine<Env>& node;
+  basic_node_base<Env>& node;
   operator_options options;
 };
 
@@ -117,7 +117,7 @@ struct node_operators {
 /// Adds the operators' methods to a service, which may have the program's own too.
 /// @param env, node  must outlive every call: close the server first.
 template <environment Env>
-void serve_operators(Env& env, rpc_service& on, detail::node_engine<Env>& node,
+void serve_operators(Env& env, rpc_service& on, basic_node_base<Env>& node,
                      operator_options options = operator_options()) {
   using served_type = detail::node_operators<Env>;
   const auto served = std::make_shared<const served_type>(served_type{env, node, std::move(options)});

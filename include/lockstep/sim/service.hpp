@@ -121,7 +121,7 @@ class service_group {
         "the members of " + all.of.name + " could not compare their states: is one down, or of another version?");
   }
 
-  static awaitable<void> compare_on_request(raft::detail::node_engine<env>& node, shared& all) {
+  static awaitable<void> compare_on_request(raft::basic_node_base<env>& node, shared& all) {
     constexpr duration limit = std::chrono::seconds(5);
     for (;;) {
       std::error_code failed = co_await node.changed(time_point::max());

@@ -23,7 +23,7 @@
 #define LOCKSTEP_DETAIL_RAFT(how, Env)                             \
   how class node_storage::basic_state_file<Env, raft::hard_state>; \
   how class raft::core<raft::detail::node_log_view<Env>>;          \
-  how class raft::detail::node_engine<Env>;                        \
+  how class raft::basic_node_base<Env>;                            \
   how class raft::basic_snapshot_store<Env>;                       \
   how class raft::basic_client<Env>;                               \
   how class raft::basic_feed_watch<Env>;                           \

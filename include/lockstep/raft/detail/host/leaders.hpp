@@ -35,7 +35,7 @@ template <environment Env>
 class host_leaders {
  public:
   /// @param find  returns the group's node, or null if it is not running.
-  host_leaders(Env& env, const host_options& options, std::function<node_engine<Env>*(group_number)> find)
+  host_leaders(Env& env, const host_options& options, std::function<basic_node_base<Env>*(group_number)> find)
       : env_(env), options_(options), find_(std::move(find)), tasks_(env.get_executor()) {}
 
   void on_connection_changed(group_number number) {
@@ -82,7 +82,7 @@ class host_leaders {
 
   // Empty: the group is settled. 0: look again later.
   std::optional<node_id> successor(group_number number, visit& so_far) const {
-    const node_engine<Env>* const node = find_(number);
+    const basic_node_base<Env>* const node = find_(number);
     if (!node || so_far.transfers == most_transfers) return std::nullopt;
     if (std::exchange(so_far.is_fresh, false) || !node->settled()) return 0;
     const node_id leader = node->core().leader();
@@ -100,7 +100,7 @@ class host_leaders {
 
   Env& env_;
   const host_options& options_;
-  const std::function<node_engine<Env>*(group_number)> find_;
+  const std::function<basic_node_base<Env>*(group_number)> find_;
   std::map<group_number, visit> unsettled_;
   bool is_running_ = false;
   task_group tasks_;

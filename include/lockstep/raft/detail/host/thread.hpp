@@ -25,7 +25,7 @@ class hosted_node {
   using factory = std::function<std::unique_ptr<hosted_node>(Env&, group_number, node_options)>;
 
   virtual ~hosted_node() = default;
-  [[nodiscard]] virtual node_engine<Env>& engine() noexcept = 0;
+  [[nodiscard]] virtual basic_node_base<Env>& engine() noexcept = 0;
 };
 
 /// Thread safety: none; use it on the environment's executor only.
@@ -70,7 +70,7 @@ class host_thread {
   void forget(group_number number);
   awaitable<std::unique_ptr<any_channel>> connect(group_number number, node_id member);
   void accept(group_number number, std::unique_ptr<any_channel> from);
-  static awaitable<void> serve(node_engine<Env>& node, gate::holder inside, std::unique_ptr<any_channel> from);
+  static awaitable<void> serve(basic_node_base<Env>& node, gate::holder inside, std::unique_ptr<any_channel> from);
   void report(group_number number, const std::exception_ptr& failure);
   void warn(group_number number, const refill_begun& damage) const {
     if (options_.on_damage) options_.on_damage(number, warning_of(damage));
@@ -178,7 +178,7 @@ awaitable<void> host_thread<Env>::keep_running(group_number number, group& opene
 template <environment Env>
 awaitable<bool> host_thread<Env>::run_until_closed(group_number number, group& opened) {
   first_failure steps;
-  node_engine<Env>& node = opened.node->engine();
+  basic_node_base<Env>& node = opened.node->engine();
   if (!opened.is_removed) co_await steps.of(node.run());
   opened.is_open = false;
   co_await steps.of(node.close());
@@ -225,7 +225,7 @@ void host_thread<Env>::accept(group_number number, std::unique_ptr<any_channel> 
 }
 
 template <environment Env>
-awaitable<void> host_thread<Env>::serve(node_engine<Env>& node, [[maybe_unused]] gate::holder inside,
+awaitable<void> host_thread<Env>::serve(basic_node_base<Env>& node, [[maybe_unused]] gate::holder inside,
                                         std::unique_ptr<any_channel> from) {
   try {
     co_await node.serve_opened(*from);

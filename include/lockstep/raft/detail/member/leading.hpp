@@ -27,7 +27,7 @@ struct sessions_access {
 template <environment Env>
 class member_leading {
  public:
-  member_leading(node_engine<Env>& node, sessions_access sessions, std::uint32_t max_sessions,
+  member_leading(basic_node_base<Env>& node, sessions_access sessions, std::uint32_t max_sessions,
                  std::uint32_t max_response_bytes);
 
   /// Call it after each change of the node. Starts the writing of a record in `tasks` if one is due.
@@ -64,7 +64,7 @@ class member_leading {
   [[nodiscard]] std::optional<std::uint64_t> next_deadline_ns(std::uint64_t now_ns) const;
   awaitable<void> write(std::string record);
 
-  node_engine<Env>& node_;
+  basic_node_base<Env>& node_;
   const sessions_access sessions_;
   const std::uint32_t max_sessions_;
   const std::uint32_t max_response_bytes_;
@@ -80,7 +80,7 @@ class member_leading {
 };
 
 template <environment Env>
-member_leading<Env>::member_leading(node_engine<Env>& node, sessions_access sessions, std::uint32_t max_sessions,
+member_leading<Env>::member_leading(basic_node_base<Env>& node, sessions_access sessions, std::uint32_t max_sessions,
                                     std::uint32_t max_response_bytes)
     : node_(node),
       sessions_(std::move(sessions)),

@@ -8,8 +8,8 @@
 namespace lockstep::raft {
 
 template <environment Env>
-basic_member_base<Env>::basic_member_base(Env& env, member_options with,
-                                          std::unique_ptr<detail::node_engine<Env>> unopened, machine_access machine)
+basic_member_base<Env>::basic_member_base(Env& env, member_options with, std::unique_ptr<basic_node_base<Env>> unopened,
+                                          machine_access machine)
     : basic_leader_route<Env>(env),
       options_(std::move(with)),
       machine_(std::move(machine)),

@@ -57,7 +57,7 @@ inline void reply_with(const group_answer& done, rpc_reply& out) {
 // --- looking
 
 template <environment Env>
-group_view group_view_of(const node_engine<Env>& node) {
+group_view group_view_of(const basic_node_base<Env>& node) {
   return {node.core().leader(), node.core().term(), node.core().members().addresses};
 }
 
@@ -67,7 +67,7 @@ inline member_view member_view_of(node_id id, const node_status& now) {
 }
 
 template <environment Env>
-awaitable<void> answer_check_state(node_engine<Env>& node, duration limit, rpc_reply& out) {
+awaitable<void> answer_check_state(basic_node_base<Env>& node, duration limit, rpc_reply& out) {
   const std::error_code error = co_await node.check_state(limit);
   const node_status now = node.status();
   if (error == errc::diverged) co_return out.fail(refused_diverged, now.divergence);
@@ -81,7 +81,7 @@ awaitable<void> answer_check_state(node_engine<Env>& node, duration limit, rpc_r
 // --- on the leader
 
 template <environment Env>
-awaitable<group_answer> execute_change(node_engine<Env>& node, bytes_view arguments, duration limit) {
+awaitable<group_answer> execute_change(basic_node_base<Env>& node, bytes_view arguments, duration limit) {
   const std::optional<change_list> list = decode_changes(arguments);
   if (!list || list->changes.size() != 1) co_return answer_of_node(errc::malformed);
   auto changing = node.apply_change(list->changes.front(), limit);
@@ -94,7 +94,7 @@ awaitable<group_answer> execute_change(node_engine<Env>& node, bytes_view argume
 }
 
 template <environment Env>
-awaitable<group_answer> execute_transfer(node_engine<Env>& node, bytes_view arguments) {
+awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view arguments) {
   field_reader from(arguments);
   const auto to = from.number<std::uint64_t>();
   if (!from.complete()) co_return answer_of_node(errc::malformed);
@@ -114,7 +114,7 @@ awaitable<group_answer> execute_transfer(node_engine<Env>& node, bytes_view argu
 template <environment Env>
 class outgoing_backup {
  public:
-  awaitable<void> open(node_engine<Env>& node) {
+  awaitable<void> open(basic_node_base<Env>& node) {
     file_ = co_await node.open_snapshot(head_.log_time);
     head_.id = file_->info().id;
     head_.group = file_->info().group;
@@ -139,7 +139,7 @@ class outgoing_backup {
 
 /// Sends the applied records of a node that keeps its whole log.
 template <environment Env>
-awaitable<void> send_log_as_backup(node_engine<Env>& node, rpc_item_writer& out) {
+awaitable<void> send_log_as_backup(basic_node_base<Env>& node, rpc_item_writer& out) {
   constexpr std::size_t item_bytes = std::size_t{64} << 10;
   backup_head head;
   head.id.at = node.log().position_at(node.applied()).value_or(position());

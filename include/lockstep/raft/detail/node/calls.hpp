@@ -7,18 +7,18 @@
 #include <algorithm>
 #include <vector>
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft {
 
 // --- reads and snapshots
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::read_barrier(duration limit) {
+awaitable<std::error_code> basic_node_base<Env>::read_barrier(duration limit) {
   if (node_.options.witness) co_return errc::wrong_node;
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   if (node_.driver.busy()) co_await node_.wait_while_busy(until);
   if (!node_.driver.ready()) co_return node_.expired(until);
-  pending_reads::read pending(applier_.reads(), inside);
+  detail::pending_reads::read pending(applier_.reads(), inside);
   std::error_code refused;
   node_.driver.step([&]() -> const effects& { return node_.core->read(pending.id, node_.now(), refused); });
   if (refused) co_return refused;
@@ -36,7 +36,7 @@ awaitable<std::error_code> node_engine<Env>::read_barrier(duration limit) {
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::applied(index_t index, duration limit) {
+awaitable<std::error_code> basic_node_base<Env>::applied(index_t index, duration limit) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   while (!applier_.has_applied(index)) {
@@ -47,7 +47,7 @@ awaitable<std::error_code> node_engine<Env>::applied(index_t index, duration lim
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::snapshot(duration limit) {
+awaitable<std::error_code> basic_node_base<Env>::snapshot(duration limit) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
@@ -60,7 +60,7 @@ awaitable<std::error_code> node_engine<Env>::snapshot(duration limit) {
 }
 
 template <environment Env>
-auto node_engine<Env>::open_snapshot(std::uint64_t& log_time)
+auto basic_node_base<Env>::open_snapshot(std::uint64_t& log_time)
     -> awaitable<std::unique_ptr<typename store_type::reader>> {
   const gate::holder inside(node_.driver.callers());
   const index_t wanted = applied();
@@ -78,13 +78,13 @@ auto node_engine<Env>::open_snapshot(std::uint64_t& log_time)
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::check_state(duration limit) {
+awaitable<std::error_code> basic_node_base<Env>::check_state(duration limit) {
   if (!node_.compares()) co_return errc::wrong_node;
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
   applier_.ask_for_states();
-  const auto differs = [this] { return node_.checks.found().is != divergence::whose::none; };
+  const auto differs = [this] { return node_.checks.found().is != detail::divergence::whose::none; };
   while (!differs() && node_.checks.equal_at() < wanted && !node_.expired(until)) {
     if (!node_.checks.is_asking()) applier_.ask_for_states();  // another call has ended
     (void)co_await node_.wait_for_change(until);
@@ -98,7 +98,7 @@ awaitable<std::error_code> node_engine<Env>::check_state(duration limit) {
 // --- leadership
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::transfer(node_id to) {
+awaitable<std::error_code> basic_node_base<Env>::transfer(node_id to) {
   const gate::holder inside(node_.driver.callers());
   co_await node_.wait_while_busy();
   if (node_.stopped()) co_return errc::closed;
@@ -108,7 +108,7 @@ awaitable<std::error_code> node_engine<Env>::transfer(node_id to) {
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::hand_over(duration limit) {
+awaitable<std::error_code> basic_node_base<Env>::hand_over(duration limit) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   for (std::size_t attempt = 0; node_.leads(); ++attempt) {
@@ -124,7 +124,7 @@ awaitable<std::error_code> node_engine<Env>::hand_over(duration limit) {
 
 // Cycles through the connected voters that can lead, the most up-to-date first. Returns 0 if there is none.
 template <environment Env>
-node_id node_engine<Env>::successor(std::size_t attempt) const {
+node_id basic_node_base<Env>::successor(std::size_t attempt) const {
   const configuration& members = core().members();
   std::vector<std::pair<index_t, node_id>> eligible;
   members.voters.for_each([&](node_id id) {
@@ -138,7 +138,7 @@ node_id node_engine<Env>::successor(std::size_t attempt) const {
 // --- state
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::changed(time_point until) {
+awaitable<std::error_code> basic_node_base<Env>::changed(time_point until) {
   if (node_.stopped()) co_return errc::closed;
   const gate::holder inside(node_.driver.callers());
   (void)co_await node_.wait_for_change(until);
@@ -146,7 +146,7 @@ awaitable<std::error_code> node_engine<Env>::changed(time_point until) {
 }
 
 template <environment Env>
-node_status node_engine<Env>::status() const {
+node_status basic_node_base<Env>::status() const {
   node_status made;
   made.core = core().status();
   made.cluster = node_.options.cluster;
@@ -154,7 +154,7 @@ node_status node_engine<Env>::status() const {
   made.is_new = node_.storage.hard().is_new();
   made.divergence = node_.checks.found().text;
   made.equal_at = node_.checks.equal_at();
-  made.trouble = node_.checks.found().is >= divergence::whose::undecided ? made.divergence : node_.trouble;
+  made.trouble = node_.checks.found().is >= detail::divergence::whose::undecided ? made.divergence : node_.trouble;
   if (made.trouble.empty() && node_.is_stalled()) made.trouble = "the disk of this node does not finish a write";
   made.witness = node_.options.witness;
   made.first = log().first_index();
@@ -163,15 +163,16 @@ node_status node_engine<Env>::status() const {
   made.snapshot = snapshot_index();
   made.refill = node_.storage.rebuild_target();
   links_.describe(made);
-  made.not_ready = why_not_ready(made, !node_.leads() && node_.health.lags(core().applicable(), node_.env.now()));
+  made.not_ready =
+      detail::why_not_ready(made, !node_.leads() && node_.health.lags(core().applicable(), node_.env.now()));
   if (made.not_ready.empty()) made.not_ready = certificate_trouble(node_.env);
   made.repairs = node_.repairs;
   return made;
 }
 
 template <environment Env>
-bool node_engine<Env>::connected(node_id to) const {
+bool basic_node_base<Env>::connected(node_id to) const {
   return links_.connected(to);
 }
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::raft

@@ -5,10 +5,10 @@
 
 #include <exception>
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft {
 
 template <environment Env>
-node_engine<Env>::node_engine(Env& env, node_options options, std::unique_ptr<any_machine> machine)
+basic_node_base<Env>::basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine)
     : node_(env, std::move(options), *this),
       applier_(node_, std::move(machine)),
       snapshots_(node_, applier_),
@@ -16,15 +16,15 @@ node_engine<Env>::node_engine(Env& env, node_options options, std::unique_ptr<an
       repair_(node_, applier_, snapshots_, links_) {}
 
 template <environment Env>
-node_engine<Env>::~node_engine() {
+basic_node_base<Env>::~basic_node_base() {
   node_.driver.callers().abandon();  // pending calls must not touch the applier, which is destroyed before the gate
 }
 
 // --- opening
 
 template <environment Env>
-awaitable<void> node_engine<Env>::open_directory() {
-  node_storage<Env>& files = node_.storage;
+awaitable<void> basic_node_base<Env>::open_directory() {
+  detail::node_storage<Env>& files = node_.storage;
   co_await files.open_identity();
   std::exception_ptr failure;
   try {
@@ -38,17 +38,17 @@ awaitable<void> node_engine<Env>::open_directory() {
   } catch (const std::system_error&) {
     // The failure to open is the better report.
   }
-  const std::optional<std::system_error> damage = as_damage(failure);
+  const std::optional<std::system_error> damage = detail::as_damage(failure);
   if (!damage) std::rethrow_exception(failure);
-  const salvaged_state found = files.salvage();
+  const detail::salvaged_state found = files.salvage();
   if (!files.can_rebuild(found)) std::rethrow_exception(failure);
   co_await files.begin_rebuild(found);
   throw refill_begun(*damage);  // this call cannot start over: the state machine may hold part of a snapshot
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::load() {
-  node_storage<Env>& files = node_.storage;
+awaitable<void> basic_node_base<Env>::load() {
+  detail::node_storage<Env>& files = node_.storage;
   co_await files.open_data();
   const std::optional<snapshot_info> newest = files.snapshots().newest();
   co_await snapshots_.load(newest);
@@ -62,7 +62,7 @@ awaitable<void> node_engine<Env>::load() {
 // --- running
 
 template <environment Env>
-awaitable<void> node_engine<Env>::run() {
+awaitable<void> basic_node_base<Env>::run() {
   auto& driver = node_.driver;
   const gate::holder inside(driver.callers());
   const auto persisted = [this]() -> const effects& {
@@ -82,7 +82,7 @@ awaitable<void> node_engine<Env>::run() {
   if (node_.options.scrub_pause > duration(0)) driver.spawn(repair_.scrub());
 
   std::optional<std::system_error> damage;
-  salvaged_state found;
+  detail::salvaged_state found;
   try {
     co_await driver.run();
     co_return;
@@ -97,7 +97,7 @@ awaitable<void> node_engine<Env>::run() {
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::end_refill() {
+awaitable<void> basic_node_base<Env>::end_refill() {
   while (!node_.stopped() && core().must_refill() != 0) (void)co_await node_.wait_for_change();
   if (node_.stopped() || !node_.storage.is_rebuilding()) co_return;
   const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage.end_rebuild()); };
@@ -106,38 +106,38 @@ awaitable<void> node_engine<Env>::end_refill() {
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::serve(channel_type& from) {
+awaitable<void> basic_node_base<Env>::serve(channel_type& from) {
   return links_.serve(from);
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::serve_opened(any_channel& from) {
+awaitable<void> basic_node_base<Env>::serve_opened(any_channel& from) {
   return links_.serve(from);
 }
 
 template <environment Env>
-channel_options node_engine<Env>::hello() const {
+channel_options basic_node_base<Env>::hello() const {
   return links_.hello();
 }
 
 // --- closing
 
 template <environment Env>
-awaitable<void> node_engine<Env>::close() {
+awaitable<void> basic_node_base<Env>::close() {
   return node_.driver.close();
 }
 
 template <environment Env>
-void node_engine<Env>::on_stop() {
+void basic_node_base<Env>::on_stop() {
   node_.deadlines.stop();
   node_.wake_callers();
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::release() {
+awaitable<void> basic_node_base<Env>::release() {
   co_await links_.close();
   co_await node_.deadlines.join();
   co_await log().close();
 }
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::raft

@@ -6,16 +6,17 @@
 #include <algorithm>
 #include <cassert>
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft {
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::reconfigure(change_input input, duration limit, const change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::reconfigure(change_input input, duration limit,
+                                                             const change_error& why) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   co_await node_.wait_while_busy(until);
   if (node_.driver.busy() && !node_.stopped()) co_return errc::overloaded;
   std::error_code refused;
-  step_result result;
+  detail::step_result result;
   node_.step(result, [&]() -> const effects& { return input(refused); });
   assert(result.performed || node_.stopped());
   if (!result.performed) co_return errc::closed;
@@ -28,7 +29,7 @@ awaitable<std::error_code> node_engine<Env>::reconfigure(change_input input, dur
 // Waits until the configuration that this leader has just appended is committed. A deposed leader may never learn the
 // outcome, and returns timed_out.
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::wait_for_configuration(index_t index, time_point until) {
+awaitable<std::error_code> basic_node_base<Env>::wait_for_configuration(index_t index, time_point until) {
   const term_t term = core().term();
   for (;;) {
     if (const std::error_code ec = node_.expired(until)) co_return ec;
@@ -51,7 +52,8 @@ awaitable<std::error_code> node_engine<Env>::wait_for_configuration(index_t inde
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::change_members(change_list changes, duration limit, change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::change_members(change_list changes, duration limit,
+                                                                change_error& why) {
   auto input = [this, &why, list = std::move(changes)](std::error_code& refused) -> const effects& {
     return node_.core->change_members(list, refused, why);
   };
@@ -59,7 +61,7 @@ awaitable<std::error_code> node_engine<Env>::change_members(change_list changes,
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::leave_joint(duration limit, change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::leave_joint(duration limit, change_error& why) {
   const auto input = [this, &why](std::error_code& refused) -> const effects& {
     return node_.core->leave_joint(refused, why);
   };
@@ -67,6 +69,8 @@ awaitable<std::error_code> node_engine<Env>::leave_joint(duration limit, change_
 }
 
 // --- single changes
+
+namespace detail {
 
 inline const effects& no_effects() {
   static const effects none;
@@ -80,9 +84,11 @@ inline change_error check_single_change(const configuration& members, const chan
   return change_error::none;
 }
 
+}  // namespace detail
+
 // A configuration takes effect when it is appended. Without a majority it could be neither committed nor undone.
 template <environment Env>
-bool node_engine<Env>::keeps_majority(const change_list& changes) const {
+bool basic_node_base<Env>::keeps_majority(const change_list& changes) const {
   const core_status now = core().status();
   const change_result after = raft::apply(now.members, changes);
   if (!after || after.config.voters == now.members.voters) return true;  // the core refuses what is invalid
@@ -95,8 +101,9 @@ bool node_engine<Env>::keeps_majority(const change_list& changes) const {
 }
 
 template <environment Env>
-change_error node_engine<Env>::check_change(const change& wanted) const {
-  if (const change_error why = check_single_change(core().members(), wanted); why != change_error::none) return why;
+change_error basic_node_base<Env>::check_change(const change& wanted) const {
+  if (const change_error why = detail::check_single_change(core().members(), wanted); why != change_error::none)
+    return why;
   if (wanted.type != change_type::remove) return change_error::none;
   change_list list;
   list.changes.push_back(wanted);
@@ -105,7 +112,7 @@ change_error node_engine<Env>::check_change(const change& wanted) const {
 }
 
 template <environment Env>
-awaitable<change_outcome> node_engine<Env>::apply_change(change wanted, duration limit) {
+awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, duration limit) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   change_outcome done;
@@ -136,10 +143,10 @@ awaitable<change_outcome> node_engine<Env>::apply_change(change wanted, duration
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::change_one(change wanted, duration limit, change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::change_one(change wanted, duration limit, change_error& why) {
   auto input = [this, &why, one = std::move(wanted)](std::error_code& refused) -> const effects& {
     why = node_.leads() ? check_change(one) : change_error::none;
-    if (why != change_error::none) return no_effects();
+    if (why != change_error::none) return detail::no_effects();
     change_list list;
     list.changes.push_back(one);
     return node_.core->change_members(list, refused, why);
@@ -148,17 +155,18 @@ awaitable<std::error_code> node_engine<Env>::change_one(change wanted, duration 
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::add(node_id id, std::string address, duration limit, change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::add(node_id id, std::string address, duration limit,
+                                                     change_error& why) {
   return change_one({change_type::add_learner, id, std::move(address)}, limit, why);
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::remove(node_id id, duration limit, change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::remove(node_id id, duration limit, change_error& why) {
   return change_one({change_type::remove, id, ""}, limit, why);
 }
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::promote(node_id id, duration limit, change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::promote(node_id id, duration limit, change_error& why) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = core().commit();
@@ -175,7 +183,7 @@ awaitable<std::error_code> node_engine<Env>::promote(node_id id, duration limit,
 
 // Only the leader knows a learner's progress. Other nodes return false.
 template <environment Env>
-bool node_engine<Env>::is_lagging(node_id learner, index_t wanted) const {
+bool basic_node_base<Env>::is_lagging(node_id learner, index_t wanted) const {
   const progress* const known = core().progress_of(learner);
   if (!known || core().members().voters.contains(learner)) return false;
   return known->match() < wanted || !connected(learner);
@@ -184,11 +192,11 @@ bool node_engine<Env>::is_lagging(node_id learner, index_t wanted) const {
 // --- addresses
 
 template <environment Env>
-awaitable<std::error_code> node_engine<Env>::change_address(node_id id, std::string address, duration limit,
-                                                            change_error& why) {
+awaitable<std::error_code> basic_node_base<Env>::change_address(node_id id, std::string address, duration limit,
+                                                                change_error& why) {
   auto input = [this, &why, id, where = std::move(address)](std::error_code& refused) -> const effects& {
     why = node_.leads() && !core().members().is_member(id) ? change_error::not_a_member : change_error::none;
-    if (why != change_error::none) return no_effects();
+    if (why != change_error::none) return detail::no_effects();
     change_list list;
     list.changes.push_back(moved_to(core().members(), id, where));
     return node_.core->change_members(list, refused, why);
@@ -198,7 +206,7 @@ awaitable<std::error_code> node_engine<Env>::change_address(node_id id, std::str
 
 // Returns the addresses from move_members() that the configuration does not have yet.
 template <environment Env>
-change_list node_engine<Env>::unpublished_moves() const {
+change_list basic_node_base<Env>::unpublished_moves() const {
   const configuration& members = core().members();
   change_list list;
   for (const auto& [id, where] : node_.storage.moves()) {
@@ -211,7 +219,7 @@ change_list node_engine<Env>::unpublished_moves() const {
 
 // The leader proposes those addresses. Every node deletes its file of moves once they are committed.
 template <environment Env>
-awaitable<void> node_engine<Env>::publish_moves() {
+awaitable<void> basic_node_base<Env>::publish_moves() {
   while (!node_.stopped() && !node_.storage.moves().empty()) {
     const change_list moves = unpublished_moves();
     if (moves.changes.empty() && node_.members_are_committed() && core().commit() != 0) {
@@ -229,7 +237,7 @@ awaitable<void> node_engine<Env>::publish_moves() {
 
 // The members for which node_options::members has another address than the configuration, and that address.
 template <environment Env>
-std::map<node_id, std::string> node_engine<Env>::listed_elsewhere() const {
+std::map<node_id, std::string> basic_node_base<Env>::listed_elsewhere() const {
   const std::map<node_id, std::string>& known = core().members().addresses;
   std::map<node_id, std::string> listed = node_.options.members;
   std::erase_if(listed, [&known](const auto& each) {
@@ -243,7 +251,7 @@ std::map<node_id, std::string> node_engine<Env>::listed_elsewhere() const {
 // The list may be older than the configuration. So the leader takes an address from it only if the member answers
 // there, and not at the group's address.
 template <environment Env>
-awaitable<void> node_engine<Env>::follow_listed_moves() {
+awaitable<void> basic_node_base<Env>::follow_listed_moves() {
   for (typename Env::timer pause(node_.env);;) {
     pause.expires_after(3 * node_.options.core.election_timeout);
     if (const std::error_code cancelled = co_await pause.wait()) co_return;
@@ -265,4 +273,4 @@ awaitable<void> node_engine<Env>::follow_listed_moves() {
   }
 }
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::raft

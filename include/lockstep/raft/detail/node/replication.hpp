@@ -20,12 +20,12 @@
 #include <cassert>
 #include <memory>
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft {
 
 // --- the leader takes a proposal
 
 template <environment Env>
-awaitable<outcome> node_engine<Env>::propose(bytes_view command, duration limit) {
+awaitable<outcome> basic_node_base<Env>::propose(bytes_view command, duration limit) {
   const gate::holder inside(node_.driver.callers());
   const time_point until = node_.deadline_after(limit);
   outcome result;
@@ -35,7 +35,7 @@ awaitable<outcome> node_engine<Env>::propose(bytes_view command, duration limit)
   if (node_.driver.busy()) co_await node_.wait_while_busy(until);
   result.error = node_.driver.busy() && !node_.stopped() ? make_error_code(errc::overloaded) : step_proposal(command);
   if (!result.error) {
-    pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
+    detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
     while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
     if (!pending.done()) result.error = errc::timed_out;  // also if the node has stopped: the record is in the log
   }
@@ -44,8 +44,8 @@ awaitable<outcome> node_engine<Env>::propose(bytes_view command, duration limit)
 }
 
 template <environment Env>
-std::error_code node_engine<Env>::check_room(bytes_view command) const {
-  const std::size_t bytes = timestamp_bytes + command.size();
+std::error_code basic_node_base<Env>::check_room(bytes_view command) const {
+  const std::size_t bytes = detail::timestamp_bytes + command.size();
   if (bytes > node_.options.log.max_payload_bytes) return errc::record_too_large;
   if (!node_.log().has_room_for(log_format::record_bytes(bytes))) return errc::overloaded;
   return {};
@@ -53,9 +53,9 @@ std::error_code node_engine<Env>::check_room(bytes_view command) const {
 
 // On success, the command is the last record of the log.
 template <environment Env>
-std::error_code node_engine<Env>::step_proposal(bytes_view command) {
+std::error_code basic_node_base<Env>::step_proposal(bytes_view command) {
   std::error_code refused;
-  step_result result;
+  detail::step_result result;
   node_.step(result, [&]() -> const effects& { return node_.core->propose(data_record, command, refused); });
   assert(result.performed || node_.stopped());
   if (!result.performed) return errc::closed;
@@ -66,10 +66,10 @@ std::error_code node_engine<Env>::step_proposal(bytes_view command) {
 
 // An exception from here stops the node.
 template <environment Env>
-void node_engine<Env>::perform(const effects& decided) {
-  step_result unused;
-  step_result* const wanted = node_.take_result();
-  step_result& result = wanted ? *wanted : unused;
+void basic_node_base<Env>::perform(const effects& decided) {
+  detail::step_result unused;
+  detail::step_result* const wanted = node_.take_result();
+  detail::step_result& result = wanted ? *wanted : unused;
   stop_if_broken(decided);
   applier_.release_reads(decided.reads);
   applier_.apply_up_to(decided.apply);
@@ -89,7 +89,7 @@ void node_engine<Env>::perform(const effects& decided) {
 
 // Stages the records. The log makes them durable in the background.
 template <environment Env>
-void node_engine<Env>::append(const effects& decided, step_result& result) {
+void basic_node_base<Env>::append(const effects& decided, detail::step_result& result) {
   if (decided.append.empty() && decided.append_own.empty()) return;
   if (!node_.log_waits()) node_.health.log_moved(node_.env.now());
   try {
@@ -113,6 +113,10 @@ void node_engine<Env>::append(const effects& decided, step_result& result) {
     result.append_error = error;
   }
 }
+
+}  // namespace lockstep::raft
+
+namespace lockstep::raft::detail {
 
 // --- the leader ships the record
 

@@ -4,12 +4,12 @@
 
 #include "lockstep/raft/node.hpp"
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft {
 
 // --- performing
 
 template <environment Env>
-void node_engine<Env>::stop_if_broken(const effects& decided) {
+void basic_node_base<Env>::stop_if_broken(const effects& decided) {
   if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
   if (decided.lost == 0) return;
   node_.storage.note_lost(decided.lost);
@@ -21,7 +21,7 @@ void node_engine<Env>::stop_if_broken(const effects& decided) {
 // A failed log stops the node. After a temporary error, such as a full disk, a follower drops the connection, and a
 // leader resigns because another node may have room.
 template <environment Env>
-void node_engine<Env>::on_append_error(const effects& decided, const step_result& result) {
+void basic_node_base<Env>::on_append_error(const effects& decided, const detail::step_result& result) {
   const std::system_error& error = *result.append_error;
   const bool must_resign = !decided.append_own.empty();
   node_.note_if_disk_full(error);
@@ -36,7 +36,7 @@ void node_engine<Env>::on_append_error(const effects& decided, const step_result
 // Takes the configurations, the group's id and the log time from a leader's records. The core gets only records that
 // the log has verified and accepted. Call it last: core::adopt() is an input, so it clears the current effects.
 template <environment Env>
-void node_engine<Env>::adopt(const record_batch& records, const step_result& result) {
+void basic_node_base<Env>::adopt(const record_batch& records, const detail::step_result& result) {
   bytes_view last_command;
   for (const record each : records) {
     if (each.kind == data_record) last_command = each.payload;
@@ -47,28 +47,28 @@ void node_engine<Env>::adopt(const record_batch& records, const step_result& res
       auto config = decode_configuration(each.payload);
       // This is not damage, because the chain is intact. The leader may run another version.
       if (!config) throw std::system_error(errc::malformed, "the leader has sent an unreadable configuration");
-      check_witness_option(node_.options, *config);
+      detail::check_witness_option(node_.options, *config);
       (void)node_.core->adopt(each.index, std::move(*config));
     }
   }
-  const std::optional<std::uint64_t> time_ns = timestamp_of(last_command);
+  const std::optional<std::uint64_t> time_ns = detail::timestamp_of(last_command);
   if (time_ns && !result.bad_records) node_.clock.follow(*time_ns);
 }
 
 // --- persisting
 
 template <environment Env>
-bool node_engine<Env>::must_persist(const effects& decided) const {
+bool basic_node_base<Env>::must_persist(const effects& decided) const {
   return decided.persist || decided.truncate;
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::persist(const effects& decided) {
+awaitable<void> basic_node_base<Env>::persist(const effects& decided) {
   return uncancellable(write_and_truncate(decided));
 }
 
 template <environment Env>
-awaitable<void> node_engine<Env>::write_and_truncate(const effects& decided) {
+awaitable<void> basic_node_base<Env>::write_and_truncate(const effects& decided) {
   node_.health.begin_write(node_.env.now());
   if (decided.persist) {
     const std::function<awaitable<void>()> write = [&] { return node_.storage.hard().write(*decided.persist); };
@@ -85,19 +85,19 @@ awaitable<void> node_engine<Env>::write_and_truncate(const effects& decided) {
 // --- ticking
 
 template <environment Env>
-instant node_engine<Env>::deadline() const {
+instant basic_node_base<Env>::deadline() const {
   return core().deadline();
 }
 
 template <environment Env>
-const effects& node_engine<Env>::tick() {
+const effects& basic_node_base<Env>::tick() {
   if (node_.leads()) hand_over_if_slow();
   return node_.core->tick(node_.now());
 }
 
 // The others commit without this leader, which answers a client only after its own sync.
 template <environment Env>
-void node_engine<Env>::hand_over_if_slow() {
+void basic_node_base<Env>::hand_over_if_slow() {
   const bool is_slow = node_.health.trails_quorum(core().commit(), log().acked().index, node_.env.now());
   const bool is_stalled = core().commit() > log().acked().index && node_.is_stalled();
   if (!(is_slow || is_stalled) || node_.env.now() < next_hand_over_) return;
@@ -108,4 +108,4 @@ void node_engine<Env>::hand_over_if_slow() {
   });
 }
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::raft
