@@ -84,6 +84,7 @@ class scenario {
     if (sites_[0].running) note_history();
     sim::simulation::require(unfinished());
     check_folders();
+    for (site& each : sites_) (void)each.running->space().contents.flush();  // as they do within a second
     check_texts();
   }
 
