@@ -28,7 +28,7 @@ class hosted_replica final : public host {
     joining.log_time_follows_calendar = true;  // the history shows it
     member_ = co_await member_type::open(env_, joining, replica_.space().files);
     for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
-                              preview_method, listing_method}) {
+                              preview_method, listing_method, keep_method}) {
       member_->service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {
         return replica_.answer(each, in.arguments, out.body());
       });

@@ -32,6 +32,7 @@ enum method : std::uint32_t {
   lacks_method = 207,    ///< an index → missing_files
   preview_method = 208,  ///< restore_request → restore_preview; changes nothing
   listing_method = 209,  ///< listing_request → listing_page
+  keep_method = 211,     ///< as hold_method, and the node keeps a copy for the history
 };
 
 struct content_request {

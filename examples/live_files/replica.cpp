@@ -108,9 +108,10 @@ awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer&
     const auto request = decoded<content_request>(arguments);
     const block_sums sums = co_await transfers_.read_sums(request);
     write_value(result, sums);
-  } else if (asked == hold_method) {
+  } else if (asked == hold_method || asked == keep_method) {
     const auto wanted = decoded<wanted_content>(arguments);
     const hold_answer held = co_await transfers_.hold(wanted, space_.on.now() + 1s);
+    if (held.is_held && asked == keep_method) space_.contents.retain_synced(wanted.hash);
     write_value(result, held);
   } else if (asked == lacks_method) {
     write_value(result, missing_up_to(decoded<index_t>(arguments)));

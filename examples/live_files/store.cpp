@@ -143,6 +143,12 @@ void store::retain(const content_hash& hash) {
   keep(hash, stored_path({hash, use::fresh}), use::kept);
 }
 
+void store::retain_synced(const content_hash& hash) {
+  if (!has_fresh(hash)) return;
+  unlist({hash, use::kept});
+  retain(hash);
+}
+
 void store::rescue(const std::string& from) try {
   if (const file_ptr file = state_.open(from)) return keep(hash_at_once(*file), from, use::kept);
   (void)state_.erase(from);

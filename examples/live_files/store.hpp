@@ -38,6 +38,8 @@ class store {
   void keep(const content_hash& hash, const std::string& from, use is);
   /// Turns a fresh content into a kept one.
   void retain(const content_hash& hash);
+  /// The same for a content that is synced. It replaces an older copy, which a crash may have left unsynced.
+  void retain_synced(const content_hash& hash);
   /// Takes over the file at a temporary path, and reads it to learn its hash.
   void rescue(const std::string& from);
 

@@ -67,25 +67,39 @@ awaitable<std::string> transfers::spread(wanted_content wanted, file_ptr file, b
   offers_[wanted.hash] = offered;
   wanted.source = of_.options.id;
 
-  const std::vector<node_id> peers = of_.on.peers();
-  const auto asked = std::make_shared<poll>();
-  asked->open.insert(peers.begin(), peers.end());
-  for (const node_id each : peers) of_.tasks.spawn(ask_to_hold(each, wanted, offered, asked));
+  const std::shared_ptr<poll> holding = ask_all(hold_method, wanted, offered);
 
-  // A copy keeps this version when the user overwrites the file. Without room for one, the file itself counts.
+  // A copy keeps this version when users overwrite the file. Without room for one, the other nodes keep it.
+  const bool needs_copy = wanted.size <= of_.options.history_bytes / 8;
   hold_answer own;
-  if (wanted.size <= of_.options.history_bytes / 8) own = co_await hold(wanted, time_point::max());
-  if (own.is_held) of_.contents.retain(wanted.hash);
+  if (needs_copy) own = co_await hold(wanted, time_point::max());
+  if (own.is_held) of_.contents.retain_synced(wanted.hash);
   if (own.trouble == download::unavailable) co_return "it changed while it was read";
   if (!own.is_held && of_.options.syncs) co_await file->sync();
 
-  asked->holders.insert(of_.options.id);
-  // The voters may change meanwhile. If the new ones were not asked, the outbox tries again.
-  const auto is_safe = [&] { return voters_among(asked->holders) > of_.on.voters().size() / 2; };
-  while (!is_safe() && voters_among(asked->open) != 0) co_await ended_->wait(time_point::max());
+  std::string trouble = co_await wait_for_majority(*holding);
+  if (trouble.empty() && needs_copy && !own.is_held) {
+    const std::shared_ptr<poll> keeping = ask_all(keep_method, wanted, offered);
+    trouble = co_await wait_for_majority(*keeping);
+  }
+  if (!trouble.empty()) unpin(wanted.hash);
+  co_return trouble;
+}
+
+std::shared_ptr<transfers::poll> transfers::ask_all(method what, const wanted_content& wanted,
+                                                    const std::shared_ptr<offer>& offered) {
+  const std::vector<node_id> peers = of_.on.peers();
+  auto asked = std::make_shared<poll>(poll{what, {peers.begin(), peers.end()}, {of_.options.id}, ""});
+  for (const node_id each : peers) of_.tasks.spawn(ask_to_hold(each, wanted, offered, asked));
+  return asked;
+}
+
+/// The voters may change meanwhile. If the new ones were not asked, the outbox tries again.
+awaitable<std::string> transfers::wait_for_majority(const poll& asked) {
+  const auto is_safe = [&] { return voters_among(asked.holders) > of_.on.voters().size() / 2; };
+  while (!is_safe() && voters_among(asked.open) != 0) co_await ended_->wait(time_point::max());
   if (is_safe()) co_return std::string();
-  unpin(wanted.hash);
-  co_return "no majority can store it" + asked->troubles;
+  co_return "no majority can store it" + asked.troubles;
 }
 
 std::size_t transfers::voters_among(const std::set<node_id>& nodes) const {
@@ -100,7 +114,7 @@ awaitable<void> transfers::ask_to_hold(node_id peer, wanted_content wanted,
   hold_answer answer;
   while (!answer.is_held && answer.trouble.empty()) {
     byte_buffer result;
-    const std::error_code failed = co_await of_.on.call(peer, hold_method, request.view(), result);
+    const std::error_code failed = co_await of_.on.call(peer, into->what, request.view(), result);
     if (failed) {
       answer.is_held = failed == errc::unknown_method;  // an older version, which fetches after the commit
       answer.trouble = "not reachable";

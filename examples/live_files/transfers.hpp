@@ -49,6 +49,7 @@ class transfers {
     block_sums sums;
   };
   struct poll {
+    method what;
     std::set<node_id> open;  // the nodes that have not answered yet
     std::set<node_id> holders;
     std::string troubles;
@@ -56,6 +57,8 @@ class transfers {
 
   std::shared_ptr<job> job_for(const wanted_content& wanted);
   awaitable<void> run(std::shared_ptr<job> one);
+  std::shared_ptr<poll> ask_all(method what, const wanted_content& wanted, const std::shared_ptr<offer>& offered);
+  awaitable<std::string> wait_for_majority(const poll& asked);
   awaitable<void> ask_to_hold(node_id peer, wanted_content wanted, std::shared_ptr<offer> kept,
                               std::shared_ptr<poll> into);
   [[nodiscard]] std::size_t voters_among(const std::set<node_id>& nodes) const;

@@ -3,7 +3,7 @@
 // faults that matter.
 //
 // The rule: at the end all folders are equal, and every saved text is in them or can be restored from the history.
-// check_texts() names the two exceptions.
+// The exception is a text that a user or a power loss destroys before it is committed.
 #include "live_files/hosted_replica.hpp"
 #include "live_files/simulation/memory_disk.hpp"
 #include "live_files/simulation/user.hpp"
@@ -135,10 +135,7 @@ class scenario {
 
   void hit(const sim::fault_event& fault, const sim::node& target) {
     site& at = sites_[target.index];
-    if (fault.family == sim::fault_family::disk_full) {
-      at.full_until = run_.in().elapsed() + fault.lasts;
-      ledger_.not_stored.merge(missing_from(at.disk.state(), items_in(at.disk.users())));
-    }
+    if (fault.family == sim::fault_family::disk_full) at.full_until = run_.in().elapsed() + fault.lasts;
     if (fault.family != sim::fault_family::power_loss) return;
     at.editor->close();
     const tree::items in_folder = items_in(at.disk.users());
@@ -186,10 +183,7 @@ class scenario {
         run_.require(was_destroyed || ledger_.discarded.contains(hash), text + " was never sent");
         continue;
       }
-      // The author's copy of a large file needs room. Without it, users can destroy all the others.
-      const bool is_excused = committed[hash] >= smallest_appended && ledger_.not_stored.contains(hash) &&
-                              (ledger_.given_up.contains(hash) || ledger_.discarded.contains(hash));
-      if (!is_excused) run_.require(is_stored(hash, committed[hash]), text + " is not in the history");
+      run_.require(is_stored(hash, committed[hash]), text + " is not in the history");
       // Unless a power loss has rolled a disk back, only a user can remove a committed text from the folders.
       run_.require(was_destroyed || !ledger_.cut_off.empty(), text + " has left the folders, and no user removed it");
     }

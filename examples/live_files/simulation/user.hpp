@@ -39,7 +39,6 @@ struct ledger {
   std::set<content_hash> given_up;            ///< overwritten or deleted by a user
   std::set<content_hash> discarded;           ///< replaced by a backup, which is no deletion
   std::set<content_hash> cut_off;             ///< taken from a folder by a power loss
-  std::set<content_hash> not_stored;          ///< kept out of a store by a full disk
 };
 
 class user {

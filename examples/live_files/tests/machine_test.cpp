@@ -57,6 +57,18 @@ TEST_F(live_machine, a_snapshot_stores_the_placed_contents_that_their_author_may
   EXPECT_EQ(contents.hashes(), (std::set{hash_of_text("before a restart"), hash_of_text("b"), hash_of_text("c")}));
 }
 
+TEST_F(live_machine, a_synced_content_replaces_a_copy_that_a_crash_may_have_left_unsynced) {
+  const content_hash hash = hash_of_text("a");
+  contents.put(hash, as_bytes("a"), store::use::kept);
+  const side_path synced = contents.temporary_with(as_bytes("a"));
+  const std::uint64_t inode = state->look(synced.path).value().inode;
+  contents.keep(hash, synced.path, store::use::fresh);
+  contents.retain_synced(hash);
+  EXPECT_FALSE(contents.has_fresh(hash));
+  EXPECT_EQ(contents.open(hash)->look().inode, inode);
+  EXPECT_EQ(contents.bytes(), store::room_for(1));
+}
+
 TEST_F(live_machine, a_retried_change_does_not_store_a_placed_content_again) {
   save(7, "a");
   place("a");

@@ -64,6 +64,19 @@ TEST_F(live_limits, a_node_without_room_reports_how_much_it_lacks_and_gets_the_o
   EXPECT_EQ(shell("diff -r node3 " + inside + "/node1; cat node3/small"), "new\n");
 }
 
+TEST_F(live_limits, another_node_keeps_the_version_for_which_its_author_has_no_room) {
+  if (!start_confined("-Urm", "mount -t tmpfs -o size=160M small " + directory()))
+    GTEST_SKIP() << "no mount namespaces";
+  EXPECT_EQ(ctl({"wait"}).code, 0);
+  shell("cd /proc/" + std::to_string(node(1).pid()) + "/root" + directory() +
+        "; fallocate -l $(($(stat -f -c '%a * %S' .) - 16777216)) filler"
+        "; yes | head -c 1M >big; mv big node1");
+  EXPECT_EQ(ctl({"wait", "--timeout", "240s"}).code, 0);
+  EXPECT_EQ(shell("cmp node2/big node3/big; stat -c %s node2/big"), "1048576\n");
+  EXPECT_EQ(status(1)["stored_bytes"], 0);
+  EXPECT_EQ(std::max(status(2)["stored_bytes"], status(3)["stored_bytes"]), 1 << 20);
+}
+
 TEST_F(live_limits, a_mount_is_skipped_and_deletes_nothing_when_it_comes_or_goes) {
   start_all();
   settle("mkdir node1/photos disk; echo 1 >node1/photos/shared; echo 2 >disk/local; echo 3 >node1/other");
