@@ -112,14 +112,14 @@ void machine::keep_contents(const change& of, index_t session, const std::vector
 // | version u32 | snapshot_head | its events | pairs of path and item |, each value prefixed by its size (u32).
 // Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
-  co_await recent_.store_all();
-  // The log is the only durable copy of contents that are not written yet.
-  if (!contents_.flush()) throw std::system_error(std::make_error_code(std::errc::no_space_on_device), "file contents");
   byte_buffer all;
   field_writer(all).number(snapshot_version);
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
   for (const event& each : history_.all()) append_sized(all, each);
   append_items(all, tree_);
+  co_await recent_.store_all();
+  // The log is the only durable copy of contents that are not written yet.
+  if (!contents_.flush()) throw std::system_error(std::make_error_code(std::errc::no_space_on_device), "file contents");
   co_await contents_.sync();  // the log that holds them may be compacted
   for (std::size_t at = 0; at < all.size(); at += block_bytes) {
     co_await to.write(all.view().subspan(at, std::min(block_bytes, all.size() - at)));

@@ -25,23 +25,27 @@ void recent_contents::remember(index_t session, const content_hash& hash, const 
   of_session& last = remembered_[session];
   last.contents.emplace_back(hash, content);
   last.bytes += store::room_for(content.size());
-  while (last.bytes > 2 * budget_bytes_) {
-    last.bytes -= store::room_for(last.contents.front().second.size());
-    last.contents.pop_front();
-  }
+  while (last.bytes > 2 * budget_bytes_) last.forget_oldest();
 }
 
 awaitable<void> recent_contents::store_all() {
   constexpr std::size_t at_once = 256;  // this thread also sends heartbeats
   const auto executor = co_await asio::this_coro::executor;
   std::size_t count = 0;
-  for (const auto& [session, last] : remembered_) {
-    for (const auto& [hash, content] : last.contents) {
+  for (auto& [session, last] : remembered_) {
+    for (std::size_t left = last.contents.size(); left != 0 && !last.contents.empty(); --left) {
+      const auto& [hash, content] = last.contents.front();
       store_.put(hash, as_bytes(content), store::use::kept);
+      last.forget_oldest();
       if (++count % at_once == 0) co_await asio::post(executor, use_awaitable);
     }
   }
-  remembered_.clear();
+  std::erase_if(remembered_, [](const auto& each) { return each.second.contents.empty(); });
+}
+
+void recent_contents::of_session::forget_oldest() {
+  bytes -= store::room_for(contents.front().second.size());
+  contents.pop_front();
 }
 
 }  // namespace lockstep::live_files

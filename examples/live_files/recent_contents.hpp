@@ -25,13 +25,15 @@ class recent_contents {
   awaitable<void> keep_copies(const change& own, bool syncs);
   /// For the other nodes, when they apply it.
   void remember(index_t session, const content_hash& hash, const std::string& content);
-  /// Moves what is remembered into the store.
+  /// Moves what is remembered into the store. remember() may be called meanwhile.
   awaitable<void> store_all();
 
  private:
   struct of_session {
     std::deque<std::pair<content_hash, std::string>> contents;
     std::uint64_t bytes = 0;
+
+    void forget_oldest();
   };
 
   store& store_;

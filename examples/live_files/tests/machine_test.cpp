@@ -33,13 +33,19 @@ class live_machine : public testing::Test, public raft::snapshot_sink {
     files.apply(next, answer);
   }
   void place(const std::string& text) { contents.drop(hash_of_text(text)); }
-  void take_snapshot() {
+  /// @param meanwhile  runs when the snapshot first suspends.
+  void take_snapshot(const std::function<void()>& meanwhile = [] {}) {
     asio::io_context io;
     asio::co_spawn(io, files.snapshot(*this), [](const std::exception_ptr& failure) { EXPECT_FALSE(failure); });
+    asio::post(io, meanwhile);
     io.run();
   }
-  awaitable<void> write(bytes_view) override { co_return; }
+  awaitable<void> write(bytes_view bytes) override {
+    written += as_text(bytes);
+    co_return;
+  }
 
+  std::string written;
   index_t last = 0;
   test::temporary_directory directory;
   asio::thread_pool syncing{1};
@@ -55,6 +61,16 @@ TEST_F(live_machine, a_snapshot_stores_the_placed_contents_that_their_author_may
   for (const char* text : {"before a restart", "a", "b", "c"}) place(text);
   take_snapshot();
   EXPECT_EQ(contents.hashes(), (std::set{hash_of_text("before a restart"), hash_of_text("b"), hash_of_text("c")}));
+}
+
+TEST_F(live_machine, a_change_that_is_applied_during_a_snapshot_waits_for_the_next_one) {
+  for (index_t session = 1; session <= 300; ++session) save(session, std::to_string(session));
+  take_snapshot([this] { save(1, "later"); });
+  EXPECT_EQ(written.find("later"), std::string::npos);
+  place("later");
+  take_snapshot();
+  EXPECT_NE(written.find("later"), std::string::npos);
+  EXPECT_TRUE(contents.open(hash_of_text("later")));
 }
 
 TEST_F(live_machine, a_synced_content_replaces_a_copy_that_a_crash_may_have_left_unsynced) {
