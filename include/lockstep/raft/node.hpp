@@ -116,9 +116,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// @return no error once the snapshot is durable; timed_out (it is still taken), closed.
   awaitable<std::error_code> snapshot(duration limit);
   /// Opens a snapshot with the whole applied state, also of a state on disk. Takes one if necessary.
-  /// @param log_time  is set to a log time that no record in it exceeds.
+  /// @param time_ns  is set to a log time that no record in it exceeds.
   /// @throws system_error: closed, no_space_on_device, corrupt.
-  awaitable<std::unique_ptr<typename store_type::reader>> open_snapshot(std::uint64_t& log_time);
+  awaitable<std::unique_ptr<typename store_type::reader>> open_snapshot(std::uint64_t& time_ns);
 
   /// Compares this node's whole state with those of all other members, however large it is. That takes up to two
   /// periods of node_options::checks, plus the time to hash it.

@@ -60,7 +60,7 @@ awaitable<std::error_code> basic_node_base<Env>::snapshot(duration limit) {
 }
 
 template <environment Env>
-auto basic_node_base<Env>::open_snapshot(std::uint64_t& log_time)
+auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     -> awaitable<std::unique_ptr<typename store_type::reader>> {
   const gate::holder inside(node_.driver.callers());
   const index_t wanted = applied();
@@ -71,7 +71,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& log_time)
     (void)co_await node_.wait_for_change();
   }
   if (node_.stopped()) throw std::system_error(errc::closed, "this node is stopping");
-  log_time = node_.clock.last_ns();
+  time_ns = node_.clock.last_ns();
   auto file = node_.storage.snapshots().read(snapshot_index());
   snapshots_.release_whole();
   co_return file;
