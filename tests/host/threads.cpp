@@ -91,7 +91,11 @@ TEST_F(host_threads, machines_with_different_numbers_of_threads_replicate_all_gr
 
   std::set<std::thread::id> threads;
   const group_work check = [&](real_host::node_type& node, tape& state) -> awaitable<void> {
-    const std::error_code late = co_await node.read_barrier(20s);
+    std::error_code late = co_await node.read_barrier(20s);
+    while (late == errc::not_leader) {  // the hosts are spreading their leaders
+      (void)co_await node.changed(std::chrono::steady_clock::now() + 100ms);
+      late = co_await node.read_barrier(20s);
+    }
     EXPECT_FALSE(late) << late.message();
     EXPECT_EQ(state.text.size(), 600'000U);
     threads.insert(std::this_thread::get_id());
