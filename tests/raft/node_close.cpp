@@ -281,7 +281,8 @@ TEST(raft_node_close, while_a_joint_configuration_is_left) {
     begin_alone(of, i, told);
     expect_a_clean_end(of, i, told, {"first", "propose", "read_barrier"});
     EXPECT_EQ(told.waits["first"], make_error_code(errc::closed));
-    EXPECT_EQ(told.waits["change_members"], make_error_code(errc::overloaded)) << "the last change is under way";
+    EXPECT_EQ(told.waits["change_members"], make_error_code(errc::change_pending));
+    EXPECT_EQ(told.waits["change_members"], errc::overloaded) << "as earlier releases named it";
   }
 }
 

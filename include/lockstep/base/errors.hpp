@@ -1,5 +1,5 @@
-// The `lockstep` error category. Expected outcomes are returned as these codes; the rest is thrown as
-// std::system_error.
+// [building material] The `lockstep` error category. Expected outcomes are returned as these codes; the rest is thrown
+// as std::system_error.
 #pragma once
 
 #include "lockstep/base/language.hpp"
@@ -47,6 +47,8 @@ enum class errc {
   session_lost,    ///< a session has ended, and it is no longer known which of its commands were applied
   log_rewound,     ///< other code has truncated or reset a log while a follower was appending to it
   answer_lost,     ///< a command was applied, but its answer cannot be delivered
+  change_pending,  ///< a change of members or of the leader is under way; also equal to `overloaded`
+  witness,         ///< this node is a witness, which has no state; also equal to `wrong_node`
 };
 
 namespace detail {
@@ -83,6 +85,8 @@ class category final : public std::error_category {
       case errc::session_lost: return "the session has ended";
       case errc::log_rewound: return "the log was truncated or reset meanwhile";
       case errc::answer_lost: return "the command was applied, but its answer is lost";
+      case errc::change_pending: return "another change of members or of the leader is pending";
+      case errc::witness: return "this node is a witness, and has no state";
     }
     return "unknown lockstep error " + std::to_string(value);
   }
@@ -119,3 +123,15 @@ inline bool is_disk_full(const std::error_code& error) noexcept {
 
 template <>
 struct std::is_error_code_enum<lockstep::errc> : std::true_type {};
+
+namespace lockstep {
+
+/// A code that names a cause is also equal to the broader code that earlier releases returned for it.
+inline bool operator==(const std::error_code& found, errc wanted) noexcept {
+  if (found.category() != lockstep_category()) return false;
+  const auto cause = static_cast<errc>(found.value());
+  return cause == wanted || (cause == errc::change_pending && wanted == errc::overloaded) ||
+         (cause == errc::witness && wanted == errc::wrong_node);
+}
+
+}  // namespace lockstep

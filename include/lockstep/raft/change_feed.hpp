@@ -1,4 +1,4 @@
-// change_feed: keeps a state machine's newest changes for its watches. Pure.
+// [building material] change_feed: keeps a state machine's newest changes for its watches. Pure.
 //
 // The state machine publishes to its feed in apply():
 //

@@ -1,4 +1,4 @@
-// cluster: names a service's group and its members. See raft/service.hpp.
+// [building material] cluster: names a service's group and its members. See raft/service.hpp.
 #pragma once
 
 #include "lockstep/base/address.hpp"

@@ -1,4 +1,5 @@
-// Encodes and decodes Raft's messages and the snapshot stream, without I/O. Each message is one frame.
+// [building material] Encodes and decodes Raft's messages and the snapshot stream, without I/O. Each message is one
+// frame.
 //
 // The frame's kind is the message_type. The payload consists of little-endian u64 words: the fields marked in the
 // type's row, in this order:

@@ -1,5 +1,5 @@
-// command_session: numbers a client's commands, so that each is applied once even if it is retried (Ongaro's
-// dissertation, section 6.3). raft/sessions.hpp is the group's side.
+// [building material] command_session: numbers a client's commands, so that each is applied once even if it is retried
+// (Ongaro's dissertation, section 6.3). raft/sessions.hpp is the group's side.
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"

@@ -1,5 +1,5 @@
-// commit_file: remembers across restarts the last record that a node applied, and so knew to be committed, with its log
-// time.
+// [building material] commit_file: remembers across restarts the last record that a node applied, and so knew to be
+// committed, with its log time.
 //
 //   basic_commit_file<Env> file(env, "/var/lib/me/committed");
 //   ... file.last() ...                      // noted by the previous process

@@ -1,4 +1,4 @@
-// Changes of a configuration, by single steps and by joint consensus.
+// [building material] Changes of a configuration, by single steps and by joint consensus.
 //
 //   simple_change   at most one voter differs, so that each old majority shares a node with each new one
 //   enter_joint     any number: the old voters stay as the outgoing half, and decide together with the new ones

@@ -1,4 +1,5 @@
-// configuration: a group's members and their roles, and their encoding in log records and snapshots.
+// [building material] configuration: a group's members and their roles, and their encoding in log records and
+// snapshots.
 //
 // Little-endian. A configuration has one encoding only, so that equal ones can be compared by their bytes:
 //

@@ -1,4 +1,4 @@
-// core: one node's part in a Raft group, as a pure state machine: no I/O, no clock, no suspension.
+// [building material] core: one node's part in a Raft group, as a pure state machine: no I/O, no clock, no suspension.
 //
 //   raft::core<log_type> core(options, log, stored, now);
 // a message arrived

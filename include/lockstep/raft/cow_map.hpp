@@ -1,4 +1,4 @@
-// cow_map: a sorted, copy-on-write map for a large state. Pure.
+// [building material] cow_map: a sorted, copy-on-write map for a large state. Pure.
 //
 //   struct store {
 //     raft::cow_map<std::string, std::string> all;      // was a std::map

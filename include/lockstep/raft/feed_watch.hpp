@@ -1,4 +1,4 @@
-// feed_watch: waits for the changes in a change_feed of this process.
+// [building material] feed_watch: waits for the changes in a change_feed of this process.
 //
 // @code
 //   auto watch = member->watch("gold");                    // a raft::member whose machine publishes

@@ -1,4 +1,4 @@
-// The rpc methods that clients call on a Raft group's members, and members on their leader. Pure.
+// [building material] The rpc methods that clients call on a Raft group's members, and members on their leader. Pure.
 //
 //   method            arguments                                 result                              answered by
 //   3 propose         a session_request (session_command.hpp)   | at (position) | its answer |      the leader

@@ -1,4 +1,4 @@
-// group_id: distinguishes Raft groups that were founded separately.
+// [building material] group_id: distinguishes Raft groups that were founded separately.
 //
 // Two such groups may share their cluster name, node ids, addresses and even first records, but their histories must
 // never mix. So the first leader draws a random id and writes it into the record that begins its term. Every later

@@ -1,4 +1,4 @@
-// hard_state_file: a Raft node's term and vote, made durable before any message reveals them.
+// [building material] hard_state_file: a Raft node's term and vote, made durable before any message reveals them.
 //
 // storage/state_file.hpp has the contract, and storage/state_format.hpp the format.
 #pragma once

@@ -1,4 +1,4 @@
-// heal: keeps a Raft node running although it finds its files damaged.
+// [building material] heal: keeps a Raft node running although it finds its files damaged.
 //
 //   const std::function<awaitable<void>()> start = [&] { return open_and_run_my_node(env); };
 //   co_await raft::heal(start, log_warning);

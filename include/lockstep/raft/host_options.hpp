@@ -1,4 +1,4 @@
-// The settings and the status of a host of many Raft groups. See raft/host.hpp.
+// [building material] The settings and the status of a host of many Raft groups. See raft/host.hpp.
 #pragma once
 
 #include "lockstep/base/address.hpp"

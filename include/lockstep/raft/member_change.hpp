@@ -1,4 +1,4 @@
-// The outcome of a change of one member, and the objections to an operator's slips. Pure. See
+// [building material] The outcome of a change of one member, and the objections to an operator's slips. Pure. See
 // basic_node::apply_change().
 #pragma once
 

@@ -1,4 +1,5 @@
-// mesh_member: a Raft node without sessions, a mesh to the other members, and forwarding to the leader.
+// [building material] mesh_member: a Raft node without sessions, a mesh to the other members, and forwarding to the
+// leader.
 //
 // Use it for a state machine that detects repeated commands itself, for example by the sender's sequence numbers. The
 // log holds the commands as they were proposed. Other programs use raft/member.hpp.

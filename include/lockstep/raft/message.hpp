@@ -1,4 +1,4 @@
-// The messages between the nodes of a Raft group. Plain data: raft/codec.hpp encodes them.
+// [building material] The messages between the nodes of a Raft group. Plain data: raft/codec.hpp encodes them.
 //
 // Terms and names are those of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", figure 2,
 // and of Ongaro's dissertation ("Consensus: Bridging Theory and Practice") for the extensions.

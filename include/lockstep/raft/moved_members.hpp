@@ -1,4 +1,5 @@
-// moved_members: gives new addresses to a group whose nodes have all moved and cannot find each other.
+// [building material] moved_members: gives new addresses to a group whose nodes have all moved and cannot find each
+// other.
 //
 //   co_await raft::move_members(env, "/var/lib/orders", {{1, "10.1.0.1:7101"}, {2, "10.1.0.2:7101"}});
 //

@@ -1,4 +1,5 @@
-// node: a member of a Raft group. Runs the core (raft/core.hpp) on a log, a network and a state machine.
+// [building material] node: a member of a Raft group. Runs the core (raft/core.hpp) on a log, a network and a state
+// machine.
 //
 //   raft::node_options options;
 //   options.core.id = 1;
@@ -105,8 +106,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
   /// state machine is then linearizable. A follower asks its leader.
-  /// @return no error; not_leader (there is no leader, or it was deposed), timed_out, closed, wrong_node (a witness has
-  ///   no state to read).
+  /// @return no error; not_leader (there is no leader, or it was deposed), timed_out, closed, witness.
   awaitable<std::error_code> read_barrier(duration limit);
 
   /// Waits until this node has applied the record at `index`. @return no error; timed_out, closed.
@@ -123,7 +123,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Compares this node's whole state with those of all other members, however large it is. That takes up to two
   /// periods of node_options::checks, plus the time to hash it.
   /// @return no error: they are equal; diverged (see status()), timed_out (a member is down or has another version),
-  ///   closed, wrong_node (this is a witness, or the checks are off).
+  ///   closed, witness, wrong_node (the checks are off).
   awaitable<std::error_code> check_state(duration limit);
 
   // --- leadership
@@ -148,7 +148,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// automatically, this also waits until that is left. If the change is invalid, `why` has the reason and nothing
   /// happens.
   /// @return no error; timed_out: the outcome is unknown. After these errors the change was not made: wrong_node (see
-  ///   core::change_members()), overloaded (another change is pending, or the log has no room), not_leader, closed.
+  ///   core::change_members()), change_pending, overloaded (the log has no room), not_leader, closed.
   awaitable<std::error_code> change_members(change_list changes, duration limit, change_error& why);
   /// Adds a learner: a member that follows the log and has no vote. This call and the next four wait and report as
   /// change_members() does. A change that is already in effect is committed again.
@@ -172,21 +172,21 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<std::error_code> changed(time_point until);
 
   [[nodiscard]] node_status status() const;
-  [[nodiscard]] const core_type& core() const noexcept { return *node_.core; }
+  [[nodiscard]] const core_type& core() const noexcept { return node_.core(); }
   /// Whether all effects of core() are performed. If not, some wait for the disk, and core() is ahead of log().
-  [[nodiscard]] bool settled() const noexcept { return !node_.driver.busy(); }
+  [[nodiscard]] bool settled() const noexcept { return !node_.driver().busy(); }
   [[nodiscard]] const log_type& log() const noexcept { return node_.log(); }
   /// Use it to read applied records. Do not modify the log.
   [[nodiscard]] log_type& log() noexcept { return node_.log(); }
   [[nodiscard]] index_t applied() const noexcept { return applier_.applied().index; }
   /// The last index that the newest snapshot covers; 0: there is no snapshot.
   [[nodiscard]] index_t snapshot_index() const noexcept { return snapshots_.newest_index(); }
-  [[nodiscard]] const std::string& purpose() const noexcept { return node_.options.purpose; }
+  [[nodiscard]] const std::string& purpose() const noexcept { return node_.options().purpose; }
   /// Whether there is a connection to that member.
   [[nodiscard]] bool connected(node_id to) const;
   /// See node_status::removed.
   [[nodiscard]] bool is_removed() const { return links_.is_removed(); }
-  [[nodiscard]] lockstep::vitals vitals() const { return vitals_of(node_.env, node_.options.directory); }
+  [[nodiscard]] lockstep::vitals vitals() const { return vitals_of(node_.env(), node_.options().directory); }
   /// Whether the disk has not finished a write for a fifth of core_options::disk_stall_timeout.
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
 

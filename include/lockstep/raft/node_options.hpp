@@ -1,10 +1,11 @@
-// node_options: the settings of a Raft node. See raft/node.hpp.
+// [building material] node_options: the settings of a Raft node. See raft/node.hpp.
 #pragma once
 
 #include "lockstep/frame/any_channel.hpp"
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/log/options.hpp"
 #include "lockstep/raft/core.hpp"
+#include "lockstep/raft/reports.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
 #include <functional>
@@ -17,16 +18,6 @@ namespace lockstep::raft {
 
 /// The default purpose of the connections between members.
 inline constexpr const char* raft_purpose = "raft";
-
-/// How the members of a group compare their results and states; see docs/changing.md.
-struct check_options {
-  /// A difference is found within two periods. Use the same value on every node. 0: never compare.
-  duration period = std::chrono::seconds(10);
-  /// A larger state is hashed only by check_state(). So is any state if node_options::snapshot_after_bytes is 0.
-  std::uint64_t max_state_bytes = 16U << 20;
-  /// Whether a difference stops the node even if no majority shows which member is right. Unset: only in the simulator.
-  std::optional<bool> stops_without_majority;
-};
 
 struct node_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.

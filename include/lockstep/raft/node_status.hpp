@@ -1,8 +1,9 @@
-// The reports of a Raft node: the outcome of a proposal, its status, and damage. See raft/node.hpp.
+// [building material] The reports of a Raft node: the outcome of a proposal, its status, and damage. See raft/node.hpp.
 #pragma once
 
 #include "lockstep/env/env.hpp"
 #include "lockstep/raft/core.hpp"
+#include "lockstep/raft/reports.hpp"
 
 #include <optional>
 #include <stdexcept>
@@ -76,19 +77,6 @@ struct node_status {
 /// its next open() starts empty, and keeps the damaged files. See raft/heal.hpp. Code: corrupt.
 struct refill_begun : std::system_error {
   explicit refill_begun(const std::system_error& damage) : system_error(damage) {}
-};
-
-/// The state machine cannot apply a committed record: it threw, or the record is of a later version of the program. The
-/// node has stopped before that record, and tries it again at each start. A std::system_error of the machine keeps its
-/// code instead.
-struct apply_failed : std::runtime_error {
-  apply_failed(index_t at, const std::string& why) : runtime_error(why), index(at) {}
-  index_t index;
-};
-
-/// This node's results or state differ from those of a majority. The text says where.
-struct state_diverged : std::runtime_error {
-  using runtime_error::runtime_error;
 };
 
 }  // namespace lockstep::raft

@@ -1,4 +1,5 @@
-// serve_operators: lets lockstep-ctl operate a group of bare nodes. A raft::member needs nothing of this.
+// [building material] serve_operators: lets lockstep-ctl operate a group of bare nodes. A raft::member needs nothing of
+// this.
 //
 //   rpc_service operators;
 //   raft::serve_operators(env, operators, *node);

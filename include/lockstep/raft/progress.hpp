@@ -1,4 +1,4 @@
-// progress: a leader's view of one follower, which decides what the leader may send next.
+// [building material] progress: a leader's view of one follower, which decides what the leader may send next.
 //
 //   probe       The end of the follower's log is unknown. The leader sends one message at a time, until an ack.
 //   replicate   The leader pipelines as many messages as the window holds, until a nack.

@@ -1,4 +1,5 @@
-// recover: founds a new group from one node's data, after a majority of the old group is lost, or from a backup.
+// [building material] recover: founds a new group from one node's data, after a majority of the old group is lost, or
+// from a backup.
 //
 //   raft::recovery_options options;
 //   options.cluster = "orders";

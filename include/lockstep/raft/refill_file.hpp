@@ -1,4 +1,5 @@
-// refill_file: records the current generation of a node's folders, and the last index that it may have acknowledged.
+// [building material] refill_file: records the current generation of a node's folders, and the last index that it may
+// have acknowledged.
 //
 // When its log or a snapshot is corrupt, or its group is founded again (raft/recover.hpp), a node continues in a new
 // generation of folders and leaves the old ones untouched. DIR/refill records this:

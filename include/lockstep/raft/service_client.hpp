@@ -1,4 +1,4 @@
-// service_client: the base of the class `client` of a service. See raft/service.hpp.
+// [building material] service_client: the base of the class `client` of a service. See raft/service.hpp.
 //
 // Before its first request it compares its types with the group's, and refuses a request that would be misread.
 #pragma once

@@ -1,4 +1,5 @@
-// service_member: a member of a raft::service as an object, for a program that does more than run it.
+// [building material] service_member: a member of a raft::service as an object, for a program that does more than run
+// it.
 //
 // @code
 //   bank state("accounts.db");

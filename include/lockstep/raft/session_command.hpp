@@ -1,4 +1,4 @@
-// The requests that a group with sessions stores in its log, and their responses. Pure.
+// [building material] The requests that a group with sessions stores in its log, and their responses. Pure.
 //
 //   request, little-endian
 //     open         | 1 u8 | expiry_ns u64 | max_sessions u32 | window u32 | max_response_bytes u32 |

@@ -1,5 +1,5 @@
-// session_table: records which commands of each client were applied, and their responses (Ongaro's dissertation,
-// section 6.3). Pure: it depends only on the applied entries, so it is the same on every node.
+// [building material] session_table: records which commands of each client were applied, and their responses (Ongaro's
+// dissertation, section 6.3). Pure: it depends only on the applied entries, so it is the same on every node.
 //
 //   encoded, little-endian; equal tables have equal bytes
 //     | version u8, 1 | time_ns u64 | limits, as in open_session | sessions u32 | session after session |

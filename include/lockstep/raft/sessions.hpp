@@ -1,4 +1,5 @@
-// sessions: wraps a state machine so that each command is applied exactly once, even if its client retries.
+// [building material] sessions: wraps a state machine so that each command is applied exactly once, even if its client
+// retries.
 //
 //   kv::machine keys;                        // any state_machine
 //   raft::sessions machine(keys);            // a state_machine whose entries are session_requests

@@ -1,5 +1,5 @@
-// The format of a snapshot file, which holds a state machine's state after all records up to a position. Pure.
-// Grammar: docs/formats.md.
+// [building material] The format of a snapshot file, which holds a state machine's state after all records up to a
+// position. Pure. Grammar: docs/formats.md.
 //
 //   +--------+---------+-------------+-------+-------+-------+--------+------+---------------+---------+-------+
 //   | magic  | version | block bytes | epoch | index | chain | length |group | configuration | padding | check | header

@@ -1,4 +1,4 @@
-// snapshot_store: a node's snapshots of its state machine, in a directory of their own.
+// [building material] snapshot_store: a node's snapshots of its state machine, in a directory of their own.
 //
 //   auto store = co_await snapshot_store::open(env, "/var/lib/me/snapshots");
 //   if (const auto newest = store->newest()) restore(*store->read(newest->id.at.index));

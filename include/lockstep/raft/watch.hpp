@@ -1,4 +1,5 @@
-// watch: a client's stream of the changes that a group's state machine publishes (raft/change_feed.hpp).
+// [building material] watch: a client's stream of the changes that a group's state machine publishes
+// (raft/change_feed.hpp).
 //
 // @code
 //   auto watch = client.watch("gold");                       // a raft::client

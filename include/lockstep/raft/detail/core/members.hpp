@@ -41,7 +41,7 @@ bool core<Log>::may_change_members(std::error_code& ec, change_error& why) {
   if (!as_leader())
     ec = errc::not_leader;
   else if (must_delay_change())
-    ec = errc::overloaded;
+    ec = errc::change_pending;
   return !ec;
 }
 

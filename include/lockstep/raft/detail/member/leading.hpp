@@ -41,7 +41,7 @@ class member_leading {
   [[nodiscard]] bool has_stopped() const noexcept { return node_.node_.stopped(); }
   /// Whether the state machine may be read.
   [[nodiscard]] bool has_state() const noexcept {
-    return node_.applier_.is_usable() && !has_stopped() && !node_.node_.options.witness;
+    return node_.applier_.is_usable() && !has_stopped() && !node_.node_.options().witness;
   }
   /// Whether admit() and allowed() may be used. If not, wait for a change of the node.
   [[nodiscard]] bool is_ready();
@@ -53,7 +53,7 @@ class member_leading {
   [[nodiscard]] std::string allowed() const { return sessions_.service ? plan_.allowed.text() : std::string(); }
   [[nodiscard]] const std::string& blocked() const noexcept { return plan_.blocked; }
   [[nodiscard]] std::size_t max_command_bytes() const noexcept {
-    return node_.node_.options.log.max_payload_bytes - timestamp_bytes;
+    return node_.node_.options().log.max_payload_bytes - timestamp_bytes;
   }
 
  private:
@@ -86,13 +86,13 @@ member_leading<Env>::member_leading(basic_node_base<Env>& node, sessions_access 
       sessions_(std::move(sessions)),
       max_sessions_(max_sessions),
       max_response_bytes_(max_response_bytes) {
-  node_.node_.checks.announce(std::string(features) + "\n" +
-                              (sessions_.service ? sessions_.service->own().text() : ""));
+  node_.node_.checks().announce(std::string(features) + "\n" +
+                                (sessions_.service ? sessions_.service->own().text() : ""));
 }
 
 template <environment Env>
 void member_leading<Env>::plan_if_changed() {
-  const divergence_check& reports = node_.node_.checks;
+  const divergence_check& reports = node_.node_.checks();
   const auto now = std::tuple(node_.core().term(), node_.core().members_index(), reports.announcements(), writes_);
   if (std::exchange(planned_for_, now) == now) return;
   const configuration& members = node_.core().members();
@@ -129,14 +129,14 @@ bool member_leading<Env>::is_ready() {
 template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
   node_context<Env>& context = node_.node_;
-  context.needs_reports = sessions_.table->has_own_limits();
+  context.require_reports(sessions_.table->has_own_limits());
   if (is_writing_ || !is_established()) return time_point::max();
   plan_if_changed();
-  const time_point now = context.env.now();
+  const time_point now = context.env().now();
   time_point due = write_again_at_;
   if (plan_.next.empty()) {
     if (sessions_.table->time_ns() == 0) return time_point::max();  // the first record starts the clock
-    const std::uint64_t now_ns = context.clock.time_at(now);
+    const std::uint64_t now_ns = context.clock().time_at(now);
     const std::optional<std::uint64_t> deadline_ns = next_deadline_ns(now_ns);
     if (!deadline_ns) return time_point::max();
     constexpr std::uint64_t longest_wait_ns = std::uint64_t{1} << 56;

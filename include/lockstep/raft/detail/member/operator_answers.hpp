@@ -38,7 +38,7 @@ inline void reply_with(const group_answer& done, rpc_reply& out) {
     field_writer(out.body()).at(done.at);
     out.body().append(done.result.view());
   } else if (done.error == errc::not_leader) {
-    out.fail(refused_not_leader, "this node does not lead");
+    out.fail(refused_not_leader, done.text.empty() ? "this node does not lead" : done.text);
   } else if (done.outcome_unknown) {
     out.fail(refused_unknown, "timed out");
   } else if (done.is_unsupported) {

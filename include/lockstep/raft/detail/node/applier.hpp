@@ -15,7 +15,7 @@ template <environment Env>
 class node_applier {
  public:
   node_applier(node_context<Env>& context, std::unique_ptr<any_machine> machine)
-      : node_(context), machine_(std::move(machine)), machine_lock_(context.env.get_executor()) {}
+      : node_(context), machine_(std::move(machine)), machine_lock_(context.env().get_executor()) {}
 
   /// Applies records until the node stops.
   awaitable<void> run();
@@ -37,18 +37,17 @@ class node_applier {
   [[nodiscard]] pending_reads& reads() noexcept { return reads_; }
   /// Waits for the record at `index` to be applied, or for `until`. It may return earlier.
   awaitable<void> wait_for(index_t index, time_point until) {
-    node_.deadlines.at(until);
-    return node_.index_applied.wait_as(numbered_wait{index});
+    return node_.callers().wait_for_index(numbered_wait{index}, until);
   }
   /// Ends the proposals after `index`, whose records are leaving the log. Their outcome is unknown: another node that
   /// has the records may still be elected and commit them (paper, figure 8).
   void abandon_proposals_after(index_t index) {
     proposals_.fail_after(index, errc::timed_out);
-    node_.index_applied.notify_all();
+    node_.callers().wake_all_indexes();
   }
   void release_reads(const std::vector<released_read>& released) {
     for (const released_read& each : released) reads_.release(each);
-    if (!released.empty()) node_.read_released.notify_all();
+    if (!released.empty()) node_.callers().wake_reads();
   }
 
   // --- snapshots
@@ -136,7 +135,7 @@ class node_applier {
 template <environment Env>
 awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot_info& info) {
   is_torn_ = true;
-  if (!node_.options.witness) co_await machine_->restore(from);
+  if (!node_.options().witness) co_await machine_->restore(from);
   is_torn_ = is_unconfirmed_ = false;
   applied_ = info.id.at;
   members_ = info.config;
@@ -144,7 +143,7 @@ awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot
   machine_->on_restored(applied_.index);
   state_bytes_ = info.state_bytes;
   has_state_ = true;
-  node_.checks.restart();
+  node_.checks().restart();
   if (is_on_disk_) commit();
 }
 

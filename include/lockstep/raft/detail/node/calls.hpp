@@ -13,20 +13,19 @@ namespace lockstep::raft {
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::read_barrier(duration limit) {
-  if (node_.options.witness) co_return errc::wrong_node;
-  const gate::holder inside(node_.driver.callers());
+  if (node_.options().witness) co_return errc::witness;
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
-  if (node_.driver.busy()) co_await node_.wait_while_busy(until);
-  if (!node_.driver.ready()) co_return node_.expired(until);
+  if (node_.driver().busy()) co_await node_.wait_while_busy(until);
+  if (!node_.driver().ready()) co_return node_.expired(until);
   detail::pending_reads::read pending(applier_.reads(), inside);
   std::error_code refused;
-  node_.driver.step([&]() -> const effects& { return node_.core->read(pending.id, node_.now(), refused); });
+  node_.driver().step([&]() -> const effects& { return node_.core_for_step().read(pending.id, node_.now(), refused); });
   if (refused) co_return refused;
   for (;;) {
     if (const std::error_code ec = node_.expired(until)) co_return ec;
     if (!pending.index) {
-      node_.deadlines.at(until);
-      (void)co_await node_.read_released.wait();
+      (void)co_await node_.callers().wait_for_read(until);
       continue;
     }
     if (*pending.index == 0) co_return errc::not_leader;
@@ -37,7 +36,7 @@ awaitable<std::error_code> basic_node_base<Env>::read_barrier(duration limit) {
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::applied(index_t index, duration limit) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   while (!applier_.has_applied(index)) {
     if (const std::error_code ec = node_.expired(until)) co_return ec;
@@ -48,7 +47,7 @@ awaitable<std::error_code> basic_node_base<Env>::applied(index_t index, duration
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::snapshot(duration limit) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
   snapshots_.request(wanted);
@@ -62,7 +61,7 @@ awaitable<std::error_code> basic_node_base<Env>::snapshot(duration limit) {
 template <environment Env>
 auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     -> awaitable<std::unique_ptr<typename store_type::reader>> {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const index_t wanted = applied();
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
     if (snapshots_.lacks_space()) {
@@ -71,52 +70,52 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     (void)co_await node_.wait_for_change();
   }
   if (node_.stopped()) throw std::system_error(errc::closed, "this node is stopping");
-  time_ns = node_.clock.last_ns();
-  auto file = node_.storage.snapshots().read(snapshot_index());
+  time_ns = node_.clock().last_ns();
+  auto file = node_.storage().snapshots().read(snapshot_index());
   snapshots_.release_whole();
   co_return file;
 }
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::check_state(duration limit) {
-  if (!node_.compares()) co_return errc::wrong_node;
-  const gate::holder inside(node_.driver.callers());
+  if (!node_.compares()) co_return node_.options().witness ? errc::witness : errc::wrong_node;
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
   applier_.ask_for_states();
-  const auto differs = [this] { return node_.checks.found().is != detail::divergence::whose::none; };
-  while (!differs() && node_.checks.equal_at() < wanted && !node_.expired(until)) {
-    if (!node_.checks.is_asking()) applier_.ask_for_states();  // another call has ended
+  const auto differs = [this] { return node_.checks().found().is != detail::divergence::whose::none; };
+  while (!differs() && node_.checks().equal_at() < wanted && !node_.expired(until)) {
+    if (!node_.checks().is_asking()) applier_.ask_for_states();  // another call has ended
     (void)co_await node_.wait_for_change(until);
   }
-  node_.checks.stop_asking();
+  node_.checks().stop_asking();
   node_.notify_changed();
   if (differs()) co_return errc::diverged;
-  co_return node_.checks.equal_at() >= wanted ? std::error_code() : node_.expired(until);
+  co_return node_.checks().equal_at() >= wanted ? std::error_code() : node_.expired(until);
 }
 
 // --- leadership
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::transfer(node_id to) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   co_await node_.wait_while_busy();
   if (node_.stopped()) co_return errc::closed;
   std::error_code refused;
-  node_.driver.step([&]() -> const effects& { return node_.core->transfer(to, node_.now(), refused); });
+  node_.driver().step([&]() -> const effects& { return node_.core_for_step().transfer(to, node_.now(), refused); });
   co_return refused;
 }
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::hand_over(duration limit) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   for (std::size_t attempt = 0; node_.leads(); ++attempt) {
     if (const std::error_code ec = node_.expired(until)) co_return ec;
     const node_id next = successor(attempt);
     if (next == 0) co_return errc::timed_out;
     (void)co_await transfer(next);
-    const time_point retry_at = std::min(until, node_.deadline_after(node_.options.core.election_timeout));
+    const time_point retry_at = std::min(until, node_.deadline_after(node_.options().core.election_timeout));
     while (node_.leads() && !node_.expired(retry_at)) (void)co_await node_.wait_for_change(retry_at);
   }
   co_return node_.stopped() ? errc::closed : std::error_code();
@@ -140,7 +139,7 @@ node_id basic_node_base<Env>::successor(std::size_t attempt) const {
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::changed(time_point until) {
   if (node_.stopped()) co_return errc::closed;
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   (void)co_await node_.wait_for_change(until);
   co_return node_.stopped() ? errc::closed : std::error_code();
 }
@@ -149,24 +148,25 @@ template <environment Env>
 node_status basic_node_base<Env>::status() const {
   node_status made;
   made.core = core().status();
-  made.cluster = node_.options.cluster;
+  made.cluster = node_.options().cluster;
   made.group = node_.group();
-  made.is_new = node_.storage.hard().is_new();
-  made.divergence = node_.checks.found().text;
-  made.equal_at = node_.checks.equal_at();
-  made.trouble = node_.checks.found().is >= detail::divergence::whose::undecided ? made.divergence : node_.trouble;
+  made.is_new = node_.storage().hard().is_new();
+  made.divergence = node_.checks().found().text;
+  made.equal_at = node_.checks().equal_at();
+  made.trouble =
+      node_.checks().found().is >= detail::divergence::whose::undecided ? made.divergence : node_.health().trouble();
   if (made.trouble.empty() && node_.is_stalled()) made.trouble = "the disk of this node does not finish a write";
-  made.witness = node_.options.witness;
+  made.witness = node_.options().witness;
   made.first = log().first_index();
   made.durable = log().acked().index;
   made.applied = applied();
   made.snapshot = snapshot_index();
-  made.refill = node_.storage.rebuild_target();
+  made.refill = node_.storage().rebuild_target();
   links_.describe(made);
   made.not_ready =
-      detail::why_not_ready(made, !node_.leads() && node_.health.lags(core().applicable(), node_.env.now()));
-  if (made.not_ready.empty()) made.not_ready = certificate_trouble(node_.env);
-  made.repairs = node_.repairs;
+      detail::why_not_ready(made, !node_.leads() && node_.health().lags(core().applicable(), node_.env().now()));
+  if (made.not_ready.empty()) made.not_ready = certificate_trouble(node_.env());
+  made.repairs = node_.health().repairs();
   return made;
 }
 

@@ -19,7 +19,7 @@ template <environment Env>
 class node_connection {
  public:
   node_connection(node_context<Env>& context, any_channel& over, opened_by opener)
-      : node_(context), channel_(over), opener_(opener), message_queued_(context.env.get_executor()) {}
+      : node_(context), channel_(over), opener_(opener), message_queued_(context.env().get_executor()) {}
 
   [[nodiscard]] any_channel& channel() const noexcept { return channel_; }
   [[nodiscard]] bool is_outbound() const noexcept { return opener_ == opened_by::this_node; }
@@ -34,7 +34,7 @@ class node_connection {
   // --- group notices
 
   [[nodiscard]] bool must_announce_group() const {
-    return (announced_ != node_.group() || reported_ != node_.checks.serial()) && understands_notices();
+    return (announced_ != node_.group() || reported_ != node_.checks().serial()) && understands_notices();
   }
   /// Announces the group if necessary. @return false if the channel has no room.
   bool try_announce_group();
@@ -71,7 +71,7 @@ class node_connection {
   [[nodiscard]] byte_buffer notice_with_report() const {
     byte_buffer bytes;
     bytes.append(new_notice().encode().view());
-    bytes.append(node_.checks.encode_report().view());
+    bytes.append(node_.checks().encode_report().view());
     return bytes;
   }
 
@@ -120,14 +120,14 @@ bool node_connection<Env>::try_announce_group() {
   if (!must_announce_group()) return true;
   if (!channel_.try_send(group_notice::kind, notice_with_report().view())) return false;
   announced_ = node_.group();
-  reported_ = node_.checks.serial();
+  reported_ = node_.checks().serial();
   return true;
 }
 
 template <environment Env>
 awaitable<void> node_connection<Env>::announce_group() {
   announced_ = node_.group();
-  reported_ = node_.checks.serial();
+  reported_ = node_.checks().serial();
   const byte_buffer notice = notice_with_report();
   co_await channel_.send(group_notice::kind, notice.view());
 }

@@ -1,11 +1,12 @@
-// node_context: the state that all parts of a Raft node share: the core, its driver, the files and the log clock.
+// node_context: what all parts of a Raft node share. Each of its pieces owns its state, and only a step changes the
+// core.
 #pragma once
 
 #include "lockstep/async/uncancellable.hpp"
 #include "lockstep/driver/driver.hpp"
-#include "lockstep/env/alarm.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/divergence.hpp"
+#include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
 
@@ -53,53 +54,62 @@ class node_context {
  public:
   node_context(Env& on, node_options given, lockstep::detail::core_host<effects>& host);
 
-  Env& env;
-  const node_options options;
-  lockstep::detail::driver<Env, effects> driver;
-  node_storage<Env> storage;
-  log_clock<Env> clock;
-  std::optional<raft::core<node_log_view<Env>>> core;  ///< set by start_core()
-  std::string trouble;                                 ///< see node_status::trouble
-  divergence_check checks;
-  node_health health;
-  bool needs_reports = false;  ///< the log has records that a release without reports would misread
+  using core_type = raft::core<node_log_view<Env>>;
 
-  index_t damaged = 0;        ///< see node_status::damaged
-  std::uint64_t repairs = 0;  ///< see node_status::repairs
+  [[nodiscard]] Env& env() const noexcept { return env_; }
+  [[nodiscard]] const node_options& options() const noexcept { return options_; }
+  [[nodiscard]] const core_type& core() const noexcept { return *core_; }
+  /// For the input of a step, and for what the driver reports to the core.
+  [[nodiscard]] core_type& core_for_step() noexcept { return *core_; }
+  [[nodiscard]] bool has_core() const noexcept { return core_.has_value(); }
+  [[nodiscard]] lockstep::detail::driver<Env, effects>& driver() noexcept { return driver_; }
+  [[nodiscard]] const lockstep::detail::driver<Env, effects>& driver() const noexcept { return driver_; }
+  [[nodiscard]] node_storage<Env>& storage() noexcept { return storage_; }
+  [[nodiscard]] const node_storage<Env>& storage() const noexcept { return storage_; }
+  [[nodiscard]] log_clock<Env>& clock() noexcept { return clock_; }
+  [[nodiscard]] divergence_check& checks() noexcept { return checks_; }
+  [[nodiscard]] const divergence_check& checks() const noexcept { return checks_; }
+  [[nodiscard]] node_health& health() noexcept { return health_; }
+  [[nodiscard]] const node_health& health() const noexcept { return health_; }
+  [[nodiscard]] waiting_callers<Env>& callers() noexcept { return callers_; }
+
+  /// Whether the log has records that a release without reports would misread.
+  [[nodiscard]] bool needs_reports() const noexcept { return needs_reports_; }
+  void require_reports(bool are_needed) noexcept { needs_reports_ = are_needed; }
 
   void start_core(stored_state stored);
 
   void warn(const std::string& text) const {
-    if (options.on_damage) options.on_damage(text);
+    if (options_.on_damage) options_.on_damage(text);
   }
   void note_repair(const std::string& text) {
-    ++repairs;
+    health_.count_repair();
     warn(text);
     notify_changed();
   }
 
-  [[nodiscard]] basic_append_log<Env>& log() const noexcept { return storage.log(); }
-  [[nodiscard]] node_id id() const noexcept { return options.core.id; }
-  [[nodiscard]] bool leads() const noexcept { return core->role() == role::leader; }
-  [[nodiscard]] bool members_are_committed() const noexcept { return core->members_index() <= core->commit(); }
-  [[nodiscard]] bool stopped() const noexcept { return driver.stopped(); }
-  [[nodiscard]] instant now() const { return driver.now(); }
-  [[nodiscard]] bool compares() const noexcept { return options.checks.period > duration(0) && !options.witness; }
-  [[nodiscard]] duration check_period() const noexcept { return compares() ? options.checks.period : duration::max(); }
+  [[nodiscard]] basic_append_log<Env>& log() const noexcept { return storage_.log(); }
+  [[nodiscard]] node_id id() const noexcept { return options_.core.id; }
+  [[nodiscard]] bool leads() const noexcept { return core_->role() == role::leader; }
+  [[nodiscard]] bool members_are_committed() const noexcept { return core_->members_index() <= core_->commit(); }
+  [[nodiscard]] bool stopped() const noexcept { return driver_.stopped(); }
+  [[nodiscard]] instant now() const { return driver_.now(); }
+  [[nodiscard]] bool compares() const noexcept { return options_.checks.period > duration(0) && !options_.witness; }
+  [[nodiscard]] duration check_period() const noexcept { return compares() ? options_.checks.period : duration::max(); }
   [[nodiscard]] bool log_waits() const noexcept { return log().acked().index < log().last().index; }
-  [[nodiscard]] bool is_stalled() const { return health.is_stalled(log_waits(), env.now()); }
+  [[nodiscard]] bool is_stalled() const { return health_.is_stalled(log_waits(), env_.now()); }
 
   // --- inputs
 
   /// Waits until step() may be called, or until `until`.
   awaitable<void> wait_while_busy(time_point until = time_point::max());
-  /// Calls driver.step(), unless the node has stopped. The program's calls never need the disk first, so their `result`
-  /// is final on return. After a message, the caller must wait_until_performed().
+  /// Calls driver_.step(), unless the node has stopped. The program's calls never need the disk first, so their
+  /// `result` is final on return. After a message, the caller must wait_until_performed().
   template <class Input>
   void step(step_result& result, const Input& input) {
     if (stopped()) return;
     result_ = &result;
-    driver.step(input);
+    driver_.step(input);
   }
   /// The step for a message of another node. It is in node/replication.hpp.
   void receive(step_result& result, const message& in);
@@ -112,29 +122,25 @@ class node_context {
 
   /// Waits for the next step, for notify_changed(), or for `until`. It may return earlier.
   awaitable<std::error_code> wait_for_change(time_point until = time_point::max()) {
-    deadlines.at(until);
-    return driver.stepped().wait();
+    callers_.deadlines().at(until);
+    return driver_.stepped().wait();
   }
-  /// Announces a change outside the core: of the applied index, a snapshot, a connection, or `trouble`.
-  void notify_changed() { driver.stepped().notify_all(); }
+  /// Announces a change outside the core: of the applied index, a snapshot, a connection, or the health.
+  void notify_changed() { driver_.stepped().notify_all(); }
   /// Makes every pending call check its deadline, and whether the node has stopped.
   void wake_callers();
 
-  [[nodiscard]] time_point deadline_after(duration limit) const { return saturating_add(env.now(), limit); }
+  [[nodiscard]] time_point deadline_after(duration limit) const { return saturating_add(env_.now(), limit); }
   /// Returns why a call must stop waiting: closed or timed_out. No error: it may go on.
   [[nodiscard]] std::error_code expired(time_point until) const {
     if (stopped()) return errc::closed;
-    return env.now() < until ? std::error_code() : errc::timed_out;
+    return env_.now() < until ? std::error_code() : errc::timed_out;
   }
-
-  wait_list index_applied;                 ///< proposals and reads, each numbered with the index that it needs
-  wait_list read_released;                 ///< reads that have no index yet
-  lockstep::detail::alarm<Env> deadlines;  ///< calls wake_callers()
 
   // --- full disks
 
   void note_if_disk_full(const std::system_error& error) {
-    if (is_disk_full(error.code())) trouble = error.what();
+    if (is_disk_full(error.code())) health_.on_disk_full(error.what());
   }
   /// Repeats `write` until the disk has room.
   awaitable<void> retry_while_disk_full(const std::function<awaitable<void>()>& write);
@@ -142,12 +148,12 @@ class node_context {
   // --- the group's id, see raft/group_id.hpp
 
   /// The id that this node announces: the committed one, or the one in its log if it leads. Otherwise 0.
-  [[nodiscard]] group_id group() const { return core->group_is_certain() || leads() ? core->group() : 0; }
+  [[nodiscard]] group_id group() const { return core_->group_is_certain() || leads() ? core_->group() : 0; }
   [[nodiscard]] bool is_other_group(group_id other) const {
-    return other != 0 && core->group_is_certain() && other != core->group();
+    return other != 0 && core_->group_is_certain() && other != core_->group();
   }
   [[nodiscard]] bool must_store_group() const {
-    return core->group_is_certain() && core->group() != storage.hard().identity().group;
+    return core_->group_is_certain() && core_->group() != storage_.hard().identity().group;
   }
   /// Copies the committed id into the hard state file, where it survives a rebuild.
   awaitable<void> store_group();
@@ -158,76 +164,81 @@ class node_context {
     return given;
   }
 
+  Env& env_;
+  const node_options options_;
+  lockstep::detail::driver<Env, effects> driver_;
+  node_storage<Env> storage_;
+  log_clock<Env> clock_;
+  std::optional<core_type> core_;  // set by start_core()
+  divergence_check checks_;
+  node_health health_;
+  waiting_callers<Env> callers_;
   node_log_view<Env> log_view_;
   step_result* result_ = nullptr;
+  bool needs_reports_ = false;
 };
 
 template <environment Env>
 node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::core_host<effects>& host)
-    : env(on),
-      options(with_absolute_directory(on, std::move(given))),
-      driver(on, host),
-      storage(on, options),
-      clock(on, options.log_time_follows_calendar),
-      checks(options.core.id, static_cast<std::uint64_t>(check_period().count())),
-      health(options.core),
-      index_applied(on.get_executor()),
-      read_released(on.get_executor()),
-      deadlines(on, [this](time_point) {
-        wake_callers();
-        return lockstep::detail::never;
-      }) {
-  checks.add_ability(ability::supplies_records);
-  if (options.core.priority >= 100) checks.add_ability(ability::has_full_priority);
+    : env_(on),
+      options_(with_absolute_directory(on, std::move(given))),
+      driver_(on, host),
+      storage_(on, options_),
+      clock_(on, options_.log_time_follows_calendar),
+      checks_(options_.core.id, static_cast<std::uint64_t>(check_period().count())),
+      health_(options_.core),
+      callers_(on, [this] { wake_callers(); }) {
+  checks_.add_ability(ability::supplies_records);
+  if (options_.core.priority >= 100) checks_.add_ability(ability::has_full_priority);
 }
 
 template <environment Env>
 void node_context<Env>::start_core(stored_state stored) {
-  core_options settings = options.core;
-  settings.seed = env.random();
-  settings.new_group = draw_group(env.random());
-  settings.must_refill = storage.must_refill();
-  health.log_moved(env.now());
+  core_options settings = options_.core;
+  settings.seed = env_.random();
+  settings.new_group = draw_group(env_.random());
+  settings.must_refill = storage_.must_refill();
+  health_.log_moved(env_.now());
   log_view_.log = &log();
-  log_view_.witness = options.witness;
-  core.emplace(settings, log_view_, std::move(stored), now());
+  log_view_.witness = options_.witness;
+  core_.emplace(settings, log_view_, std::move(stored), now());
 }
 
-// Unlike driver.wait_until_ready(), this throws when it is cancelled, as all waits of the node's calls do.
+// Unlike driver_.wait_until_ready(), this throws when it is cancelled, as all waits of the node's calls do.
 template <environment Env>
 awaitable<void> node_context<Env>::wait_while_busy(time_point until) {
-  while (driver.busy() && !expired(until)) (void)co_await wait_for_change(until);
+  while (driver_.busy() && !expired(until)) (void)co_await wait_for_change(until);
 }
 
 template <environment Env>
 awaitable<void> node_context<Env>::wait_until_performed(const step_result& result) {
   while (!result.performed) {
     if (stopped()) throw std::system_error(errc::closed);
-    (void)co_await driver.stepped().wait_uncancellable();
+    (void)co_await driver_.stepped().wait_uncancellable();
   }
 }
 
 template <environment Env>
 void node_context<Env>::wake_callers() {
   notify_changed();
-  index_applied.notify_all();
-  read_released.notify_all();
+  callers_.wake_all_indexes();
+  callers_.wake_reads();
 }
 
 template <environment Env>
 awaitable<void> node_context<Env>::retry_while_disk_full(const std::function<awaitable<void>()>& write) {
-  typename Env::timer timer(env);
+  typename Env::timer timer(env_);
   for (bool is_retry = false;; is_retry = true) {
     try {
       co_await write();
-      if (is_retry) trouble.clear();
+      if (is_retry) health_.on_written();
       co_return;
     } catch (const std::system_error& error) {
       if (!is_disk_full(error.code()) || stopped()) throw;
-      trouble = error.what();
+      health_.on_disk_full(error.what());
     }
     notify_changed();
-    timer.expires_after(options.core.heartbeat_interval);
+    timer.expires_after(options_.core.heartbeat_interval);
     (void)co_await timer.wait();
   }
 }
@@ -236,15 +247,15 @@ template <environment Env>
 awaitable<void> node_context<Env>::store_group() {
   co_await wait_while_busy();
   if (stopped()) co_return;
-  driver.pause();  // a step could write the same file
-  health.begin_write(env.now());
+  driver_.pause();  // a step could write the same file
+  health_.begin_write(env_.now());
   try {
-    co_await uncancellable(storage.hard().keep_group(core->group()));
+    co_await uncancellable(storage_.hard().keep_group(core_->group()));
   } catch (const std::system_error& error) {
     if (!is_disk_full(error.code())) throw;
   }
-  health.end_write();
-  driver.resume();
+  health_.end_write();
+  driver_.resume();
 }
 
 }  // namespace lockstep::raft::detail

@@ -44,6 +44,20 @@ class node_health {
     return true;
   }
 
+  /// These three are reported in node_status.
+  [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
+  [[nodiscard]] index_t damaged() const noexcept { return damaged_; }
+  [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_; }
+
+  void on_disk_full(const char* error) { trouble_ = error; }
+  void on_written() noexcept { trouble_.clear(); }
+  void on_damaged(index_t index) noexcept { damaged_ = index; }
+  void on_repaired(index_t first, index_t last) noexcept {
+    if (damaged_ >= first && damaged_ <= last) damaged_ = 0;
+    count_repair();
+  }
+  void count_repair() noexcept { ++repairs_; }
+
   // --- the leader
 
   /// A leader has committed up to `commit`, and this node may apply up to `own`. After a start or a snapshot,
@@ -62,6 +76,9 @@ class node_health {
 
  private:
   duration patience_;
+  std::string trouble_;
+  index_t damaged_ = 0;
+  std::uint64_t repairs_ = 0;
   time_point log_moved_at_{};
   std::optional<time_point> writes_since_;
   time_point next_look_{};

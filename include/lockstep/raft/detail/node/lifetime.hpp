@@ -17,14 +17,14 @@ basic_node_base<Env>::basic_node_base(Env& env, node_options options, std::uniqu
 
 template <environment Env>
 basic_node_base<Env>::~basic_node_base() {
-  node_.driver.callers().abandon();  // pending calls must not touch the applier, which is destroyed before the gate
+  node_.driver().callers().abandon();  // pending calls must not touch the applier, which is destroyed before the gate
 }
 
 // --- opening
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::open_directory() {
-  detail::node_storage<Env>& files = node_.storage;
+  detail::node_storage<Env>& files = node_.storage();
   co_await files.open_identity();
   std::exception_ptr failure;
   try {
@@ -48,12 +48,12 @@ awaitable<void> basic_node_base<Env>::open_directory() {
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::load() {
-  detail::node_storage<Env>& files = node_.storage;
+  detail::node_storage<Env>& files = node_.storage();
   co_await files.open_data();
   const std::optional<snapshot_info> newest = files.snapshots().newest();
   co_await snapshots_.load(newest);
   co_await files.prepare_log(newest);
-  node_.start_core(files.recover(newest, node_.clock));
+  node_.start_core(files.recover(newest, node_.clock()));
   files.check_founders(core().members());
   applier_.check_stored_against_log();
   applier_.apply_up_to(core().applicable());
@@ -63,12 +63,12 @@ awaitable<void> basic_node_base<Env>::load() {
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::run() {
-  auto& driver = node_.driver;
+  auto& driver = node_.driver();
   const gate::holder inside(driver.callers());
   const auto persisted = [this]() -> const effects& {
     const instant now = node_.now();
-    node_.health.log_moved(time_point(now));
-    return node_.core->persisted(now);
+    node_.health().log_moved(time_point(now));
+    return node_.core_for_step().persisted(now);
   };
   driver.spawn(lockstep::detail::report_durable_records(driver, log(), persisted));
   driver.spawn(lockstep::detail::stop_on_log_failure(driver, log()));
@@ -78,8 +78,8 @@ awaitable<void> basic_node_base<Env>::run() {
   driver.spawn(publish_moves());
   if (!listed_elsewhere().empty()) driver.spawn(follow_listed_moves());
   if (core().must_refill() != 0) driver.spawn(end_refill());
-  if (node_.storage.may_mend()) driver.spawn(repair_.mend());
-  if (node_.options.scrub_pause > duration(0)) driver.spawn(repair_.scrub());
+  if (node_.storage().may_mend()) driver.spawn(repair_.mend());
+  if (node_.options().scrub_pause > duration(0)) driver.spawn(repair_.scrub());
 
   std::optional<std::system_error> damage;
   detail::salvaged_state found;
@@ -89,18 +89,18 @@ awaitable<void> basic_node_base<Env>::run() {
   } catch (const std::system_error& error) {
     found.last = log().last().index;
     if (!core().members().voters.incoming.empty()) found.members = core().members();
-    if (error.code() != errc::corrupt || !node_.storage.can_rebuild(found)) throw;
+    if (error.code() != errc::corrupt || !node_.storage().can_rebuild(found)) throw;
     damage = error;
   }
-  co_await node_.storage.begin_rebuild(found);
+  co_await node_.storage().begin_rebuild(found);
   throw refill_begun(*damage);
 }
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::end_refill() {
   while (!node_.stopped() && core().must_refill() != 0) (void)co_await node_.wait_for_change();
-  if (node_.stopped() || !node_.storage.is_rebuilding()) co_return;
-  const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage.end_rebuild()); };
+  if (node_.stopped() || !node_.storage().is_rebuilding()) co_return;
+  const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().end_rebuild()); };
   co_await node_.retry_while_disk_full(write);
   node_.note_repair("the log is repaired from the leader");
 }
@@ -124,19 +124,19 @@ channel_options basic_node_base<Env>::hello() const {
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::close() {
-  return node_.driver.close();
+  return node_.driver().close();
 }
 
 template <environment Env>
 void basic_node_base<Env>::on_stop() {
-  node_.deadlines.stop();
+  node_.callers().deadlines().stop();
   node_.wake_callers();
 }
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::release() {
   co_await links_.close();
-  co_await node_.deadlines.join();
+  co_await node_.callers().deadlines().join();
   co_await log().close();
 }
 

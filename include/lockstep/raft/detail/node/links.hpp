@@ -27,10 +27,10 @@ class node_links {
   node_links(node_context<Env>& context, node_snapshots<Env>& snapshots)
       : node_(context),
         snapshots_(snapshots),
-        incarnation_(process_features(context.env.random())),
+        incarnation_(process_features(context.env().random())),
         recipient_(context, snapshots),
-        primary_changed_(context.env.get_executor()),
-        connections_(context.env.get_executor()) {}
+        primary_changed_(context.env().get_executor()),
+        connections_(context.env().get_executor()) {}
 
   /// Keeps the connections in line with the configuration and the group's id, until the node stops.
   awaitable<void> run();
@@ -103,7 +103,7 @@ class node_links {
   };
 
   [[nodiscard]] const std::map<node_id, std::string>& addresses() const {
-    return former_members_.empty() ? node_.core->members().addresses : former_members_;
+    return former_members_.empty() ? node_.core().members().addresses : former_members_;
   }
 
   remote& remote_of(node_id id) { return remotes_.try_emplace(id, *this, id).first->second; }
@@ -113,7 +113,7 @@ class node_links {
   awaitable<std::unique_ptr<any_channel>> connect(const remote& peer);
   awaitable<std::unique_ptr<any_channel>> connect_at(node_id id, std::string at);
   awaitable<identity> identify(std::string at, duration limit);
-  [[nodiscard]] bool yields_to(const remote& peer) const { return node_.options.connect && peer.id < node_.id(); }
+  [[nodiscard]] bool yields_to(const remote& peer) const { return node_.options().connect && peer.id < node_.id(); }
   [[nodiscard]] channel_options hello_to(node_id id) const;
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
   void require_admitted(const peer_info& peer) const;
@@ -163,11 +163,11 @@ class node_links {
 
 template <environment Env>
 awaitable<void> node_links<Env>::run() {
-  group_id checked = node_.storage.hard().identity().group;
+  group_id checked = node_.storage().hard().identity().group;
   while (!node_.stopped()) {
     dial_new_members();
-    if (node_.core->group_is_certain() && node_.core->group() != checked) {
-      checked = node_.core->group();
+    if (node_.core().group_is_certain() && node_.core().group() != checked) {
+      checked = node_.core().group();
       abort_foreign_connections();
     }
     (void)co_await node_.wait_for_change();
@@ -176,15 +176,15 @@ awaitable<void> node_links<Env>::run() {
 
 template <environment Env>
 void node_links<Env>::dial_new_members() {
-  const std::map<node_id, std::string>& moves = node_.storage.moves();
+  const std::map<node_id, std::string>& moves = node_.storage().moves();
   for (const auto& [id, where] : addresses()) {
     if (id == node_.id()) continue;
     remote& peer = remote_of(id);
     const auto moved = moves.find(id);
     peer.where = moved == moves.end() ? where : moved->second;
     if (peer.reconnect) continue;
-    peer.reconnect.emplace(node_.env);
-    node_.driver.spawn(dial(peer));
+    peer.reconnect.emplace(node_.env());
+    node_.driver().spawn(dial(peer));
   }
 }
 
@@ -201,8 +201,8 @@ void node_links<Env>::abort_foreign_connections() {
 // Connects and reconnects to `peer` for as long as it is a member.
 template <environment Env>
 awaitable<void> node_links<Env>::dial(remote& peer) {
-  Env& env = node_.env;
-  const node_options& options = node_.options;
+  Env& env = node_.env();
+  const node_options& options = node_.options();
   backoff delays(options.reconnect_least, options.reconnect_most);
   while (!node_.stopped() && addresses().contains(peer.id)) {
     if (options.connect && !peer.connections.empty()) {
@@ -219,7 +219,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
       co_await run_connection(peer, *over, opened_by::this_node);
     } catch (const std::system_error& error) {
       if (std::exchange(peer.trouble, error.what()) != error.what()) node_.notify_changed();
-      if (error.code() == errc::corrupt) node_.driver.fail(std::current_exception());  // the data to send is damaged
+      if (error.code() == errc::corrupt) node_.driver().fail(std::current_exception());  // the data to send is damaged
       if (error.code() == errc::idle_timeout) peer.abort_connections();  // the inbound ones may be dead too
       if (error.code() == asio::error::connection_refused && peer.connections.empty()) report_refusal(peer.id);
     }
@@ -233,7 +233,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
 
 template <environment Env>
 awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& peer) {
-  const node_options& options = node_.options;
+  const node_options& options = node_.options();
   if (options.connect) co_return co_await options.connect(peer.id);
   std::exception_ptr failure;
   try {
@@ -245,7 +245,7 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& p
   const auto listed = options.members.find(peer.id);
   const bool is_elsewhere = listed != options.members.end() && listed->second != peer.where;
   try {
-    if (is_elsewhere && node_.core->leader() == 0 && !node_.stopped()) {
+    if (is_elsewhere && node_.core().leader() == 0 && !node_.stopped()) {
       co_return co_await connect_at(peer.id, listed->second);
     }
   } catch (const std::system_error&) {
@@ -258,8 +258,8 @@ template <environment Env>
 awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, std::string at) {
   const std::optional<address> where = address::parse(at);
   if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(id));
-  auto stream = co_await node_.env.connect(*where, node_.options.connect_timeout);
-  basic_channel<Env> over(node_.env, std::move(stream), hello_to(id));
+  auto stream = co_await node_.env().connect(*where, node_.options().connect_timeout);
+  basic_channel<Env> over(node_.env(), std::move(stream), hello_to(id));
   (void)co_await over.handshake();
   co_return std::make_unique<channel_adaptor<basic_channel<Env>>>(std::move(over));
 }
@@ -269,14 +269,14 @@ template <environment Env>
 auto node_links<Env>::identify(std::string at, duration limit) -> awaitable<identity> {
   identity found;
   const std::optional<address> where = address::parse(at);
-  if (!where || node_.options.connect) co_return found;
+  if (!where || node_.options().connect) co_return found;
   channel_options asking = hello_to(0);
   asking.node = 0;
   asking.admit = nullptr;
   asking.handshake_timeout = asking.idle_timeout = std::max<duration>(limit / 2, std::chrono::milliseconds(1));
   try {
-    auto stream = co_await node_.env.connect(*where, asking.handshake_timeout);
-    basic_channel<Env> over(node_.env, std::move(stream), asking);
+    auto stream = co_await node_.env().connect(*where, asking.handshake_timeout);
+    basic_channel<Env> over(node_.env(), std::move(stream), asking);
     (void)co_await over.handshake();
     found.id = over.peer().node;
     const frame_view frame = co_await over.receive();
@@ -297,7 +297,7 @@ awaitable<std::string> node_links<Env>::examine(change wanted, duration limit) {
 
 template <environment Env>
 awaitable<bool> node_links<Env>::answers_at(node_id id, std::string at) {
-  const identity there = co_await identify(std::move(at), 2 * node_.options.connect_timeout);
+  const identity there = co_await identify(std::move(at), 2 * node_.options().connect_timeout);
   const bool is_that_member = there.id == id && there.group == node_.group();
   co_return is_that_member;
 }
@@ -306,7 +306,7 @@ awaitable<bool> node_links<Env>::answers_at(node_id id, std::string at) {
 
 template <environment Env>
 channel_options node_links<Env>::hello() const {
-  const node_options& options = node_.options;
+  const node_options& options = node_.options();
   channel_options made = options.channel;
   made.cluster = options.cluster;
   made.node = node_.id();
@@ -322,11 +322,11 @@ channel_options node_links<Env>::hello() const {
 template <environment Env>
 channel_options node_links<Env>::hello_to(node_id id) const {
   channel_options made = hello();
-  made.purpose = node_.options.purpose;
+  made.purpose = node_.options().purpose;
   made.expected_node = id;
   if (made.idle_timeout == duration(0)) {
     // Only missing keepalives reveal that a quiet leader has failed, so the timeout is short then. See quiesce_after.
-    const core_options& times = node_.options.core;
+    const core_options& times = node_.options().core;
     made.idle_timeout = times.election_timeout * (times.quiesce_after == instant() ? 10 : 2);
   }
   return made;
@@ -386,7 +386,7 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
   const auto via = all.emplace(opener == opened_by::this_node ? all.begin() : all.end(), node_, over, opener);
   std::exception_ptr failure;
   try {
-    task_group tasks(node_.env.get_executor());
+    task_group tasks(node_.env().get_executor());
     (void)via->try_announce_group();
     tasks.spawn(receive(peer, *via));
     tasks.spawn(via->send_queued());
@@ -400,7 +400,7 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
   }
   if (via->refused()) failure = via->refused();
   all.erase(via);
-  if (all.empty()) node_.checks.forget(peer.id);
+  if (all.empty()) node_.checks().forget(peer.id);
   report_disconnect(peer.id);
   primary_changed_.notify_all();
   node_.notify_changed();
@@ -409,15 +409,17 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
 
 template <environment Env>
 void node_links<Env>::report_disconnect(node_id id) {
-  node_.driver.post(
-      [this, id] { node_.driver.step([&]() -> const effects& { return node_.core->disconnected(id, node_.now()); }); });
+  node_.driver().post([this, id] {
+    node_.driver().step([&]() -> const effects& { return node_.core_for_step().disconnected(id, node_.now()); });
+  });
 }
 
 template <environment Env>
 void node_links<Env>::report_refusal(node_id id) {
-  if (node_.core->leader() != id) return;
-  node_.driver.post(
-      [this, id] { node_.driver.step([&]() -> const effects& { return node_.core->refused_by(id, node_.now()); }); });
+  if (node_.core().leader() != id) return;
+  node_.driver().post([this, id] {
+    node_.driver().step([&]() -> const effects& { return node_.core_for_step().refused_by(id, node_.now()); });
+  });
 }
 
 template <environment Env>
@@ -438,27 +440,27 @@ template <environment Env>
 void node_links<Env>::describe(node_status& status) const {
   status.refused = last_refusal_;
   status.removed = is_removed();
-  status.damaged = node_.damaged;
-  if (last_leader_message_ && !node_.leads()) status.leader_silent_for = node_.env.now() - *last_leader_message_;
-  node_.core->members().for_each_member([&](node_id id) {
+  status.damaged = node_.health().damaged();
+  if (last_leader_message_ && !node_.leads()) status.leader_silent_for = node_.env().now() - *last_leader_message_;
+  node_.core().members().for_each_member([&](node_id id) {
     if (id != node_.id()) status.members.push_back(status_of(id, status.core.last));
   });
 }
 
 template <environment Env>
 member_status node_links<Env>::status_of(node_id id, index_t last) const {
-  const configuration& members = node_.core->members();
+  const configuration& members = node_.core().members();
   member_status made;
   made.id = id;
   made.votes = members.voters.contains(id);
   made.connected = connected(id);
-  made.has_full_priority = node_.checks.has_ability(id, ability::has_full_priority);
+  made.has_full_priority = node_.checks().has_ability(id, ability::has_full_priority);
   if (const auto where = members.addresses.find(id); where != members.addresses.end()) made.address = where->second;
   if (const auto peer = remotes_.find(id); peer != remotes_.end()) {
-    if (peer->second.last_message) made.silent_for = node_.env.now() - *peer->second.last_message;
+    if (peer->second.last_message) made.silent_for = node_.env().now() - *peer->second.last_message;
     made.trouble = peer->second.trouble;
   }
-  if (const progress* const known = node_.core->progress_of(id)) {
+  if (const progress* const known = node_.core().progress_of(id)) {
     made.state = known->state();
     made.match = known->match();
     made.lag = last - std::min(last, made.match);
@@ -468,9 +470,9 @@ member_status node_links<Env>::status_of(node_id id, index_t last) const {
 
 template <environment Env>
 bool node_links<Env>::is_removed() const {
-  if (removed_at_ > node_.core->members_index()) return true;
-  const configuration& members = node_.core->members();
-  return members != configuration() && node_.members_are_committed() && node_.core->leader() == 0 &&
+  if (removed_at_ > node_.core().members_index()) return true;
+  const configuration& members = node_.core().members();
+  return members != configuration() && node_.members_are_committed() && node_.core().leader() == 0 &&
          !members.is_member(node_.id());
 }
 

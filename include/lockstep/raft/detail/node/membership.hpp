@@ -11,10 +11,10 @@ namespace lockstep::raft {
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::reconfigure(change_input input, duration limit,
                                                              const change_error& why) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   co_await node_.wait_while_busy(until);
-  if (node_.driver.busy() && !node_.stopped()) co_return errc::overloaded;
+  if (node_.driver().busy() && !node_.stopped()) co_return errc::overloaded;
   std::error_code refused;
   detail::step_result result;
   node_.step(result, [&]() -> const effects& { return input(refused); });
@@ -55,7 +55,7 @@ template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::change_members(change_list changes, duration limit,
                                                                 change_error& why) {
   auto input = [this, &why, list = std::move(changes)](std::error_code& refused) -> const effects& {
-    return node_.core->change_members(list, refused, why);
+    return node_.core_for_step().change_members(list, refused, why);
   };
   return reconfigure(std::move(input), limit, why);
 }
@@ -63,7 +63,7 @@ awaitable<std::error_code> basic_node_base<Env>::change_members(change_list chan
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::leave_joint(duration limit, change_error& why) {
   const auto input = [this, &why](std::error_code& refused) -> const effects& {
-    return node_.core->leave_joint(refused, why);
+    return node_.core_for_step().leave_joint(refused, why);
   };
   return reconfigure(input, limit, why);
 }
@@ -113,14 +113,14 @@ change_error basic_node_base<Env>::check_change(const change& wanted) const {
 
 template <environment Env>
 awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, duration limit) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   change_outcome done;
   if (node_.leads() && !wanted.address.empty()) {
-    auto examining = links_.examine(wanted, std::min<duration>(limit / 2, node_.options.connect_timeout));
+    auto examining = links_.examine(wanted, std::min<duration>(limit / 2, node_.options().connect_timeout));
     done.text = co_await std::move(examining);
   }
-  limit = until - node_.env.now();
+  limit = until - node_.env().now();
   if (!done.text.empty()) {
     done.error = std::make_error_code(std::errc::invalid_argument);
   } else if (!wanted.address.empty() && core().members().is_member(wanted.node)) {
@@ -135,6 +135,7 @@ awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, dura
     done.error = std::make_error_code(std::errc::invalid_argument);
     done.text = "a witness is added by change_members()";
   }
+  if (done.error == errc::change_pending) done.text = done.error.message();
   if (done.why != change_error::none) {
     done.error = std::make_error_code(std::errc::invalid_argument);
     done.text = describe(done.why);
@@ -149,7 +150,7 @@ awaitable<std::error_code> basic_node_base<Env>::change_one(change wanted, durat
     if (why != change_error::none) return detail::no_effects();
     change_list list;
     list.changes.push_back(one);
-    return node_.core->change_members(list, refused, why);
+    return node_.core_for_step().change_members(list, refused, why);
   };
   return reconfigure(std::move(input), limit, why);
 }
@@ -167,17 +168,17 @@ awaitable<std::error_code> basic_node_base<Env>::remove(node_id id, duration lim
 
 template <environment Env>
 awaitable<std::error_code> basic_node_base<Env>::promote(node_id id, duration limit, change_error& why) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = core().commit();
   while (!node_.stopped() && is_lagging(id, wanted)) {
-    if (node_.env.now() >= until) {
+    if (node_.env().now() >= until) {
       why = change_error::not_caught_up;
       co_return std::error_code();
     }
     (void)co_await node_.wait_for_change(until);
   }
-  auto promoting = change_one({change_type::add_voter, id, ""}, until - node_.env.now(), why);
+  auto promoting = change_one({change_type::add_voter, id, ""}, until - node_.env().now(), why);
   co_return co_await std::move(promoting);
 }
 
@@ -199,7 +200,7 @@ awaitable<std::error_code> basic_node_base<Env>::change_address(node_id id, std:
     if (why != change_error::none) return detail::no_effects();
     change_list list;
     list.changes.push_back(moved_to(core().members(), id, where));
-    return node_.core->change_members(list, refused, why);
+    return node_.core_for_step().change_members(list, refused, why);
   };
   return reconfigure(std::move(input), limit, why);
 }
@@ -209,7 +210,7 @@ template <environment Env>
 change_list basic_node_base<Env>::unpublished_moves() const {
   const configuration& members = core().members();
   change_list list;
-  for (const auto& [id, where] : node_.storage.moves()) {
+  for (const auto& [id, where] : node_.storage().moves()) {
     const auto known = members.addresses.find(id);
     const bool is_published = known != members.addresses.end() && known->second == where;
     if (!is_published && members.is_member(id)) list.changes.push_back(moved_to(members, id, where));
@@ -220,15 +221,15 @@ change_list basic_node_base<Env>::unpublished_moves() const {
 // The leader proposes those addresses. Every node deletes its file of moves once they are committed.
 template <environment Env>
 awaitable<void> basic_node_base<Env>::publish_moves() {
-  while (!node_.stopped() && !node_.storage.moves().empty()) {
+  while (!node_.stopped() && !node_.storage().moves().empty()) {
     const change_list moves = unpublished_moves();
     if (moves.changes.empty() && node_.members_are_committed() && core().commit() != 0) {
-      co_await node_.storage.forget_moves();
+      co_await node_.storage().forget_moves();
     } else if (!moves.changes.empty() && node_.leads()) {
       change_error why{};
-      auto publishing = change_members(moves, node_.options.core.election_timeout, why);
+      auto publishing = change_members(moves, node_.options().core.election_timeout, why);
       (void)co_await std::move(publishing);
-      (void)co_await node_.wait_for_change(node_.deadline_after(node_.options.core.heartbeat_interval));
+      (void)co_await node_.wait_for_change(node_.deadline_after(node_.options().core.heartbeat_interval));
     } else {
       (void)co_await node_.wait_for_change();
     }
@@ -239,7 +240,7 @@ awaitable<void> basic_node_base<Env>::publish_moves() {
 template <environment Env>
 std::map<node_id, std::string> basic_node_base<Env>::listed_elsewhere() const {
   const std::map<node_id, std::string>& known = core().members().addresses;
-  std::map<node_id, std::string> listed = node_.options.members;
+  std::map<node_id, std::string> listed = node_.options().members;
   std::erase_if(listed, [&known](const auto& each) {
     const std::optional<address> where = address::parse(each.second);
     const auto found = known.find(each.first);
@@ -252,8 +253,8 @@ std::map<node_id, std::string> basic_node_base<Env>::listed_elsewhere() const {
 // there, and not at the group's address.
 template <environment Env>
 awaitable<void> basic_node_base<Env>::follow_listed_moves() {
-  for (typename Env::timer pause(node_.env);;) {
-    pause.expires_after(3 * node_.options.core.election_timeout);
+  for (typename Env::timer pause(node_.env());;) {
+    pause.expires_after(3 * node_.options().core.election_timeout);
     if (const std::error_code cancelled = co_await pause.wait()) co_return;
     const std::map<node_id, std::string> listed = listed_elsewhere();
     if (node_.stopped() || listed.empty()) co_return;
@@ -268,7 +269,7 @@ awaitable<void> basic_node_base<Env>::follow_listed_moves() {
     }
     if (moves.changes.empty() || core().members_index() != examined) continue;
     change_error why{};
-    auto publishing = change_members(moves, node_.options.core.election_timeout, why);
+    auto publishing = change_members(moves, node_.options().core.election_timeout, why);
     (void)co_await std::move(publishing);
   }
 }

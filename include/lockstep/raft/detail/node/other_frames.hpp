@@ -21,8 +21,8 @@ void node_links<Env>::after_message(remote& peer, connection& via, const message
 // The record of a removal need not reach the removed node, which keeps connecting to the members that it knows.
 template <environment Env>
 void node_links<Env>::tell_if_removed(const remote& peer, connection& via) {
-  if (!node_.leads() || node_.core->progress_of(peer.id) || !node_.members_are_committed() || via.refused()) return;
-  if (via.announced_removal() != node_.core->members_index()) via.announce_removal(node_.core->members_index());
+  if (!node_.leads() || node_.core().progress_of(peer.id) || !node_.members_are_committed() || via.refused()) return;
+  if (via.announced_removal() != node_.core().members_index()) via.announce_removal(node_.core().members_index());
 }
 
 template <environment Env>
@@ -47,7 +47,7 @@ awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via
   if (!result.refused.empty()) {
     refuse(peer, via, errc::diverged, result.refused);
   } else if (result.offer_accepted) {
-    node_.health.on_snapshot(offer->announced.at.index, node_.env.now());
+    node_.health().on_snapshot(offer->announced.at.index, node_.env().now());
     co_await recipient_.accept(*offer, via.channel());
   } else {
     co_await recipient_.refuse(*offer, via.channel());
@@ -70,13 +70,13 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
   via.on_notice(*notice);
   if (via.refused()) return;
   if (!via.is_foreign()) {
-    const bool is_sound = notice->why.empty() || node_.checks.take_report(peer.id, as_bytes(notice->why));
+    const bool is_sound = notice->why.empty() || node_.checks().take_report(peer.id, as_bytes(notice->why));
     if (!is_sound) throw std::system_error(errc::malformed, "the report of " + sender);
     return node_.notify_changed();
   }
   refuse(peer, via, errc::wrong_cluster,
          sender + " belongs to group " + name_of(notice->group) + ", and node " + std::to_string(node_.id()) +
-             " to group " + name_of(node_.core->group()) +
+             " to group " + name_of(node_.core().group()) +
              ": they were founded apart, and their data cannot be merged");
 }
 
@@ -92,13 +92,14 @@ bool node_links<Env>::is_intact(const record_batch& records, const position& bef
       ++next;
     }
   } catch (const std::system_error&) {
-    const bool has_stand_in = next <= node_.storage.commits().last().index && node_.options.snapshot_after_bytes != 0;
-    if (!has_stand_in) node_.driver.fail(std::current_exception());
-    if (has_stand_in && node_.damaged != next) {
+    const bool has_stand_in =
+        next <= node_.storage().commits().last().index && node_.options().snapshot_after_bytes != 0;
+    if (!has_stand_in) node_.driver().fail(std::current_exception());
+    if (has_stand_in && node_.health().damaged() != next) {
       node_.warn(node_.log().directory() + ": record " + std::to_string(next) +
                  " is damaged, and a snapshot is sent in its place. Check the disk");
     }
-    node_.damaged = next;
+    node_.health().on_damaged(next);
     node_.notify_changed();
     return false;
   }
@@ -108,8 +109,8 @@ bool node_links<Env>::is_intact(const record_batch& records, const position& bef
 // An older release would misread the records or the snapshot. A witness reads neither.
 template <environment Env>
 bool node_links<Env>::may_ship(remote& peer, connection& via) {
-  if (node_.driver.busy() || via.refused()) return false;
-  if (!node_.needs_reports || via.peer_reports() == true || node_.core->members().witnesses.contains(peer.id))
+  if (node_.driver().busy() || via.refused()) return false;
+  if (!node_.needs_reports() || via.peer_reports() == true || node_.core().members().witnesses.contains(peer.id))
     return true;
   if (via.peer_reports() == false) {
     refuse(peer, via, errc::wrong_version,

@@ -11,14 +11,14 @@ template <environment Env>
 id_set node_links<Env>::sources() const {
   id_set able;
   for (const auto& [id, peer] : remotes_) {
-    if (connected(id) && node_.checks.has_ability(id, ability::supplies_records)) able.insert(id);
+    if (connected(id) && node_.checks().has_ability(id, ability::supplies_records)) able.insert(id);
   }
   return able;
 }
 
 template <environment Env>
 awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before, std::uint8_t request) {
-  const time_point until = node_.deadline_after(2 * node_.options.core.election_timeout);
+  const time_point until = node_.deadline_after(2 * node_.options().core.election_timeout);
   fetching_ = std::make_unique<pending_fetch>();
   fetching_->from = from;
   fetching_->before = before;
@@ -56,8 +56,8 @@ awaitable<void> node_links<Env>::send_records_frame(remote& peer, connection& vi
     out.before = *std::exchange(peer.wants_after, std::nullopt);
     if (addresses().contains(peer.id)) {
       records = peer.wants_by == records_frame::request
-                    ? node_.storage.intact_records_after(out.before)
-                    : node_.storage.intact_snapshot_piece(out.before.index, out.before.chain);
+                    ? node_.storage().intact_records_after(out.before)
+                    : node_.storage().intact_snapshot_piece(out.before.index, out.before.chain);
     }
   } else {
     out.before = fetching_->before;

@@ -69,7 +69,7 @@ class node_repair {
 
   awaitable<void> yield() {
     if (node_.stopped()) throw std::system_error(asio::error::operation_aborted);
-    return asio::post(node_.env.get_executor(), use_awaitable);
+    return asio::post(node_.env().get_executor(), use_awaitable);
   }
 
   node_context<Env>& node_;
@@ -82,8 +82,8 @@ class node_repair {
 
 template <environment Env>
 awaitable<void> node_repair<Env>::mend() {
-  old_generation old(node_.env, node_.storage.former_path("log"));
-  const time_point leader_due = node_.deadline_after(node_.options.core.election_timeout);
+  old_generation old(node_.env(), node_.storage().former_path("log"));
+  const time_point leader_due = node_.deadline_after(node_.options().core.election_timeout);
   for (bool is_surveyed = false;;) {
     const bool has_alternative = links_.has_ignored_leader();
     bool is_whole = false;
@@ -103,11 +103,11 @@ awaitable<void> node_repair<Env>::mend() {
       break;
     }
     if (has_alternative) {
-      const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage.stop_mending()); };
+      const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().stop_mending()); };
       co_await node_.retry_while_disk_full(write);
       break;
     }
-    const time_point until = node_.deadline_after(node_.options.core.heartbeat_interval);
+    const time_point until = node_.deadline_after(node_.options().core.heartbeat_interval);
     while (!links_.has_ignored_leader() && !node_.expired(until)) (void)co_await node_.wait_for_change(until);
     if (node_.stopped()) co_return;
   }
@@ -118,7 +118,7 @@ awaitable<void> node_repair<Env>::mend() {
 template <environment Env>
 awaitable<void> node_repair<Env>::survey(old_generation& old) {
   salvaged_state found;
-  old.store = co_await basic_snapshot_store<Env>::open(node_.env, node_.storage.former_path("snapshots"));
+  old.store = co_await basic_snapshot_store<Env>::open(node_.env(), node_.storage().former_path("snapshots"));
   try {
     old.snapshot = old.store->newest();
     if (old.snapshot) {
@@ -135,8 +135,8 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
     if (error.code() != errc::corrupt) throw;
     old.snapshot.reset();
   }
-  salvage_log(node_.env, node_.storage.former_path("log"), found);
-  links_.begin_mending(found.members ? found.members->addresses : node_.options.members);
+  salvage_log(node_.env(), node_.storage().former_path("log"), found);
+  links_.begin_mending(found.members ? found.members->addresses : node_.options().members);
   old.begin = old.files.locate(old.snapshot ? old.snapshot->id.at : position());
   old.checked = old.begin.value_or(file_place());
 }
@@ -161,8 +161,8 @@ awaitable<void> node_repair<Env>::fetch_snapshot(old_generation& old, node_id fr
     }
     if (old.useless.contains(id.checksum) || !old.files.locate(id.at)) co_return;
     wanted = id;
-    const std::string directory = node_.storage.former_path("snapshots") + "-fetched";
-    store = co_await basic_snapshot_store<Env>::open(node_.env, directory);
+    const std::string directory = node_.storage().former_path("snapshots") + "-fetched";
+    store = co_await basic_snapshot_store<Env>::open(node_.env(), directory);
     to = co_await store->receive(wanted);
   }
   const snapshot_info fetched = co_await to->finish();
@@ -180,7 +180,7 @@ awaitable<void> node_repair<Env>::fetch_snapshot(old_generation& old, node_id fr
 template <environment Env>
 awaitable<bool> node_repair<Env>::complete(old_generation& old) {
   if (!old.begin) co_return false;
-  const index_t last = node_.storage.last_before_damage();
+  const index_t last = node_.storage().last_before_damage();
   while (old.checked.before.index < last) {
     co_await yield();
     if (!old.files.read(old.checked, last, piece_bytes).empty()) continue;
@@ -197,31 +197,31 @@ awaitable<bool> node_repair<Env>::complete(old_generation& old) {
 // A crash before end_rebuild() leaves a prefix of the old log, and the next incarnation begins again.
 template <environment Env>
 awaitable<void> node_repair<Env>::take_over(old_generation& old) {
-  const auto is_idle = [this] { return applier_.machine_lock().empty() && !node_.driver.busy(); };
-  const std::error_code closed = co_await node_.driver.wait_until(is_idle);
+  const auto is_idle = [this] { return applier_.machine_lock().empty() && !node_.driver().busy(); };
+  const std::error_code closed = co_await node_.driver().wait_until(is_idle);
   if (closed) co_return;
   const gate::holder locked(applier_.machine_lock());
-  node_.driver.pause();
+  node_.driver().pause();
   const std::function<awaitable<void>()> copy_all = [&] { return copy(old); };
   co_await node_.retry_while_disk_full(copy_all);
   if (old.snapshot) co_await snapshots_.adopt(*old.snapshot);
-  stored_state stored = node_.storage.recover(old.snapshot, node_.clock);
-  const std::function<awaitable<void>()> write = [this] { return node_.storage.end_rebuild(); };
+  stored_state stored = node_.storage().recover(old.snapshot, node_.clock());
+  const std::function<awaitable<void>()> write = [this] { return node_.storage().end_rebuild(); };
   co_await node_.retry_while_disk_full(write);
   node_.start_core(std::move(stored));
-  applier_.apply_up_to(node_.core->applicable());
-  node_.note_repair("the log is repaired from " + node_.storage.former_path("log") + " and " +
+  applier_.apply_up_to(node_.core().applicable());
+  node_.note_repair("the log is repaired from " + node_.storage().former_path("log") + " and " +
                     std::to_string(old.patches.size()) + " ranges of other members");
-  node_.driver.resume();
+  node_.driver().resume();
 }
 
 template <environment Env>
 awaitable<void> node_repair<Env>::copy(old_generation& old) {
   basic_append_log<Env>& log = node_.log();
-  const std::optional<snapshot_info> present = node_.storage.snapshots().newest();
+  const std::optional<snapshot_info> present = node_.storage().snapshots().newest();
   if (old.snapshot && !(present && present->id == old.snapshot->id)) {
     const auto from = old.store->read(old.snapshot->id.at.index);
-    const auto to = co_await node_.storage.snapshots().receive(old.snapshot->id);
+    const auto to = co_await node_.storage().snapshots().receive(old.snapshot->id);
     while (!to->complete()) {
       co_await to->write(to->offset(), from->chunk(to->offset()));
       co_await yield();
@@ -250,8 +250,8 @@ awaitable<void> node_repair<Env>::copy(old_generation& old) {
     co_await yield();
   }
   co_await log.sync();
-  const basic_commit_file<Env> noted(node_.env, node_.storage.former_path(commit_format::file_name));
-  if (noted.last().index <= log.last().index) node_.storage.commits().note(noted.last(), noted.log_time());
+  const basic_commit_file<Env> noted(node_.env(), node_.storage().former_path(commit_format::file_name));
+  if (noted.last().index <= log.last().index) node_.storage().commits().note(noted.last(), noted.log_time());
 }
 
 // --- scrubbing
@@ -260,21 +260,20 @@ template <environment Env>
 awaitable<void> node_repair<Env>::scrub() {
   std::optional<basic_scrubber<Env>> scrubber;
   scrub_options options;
-  options.pause = node_.options.scrub_pause;
+  options.pause = node_.options().scrub_pause;
   options.on_damage = [this](const std::string& text) { node_.warn(text); };
   options.on_repaired = [this](index_t first, index_t last) {
-    if (node_.damaged >= first && node_.damaged <= last) node_.damaged = 0;
-    ++node_.repairs;
+    node_.health().on_repaired(first, last);
     node_.notify_changed();
   };
   options.on_lost = [this](index_t index) {
-    node_.damaged = index;
+    node_.health().on_damaged(index);
     // With a later snapshot the node no longer needs the record.
-    if (node_.options.snapshot_after_bytes != 0 && index <= applier_.applied().index) snapshots_.request(index);
+    if (node_.options().snapshot_after_bytes != 0 && index <= applier_.applied().index) snapshots_.request(index);
   };
   options.after_pass = [this, &scrubber] { return scrub_snapshot(*scrubber); };
-  options.copies = [this] { return node_.storage.may_mend() ? log_copies() : copies(); };
-  scrubber.emplace(node_.env, node_.log(), std::move(options));
+  options.copies = [this] { return node_.storage().may_mend() ? log_copies() : copies(); };
+  scrubber.emplace(node_.env(), node_.log(), std::move(options));
   co_await scrubber->run();
 }
 
@@ -283,7 +282,7 @@ awaitable<void> node_repair<Env>::scrub_snapshot(basic_scrubber<Env>& paced_by) 
   const index_t index = snapshots_.newest_index();
   if (index == 0 || !applier_.machine_lock().empty()) co_return;
   try {
-    const auto reader = node_.storage.snapshots().read(index);
+    const auto reader = node_.storage().snapshots().read(index);
     for (std::uint64_t offset = 0; offset < reader->info().id.bytes && snapshots_.newest_index() == index;) {
       const std::uint64_t end = std::min<std::uint64_t>(offset + piece_bytes, reader->info().id.bytes);
       while (offset < end) offset += reader->chunk(offset).size();
@@ -293,7 +292,7 @@ awaitable<void> node_repair<Env>::scrub_snapshot(basic_scrubber<Env>& paced_by) 
     if (error.code() != errc::corrupt && error.code() != std::errc::no_such_file_or_directory) throw;
     if (snapshots_.newest_index() != index) co_return;
     snapshots_.renew();
-    node_.note_repair(file_paths::join(node_.storage.snapshots().directory(), log_files::numbered(index, ".snap")) +
+    node_.note_repair(file_paths::join(node_.storage().snapshots().directory(), log_files::numbered(index, ".snap")) +
                       " is damaged, and is repaired by a new snapshot. Check the disk");
   }
 }

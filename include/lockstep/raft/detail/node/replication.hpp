@@ -26,14 +26,14 @@ namespace lockstep::raft {
 
 template <environment Env>
 awaitable<outcome> basic_node_base<Env>::propose(bytes_view command, duration limit) {
-  const gate::holder inside(node_.driver.callers());
+  const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   outcome result;
   result.error = check_room(command);
   if (result.error) co_return result;
 
-  if (node_.driver.busy()) co_await node_.wait_while_busy(until);
-  result.error = node_.driver.busy() && !node_.stopped() ? make_error_code(errc::overloaded) : step_proposal(command);
+  if (node_.driver().busy()) co_await node_.wait_while_busy(until);
+  result.error = node_.driver().busy() && !node_.stopped() ? make_error_code(errc::overloaded) : step_proposal(command);
   if (!result.error) {
     detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
     while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
@@ -46,7 +46,7 @@ awaitable<outcome> basic_node_base<Env>::propose(bytes_view command, duration li
 template <environment Env>
 std::error_code basic_node_base<Env>::check_room(bytes_view command) const {
   const std::size_t bytes = detail::timestamp_bytes + command.size();
-  if (bytes > node_.options.log.max_payload_bytes) return errc::record_too_large;
+  if (bytes > node_.options().log.max_payload_bytes) return errc::record_too_large;
   if (!node_.log().has_room_for(log_format::record_bytes(bytes))) return errc::overloaded;
   return {};
 }
@@ -56,7 +56,7 @@ template <environment Env>
 std::error_code basic_node_base<Env>::step_proposal(bytes_view command) {
   std::error_code refused;
   detail::step_result result;
-  node_.step(result, [&]() -> const effects& { return node_.core->propose(data_record, command, refused); });
+  node_.step(result, [&]() -> const effects& { return node_.core_for_step().propose(data_record, command, refused); });
   assert(result.performed || node_.stopped());
   if (!result.performed) return errc::closed;
   return result.append_error ? result.append_error->code() : refused;
@@ -91,9 +91,9 @@ void basic_node_base<Env>::perform(const effects& decided) {
 template <environment Env>
 void basic_node_base<Env>::append(const effects& decided, detail::step_result& result) {
   if (decided.append.empty() && decided.append_own.empty()) return;
-  if (!node_.log_waits()) node_.health.log_moved(node_.env.now());
+  if (!node_.log_waits()) node_.health().log_moved(node_.env().now());
   try {
-    if (node_.options.witness) {
+    if (node_.options().witness) {
       for (const record each : decided.append) (void)log().append(each.epoch, each.payload, each.kind);
     } else if (!decided.append.empty()) {
       bytes_view encoded = decided.append.bytes();
@@ -101,14 +101,14 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
     }
     for (const own_record& each : decided.append_own) {
       if (each.kind == data_record) {
-        const auto timestamp = node_.clock.stamp();
+        const auto timestamp = node_.clock().stamp();
         const std::array<bytes_view, 2> payload{bytes_view(timestamp), each.payload};
         (void)log().append(core().term(), payload, each.kind);
       } else {
         (void)log().append(core().term(), each.payload, each.kind);
       }
     }
-    node_.trouble.clear();
+    node_.health().on_written();
   } catch (const std::system_error& error) {
     result.append_error = error;
   }
@@ -133,14 +133,14 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       co_await send_records_frame(peer, via);
       continue;
     }
-    const append_plan plan = may_ship(peer, via) ? node_.core->next_append(peer.id) : append_plan();
+    const append_plan plan = may_ship(peer, via) ? node_.core_for_step().next_append(peer.id) : append_plan();
     if (plan.send == append_plan::what::nothing) {
       tell_if_removed(peer, via);
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
     } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged) {
       co_await peer.snapshot.send(via.channel(), peer.damaged);
     } else if (const std::optional<message> out = read_append(peer, plan)) {
-      node_.core->sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
+      node_.core_for_step().sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
       const encoded_words words = encode_message(*out);
       const std::array<bytes_view, 2> parts{words.view(), out->records.bytes()};
       co_await via.channel().send(static_cast<std::uint8_t>(out->type), parts, frame_flags_of(out->type));
@@ -175,14 +175,14 @@ std::optional<message> node_links<Env>::read_append(remote& peer, const append_p
   out.type = message_type::append;
   out.from = node_.id();
   out.to = peer.id;
-  out.term = node_.core->term();
+  out.term = node_.core().term();
   out.commit = plan.commit;
   out.at = peer.shipped;
   if (plan.send == append_plan::what::records) {
-    out.records = log.read(peer.place, node_.options.max_batch_bytes, visibility::staged).up_to(plan.last);
+    out.records = log.read(peer.place, node_.options().max_batch_bytes, visibility::staged).up_to(plan.last);
     // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here.
     if (plan.next <= peer.ever_shipped && !is_intact(out.records, out.at)) {
-      peer.damaged = node_.damaged;
+      peer.damaged = node_.health().damaged();
       return std::nullopt;
     }
     peer.ever_shipped = std::max(peer.ever_shipped, out.records.last());
@@ -206,12 +206,12 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
       on_records_frame(peer, frame);
       continue;
     }
-    if (node_.storage.may_mend()) {
+    if (node_.storage().may_mend()) {
       ignore(frame);
       continue;
     }
-    peer.last_message = node_.env.now();
-    if (node_.core->leader() == peer.id) last_leader_message_ = peer.last_message;
+    peer.last_message = node_.env().now();
+    if (node_.core().leader() == peer.id) last_leader_message_ = peer.last_message;
     if (is_of_snapshots(frame.kind)) {
       co_await on_snapshot_frame(peer, via, frame);
       continue;
@@ -221,13 +221,13 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
       throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
     }
     if (in->type == message_type::append) {
-      node_.health.on_commit(in->commit, node_.core->applicable(), *peer.last_message);
+      node_.health().on_commit(in->commit, node_.core().applicable(), *peer.last_message);
     }
     while (!node_.log().has_room_for(in->records.bytes().size())) co_await node_.log().make_room();
     // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.
-    if (!peer.connections.front().is_outbound() && !node_.options.connect) in->quiet = false;
+    if (!peer.connections.front().is_outbound() && !node_.options().connect) in->quiet = false;
 
-    if (node_.driver.busy()) co_await node_.wait_while_busy();
+    if (node_.driver().busy()) co_await node_.wait_while_busy();
     step_result result;
     node_.receive(result, *in);
     if (!result.performed) co_await node_.wait_until_performed(result);
@@ -240,11 +240,11 @@ template <environment Env>
 void node_context<Env>::receive(step_result& result, const message& in) {
   step(result, [&]() -> const effects& {
     try {
-      return core->receive(in, now());
+      return core_->receive(in, now());
     } catch (const std::system_error& error) {
       if (error.code() == errc::corrupt) throw;
       result.read_error = error;
-      return core->disconnected(in.from, now());  // also persists a term that the message has begun
+      return core_->disconnected(in.from, now());  // also persists a term that the message has begun
     }
   });
 }
@@ -260,7 +260,7 @@ inline bool is_backed_by(const hard_state& durable, const message& out) noexcept
 
 template <environment Env>
 void node_links<Env>::send(const message& out) {
-  if (!is_backed_by(node_.storage.hard().state(), out)) {
+  if (!is_backed_by(node_.storage().hard().state(), out)) {
     throw std::system_error(errc::diverged, "the term or vote of an outgoing message is not durable");
   }
   const auto found = remotes_.find(out.to);
@@ -273,7 +273,7 @@ template <environment Env>
 awaitable<void> node_applier<Env>::run() {
   seek(applied_.index + 1);
   while (!node_.stopped()) {
-    if (node_.checks.must_judge()) judge();
+    if (node_.checks().must_judge()) judge();
     if (is_unconfirmed_ && applied_.index <= limit_) confirm_stored();
     if (node_.must_store_group()) {
       co_await node_.store_group();
@@ -281,10 +281,10 @@ awaitable<void> node_applier<Env>::run() {
       apply_batch();
       if (is_on_disk_) commit_if_due();
       idle_at_ = node_.deadline_after(node_.check_period());
-      node_.storage.commits().note(applied_, node_.clock.last_ns());
+      node_.storage().commits().note(applied_, node_.clock().last_ns());
       node_.notify_changed();
-      node_.index_applied.notify_up_to(applied_.index);
-      co_await asio::post(node_.env.get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
+      node_.callers().wake_up_to(applied_.index);
+      co_await asio::post(node_.env().get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
       check_while_idle();
       (void)co_await node_.wait_for_change(idle_at_);  // woken by the step that commits a record
@@ -295,16 +295,16 @@ awaitable<void> node_applier<Env>::run() {
 template <environment Env>
 void node_applier<Env>::apply_batch() {
   const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
-  const index_t verify_up_to = node_.options.witness ? 0 : node_.storage.last_at_open();
+  const index_t verify_up_to = node_.options().witness ? 0 : node_.storage().last_at_open();
   lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
   for (const record each : batch) {
     if (each.index > limit_) return seek(each.index);
     verifier.verify(each, node_.log().directory());
-    const bool is_command = each.kind == data_record && !node_.options.witness;
+    const bool is_command = each.kind == data_record && !node_.options().witness;
     const std::optional<std::uint64_t> time_ns = is_command ? timestamp_of(each.payload) : std::nullopt;
-    if (time_ns && node_.checks.ends_period(*time_ns)) {
+    if (time_ns && node_.checks().ends_period(*time_ns)) {
       make_checkpoint();
-      node_.checks.end_period();
+      node_.checks().end_period();
       if (is_held_) return seek(each.index);
     }
     apply(each, time_ns);
@@ -321,7 +321,7 @@ void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> t
     command.payload = next.payload.subspan(timestamp_bytes);
     try {
       const any_machine::fingerprint made = machine_->apply(command, result_);
-      node_.checks.add_result(next.index, *time_ns, made.format, made.of_result);
+      node_.checks().add_result(next.index, *time_ns, made.format, made.of_result);
     } catch (...) {
       is_torn_ = true;  // the state may be half changed, and must reach no reader and no snapshot
       fail_at(next.index);

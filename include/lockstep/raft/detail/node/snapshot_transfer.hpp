@@ -40,7 +40,7 @@ class snapshot_sender {
 
   [[nodiscard]] byte_buffer encode_offer(const snapshot_info& info) const;
   [[nodiscard]] bool is_wanted() const {
-    const progress* const known = node_.stopped() ? nullptr : node_.core->progress_of(follower_);
+    const progress* const known = node_.stopped() ? nullptr : node_.core().progress_of(follower_);
     return known && known->state() == progress::state_t::snapshot;
   }
 
@@ -56,7 +56,7 @@ template <environment Env>
 class snapshot_recipient {
  public:
   snapshot_recipient(node_context<Env>& context, node_snapshots<Env>& snapshots)
-      : node_(context), snapshots_(snapshots), partial_lock_(context.env.get_executor()) {}
+      : node_(context), snapshots_(snapshots), partial_lock_(context.env().get_executor()) {}
 
   awaitable<void> accept(const snapshot_offer& offer, any_channel& over);
   awaitable<void> refuse(const snapshot_offer& offer, any_channel& over);
@@ -83,14 +83,14 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
     (void)co_await node_.wait_for_change();
     co_return;
   }
-  const std::optional<snapshot_info> newest = node_.storage.snapshots().newest();
+  const std::optional<snapshot_info> newest = node_.storage().snapshots().newest();
   if (!newest) {
     const std::system_error gap(errc::corrupt, "no snapshot covers the records before the log");
-    co_return node_.driver.fail(std::make_exception_ptr(gap));
+    co_return node_.driver().fail(std::make_exception_ptr(gap));
   }
-  const auto reader = node_.storage.snapshots().read(newest->id.at.index);
+  const auto reader = node_.storage().snapshots().read(newest->id.at.index);
   const snapshot_id& id = reader->info().id;
-  node_.core->snapshot_sent(follower_, id.at.index);
+  node_.core_for_step().snapshot_sent(follower_, id.at.index);
   reply_.reset();
   offered_ = id.checksum;
   const byte_buffer offer = encode_offer(reader->info());
@@ -108,12 +108,12 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
       co_await over.send(static_cast<std::uint8_t>(snapshot_frame::chunk), parts, snapshot_chunk::frame_flags);
       chunk.offset += parts[1].size();
       // A send to a fast follower does not suspend.
-      if (parts[1].size() >= snapshot_bytes_per_turn) co_await asio::post(node_.env.get_executor(), use_awaitable);
+      if (parts[1].size() >= snapshot_bytes_per_turn) co_await asio::post(node_.env().get_executor(), use_awaitable);
     }
     while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   }
   if (is_wanted() && reply_->kind != snapshot_frame::done) {
-    node_.core->snapshot_failed(follower_);
+    node_.core_for_step().snapshot_failed(follower_);
     node_.notify_changed();
   }
 }
@@ -124,7 +124,7 @@ byte_buffer snapshot_sender<Env>::encode_offer(const snapshot_info& info) const 
   offer.announced.type = message_type::snapshot_offer;
   offer.announced.from = node_.id();
   offer.announced.to = follower_;
-  offer.announced.term = node_.core->term();
+  offer.announced.term = node_.core().term();
   offer.announced.at = info.id.at;
   offer.config = info.config;
   offer.bytes = info.id.bytes;
@@ -163,9 +163,9 @@ class snapshot_recipient<Env>::write_lock {
   write_lock(const write_lock&) = delete;
   ~write_lock() {
     if (held_.owner_is_gone()) return;
-    const basic_snapshot_store<Env>& store = node_.storage.snapshots();
+    const basic_snapshot_store<Env>& store = node_.storage().snapshots();
     if (!store.failure()) return;
-    node_.driver.fail(std::make_exception_ptr(std::system_error(store.failure(), store.directory())));
+    node_.driver().fail(std::make_exception_ptr(std::system_error(store.failure(), store.directory())));
   }
 
  private:
@@ -184,7 +184,7 @@ awaitable<void> snapshot_recipient<Env>::accept(const snapshot_offer& offer, any
     const write_lock locked(*this);
     if (!partial_ || partial_->id() != id) {
       partial_.reset();
-      partial_ = co_await node_.storage.snapshots().receive(id);
+      partial_ = co_await node_.storage().snapshots().receive(id);
     }
     if (partial_->complete()) co_await install();
   }

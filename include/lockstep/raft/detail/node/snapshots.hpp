@@ -34,7 +34,7 @@ class node_snapshots {
     return false;
   }
   /// Whether the disk was too full for a snapshot a moment ago.
-  [[nodiscard]] bool lacks_space() const { return node_.env.now() < lacks_space_until_; }
+  [[nodiscard]] bool lacks_space() const { return node_.env().now() < lacks_space_until_; }
   /// The newest snapshot is no longer needed for a transfer.
   void release_whole() {
     if (applier_.is_on_disk() && has_whole_state_) want(content::placeholder);
@@ -65,7 +65,7 @@ class node_snapshots {
   }
   awaitable<void> restore(index_t index);
   [[nodiscard]] std::uint64_t stagger(std::uint64_t period) const;
-  [[nodiscard]] store_type& store() const noexcept { return node_.storage.snapshots(); }
+  [[nodiscard]] store_type& store() const noexcept { return node_.storage().snapshots(); }
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
   awaitable<void> replace_state(const snapshot_info& info);
@@ -112,8 +112,8 @@ struct node_snapshots<Env>::file_sink final : snapshot_sink {
 template <environment Env>
 bool node_snapshots<Env>::is_due() const {
   if (newest_index_ < requested_ || wanted_) return true;
-  if (node_.options.snapshot_after_bytes == 0) return false;
-  const std::uint64_t period = std::max(node_.options.snapshot_after_bytes, newest_bytes_);
+  if (node_.options().snapshot_after_bytes == 0) return false;
+  const std::uint64_t period = std::max(node_.options().snapshot_after_bytes, newest_bytes_);
   const std::uint64_t applied = applier_.applied_bytes() - applied_bytes_before_;
   return applied >= period && (is_staggered_ || applied - period >= stagger(period));
 }
@@ -142,7 +142,7 @@ awaitable<void> node_snapshots<Env>::run() {
     } catch (const std::system_error& error) {
       // A full disk only postpones the snapshot and the compaction until the next snapshot is due.
       if (!is_disk_full(error.code()) || store().failure() || node_.log().failure()) throw;
-      lacks_space_until_ = node_.env.now() + std::chrono::seconds(1);
+      lacks_space_until_ = node_.env().now() + std::chrono::seconds(1);
     }
     node_.notify_changed();
   }
@@ -158,14 +158,15 @@ awaitable<void> node_snapshots<Env>::take() {
   has_whole_state_ = has_whole_state_ && is_whole;
   const position at = applier_.applied();
   retention kept;
-  kept.max_bytes = std::max<std::uint64_t>(node_.options.keep_log_bytes, 1);
+  kept.max_bytes = std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
   {
-    const auto writer = store().begin(at, applier_.members(), node_.core->group_is_certain() ? node_.core->group() : 0);
+    const auto writer =
+        store().begin(at, applier_.members(), node_.core().group_is_certain() ? node_.core().group() : 0);
     file_sink to(*writer);
     if (!is_whole) {
       co_await applier_.store();
       co_await to.write(as_bytes(snapshot_format::placeholder));
-    } else if (!node_.options.witness) {
+    } else if (!node_.options().witness) {
       co_await applier_.save(to);
     }
     // open() takes a log that ends before the snapshot for an interrupted installation. With the watermark synced,
@@ -245,21 +246,22 @@ awaitable<void> node_snapshots<Env>::restore(index_t index) {
 template <environment Env>
 awaitable<void> node_snapshots<Env>::install(std::unique_ptr<typename store_type::receiver> received) {
   if (const group_id group = received->group(); node_.is_other_group(group)) {
-    throw std::system_error(errc::wrong_cluster, "a snapshot of group " + name_of(group) +
-                                                     " was sent to this node of group " + name_of(node_.core->group()));
+    throw std::system_error(
+        errc::wrong_cluster,
+        "a snapshot of group " + name_of(group) + " was sent to this node of group " + name_of(node_.core().group()));
   }
   const snapshot_info info = co_await received->finish();
-  const auto is_idle = [this] { return machine_lock_.empty() && !node_.driver.busy(); };
-  const std::error_code closed = co_await node_.driver.wait_until(is_idle);
+  const auto is_idle = [this] { return machine_lock_.empty() && !node_.driver().busy(); };
+  const std::error_code closed = co_await node_.driver().wait_until(is_idle);
   if (closed) throw std::system_error(closed);
-  if (!node_.core->needs_snapshot(info.id.at)) co_return;
+  if (!node_.core_for_step().needs_snapshot(info.id.at)) co_return;
   try {
     co_await replace_state(info);
   } catch (...) {
-    node_.driver.fail(std::current_exception());
+    node_.driver().fail(std::current_exception());
     throw;
   }
-  node_.index_applied.notify_up_to(info.id.at.index);
+  node_.callers().wake_up_to(info.id.at.index);
   co_await store().remove_older(1);
   release_whole();
 }
@@ -267,18 +269,19 @@ awaitable<void> node_snapshots<Env>::install(std::unique_ptr<typename store_type
 template <environment Env>
 awaitable<void> node_snapshots<Env>::replace_state(const snapshot_info& info) {
   const gate::holder locked(machine_lock_);
-  node_.driver.pause();
+  node_.driver().pause();
   co_await restore(info.id.at.index);
-  node_.trouble.clear();
+  node_.health().on_written();
   applier_.abandon_proposals_after(0);
   const std::function<awaitable<void>()> reset_log = [&] { return node_.log().reset(info.id.at); };
   co_await node_.retry_while_disk_full(reset_log);
   // The core must learn of the new log before any other input. resume() runs this step.
-  node_.driver.post_first([&] {
-    node_.driver.step(
-        [&]() -> const effects& { return node_.core->installed(info.id.at, info.config, node_.now(), info.group); });
+  node_.driver().post_first([&] {
+    node_.driver().step([&]() -> const effects& {
+      return node_.core_for_step().installed(info.id.at, info.config, node_.now(), info.group);
+    });
   });
-  node_.driver.resume();
+  node_.driver().resume();
 }
 
 }  // namespace lockstep::raft::detail

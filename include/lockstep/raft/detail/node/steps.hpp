@@ -12,7 +12,7 @@ template <environment Env>
 void basic_node_base<Env>::stop_if_broken(const effects& decided) {
   if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
   if (decided.lost == 0) return;
-  node_.storage.note_lost(decided.lost);
+  node_.storage().note_lost(decided.lost);
   throw std::system_error(errc::corrupt, "the log ends at record " + std::to_string(log().last().index) +
                                              ", and this node has told its leader that it had record " +
                                              std::to_string(decided.lost));
@@ -28,8 +28,8 @@ void basic_node_base<Env>::on_append_error(const effects& decided, const detail:
   if (!decided.append.empty()) adopt(decided.append, result);  // the records before the error are in the log
   if (log().failure() || error.code() == errc::corrupt) throw std::system_error(error);
   if (!must_resign) return;
-  node_.driver.post_first([this, why = std::string(error.what())] {
-    node_.driver.step([&]() -> const effects& { return node_.core->resign(why); });
+  node_.driver().post_first([this, why = std::string(error.what())] {
+    node_.driver().step([&]() -> const effects& { return node_.core_for_step().resign(why); });
   });
 }
 
@@ -42,17 +42,17 @@ void basic_node_base<Env>::adopt(const record_batch& records, const detail::step
     if (each.kind == data_record) last_command = each.payload;
     if (each.kind == data_record || each.index > log().last().index) continue;
     if (each.kind == epoch_record && core().group() == 0) {
-      node_.core->adopt_group(each.index, decode_group(each.payload));
+      node_.core_for_step().adopt_group(each.index, decode_group(each.payload));
     } else if (each.kind == config_record && each.index > core().members_index()) {
       auto config = decode_configuration(each.payload);
       // This is not damage, because the chain is intact. The leader may run another version.
       if (!config) throw std::system_error(errc::malformed, "the leader has sent an unreadable configuration");
-      detail::check_witness_option(node_.options, *config);
-      (void)node_.core->adopt(each.index, std::move(*config));
+      detail::check_witness_option(node_.options(), *config);
+      (void)node_.core_for_step().adopt(each.index, std::move(*config));
     }
   }
   const std::optional<std::uint64_t> time_ns = detail::timestamp_of(last_command);
-  if (time_ns && !result.bad_records) node_.clock.follow(*time_ns);
+  if (time_ns && !result.bad_records) node_.clock().follow(*time_ns);
 }
 
 // --- persisting
@@ -69,9 +69,9 @@ awaitable<void> basic_node_base<Env>::persist(const effects& decided) {
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::write_and_truncate(const effects& decided) {
-  node_.health.begin_write(node_.env.now());
+  node_.health().begin_write(node_.env().now());
   if (decided.persist) {
-    const std::function<awaitable<void>()> write = [&] { return node_.storage.hard().write(*decided.persist); };
+    const std::function<awaitable<void>()> write = [&] { return node_.storage().hard().write(*decided.persist); };
     co_await node_.retry_while_disk_full(write);
   }
   if (decided.truncate) {
@@ -79,7 +79,7 @@ awaitable<void> basic_node_base<Env>::write_and_truncate(const effects& decided)
     const std::function<awaitable<void>()> truncate = [&] { return log().truncate_suffix(*decided.truncate); };
     co_await node_.retry_while_disk_full(truncate);
   }
-  node_.health.end_write();
+  node_.health().end_write();
 }
 
 // --- ticking
@@ -92,19 +92,20 @@ instant basic_node_base<Env>::deadline() const {
 template <environment Env>
 const effects& basic_node_base<Env>::tick() {
   if (node_.leads()) hand_over_if_slow();
-  return node_.core->tick(node_.now());
+  return node_.core_for_step().tick(node_.now());
 }
 
 // The others commit without this leader, which answers a client only after its own sync.
 template <environment Env>
 void basic_node_base<Env>::hand_over_if_slow() {
-  const bool is_slow = node_.health.trails_quorum(core().commit(), log().acked().index, node_.env.now());
+  const bool is_slow = node_.health().trails_quorum(core().commit(), log().acked().index, node_.env().now());
   const bool is_stalled = core().commit() > log().acked().index && node_.is_stalled();
-  if (!(is_slow || is_stalled) || node_.env.now() < next_hand_over_) return;
-  next_hand_over_ = node_.deadline_after(node_.health.patience());
-  node_.driver.post([this] {
+  if (!(is_slow || is_stalled) || node_.env().now() < next_hand_over_) return;
+  next_hand_over_ = node_.deadline_after(node_.health().patience());
+  node_.driver().post([this] {
     std::error_code ignored;
-    node_.driver.step([&]() -> const effects& { return node_.core->transfer(successor(0), node_.now(), ignored); });
+    node_.driver().step(
+        [&]() -> const effects& { return node_.core_for_step().transfer(successor(0), node_.now(), ignored); });
   });
 }
 

@@ -17,7 +17,7 @@ void node_applier<Env>::commit() {
   field_writer(mark_)
       .number(mark_magic)
       .at(applied_)
-      .number(node_.storage.hard().identity().group)
+      .number(node_.storage().hard().identity().group)
       .number(state_bytes_);
   encode_configuration(mark_, members_);
   mark_bytes_ = machine_->commit(as_text(mark_.view()));
@@ -39,7 +39,7 @@ awaitable<void> node_applier<Env>::store() {
 
 template <environment Env>
 bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
-  const std::optional<std::string> mark = node_.options.witness ? std::nullopt : machine_->stored();
+  const std::optional<std::string> mark = node_.options().witness ? std::nullopt : machine_->stored();
   is_on_disk_ = mark.has_value();
   if (!mark || mark->empty()) return false;
   field_reader from(as_bytes(*mark));
@@ -70,19 +70,20 @@ template <environment Env>
 void node_applier<Env>::check_stored_against_log() {
   if (!is_unconfirmed_) return;
   const std::optional<position> logged = node_.log().position_at(applied_.index);
-  const bool was_recovered = node_.storage.was_rebuilt() && node_.core->group() != stored_group_;
+  const bool was_recovered = node_.storage().was_rebuilt() && node_.core().group() != stored_group_;
   if (was_recovered && logged && logged->epoch == applied_.epoch) {  // recover_group() has rewritten chain and members
     applied_ = *logged;
-    members_ = node_.core->members();
+    members_ = node_.core().members();
   }
   // A log that is being rebuilt, or that does not sync each record, gets the missing records from the group.
-  const bool may_lag = node_.storage.was_rebuilt() || node_.options.log.sync != sync_policy::always;
-  if (!may_lag && logged != applied_) throw foreign_state(node_.options.directory, applied_.index);
+  const bool may_lag = node_.storage().was_rebuilt() || node_.options().log.sync != sync_policy::always;
+  if (!may_lag && logged != applied_) throw foreign_state(node_.options().directory, applied_.index);
 }
 
 template <environment Env>
 void node_applier<Env>::confirm_stored() {
-  if (node_.log().position_at(applied_.index) != applied_) throw foreign_state(node_.options.directory, applied_.index);
+  if (node_.log().position_at(applied_.index) != applied_)
+    throw foreign_state(node_.options().directory, applied_.index);
   is_unconfirmed_ = false;
   node_.wake_callers();
 }
