@@ -1,4 +1,4 @@
-// Encodes and decodes the sequencer's messages, without I/O. The transport chooses the framing.
+// [building material] Encodes and decodes the sequencer's messages, without I/O. The transport chooses the framing.
 //
 // u64 words, little-endian. `head` holds the message_type in its lowest byte, then the status of `submitted`, then 1
 // for a `records` message that wants an ack, or 2 for the `takeover_answer` of a node that has lost records. Each type

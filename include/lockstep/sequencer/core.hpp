@@ -1,5 +1,5 @@
-// core: one node's part in a total order of messages that one leader assigns, as a pure state machine: no I/O, no
-// clock, no suspension.
+// [building material] core: one node's part in a total order of messages that one leader assigns, as a pure state
+// machine: no I/O, no clock, no suspension.
 //
 //   sequencer::core<log_type> core(options, log, stored, now);
 //   for (each record after stored.delivered) core.replay(record);
@@ -318,6 +318,7 @@ class core {
   [[nodiscard]] node_id source() const noexcept;
   [[nodiscard]] index_t append_limit() const noexcept;
   void on_fetch(const message& in);
+  void on_compacted();
   void catch_up_from_source();
 
   // --- detail/core_refill.hpp

@@ -1,4 +1,4 @@
-// entry: a sender's message as the log stores it. Pure.
+// [building material] entry: a sender's message as the log stores it. Pure.
 //
 //   payload of a data_record, little-endian; the record's index is the message's number
 //     | sender u64 | n u64 | time_ns u64 | the message's own bytes, up to the end |

@@ -1,4 +1,4 @@
-// holdback: buffers records that arrived out of order. Pure.
+// [building material] holdback: buffers records that arrived out of order. Pure.
 #pragma once
 
 #include "lockstep/base/ids.hpp"

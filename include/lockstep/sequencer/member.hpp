@@ -91,8 +91,9 @@ class basic_member : program, order_route {
   using elector_type = election::basic_elector<Env>;
   using membership_type = membership::basic_node<Env>;
 
-  /// @param env, to  outlive the member. @throws what basic_node::open() and basic_elector::open() throw.
-  static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to);
+  /// @param env, to, state  outlive the member. @throws what basic_node::open() and basic_elector::open() throw.
+  static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to,
+                                                       detail::kept_state<Env>* state = nullptr);
   basic_member(const basic_member&) = delete;
 
   /// The server's handshake options: this member's identity and admission rule. They must not outlive the member.
@@ -139,7 +140,7 @@ class basic_member : program, order_route {
   basic_member(Env& env, member_options options, receiver& to);
   [[nodiscard]] mesh_options named(const char* purpose) const;
   [[nodiscard]] quorums::majority all_members() const;
-  awaitable<void> open_node();
+  awaitable<void> open_node(detail::kept_state<Env>* state);
   awaitable<void> open_elector();
   void make_data_mesh();
   void make_membership();
@@ -222,13 +223,14 @@ quorums::majority basic_member<Env>::all_members() const {
 }
 
 template <environment Env>
-awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, member_options options, receiver& to) {
+awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, member_options options, receiver& to,
+                                                                      detail::kept_state<Env>* state) {
   if (!options.members.contains(options.id)) {
     throw std::invalid_argument("node " + std::to_string(options.id) + " is no member of " + options.cluster);
   }
   if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
   std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), to));
-  co_await made->open_node();
+  co_await made->open_node(state);
   co_await made->open_elector();
   made->make_data_mesh();
   if (made->options_.belonging) made->make_membership();
@@ -236,9 +238,11 @@ awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, 
 }
 
 template <environment Env>
-awaitable<void> basic_member<Env>::open_node() {
+awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
   std::error_code ec;
   env_.create_directory(options_.directory, ec);
+  const std::string parent = file_paths::parent(options_.directory);
+  if (!ec) ec = co_await env_.sync_directory(parent, sync_on::disk_thread);  // D2
   if (ec) throw std::system_error(ec, "cannot make " + options_.directory);
   node_options ordering = options_.ordering;
   ordering.core.id = options_.id;
@@ -248,7 +252,7 @@ awaitable<void> basic_member<Env>::open_node() {
   for (const auto& [id, where] : options_.members) ordering.members[id] = where.to_string();
   // The election's directory is made after the node's.
   ordering.has_run = ordering.has_run || !env_.list(options_.directory + "/election", ec).empty();
-  ordering_ = co_await node_type::open(env_, std::move(ordering), *this);
+  ordering_ = co_await node_type::open(env_, std::move(ordering), *this, state);
 }
 
 template <environment Env>

@@ -1,4 +1,4 @@
-// The messages between the nodes of a sequencer, and between a node and its clients. Plain data.
+// [building material] The messages between the nodes of a sequencer, and between a node and its clients. Plain data.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"

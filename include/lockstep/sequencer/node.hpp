@@ -1,5 +1,6 @@
-// node: a member of a group that delivers all senders' messages in one order. Runs the sequencer core on a log.
-// sequencer/core.hpp has the guarantees. sequencer/member.hpp assembles a node with its connections and election.
+// [building material] node: a member of a group that delivers all senders' messages in one order. Runs the sequencer
+// core on a log. sequencer/core.hpp has the guarantees. sequencer/member.hpp assembles a node with its connections and
+// election.
 //
 //   struct chat final : sequencer::program {
 //     void deliver(const sequencer::delivered& next) override { … }
@@ -26,7 +27,7 @@
 // It rereads its log, and repairs damaged records from the other members, also in open().
 //
 // Limits, besides those of the core: a program that forgets its last message gets messages again (see
-// node_options::has), and the log is never compacted.
+// node_options::has). Only sequencer/state_member.hpp compacts the log.
 #pragma once
 
 #include "lockstep/driver/driver.hpp"
@@ -97,10 +98,11 @@ class basic_node : lockstep::detail::core_host<effects> {
 
   /// Opens or creates the directory. Does not call the program. If the log is damaged, it waits for the other members'
   /// copies for up to ten takeover limits, and listens at its own address meanwhile: see catchup/mend.hpp.
-  /// @param env, around  outlive the node.
+  /// @param env, around, state  outlive the node.
   /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), log_locked (the text names the
   ///   holder's pid), corrupt (no member has helped), or the file system's error.
-  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& around);
+  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& around,
+                                                     detail::kept_state<Env>* state = nullptr);
   basic_node(const basic_node&) = delete;
   basic_node& operator=(const basic_node&) = delete;
   virtual ~basic_node() = default;
@@ -172,6 +174,8 @@ class basic_node : lockstep::detail::core_host<effects> {
     typename Env::file_lock lock;
     std::unique_ptr<state_file> hard;
     std::unique_ptr<log_type> log;
+    detail::kept_state<Env>* state = nullptr;
+    scrub_options scrubbing;
   };
   struct leader_epoch {
     node_id leader = 0;
@@ -191,7 +195,9 @@ class basic_node : lockstep::detail::core_host<effects> {
   static awaitable<void> note_loss(const node_options& options, state_file& hard);
   awaitable<void> start_core(stored_state stored);
   awaitable<void> restore();
+  awaitable<void> reload_state(stored_state& stored);
   awaitable<void> start();
+  awaitable<void> deliver_all_old();
   awaitable<void> deliver_old(index_t end);
   [[nodiscard]] std::string why_not_ready() const;
   awaitable<void> write_checkpoints();
@@ -214,6 +220,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> persist_copies(const effects& decided, std::vector<record_batch> records);
+  awaitable<void> start_over();
   awaitable<void> replace_core(const effects& last);
   void report_leader();
   void report_refill(bool lost);
@@ -224,6 +231,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   typename Env::file_lock lock_;
   std::unique_ptr<state_file> hard_;
   std::unique_ptr<log_type> log_;
+  detail::kept_state<Env>* const state_;  // may be null
   log_view log_view_;
   std::optional<core_type> core_;
   bool log_lacks_records_ = false;  // the core counts records that arrived damaged

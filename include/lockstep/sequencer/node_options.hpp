@@ -1,4 +1,4 @@
-// The options and the status of a sequencer node.
+// [building material] The options and the status of a sequencer node.
 #pragma once
 
 #include "lockstep/frame/channel_options.hpp"

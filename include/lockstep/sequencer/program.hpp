@@ -1,4 +1,4 @@
-// program: the calls that a sequencer node makes to the application around it.
+// [building material] program: the calls that a sequencer node makes to the application around it.
 #pragma once
 
 #include "lockstep/sequencer/entry.hpp"

@@ -1,6 +1,6 @@
-// sender_table: remembers the numbers of each sender's messages, so that a message is ordered exactly once however
-// often it is submitted. Pure: its record of delivered messages depends only on those messages, so it is the same on
-// every node.
+// [building material] sender_table: remembers the numbers of each sender's messages, so that a message is ordered
+// exactly once however often it is submitted. Pure: its record of delivered messages depends only on those messages, so
+// it is the same on every node.
 //
 // Memory is bounded by max_senders * (window + a sender's messages in flight).
 #pragma once

@@ -1,4 +1,5 @@
-// session: gets each of a client's messages into the order exactly once, whichever nodes fail. Pure.
+// [building material] session: gets each of a client's messages into the order exactly once, whichever nodes fail.
+// Pure.
 //
 //   sequencer::session mine(random_id, log_time_of_the_node);
 //   mine.say(text);

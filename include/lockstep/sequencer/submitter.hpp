@@ -1,5 +1,5 @@
-// submitter: gets one sender's messages into the order, each exactly once and in sequence, through any node that is
-// reachable at the time.
+// [building material] submitter: gets one sender's messages into the order, each exactly once and in sequence, through
+// any node that is reachable at the time.
 //
 // @code
 //   sequencer::submitter mine(env);

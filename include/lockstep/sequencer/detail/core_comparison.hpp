@@ -160,6 +160,7 @@ template <core_log Log>
 void core<Log>::fetch_missing() {
   comparison_.fetch_due = now_ + with_jitter(options_.fetch_retry);
   if (comparison_.differs_from) {
+    if (*comparison_.differs_from <= comparison_.lowest_kept) return catch_up_from_source();
     const position at = *local_position(comparison_.bisect(position(log_.base()).index));
     return send_fetch(at, at.index);
   }
@@ -198,6 +199,15 @@ void core<Log>::on_fetch(const message& in) {
   }
   const position ours = *local_position(std::min(in.at.index, last_.index));
   records_message(in.from, ours, ours == in.at ? std::clamp(in.index, ours.index, last_.index) : ours.index);
+}
+
+// Catch-up truncates nothing, so a conflict is searched for among the later records first.
+template <core_log Log>
+void core<Log>::on_compacted() {
+  if (!comparison_.differs_from) return catch_up_from_source();
+  comparison_.lowest_kept = comparison_.bisect(position(log_.base()).index) + 1;
+  comparison_.fetches.clear();
+  fetch_missing();
 }
 
 template <core_log Log>

@@ -111,7 +111,7 @@ const effects& core<Log>::receive(const message& in, instant now) {
     case message_type::records: on_records(in); break;
     case message_type::fetch: on_fetch(in); break;
     case message_type::compacted:
-      if (in.from == source()) catch_up_from_source();
+      if (in.from == source()) on_compacted();
       break;
     case message_type::ack: on_ack(in); break;
     case message_type::refused: break;  // only its epoch matters

@@ -17,6 +17,7 @@ struct log_comparison {
   index_t matched = 0;                  ///< the logs are identical up to here
   std::optional<index_t> differs_from;  ///< the lowest index at which they are known to differ
   index_t last = 0;                     ///< the highest index that the source is known to have
+  index_t lowest_kept = 0;              ///< the source has compacted the records before this
   std::vector<index_t> fetches;         ///< the `at.index` of each fetch in flight
   std::optional<instant> fetch_due;
 
@@ -25,7 +26,7 @@ struct log_comparison {
     start.reset();
     matched = common;
     differs_from.reset();
-    last = 0;
+    last = lowest_kept = 0;
     cancel_fetches();
   }
 
@@ -36,7 +37,7 @@ struct log_comparison {
   /// The next index to compare, not below `base`. Requires differs_from. Bisection works because logs that match at one
   /// position match at all earlier ones.
   [[nodiscard]] index_t bisect(index_t base) const noexcept {
-    const index_t lowest = std::max(matched, base);
+    const index_t lowest = std::max({matched, base, lowest_kept});
     return lowest + (*differs_from - lowest) / 2;
   }
 

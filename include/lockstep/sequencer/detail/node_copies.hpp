@@ -42,6 +42,7 @@ mend_options<Env> mending_of(Env& env, const node_options& options) {
   }
   // A majority of complete logs has every delivered message. This node's last records may never have left it.
   if (options.core.quorum_acks) made.enough = std::min(options.core.members.quorum(), made.sources.size());
+  made.names = {"snapshot", "log"};
   made.needs_last_record = false;
   made.patience = repair_patience(options);
   made.serves_at = address::parse(options.members.at(options.core.id));
@@ -52,8 +53,7 @@ mend_options<Env> mending_of(Env& env, const node_options& options) {
 
 /// @param options  must outlive the result.
 template <environment Env>
-scrub_options scrubbing_of(Env& env, const node_options& options) {
-  scrub_options made;
+scrub_options scrubbing_of(Env& env, const node_options& options, scrub_options made) {
   made.pause = options.scrub_pause;
   made.on_damage = options.on_damage;
   made.copies = [&env, &options] {

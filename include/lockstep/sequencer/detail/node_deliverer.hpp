@@ -18,7 +18,10 @@ class deliverer {
 
   /// The last message that the program has. After a restart it may be ahead of the core.
   [[nodiscard]] const position& last() const noexcept { return last_; }
-  void start_after(const position& kept) { last_ = kept; }
+  void start_after(const position& kept) {
+    last_ = kept;
+    place_ = {};
+  }
 
   /// Gives the program the messages up to `end`. It is in node_ordering.hpp.
   void deliver_up_to(index_t end);

@@ -29,12 +29,13 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       lock_(std::move(opened.lock)),
       hard_(std::move(opened.hard)),
       log_(std::move(opened.log)),
+      state_(opened.state),
       log_view_{log_.get()},
-      scrubber_(env, *log_, detail::scrubbing_of(env, options_)),
+      scrubber_(env, *log_, detail::scrubbing_of(env, options_, opened.scrubbing)),
       outbox_(env, options_, *log_, around, scrubber_),
       deliverer_(*log_, around),
       submissions_(env),
-      transfer_(env, options_, *log_, around, scrubber_, [this] { return !hard_->state().lost; }),
+      transfer_(env, options_, *log_, around, scrubber_, state_, [this] { return !hard_->state().lost; }),
       checkpoint_(env, options_, *log_),
       checkpoint_due_(env.get_executor()),
       driver_(env, *this) {
@@ -42,7 +43,8 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
 }
 
 template <environment Env>
-auto basic_node<Env>::open(Env& env, node_options options, program& around) -> awaitable<std::unique_ptr<basic_node>> {
+auto basic_node<Env>::open(Env& env, node_options options, program& around, detail::kept_state<Env>* state)
+    -> awaitable<std::unique_ptr<basic_node>> {
   options.directory = absolute_path(env, std::move(options.directory));
   options.core.members = {};
   for (const auto& [id, where] : options.members) options.core.members.insert(id);
@@ -53,6 +55,7 @@ auto basic_node<Env>::open(Env& env, node_options options, program& around) -> a
   identity.cluster = options.cluster;
   identity.node = options.core.id;
   files opened;
+  opened.state = state;
   opened.lock = node_storage::lock_node_directory(env, options.directory);
   opened.hard = co_await state_file::open(env, options.directory, identity);
   options.core.seed = env.random();
@@ -81,9 +84,10 @@ awaitable<std::exception_ptr> basic_node<Env>::try_open(Env& env, const node_opt
   }
   opened.log = std::move(recovered.log);
 
-  made.reset(new basic_node(env, options, around, opened));
   first_failure failure;
-  co_await failure.of(made->restore());
+  if (opened.state) co_await failure.of(opened.state->open(*opened.log, opened.scrubbing));
+  made.reset(new basic_node(env, options, around, opened));
+  if (!failure.has_failed()) co_await failure.of(made->restore());
   if (!failure.has_failed()) co_return nullptr;
   co_await failure.of(made->log_->close());
   opened.lock = std::move(made->lock_);
@@ -101,7 +105,7 @@ awaitable<void> basic_node<Env>::note_loss(const node_options& options, state_fi
 
 template <environment Env>
 awaitable<void> basic_node<Env>::restore() {
-  if (log_->base().index != 0) {
+  if (log_->base().index != 0 && !state_) {
     throw std::system_error(errc::corrupt,
                             log_->directory() + " begins after record " + std::to_string(log_->base().index));
   }
@@ -110,8 +114,19 @@ awaitable<void> basic_node<Env>::restore() {
   const bool keeps_delivered = options_.core.quorum_acks && options_.log.sync == sync_policy::always;
   const index_t had = std::max(checkpoint_.named(), options_.has.index);
   if (keeps_delivered && had > log_->last().index) co_await note_loss(options_, *hard_);
-  co_await start_core(std::move(stored));
   if (log_->position_at(options_.has.index) == options_.has) deliverer_.start_after(options_.has);
+  if (state_) co_await reload_state(stored);
+  co_await start_core(std::move(stored));
+}
+
+// If the state is replaced by its snapshot, the core starts from the newer of that and the checkpoint.
+template <environment Env>
+awaitable<void> basic_node<Env>::reload_state(stored_state& stored) {
+  std::optional<stored_state> snapshot = co_await state_->reload();
+  if (!snapshot) co_return;
+  deliverer_.start_after(*log_->position_at(snapshot->delivered));
+  stored = checkpoint_.read();
+  if (stored.delivered < snapshot->delivered) stored = std::move(*snapshot);
 }
 
 // Makes a new core, and replays the records after `stored.delivered` into it.
@@ -150,11 +165,7 @@ awaitable<void> basic_node<Env>::run() {
 template <environment Env>
 awaitable<void> basic_node<Env>::start() {
   if (options_.has.index != 0 && log_->position_at(options_.has.index) != options_.has) program_.taken_back(0);
-  while (delivered().index < core_->delivered()) {
-    constexpr index_t batch = 1000;
-    co_await deliver_old(std::min(core_->delivered(), delivered().index + batch));
-    co_await asio::post(env_.get_executor(), use_awaitable);  // yields
-  }
+  co_await deliver_all_old();
   if (driver_.stopped()) co_return;
   const auto persisted = [this]() -> const effects& {
     log_moved_at_ = env_.now();
@@ -166,6 +177,15 @@ awaitable<void> basic_node<Env>::start() {
   driver_.spawn(write_checkpoints());
   report_leader();
   driver_.resume();
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::deliver_all_old() {
+  while (delivered().index < core_->delivered()) {
+    constexpr index_t batch = 1000;
+    co_await deliver_old(std::min(core_->delivered(), delivered().index + batch));
+    co_await asio::post(env_.get_executor(), use_awaitable);  // yields
+  }
 }
 
 // Opening has not verified these messages.
@@ -189,7 +209,9 @@ awaitable<void> basic_node<Env>::write_checkpoints() {
   while (!driver_.stopped()) {
     // Waits even if a checkpoint is still due: write() skips it during a truncation.
     (void)co_await checkpoint_due_.wait();
-    if (checkpoint_.is_due(core_->delivered())) co_await checkpoint_.write(core_->delivered(), core_->senders());
+    const bool fits_log = !state_ || core_->role() != role::retired;  // a snapshot may have replaced the log
+    if (fits_log && checkpoint_.is_due(core_->delivered()))
+      co_await checkpoint_.write(core_->delivered(), core_->senders());
   }
 }
 
@@ -214,7 +236,7 @@ template <environment Env>
 awaitable<void> basic_node<Env>::release() {
   co_await submissions_.join();
   first_failure of_checkpoint, of_log;
-  if (!driver_.failure() && !log_->failure()) {
+  if (!driver_.failure() && !log_->failure() && (!state_ || core_->role() != role::retired)) {
     co_await of_checkpoint.of(checkpoint_.write(core_->delivered(), core_->senders()));
   }
   co_await of_log.of(log_->close());

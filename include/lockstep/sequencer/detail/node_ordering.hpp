@@ -201,8 +201,8 @@ bool detail::outbox<Env>::send_records(member_queue& to, message& of) {
     try {
       made.records = log_.read(to.place, options_.max_batch_bytes, visibility::staged).up_to(of.index);
     } catch (const std::system_error& error) {
-      if (error.code() != errc::corrupt) throw;
-      scrubber_.suspect(of.at.index + 1);
+      if (error.code() != errc::corrupt && error.code() != errc::compacted) throw;
+      if (error.code() == errc::corrupt) scrubber_.suspect(of.at.index + 1);
       of.index = of.at.index;  // the member fetches the rest
       return true;
     }

@@ -93,12 +93,26 @@ awaitable<void> basic_node<Env>::persist_copies(const effects& decided, std::vec
   if (decided.truncate || decided.persist->epoch != hard_->state().epoch) outbox_.clear();
   if (decided.truncate) {
     deliverer_.announce_truncation(*decided.truncate);
-    co_await log_->truncate_suffix(*decided.truncate);
+    if (state_ && !state_->can_rewind_to(*decided.truncate)) {
+      if (decided.persist) co_await hard_->write(*decided.persist);
+      co_await start_over();
+      co_return;
+    }
+    if (state_) co_await state_->truncate(*decided.truncate);
+    if (!state_) co_await log_->truncate_suffix(*decided.truncate);
   }
   append(decided, records);
   const bool was_lost = hard_->state().lost;
   if (decided.persist) co_await hard_->write(*decided.persist);
   if (hard_->state().lost != was_lost) report_refill(!was_lost);
+}
+
+// The snapshot holds messages that have left the order. No takeover may adopt the empty log that replaces it.
+template <environment Env>
+awaitable<void> basic_node<Env>::start_over() {
+  const hard_state lost{hard_->state().epoch, hard_->state().leader, 0, true};
+  if (hard_->state() != lost) co_await hard_->write(lost);
+  co_await state_->truncate(0);
 }
 
 template <environment Env>
@@ -119,7 +133,8 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
     stored = checkpoint_.read();
   } else {
     if (last.catch_up != 0) {
-      co_await transfer_.catch_up(last.catch_up);
+      const bool is_related = co_await transfer_.catch_up(last.catch_up);
+      if (!is_related) co_await start_over();
     } else {
       deliver_and_answer(last);  // these messages were in the log before the damaged ones arrived
       co_await transfer_.back_off_after_damage();
@@ -127,7 +142,9 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
     stored.delivered = core_->delivered();
     stored.senders = core_->senders();
   }
+  if (state_) co_await reload_state(stored);
   co_await start_core(std::move(stored));
+  if (state_) co_await deliver_all_old();
   report_leader();
   // The new core refuses this if the group has a later leader by now.
   if (leaders_.elected) driver_.post_first([this] { (void)step_leader(*leaders_.elected); });

@@ -1,0 +1,31 @@
+// kept_state: a state whose snapshots stand in for the beginning of a sequencer node's log. sequencer/state_member.hpp
+// implements it; a node without one keeps every message.
+#pragma once
+
+#include "lockstep/catchup/source_options.hpp"
+#include "lockstep/frame/channel.hpp"
+#include "lockstep/sequencer/core.hpp"
+
+namespace lockstep::sequencer::detail {
+
+template <environment Env>
+class kept_state {
+ public:
+  /// Called for each attempt to open the node. @throws system_error: corrupt.
+  virtual awaitable<void> open(basic_append_log<Env>& log, scrub_options& scrubbing) = 0;
+  /// Restores the snapshot, unless the log continues the state. @return the snapshot's index and senders, if it did.
+  virtual awaitable<std::optional<stored_state>> reload() = 0;
+  virtual snapshot_provider& snapshots() = 0;
+
+  /// Whether the state can be rebuilt without the records after `keep`. Otherwise truncate() empties the log.
+  [[nodiscard]] virtual bool can_rewind_to(index_t keep) const = 0;
+  virtual awaitable<void> truncate(index_t keep) = 0;
+  /// Copies another member's log, and its snapshot if necessary.
+  /// @return false if this log must be emptied first, because the two share no record.
+  virtual awaitable<bool> copy(basic_channel<Env>& from) = 0;
+
+ protected:
+  ~kept_state() = default;
+};
+
+}  // namespace lockstep::sequencer::detail

@@ -1,0 +1,234 @@
+// state_member: a state_machine (raft/state_machine.hpp) under the sequencer. Each member applies the ordered messages,
+// takes snapshots and compacts its log. A new or distant member gets a snapshot.
+//
+// @code
+//   sequencer::state_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
+//   const auto member = co_await sequencer::state_member::open(env, options, machine);
+//   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
+//   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+// @endcode
+//
+// Without member_options::quorum_acks, applied commands may leave the order. The machine is then restored to an earlier
+// state. docs/sequencer.md has the guarantees.
+#pragma once
+
+#include "lockstep/rpc/serve.hpp"
+#include "lockstep/sequencer/member.hpp"
+#include "lockstep/state/detail/checked_machine.hpp"
+
+namespace lockstep::sequencer {
+
+struct state_options : member_options {
+  using member_options::member_options;
+
+  compaction_options snapshots;
+  raft::check_options checks;
+  /// Called on the environment's executor. It must not throw or destroy the member.
+  std::function<void(const raft::member_event&)> on_event;
+};
+
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_state_member final : receiver, snapshotted_state, detail::kept_state<Env> {
+ public:
+  /// @param env, machine  outlive the member. The machine is in its state before the first command.
+  /// @throws as basic_member::open().
+  template <raft::state_machine Machine>
+  static awaitable<std::unique_ptr<basic_state_member>> open(Env& env, state_options options, Machine& machine) {
+    if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
+    options.directory = absolute_path(env, options.directory);
+    auto adapted = std::make_unique<raft::detail::machine_adaptor<Machine>>(machine);
+    std::unique_ptr<basic_state_member> made(new basic_state_member(env, std::move(options), std::move(adapted)));
+    co_await made->machine_.open();
+    made->member_ = co_await basic_member<Env>::open(env, made->options_, *made, made.get());
+    co_return made;
+  }
+
+  /// These four are for serve(); see basic_member. run() also throws raft::apply_failed and raft::state_diverged.
+  [[nodiscard]] channel_options hello() const { return member_->hello(); }
+  void serve_on(basic_server<Env>& by) {
+    member_->serve_on(by);
+    by.on(lockstep::detail::checks_purpose, machine_.service());
+  }
+  awaitable<void> run() {
+    tasks_.spawn(snapshots_.run([] { return ~index_t{0}; }, [this] { return snapshot_failed(); }));
+    tasks_.spawn(machine_.run());
+    tasks_.spawn(member_->run());
+    co_await tasks_.join_passing_cancellation();
+  }
+  awaitable<void> close() {
+    is_closed_ = true;
+    applied_.notify_all();
+    tasks_.cancel();
+    first_failure reported_by_run;
+    co_await reported_by_run.of(tasks_.join());
+    co_await member_->close();
+  }
+
+  /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
+  /// @throws system_error: record_too_large.
+  awaitable<raft::group_answer> apply(bytes_view command, duration limit) {
+    const time_point deadline = saturating_add(env_.now(), limit);
+    const auto claim = machine_.claim_results();
+    const outcome said = co_await member_->say(command, limit);
+    std::error_code late;
+    while (said.ordered() && at().index < said.index && !late && !is_closed_) late = co_await applied_.wait(deadline);
+    if (said.ordered()) co_return machine_.take_result(claim, said.index);
+    raft::group_answer failed;
+    failed.outcome_unknown = !said.status;
+    failed.error = said.status ? errc::not_leader : errc::timed_out;
+    co_return failed;
+  }
+
+  /// Why clients should use another member, and nobody should read the machine. Empty: this one is ready.
+  [[nodiscard]] std::string not_ready() {
+    if (!snapshots_.is_in_step()) return "this node restores its state";
+    return machine_.trouble().empty() ? member_->node().status().not_ready : machine_.trouble();
+  }
+  /// The last command applied.
+  [[nodiscard]] position at() const override { return machine_.at(); }
+  /// The newest record after which all members had this one's state; 0: none is known.
+  [[nodiscard]] index_t equal_at() const noexcept { return machine_.equal_at(); }
+  [[nodiscard]] basic_node<Env>& node() noexcept { return member_->node(); }
+
+ private:
+  using about = raft::member_event::about;
+
+  // Takes a snapshot in place of records that differ from it, but truncates nothing on the word of a source that may no
+  // longer lead. The core does that.
+  struct copying final : detail::until_caught_up<Env> {
+    copying(basic_state_member& by, basic_channel<Env>& from) : detail::until_caught_up<Env>(from), self(by) {}
+
+    repair nothing_common(index_t, index_t, index_t snapshot) override {
+      const bool is_certain = self.options_.quorum_acks;
+      is_unrelated = snapshot == 0 && !is_certain && self.node().log().base().index != 0;
+      return snapshot > (is_certain ? self.at().index : 0) ? repair::save_and_truncate : repair::stop;
+    }
+    awaitable<void> diverged(position common, index_t, index_t, std::string saved_to) override {
+      std::error_code ignored;
+      if (!saved_to.empty()) self.env_.remove(saved_to, ignored);
+      if (common.index != 0) throw std::system_error(errc::diverged, "after record " + std::to_string(common.index));
+      co_return;
+    }
+    awaitable<void> snapshot_begin(position last, std::uint64_t size) override {
+      self.report(about::snapshot, false, "receiving a snapshot of " + std::to_string(size) + " bytes");
+      self.snapshots_.begin_install(size);
+      upto = last;
+      co_return;
+    }
+    awaitable<void> snapshot_chunk(bytes_view bytes) override { return self.snapshots_.receive(bytes); }
+    awaitable<void> snapshot_end() override { return self.snapshots_.install(upto); }
+
+    basic_state_member& self;
+    position upto;
+    bool is_unrelated = false;
+  };
+
+  basic_state_member(Env& env, state_options options, std::unique_ptr<raft::detail::any_machine> machine)
+      : env_(env),
+        options_(std::move(options)),
+        snapshots_(env, options_.directory + "/order", options_.snapshots, *this,
+                   [this](const std::string& text) { report(about::own_trouble, true, text); }),
+        machine_(env, options_, std::move(machine), snapshots_.lock()),
+        applied_(env),
+        tasks_(env.get_executor()) {
+    options_.ordering.has = {};
+    options_.ordering.on_damage = [this](const std::string& text) { report(about::own_trouble, true, text); };
+  }
+
+  void report(about is, bool is_trouble, std::string text) const {
+    if (options_.on_event) options_.on_event({is, is_trouble, std::move(text)});
+  }
+  duration snapshot_failed() const {
+    report(about::snapshot, true,
+           std::string("no snapshot was taken, so the log grows: ") + snapshots_.failure()->what());
+    return std::chrono::seconds(10);
+  }
+
+  // --- receiver
+
+  void deliver(const delivered& next) override {
+    machine_.apply({next.at, next.message.time_ns, next.message.payload});
+    snapshots_.note_applied(log_format::record_bytes(entry_head_bytes + next.message.payload.size()));
+    applied_.notify_all();
+  }
+  void led_by(node_id leader, epoch_t epoch) override {
+    if (leader == 0) return report(about::leader, true, "no leader");
+    report(about::leader, false, "node " + std::to_string(leader) + " leads in epoch " + std::to_string(epoch));
+  }
+  void truncating(index_t first, index_t /*last*/) override {
+    if (first > at().index) return;
+    report(about::divergence, true, "the applied commands from " + std::to_string(first) + " on leave the order");
+  }
+
+  // --- snapshotted_state: | the table of senders (text) | the machine's snapshot |
+
+  [[nodiscard]] bool is_stable() const override {
+    const basic_node<Env>& ordering = member_->node();
+    return ordering.settled() && ordering.core().role() != role::retired && ordering.core().delivered() == at().index;
+  }
+  awaitable<void> snapshot(snapshot_writer& to) override {
+    byte_buffer senders;
+    node().core().senders().encode(senders);
+    field_writer(to.pending()).text(as_text(senders.view()));
+    return machine_.snapshot(to);
+  }
+  awaitable<void> restore(snapshot_reader& from, position upto) override {
+    field_reader parts(from.rest());
+    field_reader senders(as_bytes(parts.text()));
+    restored_ = sender_table::decode(senders, options_.ordering.core.senders);
+    if (!restored_) throw std::system_error(errc::corrupt);
+    snapshot_reader rest(parts.rest());
+    co_await machine_.restore(rest, upto);
+  }
+  awaitable<void> clear() override {
+    restored_.reset();
+    return machine_.clear();
+  }
+
+  // --- kept_state
+
+  awaitable<void> open(basic_append_log<Env>& log, scrub_options& scrubbing) override {
+    snapshots_.drop_unfinished();
+    snapshots_.join(scrubbing);
+    return snapshots_.open(log, true);
+  }
+  awaitable<std::optional<stored_state>> reload() override {
+    std::optional<stored_state> found;
+    co_await snapshots_.settle();
+    if (member_ && !snapshots_.must_reload()) co_return found;  // an earlier attempt to open may have restored it
+    co_await snapshots_.reload();
+    applied_.notify_all();
+    found.emplace().delivered = at().index;
+    found->senders = std::move(restored_);
+    co_return found;
+  }
+  snapshot_provider& snapshots() override { return snapshots_; }
+  [[nodiscard]] bool can_rewind_to(index_t keep) const override { return snapshots_.can_rewind_to(keep); }
+  awaitable<void> truncate(index_t keep) override { return snapshots_.rewind(keep); }
+  awaitable<bool> copy(basic_channel<Env>& from) override {
+    copying events(*this, from);
+    follower_options repairing;
+    repairing.on_divergence = repair::save_and_truncate;
+    first_failure failure;
+    co_await failure.of(events.follow(env_, node().log(), repairing));
+    if (snapshots_.has_failed()) throw std::runtime_error(options_.directory + ": cannot sync a snapshot");
+    snapshots_.abandon_install();
+    if (!events.is_unrelated) failure.rethrow();
+    co_return !events.is_unrelated;
+  }
+
+  Env& env_;
+  state_options options_;
+  basic_snapshots<Env> snapshots_;
+  lockstep::detail::checked_machine<Env> machine_;
+  std::optional<sender_table> restored_;  // from restore() until reload() returns it
+  std::unique_ptr<basic_member<Env>> member_;
+  timed_waits<Env> applied_;
+  bool is_closed_ = false;
+  task_group tasks_;
+};
+
+using state_member = basic_state_member<real::env>;
+
+}  // namespace lockstep::sequencer

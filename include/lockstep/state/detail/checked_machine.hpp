@@ -1,0 +1,238 @@
+// checked_machine: a state_machine under a leader with followers, or under the sequencer. It keeps the results that
+// callers wait for, and compares results and state with the other members by Raft's rules (raft/detail/divergence.hpp).
+// Each member polls the others' checkpoints.
+#pragma once
+
+#include "lockstep/raft/detail/divergence.hpp"
+#include "lockstep/raft/detail/node/machine.hpp"
+#include "lockstep/raft/group_answer.hpp"
+#include "lockstep/raft/reports.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/state/snapshots.hpp"
+
+#include <deque>
+
+namespace lockstep::detail {
+
+inline constexpr const char* checks_purpose = "checks";
+
+/// Two members may have different records at one index, so each checkpoint comes with its position.
+struct state_report {
+  raft::detail::member_report checkpoints;
+  std::vector<position> at;
+};
+inline constexpr rpc_method<rpc_nothing, state_report> report_state{1};
+
+template <environment Env>
+class checked_machine {
+ public:
+  /// Keeps the results of the records that are applied from now on, for as long as it lives.
+  using claim_on_results = std::shared_ptr<const index_t>;
+
+  /// @param options  has `cluster`, `id`, `members`, `checks` and `on_event`.
+  template <class Options>
+  checked_machine(Env& env, const Options& options, std::unique_ptr<raft::detail::any_machine> machine, gate& lock)
+      : env_(env),
+        options_(options.checks),
+        on_event_(options.on_event),
+        machine_(std::move(machine)),
+        checks_(options.id, static_cast<std::uint64_t>(std::max(options_.period, duration(1)).count())),
+        lock_(lock),
+        tasks_(env.get_executor()) {
+    for (const auto& [id, where] : options.members) {
+      members_.voters.incoming.insert(id);
+      rpc_client_options other({where}, checks_purpose, options.cluster);
+      other.waits_for_server = false;
+      if (id != options.id) others_.try_emplace(id, env, other);
+    }
+    service_.on(report_state, [this](rpc_nothing) { return answer_report(); });
+  }
+
+  /// Remembers the state before the first record, for clear().
+  awaitable<void> open() {
+    if (machine_->stored()) throw std::invalid_argument("a state machine with its own disk needs Raft");
+    counting_sink to(&initial_, ~std::uint64_t{0});
+    co_await machine_->snapshot(to);
+  }
+  [[nodiscard]] const rpc_service& service() const noexcept { return service_; }
+  /// Compares until it is cancelled. @throws raft::state_diverged.
+  awaitable<void> run() {
+    if (compares()) tasks_.spawn(keep_comparing());
+    co_await tasks_.join_passing_cancellation();
+  }
+
+  void apply(const raft::entry& next) {
+    if (compares() && checks_.ends_period(next.time_ns)) {
+      make_checkpoint();
+      checks_.end_period();
+    }
+    result_.clear();
+    try {
+      const auto made = machine_->apply(next, result_);
+      checks_.add_result(next.at.index, next.time_ns, made.format, made.of_result);
+    } catch (const std::exception& error) {
+      throw raft::apply_failed(next.at.index,
+                               "cannot apply record " + std::to_string(next.at.index) + ": " + error.what());
+    }
+    pass(next.at);
+    while (!claims_.empty() && claims_.front().expired()) claims_.pop_front();
+    const index_t needed_after = claims_.empty() ? at_.index : *claims_.front().lock();
+    if (needed_after < at_.index) results_.emplace_back(at_, std::exchange(result_, {}));
+    while (!results_.empty() && results_.front().first.index <= needed_after) results_.pop_front();
+  }
+  /// Steps over a record that is no command.
+  void pass(const position& record) {
+    at_ = record;
+    machine_->on_applied(at_.index);
+  }
+  [[nodiscard]] const position& at() const noexcept { return at_; }
+
+  awaitable<void> snapshot(raft::snapshot_sink& to) { return machine_->snapshot(to); }
+  awaitable<void> restore(raft::snapshot_source& from, position upto) {
+    is_whole_ = false;
+    checks_.restart();
+    checked_at_.clear();
+    claims_.clear();
+    results_.clear();
+    co_await machine_->restore(from);
+    at_ = upto;
+    machine_->on_restored(at_.index);
+    is_whole_ = true;
+  }
+  awaitable<void> clear() {
+    snapshot_reader from(initial_.view());
+    co_await restore(from, position());
+  }
+
+  [[nodiscard]] claim_on_results claim_results() {
+    const auto made = std::make_shared<const index_t>(at_.index);
+    claims_.push_back(made);
+    return made;
+  }
+  /// The answer for the applied record `index`. It is lost if a snapshot has replaced the state since `claim`.
+  [[nodiscard]] raft::group_answer take_result(const claim_on_results& claim, index_t index) {
+    raft::group_answer answer;
+    const auto is_before = [](const auto& each, index_t than) { return each.first.index < than; };
+    const auto found = std::lower_bound(results_.begin(), results_.end(), index, is_before);
+    const auto is_it = [&claim](const auto& each) { return each.lock() == claim; };
+    if (found != results_.end() && found->first.index == index && std::any_of(claims_.begin(), claims_.end(), is_it)) {
+      answer.at = found->first;
+      answer.result = std::move(found->second);
+    } else {
+      answer.error = errc::answer_lost;
+      answer.outcome_unknown = true;
+    }
+    return answer;
+  }
+
+  /// A difference that this node may be on the wrong side of. Empty: there is none.
+  [[nodiscard]] std::string trouble() const {
+    return checks_.found().is >= whose::undecided ? checks_.found().text : std::string();
+  }
+  /// The newest record after which all members had this node's state.
+  [[nodiscard]] index_t equal_at() const noexcept { return checks_.equal_at(); }
+
+ private:
+  using whose = raft::detail::divergence::whose;
+
+  struct counting_sink final : raft::snapshot_sink {
+    counting_sink(byte_buffer* copy, std::uint64_t most) : to(copy), left(most) {}
+    awaitable<void> write(bytes_view bytes) override {
+      if (bytes.size() > left) throw std::system_error(errc::record_too_large);
+      const bool ends_turn = (left - bytes.size()) >> 16 != left >> 16;
+      left -= bytes.size();
+      hash.add(bytes);
+      if (to != nullptr) to->append(bytes);
+      const auto executor = co_await this_coro::executor;
+      if (ends_turn) co_await asio::post(executor, use_awaitable);
+    }
+    byte_buffer* to;
+    std::uint64_t left;
+    xxh3_stream hash;
+  };
+
+  [[nodiscard]] bool compares() const noexcept { return options_.period > duration(0); }
+
+  void make_checkpoint() {
+    const std::uint64_t serial = checks_.serial();
+    checks_.make_checkpoint(at_.index, machine_->format());
+    if (checks_.serial() != serial) checked_at_.push_back(at_);
+    if (checked_at_.size() > 8) checked_at_.erase(checked_at_.begin());
+    if (!tasks_.idle() && hashed_ != at_) tasks_.spawn(hash_state(at_));
+  }
+
+  // A state that is busy, has moved on or is too large is left out. The results are still compared.
+  awaitable<void> hash_state(position of) {
+    if (of != at_ || !lock_.empty()) co_return;
+    const gate::holder locked(lock_);
+    hashed_ = of;
+    counting_sink to(nullptr, options_.max_state_bytes);
+    first_failure failure;
+    co_await failure.of(machine_->digest(to));
+    if (!failure.has_failed()) checks_.add_state(of.index, to.hash.result());
+  }
+
+  awaitable<state_report> answer_report() {
+    state_report made;
+    made.checkpoints = read_value<raft::detail::member_report>(checks_.encode_report().view()).value();
+    made.at = checked_at_;
+    co_return made;
+  }
+
+  awaitable<void> keep_comparing() {
+    for (position seen;; seen = at_) {
+      co_await sleep_for(env_, options_.period / 4);
+      if (at_ == seen && at_.index != 0 && is_whole_) make_checkpoint();  // an idle group stops at the same record
+      std::map<node_id, state_report> reports;
+      for (auto& [id, other] : others_) {
+        const rpc_result<state_report> got = co_await other.call(report_state, rpc_nothing(), std::chrono::seconds(1));
+        if (got.ok()) reports[id] = got.value();
+      }
+      judge(reports);
+    }
+  }
+
+  void judge(std::map<node_id, state_report>& reports) {
+    for (const auto& [id, other] : others_) checks_.forget(id);
+    for (auto& [id, report] : reports) {
+      std::erase_if(report.checkpoints.checkpoints, [this, &theirs = report.at](const auto& each) {
+        return std::none_of(theirs.begin(), theirs.end(), [&](const position& at) {
+          return at.index == each.last && std::count(checked_at_.begin(), checked_at_.end(), at) != 0;
+        });
+      });
+      (void)checks_.take_report(id, rpc_arguments(report.checkpoints).view());
+    }
+    const std::string before = checks_.found().text;
+    const raft::detail::divergence& found = checks_.judge(members_);
+    const bool is_strict = options_.stops_without_majority.value_or(simulated_environment<Env>);
+    if (found.is == whose::this_node || (is_strict && found.is == whose::undecided)) {
+      throw raft::state_diverged(found.text);
+    }
+    if (on_event_ && !found.text.empty() && found.text != before) {
+      on_event_({raft::member_event::about::divergence, true, found.text});
+    }
+  }
+
+  Env& env_;
+  const raft::check_options options_;
+  const std::function<void(const raft::member_event&)> on_event_;
+  const std::unique_ptr<raft::detail::any_machine> machine_;
+  byte_buffer initial_;
+  position at_;
+  bool is_whole_ = true;
+
+  byte_buffer result_;
+  std::deque<std::weak_ptr<const index_t>> claims_;       // oldest first
+  std::deque<std::pair<position, byte_buffer>> results_;  // of the records after the oldest claim
+
+  raft::configuration members_;
+  raft::detail::divergence_check checks_;
+  std::vector<position> checked_at_;
+  position hashed_;
+  std::map<node_id, basic_rpc_client<Env>> others_;
+  rpc_service service_;
+  gate& lock_;
+  task_group tasks_;
+};
+
+}  // namespace lockstep::detail

@@ -1,0 +1,179 @@
+// [building material] snapshots: keeps a state, its snapshot and a log in step, for a leader with followers and for the
+// sequencer. It takes snapshots, compacts the log, installs another node's snapshot, and rewinds.
+//
+//   DIR/snapshot = | magic u64 | epoch, index, chain u64 | what the state writes | XXH3-64 of all before |
+//
+// The log always continues the snapshot, except after a crash between an installation and the log's reset: open()
+// finishes that. A damaged snapshot is replaced by a new one. At a start that needs a log that begins with record 1.
+#pragma once
+
+#include "lockstep/async/first_failure.hpp"
+#include "lockstep/async/uncancellable.hpp"
+#include "lockstep/catchup/source_options.hpp"
+#include "lockstep/env/sleep.hpp"
+#include "lockstep/env/timed_waits.hpp"
+#include "lockstep/state/snapshot_file.hpp"
+
+namespace lockstep {
+
+struct compaction_options {
+  compaction_options() {}
+
+  /// A snapshot is taken once the log exceeds keep_log_bytes, and has grown by this and by the last snapshot's size.
+  std::uint64_t snapshot_after_bytes = 64u << 20;
+  std::uint64_t snapshot_after_records = 0;  ///< or by this many records; 0: records are not counted
+  /// How much of the log is kept behind a snapshot, for nodes that lag a little. At least 1.
+  std::uint64_t keep_log_bytes = 64u << 20;
+  std::size_t piece_bytes = 1 << 20;  ///< records are applied between the pieces of a snapshot
+
+  std::uint64_t magic = 0x31415453'4b434f4c;  ///< "LOCKSTA1"
+  /// If set, the file holds only what the state writes. This returns its position, and verifies all of it if `whole`.
+  /// It throws corrupt or truncated.
+  std::function<awaitable<position>(snapshot_reader& from, bool whole)> read_own_format;
+};
+
+/// The result of applying a log. One of its coroutines runs at a time, and only snapshot() beside the applying.
+class snapshotted_state {
+ public:
+  /// The last record applied.
+  [[nodiscard]] virtual position at() const = 0;
+  /// Writes the state as it is when this starts; see raft/state_machine.hpp.
+  virtual awaitable<void> snapshot(snapshot_writer& to) = 0;
+  /// Replaces the state by that after the record `upto`. @throws system_error: corrupt or truncated.
+  virtual awaitable<void> restore(snapshot_reader& from, position upto) = 0;
+  /// Returns to the state before the first record.
+  virtual awaitable<void> clear() = 0;
+
+  /// Whether a snapshot may begin now.
+  [[nodiscard]] virtual bool is_stable() const { return true; }
+  /// The log now begins at `first`.
+  virtual void compacted(index_t first) { (void)first; }
+
+ protected:
+  ~snapshotted_state() = default;
+};
+
+/// Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_snapshots final : public snapshot_provider {
+ public:
+  using warning = std::function<void(const std::string&)>;
+
+  /// `env` and `state` outlive this. The caller has locked the directory.
+  basic_snapshots(Env& env, const std::string& directory, compaction_options options, snapshotted_state& state,
+                  warning on_damage)
+      : env_(env),
+        directory_(directory),
+        path_(file_paths::join(directory, "snapshot")),
+        options_(std::move(options)),
+        state_(state),
+        on_damage_(std::move(on_damage)),
+        due_(env),
+        lock_(env.get_executor()) {}
+
+  /// Finds the snapshot; reload() restores it.
+  /// @param replaces_conflicts  a snapshot may have been installed in place of records that differ from it.
+  /// @throws system_error: corrupt, if the two do not hold the whole history.
+  awaitable<void> open(basic_append_log<Env>& log, bool replaces_conflicts);
+  /// Lets a scrubber reread the snapshot, and ask for one that covers a lost record.
+  void join(scrub_options& scrubbing);
+  /// Takes snapshots and compacts the log until it is cancelled.
+  /// @param needed_after  the records that connected followers still need are kept, up to eight times the usual size.
+  /// @param on_failure    is told of each snapshot that was not written, and returns the pause before the next one.
+  awaitable<void> run(std::function<index_t()> needed_after, std::function<duration()> on_failure);
+
+  /// Whether the state is whole, and the log continues it.
+  [[nodiscard]] bool is_in_step();
+  [[nodiscard]] bool must_reload() { return !is_in_step() || state_.at().index < at_.index; }
+  /// Replaces the state by the snapshot's. @throws system_error: corrupt.
+  awaitable<void> reload();
+  void note_applied(std::size_t bytes);
+
+  /// Whether the state can be rebuilt without the records after `keep`.
+  [[nodiscard]] bool can_rewind_to(index_t keep) const {
+    return log_->base().index == 0 || (keep >= at_.index && keep >= log_->base().index);
+  }
+  /// Removes the records after `keep`, and a snapshot with any of them. Unless can_rewind_to(), it removes all records.
+  awaitable<void> rewind(index_t keep) { return uncancellable(drop_after(keep)); }
+  /// Writes a snapshot into another directory, which exists. The state must be in step.
+  awaitable<void> copy_state_to(std::string directory);
+
+  /// These receive another node's snapshot, as follower_events. The log is reset after install(), or by settle().
+  void begin_install(std::uint64_t size) { received_.emplace(env_, path_ + ".arriving").reserve(size); }
+  awaitable<void> receive(bytes_view bytes) { return received_->write(bytes); }
+  awaitable<void> install(position upto);
+  /// Call these two after a follower's connection has ended.
+  void abandon_install() {
+    if (received_) received_->remove();
+    received_.reset();
+  }
+  awaitable<void> settle();
+
+  std::optional<snapshot_image> latest() override;
+  /// A follower has not installed the snapshot that it was sent, so run() verifies that.
+  void suspect() {
+    is_suspected_ = true;
+    due_.notify_all();
+  }
+
+  /// Index 0: there is no snapshot.
+  [[nodiscard]] const position& at() const noexcept { return at_; }
+  /// Why the last snapshot was not written. The log grows meanwhile.
+  [[nodiscard]] const std::optional<std::system_error>& failure() const noexcept { return failure_; }
+  /// Whether the directory's content is unknown after an error. The node must then stop.
+  [[nodiscard]] bool has_failed() const noexcept { return has_failed_; }
+  [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_; }
+  /// Held by each coroutine that uses the state or changes the files.
+  [[nodiscard]] gate& lock() noexcept { return lock_; }
+  /// Removes the files of interrupted snapshots, whose space the log may need.
+  void drop_unfinished();
+
+ private:
+  using file_type = basic_new_file<Env>;
+  using mapped = std::shared_ptr<const typename Env::mapping>;
+  static constexpr std::size_t head_bytes = 32, check_bytes = 8;
+
+  awaitable<std::optional<position>> inspect(mapped file, bool whole, duration pause = duration(0));
+  awaitable<position> read_position(snapshot_reader& from, bool whole);
+  awaitable<void> rest_after(const typename Env::mapping& file, bytes_view piece, duration pause);
+  awaitable<void> reread(duration pause);
+  void note_damage();
+  void pass_over();
+  [[nodiscard]] bool is_due();
+  awaitable<void> take();
+  awaitable<void> write_state(file_type& to);
+  awaitable<void> publish(file_type& written, position upto);
+  awaitable<void> compact(index_t needed_after);
+  awaitable<void> drop_after(index_t keep);
+  awaitable<void> wait_for_lock();
+
+  Env& env_;
+  const std::string directory_;
+  const std::string path_;
+  const compaction_options options_;
+  snapshotted_state& state_;
+  const warning on_damage_;
+  basic_append_log<Env>* log_ = nullptr;
+
+  position at_;
+  std::uint64_t bytes_ = 0;
+  bool is_durable_ = true;  // the name of that snapshot
+  bool is_damaged_ = false;
+  bool is_suspected_ = false;
+  bool is_wanted_ = false;  // a record after it is lost, or the last attempt has failed
+  std::optional<file_type> received_;
+
+  bool is_whole_ = true;                     // false during reload()
+  std::optional<std::uint64_t> in_step_at_;  // the log's rewinds() when the state was last found in step
+  std::uint64_t grown_ = 0;                  // applied bytes since the snapshot
+  std::uint64_t unseen_ = 0;                 // and since run() has last looked
+  std::optional<std::system_error> failure_;
+  bool has_failed_ = false;
+  std::uint64_t repairs_ = 0;
+  timed_waits<Env> due_;
+  gate lock_;
+};
+
+}  // namespace lockstep
+
+#include "lockstep/state/detail/snapshots_impl.hpp"
