@@ -1,7 +1,8 @@
 // lockstep: framed transport and rpc, a checksummed log, catch-up, election with a sequencer, and Raft, as C++20
 // coroutines on standalone Asio.
 //
-// Includes everything except the simulator (lockstep/sim.hpp), the host of many groups with its parts
+// Includes everything except the simulator (lockstep/sim.hpp), a state under a leader with followers
+// (lockstep/shipping/member.hpp) or under the sequencer (lockstep/sequencer/state_member.hpp), the host of many groups
 // (lockstep/raft/host.hpp), and the client for threads (lockstep/raft/thread_client.hpp). Each folder has an umbrella
 // of its own: lockstep/log.hpp, lockstep/frame.hpp, …
 #pragma once

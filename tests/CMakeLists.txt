@@ -96,7 +96,7 @@ set(libraries_of_run lockstep::tls)
 foreach(block IN ITEMS host raft service)
   set(libraries_of_${block} lockstep_compiled_sim_raft)
 endforeach()
-foreach(block IN ITEMS election membership sequencer traces)
+foreach(block IN ITEMS election membership sequencer state traces)
   set(libraries_of_${block} lockstep_compiled_sim)
 endforeach()
 
@@ -138,7 +138,7 @@ endif()
 # --- The examples -------------------------------------------------------------------------------------------------
 
 set(libraries_of_chat chat chat_client)
-set(libraries_of_cityhall lockstep_compiled_sim_blocks)
+set(libraries_of_cityhall lockstep_compiled_blocks)
 set(libraries_of_common lockstep_examples_basics)
 set(libraries_of_live_files live_files)
 set(libraries_of_load lockstep_examples_load)
@@ -150,9 +150,7 @@ set(e2e_libraries_of_live_files live_files)
 set(e2e_libraries_of_raft_replication raft_replication lockstep_compiled_sim_blocks)  # it checks linearizability
 
 file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${PROJECT_SOURCE_DIR}/examples" ../examples/*)
-if(NOT LOCKSTEP_BUILD_EXAMPLES AND LOCKSTEP_SANITIZE MATCHES "thread")
-  set(examples cityhall)  # its store is in headers, and uses the disk threads
-elseif(NOT LOCKSTEP_BUILD_EXAMPLES)
+if(NOT LOCKSTEP_BUILD_EXAMPLES)
   set(examples "")
 elseif(NOT TARGET prkdb)
   list(REMOVE_ITEM examples prkdb)

@@ -1,0 +1,269 @@
+// The function bodies of lockstep/shipping/member.hpp. docs/formats.md has its protocol.
+#pragma once
+
+#include "lockstep/shipping/member.hpp"
+
+namespace lockstep::shipping {
+
+namespace detail {
+inline constexpr const char* follow_purpose = "follow";
+inline constexpr const char* copies_purpose = "copies";
+inline constexpr std::uint8_t greeting_frame = 64;
+inline constexpr std::uint32_t apply_method = 4;
+
+struct welcome {
+  std::string refusal;  ///< empty: catch-up follows
+  lineage leaders;
+};
+
+template <class T, class Env>
+awaitable<T> receive_greeting(basic_channel<Env>& from) {
+  const frame_view frame = co_await from.receive();
+  std::optional<T> got = frame.kind == greeting_frame ? read_value<T>(frame.payload) : std::nullopt;
+  if (!got) throw std::system_error(errc::malformed, "the greeting");
+  co_return std::move(*got);
+}
+}  // namespace detail
+
+template <environment Env>
+basic_member<Env>::basic_member(Env& env, member_options options, std::unique_ptr<raft::detail::any_machine> machine)
+    : basic_program<Env>(env, options.cluster),
+      env_(env),
+      options_(std::move(options)),
+      lock_(node_storage::lock_node_directory(env, options_.directory)),
+      state_(env, machine_),
+      node_(env, for_node(options_), state_, *this),
+      machine_(env, options_, std::move(machine), node_.store().snapshots().lock()),
+      tasks_(env.get_executor()) {
+  node_.service().on(detail::apply_method,
+                     [this](const rpc_request& in, rpc_reply& out) { return answer_forwarded(in, out); });
+}
+
+template <environment Env>
+node_options basic_member<Env>::for_node(const member_options& options) {
+  node_options made;
+  made.directory = options.directory;
+  made.name = name_of(options.id);
+  made.address = options.members.at(options.id).to_string();
+  made.start = start_as::member;
+  for (const auto& [id, where] : options.members) {
+    if (id == options.id) continue;
+    made.leaders.push_back(where);
+    made.rivals.emplace_back(name_of(id), where.to_string());
+  }
+  made.min_followers = options.min_followers;
+  made.log = options.log;
+  made.snapshots = options.snapshots;
+  return made;
+}
+
+// Any member supplies records. Only a leader vouches that this node may give up its files.
+template <environment Env>
+awaitable<void> basic_member<Env>::open_files() {
+  co_await sync_names(env_, file_paths::parent(options_.directory));
+  co_await machine_.open();
+  mend_options<Env> mending(options_.directory);
+  mending.hello = hello_to_leader();
+  mending.hello.purpose = detail::copies_purpose;
+  mending.serves_at = options_.members.at(options_.id);
+  for (const auto& [id, where] : options_.members) {
+    if (id == options_.id) continue;
+    mending.sources[name_of(id)] = [this, at = where, as = mending.hello] {
+      return dial_channel(env_, at, as, std::chrono::seconds(1));
+    };
+  }
+  co_await node_.open(mending);
+}
+
+template <environment Env>
+channel_options basic_member<Env>::hello() const {
+  channel_options made;
+  made.cluster = options_.cluster;
+  made.node = options_.id;
+  made.keepalive = std::chrono::seconds(1);
+  made.idle_timeout = std::chrono::seconds(5);
+  made.max_frame_bytes = std::max(made.max_frame_bytes, 2 * options_.log.max_payload_bytes);
+  return made;
+}
+
+template <environment Env>
+void basic_member<Env>::serve_on(basic_server<Env>& by) {
+  by.on(detail::follow_purpose, [this](basic_channel<Env>& from) { return serve_follower(from); });
+  by.on(detail::copies_purpose, [this](basic_channel<Env>& to) { return serve_copies(to); });
+  by.on(peers_purpose, node_.service());
+  by.on(lockstep::detail::checks_purpose, machine_.service());
+  for (const char* const each : {detail::follow_purpose, peers_purpose}) by.reserve(each, 2 * options_.members.size());
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::run() {
+  tasks_.spawn(node_.run());
+  tasks_.spawn(machine_.run());
+  if (options_.id == options_.members.begin()->first) tasks_.spawn(found_if_new());
+  co_await tasks_.join_passing_cancellation();
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::close() {
+  first_failure failure, reported_by_run;
+  co_await failure.of(node_.close());
+  tasks_.cancel();
+  co_await reported_by_run.of(tasks_.join());
+  failure.rethrow();
+}
+
+// A first leader that has lost its disk must not begin a second history.
+template <environment Env>
+awaitable<void> basic_member<Env>::found_if_new() {
+  for (const standing nothing{}; node_.latest().database == 0;
+       co_await sleep_for(env_, std::chrono::milliseconds(100))) {
+    std::size_t new_members = 1;
+    for (const auto& each : options_.members) {
+      if (each.first == options_.id) continue;
+      const std::optional<standing> theirs = co_await this->meet(each.second.to_string(), nothing);
+      if (theirs && theirs->latest.database != 0) co_return;
+      if (theirs) ++new_members;
+    }
+    if (2 * new_members > options_.members.size() && node_.latest().database == 0) co_return node_.found();
+  }
+}
+
+// --- following
+
+template <environment Env>
+channel_options basic_member<Env>::hello_to_leader() {
+  channel_options made = hello();
+  made.purpose = detail::follow_purpose;
+  made.handshake_timeout = std::chrono::seconds(2);
+  return made;
+}
+
+template <environment Env>
+awaitable<lineage> basic_member<Env>::greet(basic_channel<Env>& leader) {
+  const byte_buffer own = lockstep::detail::rpc_arguments(node_.latest());
+  co_await leader.send(detail::greeting_frame, 0, own.view());
+  const detail::welcome answer = co_await detail::receive_greeting<detail::welcome>(leader);
+  if (!answer.refusal.empty()) throw error(fault::refused, answer.refusal);
+  co_return answer.leaders;
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::serve_follower(basic_channel<Env>& from) {
+  const claim theirs = co_await detail::receive_greeting<claim>(from);
+  const std::string name = name_of(from.peer().node);
+  detail::welcome answer;
+  try {
+    if (!options_.members.contains(from.peer().node)) throw error(fault::invalid, name + " is no member");
+    co_await node_.admit(name, theirs);
+    answer.leaders = state_.leaders();
+  } catch (const error& why) {
+    answer.refusal = why.what();
+  }
+  const byte_buffer bytes = lockstep::detail::rpc_arguments(answer);
+  co_await from.send(detail::greeting_frame, 0, bytes.view());
+  if (answer.refusal.empty()) co_await node_.serve(name, from);
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::serve_copies(basic_channel<Env>& to) {
+  source_options options;
+  options.is_complete = [this] { return node_.leads(); };
+  basic_source<Env> source(env_, node_.log(), options);
+  co_await source.serve(to);
+}
+
+template <environment Env>
+void basic_member<Env>::changed() {
+  if (node_.following().is_connected())
+    report({about::leader, false, "following the leader at " + node_.leader_address()});
+}
+
+template <environment Env>
+duration basic_member<Env>::cannot_follow(const std::vector<failure>& tried) {
+  std::string text = "no leader";
+  for (const failure& each : tried) text += "; " + each.leader.to_string() + ": " + each.text;
+  if (std::exchange(reported_, text) != text) report({about::leader, true, text});
+  return retries_.next(env_.random());
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::give_up(index_t shared) {
+  std::string saved = co_await node_.store().save_records_after(shared);
+  if (shared < node_.log().base().index) {
+    const std::string aside = co_await node_.store().set_aside();
+    saved += ", and the whole state in " + aside;
+  }
+  report({about::divergence, true,
+          "the leader lacks the records after " + std::to_string(shared) + "; they are saved in " + saved});
+}
+
+// --- commands
+
+template <environment Env>
+awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, duration limit) {
+  const time_point deadline = saturating_add(env_.now(), limit);
+  for (;;) {
+    raft::group_answer answer;
+    if (node_.following().is_connected()) {
+      answer = co_await forward(command, std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1)));
+    } else {
+      answer = co_await apply_here(command);
+    }
+    if (answer.error != errc::not_leader || env_.now() >= deadline) co_return answer;
+    co_await sleep_for(env_, std::min<duration>(deadline - env_.now(), std::chrono::milliseconds(20)));
+  }
+}
+
+template <environment Env>
+awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command) {
+  raft::group_answer failed;
+  std::array<std::byte, sizeof(std::uint64_t)> time{};
+  if (time.size() + command.size() > options_.log.max_payload_bytes) {
+    failed.error = errc::record_too_large;
+    co_return failed;
+  }
+  if (node_.leads()) store_le(time.data(), state_.stamp());
+  const std::array<bytes_view, 2> payload{bytes_view(time), command};
+  const auto results = machine_.claim_results();
+  try {
+    const position at = co_await node_.commit(payload);
+    co_return machine_.take_result(results, at.index);
+  } catch (const error& why) {
+    failed.outcome_unknown = why.kind() == fault::outcome_unknown;
+    failed.error = failed.outcome_unknown ? errc::timed_out : errc::not_leader;
+    if (!failed.outcome_unknown) failed.text = why.kind() == fault::not_leader ? node_.not_ready() : why.what();
+  }
+  co_return failed;
+}
+
+template <environment Env>
+awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, duration limit) {
+  byte_buffer bytes;
+  const rpc_status ended =
+      co_await this->peer_at(node_.leader_address()).call(detail::apply_method, command, bytes, limit);
+  raft::group_answer answer;
+  if (ended.ok()) {
+    field_reader from(bytes.view());
+    answer.at = from.at();
+    answer.result.append(from.rest());
+    co_return answer;
+  }
+  const auto told = static_cast<errc>(ended.remote_code());
+  const bool has_run = ended.code() == errc::remote_failure;
+  answer.outcome_unknown =
+      has_run ? told != errc::not_leader && told != errc::record_too_large : ended.outcome_unknown();
+  answer.error = answer.outcome_unknown ? errc::timed_out : has_run ? told : errc::not_leader;
+  if (ended.code() == errc::frame_too_large) answer.error = errc::record_too_large;
+  answer.text = ended.text();
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::answer_forwarded(const rpc_request& in, rpc_reply& out) {
+  const raft::group_answer done = co_await apply_here(in.arguments);
+  if (!done.ok()) co_return out.fail(static_cast<std::uint32_t>(done.error.value()), done.text);
+  field_writer(out.body()).at(done.at);
+  out.body().append(done.result.view());
+}
+
+}  // namespace lockstep::shipping

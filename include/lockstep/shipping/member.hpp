@@ -1,0 +1,136 @@
+// member: a state_machine (raft/state_machine.hpp) on a leader that ships its log to followers.
+//
+// @code
+//   shipping::member_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}});
+//   const auto member = co_await shipping::member::open(env, options, machine);
+//   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
+//   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+//   ...
+//   const std::string loss = co_await member->promote();                   // on the next leader
+// @endcode
+//
+// The member with the lowest id leads first, once a majority has told it that the group is new. Nothing is elected:
+// only promote() changes the leader. A write is acknowledged when it is durable on the leader and on min_followers.
+// docs/shipping.md has the guarantees.
+#pragma once
+
+#include "lockstep/rpc/backoff.hpp"
+#include "lockstep/rpc/serve.hpp"
+#include "lockstep/shipping/detail/machine_state.hpp"
+#include "lockstep/shipping/node.hpp"
+#include "lockstep/storage/node_directory.hpp"
+
+namespace lockstep::shipping {
+
+struct member_options {
+  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  member_options() {}
+  member_options(std::string group, node_id which, std::map<node_id, address> all)
+      : cluster(std::move(group)), id(which), members(std::move(all)) {}
+
+  std::string cluster;  ///< the same on every member
+  node_id id = 0;
+  std::map<node_id, address> members;  ///< all, including this one
+  std::string directory;               ///< created if missing; its parent must exist. Empty: CLUSTER-ID
+
+  std::size_t min_followers = 0;  ///< a write is acknowledged when so many followers have it too
+  log_options log;
+  compaction_options snapshots;
+  raft::check_options checks;
+  /// Called on the environment's executor. It must not throw or destroy the member.
+  std::function<void(const raft::member_event&)> on_event;
+};
+
+/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_member final : basic_program<Env> {
+ public:
+  /// Opens or creates the directory. It repairs damaged files from the other members, which it waits for up to 10 s.
+  /// @param env, machine  outlive the member. The machine is in its state before the first command.
+  /// @throws system_error: log_locked, corrupt, or the file system's error; raft::apply_failed.
+  template <raft::state_machine Machine>
+  static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, Machine& machine) {
+    if (!options.members.contains(options.id)) {
+      throw std::invalid_argument(name_of(options.id) + " is no member of " + options.cluster);
+    }
+    if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
+    options.directory = absolute_path(env, options.directory);
+    auto adapted = std::make_unique<raft::detail::machine_adaptor<Machine>>(machine);
+    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), std::move(adapted)));
+    co_await made->open_files();
+    co_return made;
+  }
+
+  /// These four are for serve().
+  [[nodiscard]] channel_options hello() const;
+  void serve_on(basic_server<Env>& by);
+  /// @throws the error of the disk, raft::apply_failed, raft::state_diverged.
+  awaitable<void> run();
+  awaitable<void> close();
+
+  /// Applies `command` on the leader, at most once, and returns its result. A follower forwards it.
+  /// @param limit  how long to wait for a leader that takes it.
+  /// @return errors: not_leader, and nothing was changed; timed_out with outcome_unknown; record_too_large.
+  awaitable<raft::group_answer> apply(bytes_view command, duration limit);
+  /// Waits until this member has applied the command at `at`, so that a read here sees it.
+  /// @return no error; diverged: the command was lost with its leader; timed_out, closed.
+  awaitable<std::error_code> applied(position at, duration limit) {
+    return node_.store().wait_applied(at, saturating_add(env_.now(), limit));
+  }
+  /// Makes this member the leader. If the old one answers, it hands over, and then follows.
+  /// @param forces  goes on if it answers, but its writes cannot be fetched.
+  /// @return why writes may be missing; empty: none is. @throws shipping::error; it may be repeated.
+  awaitable<std::string> promote(bool forces = false) { return node_.promote(forces); }
+
+  [[nodiscard]] bool leads() const { return node_.leads(); }
+  /// Why clients should use another member, and nobody should read the machine. Empty: this one is ready.
+  [[nodiscard]] std::string not_ready() { return machine_.trouble().empty() ? node_.not_ready() : machine_.trouble(); }
+  /// The last record applied. After a loss, promote the member with the highest epoch and index.
+  [[nodiscard]] position at() const { return machine_.at(); }
+  /// The newest record after which all members had this one's state; 0: none is known.
+  [[nodiscard]] index_t equal_at() const noexcept { return machine_.equal_at(); }
+  [[nodiscard]] basic_node<Env>& node() noexcept { return node_; }
+
+ private:
+  using about = raft::member_event::about;
+
+  basic_member(Env& env, member_options options, std::unique_ptr<raft::detail::any_machine> machine);
+  static std::string name_of(node_id id) { return "node " + std::to_string(id); }
+  static node_options for_node(const member_options& options);
+  awaitable<void> open_files();
+  awaitable<void> found_if_new();
+  awaitable<void> serve_follower(basic_channel<Env>& from);
+  awaitable<void> serve_copies(basic_channel<Env>& to);
+  awaitable<raft::group_answer> apply_here(bytes_view command);
+  awaitable<raft::group_answer> forward(bytes_view command, duration limit);
+  awaitable<void> answer_forwarded(const rpc_request& in, rpc_reply& out);
+
+  void report(const raft::member_event& event) override {
+    if (options_.on_event) options_.on_event(event);
+  }
+  void changed() override;
+  void caught_up(const position& /*at*/) override {
+    retries_.reset();
+    reported_.clear();
+  }
+  duration cannot_follow(const std::vector<failure>& tried) override;
+  channel_options hello_to_leader() override;
+  awaitable<lineage> greet(basic_channel<Env>& leader) override;
+  awaitable<void> give_up(index_t shared) override;
+
+  Env& env_;
+  const member_options options_;
+  typename Env::file_lock lock_;
+  detail::machine_state<Env> state_;
+  basic_node<Env> node_;
+  lockstep::detail::checked_machine<Env> machine_;
+  backoff retries_{std::chrono::milliseconds(50), std::chrono::seconds(1)};
+  std::string reported_;  // the last reason for having no leader
+  task_group tasks_;
+};
+
+using member = basic_member<real::env>;
+
+}  // namespace lockstep::shipping
+
+#include "lockstep/shipping/detail/member_impl.hpp"

@@ -1,0 +1,159 @@
+// [building material] What a shipping node needs from the program around it: its options, its state, and how it greets
+// and calls other nodes. shipping/member.hpp has all three for a state_machine.
+#pragma once
+
+#include "lockstep/catchup/follower_options.hpp"
+#include "lockstep/catchup/mend.hpp"
+#include "lockstep/raft/reports.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/shipping/lineage.hpp"
+#include "lockstep/state/snapshots.hpp"
+
+namespace lockstep::shipping {
+
+enum class start_as : std::uint8_t {
+  follower,
+  /// Continues its epoch, or founds a history. It refuses data that another node has led last.
+  leader,
+  /// Begins an epoch on any data, unless it is fenced. See node_options::promotion_step.
+  new_leader,
+  /// Leads if it has led last, and follows otherwise, also once its successor leads. basic_node::found() begins.
+  member,
+};
+
+struct node_options {
+  node_options() {}
+
+  std::string directory;  ///< the program has made and locked it
+  std::string name;       ///< differs between the nodes
+  std::string address;    ///< at which the other nodes reach this one
+  start_as start = start_as::follower;
+  std::vector<lockstep::address> leaders;  ///< where a follower looks for its leader
+  /// Names and addresses. A leader asks those that do not follow it, each second, whether they lead.
+  std::vector<std::pair<std::string, std::string>> rivals;
+  /// A promotion begins the next epoch that is a multiple of this, so that a new_leader's restarts do not outrank it.
+  epoch_t promotion_step = 1;
+
+  std::size_t min_followers = 0;  ///< a write is acknowledged when so many followers have it durably
+  /// Limits the wait for those acknowledgements, and for another node that makes no progress.
+  duration request_timeout = std::chrono::seconds(5);
+  /// A follower applies records before its own sync has ended. They are durable at the leader.
+  bool applies_before_sync = false;
+
+  log_options log;
+  compaction_options snapshots;
+  duration scrub_pause = scrub_options().pause;
+  source_options source;    ///< how a leader sends; the callbacks are filled in
+  follower_options follow;  ///< how a follower fetches; `on_divergence` and `scrubber` are filled in
+};
+
+/// The result of applying the log.
+class state : public snapshotted_state {
+ public:
+  [[nodiscard]] virtual const lineage& leaders() const = 0;
+  /// Applies the record after at(). An exception stops the node, unless it reports a full disk.
+  virtual void apply(const record& next) = 0;
+  /// Encodes the first record of an epoch. Applying it must make `own` the latest of leaders(). @return its kind.
+  virtual record_kind write_claim(const claim& own, byte_buffer& to) = 0;
+  /// The log is open, and the records up to `last` are about to be applied again.
+  virtual void replays(index_t last) { (void)last; }
+
+ protected:
+  ~state() = default;
+};
+
+/// Why a follower has no connection to one address.
+struct failure {
+  address leader;
+  std::error_code code;  ///< none: a refusal
+  std::string text;
+};
+
+/// The calls between nodes. basic_node::service() answers them.
+inline constexpr const char* peers_purpose = "shipping";
+inline constexpr rpc_method<standing, standing> meet_method{1};
+inline constexpr rpc_method<rpc_nothing, position> last_method{2};
+inline constexpr rpc_method<claim, handed_over> hand_over_method{3};
+
+/// All calls come on the environment's executor. Those of follower_events only inform, and diverged() is not called.
+template <environment Env>
+class basic_program : public follower_events {
+ public:
+  using about = raft::member_event::about;
+
+  basic_program(Env& env, std::string cluster) : env_(env), cluster_(std::move(cluster)) {}
+
+  virtual void report(const raft::member_event& event) = 0;
+  /// Records were applied, or the state was replaced.
+  virtual void on_applied() {}
+  /// The node now leads, is fenced, follows, or has gained or lost its leader.
+  virtual void changed() {}
+  virtual void split_brain(const std::string& text) { report({about::leader, true, "split brain: " + text}); }
+
+  // --- These return the pause before the next attempt. An exception stops the node.
+
+  /// No address has served this follower.
+  virtual duration cannot_follow(const std::vector<failure>& tried) = 0;
+  virtual duration cannot_apply(const std::system_error& why) {
+    report({about::own_trouble, true, std::string("cannot apply records: ") + why.what()});
+    return std::chrono::seconds(1);
+  }
+  virtual duration cannot_snapshot(const std::system_error& why) {
+    report({about::snapshot, true, std::string("no snapshot was taken, so the log grows: ") + why.what()});
+    return std::chrono::seconds(10);
+  }
+
+  // --- following
+
+  virtual channel_options hello_to_leader() = 0;
+  /// Runs after the handshake. @return the leader's lineage. @throws runtime_error: either side refuses the other.
+  virtual awaitable<lineage> greet(basic_channel<Env>& leader) = 0;
+  /// Saves the records after `shared`, which the leader lacks. The state has them all. @throws to keep them instead.
+  virtual awaitable<void> give_up(index_t shared) = 0;
+  awaitable<void> snapshot_begin(position, std::uint64_t) override { co_return; }
+
+  // --- calls to another node. They return nothing if it cannot be reached, is stopping, or does not lead.
+
+  virtual awaitable<std::optional<standing>> meet(std::string where, standing own) {
+    return ask(std::move(where), meet_method, std::move(own));
+  }
+  virtual awaitable<std::optional<position>> last_of(std::string where) {
+    return ask(std::move(where), last_method, rpc_nothing());
+  }
+  virtual awaitable<std::optional<handed_over>> hand_over(std::string where, claim to) {
+    return ask(std::move(where), hand_over_method, std::move(to));
+  }
+
+ protected:
+  /// The connection to a node's service(). @throws error: invalid.
+  basic_rpc_client<Env>& peer_at(const std::string& where) {
+    const std::optional<address> parsed = address::parse(where);
+    if (!parsed) throw error(fault::invalid, "the other node has no address");
+    rpc_client_options options({*parsed}, peers_purpose, cluster_);
+    options.waits_for_server = false;
+    return peers_.try_emplace(where, env_, options).first->second;
+  }
+
+ private:
+  template <class Arguments, class Result>
+  awaitable<std::optional<Result>> ask(std::string where, rpc_method<Arguments, Result> method, Arguments given) {
+    basic_rpc_client<Env>& other = peer_at(where);
+    const rpc_result<Result> got = co_await other.call(method, given, std::chrono::seconds(10), rpc_repeat::always);
+    if (got.ok()) co_return got.value();
+    const auto kind = static_cast<fault>(got.remote_code());
+    if (got.code() == errc::remote_failure && kind != fault::not_leader && kind != fault::unavailable) {
+      throw error(kind, got.text());
+    }
+    // A node of an earlier version may still lead.
+    if (!other.is_connected() && other.report().error == errc::unknown_method) {
+      throw error(fault::refused, "the node at " + where + " runs an earlier version, which cannot hand over");
+    }
+    co_return std::nullopt;
+  }
+
+  Env& env_;
+  const std::string cluster_;
+  std::map<std::string, basic_rpc_client<Env>> peers_;
+};
+
+}  // namespace lockstep::shipping

@@ -1,0 +1,245 @@
+// [building material] store: the log and the snapshot of a leader or a follower, and the state that is kept equal to
+// them. The state results only from reading the log, so a crash neither loses a record nor applies one twice.
+//
+//   DIR/log/                    see log/append_log.hpp; diverged-*.records are those that a leader lacked
+//   DIR/snapshot                see state/snapshots.hpp
+//   DIR/successor               the claim that has fenced this node
+//   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
+//   DIR/damaged-N/              see catchup/mend.hpp
+#pragma once
+
+#include "lockstep/catchup/detail/diverged_records.hpp"
+#include "lockstep/log/scrubber.hpp"
+#include "lockstep/shipping/program.hpp"
+
+namespace lockstep::shipping {
+
+/// Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_store {
+ public:
+  using log_type = basic_append_log<Env>;
+
+  basic_store(Env& env, const node_options& options, state& data, basic_program<Env>& around)
+      : env_(env),
+        options_(options),
+        state_(data),
+        program_(around),
+        snapshots_(env, options.directory, options.snapshots, data, [this](const std::string& text) { warn(text); }),
+        changed_(env) {}
+
+  /// Completes with all records applied. An open_attempt.
+  awaitable<std::exception_ptr> try_open();
+  /// Applies records as they arrive, until it is cancelled or the disk fails.
+  awaitable<void> keep_applying();
+  /// Ends the waits, and closes the log.
+  awaitable<void> close();
+
+  [[nodiscard]] log_type& log() noexcept { return *log_; }
+  [[nodiscard]] basic_snapshots<Env>& snapshots() noexcept { return snapshots_; }
+  [[nodiscard]] basic_scrubber<Env>& scrubber() noexcept { return *scrubber_; }
+  [[nodiscard]] const recovery_report& recovery() const noexcept { return recovery_; }
+  /// Whether the disk's content is unknown after a failure. The node must then restart.
+  [[nodiscard]] bool has_failed() const { return snapshots_.has_failed() || log_->failure(); }
+  /// Why records are not being applied, if anything.
+  [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
+
+  /// False while the state is rebuilt, and would show its readers the past.
+  [[nodiscard]] bool is_readable() { return snapshots_.is_in_step() && state_.at().index >= rebuilt_at(); }
+  /// Waits until the state is readable and has the record `wanted`; see holds().
+  /// @return no error; diverged if it never will; timed_out, closed, operation_aborted.
+  awaitable<std::error_code> wait_applied(position wanted, time_point deadline = time_point::max());
+  /// Waits for applied records, for notify(), or for the deadline. Cancellation: throws operation_aborted.
+  awaitable<void> wait_for_change(time_point deadline = time_point::max());
+  void notify() { changed_.notify_all(); }
+
+  /// Applies some records. @return false: there were none.
+  bool apply_some();
+  void apply_before_sync(bool does) noexcept { applies_ = does ? visibility::staged : visibility::durable; }
+  /// Completes when the state has all that the log and the snapshot have. Nothing may be appended meanwhile.
+  awaitable<void> settle();
+
+  /// These two save what a rewind would drop. Call settle() first. @return the path of the copy.
+  awaitable<std::string> save_records_after(index_t shared);
+  awaitable<std::string> set_aside();
+
+ private:
+  [[nodiscard]] const position& applicable() const {
+    return applies_ == visibility::durable ? log_->acked() : log_->last();
+  }
+  [[nodiscard]] index_t rebuilt_at() const { return std::min(last_old_, applicable().index); }
+  void warn(const std::string& text) { program_.report({raft::member_event::about::own_trouble, true, text}); }
+  awaitable<void> open();
+  awaitable<void> catch_up();
+
+  Env& env_;
+  const node_options& options_;
+  state& state_;
+  basic_program<Env>& program_;
+  std::unique_ptr<log_type> log_;
+  recovery_report recovery_;
+  basic_snapshots<Env> snapshots_;
+  std::optional<basic_scrubber<Env>> scrubber_;
+
+  visibility applies_ = visibility::durable;
+  typename log_type::read_place place_;
+  std::uint64_t place_rewinds_ = 0;
+  index_t last_old_ = 0;  // the log's end when the state was last reloaded; these records come from the disk
+  std::string trouble_;
+  bool is_closed_ = false;
+  timed_waits<Env> changed_;
+};
+
+// --- implementation
+
+template <environment Env>
+awaitable<void> basic_store<Env>::open() {
+  snapshots_.drop_unfinished();
+  const std::string directory = file_paths::join(options_.directory, "log");
+  std::error_code missing;
+  (void)env_.list(directory, missing);
+  if (missing == std::errc::no_such_file_or_directory && map_file(env_, options_.directory + "/snapshot")) {
+    throw std::system_error(errc::corrupt, directory + " is missing");
+  }
+  auto opened = co_await log_type::open(env_, directory, options_.log);
+  recovery_ = opened.report;
+  if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + recovery_.reason);
+  log_ = std::move(opened.log);
+  co_await snapshots_.open(*log_, false);
+  last_old_ = log_->last().index;
+  state_.replays(last_old_);
+  co_await catch_up();
+}
+
+template <environment Env>
+awaitable<std::exception_ptr> basic_store<Env>::try_open() {
+  first_failure failure;
+  co_await failure.of(open());
+  if (failure.has_failed()) {
+    if (log_) co_await failure.of(log_->close());
+    log_.reset();
+    place_ = {};
+    co_return failure.rethrow_unless(errc::corrupt);
+  }
+  scrub_options scrubbing;
+  scrubbing.pause = options_.scrub_pause;
+  scrubbing.on_damage = [this](const std::string& text) { warn(text); };
+  snapshots_.join(scrubbing);
+  scrubber_.emplace(env_, *log_, std::move(scrubbing));
+  co_return nullptr;
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::close() {
+  is_closed_ = true;
+  notify();
+  snapshots_.drop_unfinished();
+  if (log_) co_await log_->close();
+}
+
+template <environment Env>
+bool basic_store<Env>::apply_some() {
+  const position before = state_.at();
+  if (before.index >= applicable().index || !snapshots_.is_in_step()) return false;
+  if (std::exchange(place_rewinds_, log_->rewinds()) != log_->rewinds() || place_.next != before.index + 1) {
+    place_ = {};
+    place_.next = before.index + 1;
+  }
+  const record_batch batch = log_->read(place_, std::size_t{256} << 10, applies_);
+  lockstep::detail::record_verifier records(batch, before, last_old_);
+  for (const record each : batch) {
+    records.verify(each, log_->directory());
+    state_.apply(each);
+  }
+  snapshots_.note_applied(batch.bytes().size());
+  program_.on_applied();
+  notify();
+  return true;
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::catch_up() {
+  for (;;) {
+    if (!snapshots_.must_reload()) {
+      if (!apply_some() || state_.at() == applicable()) co_return;
+      co_await asio::post(env_.get_executor(), use_awaitable);
+    } else if (state_.at() == snapshots_.at() && state_.at().index > log_->last().index) {
+      co_return;  // the log is about to be reset
+    } else {
+      co_await snapshots_.reload();
+      last_old_ = log_->last().index;
+      program_.on_applied();
+      notify();
+    }
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::keep_applying() {
+  for (;;) {
+    duration pause{0};
+    try {
+      co_await catch_up();
+      trouble_.clear();
+    } catch (const std::system_error& why) {
+      if (!is_disk_full(why.code())) throw;
+      trouble_ = why.what();
+      pause = program_.cannot_apply(why);
+    }
+    if (!trouble_.empty()) co_await sleep_for(env_, pause);
+    if (!trouble_.empty()) continue;
+    notify();  // the log's reset may have put the state in step
+    const std::error_code ended = co_await log_->readable(applicable().index + 1, applies_);
+    if (ended) throw std::system_error(ended, log_->failure_text());
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::settle() {
+  co_await snapshots_.settle();
+  co_await log_->durable(log_->last().index);
+  while (!snapshots_.is_in_step() || state_.at() != log_->last()) co_await wait_for_change();
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::wait_for_change(time_point deadline) {
+  const std::error_code ended = co_await changed_.wait(deadline);
+  if (is_cancelled(ended)) throw std::system_error(ended);
+}
+
+template <environment Env>
+awaitable<std::error_code> basic_store<Env>::wait_applied(position wanted, time_point deadline) {
+  while (!is_closed_) {
+    if (is_readable()) {
+      const position at = state_.at();
+      const bool is_known = wanted.index != 0 && wanted.index >= log_->base().index && wanted.index <= at.index;
+      const held found = holds(wanted, log_->base(), at, is_known ? log_->position_at(wanted.index) : std::nullopt);
+      if (found == held::never) co_return errc::diverged;
+      if (found == held::yes) co_return std::error_code();
+    }
+    const std::error_code ended = co_await changed_.wait(deadline);
+    if (ended) co_return ended;
+  }
+  co_return errc::closed;
+}
+
+template <environment Env>
+awaitable<std::string> basic_store<Env>::save_records_after(index_t shared) {
+  const position kept = log_->position_at(std::max(shared, log_->base().index)).value();
+  return lockstep::detail::save_diverged_records(env_, *log_, kept);
+}
+
+template <environment Env>
+awaitable<std::string> basic_store<Env>::set_aside() {
+  const std::string to =
+      options_.directory + "/set-aside-" + std::to_string(state_.at().epoch) + "-" + std::to_string(state_.at().index);
+  std::error_code ec;
+  env_.create_directory(to, ec);
+  if (!ec) env_.create_directory(to + "/log", ec);
+  if (ec) throw std::system_error(ec, "cannot make " + to);
+  co_await snapshots_.copy_state_to(to);
+  co_await sync_names(env_, options_.directory);
+  co_return to;
+}
+
+}  // namespace lockstep::shipping

@@ -1,0 +1,134 @@
+// Three members of one state machine, under a leader with followers or under the sequencer.
+#pragma once
+
+#include "lockstep/sequencer/state_member.hpp"
+#include "lockstep/shipping/member.hpp"
+#include "lockstep/sim.hpp"
+
+#include <set>
+
+namespace lockstep::scenarios::state_group {
+
+using namespace std::chrono_literals;
+
+/// The list of all commands, which are numbers. The result is the command's place in it.
+struct journal {
+  std::vector<std::uint64_t> all;
+  std::uint64_t error = 0;  // is added to each command, but not to its result
+
+  void apply(const raft::entry& next, byte_buffer& result) {
+    if (next.payload.empty()) throw std::runtime_error("no number");
+    write_value(result, std::uint64_t{all.size()});
+    all.push_back(load_le<std::uint64_t>(next.payload.data()) + error);
+  }
+  awaitable<void> snapshot(raft::snapshot_sink& to) {
+    const std::vector<std::uint64_t> copy = all;
+    for (const std::uint64_t& each : copy) co_await to.write(std::as_bytes(std::span(&each, 1)));
+  }
+  awaitable<void> restore(raft::snapshot_source& from) {
+    std::vector<std::uint64_t> read;
+    for (std::array<std::byte, 8> bytes{};;) {
+      const std::size_t first = co_await from.read(mutable_bytes(bytes).first(1));
+      if (first == 0) break;
+      co_await raft::read_whole(from, mutable_bytes(bytes).subspan(1));
+      read.push_back(load_le<std::uint64_t>(bytes.data()));
+    }
+    all = std::move(read);
+  }
+};
+
+struct by_shipping {
+  using member = shipping::basic_member<sim::env>;
+  using options = shipping::member_options;
+  static log_options& log_of(options& in) { return in.log; }
+  static constexpr const char* files = "/data";
+};
+struct by_sequencer {
+  using member = sequencer::basic_state_member<sim::env>;
+  using options = sequencer::state_options;
+  static log_options& log_of(options& in) { return in.ordering.log; }
+  static constexpr const char* files = "/data/order";
+};
+
+template <class Way>
+struct group {
+  struct process {
+    sim::env& env;
+    journal machine;
+    std::unique_ptr<typename Way::member> member;
+    task_group jobs;
+  };
+  struct seat {
+    sim::node* machine = nullptr;
+    std::weak_ptr<process> running;
+    std::uint64_t error = 0;
+    std::string events;
+  };
+
+  group() : options("state", 0, {{1, address("n1:1")}, {2, address("n2:1")}, {3, address("n3:1")}}) {
+    options.directory = "/data";
+  }
+
+  static awaitable<void> take_part(sim::env& env, group& in, node_id id) {
+    seat& mine = in.seats[id - 1];
+    typename Way::options own = in.options;
+    own.id = id;
+    own.on_event = [&mine](const raft::member_event& event) { mine.events += event.text + "\n"; };
+    const std::shared_ptr<process> self(new process{env, {{}, mine.error}, nullptr, task_group(env.get_executor())});
+    self->member = co_await Way::member::open(env, own, self->machine);
+    mine.running = self;
+    self->jobs.spawn(serve(env, *self->member, own.members.at(id)));
+    if (in.load != duration(0)) self->jobs.spawn(write_all_the_time(*self, in));
+    co_await self->jobs.join_passing_cancellation();
+  }
+
+  static awaitable<raft::group_answer> write(process& at, group& in, duration limit) {
+    const std::uint64_t number = ++in.commands;
+    byte_buffer command;
+    field_writer(command).number(number).text(std::string(at.env.random() % 300, 'x'));
+    raft::group_answer done = co_await at.member->apply(command.view(), limit);
+    if (done.ok()) in.acknowledged[number] = read_value<std::uint64_t>(done.result.view()).value();
+    if (done.effect() == raft::call_effect::not_applied) in.refused.insert(number);
+    co_return done;
+  }
+  static awaitable<void> write_all_the_time(process& at, group& in) {
+    for (;;) {
+      if (in.is_writing) (void)co_await write(at, in, 2s);
+      co_await sleep_for(at.env, in.load + duration(at.env.random() % 1000'000));
+    }
+  }
+
+  /// Null while that node is down.
+  [[nodiscard]] process* at(node_id id) const { return seats[id - 1].running.lock().get(); }
+  [[nodiscard]] bool is_ready(node_id id) const { return at(id) && at(id)->member->not_ready().empty(); }
+  [[nodiscard]] bool agrees() const {
+    const auto is_equal = [this](node_id id) { return is_ready(id) && at(id)->member->at() == at(1)->member->at(); };
+    return is_equal(1) && is_equal(2) && is_equal(3);
+  }
+
+  /// The first broken promise about the commands after `safe_after`, once the group agrees(). Empty: none.
+  [[nodiscard]] std::string broken_promise(std::uint64_t safe_after) const {
+    const std::vector<std::uint64_t>& all = at(1)->machine.all;
+    if (at(2)->machine.all != all || at(3)->machine.all != all) return "the states differ";
+    if (std::set(all.begin(), all.end()).size() != all.size()) return "a command was applied twice";
+    for (const std::uint64_t each : all) {
+      if (refused.contains(each) && each > safe_after)
+        return "refused command " + std::to_string(each) + " was applied";
+    }
+    for (const auto& [number, place] : acknowledged) {
+      if (number <= safe_after || (place < all.size() && all[place] == number)) continue;
+      return "acknowledged command " + std::to_string(number) + " is not at its place";
+    }
+    return {};
+  }
+
+  typename Way::options options;
+  std::array<seat, 3> seats;
+  duration load{0};  ///< the pause between each member's own commands; 0: it has none
+  bool is_writing = true;
+  std::uint64_t commands = 0;
+  std::map<std::uint64_t, std::uint64_t> acknowledged;  ///< each command's result
+  std::set<std::uint64_t> refused;
+};
+
+}  // namespace lockstep::scenarios::state_group

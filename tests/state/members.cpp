@@ -1,0 +1,299 @@
+// What a state machine gets under a leader with followers and under the sequencer alike, and then what only the first
+// has.
+#include "scenarios/state_group.hpp"
+
+#include <gmock/gmock.h>
+
+namespace lockstep::scenarios::state_group {
+namespace {
+
+using testing::HasSubstr;
+
+template <class Way>
+struct replicated : testing::Test, group<Way> {
+  using process = typename group<Way>::process;
+  sim::world world{1};
+  const std::string snapshot = std::string(Way::files) + "/snapshot";
+
+  replicated() {
+    Way::log_of(this->options).segment_bytes = 8192;
+    Way::log_of(this->options).reserve_bytes = 4096;
+    Way::log_of(this->options).prewrite_bytes = 0;
+    for (node_id id = 1; id <= 3; ++id) this->seats[id - 1].machine = &world.add_node("n" + std::to_string(id));
+  }
+  void compact_often() {
+    this->options.snapshots.snapshot_after_bytes = 4096;
+    this->options.snapshots.keep_log_bytes = 4096;
+  }
+
+  sim::node& machine(node_id id) { return *this->seats[id - 1].machine; }
+  const std::string& events(node_id id) { return this->seats[id - 1].events; }
+  basic_append_log<sim::env>& log(node_id id) { return this->at(id)->member->node().log(); }
+  bool comes_true(const std::function<bool()>& condition) {
+    for (int i = 0; i < 3000 && !condition(); ++i) world.run_for(20ms);
+    return condition();
+  }
+  bool comes_to_agree() {
+    return comes_true([this] { return this->agrees(); });
+  }
+  void start(node_id id) {
+    machine(id).start([this, id](sim::env& env) { return group<Way>::take_part(env, *this, id); });
+  }
+  void start_all() {
+    for (node_id id = 1; id <= 3; ++id) start(id);
+    ASSERT_TRUE(comes_to_agree()) << events(1);
+  }
+
+  template <class T>
+  static awaitable<void> keep(awaitable<T> work, std::optional<T>& result) {
+    T got = co_await std::move(work);
+    result.emplace(std::move(got));
+  }
+  template <class T>
+  T finish(node_id id, awaitable<T> work) {
+    std::optional<T> result;
+    this->at(id)->jobs.spawn(keep(std::move(work), result));
+    sim::simulation::require(world.run_until([&] { return result.has_value(); }, 1min), machine(id).failure_text());
+    return std::move(*result);
+  }
+  raft::group_answer write_at(node_id id, int count = 1) {
+    while (--count != 0) EXPECT_TRUE(write_at(id).ok());
+    return finish(id, group<Way>::write(*this->at(id), *this, 5s));
+  }
+  void expect_all_kept() {
+    ASSERT_TRUE(comes_to_agree());
+    EXPECT_EQ(this->broken_promise(0), "");
+  }
+};
+
+using ways = testing::Types<by_shipping, by_sequencer>;
+TYPED_TEST_SUITE(replicated, ways);
+
+TYPED_TEST(replicated, applies_the_commands_of_all_members_and_keeps_them_through_a_power_loss) {
+  this->compact_often();
+  this->start_all();
+  for (node_id id = 1; id <= 3; ++id) EXPECT_TRUE(this->write_at(id, 40).ok());
+  for (node_id id = 1; id <= 3; ++id) this->machine(id).lose_power(sim::power_cut::seeded(id));
+  this->start_all();
+  EXPECT_TRUE(this->write_at(2).ok());
+  this->expect_all_kept();
+  EXPECT_EQ(this->at(1)->machine.all.size(), 121U);
+}
+
+TYPED_TEST(replicated, keeps_its_log_small_and_sends_a_distant_member_a_snapshot) {
+  this->compact_often();
+  this->start_all();
+  this->machine(2).crash();
+  this->write_at(1, 500);
+  EXPECT_LT(this->log(1).size_bytes(), 30'000U);
+  this->start(2);
+  this->expect_all_kept();
+  EXPECT_GT(this->log(2).base().index, 400U);
+}
+
+TYPED_TEST(replicated, rebuilds_its_state_from_a_whole_log_whatever_is_wrong_with_the_snapshot) {
+  this->options.snapshots.snapshot_after_records = 10;
+  this->start_all();
+  this->write_at(1, 15);
+  for (const std::uint64_t offset : {0U, 17U, 50U, 1000U}) {
+    ASSERT_TRUE(this->comes_true([&] { return this->machine(1).storage.exists(this->snapshot); }));
+    this->world.run_for(2s);
+    for (node_id id = 1; id <= 3; ++id) this->machine(id).crash();
+    this->seats[0].events.clear();
+    if (offset != 1000) this->machine(1).storage.flip_bit(this->snapshot, offset);
+    if (offset == 1000) this->machine(1).storage.replace(this->snapshot, bytes_view());
+    this->start(1);
+    ASSERT_TRUE(this->comes_true([&] { return this->at(1) != nullptr; })) << this->machine(1).failure_text();
+    EXPECT_THAT(this->events(1), HasSubstr("is damaged and was not used")) << offset;
+    this->start(2);
+    this->start(3);
+    this->expect_all_kept();
+  }
+}
+
+TYPED_TEST(replicated, is_refilled_if_its_damaged_snapshot_covers_compacted_records) {
+  this->compact_often();
+  this->start_all();
+  this->write_at(1, 200);
+  this->expect_all_kept();
+  this->machine(2).crash();
+  this->machine(2).storage.flip_bit(this->snapshot, 50);
+  this->start(2);
+  this->expect_all_kept();
+  EXPECT_THAT(this->events(2), HasSubstr("the damaged files are moved to"));
+}
+
+TYPED_TEST(replicated, replaces_a_snapshot_that_is_damaged_while_it_runs) {
+  this->compact_often();
+  this->start_all();
+  this->write_at(1, 200);
+  this->world.run_for(2s);
+  const auto whole = this->machine(1).storage.bytes(this->snapshot);
+  this->machine(1).storage.flip_bit(this->snapshot, 50);
+  ASSERT_TRUE(
+      this->comes_true([&] { return this->events(1).find("repaired by a new snapshot") != std::string::npos; }));
+  this->world.run_for(2s);
+  for (node_id id = 1; id <= 3; ++id) this->machine(id).crash();
+  this->start_all();
+  this->expect_all_kept();
+  EXPECT_THAT(this->events(1), testing::Not(HasSubstr("damaged files")));
+}
+
+TYPED_TEST(replicated, goes_on_without_a_snapshot_that_does_not_fit_and_takes_it_later) {
+  this->compact_often();
+  this->start_all();
+  sim::fault no_room;
+  no_room.kinds = {sim::op_kind::pwrite};
+  no_room.path_contains = "snapshot.tmp";
+  no_room.error = sim::disk_error(ENOSPC);
+  no_room.how_often = sim::times::from_then_on;
+  this->machine(1).storage.inject(no_room);
+  this->write_at(1, 200);
+  EXPECT_THAT(this->events(1), HasSubstr("no snapshot was taken, so the log grows"));
+  EXPECT_EQ(this->log(1).base().index, 0U);
+  EXPECT_FALSE(this->machine(1).storage.exists(this->snapshot + ".tmp"));
+  this->machine(1).storage.clear_faults();
+  EXPECT_TRUE(this->comes_true([&] { return this->log(1).base().index != 0; }));
+}
+
+TYPED_TEST(replicated, stops_the_member_whose_state_differs_from_the_majority) {
+  this->seats[1].error = 1;
+  this->start_all();
+  this->write_at(1, 3);
+  ASSERT_TRUE(this->comes_true([&] { return !this->machine(2).running(); }));
+  EXPECT_THAT(this->machine(2).failure_text(), HasSubstr("divergence: the state after record"));
+  EXPECT_TRUE(this->machine(1).running() && this->machine(3).running());
+}
+
+TYPED_TEST(replicated, stops_at_a_command_that_its_machine_cannot_apply) {
+  this->start_all();
+  std::optional<raft::group_answer> done;
+  this->at(1)->jobs.spawn(this->keep(this->at(1)->member->apply(bytes_view(), 1s), done));
+  ASSERT_TRUE(this->comes_true([&] { return !this->machine(1).running() || !this->machine(3).running(); }));
+  EXPECT_THAT(this->machine(1).failure_text() + this->machine(3).failure_text(), HasSubstr("cannot apply record"));
+}
+
+TYPED_TEST(replicated, is_not_ready_alone_and_stops_without_an_error_when_it_is_cancelled) {
+  this->start(2);
+  this->world.run_for(5s);
+  EXPECT_THAT(this->at(2)->member->not_ready(), HasSubstr("no leader"));
+  EXPECT_EQ(this->write_at(2).effect(), raft::call_effect::not_applied);
+  this->start(1);
+  this->start(3);
+  this->expect_all_kept();
+  for (node_id id = 1; id <= 3; ++id) {
+    this->at(id)->jobs.cancel();
+    EXPECT_TRUE(this->comes_true([&] { return !this->machine(id).running(); }));
+    EXPECT_EQ(this->machine(id).failure(), nullptr) << this->machine(id).failure_text();
+  }
+}
+
+struct shipping_member : replicated<by_shipping> {
+  std::string promote(node_id id) { return finish(id, at(id)->member->promote()); }
+};
+
+TEST_F(shipping_member, a_leader_that_answers_hands_over_without_a_loss_and_then_follows) {
+  load = 5ms;
+  start_all();
+  world.run_for(1s);
+  EXPECT_EQ(promote(3), "");
+  world.run_for(3s);
+  is_writing = false;
+  world.run_for(1s);
+  expect_all_kept();
+  EXPECT_FALSE(at(1)->member->leads());
+  EXPECT_EQ(acknowledged.size(), at(1)->machine.all.size());
+}
+
+TEST_F(shipping_member, a_deposed_leader_saves_the_writes_that_only_it_has_and_readers_learn_of_their_loss) {
+  start_all();
+  write_at(1, 3);
+  ASSERT_TRUE(comes_to_agree());
+  world.net().isolate(machine(1));
+  const position lost = write_at(1).at;
+  EXPECT_THAT(promote(2), HasSubstr("did not answer"));
+  write_at(2, 2);
+  world.net().rejoin(machine(1));
+  ASSERT_TRUE(comes_to_agree());
+  EXPECT_EQ(at(1)->machine.all, (std::vector<std::uint64_t>{1, 2, 3, 5, 6}));
+  EXPECT_THAT(events(1), HasSubstr("they are saved in /data/log/diverged-"));
+  EXPECT_EQ(finish(1, at(1)->member->applied(lost, 1s)), errc::diverged);
+}
+
+TEST_F(shipping_member, a_deposed_leader_whose_snapshot_has_lost_writes_sets_it_aside) {
+  compact_often();
+  start_all();
+  world.net().isolate(machine(1));
+  write_at(1, 200);
+  (void)promote(2);
+  world.net().rejoin(machine(1));
+  write_at(2);
+  ASSERT_TRUE(comes_to_agree()) << events(1) << machine(1).failure_text();
+  EXPECT_EQ(at(1)->machine.all.size(), 1U);
+  ASSERT_THAT(events(1), HasSubstr("the whole state in /data/set-aside-1-201"));
+
+  machine(1).lose_power(sim::power_cut::seeded(1));
+  world.net().isolate(machine(1));
+  options.directory = "/data/set-aside-1-201";
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return at(1) != nullptr; })) << machine(1).failure_text();
+  EXPECT_EQ(at(1)->machine.all.size(), 200U);
+}
+
+TEST_F(shipping_member, a_leader_that_returns_after_a_promotion_takes_no_write) {
+  start_all();
+  machine(1).crash();
+  (void)promote(2);
+  load = 1ms;
+  start(1);
+  world.run_for(5s);
+  is_writing = false;
+  world.run_for(1s);
+  expect_all_kept();
+  EXPECT_FALSE(acknowledged.empty());
+}
+
+TEST_F(shipping_member, a_first_leader_with_an_empty_disk_begins_no_second_history) {
+  start_all();
+  write_at(1, 3);
+  ASSERT_TRUE(comes_to_agree());
+  machine(1).crash();
+  machine(1).storage = sim::disk();
+  start(1);
+  world.run_for(10s);
+  EXPECT_EQ(write_at(1).error, errc::not_leader);
+  (void)promote(3);
+  expect_all_kept();
+}
+
+TEST_F(shipping_member, a_follower_keeps_its_data_if_its_leader_has_another_history) {
+  start(1);
+  start(2);
+  ASSERT_TRUE(comes_true([&] { return is_ready(2); }));
+  write_at(2, 3);
+  world.run_for(1s);
+  for (const node_id id : {1U, 2U}) machine(id).crash();
+  machine(1).storage = sim::disk();
+  start(1);
+  start(3);
+  ASSERT_TRUE(comes_true([&] { return is_ready(3); }));
+  start(2);
+  world.run_for(5s);
+  EXPECT_THAT(events(2), HasSubstr("has another database"));
+  EXPECT_FALSE(is_ready(2));
+  EXPECT_EQ(at(2)->machine.all.size(), 3U);
+}
+
+TEST_F(shipping_member, a_write_waits_for_min_followers) {
+  options.min_followers = 2;
+  start_all();
+  EXPECT_TRUE(write_at(1).ok());
+  world.net().isolate(machine(3));
+  EXPECT_TRUE(write_at(1).outcome_unknown);
+  world.run_for(10s);
+  EXPECT_THAT(write_at(1).message(), HasSubstr("a write needs 2 followers"));
+  EXPECT_FALSE(is_ready(1));
+}
+
+}  // namespace
+}  // namespace lockstep::scenarios::state_group
