@@ -1,113 +1,135 @@
-#include "cityhall/calls.hpp"
+// cityhall client: one request, or the load generator's many.
 #include "cityhall/commands.hpp"
 #include "cityhall/positions.hpp"
-#include "cityhall/protocol.hpp"
-#include "cityhall/status.hpp"
 #include "common/converse.hpp"
 #include "common/value_argument.hpp"
+#include "load/bench.hpp"
 
 #include <fmt/format.h>
-#include <nlohmann/json.hpp>
 
 #include <csignal>
-#include <memory>
 
 namespace lockstep::cityhall {
-
 namespace {
 
-using examples::exit_code;
+using namespace examples;
 using json = nlohmann::ordered_json;
 
-template <class Reply>
-awaitable<Reply> ask_for(rpc_client& server, const client_command& command, method which, byte_buffer arguments) {
-  byte_buffer result;
-  const rpc_status status = co_await server.call(which, arguments.view(), result, command.timeout);
-  check(status, command, which);
-  co_return expect(Reply::decode(result.view()), command);
+rpc_client_options connection_to(const client_command& command) {
+  rpc_client_options options({command.addr}, client_purpose, cluster_name);
+  options.connect_timeout = command.timeout;
+  options.waits_for_server = false;
+  options.rpc.silence_limit = 2 * command.timeout;  // ends a watch, which waits for no answer
+  return options;
 }
 
-awaitable<exit_code> change(rpc_client& server, const client_command& command, method which) {
-  change_request request;
-  request.key = command.key;
-  request.value = command.value;
-  const change_reply reply = co_await ask_for<change_reply>(server, command, which, request.encode());
-  if (command.format == examples::output_format::json) {
-    json out = to_json(reply.at);
-    out["segment"] = reply.batch;
-    examples::write_out(out.dump() + "\n");
-  } else {
-    examples::write_out(fmt::format("OK {} segment={}\n", shown(reply.at), reply.batch));
+exit_code meaning_of(std::uint32_t refusal) {
+  switch (refusal) {
+    case refused_not_leader: return exit_code::unreachable;
+    case refused_too_large: return exit_code::usage;
+    case refused_storage: return exit_code::outcome_unknown;
+    case refused_lost:
+    case refused_promotion: return exit_code::negative;
+    default: return exit_code::failure;
   }
-  co_return exit_code::ok;
 }
 
-awaitable<exit_code> get(rpc_client& server, const client_command& command) {
-  get_request request;
-  request.key = command.key;
-  request.min_position = command.min_position;
-  const get_reply reply = co_await ask_for<get_reply>(server, command, get_method, request.encode());
-  if (!reply.value) {
+/// Throws the exit_error for a failed call. Only a write can have an unknown outcome.
+void check(const rpc_status& status, const client_command& command, method which) {
+  if (status.ok()) return;
+  const bool is_read = which != put_method && which != del_method && which != promote_method;
+  const std::string at = command.addr.to_string() + ": ";
+  if (status.code() == errc::remote_failure) throw exit_error(meaning_of(status.remote_code()), at + status.message());
+  const bool timed_out = status.code() == errc::timed_out;
+  if (is_read && timed_out) throw exit_error(exit_code::outcome_unknown, at + status.code().message());
+  if (is_read && status.code() == errc::closed) {
+    throw exit_error(exit_code::unreachable, at + "the connection ended before the answer came");
+  }
+  const bool unknown = status.outcome_unknown() || timed_out;
+  throw exit_error(unknown ? exit_code::outcome_unknown : exit_code::unreachable, at + status.message());
+}
+
+class caller final : public load::client {
+ public:
+  caller(rpc_client& server, const client_command& command) : server_(server), command_(command) {}
+
+  template <class Request>
+  awaitable<void> call(method which, const Request& request) {
+    arguments_.clear();
+    write_flat(arguments_, request);
+    return send(which);
+  }
+  /// Decodes the last call's result, or a stream's item.
+  template <class Reply>
+  [[nodiscard]] Reply reply(std::optional<bytes_view> bytes = {}) const {
+    const std::optional<Reply> found = from_flat<Reply>(bytes.value_or(result_.view()));
+    if (!found) throw exit_error(exit_code::failure, command_.addr.to_string() + ": malformed answer");
+    return *found;
+  }
+
+  awaitable<void> put(std::string_view key, std::string_view value) override {
+    return call(put_method, change_request{key, value});
+  }
+  awaitable<void> remove(std::string_view key) override { return call(del_method, change_request{key, {}}); }
+  awaitable<bool> get(std::string_view key) override {
+    const get_request request{key, command_.min_position};
+    co_await call(get_method, request);
+    co_return reply<get_reply>().is_found;
+  }
+
+ private:
+  awaitable<void> send(method which) {
+    result_.clear();
+    const duration timeout = which == promote_method ? duration(0) : command_.timeout;
+    const rpc_status status = co_await server_.call(which, arguments_.view(), result_, timeout);
+    check(status, command_, which);
+  }
+
+  rpc_client& server_;
+  const client_command& command_;
+  byte_buffer arguments_;
+  byte_buffer result_;
+};
+
+void print_change(const change_reply& reply, const client_command& command) {
+  if (command.format != output_format::json)
+    return write_out(fmt::format("OK {} segment={}\n", shown(reply.at), reply.batch));
+  json out = to_json(reply.at);
+  out["segment"] = reply.batch;
+  write_out(out.dump() + "\n");
+}
+
+exit_code print_value(const get_reply& reply, const client_command& command) {
+  if (!reply.is_found) {
     fmt::print(stderr, "NOT_FOUND\n");
-    co_return exit_code::negative;
+    return exit_code::negative;
   }
-  if (!command.file.empty()) {
-    examples::write_value(*reply.value, command.file);
-  } else if (command.format == examples::output_format::json) {
-    json out;
-    out["key"] = examples::json_bytes(command.key);
-    out["value"] = examples::json_bytes(*reply.value);
-    out["position"] = to_json(reply.at);
-    examples::write_out(out.dump() + "\n");
+  if (command.format == output_format::json && command.file.empty()) {
+    const json out{
+        {"key", json_bytes(command.key)}, {"value", json_bytes(reply.value)}, {"position", to_json(reply.at)}};
+    write_out(out.dump() + "\n");
   } else {
-    examples::write_value(*reply.value, {}, command.raw);
+    examples::write_value(reply.value, command.file, command.raw);
   }
-  co_return exit_code::ok;
+  return exit_code::ok;
 }
 
 void print_item(const change_item& item, const client_command& command, bool watching) {
   const bool deleted = item.change.op == operation::del;
-  if (command.format == examples::output_format::json) {
+  if (command.format == output_format::json) {
     json out;
-    if (watching) {
-      out["index"] = item.index;
-      out["op"] = deleted ? "del" : "put";
-    }
-    out["key"] = examples::json_bytes(item.change.key);
-    if (!deleted) out["value"] = examples::json_bytes(item.change.value);
-    examples::write_out(out.dump() + "\n");
-    return;
+    if (watching) out = {{"index", item.index}, {"op", deleted ? "del" : "put"}};
+    out["key"] = json_bytes(item.change.key);
+    if (!deleted) out["value"] = json_bytes(item.change.value);
+    return write_out(out.dump() + "\n");
   }
-  std::string line;
-  if (watching) line = fmt::format("{} {} ", item.index, deleted ? "del" : "put");
+  std::string line = watching ? fmt::format("{} {} ", item.index, deleted ? "del" : "put") : "";
   line += examples::shown(item.change.key, command.raw);
   if (!deleted) line += " = " + examples::shown(item.change.value, command.raw);
-  examples::write_out(line + "\n");
+  write_out(line + "\n");
 }
 
-awaitable<exit_code> read_items(rpc_client& server, const client_command& command, method which) {
-  scan_request request;
-  request.prefix = command.key;
-  request.limit = command.limit;
-  const byte_buffer arguments = request.encode();
-  const bool watching = which == watch_method;
-  const duration patience = watching ? duration(0) : command.timeout;
-  const std::shared_ptr<rpc_peer> connection = co_await examples::connected(server);
-  rpc_stream items = co_await connection->open_stream(which, arguments.view());
-  while (const std::optional<bytes_view> bytes = co_await items.next(patience)) {
-    print_item(expect(change_item::decode(*bytes), command), command, watching);
-    if (watching) examples::flush_out();
-  }
-  if (watching && items.status().code() == errc::closed) {
-    co_await server.close();
-    throw examples::unreachable(server.report());
-  }
-  check(items.status(), command, which);
-  co_return exit_code::ok;
-}
-
-awaitable<exit_code> show_node(rpc_client& server, const client_command& command) {
-  const status_reply reply = co_await ask_for<status_reply>(server, command, status_method, byte_buffer());
+exit_code print_status(const status_reply& reply, const client_command& command) {
   examples::report report;
   report.add("Role", reply.role)
       .add("Health", reply.health)
@@ -118,26 +140,61 @@ awaitable<exit_code> show_node(rpc_client& server, const client_command& command
       .add("Leader", reply.leader);
   if (reply.role == "leader") report.add("Replicas", reply.followers);
   report.print(command.format);
-  co_return is_well(reply.health) ? exit_code::ok : exit_code::negative;
+  return is_well(reply.health) ? exit_code::ok : exit_code::negative;
 }
 
-awaitable<exit_code> ask(rpc_client& server, const client_command& command, method which) {
-  switch (which) {
-    case put_method:
-    case del_method: return change(server, command, which);
-    case get_method: return get(server, command);
-    case scan_method:
-    case watch_method: return read_items(server, command, which);
-    case status_method: break;
-  }
-  return show_node(server, command);
-}
-
-awaitable<void> connect_and_ask(real::env& env, const client_command& command, method which, exit_code& code) {
+awaitable<void> ask(real::env& env, const client_command& command, method which, exit_code& code) {
   rpc_client server(env, connection_to(command));
-  (void)co_await examples::connected(server);
-  code = co_await ask(server, command, which);
+  const std::shared_ptr<rpc_peer> connection = co_await connected(server);
+  caller node(server, command);
+  if (which == put_method || which == del_method) {
+    const change_request request{command.key, command.value};
+    co_await node.call(which, request);
+    print_change(node.reply<change_reply>(), command);
+  } else if (which == get_method) {
+    (void)co_await node.get(command.key);
+    code = print_value(node.reply<get_reply>(), command);
+  } else if (which == status_method) {
+    co_await node.call(which, std::string_view());
+    code = print_status(node.reply<status_reply>(), command);
+  } else if (which == promote_method) {
+    co_await node.call(which, command.forces);
+    const auto loss = node.reply<std::string>();
+    examples::report()
+        .add("Role", "leader")
+        .add("Possible Loss", loss.empty() ? json() : json(loss))
+        .print(command.format);
+  } else {
+    const bool watching = which == watch_method;
+    const byte_buffer arguments = flat_bytes(scan_request{command.key, command.limit});
+    rpc_stream items = co_await connection->open_stream(which, arguments.view());
+    while (const std::optional<bytes_view> bytes = co_await items.next(watching ? duration(0) : command.timeout)) {
+      print_item(node.reply<change_item>(bytes), command, watching);
+      if (watching) flush_out();
+    }
+    if (watching && items.status().code() == errc::closed) {
+      co_await server.close();
+      throw unreachable(server.report());
+    }
+    check(items.status(), command, which);
+  }
 }
+
+class bench_connection final : public load::connection {
+ public:
+  bench_connection(real::env& env, const client_command& command)
+      : command_(command), server_(env, connection_to(command)) {}
+
+  awaitable<std::string> open() override {
+    (void)co_await connected(server_);
+    co_return command_.addr.to_string();
+  }
+  std::unique_ptr<load::client> make_client() override { return std::make_unique<caller>(server_, command_); }
+
+ private:
+  const client_command& command_;
+  rpc_client server_;
+};
 
 }  // namespace
 
@@ -147,8 +204,14 @@ exit_code run_client(const client_command& command, method which) {
     for (const int number : {SIGINT, SIGTERM}) std::signal(number, [](int) { std::_Exit(0); });
   }
   exit_code code = exit_code::ok;
-  examples::run_client([&](real::env& env) { return connect_and_ask(env, command, which, code); });
+  examples::run_client([&](real::env& env) { return ask(env, command, which, code); });
   return code;
+}
+
+exit_code run_bench(const client_command& command) {
+  load::bench(command.bench, command.format,
+              [&](real::env& env) { return std::make_unique<bench_connection>(env, command); });
+  return exit_code::ok;
 }
 
 }  // namespace lockstep::cityhall

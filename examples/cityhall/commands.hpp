@@ -7,43 +7,35 @@
 #include "load/options.hpp"
 
 #include <lockstep/base/address.hpp>
-#include <lockstep/catchup/follower_options.hpp>
 #include <lockstep/env/env.hpp>
 #include <lockstep/log/options.hpp>
 
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace lockstep::cityhall {
 
-struct node_options {
+/// `leader` and `replica`.
+struct node_command {
   std::string data_dir;
   std::string host = "127.0.0.1";
+  std::optional<std::uint16_t> port;
+  std::optional<std::uint16_t> replication_port;
   std::optional<std::uint16_t> http;
   sync_policy sync = sync_policy::always;
   std::uint64_t snapshot_every = 1'000'000;
   std::uint64_t retain_bytes = std::uint64_t{1} << 30;
   std::uint64_t segment_bytes = std::uint64_t{64} << 20;
-};
 
-struct leader_command {
-  node_options server;
-  std::uint16_t port = 7878;
-  std::uint16_t replication_port = 7879;
-};
-examples::exit_code run_leader(const leader_command& command);
-
-struct replica_command {
-  node_options server;
-  std::optional<address> leader;
-  std::optional<std::uint16_t> port;
+  std::vector<address> leaders;  ///< empty: this is the leader
   std::uint64_t id = 2;
   std::string on_divergence = "repair";
   examples::output_format status_format = examples::output_format::text;
 };
-examples::exit_code run_replica(const replica_command& command);
+examples::exit_code run_node(const node_command& command);
 /// Prints the state of a replica's directory, whether the replica runs or not.
-examples::exit_code show_status(const replica_command& command);
+examples::exit_code show_status(const node_command& command);
 
 struct verify_command {
   std::string first;  ///< data directories
@@ -56,6 +48,7 @@ struct client_command {
   std::chrono::nanoseconds timeout = std::chrono::seconds(5);
   examples::output_format format = examples::output_format::text;
   bool raw = false;
+  bool forces = false;
   std::string key;
   std::string value;
   std::string file;  ///< get: where the value goes; empty: it is printed

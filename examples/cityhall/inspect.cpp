@@ -1,12 +1,14 @@
 // Commands that look at data directories: replica status, verify.
 #include "cityhall/commands.hpp"
 #include "cityhall/positions.hpp"
-#include "cityhall/protocol.hpp"
+#include "cityhall/snapshot.hpp"
 #include "cityhall/status.hpp"
 
 #include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <asio/io_context.hpp>
+#include <lockstep/log/verify.hpp>
+#include <lockstep/state/snapshot_file.hpp>
 #include <nlohmann/json.hpp>
 
 #include <csignal>
@@ -20,6 +22,13 @@ namespace {
 using examples::exit_code;
 using examples::exit_error;
 using json = nlohmann::ordered_json;
+
+/// The totals of a directory, counted from its snapshot and log. Empty if no node ever ran there.
+struct directory_contents {
+  recovery_report report;
+  position at;
+  totals counts;
+};
 
 std::string shown_time(std::int64_t ns) {
   if (ns == 0) return "never";
@@ -70,18 +79,40 @@ void require_replica(const std::string& directory, const std::optional<replica_n
   throw exit_error(exit_code::negative, directory + " holds no CityHall data");
 }
 
+/// Takes no lock and changes nothing; a replica may be writing meanwhile.
 directory_contents contents_of(real::env& env, const std::string& directory) {
-  try {
-    return read_contents(env, directory);
-  } catch (const store_corrupt& corrupt) {
-    throw exit_error(exit_code::corruption, corrupt.what());
+  directory_contents contents;
+  const auto file = map_file(env, directory + "/snapshot");
+  const auto snapshot = file ? read_snapshot_summary(file->bytes()) : std::nullopt;
+  if (snapshot) contents = {{}, snapshot->at, snapshot->head.counts};
+  std::error_code missing;
+  if (std::filesystem::is_empty(log_path(directory), missing) || missing) return contents;
+  verify_options options;
+  options.depth = verify_depth::tail;
+  verified_log log = verify_log(env, log_path(directory), options);
+  contents.report = log.report;
+  if (log.report.verdict == log_verdict::corrupt) return contents;
+  log_reader reader(env, log_path(directory), std::move(log));
+  if (file && !snapshot && reader.base().index != 0) {
+    throw exit_error(exit_code::corruption, directory + "/snapshot is damaged, and the log no longer has its records");
   }
+  if (reader.last().index <= contents.at.index) return contents;
+  const recovery_report counted = reader.for_each(contents.at.index + 1, [&](const record& each) {
+    if (each.kind == data_record) {
+      contents.counts.batches += 1;
+      contents.counts.entries += field_reader(each.payload).number<std::uint32_t>();
+    }
+    contents.at = each.position();
+    return true;
+  });
+  if (counted.verdict == log_verdict::corrupt) contents.report = counted;
+  return contents;
 }
 
 }  // namespace
 
-exit_code show_status(const replica_command& command) {
-  const std::string& data_dir = command.server.data_dir;
+exit_code show_status(const node_command& command) {
+  const std::string& data_dir = command.data_dir;
   if (data_dir.empty()) throw examples::usage_error("--data-dir is required");
   require_directory(data_dir);
   asio::io_context io;
@@ -112,7 +143,7 @@ exit_code verify_directories(const verify_command& command) {
   const log_comparison compared = compare_logs(env, log_path(first), log_path(second));
   for (const auto& [directory, log] : {std::pair(first, &compared.first), std::pair(second, &compared.second)}) {
     if (log->report.verdict == log_verdict::corrupt) {
-      throw exit_error(exit_code::corruption, directory + ": " + detail::describe_damage(log->report));
+      throw exit_error(exit_code::corruption, directory + ": " + describe_damage(log->report));
     }
   }
   const position at_first = compared.first.report.last_good;

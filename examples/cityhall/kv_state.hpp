@@ -55,7 +55,7 @@ class kv_state {
   apply_verdict apply(const record& next, Before&& before) {
     assert(next.index == at_.index + 1);
     if (next.kind == epoch_record) {
-      std::optional<epoch_start> begun = epoch_start::decode(next.payload);
+      std::optional<epoch_start> begun = from_flat<epoch_start>(next.payload);
       if (!begun) return apply_verdict::malformed;
       leader_clients_ = std::move(begun->clients);
     } else if (next.kind == data_record) {

@@ -1,114 +1,173 @@
-#include "cityhall/node_program.hpp"
-
-#include "cityhall/protocol.hpp"
+// cityhall leader and cityhall replica: the flags' way into node.hpp, and its log lines, status file and exit codes.
+#include "cityhall/commands.hpp"
+#include "cityhall/node.hpp"
+#include "cityhall/status.hpp"
 #include "common/logging.hpp"
+#include "common/progress.hpp"
+#include "common/run.hpp"
+#include "monitoring/http_server.hpp"
 
-#include <fmt/format.h>
+#include <asio/ip/host_name.hpp>
 
-#include <system_error>
-#include <utility>
+#include <filesystem>
 
 namespace lockstep::cityhall {
-
-using examples::exit_code;
-using examples::exit_error;
-
 namespace {
 
-store_options to_store_options(const node_options& from) {
-  store_options options;
-  options.log.sync = from.sync;
-  options.log.segment_bytes = from.segment_bytes;
-  options.snapshot_every = from.snapshot_every;
-  options.retain_bytes = from.retain_bytes;
-  options.on_damage = examples::warn_of_damage;
-  return options;
+using namespace examples;
+using logger = std::shared_ptr<spdlog::logger>;
+
+std::optional<real::acceptor> listen(env& on, const std::string& host, std::optional<std::uint16_t> port) {
+  if (!port) return std::nullopt;
+  std::error_code ec;
+  real::acceptor acceptor = on.listen(address(host, *port), ec);
+  if (ec) throw cannot_listen(address(host, *port).to_string(), ec);
+  return acceptor;
 }
 
-std::string counted(std::uint64_t count, const char* one, const char* many) {
-  return fmt::format("{} {}", count, count == 1 ? one : many);
+node_settings settings_of(env& on, const node_command& command) {
+  node_settings made;
+  made.options.directory = command.data_dir;
+  made.options.leaders = command.leaders;
+  made.options.log.sync = command.sync;
+  made.options.log.segment_bytes = command.segment_bytes;
+  made.options.snapshots.snapshot_after_records = command.snapshot_every;
+  made.options.snapshots.snapshot_after_bytes = command.snapshot_every == 0 ? UINT64_MAX : command.segment_bytes;
+  made.options.snapshots.keep_log_bytes = command.retain_bytes == 0 ? UINT64_MAX : command.retain_bytes;
+  if (!command.leaders.empty()) made.id = command.id;
+  if (command.on_divergence != "repair")
+    made.rule = command.on_divergence == "stop" ? on_divergence::stop : on_divergence::replace;
+  made.clients = listen(on, command.host, command.port);
+  made.replicas = listen(on, command.host, command.replication_port);
+  if (made.clients && made.replicas && made.clients->local_address().is_wildcard()) {  // names must differ
+    made.options.address = address(asio::ip::host_name(), made.replicas->local_address().port).to_string();
+    if (!command.leaders.empty())
+      made.options.name = address(asio::ip::host_name(), made.clients->local_address().port).to_string();
+  }
+  return made;
 }
 
-void tell_recovery(spdlog::logger& log, const node_store& store) {
-  const recovery_report& report = store.recovery();
-  if (store.passed_over_snapshot()) {
-    log.warn("{} is damaged and was not used: the log still has every record; the next snapshot replaces it",
-             snapshot_path(store.directory()));
+/// Draws a bar on a terminal and logs periodically elsewhere, if the total exceeds `short_below`.
+auto bar(const char* label, progress_unit unit, std::uint64_t short_below, const logger& log) {
+  progress_options options;
+  options.label = label;
+  options.unit = unit;
+  options.log = [log](const std::string& line) { log->info("{}", line); };
+  return [=, shown = std::make_shared<std::optional<progress>>()](std::uint64_t done, std::uint64_t total) {
+    if (!*shown && done < total && total > short_below) shown->emplace(options);
+    if (*shown) (*shown)->update(done, total);
+    if (done >= total) shown->reset();
+  };
+}
+
+awaitable<void> open(node& self, const std::string& directory, spdlog::logger& log) {
+  const recovery_report& report = self.replication().store().recovery();
+  // Earlier versions set only the snapshot aside.
+  if (!std::filesystem::exists(directory + "/history")) std::filesystem::create_directory(log_path(directory));
+  try {
+    co_await self.open();
+  } catch (const std::system_error& error) {
+    if (error.code() != errc::corrupt) throw;
+    const bool is_log = report.verdict == log_verdict::corrupt;
+    throw exit_error(exit_code::corruption,
+                     (is_log ? "the log in " + log_path(directory) + " is " + describe_damage(report) : error.what()) +
+                         "; nothing was deleted. Start it again while the other nodes run, which repair it. "
+                         "If a leader still fails, start it on a copy of a replica's directory, or on a backup");
   }
   if (report.truncated_from) {
     log.warn("cut off a torn tail from record {} on, which was never acknowledged: {}", *report.truncated_from,
              report.reason);
   }
-  const kv_state& state = store.state();
-  log.info("opened {} at epoch {} index {}: {}, {}, {}", store.directory(), state.at().epoch, state.at().index,
-           counted(state.counts().batches, "segment", "segments"), counted(state.counts().entries, "entry", "entries"),
-           counted(state.pairs().size(), "key", "keys"));
+  const kv_state& now = self.data().data();
+  const auto counted = [](std::uint64_t count, const char* one, const char* many) {
+    return fmt::format("{} {}", count, count == 1 ? one : many);
+  };
+  log.info("opened {} at epoch {} index {}: {}, {}, {}", directory, now.at().epoch, now.at().index,
+           counted(now.counts().batches, "segment", "segments"), counted(now.counts().entries, "entry", "entries"),
+           counted(now.pairs().size(), "key", "keys"));
 }
 
-void tell_snapshot_failure(spdlog::logger& log, const node_store& store) {
-  const std::string path = snapshot_path(store.directory());
-  if (const std::error_code& failure = store.snapshot_failure()) {
-    log.warn("cannot write {}: {}; the log keeps everything meanwhile, and grows", path, failure.message());
-  } else {
-    log.info("{} could be written again", path);
-  }
+monitored probes_of(node& self, const std::string& directory) {
+  monitored made;
+  made.not_ready = [&self] {
+    const std::string now = self.clients().health();
+    return now == healthy || now == "caught up" ? std::string() : now;
+  };
+  made.metrics = [&store = self.data()] {
+    return metric_text("cityhall_applied_index", "The last record applied.", store.at().index) +
+           metric_text("cityhall_keys", "The keys in the store.", store.data().pairs().size());
+  };
+  made.repairs = [&self] { return self.replication().repairs(); };
+  made.directory = [directory] { return directory; };
+  return made;
+}
+
+awaitable<void> serve_node(env& on, stop_signal& signal, const node_command& command) {
+  const logger log = component_logger(command.leaders.empty() ? leader_role : replica_role);
+  const data_directory data = open_data_directory(command.data_dir);
+  std::error_code ec;
+  const env::file_lock lock = on.lock(file_paths::join(data.path, file_paths::lock), ec);
+  if (ec == errc::log_locked) throw data_dir_locked(command.data_dir, lock.holder_pid());
+  if (ec) throw std::system_error(ec, "cannot lock data directory " + command.data_dir);
+  co_await sync_names(on, file_paths::parent(data.path));
+  node_settings settings = settings_of(on, command);
+  std::vector<listening> ports;
+  if (settings.clients) ports.push_back({"clients", settings.clients->local_address()});
+  if (settings.replicas) ports.push_back({"replication", settings.replicas->local_address()});
+
+  note_keeper note(on, command.data_dir);
+  node_events events;
+  events.info = [&log](const std::string& text) { log->info("{}", text); };
+  events.warning = [&log](const std::string& text) { log->warn("{}", text); };
+  events.health_changed = [&note] { note.write(); };
+  events.position_changed = [&note] { note.changed(); };
+  events.progress = bar("catching up", progress_unit::records, 1000, log);
+  events.snapshot_progress = bar("taking the snapshot", progress_unit::bytes, std::uint64_t{1} << 20, log);
+  node self(on, std::move(settings), events);
+  co_await open(self, command.data_dir, *log);
+
+  note.look = [&, led = epoch_t{0}](replica_note& now) mutable {
+    const shipping_node& role = self.replication();
+    if (role.leads() && std::exchange(led, role.latest().epoch) != role.latest().epoch) {
+      log->info("leading with epoch {}; clients at {}, replicas at {}", led, ports[0].at.to_string(),
+                ports[1].at.to_string());
+    }
+    now.role = self.clients().is_leader() ? leader_role : replica_role;
+    now.id = command.id;
+    now.leader = role.leader_address();
+    now.health = self.clients().health();
+    now.last_sync_ns = role.following().lag().last_contact.time_since_epoch().count();
+  };
+  note.write();
+  if (!command.leaders.empty()) log->info("replica {} follows {}", command.id, self.replication().leader_address());
+  std::unique_ptr<http_server> http;
+  if (command.http)
+    http = std::make_unique<http_server>(on, probes_of(self, command.data_dir), address(command.host, *command.http));
+  print_ready(with_http(ports, http.get()), data);
+
+  first_failure failure;
+  const std::function<awaitable<void>()> close = [&self] { return self.close(); };
+  co_await failure.of(note.keep_during(signal.run_until(self.run(), close)));
+  co_await failure.of(self.close());
+  note.write_end(failure);
+  failure.rethrow();
+  log->info("stopped at index {}", self.data().at().index);
 }
 
 }  // namespace
 
-exit_code run_node(const node_options& options, const std::function<awaitable<void>(real::env&, stop_signal&)>& node) {
-  if (options.data_dir.empty()) throw examples::usage_error("--data-dir is required");
+exit_code run_node(const node_command& command) {
+  if (command.data_dir.empty()) throw usage_error("--data-dir is required");
   try {
-    examples::run_to_end(node);
-  } catch (const store_locked& locked) {
-    throw examples::data_dir_locked(locked.directory(), locked.pid());
-  } catch (const store_corrupt& corrupt) {
-    throw exit_error(exit_code::corruption, corrupt.what());
+    run_to_end([&](env& on, stop_signal& signal) { return serve_node(on, signal, command); });
   } catch (const std::system_error& error) {
     if (error.code() == errc::diverged) throw exit_error(exit_code::negative, error.what());
     if (error.code() != errc::log_failed) throw;
-    throw exit_error(exit_code::failure, "the log in " + options.data_dir +
+    throw exit_error(exit_code::failure, "the log in " + command.data_dir +
                                              " failed and accepts no more writes: " + error.what() +
                                              "; start it again when its disk and directory are repaired");
   }
   return exit_code::ok;
-}
-
-awaitable<std::unique_ptr<node_store>> open_store(real::env& env, const node_options& options,
-                                                  const mend_options<real::env>& mending,
-                                                  std::shared_ptr<spdlog::logger> log) {
-  store_options with = to_store_options(options);
-  with.start_over = !mending.asks_followers;
-  with.mend = [&](const open_attempt& attempt) { return open_or_mend(env, mending, attempt); };
-  std::unique_ptr<node_store> store = co_await node_store::open(env, options.data_dir, with);
-  tell_recovery(*log, *store);
-  store->on_snapshot_failure = [log, &of = *store] { tell_snapshot_failure(*log, of); };
-  co_return store;
-}
-
-real::acceptor listen(real::env& env, const std::string& host, std::uint16_t port) {
-  const address where(host, port);
-  std::error_code ec;
-  real::acceptor acceptor = env.listen(where, ec);
-  if (ec) throw examples::cannot_listen(where.to_string(), ec);
-  return acceptor;
-}
-
-std::unique_ptr<examples::http_server> monitor(real::env& env, const node_options& options, const node_store& store,
-                                               std::function<std::string()> health) {
-  if (!options.http) return nullptr;
-  examples::monitored made;
-  made.not_ready = [health = std::move(health)] {
-    const std::string now = health();
-    return now == healthy || now == "caught up" ? std::string() : now;
-  };
-  made.metrics = [&store] {
-    return examples::metric_text("cityhall_applied_index", "The last record applied.", store.state().at().index) +
-           examples::metric_text("cityhall_keys", "The keys in the store.", store.state().pairs().size());
-  };
-  made.repairs = [&store] { return store.repairs(); };
-  made.directory = [&store] { return store.directory(); };
-  return std::make_unique<examples::http_server>(env, std::move(made), address(options.host, *options.http));
 }
 
 }  // namespace lockstep::cityhall

@@ -13,7 +13,7 @@
 // the code that word always means a file of the log.
 #pragma once
 
-#include <lockstep/base/fields.hpp>
+#include "common/flat.hpp"
 
 #include <cassert>
 #include <cstdint>
@@ -22,6 +22,8 @@
 #include <string_view>
 
 namespace lockstep::cityhall {
+
+using examples::flat_bytes, examples::from_flat, examples::read_flat, examples::write_flat;
 
 inline constexpr std::size_t max_key_bytes = std::size_t{64} << 10;
 inline constexpr std::size_t max_value_bytes = std::size_t{4} << 20;
@@ -47,7 +49,7 @@ class write_batch {
   /// Copies `added`, whose key and value must be within their limits.
   void add(const entry& added) {
     assert(added.key.size() <= max_key_bytes && added.value.size() <= max_value_bytes);
-    field_writer(bytes_).number(static_cast<std::uint8_t>(added.op)).text(added.key).text(added.value);
+    write_flat(bytes_, added);
     store_le(bytes_.data(), ++count_);
   }
 
@@ -99,9 +101,7 @@ class write_batch_view {
 
   static entry take(field_reader& from) noexcept {
     entry next;
-    next.op = static_cast<operation>(from.number<std::uint8_t>());
-    next.key = from.text();
-    next.value = from.text();
+    read_flat(from, next);
     return next;
   }
 
@@ -113,21 +113,6 @@ class write_batch_view {
 struct epoch_start {
   std::uint64_t nonce = 0;  ///< random, so that two leaders of the same epoch have different chains
   std::string clients;      ///< the address to which replicas redirect writes
-
-  [[nodiscard]] byte_buffer encode() const {
-    byte_buffer bytes;
-    field_writer(bytes).number(nonce).text(clients);
-    return bytes;
-  }
-  /// @return nothing if `payload` is malformed.
-  static std::optional<epoch_start> decode(bytes_view payload) {
-    field_reader from(payload);
-    epoch_start found;
-    found.nonce = from.number<std::uint64_t>();
-    found.clients = std::string(from.text());
-    if (!from.complete()) return std::nullopt;
-    return found;
-  }
 };
 
 }  // namespace lockstep::cityhall

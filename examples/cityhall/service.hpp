@@ -1,110 +1,205 @@
-// The methods that both leader and replica serve: get, scan and watch.
+// service: a node's methods for clients.
+//
+// A put joins the open batch and waits. commit_batches() commits that batch as one record when the previous one is
+// durable and applied. The client does not wait for the replicas.
 #pragma once
 
-#include "cityhall/protocol.hpp"
-#include "cityhall/store.hpp"
+#include "cityhall/replica.hpp"
 #include "cityhall/watch.hpp"
-
-#include <lockstep/rpc/peer.hpp>
-#include <lockstep/rpc/server.hpp>
-
-#include <string>
-#include <vector>
 
 namespace lockstep::cityhall {
 
-template <class Request>
-Request decode_or_refuse(bytes_view arguments) {
-  const std::optional<Request> request = Request::decode(arguments);
-  if (!request) throw rpc_error(refused_malformed, "malformed request");
-  return *request;
-}
-
-/// Whether an event deserves a warning. An accept that is cancelled at shutdown does not.
-inline bool is_trouble(const server_event& event) {
-  const bool is_failure = event.kind == server_event_kind::refused || event.kind == server_event_kind::accept_failed;
-  return is_failure && !is_cancelled(event.error);
-}
-
-/// Answers get, scan and watch from `store`, which outlives the service. get waits for its min_position.
-template <environment Env>
-void serve_reads(rpc_service& service, basic_store<Env>& store) {
-  service.on(get_method, [&store](const rpc_request& in, rpc_reply& out) { return answer_get(store, in, out); });
-  service.on_stream(scan_method,
-                    [&store](const rpc_request& in, rpc_item_writer& out) { return answer_scan(store, in, out); });
-  service.on_stream(watch_method,
-                    [&store](const rpc_request& in, rpc_item_writer& out) { return answer_watch(store, in, out); });
-}
-
-template <environment Env>
-awaitable<void> answer_get(basic_store<Env>& store, const rpc_request& in, rpc_reply& out) {
-  const get_request request = decode_or_refuse<get_request>(in.arguments);
-  const std::error_code ec = co_await store.wait_applied(request.min_position);
-  if (ec == errc::diverged) {
-    const position& wanted = request.min_position;
-    throw rpc_error(refused_lost, "the record of epoch " + std::to_string(wanted.epoch) + " at index " +
-                                      std::to_string(wanted.index) +
-                                      " is lost: the history goes on without it, at epoch " +
-                                      std::to_string(store.state().at().epoch));
+class service {
+ public:
+  /// @param unfit  why this node cannot lead; empty: it can.
+  service(env& on, store& in, shipping_node& node, const node_events& events, std::string unfit)
+      : store_(in),
+        node_(node),
+        events_(events),
+        unfit_(std::move(unfit)),
+        batch_started_(on.get_executor()),
+        batch_done_(on.get_executor()) {
+    methods.on(put_method,
+               [this](const rpc_request& call, rpc_reply& out) { return write(operation::put, call, out); });
+    methods.on(del_method,
+               [this](const rpc_request& call, rpc_reply& out) { return write(operation::del, call, out); });
+    methods.on(get_method, std::bind_front(&service::get, this));
+    methods.on(status_method, std::bind_front(&service::status, this));
+    methods.on(promote_method, std::bind_front(&service::promote, this));
+    methods.on_stream(scan_method, std::bind_front(&service::scan, this));
+    methods.on_stream(watch_method, std::bind_front(&service::follow, this));
   }
-  if (ec) throw std::system_error(ec);
-  get_reply::encode(out.body(), store.state().at(), store.state().find(request.key));
-}
 
-// Copies one page at a time, because the state may change while a write to the client waits.
-template <environment Env>
-awaitable<void> answer_scan(basic_store<Env>& store, const rpc_request& in, rpc_item_writer& out) {
-  constexpr std::size_t page = 256;
-  const scan_request request = decode_or_refuse<scan_request>(in.arguments);
-  std::uint64_t left = request.limit == 0 ? UINT64_MAX : request.limit;
-  std::string after;
-  bool first = true;
-  byte_buffer item;
-  for (;;) {
-    std::vector<std::pair<std::string, std::string>> pairs;
-    store.state().scan(request.prefix, first ? nullptr : &after, [&](std::string_view key, std::string_view value) {
-      if (pairs.size() == page || pairs.size() == left) return false;
-      pairs.emplace_back(key, value);
-      return true;
-    });
-    for (const auto& [key, value] : pairs) {
-      change_item found;
-      found.change.key = key;
-      found.change.value = value;
-      found.encode(item);
-      co_await out.write(item.view());
+  rpc_service methods;
+
+  [[nodiscard]] bool is_leader() const { return node_.leads() || node_.is_fenced(); }
+  /// "ok" or "caught up" if the node can do its work; otherwise what it is doing, or what is wrong.
+  [[nodiscard]] std::string health() const {
+    shipping::basic_store<env>& files = node_.store();
+    if (files.log().failure()) return "failed: " + files.log().failure().message();
+    if (node_.is_fenced()) return node_.not_ready();
+    if (const auto failed = node_.write_failure()) {
+      return (is_disk_full(failed->code()) ? "disk full: " : "") + ("changes are refused: " + failed->code().message());
     }
-    left -= pairs.size();
-    if (pairs.size() < page || left == 0) co_return;
-    after = pairs.back().first;
-    first = false;
+    if (const auto& failed = files.snapshots().failure()) return "cannot write a snapshot: " + failed->code().message();
+    if (const index_t at = files.scrubber().damaged(); node_.leads() && at > files.snapshots().at().index) {
+      return "record " + std::to_string(at) + " is damaged, and no replica has it";
+    }
+    if (node_.leads()) return healthy;
+    const follower_state now = node_.following().lag();
+    const std::string& trouble = node_.following().trouble();
+    if (!node_.following().is_connected()) return trouble.empty() ? "connecting" : "disconnected: " + trouble;
+    return now.caught_up ? "caught up" : "syncing (behind by " + std::to_string(now.lag_records) + ")";
   }
-}
 
-// Follows the log from its current end.
-template <environment Env>
-awaitable<void> answer_watch(basic_store<Env>& store, const rpc_request& in, rpc_item_writer& out) {
-  const scan_request request = decode_or_refuse<scan_request>(in.arguments);
-  const std::string prefix(request.prefix);
-  basic_watch<Env> watch(store, prefix);
-  std::vector<change_item> changes;
-  byte_buffer item;
-  for (;;) {
-    const record_batch records = co_await watch.next();
-    for (const record each : records) {
-      if (each.kind != data_record) continue;
-      const std::optional<write_batch_view> batch = write_batch_view::parse(each.payload);
-      if (!batch) continue;
-      changes.clear();
-      batch->for_each([&](const entry& change) {
-        if (change.key.starts_with(prefix)) changes.push_back({each.index, change});
-      });
-      for (const change_item& change : changes) {
-        change.encode(item);
-        co_await out.write(item.view());
+  /// Runs until it is cancelled.
+  awaitable<void> commit_batches() {
+    for (bool refuses = false;;) {
+      while (open_batch_->changes.count() == 0) (void)co_await batch_started_.wait();
+      const std::shared_ptr<pending_batch> batch = std::exchange(open_batch_, std::make_shared<pending_batch>());
+      const bytes_view payload = batch->changes.payload();
+      try {
+        batch->reply.at = co_await node_.commit({&payload, 1});
+        batch->reply.batch = store_.data().counts().batches;
+      } catch (const shipping::error& why) {
+        batch->failure = why;
       }
+      batch->is_done = true;
+      batch_done_.notify_all();
+      const std::optional<std::system_error> refusal = batch->failure ? node_.write_failure() : std::nullopt;
+      if (refusal && !std::exchange(refuses, true)) {
+        events_.warning("changes are refused: " + refusal->code().message() +
+                        "; they are taken again when that has passed");
+      }
+      if (!batch->failure && std::exchange(refuses, false)) events_.info("changes are taken again");
     }
   }
-}
+
+ private:
+  struct pending_batch {
+    write_batch changes;
+    bool is_done = false;
+    std::optional<shipping::error> failure;
+    change_reply reply;
+  };
+
+  template <class Request>
+  static Request decode(const rpc_request& call) {
+    const std::optional<Request> request = from_flat<Request>(call.arguments);
+    if (!request) throw rpc_error(refused_malformed, "malformed request");
+    return *request;
+  }
+
+  // A wildcard host is replaced by the host at which this node reaches the leader.
+  [[nodiscard]] std::string leader_clients() const {
+    const std::string& announced = node_.is_fenced() ? node_.successor().leader : store_.data().leader_clients();
+    const std::optional<address> at = address::parse(announced), reached = address::parse(node_.leader_address());
+    if (node_.leads() || !at || !reached || !at->is_wildcard()) return announced;
+    return address(reached->host, at->port).to_string();
+  }
+
+  [[nodiscard]] rpc_error not_leader() const {
+    const std::string self = node_.is_fenced() ? "this leader is fenced; " : "this is a replica; ";
+    const std::string leader = leader_clients();
+    return {refused_not_leader,
+            self + (leader.empty() ? "its leader is not known yet" : "write to the leader at " + leader)};
+  }
+
+  awaitable<void> write(operation op, const rpc_request& call, rpc_reply& out) {
+    if (!node_.leads()) throw not_leader();
+    const auto request = decode<change_request>(call);
+    if (request.key.size() > max_key_bytes || request.value.size() > max_value_bytes) {
+      throw rpc_error(refused_too_large, "key or value too large: at most " + std::to_string(max_key_bytes) + " and " +
+                                             std::to_string(max_value_bytes) + " bytes");
+    }
+    while (open_batch_->changes.full()) (void)co_await batch_done_.wait();
+    const std::shared_ptr<pending_batch> batch = open_batch_;
+    batch->changes.add({op, request.key, op == operation::put ? request.value : std::string_view()});
+    batch_started_.notify_one();
+    while (!batch->is_done) (void)co_await batch_done_.wait();
+    if (!batch->failure) co_return write_flat(out.body(), batch->reply);
+    if (batch->failure->kind() == shipping::fault::not_leader) throw not_leader();
+    const bool is_unchanged = batch->failure->kind() == shipping::fault::unavailable;
+    throw rpc_error(refused_storage, batch->failure->what() + std::string(is_unchanged ? "; nothing was changed" : ""));
+  }
+
+  awaitable<void> wait_for(position wanted) {
+    const std::error_code ec = co_await node_.store().wait_applied(wanted);
+    if (ec == errc::diverged) {
+      throw rpc_error(refused_lost, "the record of epoch " + std::to_string(wanted.epoch) + " at index " +
+                                        std::to_string(wanted.index) +
+                                        " is lost: the history goes on without it, at epoch " +
+                                        std::to_string(store_.at().epoch));
+    }
+    if (ec) throw std::system_error(ec);
+  }
+
+  awaitable<void> get(const rpc_request& call, rpc_reply& out) {
+    const auto request = decode<get_request>(call);
+    if (request.min_position.index != 0 || !node_.store().is_readable()) co_await wait_for(request.min_position);
+    const std::string* const value = store_.data().find(request.key);
+    write_flat(out.body(), get_reply{store_.at(), value != nullptr, value ? std::string_view(*value) : ""});
+  }
+
+  // Copies one page at a time, because the state may change while a write to the client waits.
+  awaitable<void> scan(const rpc_request& call, rpc_item_writer& out) {
+    constexpr std::size_t page = 256;
+    const auto request = decode<scan_request>(call);
+    std::uint64_t left = request.limit == 0 ? UINT64_MAX : request.limit;
+    for (std::optional<std::string> after;;) {
+      co_await wait_for(position());
+      std::vector<byte_buffer> items;
+      std::string_view last;
+      store_.data().scan(request.prefix, after ? &*after : nullptr, [&](std::string_view key, std::string_view value) {
+        items.push_back(flat_bytes(change_item{0, {operation::put, last = key, value}}));
+        return --left != 0 && items.size() < page;
+      });
+      after = last;
+      for (const byte_buffer& each : items) co_await out.write(each.view());
+      if (items.size() < page || left == 0) co_return;
+    }
+  }
+
+  awaitable<void> follow(const rpc_request& call, rpc_item_writer& out) {
+    const std::string prefix(decode<scan_request>(call).prefix);
+    for (watch changes(store_, node_.log(), prefix);;) {
+      const record_batch records = co_await changes.next();
+      std::vector<byte_buffer> items;
+      for (const record each : records) {
+        const auto batch = each.kind == data_record ? write_batch_view::parse(each.payload) : std::nullopt;
+        if (!batch) continue;
+        batch->for_each([&](const entry& change) {
+          if (change.key.starts_with(prefix)) items.push_back(flat_bytes(change_item{each.index, change}));
+        });
+      }
+      for (const byte_buffer& each : items) co_await out.write(each.view());
+    }
+  }
+
+  awaitable<void> status(const rpc_request& /*call*/, rpc_reply& out) {
+    const kv_state& now = store_.data();
+    write_flat(out.body(), status_reply{is_leader() ? "leader" : "replica", now.at(), now.counts(), now.pairs().size(),
+                                        node_.followers().count(), leader_clients(), health()});
+    co_return;
+  }
+
+  awaitable<void> promote(const rpc_request& call, rpc_reply& out) {
+    if (!unfit_.empty()) throw rpc_error(refused_promotion, unfit_);
+    try {
+      const std::string loss = co_await node_.promote(decode<bool>(call));
+      write_flat(out.body(), loss);
+    } catch (const shipping::error& why) {
+      throw rpc_error(refused_promotion, why.what());
+    }
+  }
+
+  store& store_;
+  shipping_node& node_;
+  const node_events& events_;
+  const std::string unfit_;
+  std::shared_ptr<pending_batch> open_batch_ = std::make_shared<pending_batch>();
+  wait_list batch_started_;  // open_batch_ has a change
+  wait_list batch_done_;     // a batch was committed or has failed
+};
 
 }  // namespace lockstep::cityhall

@@ -1,52 +1,63 @@
-// Reads the status of a replica from its data directory, whether it runs or not.
+// status.json: the facts that only a running node knows, for `replica status`.
 #pragma once
 
-#include "cityhall/store.hpp"
+#include <lockstep/async/first_failure.hpp>
+#include <lockstep/env/timed_waits.hpp>
+#include <lockstep/log/recovery.hpp>
 
-#include <lockstep/log/verify.hpp>
-
+#include <functional>
 #include <optional>
 #include <string>
 
 namespace lockstep::cityhall {
 
-inline std::string status_path(const std::string& directory) { return directory + "/status.json"; }
+inline std::string log_path(const std::string& directory) { return directory + "/log"; }
+std::string describe_damage(const recovery_report& report);
 
 inline constexpr const char* replica_role = "replica";
 inline constexpr const char* leader_role = "leader";
 
-/// The facts that only a running replica knows. It writes them to status.json about once a second and when its health
-/// changes, so after kill -9 the file is up to a second old.
+/// After kill -9 it is up to a second old.
 struct replica_note {
   std::string role = replica_role;  ///< of the node that ran here last; a leader notes nothing else of use
   std::uint64_t id = 0;
   std::string leader;
   long pid = 0;
+  bool running = false;
   std::string health;
   std::int64_t last_sync_ns = 0;  ///< wall clock of the last contact with the leader; 0: never
-  bool running = false;
-
-  [[nodiscard]] std::string to_json() const;
-  /// @return nothing if `text` is not a JSON object.
-  static std::optional<replica_note> from_json(const std::string& text);
 };
-
-/// The totals of a directory, counted from its snapshot and log and not from the note. Empty if no node ever ran there.
-struct directory_contents {
-  recovery_report report;
-  position at;
-  totals counts;
-  bool damaged_snapshot = false;  ///< the totals come from the log, which is complete
-};
-
-/// Takes no lock and changes nothing; a replica may be writing meanwhile.
-/// @throws system_error when the directory can't be read, store_corrupt when the snapshot is damaged.
-directory_contents read_contents(real::env& env, const std::string& directory);
 
 /// @return nothing when there is none.
 std::optional<replica_note> read_note(const std::string& directory);
 
-/// Writes a temporary file and renames it. Does not sync.
-void write_note(const std::string& directory, const replica_note& note);
+/// Writes the note without syncing it. If that fails, the node logs one warning and continues.
+class note_keeper {
+ public:
+  note_keeper(real::env& on, std::string directory) : env_(on), directory_(std::move(directory)), changes_(on) {}
+
+  /// Updates the note before each write. Nothing is written until it is set.
+  std::function<void(replica_note&)> look;
+
+  void write();
+  /// Writes a replica's note once a second until `serving` ends, and within 100 ms of changed().
+  awaitable<void> keep_during(awaitable<void> serving);
+  void changed() {
+    if (note_.role == replica_role && !std::exchange(has_changed_, true)) changes_.notify_all();
+  }
+  /// Writes the final note. @param how  the failure that ended the node, if any.
+  void write_end(const first_failure& how);
+
+ private:
+  awaitable<void> keep();
+  void write_out();
+
+  real::env& env_;
+  const std::string directory_;
+  replica_note note_;
+  timed_waits<real::env> changes_;
+  bool has_changed_ = false;
+  bool has_failed_ = false;
+};
 
 }  // namespace lockstep::cityhall

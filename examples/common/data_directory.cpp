@@ -1,5 +1,7 @@
 #include "common/data_directory.hpp"
 
+#include <fcntl.h>
+
 #include <algorithm>
 #include <cctype>
 #include <cstdlib>
@@ -10,6 +12,7 @@
 #include <fmt/format.h>
 
 #include "common/exit_codes.hpp"
+#include "common/unique_fd.hpp"
 
 namespace lockstep::examples {
 namespace {
@@ -77,9 +80,13 @@ data_directory open_data_directory(const std::string& path) {
   data_directory found{absolute.string(), !holds_data(absolute)};
   while (found.path.size() > 1 && found.path.ends_with('/')) found.path.pop_back();
   std::error_code error;
-  fs::create_directories(found.path, error);
-  if (!error && fs::is_directory(found.path, error)) return found;
   const fs::path nearest = existing_part(found.path);
+  fs::create_directories(found.path, error);
+  for (fs::path made = found.path; !error && made != nearest; made = made.parent_path()) {
+    const unique_fd parent(::open(made.parent_path().c_str(), O_RDONLY | O_CLOEXEC));
+    (void)::fsync(parent.get());  // a power loss must not take the directory away
+  }
+  if (!error && fs::is_directory(found.path, error)) return found;
   std::error_code ignored;
   if (!fs::is_directory(nearest, ignored)) {
     throw usage_error(fmt::format("data directory {}: {} is not a directory", found.path, nearest.string()));

@@ -56,14 +56,12 @@ std::string describe(const std::error_code& error) {
   return text;
 }
 
-std::string describe(const std::system_error& error) {
-  const std::string_view text = error.what();
-  const std::string words = error.code().message();
+std::string describe(const std::error_code& code, std::string_view text) {
+  const std::string words = code.message();
   const std::string ending = ": " + words;
   if (!text.ends_with(ending)) return std::string(text);
   const std::string_view before = text.substr(0, text.size() - ending.size());
   // The texts of these errors already describe the peer.
-  const auto& code = error.code();
   const bool is_told = code == errc::not_lockstep || code == errc::wrong_version || code == errc::wrong_cluster ||
                        code == errc::wrong_node;
   return std::string(is_told || before.ends_with(words) ? before : text);

@@ -68,7 +68,8 @@ std::string describe(const std::error_code& error);
 
 /// Returns the text of `error`, without the code's message if that only repeats it: "127.0.0.1:80 does not speak the
 /// lockstep protocol" is not followed by ": peer does not speak the lockstep protocol".
-std::string describe(const std::system_error& error);
+std::string describe(const std::error_code& code, std::string_view text);
+inline std::string describe(const std::system_error& error) { return describe(error.code(), error.what()); }
 
 /// "cannot listen on 127.0.0.1:7878: address already in use", with from_error()'s code. Throw it.
 exit_error cannot_listen(std::string_view address, const std::error_code& error);

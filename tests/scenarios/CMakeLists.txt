@@ -28,6 +28,7 @@ list(REMOVE_ITEM scenario_sources ${program_sources})
 lockstep_join_files(sim_run scenarios ${scenario_sources})
 lockstep_join_files(sim_run program ${program_sources})
 lockstep_optimize_for_tests(sim_run)
+target_compile_definitions(sim_run PRIVATE LOCKSTEP_SIMULATED)
 target_link_libraries(sim_run PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_include_directories(sim_run PRIVATE "${CMAKE_CURRENT_SOURCE_DIR}" "${PROJECT_SOURCE_DIR}/examples")
 if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")  # the command line and the reports

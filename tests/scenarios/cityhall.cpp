@@ -15,78 +15,65 @@ sim::env::acceptor listen(sim::env& on, std::uint16_t port) {
   return made;
 }
 
-awaitable<void> lead_with(sim::env& on, store_type& store, city& in) {
-  sim::env::acceptor clients = listen(on, 7878);
-  sim::env::acceptor replicas = listen(on, 7879);
-  // Add the records that were durable but not applied before the restart.
+// Adds the records that were durable but not applied before the restart, and that of the new epoch.
+void note_start(node& leader, city& in) {
+  basic_append_log<sim::env>& log = leader.replication().log();
   typename basic_append_log<sim::env>::read_place place;
-  place.next = std::max(index_t{in.records.size()} + 1, store.log().first_index());
-  while (place.next <= store.state().at().index) {
-    for (const record each : store.log().read(place, 4096)) in.add_record(each);
+  place.next = std::max(index_t{in.records.size()} + 1, log.first_index());
+  while (place.next <= leader.data().at().index) {
+    for (const record each : log.read(place, 4096)) in.add_record(each);
   }
   if (std::exchange(in.continues_copy, false)) {
-    for (const auto& [key, value] : store.state().pairs()) {
+    for (const auto& [key, value] : leader.data().data().pairs()) {
       in.history.done(in.history.put(0, key, value_of(value), in.now()), in.now(), 0);
     }
   }
-  store.on_applied = [&in](const record& applied) { in.add_record(applied); };
-  basic_leader<sim::env>* leading = nullptr;
-  leader_events events;
-  events.warning = [&leading](const std::string& text) {
-    const bool is_refusing = text.starts_with("changes are refused");
-    sim::simulation::require(!is_refusing || !is_well(leading->health()),
-                             "a leader that rejects changes reports that it is healthy");
+  leader.data().on_applied = [&in](const record& applied) { in.add_record(applied); };
+  must(in.oracle->must_hold(log.last()));
+  sim::simulation::require(log.last().epoch > in.epochs.last, "two incarnations of the leader have the same epoch");
+  in.epochs.last = log.last().epoch;
+  in.epochs.highest = std::max(in.epochs.highest, in.epochs.last);
+}
+
+// Opens a node, runs it unless the leader needs a later epoch, and closes it even after a failure.
+awaitable<void> serve_once(sim::env& on, city& in, std::size_t number) {
+  node_settings settings;
+  settings.options = in.options;
+  settings.id = number + 1;
+  settings.clients.emplace(listen(on, 7878));
+  if (number == 0) settings.replicas.emplace(listen(on, 7879));
+  if (number != 0) settings.options.leaders.emplace_back("leader", 7879);
+  if (in.may_replace) settings.rule = on_divergence::replace;
+  node_events events;
+  events.warning = [&in, number](const std::string& text) {
+    sim::simulation::require(
+        !text.starts_with("changes are refused") || !is_well(in.stores[number]->clients().health()),
+        "a leader that rejects changes reports that it is healthy");
   };
-  basic_leader<sim::env> leader(on, store, events);
-  leading = &leader;
-  do {
-    co_await leader.begin_epoch("leader:7878");
-    must(in.oracle->must_hold(store.log().last()));
-    sim::simulation::require(leader.epoch() > in.epochs.last, "two incarnations of the leader have the same epoch");
-    in.epochs.last = leader.epoch();
-    in.epochs.highest = std::max(in.epochs.highest, leader.epoch());
-  } while (leader.epoch() < in.epochs.least);
-  co_await leader.run(std::move(clients), std::move(replicas));
-}
-
-awaitable<void> follow_with(sim::env& on, store_type& store, node_id id, bool may_replace) {
-  std::optional<sim::env::acceptor> readers;
-  readers.emplace(listen(on, 7878));
-  replica_options options;
-  options.leader = address("leader", 7879);
-  options.id = id;
-  options.take_any_history = may_replace;
-  basic_replica<sim::env> replica(on, store, options, replica_events());
-  co_await replica.run(std::move(readers));
-}
-
-// A node's program: opens its store, serves, and closes the store even after a failure.
-awaitable<void> serve(sim::env& on, city& in, std::size_t number) {
-  store_options options = in.options;
-  options.start_over = number != 0;
-  const auto kept = on.on().storage.bytes(snapshot_path("/data"), sim::view::cached);
-  const auto store = co_await store_type::open(on, "/data", options);
+  const auto kept = on.on().storage.bytes("/data/snapshot", sim::view::cached);
+  node self(on, std::move(settings), events);
+  co_await self.open();
   if (const auto snapshot = kept ? read_snapshot_summary(*kept) : std::nullopt; snapshot && in.restores == 0) {
-    sim::simulation::require(store->state().at().index >= snapshot->at.index, "a snapshot was forgotten");
+    sim::simulation::require(self.data().at().index >= snapshot->at.index, "a snapshot was forgotten");
   }
-  in.opened(number, store->state().at());
-  in.kept_entries[number] = store->state().counts().entries;
-  const shown seen(in, number, *store);
-  std::exception_ptr failure;
-  try {
-    if (number == 0)
-      co_await lead_with(on, *store, in);
-    else
-      co_await follow_with(on, *store, number + 1, in.may_replace);
-  } catch (...) {
-    failure = std::current_exception();  // rethrown when the store is closed
-  }
-  try {
-    co_await store->close();
-  } catch (const std::system_error&) {
-    // The error that ended the node is the root cause.
-  }
-  if (failure) std::rethrow_exception(failure);
+  if (number == 0) note_start(self, in);
+  in.opened(number, self.data().at());
+  in.kept_entries[number] = self.data().data().counts().entries;
+  const shown seen(in, number, self);
+  first_failure failure;
+  if (number != 0 || in.epochs.last >= in.epochs.least) co_await failure.of(self.run());
+  co_await failure.of(self.close());
+  failure.rethrow();
+}
+
+awaitable<void> serve(sim::env& on, city& in, std::size_t number) {
+  std::error_code ec;
+  on.create_directory("/data", ec);
+  if (ec) throw std::system_error(ec, "/data");
+  co_await sync_names(on, "/");
+  do {
+    co_await serve_once(on, in, number);
+  } while (number == 0);
 }
 
 // --- clients
@@ -103,7 +90,7 @@ awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mi
   get_request request;
   request.key = key;
   if (!at_leader) request.min_position = mine.seen;
-  const byte_buffer bytes = request.encode();
+  const byte_buffer bytes = flat_bytes(request);
   byte_buffer result;
   const rpc_status status = co_await from.call(get_method, bytes.view(), result, 2s);
   const position& wanted = request.min_position;
@@ -117,9 +104,9 @@ awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mi
     mine.seen = position();
     co_return;
   }
-  const auto reply = get_reply::decode(result.view());
+  const auto reply = from_flat<get_reply>(result.view());
   sim::simulation::require(reply.has_value(), "a read got a malformed response");
-  const value_id value = reply->value ? value_of(*reply->value) : sim::check::absent;
+  const value_id value = reply->is_found ? value_of(reply->value) : sim::check::absent;
   ++in.answers[mine.client];
   if (op) {
     in.history.read(*op, value, in.now(), 0);
@@ -128,7 +115,7 @@ awaitable<void> read_something(sim::env&, city& in, peer_type& from, session& mi
   if (in.knows(reply->at)) {
     if (in.knows(wanted)) {
       must(in.sessions.read(mine.id, key, wanted.index, reply->at.index, value, in.now()));
-    } else if (in.options.snapshot_every == 0) {
+    } else if (in.options.snapshots.snapshot_after_records == 0) {
       // A replica with an uncompacted log can detect the loss.
       throw sim::requirement_failed("a read that asked for a lost record was answered from a history without it");
     }
@@ -144,11 +131,11 @@ awaitable<void> change_something(sim::env& on, city& in, peer_type& leader, sess
   change_request request;
   request.key = key;
   if (!erases) request.value = text;
-  const byte_buffer bytes = request.encode();
+  const byte_buffer bytes = flat_bytes(request);
   byte_buffer result;
   const rpc_status status = co_await leader.call(erases ? del_method : put_method, bytes.view(), result, 2s);
   if (status.ok()) {
-    const auto reply = change_reply::decode(result.view());
+    const auto reply = from_flat<change_reply>(result.view());
     sim::simulation::require(reply.has_value(), "a change got a malformed response");
     in.history.done(op, in.now(), 0);
     must(in.oracle->must_hold(reply->at));
@@ -296,7 +283,7 @@ void restore_a_copy(city& in, sim::random_stream& random) {
 void die_at_snapshots(city& in, sim::node& replica) {
   const auto random = std::make_shared<sim::random_stream>(in.run.random("snapshots of " + replica.name));
   replica.storage.on_operation([&in, &replica, random](const sim::op& asked) {
-    if (asked.kind != sim::op_kind::rename || asked.to != snapshot_path("/data") || !random->chance(0.4)) return;
+    if (asked.kind != sim::op_kind::rename || asked.to != "/data/snapshot" || !random->chance(0.4)) return;
     sim::world& world = in.run.in();
     const auto dies_at = world.elapsed() + std::chrono::microseconds(random->below(3000));
     world.at(dies_at, [&in, &replica] {
@@ -318,16 +305,15 @@ void must_be_the_disk(sim::node& ended) {
     const bool refused = ec == std::errc::io_error || ec == std::errc::no_space_on_device || ec == errc::log_failed;
     sim::simulation::require(refused, ended.name + " ended, and not because of its disk: " + error.what());
     const std::string why = error.what();
-    const bool was_snapshot =
-        why.starts_with(snapshot_path("/data")) || why.starts_with("cannot write " + snapshot_path("/data"));
+    const bool was_snapshot = why.starts_with("/data/snapshot") || why.starts_with("cannot write /data/snapshot");
     sim::simulation::require(!was_snapshot, ended.name + " ended because a snapshot could not be written: " + why);
   }
 }
 
 [[nodiscard]] bool converged(const city& in, const std::vector<sim::node*>& among) {
   const auto is_caught_up = [&in](const sim::node* each) {
-    const store_type* const store = each->index < in.stores.size() ? in.stores[each->index] : in.stores[0];
-    return store && in.stores[0] && store->state().at() == in.stores[0]->state().at();
+    node* const store = each->index < in.stores.size() ? in.stores[each->index] : in.stores[0];
+    return store && in.stores[0] && store->data().at() == in.stores[0]->data().at();
   };
   return std::all_of(among.begin(), among.end(), is_caught_up);
 }
@@ -349,10 +335,11 @@ void require_progress(city& in, const std::vector<sim::node*>& among, const std:
 }
 
 void draw_options(sim::simulation& of, city& in, sim::random_stream& random) {
+  in.options.directory = "/data";
   in.options.log = drawn_log_options(of.random("log options"));
-  in.options.snapshot_every = random.chance(0.3) ? 0 : 10 + random.below(200);
-  in.options.retain_bytes = std::array<std::uint64_t, 3>{0, 1, 16 << 10}[random.below(3)];
-  in.options.snapshot_piece_bytes = std::size_t{16} << of.random("pieces").below(10);
+  in.options.snapshots.snapshot_after_records = random.chance(0.3) ? 0 : 10 + random.below(200);
+  in.options.snapshots.keep_log_bytes = std::array<std::uint64_t, 3>{UINT64_MAX, 1, 16 << 10}[random.below(3)];
+  in.options.snapshots.piece_bytes = std::size_t{16} << of.random("pieces").below(10);
   in.load.keys = 1 + random.below(6);
   in.load.value_bytes = std::size_t{20} << random.below(8);
   in.load.slow = std::chrono::milliseconds(20 + random.below(400));

@@ -3,8 +3,7 @@
 
 #include "scenarios.hpp"
 
-#include "cityhall/leader.hpp"
-#include "cityhall/replica.hpp"
+#include "cityhall/node.hpp"
 #include "lockstep/rpc/peer.hpp"
 #include "lockstep/sim/check/convergence.hpp"
 #include "lockstep/sim/check/durability.hpp"
@@ -15,7 +14,6 @@
 namespace lockstep::scenarios::cityhall_scenario {
 
 using namespace cityhall;
-using store_type = basic_store<sim::env>;
 using peer_type = basic_rpc_peer<sim::env>;
 using sim::check::value_id;
 
@@ -54,9 +52,9 @@ struct city {
   };
 
   sim::simulation& run;
-  store_options options;
+  shipping::node_options options;
   workload load;
-  std::vector<store_type*> stores;     // by node; null while down
+  std::vector<node*> stores;           // by node; null while down
   std::vector<bool> went_along;        // by node: it has joined the history after the last restore
   std::vector<std::uint64_t> answers;  // by client
   std::vector<position> remembered;    // each client's last position; survives its restarts
@@ -107,10 +105,10 @@ struct city {
 
   // The leader may compact only the records that its snapshot covers.
   void look_at_compaction() const {
-    if (!stores[0] || stores[0]->log().base().index == 0) return;
-    const auto stored = run.in().nodes()[0]->storage.bytes(snapshot_path("/data"), sim::view::cached);
-    const auto snapshot = stored ? peek_snapshot_summary(*stored) : std::nullopt;
-    sim::simulation::require(snapshot && snapshot->at.index >= stores[0]->log().base().index,
+    if (!stores[0] || stores[0]->replication().log().base().index == 0) return;
+    const auto stored = run.in().nodes()[0]->storage.bytes("/data/snapshot", sim::view::cached);
+    const auto snapshot = stored ? read_snapshot_summary(*stored) : std::nullopt;
+    sim::simulation::require(snapshot && snapshot->at.index >= stores[0]->replication().log().base().index,
                              "the leader has compacted records that no snapshot covers");
   }
 
@@ -119,14 +117,15 @@ struct city {
     look_at_compaction();
     for (std::size_t i = 0; i < stores.size(); ++i) {
       if (!stores[i]) continue;
-      const kv_state& state = stores[i]->state();
+      const kv_state& state = stores[i]->data().data();
       if (leader_is_foreign && !may_replace) {
         sim::simulation::require(i == 0 || state.counts().entries >= kept_entries[i],
                                  "a replica gave up its data for a leader that shares nothing with it");
       }
       if (state.at().index == 0 || !knows(state.at())) continue;
       if (state.at().epoch > epochs.lost) went_along[i] = true;
-      const byte_buffer bytes = encode_snapshot(state);
+      byte_buffer bytes = flat_bytes(snapshot_head{state.counts(), state.leader_clients(), state.bytes()});
+      for (const auto& [key, value] : state.pairs()) field_writer(bytes).text(key).text(value);
       must(nodes.holds(i + 1, state.at(), now(), xxh3_64(bytes.view())));
     }
   }
@@ -158,8 +157,8 @@ struct city {
 
 // Publishes a store to the model for as long as it is open.
 struct shown {
-  store_type*& place;
-  shown(city& in, std::size_t number, store_type& of) : place(in.stores[number]) { place = &of; }
+  node*& place;
+  shown(city& in, std::size_t number, node& of) : place(in.stores[number]) { place = &of; }
   shown(const shown&) = delete;
   ~shown() { place = nullptr; }
 };

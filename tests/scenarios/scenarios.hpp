@@ -32,6 +32,8 @@ sim::scenario election_cores();   // election_core.cpp
 sim::scenario elections();        // election.cpp
 sim::scenario sequencer_cores();  // sequencer_core.cpp
 sim::scenario one_order();        // sequencer.cpp
+sim::scenario shipped_state();    // state.cpp
+sim::scenario ordered_state();    // state.cpp
 sim::scenario repairs();          // repair.cpp
 sim::scenario partitions();       // partition.cpp
 sim::scenario canary();           // canary.cpp: has a bug on purpose
@@ -41,7 +43,8 @@ inline std::vector<sim::scenario> all() {
           crowded_server(), catch_up(),        city_hall(),       raft_cores(),      raft_sessions(),
           raft_files(),     raft_group(),      raft_snapshots(),  service_clients(), sequencer_cores(),
           one_order(),      repairs(),         election_cores(),  elections(),       partitions(),
-          sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),    canary()};
+          sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),    shipped_state(),
+          ordered_state(),  canary()};
 }
 
 /// Small segments, so that short runs roll, recycle and compact them.

@@ -18,7 +18,7 @@ class history {
     begun.nonce = 1;
     begun.clients = clients;
     ++epoch_;
-    const byte_buffer payload = begun.encode();
+    const byte_buffer payload = flat_bytes(begun);
     return apply(state, epoch_record, payload.view());
   }
   apply_verdict commit(kv_state& state, const std::vector<entry>& entries) {

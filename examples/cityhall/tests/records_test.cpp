@@ -110,13 +110,13 @@ TEST(cityhall_epoch_start, gives_back_what_it_was_encoded_from) {
   epoch_start begun;
   begun.nonce = 0x0123456789abcdef;
   begun.clients = "127.0.0.1:7878";
-  const byte_buffer bytes = begun.encode();
-  const auto decoded = epoch_start::decode(bytes.view());
+  const byte_buffer bytes = flat_bytes(begun);
+  const auto decoded = from_flat<epoch_start>(bytes.view());
   ASSERT_TRUE(decoded);
   EXPECT_EQ(decoded->nonce, begun.nonce);
   EXPECT_EQ(decoded->clients, begun.clients);
   for (std::size_t size = 0; size < bytes.size(); ++size)
-    EXPECT_FALSE(epoch_start::decode(bytes.view().first(size))) << size;
+    EXPECT_FALSE(from_flat<epoch_start>(bytes.view().first(size))) << size;
 }
 
 TEST(cityhall_fields, reader_that_ran_out_stays_bad_and_gives_zeros) {
