@@ -14,8 +14,8 @@ struct storage {
   std::string directory;  ///< made when missing; empty: a temporary one, removed with the database
   bool uses_rocksdb = false;
   sync_policy sync = sync_policy::always;
-  /// How much log is kept for followers and watches that lag. A snapshot is taken when the log has grown by half of
-  /// this, and by the size of the last snapshot.
+  /// How much log is kept for followers and watches that lag. A snapshot is taken when a longer log has grown by
+  /// half of this, and by the size of the last snapshot.
   std::uint64_t retain_bytes = std::uint64_t{256} << 20;
   /// sync_on::caller saves two thread switches a sync, and stops the executor for as long as the disk takes.
   sync_on sync_where = sync_on::disk_thread;

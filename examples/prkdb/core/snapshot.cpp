@@ -40,12 +40,10 @@ awaitable<state_summary> read_summary(raft::snapshot_source& from) {
   co_return from_bytes<state_summary>(text.substr(snapshot_magic.size()));
 }
 
-awaitable<std::size_t> mapped_source::read(mutable_bytes into) {
-  co_await yield();
-  const std::size_t count = std::min(into.size(), rest_.size());
-  std::copy_n(rest_.begin(), count, into.begin());
-  rest_ = rest_.subspan(count);
-  co_return count;
+awaitable<position> read_position(raft::snapshot_source& from, bool whole) {
+  const state_summary summary = co_await read_summary(from);
+  for (byte_buffer block; whole; whole = !block.empty()) co_await read_block(from, block);
+  co_return summary.at;
 }
 
 }  // namespace lockstep::prkdb

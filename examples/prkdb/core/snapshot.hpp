@@ -15,17 +15,8 @@ awaitable<void> write_block(raft::snapshot_sink& to, bytes_view content);
 awaitable<void> read_block(raft::snapshot_source& from, byte_buffer& content);
 /// Reads the first block. @throws as read_block().
 awaitable<state_summary> read_summary(raft::snapshot_source& from);
-
-/// Reads bytes in memory, and lets other coroutines run in between.
-class mapped_source final : public raft::snapshot_source {
- public:
-  explicit mapped_source(bytes_view bytes) : rest_(bytes) {}
-  awaitable<std::size_t> read(mutable_bytes into) override;
-  [[nodiscard]] bool has_ended() const noexcept { return rest_.empty(); }
-
- private:
-  bytes_view rest_;
-};
+/// The same; with `whole` it verifies the other blocks too.
+awaitable<position> read_position(raft::snapshot_source& from, bool whole);
 
 /// Lets other coroutines run.
 awaitable<void> yield();

@@ -69,8 +69,8 @@ awaitable<void> node_directory::require_layout(std::string layout) const {
       throw error(fault::invalid, path_ + " holds another program's data; choose an empty directory");
     }
   }
-  if (found && as_text(found->bytes) != layout) {
-    throw error(fault::invalid, path_ + " was made as '" + std::string(as_text(found->bytes)) +
+  if (found && as_text(found->bytes()) != layout) {
+    throw error(fault::invalid, path_ + " was made as '" + std::string(as_text(found->bytes())) +
                                     "', and cannot be used as '" + layout + "'");
   }
   std::error_code ec;
@@ -86,7 +86,7 @@ awaitable<void> node_directory::require_layout(std::string layout) const {
 // lockstep-ctl restore makes only the folder `raft`. Its hard state has the name of the cluster.
 bool node_directory::holds_restored_member() const {
   const auto state = map("raft/" + std::string(raft::hard_state_format::file_name));
-  return state && as_text(state->bytes).find(std::string_view("prkdb\0", 6)) != std::string_view::npos;
+  return state && as_text(state->bytes()).find(std::string_view("prkdb\0", 6)) != std::string_view::npos;
 }
 
 std::vector<std::string> node_directory::names() const {
@@ -96,59 +96,10 @@ std::vector<std::string> node_directory::names() const {
   return all;
 }
 
-std::shared_ptr<const mapped_file> node_directory::map(std::string_view name) const {
-  const auto made = std::make_shared<mapped_file>();
-  std::error_code ec;
-  made->file = env_.open(*this / name, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) return nullptr;
-  const std::uint64_t size = ec ? 0 : made->file.size(ec);
-  if (size != 0) made->mapping = made->file.map(0, size, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + *this / name);
-  if (size != 0) made->bytes = made->mapping.bytes();
-  return made;
-}
-
 void node_directory::remove(std::string_view name) const {
   std::error_code ec;
   env_.remove(*this / name, ec);
   if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot remove " + *this / name);
-}
-
-awaitable<void> node_directory::sync() const {
-  const std::error_code ec = co_await env_.sync_directory(path_, sync_on::disk_thread);
-  if (ec) throw std::system_error(ec, "cannot sync " + path_);
-}
-
-new_file::new_file(const node_directory& in, const std::string& name) : in_(in), name_(name + ".tmp") {
-  std::error_code ec;
-  file_ = in_.env_.open(in_ / name_, open_mode::truncate, ec);
-  check(ec);
-}
-
-void new_file::check(const std::error_code& ec) {
-  if (!ec) return;
-  file_ = {};
-  in_.remove(name_);
-  throw std::system_error(ec, "cannot write " + in_ / name_);
-}
-
-awaitable<void> new_file::write(bytes_view bytes) {
-  std::error_code ec;
-  file_.pwrite(size_, {&bytes, 1}, ec);
-  check(ec);
-  size_ += bytes.size();
-  if (size_ - synced_ >= (8 << 20)) co_await sync();  // one long sync would delay the log's
-}
-
-awaitable<void> new_file::sync() {
-  const std::error_code ec = co_await file_.datasync(sync_on::disk_thread);
-  check(ec);
-  synced_ = size_;
-}
-
-awaitable<void> new_file::publish(std::string name) {
-  const std::error_code ec = co_await publish_file(in_.env_, in_ / name_, in_ / name);
-  check(ec);
 }
 
 record verified_record(const basic_append_log<env>& of, bytes_view records, const position& before) {

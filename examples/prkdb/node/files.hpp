@@ -1,18 +1,12 @@
-// A node's directory, and files that a crash leaves whole or not at all. Errors are thrown as system_error.
+// A node's directory. Errors are thrown as system_error.
 #pragma once
 
 #include "prkdb/environment.hpp"
 
 #include <lockstep/log/append_log.hpp>
-#include <lockstep/raft/state_machine.hpp>
+#include <lockstep/state/snapshot_file.hpp>
 
 namespace lockstep::prkdb {
-
-struct mapped_file {
-  env::file file;
-  env::mapping mapping;
-  bytes_view bytes;
-};
 
 /// Locked for as long as this lives.
 class node_directory {
@@ -29,40 +23,20 @@ class node_directory {
 
   [[nodiscard]] std::vector<std::string> names() const;
   /// @return null when the file is missing.
-  [[nodiscard]] std::shared_ptr<const mapped_file> map(std::string_view name) const;
+  [[nodiscard]] std::shared_ptr<const env::mapping> map(std::string_view name) const {
+    return map_file(env_, *this / name);
+  }
   /// A missing file is no error.
   void remove(std::string_view name) const;
-  awaitable<void> sync() const;
+  awaitable<void> sync() const { return sync_names(env_, path_); }
 
  private:
   [[nodiscard]] bool holds_restored_member() const;
-
-  friend class new_file;
 
   env& env_;
   const bool is_temporary_;
   const std::string path_;
   env::file_lock lock_;
-};
-
-/// Written as NAME.tmp, which a failed write and the next start remove.
-class new_file final : public raft::snapshot_sink {
- public:
-  new_file(const node_directory& in, const std::string& name);
-
-  awaitable<void> write(bytes_view bytes) override;
-  awaitable<void> sync();
-  /// Renames the file durably. Call sync() first.
-  awaitable<void> publish(std::string name);
-
- private:
-  void check(const std::error_code& ec);
-
-  const node_directory& in_;
-  const std::string name_;
-  env::file file_;
-  std::uint64_t size_ = 0;
-  std::uint64_t synced_ = 0;
 };
 
 /// The first of these records, which follows `before`. A log's reader checks only headers. @throws corrupt.

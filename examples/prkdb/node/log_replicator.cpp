@@ -1,27 +1,73 @@
-// A leader or a follower. Only promote() begins a new epoch, and a leader that hears of a later one is fenced.
+// A leader or a follower: PrkDB's records, greeting and calls around lockstep/shipping/node.hpp, and its lag.
 
-#include "prkdb/node/following.hpp"
+#include "common/exit_codes.hpp"
+#include "prkdb/core/snapshot.hpp"
 #include "prkdb/node/lost_writes.hpp"
-#include "prkdb/node/shipping.hpp"
-#include "prkdb/node/succession.hpp"
 
-#include <lockstep/async/first_failure.hpp>
-#include <lockstep/env/replace_file.hpp>
+#include <lockstep/shipping/node.hpp>
 
-#include <fmt/format.h>
+#include <deque>
 
 namespace lockstep::prkdb {
 namespace {
 
-class log_replicator final : public replicator {
+constexpr record_kind claim_record = first_user_kind;
+
+shipping::node_options options_of(const node& of) {
+  const replication_config& config = of.config;
+  shipping::node_options made;
+  made.directory = file_paths::parent(of.directory / "log");
+  made.name = config.self_node.id;
+  made.address = config.self_node.address;
+  made.start = config.leader_address ? shipping::start_as::follower : shipping::start_as::leader;
+  if (config.leader_address) made.leaders = addresses_in("leader_address", *config.leader_address);
+  for (const replica_node& each : config.followers) made.rivals.emplace_back(each.id, each.address);
+  for (const address& each : made.leaders) made.rivals.emplace_back("", each.to_string());
+  made.min_followers = config.min_followers;
+  made.request_timeout = config.timing.request_timeout;
+  made.applies_before_sync = true;
+  made.log = of.kept.for_log();
+  made.snapshots.keep_log_bytes = of.kept.retain_bytes;
+  made.snapshots.snapshot_after_bytes = of.kept.retain_bytes / 2;
+  made.snapshots.read_own_format = read_position;
+  made.source.max_fetch_records = changes_per_request;
+  made.follow.mode = config.mode == delivery::push ? catchup::mode::push : catchup::mode::pull;
+  made.follow.poll_interval = config.timing.follower_poll_interval;
+  if (config.mode == delivery::long_poll) made.follow.long_poll = made.follow.poll_interval;
+  return made;
+}
+
+error_type type_of(const std::error_code& code) {
+  if (is_disk_full(code) || code == std::errc::io_error || code == errc::record_too_large)
+    return error_type::apply_failed;
+  const bool is_network = code.category() != lockstep_category() || code == errc::closed || code == errc::timed_out ||
+                          code == errc::idle_timeout || code == errc::truncated || code == errc::not_lockstep;
+  return code && is_network ? error_type::connection_error : error_type::sync_failed;
+}
+
+class log_replicator final : public replicator, shipping::state, shipping::basic_program<env> {
  public:
-  explicit log_replicator(node& of) : node_(of), journal_(of), shipping_(of, journal_), tasks_(of.in.get_executor()) {}
+  explicit log_replicator(node& of)
+      : basic_program(of.in, ""),
+        node_(of),
+        shipping_(of.in, options_of(of), *this, *this),
+        tasks_(of.in.get_executor()) {}
 
   awaitable<void> open() override {
-    first_failure failure;
-    co_await failure.of(recover());
-    if (!is_leader_ && !following_ && journal_.is_open()) co_await failure.of(log().close());
-    failure.rethrow();
+    mend_options<env> mending(options_of(node_).directory);
+    for (const address& each : options_of(node_).leaders)
+      mending.sources[each.to_string()] = [this, each] { return dial(each); };
+    if (mending.sources.empty()) {
+      mending.asks_followers = true;
+      mending.serves_at = addresses_in("self_node", node_.config.self_node.address).front();
+      mending.hello = channel_for(follow_purpose);
+      mending.patience += node_.config.timing.backoff_max;
+      mending.greet = [this](basic_channel<env>& follower) { return ask_for_copies(follower); };
+      mending.free_port = [this] { node_.port.reset(); };
+    }
+    co_await translated(shipping_.open(mending));
+    node_.needs_era = !node_.config.leader_address && !is_new_;  // the directory may be a backup
+    was_leading_ = shipping_.leads();
   }
 
   channel_options hello() override {
@@ -31,83 +77,45 @@ class log_replicator final : public replicator {
     made.keepalive = std::min(made.keepalive, timeout / 3);
     return made;
   }
-
   void serve_on(basic_server<env>& listener) override {
     listener.on(follow_purpose, [this](basic_channel<env>& from) { return serve_follower(from); });
     listener.reserve(follow_purpose, 16);
   }
-
   awaitable<void> run() override {
-    tasks_.spawn(journal_.keep_applying());
-    tasks_.spawn(journal_.keep_small());
-    tasks_.spawn(journal_.scrubber().run());
+    tasks_.spawn(shipping_.run());
     tasks_.spawn(keep_sending_lost_writes(node_));
-    tasks_.spawn(play_role());
-    for (const replica_node& each : node_.config.followers) tasks_.spawn(look_for_rival(each.id, each.address));
-    if (following_) {
-      for (const address& each : addresses_in("", *node_.config.leader_address))
-        tasks_.spawn(look_for_rival("", each.to_string()));
-    }
     co_await tasks_.join();
   }
-
   awaitable<void> close() override {
-    if (following_) following_->stop();
     first_failure failure;
-    if (is_leader_ && !tasks_.cancelled() && !journal_.has_failed())
-      co_await failure.of(shipping_.let_followers_finish());
-    is_closed_ = true;
-    shipping_.dismiss_all();
+    co_await failure.of(shipping_.close());
     tasks_.cancel();
-    co_await failure.of(tasks_.join());
-    co_await failure.of(log().close());
     failure.rethrow();
   }
 
-  change_log& log() override { return journal_.log(); }
+  change_log& log() override { return shipping_.log(); }
   bytes_view payload_of(const record& one) override { return one.payload; }
-  position applied() override { return node_.data.at(); }
-  std::uint64_t database() override { return latest().database; }
-  bool leads() override { return is_leader_ && !successor_.outranks(latest()); }
-
-  std::string leader_address() override {
-    if (!is_leader_) return following_->leader_address();
-    return leads() ? node_.config.self_node.address : successor_.address;
-  }
+  position applied() override { return at(); }
+  bool is_rebuilt() override { return shipping_.store().is_readable(); }
+  std::uint64_t database() override { return shipping_.latest().database; }
+  bool leads() override { return shipping_.leads(); }
+  std::string leader_address() override { return shipping_.leader_address(); }
+  bool is_current() override { return true; }
+  awaitable<void> barrier() override { co_return node_.require_leader(); }
 
   awaitable<std::optional<position>> commit(bytes_view record) override {
-    std::optional<position> at;
     try {
-      while (!log().has_room_for(log_format::record_bytes(record.size()))) co_await log().make_room();
-      node_.require_leader();
-      shipping_.require_followers();
-      if (!journal_.trouble().empty()) throw error(fault::unavailable, journal_.trouble());
-      at = log().append(latest().epoch, record);
-      co_await log().durable(at->index);
-      while (applied().index < at->index) journal_.apply_some();
-    } catch (const std::system_error& why) {
-      if (is_cancelled(why.code())) throw;
-      write_failure_ = std::string("cannot write: ") + why.what();
-      write_failed_at_ = node_.in.now();
-      throw at ? error(fault::outcome_unknown, write_failure_ + "; outcome unknown")
-               : error(fault::unavailable, write_failure_);
+      const position at = co_await shipping_.commit({&record, 1});
+      if (!node_.data.was_rejected(at.index)) co_return at;
+    } catch (const shipping::error& why) {
+      throw translation_of(why);
     }
-    write_failure_.clear();
-    if (node_.data.was_rejected(at->index)) co_return std::nullopt;
-    if (node_.config.min_followers != 0) co_await shipping_.acknowledged(at->index);
-    co_return at;
+    co_return std::nullopt;
   }
-
-  awaitable<void> barrier() override {
-    node_.require_leader();
-    co_return;
-  }
-
-  bool is_current() override { return true; }
 
   awaitable<bool> will_never_reach(position at) override {
-    if (leads()) co_return at.epoch > latest().epoch || at.index > log().last().index;
-    if (is_leader_ || !node_.sync.connected) co_return false;
+    if (leads()) co_return at.epoch > shipping_.latest().epoch || at.index > log().last().index;
+    if (!node_.sync.connected) co_return false;
     client leader(node_.in, leader_address(), node_.as_impatient_client());
     const scan_request nothing{
         .collection = {}, .limit = 0, .fresh = {write_token::of(at, node_.config.partition), {}}};
@@ -119,263 +127,258 @@ class log_replicator final : public replicator {
     co_return false;
   }
 
-  awaitable<std::string> promote(bool forces) override {
-    while ((is_succeeding_ || is_handing_over_) && node_.is_running) co_await node_.wait_for_change();
-    if (leads()) co_return std::string();
-    if (database() == 0 || !node_.is_in_step())
-      throw error(fault::unavailable, id() + " has no copy of the database yet; promote another follower");
-    is_succeeding_ = true;
-    succession_ = {};
-    const auto result = std::make_shared<promotion_result>();
-    tasks_.spawn(succeed(forces, result));  // not cancelled with the caller: a fenced leader needs its successor
-    while (!result->has_ended && node_.is_running) co_await node_.wait_for_change();
-    if (result->refusal) throw error(*result->refusal);
-    node_.require_leader();
-    co_return result->loss;
-  }
-
-  awaitable<handed_over> hand_over(claim successor) override {
-    if (!is_leader_) throw not_leader(id(), leader_address());
-    if (successor.database != database() || successor.leader == id())
-      throw error(fault::invalid, "the successor is no follower of " + id());
-    if (is_handing_over_ || is_succeeding_) throw error(fault::refused, "another promotion is under way");
-    is_handing_over_ = true;
-    handed_over made;
-    first_failure failure;
-    co_await failure.of(yield_to(successor, made));
-    is_handing_over_ = false;
-    node_.state_changed.notify_all();
-    failure.rethrow();
-    co_return made;
-  }
-
-  awaitable<standing> meet(const standing& other) override {
-    const standing own{latest(), leads()};
-    const claim& theirs = other.latest;
-    if (is_succeeding_ && succession_.epoch != 0 && !other.leads && !theirs.outranks(own.latest))
-      co_return standing{latest(), true};
-    if (other.leads && theirs.outranks(own.latest)) shipping_.dismiss_all();
-    if (own.leads && other.leads && own.latest.outranks(theirs) &&
-        deposed_.emplace(theirs.epoch, theirs.leader).second) {
-      node_.split_brain(
-          fmt::format("{} was still leading in epoch {}, and is fenced now", theirs.leader, theirs.epoch));
-    }
-    if (!theirs.outranks(own.latest) || (successor_.database == database() && !theirs.outranks(successor_)))
-      co_return own;
-    successor_ = theirs;
-    if (own.leads) {
-      node_.split_brain(why_fenced());
-      shipping_.dismiss_all();
-      const std::error_code ec = co_await store_successor();
-      if (ec) node_.warn("cannot store that this node is fenced: " + ec.message());
-    }
-    co_return own;
-  }
+  awaitable<std::string> promote(bool forces) override { return translated(shipping_.promote(forces)); }
+  awaitable<handed_over> hand_over(claim successor) override { return translated(shipping_.yield_to(successor)); }
+  awaitable<standing> meet(const standing& other) override { return shipping_.meet(other); }
 
   void describe(node_status& into) override {
-    into.epoch = latest().epoch;
-    into.repairs = journal_.repairs + journal_.scrubber().repairs();
-    into.fenced = is_leader_ && !leads();
-    if (leads()) shipping_.describe(into);
-    if (!is_leader_) into.health.outbox_drift = following_->behind();
-    // The error expires, because a load balancer sends an unhealthy node no write that could clear it.
-    if (!write_failure_.empty() && node_.in.now() - write_failed_at_ < std::chrono::seconds(30))
-      into.health.error = write_failure_;
-    if (!journal_.trouble().empty()) into.health.error = journal_.trouble();
-    if (into.fenced) into.health.error = "fenced: " + why_fenced();
+    into.epoch = shipping_.latest().epoch;
+    into.repairs = shipping_.repairs();
+    into.fenced = shipping_.is_fenced();
+    const auto note = [&](const std::string& id, bool is_connected, index_t acked) {
+      if (leads()) into.followers[id] = {is_connected, leaders().writes_between(acked, at().index)};
+    };
+    for (const replica_node& each : node_.config.followers) note(each.id, false, 0);
+    shipping_.followers().for_each(note);
+    if (!leads() && !into.fenced) into.health.outbox_drift = shipping_.following().behind();
+    if (const auto failed = shipping_.write_failure())
+      into.health.error = std::string("cannot write: ") + failed->what();
+    if (!shipping_.store().trouble().empty()) into.health.error = applying_.last_error;
+    if (into.fenced) into.health.error = shipping_.not_ready();
   }
 
  private:
-  struct promotion_result {
-    bool has_ended = false;
-    std::optional<error> refusal;
-    std::string loss;
+  struct mark {
+    index_t index = 0;
+    time_point at;
   };
 
-  [[nodiscard]] const claim& latest() const { return node_.data.summary().leaders.latest; }
-  [[nodiscard]] const std::string& id() const { return node_.config.self_node.id; }
-  [[nodiscard]] std::string why_fenced() const {
-    return fmt::format("{} leads since epoch {}; restart this node as a follower of {}", successor_.leader,
-                       successor_.epoch, successor_.address);
-  }
-
-  awaitable<std::error_code> store_successor() {
-    node_.sync.fresh_at = node_.in.now();
-    node_.sync.has_been_equal = false;
-    const std::string bytes = to_bytes(successor_);
-    co_return co_await replace_file(node_.in, node_.directory / "successor", as_bytes(bytes));
-  }
-
-  awaitable<void> yield_to(claim& successor, handed_over& made) {
-    const bool is_repeated = !leads() && successor_.leader == successor.leader;
-    made.is_whole = leads() || is_repeated;
-    if (!made.is_whole) co_await require_no_leader_at(node_, successor_.address);
-    successor.epoch = is_repeated ? successor_.epoch : std::max(latest().epoch, successor_.epoch) + 1;
-    successor_ = successor;  // it refuses writes from here on
-    made.epoch = successor.epoch;
-    made.last = log().last();
-    node_.inform(fmt::format("handing over to {}, which leads in epoch {}", successor.leader, successor.epoch));
-    const std::error_code ec = co_await store_successor();
-    if (ec) throw error(fault::unavailable, id() + " cannot store that it is fenced: " + ec.message());
-    co_await log().durable(made.last.index);
+  error translation_of(const shipping::error& why) {
+    constexpr std::array kinds{fault::not_leader, fault::unavailable, fault::outcome_unknown,
+                               fault::refused,    fault::invalid,     fault::other_history};
+    fault kind = kinds.at(static_cast<std::size_t>(why.kind()) - 1);
+    if (kind == fault::not_leader) return not_leader(node_.config.self_node.id, leader_address());
     try {
-      if (node_.config.min_followers != 0) co_await shipping_.acknowledged(made.last.index);
-    } catch (const error&) {
-      // The clients of those writes are told.
+      std::rethrow_if_nested(why);
+    } catch (const std::exception& cause) {
+      const auto* const own = dynamic_cast<const error*>(&cause);
+      if (own != nullptr && own->kind() != fault::outcome_unknown) kind = own->kind();
     }
+    return {kind, why.what()};
   }
-
-  awaitable<void> succeed(bool forces, std::shared_ptr<promotion_result> result) {
+  template <class T>
+  awaitable<T> translated(awaitable<T> call) {
     try {
-      result->loss = co_await fetch_all_writes(forces);
-      is_promoted_ = true;
-      if (following_) following_->stop();
-      promotions_.notify_all();
-      while (is_promoted_) co_await node_.wait_for_change();
-      if (!result->loss.empty()) node_.warn(fmt::format("promoted with a possible loss: {}", result->loss));
-    } catch (const error& why) {
-      result->refusal = why;
-    }
-    result->has_ended = true;
-    is_succeeding_ = false;
-    node_.state_changed.notify_all();
-  }
-
-  /// @return why writes may be missing.
-  awaitable<std::string> fetch_all_writes(bool forces) {
-    try {
-      if (is_leader_) {
-        co_await require_no_leader_at(node_, successor_.address);
-        co_return successor_.leader + " did not answer as the leader, so any writes that it took are missing";
-      }
-      co_await succeed_leader(node_, *following_, succession_);
-      co_return succession_.is_whole ? ""
-                                     : "the last leader did not answer, so any writes that only it has are missing";
-    } catch (const error& why) {
-      if (!node_.is_running) throw;
-      const std::string reason = why.what();
-      if (forces) co_return "the promotion was forced, so writes may be missing: " + reason;
-      throw error(why.kind() == fault::outcome_unknown ? fault::unavailable : why.kind(),
-                  id() + " was not promoted, since writes would be lost: " + reason + "; repeat it, or use --force");
+      co_return co_await std::move(call);
+    } catch (const shipping::error& why) {
+      throw translation_of(why);
     }
   }
 
-  awaitable<void> recover() {
-    co_await open_journal(node_, journal_);
-    if (const auto stored = node_.directory.map("successor")) successor_ = from_bytes<claim>(as_text(stored->bytes));
-    if (node_.config.leader_address) {
-      following_.emplace(node_, journal_);
-      co_return;
-    }
-    node_.needs_era = database() != 0;  // the directory may be a backup
-    if (database() == 0) co_await begin_epoch();
-    if (latest().leader != id()) {
-      throw error(fault::invalid,
-                  fmt::format("the last leader of this data is {}; start {} as a follower, and promote it",
-                              latest().leader, id()));
-    }
-    is_leader_ = true;
+  // --- the state
+
+  [[nodiscard]] position at() const override { return node_.data.at(); }
+  [[nodiscard]] const lineage& leaders() const override { return node_.data.summary().leaders; }
+  void apply(const record& next) override {
+    if (next.kind == claim_record)
+      return node_.data.begin_epoch(next.position(), from_bytes<claim>(as_text(next.payload)));
+    rejection_.clear();
+    node_.data.apply({next.position(), 0, next.payload}, rejection_);
+  }
+  record_kind write_claim(const claim& own, byte_buffer& to) override {
+    is_new_ = database() == 0;
+    write_value(to, own);
+    return claim_record;
+  }
+  awaitable<void> snapshot(snapshot_writer& to) override { return node_.data.snapshot(to); }
+  awaitable<void> restore(snapshot_reader& from, position /*upto*/) override {
+    node_.data.clear();
+    return node_.data.restore(from);
+  }
+  awaitable<void> clear() override { co_return node_.data.clear(); }
+  void replays(index_t last) override { node_.data.counted_after = last; }
+  void compacted(index_t first) override { node_.data.forget_rejections(first); }
+  awaitable<void> give_up(index_t shared) override {
+    node_.data.counted_after = shared;
+    return save_lost_writes(node_, shared);
   }
 
-  awaitable<void> begin_epoch() {
-    const claim own{database() != 0 ? database() : node_.in.random() | 1,
-                    std::max({latest().epoch + 1, successor_.epoch + 1, succession_.epoch}), id(),
-                    node_.config.self_node.address};
-    const position at = log().append(own.epoch, as_bytes(to_bytes(own)), claim_record);
-    co_await log().sync();
-    while (applied().index < at.index) journal_.apply_some();
-    node_.inform(fmt::format("leading in epoch {}", own.epoch));
+  // --- the other nodes
+
+  channel_options hello_to_leader() override {
+    channel_options options = channel_for(follow_purpose);
+    options.expects_node_certificate = !node_.config.access.own_token().empty();
+    options.handshake_timeout = options.idle_timeout = node_.config.timing.request_timeout;
+    return options;
+  }
+  awaitable<welcome> introduce_to(basic_channel<env>& leader, const claim& latest) {
+    const replication_config& config = node_.config;
+    const std::string said =
+        to_bytes(greeting{config.access.own_token(), config.self_node.id, config.partition, latest});
+    co_await leader.send(greeting_frame, 0, as_bytes(said));
+    const frame_view frame = co_await leader.receive();
+    co_return from_bytes<welcome>(as_text(frame.payload));
+  }
+  awaitable<lineage> greet(basic_channel<env>& leader) override {
+    const welcome answer = co_await introduce_to(leader, shipping_.latest());
+    if (answer.refusal == being_repaired) co_await supply_copies(node_.in, log(), leader);
+    if (!answer.refusal.empty()) throw error(fault::unavailable, answer.refusal);
+    co_return theirs_ = answer.leaders;
+  }
+  awaitable<std::unique_ptr<basic_channel<env>>> dial(address leader) {
+    const channel_options own = hello_to_leader();
+    std::unique_ptr<basic_channel<env>> over = co_await dial_channel(node_.in, leader, own, own.handshake_timeout);
+    const claim unknown{};
+    const welcome answer = co_await introduce_to(*over, unknown);
+    if (!answer.refusal.empty()) throw error(fault::unavailable, answer.refusal);
+    co_return over;
   }
 
-  awaitable<void> play_role() {
-    if (following_) co_await following_->run();
-    for (;;) {
-      while (!is_promoted_) (void)co_await promotions_.wait();
-      co_await journal_.settle();
-      journal_.applies = visibility::durable;
-      if (database() == 0)
-        throw std::system_error(errc::diverged, "promoted while it gave up its copy; start it again as a follower");
-      co_await begin_epoch();
-      node_.needs_era = true;
-      node_.awaits_first_copy = false;
-      is_leader_ = true;
-      is_promoted_ = false;
-      node_.sync.succeeded(node_.in.wall_now());
-      has_become_leader_.notify_all();
-      node_.state_changed.notify_all();
-    }
+  awaitable<void> ask_for_copies(basic_channel<env>& follower) {
+    const frame_view frame = co_await follower.receive();
+    node_.config.access.require(right::replicate, from_bytes<greeting>(as_text(frame.payload)).token);
+    const std::string answer = to_bytes(welcome{being_repaired, {}});
+    co_await follower.send(greeting_frame, 0, as_bytes(answer));
   }
-
-  // A follower that is not connected may have been promoted, and a former leader may be back.
-  awaitable<void> look_for_rival(std::string follower, std::string at) {
-    for (client other(node_.in, at, node_.as_client());;) {
-      if (leads() && !shipping_.is_connected(follower)) {
-        const std::string own = to_bytes(standing{latest(), true});
-        try {
-          const std::string answer = co_await other.call(method::meet, own);
-          const auto theirs = from_bytes<standing>(answer);
-          (void)co_await meet(theirs);
-        } catch (const std::runtime_error&) {
-          // The node is unreachable.
-        }
-      }
-      (void)co_await has_become_leader_.wait(node_.in.now() + std::chrono::seconds(1));
-    }
-  }
-
-  /// A leader that hands over serves its successor, until that leads.
-  bool serves(const greeting& to) {
-    return leads() || (is_leader_ && to.id == successor_.leader && !to.latest.outranks(latest()));
-  }
-
-  awaitable<void> admit(const greeting& from) {
-    node_.config.access.require(right::replicate, from.token);
-    check_name("id", from.id);
-    const standing theirs{from.latest, false};
-    (void)co_await meet(theirs);
-    if (!serves(from)) throw not_leader(id(), leader_address());
-    if (from.id == id()) throw error(fault::invalid, "the follower has the leader's id");
-    if (from.of != node_.config.partition)
-      throw error(fault::invalid,
-                  id() + " holds partition " + node_.config.partition.text() + ", not " + from.of.text());
-    if (from.latest.database != 0 && from.latest.database != database()) {
-      throw error(
-          fault::other_history,
-          id() + " has another database, or has lost its data; promote the follower, or give it an empty directory");
-    }
-  }
-
   awaitable<void> serve_follower(basic_channel<env>& from) {
     const frame_view frame = co_await from.receive();
     const auto said = from_bytes<greeting>(as_text(frame.payload));
+    const replication_config& config = node_.config;
     welcome answer;
     try {
-      co_await admit(said);
-      answer.leaders = node_.data.summary().leaders;
-    } catch (const error& why) {
+      config.access.require(right::replicate, said.token);
+      check_name("id", said.id);
+      if (said.of != config.partition) {
+        throw error(fault::invalid,
+                    config.self_node.id + " holds partition " + config.partition.text() + ", not " + said.of.text());
+      }
+      co_await shipping_.admit(said.id, said.latest);
+      answer.leaders = leaders();
+    } catch (const std::runtime_error& why) {
       answer.refusal = why.what();
     }
     const std::string bytes = to_bytes(answer);
     co_await from.send(greeting_frame, 0, as_bytes(bytes));
-    if (answer.refusal.empty() && !is_closed_ && serves(said)) co_await shipping_.serve(said.id, from);
+    if (answer.refusal.empty()) co_await shipping_.serve(said.id, from);
+  }
+
+  template <class Result>
+  awaitable<std::optional<Result>> call(std::string where, method what, std::string arguments, fault means_nothing) {
+    client other(node_.in, where, node_.as_client());
+    const duration wait = what == method::hand_over ? node_.config.timing.request_timeout : duration(0);
+    try {
+      const std::optional<std::string> answer = co_await other.call_if_known(what, arguments, wait);
+      if (answer) co_return from_bytes<Result>(*answer);
+    } catch (const error& why) {
+      if (why.kind() != means_nothing) throw;
+    }
+    co_return std::nullopt;
+  }
+  awaitable<std::optional<standing>> meet(std::string where, standing own) override {
+    return call<standing>(where, method::meet, to_bytes(own), fault::unavailable);
+  }
+  awaitable<std::optional<handed_over>> hand_over(std::string where, claim to) override {
+    return call<handed_over>(where, method::hand_over, to_bytes(to), fault::not_leader);
+  }
+  awaitable<std::optional<position>> last_of(std::string where) override {
+    client leader(node_.in, where, node_.as_client());
+    try {
+      const write_token now = co_await leader.current_token();
+      co_return now.at(node_.config.partition);
+    } catch (const error& why) {
+      if (why.kind() != fault::unavailable) throw;
+    }
+    co_return std::nullopt;
+  }
+
+  // --- reports, and the lag
+
+  void report(const raft::member_event& event) override {
+    event.is_trouble ? node_.warn(event.text) : node_.inform(event.text);
+  }
+  void split_brain(const std::string& text) override { node_.split_brain(text); }
+  duration cannot_apply(const std::system_error& why) override {
+    return node_.failed(applying_, error_type::apply_failed, why.what());
+  }
+  duration cannot_follow(const std::vector<shipping::failure>& tried) override {
+    error_type type = type_of(tried.front().code);
+    std::string text;
+    for (const shipping::failure& each : tried) {
+      const bool is_own = type_of(each.code) == error_type::apply_failed;
+      if (is_own) type = error_type::apply_failed;
+      text += (text.empty() ? "" : "; ") + (is_own ? "" : "leader " + each.leader.to_string() + ": ");
+      text += examples::describe(each.code, each.text);
+    }
+    return node_.failed(node_.sync, type, text);
+  }
+
+  void changed() override {
+    sync_record& sync = node_.sync;
+    const bool has_changed = std::exchange(was_leading_, leads()) != leads();
+    if (has_changed && leads()) {
+      node_.needs_era = true;
+      node_.awaits_first_copy = false;
+      sync.succeeded(node_.in.wall_now());
+    } else if (has_changed) {
+      sync.fresh_at = node_.in.now();
+      sync.has_been_equal = false;
+    }
+    if (std::exchange(sync.connected, shipping_.following().is_connected()) != shipping_.following().is_connected()) {
+      heard_.clear();
+      syncs_.clear();
+      fetch_begun();
+      if (sync.connected) node_.inform("following " + theirs_.latest.leader + " at " + leader_address());
+    }
+    node_.state_changed.notify_all();
+  }
+
+  void fetch_begun() override { fetched_at_ = node_.in.now(); }
+  void heartbeat_heard(index_t source_last) override {
+    if (!heard_.empty() && heard_.back().index == source_last) heard_.pop_back();
+    heard_.push_back({source_last, node_.in.now()});
+    if (source_last <= log().last().index) note_sync(source_last);
+    if (!node_.sync.has_been_equal) node_.state_changed.notify_all();  // reads may wait for that
+    note_progress();
+  }
+  void received(index_t first, index_t last, std::size_t /*bytes*/) override {
+    if (const std::uint64_t writes = theirs_.writes_between(first - 1, last))
+      node_.counted.batch_size.observe(static_cast<double>(writes));
+    note_sync(last);
+  }
+  awaitable<void> snapshot_begin(position /*upto*/, std::uint64_t size) override {
+    co_return node_.inform("the leader no longer keeps the next record; receiving a snapshot of " +
+                           std::to_string(size) + " bytes");
+  }
+  awaitable<void> snapshot_end() override { co_return (void)++ node_.counted.snapshots_received; }
+
+  void note_sync(index_t last) {
+    if (!shipping_.store().trouble().empty()) return;
+    syncs_.push_back({last, node_.config.mode == delivery::pull ? fetched_at_ : node_.in.now()});
+  }
+  void on_applied() override {
+    applying_.failures = 0;
+    note_progress();
+    node_.has_applied();
+  }
+  void note_progress() {
+    for (; !heard_.empty() && heard_.front().index <= at().index; heard_.pop_front())
+      node_.sync.was_equal(heard_.front().at);
+    for (; !syncs_.empty() && syncs_.front().index <= at().index; syncs_.pop_front()) {
+      node_.counted.sync_seconds.observe(seconds_of(node_.in.now() - syncs_.front().at));
+      node_.sync.succeeded(node_.in.wall_now());
+    }
   }
 
   node& node_;
-  journal journal_;
-  shipping shipping_;
-  std::optional<following> following_;  // stays after a promotion
-  bool is_leader_ = false;              // also when it is fenced
-  bool is_promoted_ = false;            // and play_role() has not done it yet
-  bool is_succeeding_ = false;          // promote() is under way
-  bool is_handing_over_ = false;
-  bool is_closed_ = false;
-  handed_over succession_;  // to this node; from then on it tells other candidates that it leads
-  wait_list promotions_{node_.in.get_executor()};
-  timed_waits<env> has_become_leader_{node_.in};
-  claim successor_;  // the highest claim that this node has heard of
-  std::set<std::pair<epoch_t, std::string>> deposed_;
-  std::string write_failure_;
-  time_point write_failed_at_{};
+  shipping::basic_node<env> shipping_;
+  bool is_new_ = false;  // this process has founded the database
+  bool was_leading_ = false;
+  byte_buffer rejection_;
+  sync_record applying_;
+  lineage theirs_;
+  time_point fetched_at_{};
+  std::deque<mark> heard_;  // the leader's unapplied positions, and when it had them
+  std::deque<mark> syncs_;  // when each batch that is not applied yet was asked for
   task_group tasks_;
 };
 

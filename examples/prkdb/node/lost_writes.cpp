@@ -8,8 +8,7 @@ namespace lockstep::prkdb {
 namespace {
 
 struct lost_files {
-  lost_files(const node_directory& in, const std::string& name)
-      : lines(in, name + ".jsonl"), unsent(in, name + ".unsent") {}
+  lost_files(env& in, const std::string& path) : lines(in, path + ".jsonl.tmp"), unsent(in, path + ".unsent.tmp") {}
 
   awaitable<void> add(std::vector<item>& all, const state& of) {
     count += all.size();
@@ -24,8 +23,8 @@ struct lost_files {
     co_await write_block(unsent, as_bytes(block));
   }
 
-  new_file lines;
-  new_file unsent;
+  basic_new_file<env> lines;
+  basic_new_file<env> unsent;
   std::uint64_t count = 0;
 };
 
@@ -34,7 +33,7 @@ awaitable<void> send_lost_file(node& of, const std::string& name) {
   if (!file) co_return;
   client leader(of.in, of.role->leader_address(), of.as_client());
   byte_buffer block;
-  for (mapped_source from(file->bytes); !from.has_ended();) {
+  for (snapshot_reader from(file->bytes()); !from.rest().empty();) {
     co_await read_block(from, block);
     (void)co_await leader.call(method::merge, std::string(as_text(block.view())));
   }
@@ -46,7 +45,7 @@ awaitable<void> send_lost_file(node& of, const std::string& name) {
 awaitable<void> save_lost_writes(node& of, index_t shared) {
   change_log& log = of.role->log();
   const std::string name = "lost-" + write_token::of(log.last()).text();
-  lost_files files(of.directory, name);
+  lost_files files(of.in, of.directory / name);
 
   // Writes that the log has dropped are found in the state, by their version.
   const index_t base = log.base().index;
@@ -66,10 +65,11 @@ awaitable<void> save_lost_writes(node& of, index_t shared) {
     after = got.token.at(of.config.partition);
   }
 
-  co_await files.lines.sync();
-  co_await files.unsent.sync();
-  co_await files.lines.publish(name + ".jsonl");
-  co_await files.unsent.publish(name + ".unsent");
+  co_await files.lines.flush();
+  co_await files.unsent.flush();
+  files.lines.rename(of.directory / name + ".jsonl");
+  files.unsent.rename(of.directory / name + ".unsent");
+  co_await of.directory.sync();
   of.counted.lost_writes += files.count;
   of.warn(fmt::format(
       "the last record in common with the leader is {}; {} later changes of this node are saved in {}.jsonl", shared,

@@ -97,8 +97,6 @@ class node final : public endpoint {
   page read_changes(const changes_request& asked, position after);
   /// Whether the state is whole, and the log continues it.
   bool is_in_step();
-  /// Call it when the log is replaced by another object.
-  void forget_step() { in_step_at_ = {}; }
   [[nodiscard]] write_token applied_token() const { return write_token::of(role->applied(), config.partition); }
 
   node_status status();
@@ -126,8 +124,7 @@ class node final : public endpoint {
   registry types;
   replication_config config;
   state data;
-  index_t readable_from = 0;  ///< a state that is being rebuilt is not shown before this record
-  bool needs_era = false;     ///< the indexes after the log's end may have named other writes
+  bool needs_era = false;  ///< the indexes after the log's end may have named other writes
   bool awaits_first_copy = false;
   std::string http_address;  ///< of its http_api
 

@@ -57,23 +57,12 @@ enum class method : std::uint32_t {
   renew_versions
 };
 
-struct standing {
-  claim latest;
-  bool leads = false;
-};
-
 struct promote_request {
   bool forces = false;
 };
 
 struct promotion {
   std::string loss;  ///< why writes may be missing; empty: none is
-};
-
-struct handed_over {
-  epoch_t epoch = 0;      ///< the successor's
-  position last;          ///< of the former leader's log
-  bool is_whole = false;  ///< false: another node may have led since
 };
 
 /// A leader's.

@@ -28,7 +28,7 @@ bool node::is_in_step() {
   return true;
 }
 
-bool node::is_readable() { return running().applied().index >= readable_from && is_in_step(); }
+bool node::is_readable() { return running().is_rebuilt() && is_in_step(); }
 
 /// @throws error: other_history when it never will.
 bool node::has_reached(const position& at) {

@@ -29,6 +29,8 @@ class replicator {
   /// The mutations in a data record of the log.
   virtual bytes_view payload_of(const record& one) = 0;
   virtual position applied() = 0;
+  /// False while the state is rebuilt, and would show the past.
+  virtual bool is_rebuilt() { return true; }
   /// Distinguishes this database from those of other regions.
   virtual std::uint64_t database() = 0;
 

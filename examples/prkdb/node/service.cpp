@@ -76,7 +76,7 @@ awaitable<void> answer_merge(node& self, bytes_view in, byte_buffer& /*out*/) {
 
 awaitable<void> answer_meet(node& self, bytes_view in, byte_buffer& out) {
   const auto theirs = argument<standing>(in);
-  const standing own = co_await self.role->meet(theirs);  // also while it stops, for succession.cpp
+  const standing own = co_await self.role->meet(theirs);  // also while it stops, for a follower that is promoted
   write_value(out, own);
 }
 
