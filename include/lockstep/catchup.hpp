@@ -1,4 +1,4 @@
-// Catch-up: followers that keep their logs equal to a source's.
+// [building material] Catch-up: followers that keep their logs equal to a source's.
 #pragma once
 
 #include "lockstep/catchup/core.hpp"

@@ -1,4 +1,4 @@
-// Election: leader election among members, and failure detection.
+// [building material] Election: leader election among members, and failure detection.
 #pragma once
 
 #include "lockstep/election/codec.hpp"

@@ -1,4 +1,4 @@
-// The environment interface and the real environment.
+// [building material] The environment interface and the real environment.
 #pragma once
 
 #include "lockstep/env/env.hpp"

@@ -1,4 +1,4 @@
-// The log: append-only, checksummed, crash-safe.
+// [building material] The log: append-only, checksummed, crash-safe.
 #pragma once
 
 #include "lockstep/log/append_log.hpp"

@@ -1,4 +1,4 @@
-// Membership: nodes join a cluster through seed addresses, and leave it.
+// [building material] Membership: nodes join a cluster through seed addresses, and leave it.
 #pragma once
 
 #include "lockstep/membership/codec.hpp"

@@ -1,4 +1,4 @@
-// mutant: deliberate bugs, enabled one at a time, that measure how much a simulation detects.
+// [building material] mutant: deliberate bugs, enabled one at a time, that measure how much a simulation detects.
 //
 // The library's headers contain no hooks. tests/mutants/hook.cmake writes copies of them in which each bug is guarded
 // by a call of mutated(). A program compiled with LOCKSTEP_MUTANTS and those copies contains all the bugs, and

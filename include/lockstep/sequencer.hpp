@@ -1,4 +1,4 @@
-// The sequencer: one leader puts all senders' messages in one order.
+// [building material] The sequencer: one leader puts all senders' messages in one order.
 #pragma once
 
 #include "lockstep/sequencer/codec.hpp"

@@ -1,4 +1,4 @@
-// stop_signal: shuts a server down gracefully on SIGINT or SIGTERM.
+// [building material] stop_signal: shuts a server down gracefully on SIGINT or SIGTERM.
 //
 // @code
 //   awaitable<void> work(real::env& env, stop_signal& signal) {

@@ -1,4 +1,5 @@
-// The version of these headers. Every other header includes this one. docs/versions.md says what a version promises.
+// [building material] The version of these headers. Every other header includes this one. docs/versions.md says what a
+// version promises.
 //
 //   #if LOCKSTEP_VERSION >= 200  // 0.2.0; earlier versions define none of these macros
 #pragma once

@@ -1,4 +1,4 @@
-// first_failure: runs every step, even if some fail, and keeps the first exception.
+// [building material] first_failure: runs every step, even if some fail, and keeps the first exception.
 //
 //   first_failure failure;
 //   co_await failure.of(server.close());

@@ -1,4 +1,5 @@
-// gate: knows which coroutines are inside an object, whether the object is closing, and when it may be destroyed.
+// [building material] gate: knows which coroutines are inside an object, whether the object is closing, and when it may
+// be destroyed.
 //
 //   awaitable<std::error_code> store::get() {
 //     if (gate_.is_closed()) co_return errc::closed;

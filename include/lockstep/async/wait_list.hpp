@@ -1,4 +1,5 @@
-// wait_list: suspended coroutines in FIFO order, the primitive under every queue and condition of the library.
+// [building material] wait_list: suspended coroutines in FIFO order, the primitive under every queue and condition of
+// the library.
 //
 // A wait is stored in the waiting coroutine's frame and allocates nothing in steady state. Asio's alternatives fall
 // short: asio::experimental::channel stops accepting items after a cancelled receive and loses its items on close(),

@@ -1,4 +1,5 @@
-// address: an endpoint to connect to or listen on. It is a host and port, or the path of a Unix-domain socket.
+// [building material] address: an endpoint to connect to or listen on. It is a host and port, or the path of a
+// Unix-domain socket.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -1,4 +1,4 @@
-// Byte spans and the growable buffer that everything else reads from and writes into.
+// [building material] Byte spans and the growable buffer that everything else reads from and writes into.
 //
 // Views do not own their bytes. A function that returns a `bytes_view` documents how long it stays valid.
 #pragma once

@@ -1,4 +1,4 @@
-// The checksum of every format: XXH3-64 (https://github.com/Cyan4973/xxHash, doc/xxhash_spec.md).
+// [building material] The checksum of every format: XXH3-64 (https://github.com/Cyan4973/xxHash, doc/xxhash_spec.md).
 //
 // Only this header calls xxHash. It prefers one-shot calls: an XXH3_state_t in a coroutine frame would be misaligned,
 // and streaming costs three to four times as much on small inputs.

@@ -1,4 +1,4 @@
-// Little-endian integers at unaligned addresses: every lockstep format is little-endian.
+// [building material] Little-endian integers at unaligned addresses: every lockstep format is little-endian.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -1,4 +1,5 @@
-// Reads and writes the fields of small formats: little-endian integers and length-prefixed strings. No I/O.
+// [building material] Reads and writes the fields of small formats: little-endian integers and length-prefixed strings.
+// No I/O.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"

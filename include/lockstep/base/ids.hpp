@@ -1,4 +1,4 @@
-// The numbers that identify nodes, leadership epochs and positions in a history.
+// [building material] The numbers that identify nodes, leadership epochs and positions in a history.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -1,4 +1,4 @@
-// Whether this build checks invariants.
+// [building material] Whether this build checks invariants.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -1,4 +1,4 @@
-// map_view: reads a sorted map as it was at one moment, in pieces, while the map changes.
+// [building material] map_view: reads a sorted map as it was at one moment, in pieces, while the map changes.
 //
 //   map_view<std::map<std::string, int>> view(map);
 //   view.before_change(key, old_value);      // the map's owner calls this before each change

@@ -1,4 +1,4 @@
-// paths: file names that all blocks share. Text only; nothing here touches a file system.
+// [building material] paths: file names that all blocks share. Text only; nothing here touches a file system.
 #pragma once
 
 #include "lockstep/base/language.hpp"

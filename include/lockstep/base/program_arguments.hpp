@@ -1,4 +1,4 @@
-// program_arguments: the command line of a small program, as run(argc, argv, work) passes it on.
+// [building material] program_arguments: the command line of a small program, as run(argc, argv, work) passes it on.
 #pragma once
 
 #include <charconv>

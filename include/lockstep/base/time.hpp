@@ -1,4 +1,4 @@
-// Time as the pure cores see it: a number that the driver passes in.
+// [building material] Time as the pure cores see it: a number that the driver passes in.
 #pragma once
 
 #include "lockstep/base/language.hpp"

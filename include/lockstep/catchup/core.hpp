@@ -1,5 +1,5 @@
-// The messages and pure decisions of catch-up: the answer to a subscription, the search for a divergence, and the
-// follower's lag. The drivers are catchup/source.hpp and catchup/follower.hpp.
+// [building material] The messages and pure decisions of catch-up: the answer to a subscription, the search for a
+// divergence, and the follower's lag. The drivers are catchup/source.hpp and catchup/follower.hpp.
 //
 //   follower                           source
 //   subscribe(have, base, mode)  -->   decides by the chain at have.index:

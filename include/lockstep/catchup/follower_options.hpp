@@ -1,4 +1,4 @@
-// A follower's options, events and state.
+// [building material] A follower's options, events and state.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

@@ -1,4 +1,5 @@
-// open_or_mend: opens a node's files at its start, and repairs them from other nodes if they are damaged.
+// [building material] open_or_mend: opens a node's files at its start, and repairs them from other nodes if they are
+// damaged.
 //
 //   mend_options<real::env> options("/var/lib/me");
 //   options.sources["the leader"] = [&] { return dial_channel(env, leader, hello, 1s); };

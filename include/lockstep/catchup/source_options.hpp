@@ -1,4 +1,4 @@
-// A source's options, its snapshot provider and the status of its followers.
+// [building material] A source's options, its snapshot provider and the status of its followers.
 #pragma once
 
 #include "lockstep/catchup/core.hpp"

@@ -1,5 +1,5 @@
-// Encodes and decodes the election's messages, without I/O. Each is the payload of one frame. The connection identifies
-// the sender and the receiver. Little-endian:
+// [building material] Encodes and decodes the election's messages, without I/O. Each is the payload of one frame. The
+// connection identifies the sender and the receiver. Little-endian:
 //
 //      0      1         2       10         18      26       34
 //     +------+---------+-------+----------+-------+--------+

@@ -1,5 +1,5 @@
-// core: one node's part in the election of a leader by priority, as a pure state machine: no I/O, no clock, no
-// suspension.
+// [building material] core: one node's part in the election of a leader by priority, as a pure state machine: no I/O,
+// no clock, no suspension.
 //
 //   election::core core({.id = 2, .seed = seed}, {1, 2, 3}, stored, now);
 // core.deadline() has passed; the first tick sends probes

@@ -1,4 +1,4 @@
-// The former path of election/node.hpp.
+// [building material] The former path of election/node.hpp.
 #pragma once
 
 #include "lockstep/election/node.hpp"

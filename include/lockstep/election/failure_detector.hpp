@@ -1,4 +1,5 @@
-// failure_detector: suspects nodes whose heartbeats have stopped, and reports why. Pure: no clock, no timer.
+// [building material] failure_detector: suspects nodes whose heartbeats have stopped, and reports why. Pure: no clock,
+// no timer.
 //
 //   election::failure_detector detector({.heartbeat_interval = 200ms, .by = timeout_policy{1s}}, now);
 //   detector.watch(leader, now);

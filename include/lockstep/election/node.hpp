@@ -1,5 +1,5 @@
-// elector: a member's part in electing a leader. Runs the election core with a failure detector over a mesh.
-// election/core.hpp has the guarantees.
+// [building material] elector: a member's part in electing a leader. Runs the election core with a failure detector
+// over a mesh. election/core.hpp has the guarantees.
 //
 //   lockstep::mesh mesh(env, mesh_options);
 //   election::elector_options options;

@@ -1,4 +1,5 @@
-// alarm: one timer for many deadlines. The owner stores the deadlines, and checks them when the alarm calls it.
+// [building material] alarm: one timer for many deadlines. The owner stores the deadlines, and checks them when the
+// alarm calls it.
 #pragma once
 
 #include "lockstep/async/gate.hpp"

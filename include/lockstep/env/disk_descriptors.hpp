@@ -1,5 +1,6 @@
-// descriptor: owns a file descriptor. While a directory is locked, the process keeps a few descriptors in reserve. A
-// log briefly needs one for each new segment, and can then still write when connections have used up all others.
+// [building material] descriptor: owns a file descriptor. While a directory is locked, the process keeps a few
+// descriptors in reserve. A log briefly needs one for each new segment, and can then still write when connections have
+// used up all others.
 #pragma once
 
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-// disk_threads: the few threads that run blocking disk calls for real::env.
+// [building material] disk_threads: the few threads that run blocking disk calls for real::env.
 #pragma once
 
 #include <condition_variable>

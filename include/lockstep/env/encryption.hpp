@@ -1,4 +1,5 @@
-// The interface through which real::env encrypts connections (env_options::encryption). lockstep/tls.hpp implements it.
+// [building material] The interface through which real::env encrypts connections (env_options::encryption).
+// lockstep/tls.hpp implements it.
 #pragma once
 
 #include "lockstep/base/ids.hpp"

@@ -1,4 +1,5 @@
-// environment: the interface between the blocks and the outside world (time, randomness, network and files).
+// [building material] environment: the interface between the blocks and the outside world (time, randomness, network
+// and files).
 //
 // Every block that does I/O is a template `basic_x<Env>` with the alias `x = basic_x<real::env>`. `real::env`
 // (env/real.hpp) uses Asio and POSIX. A simulated environment implements the same interface from one seed.

@@ -1,4 +1,5 @@
-// name_lookups: resolves host names concurrently, so that a lookup that hangs does not delay the others.
+// [building material] name_lookups: resolves host names concurrently, so that a lookup that hangs does not delay the
+// others.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

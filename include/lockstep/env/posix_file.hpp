@@ -1,4 +1,5 @@
-// real::file, real::mapping, real::file_lock: implement the concept environment_file on POSIX files.
+// [building material] real::file, real::mapping, real::file_lock: implement the concept environment_file on POSIX
+// files.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

@@ -1,4 +1,5 @@
-// replace_file: after a crash a file has its old or its new content, never a part of either (rule D1).
+// [building material] replace_file: after a crash a file has its old or its new content, never a part of either (rule
+// D1).
 #pragma once
 
 #include "lockstep/base/paths.hpp"

@@ -1,4 +1,4 @@
-// real::stream and real::acceptor: TCP and Unix-domain sockets as one type.
+// [building material] real::stream and real::acceptor: TCP and Unix-domain sockets as one type.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

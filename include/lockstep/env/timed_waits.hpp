@@ -1,4 +1,5 @@
-// timed_waits: a wait list with a deadline for each wait. single_flight: one coroutine works while the others wait.
+// [building material] timed_waits: a wait list with a deadline for each wait. single_flight: one coroutine works while
+// the others wait.
 #pragma once
 
 #include "lockstep/async/gate.hpp"

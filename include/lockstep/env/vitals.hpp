@@ -1,4 +1,4 @@
-// vitals: the free disk space and the certificate's expiry, for a server's metrics.
+// [building material] vitals: the free disk space and the certificate's expiry, for a server's metrics.
 #pragma once
 
 #include "lockstep/env/env.hpp"

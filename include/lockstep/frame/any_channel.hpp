@@ -1,4 +1,5 @@
-// any_channel: frames to and from one peer, whatever carries them: a connection, or a share of one (mux/).
+// [building material] any_channel: frames to and from one peer, whatever carries them: a connection, or a share of one
+// (mux/).
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

@@ -1,4 +1,4 @@
-// channel: whole frames, in order, over any stream.
+// [building material] channel: whole frames, in order, over any stream.
 //
 // Many coroutines may send; one receives. Frames sent in one turn of the event loop go out in one write. The frames of
 // one read are delivered together, as views into the read buffer. Every queue is bounded.

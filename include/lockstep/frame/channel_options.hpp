@@ -1,4 +1,4 @@
-// A channel's identity, limits and timeouts.
+// [building material] A channel's identity, limits and timeouts.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

@@ -1,4 +1,4 @@
-// Encodes frame headers, and decodes frames from bytes that arrive in arbitrary chunks. No I/O.
+// [building material] Encodes frame headers, and decodes frames from bytes that arrive in arbitrary chunks. No I/O.
 //
 // frame/format.hpp describes the format.
 #pragma once

@@ -1,4 +1,4 @@
-// Encodes and decodes the handshake message. No I/O.
+// [building material] Encodes and decodes the handshake message. No I/O.
 //
 // Each side sends an offer, reads the peer's, and answers with an acceptance or a refusal. A side may send frames once
 // both have accepted. The first twelve bytes have the same layout in every protocol version, so any two versions can

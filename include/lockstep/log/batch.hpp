@@ -1,4 +1,4 @@
-// record_batch: consecutive records, in the encoding that memory, disk and wire share. Pure.
+// [building material] record_batch: consecutive records, in the encoding that memory, disk and wire share. Pure.
 #pragma once
 
 #include "lockstep/log/codec.hpp"

@@ -1,4 +1,4 @@
-// Encoding and decoding of records, segment headers and watermarks: pure, no I/O.
+// [building material] Encoding and decoding of records, segment headers and watermarks: pure, no I/O.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"

@@ -1,4 +1,4 @@
-// log_copy: another node's copy of a log, from which damaged records are replaced.
+// [building material] log_copy: another node's copy of a log, from which damaged records are replaced.
 //
 // Records are the same bytes on every node, and their chain shows that a copy is the right one. So any node may supply
 // them, and none has to be trusted.

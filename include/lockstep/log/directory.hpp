@@ -1,4 +1,4 @@
-// log_directory: reads the files of a log without a lock and without changing them.
+// [building material] log_directory: reads the files of a log without a lock and without changing them.
 //
 // This is the first half of opening a log, and all that tools need: `lockstep-log`, `cityhall verify`, `replica
 // status`.

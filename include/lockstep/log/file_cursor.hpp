@@ -1,4 +1,4 @@
-// file_cursor: reads a log that another process writes, and waits for new records.
+// [building material] file_cursor: reads a log that another process writes, and waits for new records.
 //
 //   lockstep::file_cursor reader(env, "/var/lib/me/log", 1);
 //   for (;;) {

@@ -1,4 +1,4 @@
-// journal: makes the appends of many logs durable with one write and one sync.
+// [building material] journal: makes the appends of many logs durable with one write and one sync.
 //
 //   const auto shared = co_await journal::open(env, "/var/lib/me");   // before any of the logs
 //   log_options options;

@@ -1,4 +1,4 @@
-// The options of a log: they trade safety for speed, and memory for faster reads.
+// [building material] The options of a log: they trade safety for speed, and memory for faster reads.
 #pragma once
 
 #include "lockstep/env/env.hpp"

@@ -1,5 +1,5 @@
-// Recovery: decides whether a log's files are clean, have a torn tail or are corrupt. These functions are pure;
-// append_log::open() reads the files and acts on the verdict.
+// [building material] Recovery: decides whether a log's files are clean, have a torn tail or are corrupt. These
+// functions are pure; append_log::open() reads the files and acts on the verdict.
 //
 // At the first record k that is not good:
 //   C1  k is in a sealed segment                                            -> corrupt

@@ -1,4 +1,5 @@
-// scrubber: rereads an open log in the background, and replaces damaged records by other nodes' copies, in place.
+// [building material] scrubber: rereads an open log in the background, and replaces damaged records by other nodes'
+// copies, in place.
 //
 //   lockstep::scrubber scrubber(env, log, options);
 //   source_options.scrubber = &scrubber;    // or follower_options: the other end of each connection is a copy

@@ -1,4 +1,5 @@
-// shared_sync: what a log asks of a journal that it shares with other logs. log/journal.hpp implements it.
+// [building material] shared_sync: what a log asks of a journal that it shares with other logs. log/journal.hpp
+// implements it.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

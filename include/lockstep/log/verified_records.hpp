@@ -1,4 +1,4 @@
-// Opening a log verifies only its end. A node verifies the older records when it first uses them.
+// [building material] Opening a log verifies only its end. A node verifies the older records when it first uses them.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

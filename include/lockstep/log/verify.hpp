@@ -1,4 +1,5 @@
-// verify: proves that a log directory is good, and compares two, without a lock and without changing a file.
+// [building material] verify: proves that a log directory is good, and compares two, without a lock and without
+// changing a file.
 //
 //   const verified_log found = verify_log(env, "/var/lib/me/log");
 //   if (found.report.verdict == log_verdict::corrupt) complain(found.report);

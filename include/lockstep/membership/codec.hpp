@@ -1,4 +1,5 @@
-// Encodes and decodes the membership messages, without I/O. Each is the payload of one frame. Little-endian:
+// [building material] Encodes and decodes the membership messages, without I/O. Each is the payload of one frame.
+// Little-endian:
 //
 //   message = type u8 | joined u8 | why u8 | cluster text | from member | life u64
 //             | leader u64 | epoch u64 | version u64 | members: member*, up to the end

@@ -1,4 +1,5 @@
-// core: one node's part in tracking a cluster's members, as a pure state machine: no I/O, no clock, no suspension.
+// [building material] core: one node's part in tracking a cluster's members, as a pure state machine: no I/O, no clock,
+// no suspension.
 //
 //   membership::core core({.self = {2, life, here}, .cluster = "chat", .seeds = {there}, .seed = seed}, now);
 // core.deadline() has passed; the first tick asks the seeds

@@ -1,5 +1,6 @@
-// node: a member of a cluster that nodes join and leave while it runs. Runs the membership core over a mesh, gives the
-// mesh the addresses to connect to, and gives the elector its voters. membership/core.hpp has the guarantees.
+// [building material] node: a member of a cluster that nodes join and leave while it runs. Runs the membership core
+// over a mesh, gives the mesh the addresses to connect to, and gives the elector its voters. membership/core.hpp has
+// the guarantees.
 //
 //   membership::node_options options;
 //   options.where = {"10.0.0.2", 5001};                     // where the others reach this node

@@ -1,4 +1,5 @@
-// The segments in which many subchannels share one connection (mux/multiplexer.hpp). Little-endian. No I/O.
+// [building material] The segments in which many subchannels share one connection (mux/multiplexer.hpp). Little-endian.
+// No I/O.
 //
 // Each frame of the connection has the kind 1, and carries whole segments. An empty frame is a keepalive.
 //

@@ -1,4 +1,5 @@
-// lane: one thread's access to the connections of a multiplexer. It opens and accepts the subchannels of its keys.
+// [building material] lane: one thread's access to the connections of a multiplexer. It opens and accepts the
+// subchannels of its keys.
 #pragma once
 
 #include "lockstep/mux/subchannel.hpp"

@@ -1,4 +1,5 @@
-// multiplexer: one connection for each pair of machines, which the subchannels of several threads share.
+// [building material] multiplexer: one connection for each pair of machines, which the subchannels of several threads
+// share.
 //
 //   thread 1:  subchannels ── lane ──┐
 //   thread 2:  subchannels ── lane ──┴── multiplexer ══ one channel for each other machine

@@ -1,5 +1,5 @@
-// subchannel: ordered frames over a share of a connection, with flow control of its own. A subchannel whose receiver
-// stalls holds up no other. mux/lane.hpp opens and accepts them.
+// [building material] subchannel: ordered frames over a share of a connection, with flow control of its own. A
+// subchannel whose receiver stalls holds up no other. mux/lane.hpp opens and accepts them.
 #pragma once
 
 #include "lockstep/async/wait_list.hpp"

@@ -1,4 +1,5 @@
-// wire: the part of a shared connection that all threads use. Lanes append segments, and the multiplexer takes them.
+// [building material] wire: the part of a shared connection that all threads use. Lanes append segments, and the
+// multiplexer takes them.
 #pragma once
 
 #include "lockstep/async/mailbox.hpp"

@@ -1,4 +1,4 @@
-// A small sorted set of nodes.
+// [building material] A small sorted set of nodes.
 #pragma once
 
 #include "lockstep/base/ids.hpp"

@@ -1,4 +1,4 @@
-// Quorums: compute the commit index and the result of a vote from the state of each voter.
+// [building material] Quorums: compute the commit index and the result of a vote from the state of each voter.
 //
 // While the members change, a decision needs a majority of the old voters and one of the new ("joint consensus":
 // Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", section 6).

@@ -1,4 +1,4 @@
-// Encodes and decodes the fixed parts of rpc messages. No I/O. rpc/format.hpp describes the layout.
+// [building material] Encodes and decodes the fixed parts of rpc messages. No I/O. rpc/format.hpp describes the layout.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"

@@ -1,4 +1,4 @@
-// mesh: connects every member of a cluster to every other, for blocks that exchange messages.
+// [building material] mesh: connects every member of a cluster to every other, for blocks that exchange messages.
 //
 //   lockstep::mesh_options options;
 //   options.cluster = "chat";

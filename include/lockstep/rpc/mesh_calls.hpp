@@ -1,4 +1,4 @@
-// mesh_calls: requests and replies between the members of a mesh, over its existing connections.
+// [building material] mesh_calls: requests and replies between the members of a mesh, over its existing connections.
 //
 //   lockstep::mesh_calls calls(env, mesh, 20, 21);   // the kinds of the frames with questions and with answers
 //   calls.serve([&](node_id from, bytes_view question, byte_buffer& answer) -> awaitable<void> { … });

@@ -1,4 +1,4 @@
-// rpc_peer: calls and streams over a channel, in both directions at once.
+// [building material] rpc_peer: calls and streams over a channel, in both directions at once.
 //
 // @code
 //   lockstep::rpc_service service;

@@ -1,4 +1,4 @@
-// The limits and timeouts of an rpc peer.
+// [building material] The limits and timeouts of an rpc peer.
 #pragma once
 
 #include "lockstep/env/env.hpp"

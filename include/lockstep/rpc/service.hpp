@@ -1,4 +1,4 @@
-// rpc_service: a program's handlers, by method number.
+// [building material] rpc_service: a program's handlers, by method number.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

@@ -1,4 +1,4 @@
-// rpc_status: the outcome of a call.
+// [building material] rpc_status: the outcome of a call.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

@@ -1,4 +1,4 @@
-// disk: an in-memory file system that fails on demand and models the states that a crash may leave.
+// [building material] disk: an in-memory file system that fails on demand and models the states that a crash may leave.
 //
 // A disk outlives the programs that use it. After crash_process() or lose_power(), the node's next incarnation finds
 // the surviving state. A test that wants to examine many possible states takes images instead:

@@ -1,4 +1,4 @@
-// The operations, faults and power cuts of a simulated disk. See sim/disk.hpp.
+// [building material] The operations, faults and power cuts of a simulated disk. See sim/disk.hpp.
 #pragma once
 
 #include <array>

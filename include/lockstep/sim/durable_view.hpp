@@ -1,4 +1,4 @@
-// durable_view: the durable files of a simulated disk, as check::durability_oracle asks for them.
+// [building material] durable_view: the durable files of a simulated disk, as check::durability_oracle asks for them.
 #pragma once
 
 #include "lockstep/sim/disk.hpp"

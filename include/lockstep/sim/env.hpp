@@ -1,4 +1,4 @@
-// sim::env: the simulated environment. Its results depend only on the seed.
+// [building material] sim::env: the simulated environment. Its results depend only on the seed.
 //
 // Each incarnation of a node's program gets its own (node.hpp). The executor, timers, connections and files honour
 // cancellation as the real ones do. After a crash, calls do nothing and fail with crashed_error().

@@ -1,4 +1,5 @@
-// explore: runs a scenario with many seeds in parallel, and shrinks the first failure to a few faults.
+// [building material] explore: runs a scenario with many seeds in parallel, and shrinks the first failure to a few
+// faults.
 //
 //   const sim::scenario mine{"mine", "what it shows", &my_scenario};
 //   const sim::exploration found = sim::explore(mine, options);

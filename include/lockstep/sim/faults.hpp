@@ -1,4 +1,4 @@
-// faults: the families of faults in a simulated world, and the fault plan of a seed.
+// [building material] faults: the families of faults in a simulated world, and the fault plan of a seed.
 //
 // A plan is drawn before the run, each family from a stream of its own: switching a family off, or leaving single
 // events out, does not move the others. So a failing plan can be shrunk to the few events that matter.

@@ -1,5 +1,5 @@
-// guard: aborts the program if a simulated run uses real time, real randomness or a thread, because such a run cannot
-// be replayed. The message names the replacement.
+// [building material] guard: aborts the program if a simulated run uses real time, real randomness or a thread, because
+// such a run cannot be replayed. The message names the replacement.
 //
 //   #include "lockstep/sim/guard.hpp"        // in exactly one .cpp of a program: it defines functions of the C library
 //

@@ -1,4 +1,4 @@
-// network: the connections between simulated machines, and their faults.
+// [building material] network: the connections between simulated machines, and their faults.
 //
 // A connection carries bytes as TCP does: in order, without duplicates, and without loss while both ends are up.
 // - Bytes held up by a partition arrive when it heals. A sender that is held up for `give_up` gets timed_out.

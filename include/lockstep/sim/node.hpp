@@ -1,4 +1,4 @@
-// node: a simulated machine and the successive incarnations of its program.
+// [building material] node: a simulated machine and the successive incarnations of its program.
 #pragma once
 
 #include "lockstep/sim/disk.hpp"

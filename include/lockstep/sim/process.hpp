@@ -1,5 +1,5 @@
-// process: one incarnation of a node's program. It is an asio::execution_context whose executor puts work into the
-// world's queue.
+// [building material] process: one incarnation of a node's program. It is an asio::execution_context whose executor
+// puts work into the world's queue.
 #pragma once
 
 #include "lockstep/sim/world.hpp"

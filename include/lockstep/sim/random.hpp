@@ -1,4 +1,4 @@
-// random_stream: the simulator's own randomness, the same with every compiler and standard library.
+// [building material] random_stream: the simulator's own randomness, the same with every compiler and standard library.
 //
 // The scheduler, the network and each fault family draw from separate streams, so switching one off does not change the
 // numbers that the others get.

@@ -1,4 +1,4 @@
-// add_service: runs the members of a raft::service in a simulation.
+// [building material] add_service: runs the members of a raft::service in a simulation.
 //
 // @code
 //   void scenario(sim::simulation& run) {

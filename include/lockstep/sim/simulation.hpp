@@ -1,4 +1,4 @@
-// simulation: one run of a scenario with one seed: its world, its faults and its requirements.
+// [building material] simulation: one run of a scenario with one seed: its world, its faults and its requirements.
 //
 //   void my_scenario(sim::simulation& run) {
 //     sim::node& server = run.add("server", [](sim::env& on) { return my_server(on); });

@@ -1,4 +1,4 @@
-// trace: writes the timeline of a simulated run as text, as JSON lines or as an SVG diagram.
+// [building material] trace: writes the timeline of a simulated run as text, as JSON lines or as an SVG diagram.
 //
 //   std::ofstream file("run.svg");
 //   sim::write_svg_trace(file, result.timeline, result.nodes);

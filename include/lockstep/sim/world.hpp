@@ -1,4 +1,4 @@
-// world: the event queue, the virtual clock and the trace of a simulation.
+// [building material] world: the event queue, the virtual clock and the trace of a simulation.
 //
 //   sim::world world(seed);
 //   sim::node& a = world.add_node("a");             // node.hpp

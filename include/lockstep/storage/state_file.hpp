@@ -1,5 +1,5 @@
-// state_file: the few words that a node must make durable before it sends anything, such as a term and a vote. The file
-// also records which node owns the directory.
+// [building material] state_file: the few words that a node must make durable before it sends anything, such as a term
+// and a vote. The file also records which node owns the directory.
 //
 //   auto file = co_await basic_state_file<real::env, ballot>::open(env, "/var/lib/me", identity);
 //   ... file->state() ...                              // the last acknowledged state, or a later one

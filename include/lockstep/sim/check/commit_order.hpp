@@ -1,5 +1,5 @@
-// check_commit_order: checks that the commit order reported by the system explains every response. Takes linear time,
-// apart from sorting. Pure.
+// [building material] check_commit_order: checks that the commit order reported by the system explains every response.
+// Takes linear time, apart from sorting. Pure.
 //
 // The order is a witness, so no search is needed. One order covers all keys, as in a replicated log. The history gives
 // the commit of each successful write. For a read it may give the last commit of the state that served it; other reads

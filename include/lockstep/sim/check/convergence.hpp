@@ -1,4 +1,5 @@
-// convergence: checks that replicas agree at every position and end at their leader's position. Pure.
+// [building material] convergence: checks that replicas agree at every position and end at their leader's position.
+// Pure.
 //
 //   check::convergence replicas;
 //   replicas.holds(node, log.last(), now);                           // during the run, as often as wanted

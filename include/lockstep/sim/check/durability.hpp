@@ -1,4 +1,4 @@
-// durability_oracle: checks that recovery from the durable bytes alone would find a record.
+// [building material] durability_oracle: checks that recovery from the durable bytes alone would find a record.
 //
 //   struct durable_view {                                        // of a simulated disk
 //     std::vector<std::pair<std::string, durable_file>> list(const std::string& directory);

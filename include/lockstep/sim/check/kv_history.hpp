@@ -1,4 +1,5 @@
-// kv_history: the requests that clients made to a key-value map, with their times and responses. Pure.
+// [building material] kv_history: the requests that clients made to a key-value map, with their times and responses.
+// Pure.
 //
 //   check::kv_history history;
 //   const auto op = history.put(client, "x", 17, now);

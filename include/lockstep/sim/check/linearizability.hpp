@@ -1,5 +1,5 @@
-// check_linearizable: searches for an order of the operations that explains every response and respects real time.
-// Pure.
+// [building material] check_linearizable: searches for an order of the operations that explains every response and
+// respects real time. Pure.
 //
 // An operation takes effect at one moment between its invocation and its return (Herlihy and Wing, "Linearizability",
 // 1990); at equal times both orders are allowed. Keys are independent and are checked one by one. The search can take

@@ -1,4 +1,5 @@
-// log_history and delivered_prefix: check that a log or a connection loses, invents and reorders nothing. Pure.
+// [building material] log_history and delivered_prefix: check that a log or a connection loses, invents and reorders
+// nothing. Pure.
 //
 //   check::log_history history("log of node 1");
 //   history.appended(log.last(), xxh3_64(payload));       // each record, in order

@@ -1,4 +1,4 @@
-// read_your_writes: checks that reads from replicas are no staler than their session allows. Pure.
+// [building material] read_your_writes: checks that reads from replicas are no staler than their session allows. Pure.
 //
 //   check::read_your_writes reads;
 //   reads.committed(key, index, value);                      // the truth: each write of the history, in order

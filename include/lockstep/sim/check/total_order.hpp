@@ -1,4 +1,4 @@
-// total_order: the rules of total order broadcast. Pure.
+// [building material] total_order: the rules of total order broadcast. Pure.
 //
 //   check::total_order order;
 //   order.sent(sender, number, hash, now);                              // numbers rise per sender

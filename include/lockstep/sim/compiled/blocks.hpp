@@ -1,4 +1,4 @@
-// A part of lockstep/sim/compiled.hpp: frames, rpc, the log and catch-up.
+// [building material] A part of lockstep/sim/compiled.hpp: frames, rpc, the log and catch-up.
 #pragma once
 
 #include "lockstep/catchup.hpp"

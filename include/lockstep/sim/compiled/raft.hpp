@@ -1,4 +1,4 @@
-// A part of lockstep/sim/compiled.hpp: Raft.
+// [building material] A part of lockstep/sim/compiled.hpp: Raft.
 #pragma once
 
 #include "lockstep/compiled/detail/lists.hpp"

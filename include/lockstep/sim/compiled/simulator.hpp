@@ -1,4 +1,4 @@
-// A part of lockstep/sim/compiled.hpp: the simulator itself.
+// [building material] A part of lockstep/sim/compiled.hpp: the simulator itself.
 #pragma once
 
 #include "lockstep/sim/explore.hpp"
