@@ -46,8 +46,9 @@ template <core_log Log>
 void core<Log>::truncate_conflict() {
   const index_t base = position(log_.base()).index;
   if (comparison_.start) {
-    // All of the leader's records after `start` belong to this epoch.
-    const index_t first = std::max(comparison_.start->index, base) + 1;
+    // All of the leader's records after `start` belong to this epoch. So must the base of a log that is compacted
+    // there.
+    const index_t first = std::max(comparison_.start->index + 1, base);
     if (first <= last_.index && local_position(first)->epoch != hard_.epoch) comparison_.differs_at(first);
   }
   if (!comparison_.differs_from) return;
