@@ -74,6 +74,9 @@ class following final : follower_events {
     try {
       co_await follow(leader);
     } catch (const std::system_error& why) {
+      const std::error_code own = store_.log().failure();
+      if (own && why.code() != own && why.code() != errc::log_failed)
+        throw std::system_error(own, store_.log().directory());
       if (store_.has_failed()) throw;
       now.code = why.code();
       now.text = why.code() == asio::error::eof ? "it has closed the connection" : why.what();
