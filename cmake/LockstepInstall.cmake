@@ -36,13 +36,13 @@ install(
 # The sources of lockstep::prkdb. A package of the library alone has no examples.
 if(EXISTS "${PROJECT_SOURCE_DIR}/examples/prkdb")
   include(examples/prkdb/sources.cmake)
-  file(GLOB prkdb_headers CONFIGURE_DEPENDS RELATIVE "${PROJECT_SOURCE_DIR}/examples" examples/monitoring/*.hpp
+  file(GLOB prkdb_headers CONFIGURE_DEPENDS RELATIVE "${PROJECT_SOURCE_DIR}/examples" examples/kit/http/*.hpp
        examples/prkdb/*.hpp examples/prkdb/core/*.hpp examples/prkdb/http/*.hpp examples/prkdb/node/*.hpp)
-  list(TRANSFORM prkdb_common_sources REPLACE "cpp$" "hpp" OUTPUT_VARIABLE prkdb_common_headers)
-  foreach(file IN LISTS prkdb_headers prkdb_common_headers prkdb_core_sources prkdb_node_sources prkdb_http_sources
-                        prkdb_common_sources prkdb_monitoring_sources
-               ITEMS common/data_directory.hpp common/ready.hpp prkdb/sources.cmake prkdb/page.html
-                     monitoring/page.cmake monitoring/page.css monitoring/page.js monitoring/page.hpp.in)
+  list(TRANSFORM prkdb_kit_sources REPLACE "cpp$" "hpp" OUTPUT_VARIABLE prkdb_kit_headers)
+  foreach(file IN LISTS prkdb_headers prkdb_kit_headers prkdb_core_sources prkdb_node_sources prkdb_http_sources
+                        prkdb_kit_sources prkdb_monitoring_sources
+               ITEMS kit/data_directory.hpp kit/environment.hpp prkdb/sources.cmake prkdb/page.html
+                     kit/http/page.cmake kit/http/page.css kit/http/page.js kit/http/page.hpp.in)
     cmake_path(GET file PARENT_PATH folder)
     install(FILES "examples/${file}" DESTINATION "${lockstep_cmake_dir}/prkdb/${folder}")
   endforeach()

@@ -43,10 +43,10 @@ function(lockstep_add_prkdb root)
   endif()
 
   include("${root}/prkdb/sources.cmake")
-  include("${root}/monitoring/page.cmake")
+  include("${root}/kit/http/page.cmake")
   add_library(lockstep_prkdb STATIC EXCLUDE_FROM_ALL)
   add_library(lockstep::prkdb ALIAS lockstep_prkdb)
-  foreach(part IN ITEMS core node http common monitoring)  # one unit each, since its files share their templates
+  foreach(part IN ITEMS core node http kit monitoring)  # one unit each, since its files share their templates
     list(TRANSFORM prkdb_${part}_sources REPLACE "^.+$" "#include \"\\0\"\n" OUTPUT_VARIABLE lines)
     list(JOIN lines "" lines)
     set(unit "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/prkdb/${part}.cpp")

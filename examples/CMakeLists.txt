@@ -1,11 +1,10 @@
 # Drop a folder and it is built:
-#   examples/common/*.cpp           into lockstep_examples_basics (flags, logging, signals, exit codes)
 #   examples/<name>/CMakeLists.txt  is added
 #   examples/<name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
 # The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder. All of them
-# start from the precompiled common/pch.hpp.
+# start from the precompiled kit/pch.hpp.
 
-set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, which must include those that they use; empty for all")
+set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, and the kit; empty for all")
 
 find_package(CLI11 REQUIRED)
 find_package(spdlog REQUIRED)
@@ -23,34 +22,23 @@ if(LOCKSTEP_STATIC)
   list(APPEND editor_libraries tinfo bsd md)
 endif()
 
-lockstep_add_precompiled(lockstep_examples_pch common/pch.hpp)
+lockstep_add_precompiled(lockstep_examples_pch kit/pch.hpp)
 target_include_directories(lockstep_examples_pch PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(lockstep_examples_pch PUBLIC CLI11::CLI11 ${log_libraries} nlohmann_json::nlohmann_json)
-
-# lockstep_examples_basics is for the programs without Raft, which need not wait for it to compile.
-file(GLOB common_sources CONFIGURE_DEPENDS common/*.cpp)
-add_library(lockstep_examples_basics STATIC ${common_sources})
-lockstep_join_files(lockstep_examples_basics)
-target_include_directories(lockstep_examples_basics PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}")
-target_include_directories(lockstep_examples_basics SYSTEM PUBLIC "${libedit_INCLUDE_DIR}")
-target_link_libraries(lockstep_examples_basics PUBLIC lockstep_compiled_blocks lockstep::tls CLI11::CLI11 ${log_libraries}
-                                                      nlohmann_json::nlohmann_json ${editor_libraries})
-add_library(lockstep_examples_common INTERFACE)
-target_link_libraries(lockstep_examples_common INTERFACE lockstep_examples_basics lockstep_compiled)
 
 # Gives the programs that begin with run(argc, argv, ...) their TLS flags.
 add_library(lockstep_examples_encrypted OBJECT EXCLUDE_FROM_ALL encrypted.cpp)
 target_link_libraries(lockstep_examples_encrypted PUBLIC lockstep::tls)
 
 file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
-list(REMOVE_ITEM examples common monitoring)
-list(PREPEND examples monitoring)  # the others call its function
 if(LOCKSTEP_EXAMPLES)
   set(examples ${LOCKSTEP_EXAMPLES})
 endif()
+list(REMOVE_ITEM examples kit)
+list(PREPEND examples kit)  # the others call its function
 
 add_custom_target(lockstep_examples)
-set(every_target lockstep_examples_basics lockstep_examples_encrypted)
+set(every_target lockstep_examples_encrypted)
 foreach(example IN LISTS examples)
   # A glob, so that a file that appears later is noticed.
   file(GLOB rules CONFIGURE_DEPENDS ${example}/CMakeLists.txt)
@@ -65,6 +53,7 @@ foreach(example IN LISTS examples)
   else()
     continue()
   endif()
+  list(REMOVE_ITEM targets lockstep_examples_common)  # it compiles nothing
   list(APPEND every_target ${targets})
   add_custom_target(lockstep_example_${example})
   add_dependencies(lockstep_examples lockstep_example_${example})

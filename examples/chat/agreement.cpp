@@ -1,7 +1,7 @@
 #include "chat/agreement.hpp"
 
 #include "chat/record.hpp"
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <fmt/format.h>
 

@@ -6,8 +6,8 @@
 #include <lockstep/sequencer/member.hpp>
 
 #include <lockstep/async/first_failure.hpp>
-#include "common/logging.hpp"
-#include "common/output.hpp"
+#include "kit/logging.hpp"
+#include "kit/output.hpp"
 
 #include <fmt/format.h>
 

@@ -3,10 +3,10 @@
 #include "chat/text.hpp"
 #include "chat/typed.hpp"
 
-#include "common/cli.hpp"
-#include "common/encryption.hpp"
-#include "common/run.hpp"
-#include "common/terminal.hpp"
+#include "kit/cli.hpp"
+#include "kit/encryption.hpp"
+#include "kit/run.hpp"
+#include "kit/terminal.hpp"
 
 #include <algorithm>
 

@@ -2,10 +2,10 @@
 #include "chat/load.hpp"
 #include "chat/typed.hpp"
 
-#include "common/cli.hpp"
-#include "common/encryption.hpp"
-#include "common/output.hpp"
-#include "common/run.hpp"
+#include "kit/cli.hpp"
+#include "kit/encryption.hpp"
+#include "kit/output.hpp"
+#include "kit/run.hpp"
 
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>

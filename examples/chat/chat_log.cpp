@@ -1,8 +1,8 @@
 // chat_log: verifies the transcripts of the nodes. This file is its command line.
 #include "chat/agreement.hpp"
 
-#include "common/cli.hpp"
-#include "common/output.hpp"
+#include "kit/cli.hpp"
+#include "kit/output.hpp"
 
 #include <string>
 #include <vector>

@@ -1,8 +1,8 @@
 // chat_node: one node of a chat in which all clients see the same messages in the same order. node_flags.cpp has the
-// flags; node_program.cpp puts the node together.
+// flags; node.cpp puts the node together.
 #include "chat/node_flags.hpp"
 
-#include "common/encryption.hpp"
+#include "kit/encryption.hpp"
 
 using namespace lockstep::chat;
 using namespace lockstep::examples;

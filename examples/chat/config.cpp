@@ -1,8 +1,8 @@
 #include "chat/config.hpp"
 
-#include "common/data_directory.hpp"
-#include "common/logging.hpp"
-#include "common/text_input.hpp"
+#include "kit/data_directory.hpp"
+#include "kit/logging.hpp"
+#include "kit/text_input.hpp"
 
 #include <fmt/format.h>
 #include <yaml-cpp/yaml.h>

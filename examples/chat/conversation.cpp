@@ -3,7 +3,7 @@
 #include "chat/text.hpp"
 #include "chat/typed.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <spdlog/spdlog.h>
 

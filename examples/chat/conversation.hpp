@@ -4,8 +4,8 @@
 #include "chat/client.hpp"
 #include "chat/scrollback.hpp"
 
-#include "common/exit_codes.hpp"
-#include "common/line_input.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/line_input.hpp"
 
 #include <lockstep/async/wait_list.hpp>
 

@@ -2,8 +2,8 @@
 
 #include "chat/protocol.hpp"
 
-#include "common/converse.hpp"
-#include "common/output.hpp"
+#include "kit/converse.hpp"
+#include "kit/output.hpp"
 
 #include <fmt/format.h>
 

@@ -1,7 +1,7 @@
 // `chat_node health`: checks whether a node accepts messages.
 #pragma once
 
-#include "common/exit_codes.hpp"
+#include "kit/exit_codes.hpp"
 
 #include <lockstep/base/address.hpp>
 #include <lockstep/env/env.hpp>

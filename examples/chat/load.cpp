@@ -1,7 +1,7 @@
 #include "chat/load.hpp"
 
-#include "common/converse.hpp"
-#include "common/exit_codes.hpp"
+#include "kit/converse.hpp"
+#include "kit/exit_codes.hpp"
 
 #include <spdlog/spdlog.h>
 

@@ -4,8 +4,8 @@
 
 #include "chat/client.hpp"
 
-#include "common/exit_codes.hpp"
-#include "common/progress.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/progress.hpp"
 
 #include <lockstep/async/wait_list.hpp>
 

@@ -1,6 +1,6 @@
 #include "chat/narrator.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <asio/post.hpp>
 

@@ -1,6 +1,6 @@
 #include "chat/neighbours.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <lockstep/base/fields.hpp>
 #include <lockstep/rpc/client.hpp>

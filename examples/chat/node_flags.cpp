@@ -3,10 +3,9 @@
 #include "chat/health.hpp"
 #include "chat/protocol.hpp"
 
-#include "members/commands.hpp"
-#include "monitoring/http_server.hpp"
+#include "kit/http/http_server.hpp"
+#include "kit/members/commands.hpp"
 
-#include <map>
 #include <stdexcept>
 
 namespace lockstep::chat {
@@ -20,6 +19,12 @@ config load(const node_command& command, own_seed self) {
   } catch (const std::invalid_argument& error) {
     throw usage_error(error.what());
   }
+}
+
+std::string flags_of(const node_command& command) {
+  if (command.election == "raft") return "--election raft";
+  if (command.majority_gate && command.quorum_acks) return "--majority-gate --quorum-acks";
+  return command.majority_gate ? "--majority-gate" : command.quorum_acks ? "--quorum-acks" : "none";
 }
 
 namespace {
@@ -58,12 +63,7 @@ void add_node_flags(program& to, node_command& command) {
   add_flag(root, "--majority-gate", command.majority_gate, "A node leads only while a majority follows it");
   add_flag(root, "--quorum-acks", command.quorum_acks, "A message is delivered when a majority has it on disk");
   add_port(root, "--http", command.http, probes_help);
-  root.add_option("--sync", command.sync,
-                  "When a message counts as durable: always (synced), interval (within 100 ms), never")
-      ->transform(CLI::CheckedTransformer(
-          std::map<std::string, sync_policy>{
-              {"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
-          CLI::ignore_case));
+  add_sync(root, command.sync);
   CLI::App& health =
       to.add_command(root, "health", "Ask a node whether it accepts messages; a container's health check.",
                      {{"of the node with this file", "chat_node health --config configs/node1_local.yml"},

@@ -3,10 +3,10 @@
 
 #include "chat/config.hpp"
 
-#include "common/cli.hpp"
+#include "kit/cli.hpp"
 
-#include <lockstep/base/address.hpp>
-#include <lockstep/log/options.hpp>
+#include <lockstep/env/real.hpp>
+#include <lockstep/stop_signal.hpp>
 
 #include <chrono>
 #include <optional>
@@ -32,6 +32,11 @@ void add_node_flags(examples::program& to, node_command& command);
 /// Loads the file of --config. @throws usage_error.
 config load(const node_command& command, own_seed self);
 
+/// The flags that must be equal on all nodes, as text.
+std::string flags_of(const node_command& command);
+
+/// Serves until the signal comes.
+awaitable<void> serve_node(real::env& env, stop_signal& signal, const node_command& command, const config& with);
 /// Runs the node to its end. @throws exit_error.
 examples::exit_code run_node(const node_command& command, examples::program& p);
 

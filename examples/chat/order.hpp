@@ -63,7 +63,7 @@ class order {
   [[nodiscard]] virtual channel_options hello() const = 0;
   /// Registers the handlers. Call it before the server runs.
   virtual void serve_on(server& by) = 0;
-  /// Adds the method of members/exchange.hpp, if the members of this order can change.
+  /// Adds the method of kit/members/exchange.hpp, if the members of this order can change.
   virtual void serve_members(rpc_service& /*on*/) {}
   /// The current members, and where nodes and clients reach them.
   [[nodiscard]] virtual const std::map<node_id, address>& members() const = 0;

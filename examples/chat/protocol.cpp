@@ -1,35 +1,17 @@
 #include "chat/protocol.hpp"
 
+#include "kit/flat.hpp"
+
 namespace lockstep::chat {
 namespace {
+
+using namespace examples;
 
 enum class event_kind : std::uint8_t { ordered_message = 1, truncated = 2, status = 3 };
 
 template <class T>
 std::optional<T> if_complete(const field_reader& from, T found) {
   if (!from.complete()) return std::nullopt;
-  return found;
-}
-
-node_status read_status(field_reader& from) {
-  node_status found;
-  found.node = from.number<std::uint64_t>();
-  found.leader = from.number<std::uint64_t>();
-  found.term = from.number<std::uint64_t>();
-  found.last = from.at();
-  found.log_time_ns = from.number<std::uint64_t>();
-  found.trouble = from.text();
-  for (auto left = from.number<std::uint32_t>(); left != 0 && from.good(); --left) {
-    member_status& each = found.members.emplace_back();
-    each.id = from.number<std::uint64_t>();
-    each.where = from.text();
-    each.connected = from.number<std::uint8_t>() != 0;
-  }
-  for (auto left = from.number<std::uint32_t>(); left != 0 && from.good(); --left) {
-    client_status& each = found.clients.emplace_back();
-    each.id = from.number<std::uint64_t>();
-    each.at = from.number<std::uint64_t>();
-  }
   return found;
 }
 
@@ -66,62 +48,27 @@ std::optional<sequencer::submission> decode_submission(bytes_view bytes) {
   return if_complete(from, found);
 }
 
-void encode(byte_buffer& to, const sequencer::answer& of) {
-  field_writer(to).number(of.sender).number(of.n).number(static_cast<std::uint8_t>(of.status)).number(of.index);
-}
+void encode(byte_buffer& to, const sequencer::answer& of) { write_flat(to, of); }
 
 std::optional<sequencer::answer> decode_answer(bytes_view bytes) {
-  field_reader from(bytes);
-  sequencer::answer found;
-  found.sender = from.number<std::uint64_t>();
-  found.n = from.number<std::uint64_t>();
-  const auto status = from.number<std::uint8_t>();
-  if (status > static_cast<std::uint8_t>(sequencer::submit_status::not_leader)) return std::nullopt;
-  found.status = static_cast<sequencer::submit_status>(status);
-  found.index = from.number<std::uint64_t>();
-  return if_complete(from, found);
+  const auto found = from_flat<sequencer::answer>(bytes);
+  return found && found->status <= sequencer::submit_status::not_leader ? found : std::nullopt;
 }
 
-void encode(byte_buffer& to, const listen_request& of) { field_writer(to).number(of.client).number(of.from); }
+void encode(byte_buffer& to, const listen_request& of) { write_flat(to, of); }
+std::optional<listen_request> decode_listen_request(bytes_view bytes) { return from_flat<listen_request>(bytes); }
 
-std::optional<listen_request> decode_listen_request(bytes_view bytes) {
-  field_reader from(bytes);
-  listen_request found;
-  found.client = from.number<std::uint64_t>();
-  found.from = from.number<std::uint64_t>();
-  return if_complete(from, found);
-}
-
-void encode(byte_buffer& to, const node_status& of) {
-  field_writer write(to);
-  write.number(of.node).number(of.leader).number(of.term).at(of.last).number(of.log_time_ns).text(of.trouble);
-  write.number(static_cast<std::uint32_t>(of.members.size()));
-  for (const member_status& each : of.members) {
-    write.number(each.id).text(each.where).number(static_cast<std::uint8_t>(each.connected));
-  }
-  write.number(static_cast<std::uint32_t>(of.clients.size()));
-  for (const client_status& each : of.clients) write.number(each.id).number(each.at);
-}
-
-std::optional<node_status> decode_node_status(bytes_view bytes) {
-  field_reader from(bytes);
-  node_status found = read_status(from);
-  return if_complete(from, std::move(found));
-}
+void encode(byte_buffer& to, const node_status& of) { write_flat(to, of); }
+std::optional<node_status> decode_node_status(bytes_view bytes) { return from_flat<node_status>(bytes); }
 
 void encode(byte_buffer& to, const std::vector<client_status>& of) {
-  field_writer write(to);
-  for (const client_status& each : of) write.number(each.id).number(each.at);
+  for (const client_status& each : of) write_flat(to, each);
 }
 
 std::optional<std::vector<client_status>> decode_clients(bytes_view bytes) {
   field_reader from(bytes);
   std::vector<client_status> found;
-  while (from.good() && from.left() != 0) {
-    client_status& each = found.emplace_back();
-    each.id = from.number<std::uint64_t>();
-    each.at = from.number<std::uint64_t>();
-  }
+  while (from.good() && from.left() != 0) read_flat(from, found.emplace_back());
   return if_complete(from, std::move(found));
 }
 
@@ -158,7 +105,7 @@ std::optional<std::vector<event>> decode_events(bytes_view item) {
     } else if (kind == event_kind::truncated) {
       found.emplace_back(truncated{from.number<std::uint64_t>()});
     } else if (kind == event_kind::status) {
-      found.emplace_back(read_status(from));
+      read_flat(from, std::get<node_status>(found.emplace_back(node_status())));
     } else {
       return std::nullopt;
     }

@@ -46,7 +46,7 @@ inline constexpr const char* client_purpose = "chat";
 /// The same service for short requests. It is available even when the node has reached its client limit.
 inline constexpr const char* question_purpose = "question";
 
-/// With --election raft, a node also serves the method of members/exchange.hpp.
+/// With --election raft, a node also serves the method of kit/members/exchange.hpp.
 enum method : std::uint32_t {
   status_method = 1,
   submit_method,

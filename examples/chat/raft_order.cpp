@@ -3,9 +3,9 @@
 #include "chat/order.hpp"
 #include "chat/protocol.hpp"
 
-#include "common/logging.hpp"
-#include "common/output.hpp"
-#include "members/registrar.hpp"
+#include "kit/logging.hpp"
+#include "kit/members/registrar.hpp"
+#include "kit/output.hpp"
 
 #include <lockstep/async/gate.hpp>
 #include <lockstep/async/task_group.hpp>

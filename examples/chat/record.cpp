@@ -1,6 +1,6 @@
 #include "chat/record.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <lockstep/base/checksum.hpp>
 #include <lockstep/log/codec.hpp>

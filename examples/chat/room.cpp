@@ -2,8 +2,8 @@
 
 #include "chat/text.hpp"
 
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/output.hpp"
 
 #include <lockstep/async/task_group.hpp>
 

@@ -1,6 +1,6 @@
 #include "chat/screen.hpp"
 
-#include "common/terminal.hpp"
+#include "kit/terminal.hpp"
 
 #include <algorithm>
 #include <climits>

@@ -1,6 +1,6 @@
 #include "chat/text.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <algorithm>
 #include <utility>

@@ -1,9 +1,9 @@
 // cityhall client: one request, or the load generator's many.
 #include "cityhall/commands.hpp"
 #include "cityhall/positions.hpp"
-#include "common/converse.hpp"
-#include "common/value_argument.hpp"
-#include "load/bench.hpp"
+#include "kit/converse.hpp"
+#include "kit/load/bench.hpp"
+#include "kit/value_argument.hpp"
 
 #include <fmt/format.h>
 

@@ -2,9 +2,9 @@
 #pragma once
 
 #include "cityhall/protocol.hpp"
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
-#include "load/options.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/load/options.hpp"
+#include "kit/output.hpp"
 
 #include <lockstep/base/address.hpp>
 #include <lockstep/env/env.hpp>

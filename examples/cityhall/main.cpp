@@ -1,10 +1,10 @@
 // cityhall: a key-value store that ships its log. This file has the flags; node.hpp assembles a node.
 #include "cityhall/commands.hpp"
 #include "cityhall/positions.hpp"
-#include "common/encryption.hpp"
-#include "common/value_argument.hpp"
-#include "load/flags.hpp"
-#include "monitoring/http_server.hpp"
+#include "kit/encryption.hpp"
+#include "kit/http/http_server.hpp"
+#include "kit/load/flags.hpp"
+#include "kit/value_argument.hpp"
 
 namespace lockstep::cityhall {
 
@@ -16,10 +16,7 @@ void add_server_options(CLI::App& to, node_command& options) {
   add_path(to, "--data-dir", options.data_dir, "Directory of log and snapshot; created when missing");
   add_host(to, "--host", options.host, "Address to listen on");
   add_port(to, "--http", options.http, probes_help);
-  add_choice<sync_policy>(
-      to, "--sync", options.sync,
-      {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
-      "When a change is synced: before it is answered, within 100 ms, or never");
+  add_sync(to, options.sync);
   add_option(to, "--snapshot-every", options.snapshot_every,
              "Records after which a snapshot is written, also earlier when the log grows large; 0: never")
       ->capture_default_str();

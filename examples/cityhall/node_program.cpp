@@ -2,10 +2,10 @@
 #include "cityhall/commands.hpp"
 #include "cityhall/node.hpp"
 #include "cityhall/status.hpp"
-#include "common/logging.hpp"
-#include "common/progress.hpp"
-#include "common/run.hpp"
-#include "monitoring/http_server.hpp"
+#include "kit/http/http_server.hpp"
+#include "kit/logging.hpp"
+#include "kit/progress.hpp"
+#include "kit/run.hpp"
 
 #include <asio/ip/host_name.hpp>
 
@@ -19,10 +19,7 @@ using logger = std::shared_ptr<spdlog::logger>;
 
 std::optional<real::acceptor> listen(env& on, const std::string& host, std::optional<std::uint16_t> port) {
   if (!port) return std::nullopt;
-  std::error_code ec;
-  real::acceptor acceptor = on.listen(address(host, *port), ec);
-  if (ec) throw cannot_listen(address(host, *port).to_string(), ec);
-  return acceptor;
+  return listen_on(on, address(host, *port));
 }
 
 node_settings settings_of(env& on, const node_command& command) {
@@ -140,10 +137,7 @@ awaitable<void> serve_node(env& on, stop_signal& signal, const node_command& com
   };
   note.write();
   if (!command.leaders.empty()) log->info("replica {} follows {}", command.id, self.replication().leader_address());
-  std::unique_ptr<http_server> http;
-  if (command.http)
-    http = std::make_unique<http_server>(on, probes_of(self, command.data_dir), address(command.host, *command.http));
-  print_ready(with_http(ports, http.get()), data);
+  const auto http = announce_ready(on, ports, data, probes_of(self, command.data_dir), command.host, command.http);
 
   first_failure failure;
   const std::function<awaitable<void>()> close = [&self] { return self.close(); };

@@ -1,4 +1,4 @@
-// The client protocol: method numbers, requests and replies, in the encoding of common/flat.hpp. Pure.
+// The client protocol: method numbers, requests and replies, in the encoding of kit/flat.hpp. Pure.
 #pragma once
 
 #include "cityhall/kv_state.hpp"

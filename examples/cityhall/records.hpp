@@ -13,7 +13,7 @@
 // the code that word always means a file of the log.
 #pragma once
 
-#include "common/flat.hpp"
+#include "kit/flat.hpp"
 
 #include <cassert>
 #include <cstdint>

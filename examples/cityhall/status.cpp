@@ -1,6 +1,6 @@
 #include "cityhall/status.hpp"
 
-#include "common/logging.hpp"
+#include "kit/logging.hpp"
 
 #include <lockstep/async/task_group.hpp>
 #include <lockstep/env/sleep.hpp>

@@ -7,7 +7,7 @@
 #include "cityhall/idle_watches.hpp"
 #include "cityhall/lineage.hpp"
 #include "cityhall/snapshot.hpp"
-#include "common/environment.hpp"
+#include "kit/environment.hpp"
 
 #include <lockstep/base/map_view.hpp>
 #include <lockstep/shipping/node.hpp>

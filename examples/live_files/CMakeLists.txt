@@ -1,14 +1,15 @@
-# What runs in live_node and in the simulator.
-add_library(
-  live_files STATIC
-  backups.cpp content_hash.cpp download.cpp folder_renames.cpp history.cpp ignore.cpp inbox.cpp machine.cpp moment.cpp
-  old_versions.cpp outbox.cpp placing.cpp posix_folder.cpp proposer.cpp reading.cpp recent_contents.cpp replica.cpp
-  restore.cpp scanner.cpp seen.cpp store.cpp transfers.cpp tree.cpp)
+# What needs no environment.
+add_library(live_files STATIC content_hash.cpp history.cpp ignore.cpp machine.cpp moment.cpp placing.cpp posix_folder.cpp
+                              proposer.cpp reading.cpp recent_contents.cpp seen.cpp store.cpp tree.cpp)
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 
-add_executable(live_node directories.cpp live_node.cpp node.cpp promotion.cpp status.cpp watcher.cpp)
-target_link_libraries(live_node PRIVATE live_files lockstep_examples_members raft_replication)
+# What is compiled for real::env, and again for the simulator.
+set(replica backups.cpp download.cpp folder_renames.cpp host.cpp inbox.cpp methods.cpp old_versions.cpp outbox.cpp
+            replica.cpp restore.cpp scanner.cpp seen_journal.cpp transfers.cpp)
+
+add_executable(live_node ${replica} directories.cpp live_node.cpp node.cpp promotion.cpp status.cpp watcher.cpp)
+target_link_libraries(live_node PRIVATE live_files lockstep_examples_members)
 lockstep_add_page(live_node)
 lockstep_join_files(live_node)
 
@@ -16,7 +17,8 @@ add_executable(live_ctl ctl_copy.cpp ctl_history.cpp ctl_status.cpp live_ctl.cpp
 target_link_libraries(live_ctl PRIVATE live_files lockstep_examples_members)
 lockstep_join_files(live_ctl)
 
-add_executable(simulated_files simulation/memory_disk.cpp simulation/simulated_files.cpp)
+add_executable(simulated_files ${replica} simulation/memory_disk.cpp simulation/simulated_files.cpp)
+target_compile_definitions(simulated_files PRIVATE LOCKSTEP_SIMULATED)
 target_link_libraries(simulated_files PRIVATE live_files lockstep_compiled_sim_raft)
 lockstep_optimize_for_tests(simulated_files)
 lockstep_join_files(simulated_files)

@@ -90,7 +90,7 @@ awaitable<backups::listing> backups::list_all() {
   listing found;
   std::vector<std::string> left{""};
   for (std::size_t count = 1; !left.empty(); ++count) {
-    if (count % 500 == 0) co_await of_.on.yield();
+    if (count % 500 == 0) co_await let_others_run();
     const std::string path = std::move(left.back());
     left.pop_back();
     try {

@@ -1,8 +1,8 @@
 // The commands of live_ctl.
 #pragma once
 
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/output.hpp"
 #include "live_files/moment.hpp"
 #include "live_files/protocol.hpp"
 

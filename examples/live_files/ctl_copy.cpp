@@ -1,5 +1,5 @@
 // live_ctl restore --to: copies an earlier state to a directory of this machine.
-#include "common/data_directory.hpp"
+#include "kit/data_directory.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/ctl.hpp"
 #include "live_files/posix_folder.hpp"

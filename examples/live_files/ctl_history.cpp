@@ -1,5 +1,5 @@
 // live_ctl history and restore.
-#include "common/values.hpp"
+#include "kit/values.hpp"
 #include "live_files/ctl.hpp"
 #include "live_files/event_text.hpp"
 

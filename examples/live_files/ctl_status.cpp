@@ -1,6 +1,6 @@
 // live_ctl status, verify and wait.
-#include "common/progress.hpp"
-#include "common/values.hpp"
+#include "kit/progress.hpp"
+#include "kit/values.hpp"
 #include "live_files/ctl.hpp"
 
 #include <lockstep/env/sleep.hpp>

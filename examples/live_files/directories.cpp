@@ -1,8 +1,8 @@
 #include "live_files/directories.hpp"
 
-#include "common/data_directory.hpp"
-#include "common/exit_codes.hpp"
-#include "common/unique_fd.hpp"
+#include "kit/data_directory.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/unique_fd.hpp"
 #include "live_files/ignore.hpp"
 
 #include <lockstep/raft/hard_state_file.hpp>

@@ -1,6 +1,6 @@
 #include "live_files/download.hpp"
 
-#include "common/values.hpp"
+#include "kit/values.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/reading.hpp"
 
@@ -54,7 +54,7 @@ awaitable<bool> download::attempt(source from) {
   check_room();
   content_hasher hasher;
   std::array<block, 4> blocks;
-  task_group syncing(of_.on.executor());
+  task_group syncing(of_.on.in.get_executor());
   std::uint64_t unsynced = 0;
   for (done_ = 0; done_ < wanted_.size;) {
     const std::uint64_t left = (wanted_.size - done_ + block_bytes - 1) / block_bytes;
@@ -112,7 +112,7 @@ void download::need_room(std::uint64_t bytes) const {
 
 /// Gets the blocks from done() on. An unavailable block is left short.
 awaitable<void> download::fill(const source& from, std::span<block> blocks) {
-  task_group receiving(of_.on.executor());
+  task_group receiving(of_.on.in.get_executor());
   std::vector<block*> missing;
   std::uint64_t offset = done_;
   for (block& each : blocks) {
@@ -124,7 +124,7 @@ awaitable<void> download::fill(const source& from, std::span<block> blocks) {
       missing.push_back(&each);
     }
   }
-  co_await of_.on.yield();
+  co_await let_others_run();
   for (block* const each : missing) receiving.spawn(receive(from.peer, *each));
   co_await receiving.join_passing_cancellation();
 }

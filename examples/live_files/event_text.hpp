@@ -1,7 +1,7 @@
 // An event of the history as live_ctl and the page show it.
 #pragma once
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 #include "live_files/history.hpp"
 
 namespace lockstep::live_files {

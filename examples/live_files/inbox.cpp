@@ -9,8 +9,7 @@ using namespace std::chrono_literals;
 
 constexpr std::size_t placed_at_once = 512;
 
-inbox::inbox(workspace& of, transfers& contents)
-    : of_(of), transfers_(contents), renames_(of), path_due_(of.on.make_bell()) {
+inbox::inbox(workspace& of, transfers& contents) : of_(of), transfers_(contents), renames_(of), path_due_(of.on) {
   transfers_.on_end = std::bind_front(&inbox::end_of_transfer, this);
   of_.files.is_placed = [this](index_t version, const content_hash& hash) {
     return version <= of_.known.upto() && of_.open_known(hash);
@@ -28,13 +27,13 @@ inbox::inbox(workspace& of, transfers& contents)
 
 void inbox::add(const std::string& path) {
   late_.erase(path);
-  if (due_.insert(path).second) path_due_->ring();
+  if (due_.insert(path).second) path_due_.ring();
 }
 
 void inbox::try_later(const std::string& path, const std::string& why, duration wait) {
   late_[path] = of_.on.now() + wait;
   skipped_[path] = why;
-  path_due_->ring();
+  path_due_.ring();
 }
 
 /// @return when the next one is due.
@@ -66,14 +65,14 @@ awaitable<void> inbox::run() {
     const time_point next_rename = renames_.settle();
     const time_point next = std::min(next_rename, wake_late());
     if (due_.empty() && to_remove_.empty()) {
-      co_await path_due_->wait(next);
+      co_await path_due_.wait(next);
       continue;
     }
     if (to_remove_.empty()) removed_at = of_.on.now();
     co_await place_some();
     if (std::exchange(has_renamed_, false)) removed_at = of_.on.now();  // the rest of that tree must not be removed
     if (due_.empty() || of_.on.now() > removed_at + 5s) remove_some();
-    co_await of_.on.yield();
+    co_await let_others_run();
   }
 }
 

@@ -55,7 +55,7 @@ class inbox {
   workspace& of_;
   transfers& transfers_;
   folder_renames renames_;
-  const std::unique_ptr<bell> path_due_;
+  bell path_due_;
   std::set<std::string> due_;
   std::set<std::string> to_remove_;  // handled after due_, which may reuse their files for renames
   bool has_renamed_ = false;

@@ -1,10 +1,10 @@
 // live_ctl: shows what live_nodes do, waits until their folders are equal, brings back old versions, and changes
 // the members.
-#include "common/cli.hpp"
-#include "common/converse.hpp"
-#include "common/encryption.hpp"
+#include "kit/cli.hpp"
+#include "kit/converse.hpp"
+#include "kit/encryption.hpp"
+#include "kit/members/commands.hpp"
 #include "live_files/ctl.hpp"
-#include "members/commands.hpp"
 
 #include <filesystem>
 

@@ -1,13 +1,12 @@
 // live_node: keeps a folder equal to those of the other nodes. Files may be edited on any of them.
-#include "common/cli.hpp"
-#include "common/encryption.hpp"
-#include "common/logging.hpp"
-#include "common/ready.hpp"
-#include "common/run_member.hpp"
-#include "common/text_input.hpp"
+#include "kit/encryption.hpp"
+#include "kit/logging.hpp"
+#include "kit/member_flags.hpp"
+#include "kit/ready.hpp"
+#include "kit/run_member.hpp"
+#include "kit/text_input.hpp"
 #include "live_files/directories.hpp"
 #include "live_files/node.hpp"
-#include "raft_replication/topology.hpp"
 
 #include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
@@ -22,9 +21,7 @@ namespace {
 
 struct node_command {
   live_files::node_options node;
-  std::optional<address> listen;
-  std::vector<std::string> peers;
-  bool join = false;
+  member_flags member;
   std::optional<std::uint16_t> http;
   std::string ignore_file;
   std::vector<std::string> patterns;
@@ -34,13 +31,6 @@ void read_patterns(const std::string& path, live_files::ignore_rules& into) try 
   into.add_lines(read_text(path));
 } catch (const std::exception& error) {
   throw usage_error(std::string("--ignore-from: ") + error.what());
-}
-
-/// @throws std::invalid_argument.
-void check_founders(const live_files::node_options& with) {
-  if (with.peers.empty()) throw usage_error("--peer is required: all nodes of the group, this one too; or --join");
-  const bool founds = !std::filesystem::exists(with.state + "/raft/log");
-  raft_replication::check_peers(with.peers, with.id, with.listen, founds);
 }
 
 /// Follows links. The paths need not exist.
@@ -55,10 +45,10 @@ bool is_inside(const std::string& path, const std::string& top) {
 
 void check(node_command& command) {
   live_files::node_options& with = command.node;
-  if (with.id == 0) throw usage_error("--id is required");
-  if (!command.listen) throw usage_error("--listen is required");
+  command.member.require_identity();
   if (with.folder.empty()) throw usage_error("--folder is required");
-  with.listen = *command.listen;
+  with.id = command.member.id;
+  with.listen = command.member.listen.value();
   std::filesystem::path folder = std::filesystem::absolute(with.folder).lexically_normal();
   if (!folder.has_filename()) folder = folder.parent_path();  // it was given with a slash at its end
   if (with.state.empty()) with.state = (folder.parent_path() / ".replication" / folder.filename()).string();
@@ -66,15 +56,10 @@ void check(node_command& command) {
   if (!command.ignore_file.empty()) read_patterns(command.ignore_file, with.ignored);
   try {
     for (const std::string& each : command.patterns) with.ignored.add(each);
-    with.peers = raft_replication::parse_peers(command.peers);
-    if (command.join) {
-      with.peers.clear();
-    } else {
-      check_founders(with);
-    }
   } catch (const std::invalid_argument& error) {
     throw usage_error(error.what());
   }
+  with.peers = command.member.founders(with.state + "/raft/log");
 }
 
 awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& command) {
@@ -87,14 +72,8 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const node_command& c
   options.store = live_files::open_store_directory(options.folder, options.state);
   if (live_files::is_mount_point(options.folder)) options.ignored.add("/lost+found/");
   const std::unique_ptr<node> self = co_await node::open(env, options, log);
-  std::optional<http_server> http;
-  if (command.http) {
-    const address monitoring(options.listen.host, *command.http);
-    http.emplace(env, self->monitor(), monitoring);
-    print_ready({{"node", options.listen}, {"http", http->local_address()}}, users);
-  } else {
-    print_ready({{"node", options.listen}}, users);
-  }
+  const auto http =
+      announce_ready(env, {{"node", options.listen}}, users, self->monitor(), options.listen.host, command.http);
   first_failure failure;
   co_await failure.of(signal.serve(*self));
   if (http) co_await failure.of(http->close());
@@ -121,14 +100,7 @@ int main(int argc, char** argv) {
   add_tls_flags(p);
   CLI::App& root = p.root();
   live_files::node_options& with = command.node;
-  add_option(root, "--id", with.id, "This node's number")->check(CLI::Range(std::uint64_t{1}, UINT64_MAX));
-  add_parsed(root, "--listen", command.listen, raft_replication::parse_member_address, "HOST:PORT",
-             "Where the other nodes and live_ctl find this one; the host may be 0.0.0.0");
-  add_option(root, "--peer", command.peers, "All nodes of a new group, this one too; may be given more than once")
-      ->type_name("ID=HOST:PORT[,...]")
-      ->expected(1)
-      ->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
-  add_flag(root, "--join", command.join, "Wait to be added to an existing group; --peer is not used");
+  command.member.add_to(root);
   add_path(root, "--folder", with.folder, "The folder; created when missing");
   add_path(root, "--state", with.state, "The node's own data directory, outside of the folder")
       ->default_str("FOLDER/../.replication/NAME");
@@ -138,8 +110,6 @@ int main(int argc, char** argv) {
   add_size(root, "--history", with.history_bytes, "Disk space for old versions");
   add_port(root, "--http", command.http, "Serve a live page, /metrics, /status, /healthz and /readyz on this port");
   add_option(root, "--cluster", with.cluster, "Name of the group; others are refused")->capture_default_str();
-  add_choice(root, "--sync", with.sync,
-             {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
-             "When an edit counts as durable: always (synced), interval (within 100 ms), never");
+  add_sync(root, with.sync);
   return p.run(argc, argv);
 }

@@ -1,6 +1,6 @@
 #include "live_files/moment.hpp"
 
-#include "common/values.hpp"
+#include "kit/values.hpp"
 
 #include <array>
 #include <chrono>

@@ -1,8 +1,9 @@
 #include "live_files/node.hpp"
 
-#include "common/exit_codes.hpp"
-#include "common/logging.hpp"
-#include "common/output.hpp"
+#include "kit/logging.hpp"
+#include "kit/output.hpp"
+
+#include <lockstep/async/first_failure.hpp>
 
 namespace lockstep::live_files {
 
@@ -15,13 +16,13 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
       users_(open_posix_folder(options_.folder, syncing_)),
       store_(open_posix_folder(options_.store, syncing_)),
       self_(env, options_, *users_, *store_),
-      watcher_(env.get_executor(), options_.folder, self_.files().space().look_at,
+      watcher_(env.get_executor(), options_.folder, self_.space().look_at,
                [this] {
                  log_->warn("the system dropped events: looking at everything again");
-                 self_.files().look_at_everything();
+                 self_.look_at_everything();
                }),
       looking_(env.get_executor()) {
-  workspace& space = self_.files().space();
+  workspace& space = self_.space();
   space.watch = std::bind_front(&watcher::add, &watcher_);
   space.on_refill = [this](const std::string& why) {
     log_->warn("{} is {}: no file counts as deleted; missing files are restored", options_.folder, why);
@@ -33,9 +34,7 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
 }
 
 awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options, std::shared_ptr<spdlog::logger> log) {
-  std::error_code refused;
-  real::acceptor acceptor = env.listen(options.listen, refused);
-  if (refused) throw examples::cannot_listen(options.listen.to_string(), refused);
+  real::acceptor acceptor = examples::listen_on(env, options.listen);
   options.syncs = options.sync == sync_policy::always;
   std::unique_ptr<node> made(new node(env, options, log));
 
@@ -60,7 +59,7 @@ void node::serve_members() {
   registrar_.emplace(env_, self_.member().node(), members::service_name{options_.cluster, raft::client_purpose}, log_);
   registrar_->why_not_promote = std::bind_front(&node::why_not_promote, this);
   registrar_->serve_on(self_.member().service());
-  self_.is_removed = [this] { return registrar_->is_removed(); };
+  self_.space().on.is_removed = [this] { return registrar_->is_removed(); };
 }
 
 awaitable<void> node::run() {
@@ -95,7 +94,7 @@ awaitable<void> node::log_leaders() {
 
 void node::log_conflicts() {
   constexpr std::size_t most_lines = 20;
-  const std::set<std::string>& now = self_.files().space().files.all().conflicts();
+  const std::set<std::string>& now = self_.space().files.all().conflicts();
   if (now == logged_conflicts_) return;
   std::size_t lines = 0;
   for (const std::string& path : now) {
@@ -119,9 +118,9 @@ awaitable<void> node::keep_looking() {
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);
     log_conflicts();
     // A poll that is still running is not started over.
-    const bool polls = watcher_.is_incomplete() && self_.files().to_send() < most_edits;
+    const bool polls = watcher_.is_incomplete() && self_.to_send() < most_edits;
     const sweep why = polls || is_news ? sweep::missed_hints : sweep::routine;
-    if (users_->is_there() && (why != sweep::routine || seconds % 60 == 0)) self_.files().look_at_everything(why);
+    if (users_->is_there() && (why != sweep::routine || seconds % 60 == 0)) self_.look_at_everything(why);
   }
 }
 

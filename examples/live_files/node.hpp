@@ -1,11 +1,11 @@
 // node: a replica on a real folder, with inotify and a server.
 #pragma once
 
-#include "live_files/hosted_replica.hpp"
+#include "kit/http/http_server.hpp"
+#include "kit/members/registrar.hpp"
 #include "live_files/posix_folder.hpp"
+#include "live_files/replica.hpp"
 #include "live_files/watcher.hpp"
-#include "members/registrar.hpp"
-#include "monitoring/http_server.hpp"
 
 #include <spdlog/spdlog.h>
 
@@ -67,7 +67,7 @@ class node {
   asio::thread_pool syncing_{6};
   const std::unique_ptr<folder> users_;
   const std::unique_ptr<folder> store_;
-  hosted_replica<real::env> self_;
+  replica self_;
   watcher watcher_;
   std::optional<members::registrar> registrar_;  // set by open()
   std::unique_ptr<server> server_;

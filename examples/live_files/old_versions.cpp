@@ -60,7 +60,7 @@ std::vector<old_versions::prefix> old_versions::likely_prefixes() {
 awaitable<void> old_versions::drop_if_prefix(prefix one) {
   const file_ptr longer = of_.contents.open(one.longer);
   if (!longer) co_return;
-  const std::optional<file_digest> start = co_await digest_of(of_.on, longer, one.size);
+  const std::optional<file_digest> start = co_await digest_of(longer, one.size);
   if (!start || start->hash != one.hash) {
     rewritten_.insert(one.hash);
     co_return;

@@ -121,7 +121,7 @@ awaitable<bool> outbox::prepare_large(finding& found) {
   std::optional<file_digest> read;
   if (file) {
     found.disk = file->look();
-    read = co_await digest_of(of_.on, file, found.disk->size);
+    read = co_await digest_of(file, found.disk->size);
     // The scanner has not let a small file rest. Without its ctime, the next comparison reads it.
     if (found.disk->size <= largest_inside) found.disk->changed_ns = 0;
   }

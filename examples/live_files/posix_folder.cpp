@@ -1,6 +1,6 @@
 #include "live_files/posix_folder.hpp"
 
-#include "common/unique_fd.hpp"
+#include "kit/unique_fd.hpp"
 
 #include <algorithm>
 #include <array>

@@ -1,6 +1,6 @@
 // A learner gets a vote only when it has the files' contents. The log alone does not hold them, so promoting nodes and
 // removing the old ones could otherwise lose files.
-#include "common/output.hpp"
+#include "kit/output.hpp"
 #include "live_files/node.hpp"
 
 #include <lockstep/env/sleep.hpp>

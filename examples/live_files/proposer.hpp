@@ -1,16 +1,24 @@
 // proposer: commits this node's changes, and dates them by its calendar when log time has strayed from it.
 #pragma once
 
-#include "live_files/host.hpp"
 #include "live_files/machine.hpp"
+
+#include <lockstep/env/env.hpp>
 
 namespace lockstep::live_files {
 
 /// Thread safety: none.
 class proposer {
  public:
-  /// @param on, files  outlive it.
-  proposer(host& on, const machine& files) : on_(on), files_(files) {}
+  /// The functions of `host` that it calls.
+  struct link {
+    std::function<time_point()> now;
+    std::function<wall_time()> wall_now;
+    std::function<awaitable<byte_buffer>(bytes_view)> commit;
+  };
+
+  /// @param files  outlives it.
+  proposer(const machine& files, link on) : on_(std::move(on)), files_(files) {}
 
   /// @return a verdict for each edit, when this node has applied them.
   awaitable<std::vector<verdict>> commit(change& made);
@@ -25,7 +33,7 @@ class proposer {
   /// How far log time is ahead of the calendar; 0 if that is too little to matter, or unknown.
   [[nodiscard]] duration clock_error() const;
 
-  host& on_;
+  const link on_;
   const machine& files_;
   std::optional<reading> last_;
 };

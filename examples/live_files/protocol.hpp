@@ -1,4 +1,4 @@
-// The rpc methods of a node, beside those of raft/group_calls.hpp and members/exchange.hpp. Structs are written as
+// The rpc methods of a node, beside those of raft/group_calls.hpp and kit/members/exchange.hpp. Structs are written as
 // values (base/values.hpp).
 #pragma once
 

@@ -41,7 +41,7 @@ std::uint64_t sum_of_block(bytes_view block) {
   return is_zeros(block) ? 0 : std::max<std::uint64_t>(hash_of(block).low, 1);
 }
 
-awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::uint64_t size) {
+awaitable<std::optional<file_digest>> digest_of(file_ptr file, std::uint64_t size) {
   content_hasher hasher;
   std::optional<file_digest> result(std::in_place);
   std::vector<std::byte> bytes(std::min<std::uint64_t>(block_bytes, size));
@@ -50,13 +50,13 @@ awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::ui
     if (file->read(at, block) != block.size()) co_return std::nullopt;
     hasher.add(block);
     result->sums.push_back(sum_of_block(block));
-    co_await on.yield();
+    co_await let_others_run();
   }
   result->hash = hasher.result();
   co_return result;
 }
 
-awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ignored) {
+awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored) {
   folder_sum sum;
   content_hasher all;
   std::vector<std::string> left;
@@ -76,7 +76,7 @@ awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ign
       if (is->kind == item_kind::folder) descend(path);
       if (is->kind == item_kind::link) one.target = of.target_of(path);
       if (const file_ptr file = is->kind == item_kind::file ? of.open(path) : nullptr) {
-        const std::optional<file_digest> read = co_await digest_of(on, file, is->size);
+        const std::optional<file_digest> read = co_await digest_of(file, is->size);
         if (read) one.hash = read->hash;
       }
       all.add(encoded(path).view());

@@ -2,11 +2,18 @@
 #pragma once
 
 #include "live_files/folder.hpp"
-#include "live_files/host.hpp"
 #include "live_files/ignore.hpp"
 #include "live_files/protocol.hpp"
 
+#include <lockstep/async/asio_compat.hpp>
+#include <lockstep/env/env.hpp>
+
 namespace lockstep::live_files {
+
+inline awaitable<void> let_others_run() {
+  const auto executor = co_await this_coro::executor;
+  co_await asio::post(executor, use_awaitable);
+}
 
 /// Leaves the hash and the target empty.
 item item_of(const stamp& disk);
@@ -27,7 +34,7 @@ struct file_digest {
   block_sums sums;
 };
 /// Hashes the first `size` bytes. @return nothing if the file is shorter.
-awaitable<std::optional<file_digest>> digest_of(host& on, file_ptr file, std::uint64_t size);
+awaitable<std::optional<file_digest>> digest_of(file_ptr file, std::uint64_t size);
 
 /// One number for a folder: equal when names, contents, permissions and times are. Skipped paths do not count.
 struct folder_sum {
@@ -36,6 +43,6 @@ struct folder_sum {
   std::uint64_t unread = 0;  ///< paths that this process may not read
   std::string first_unread;
 };
-awaitable<folder_sum> sum_up(host& on, const folder& of, const ignore_rules& ignored);
+awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored);
 
 }  // namespace lockstep::live_files

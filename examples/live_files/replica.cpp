@@ -1,26 +1,39 @@
+// Assembles a node of live files: the tree as the state of a Raft member, an outbox that proposes the folder's edits,
+// and an inbox that places the group's.
 #include "live_files/replica.hpp"
 
-#include "live_files/restore.hpp"
+#include <lockstep/async/first_failure.hpp>
 
 namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
 
-replica::replica(host& on, replica_options options, folder& users, folder& state)
-    : space_(on, std::move(options), users, state),
+replica::replica(env& in, replica_options options, folder& users, folder& state)
+    : space_(in, std::move(options), users, state),
       transfers_(space_),
       restored_(space_),
       scanner_(space_, restored_),
       out_(space_, scanner_, transfers_),
       in_(space_, transfers_),
       old_(space_, transfers_),
-      pause_(on.make_bell()) {
+      journal_(space_.known) {
   space_.look_at = std::bind_front(&scanner::add, &scanner_);
   space_.put_in_place = std::bind_front(&inbox::add, &in_);
-  space_.known.applied = [&on] { return on.applied(); };
+  space_.known.applied = [this] { return space_.on.applied(); };
 }
 
-awaitable<void> replica::begin() {
+awaitable<void> replica::open(raft::node_options joining, std::string journal_directory) {
+  joining.core.id = space_.options.id;
+  joining.core.election_timeout = 500ms;
+  joining.core.heartbeat_interval = 50ms;
+  joining.log_time_follows_calendar = true;  // the history shows it
+  space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files);
+  for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
+                            preview_method, listing_method, keep_method}) {
+    member().service().on(
+        each, [this, each](const rpc_request& in, rpc_reply& out) { return answer(each, in.arguments, out.body()); });
+  }
+  co_await journal_.open(space_.on.in, journal_directory);
   co_await restored_.check_folder();
   // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
   std::vector<std::string> ignored;
@@ -40,8 +53,19 @@ void replica::look_at_everything(sweep why) {
 }
 
 awaitable<void> replica::run() {
+  task_group running(space_.on.in.get_executor());
+  running.spawn(member().run());
+  running.spawn(run_parts());
+  co_await running.join_passing_cancellation();
+}
+
+awaitable<void> replica::run_parts() {
   space_.tasks.spawn(start());
-  co_await space_.tasks.join_passing_cancellation();
+  try {
+    co_await space_.tasks.join_passing_cancellation();
+  } catch (const std::system_error& error) {
+    if (error.code() != errc::closed) throw;  // then the member's run() has the cause, such as raft::refill_begun
+  }
 }
 
 awaitable<void> replica::start() {
@@ -60,6 +84,15 @@ awaitable<void> replica::start() {
 }
 
 awaitable<void> replica::close() {
+  first_failure failure;
+  co_await failure.of(close_parts());
+  (void)co_await member().node().hand_over(1s);
+  co_await failure.of(member().close());
+  co_await failure.of(journal_.close());
+  failure.rethrow();
+}
+
+awaitable<void> replica::close_parts() {
   space_.tasks.cancel();
   co_await space_.tasks.join();
   if (space_.options.syncs) co_await space_.known.checkpoint(space_.users);
@@ -68,11 +101,11 @@ awaitable<void> replica::close() {
 
 awaitable<void> replica::keep_house() {
   for (std::uint64_t seconds = 1;; ++seconds) {
-    co_await pause_->wait(space_.on.now() + 1s);
+    co_await sleep_for(space_.on.in, 1s);
     try {
       co_await old_.tidy();
       (void)space_.contents.flush();
-      co_await space_.on.compact_journal();
+      co_await journal_.compact();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
       if (seconds % 30 != 0) continue;
       co_await space_.known.checkpoint(space_.users);
@@ -83,56 +116,10 @@ awaitable<void> replica::keep_house() {
   }
 }
 
-missing_files replica::missing_up_to(index_t index) const {
-  missing_files found;
-  found.has_applied = space_.on.applied() >= index;
-  if (!found.has_applied) return found;
-  for (const auto& [path, each] : space_.files.all().all()) {
-    if (each.kind != item_kind::file || each.version > index || space_.ignores(path, each.kind)) continue;
-    if (!space_.known.files_with(each.hash).empty() || space_.contents.has_fresh(each.hash)) continue;
-    if (++found.count == 1) found.first = path;
-  }
-  return found;
-}
-
 std::map<std::string, std::string> replica::skipped() const {
   std::map<std::string, std::string> all = scanner_.skipped();
   all.insert(in_.skipped().begin(), in_.skipped().end());
   return all;
-}
-
-awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer& result) {
-  if (asked == content_method) {
-    transfers_.read_block(decoded<content_request>(arguments), result);
-  } else if (asked == sums_method) {
-    const auto request = decoded<content_request>(arguments);
-    const block_sums sums = co_await transfers_.read_sums(request);
-    write_value(result, sums);
-  } else if (asked == hold_method || asked == keep_method) {
-    const auto wanted = decoded<wanted_content>(arguments);
-    const hold_answer held = co_await transfers_.hold(wanted, space_.on.now() + 1s);
-    if (held.is_held && asked == keep_method) space_.contents.retain_synced(wanted.hash);
-    write_value(result, held);
-  } else if (asked == lacks_method) {
-    write_value(result, missing_up_to(decoded<index_t>(arguments)));
-  } else if (asked == history_method) {
-    const auto request = decoded<history_request>(arguments);
-    write_value(result, space_.files.past().newest(request.path, request.limit));
-  } else if (asked == restore_method) {
-    const auto request = decoded<restore_request>(arguments);
-    co_await space_.on.catch_up(0);
-    const restore_result done = co_await restore(space_, transfers_, request);
-    write_value(result, done);
-  } else if (asked == preview_method) {
-    const auto request = decoded<restore_request>(arguments);
-    co_await space_.on.catch_up(0);
-    const restore_preview plan = co_await preview_restore(space_, transfers_, request);
-    write_value(result, plan);
-  } else if (asked == listing_method) {
-    const auto request = decoded<listing_request>(arguments);
-    co_await space_.on.catch_up(0);
-    write_value(result, list_earlier(space_, request));
-  }
 }
 
 }  // namespace lockstep::live_files

@@ -1,30 +1,31 @@
-// replica: keeps one folder equal to the group's tree, on any host and any kind of folder.
+// replica: keeps one folder equal to the group's tree, in any environment and on any kind of folder.
 #pragma once
 
 #include "live_files/inbox.hpp"
 #include "live_files/old_versions.hpp"
 #include "live_files/outbox.hpp"
+#include "live_files/seen_journal.hpp"
 
 namespace lockstep::live_files {
 
 /// Thread safety: none.
 class replica {
  public:
-  /// @param on, users, state  outlive it. Both folders are on one file system.
-  replica(host& on, replica_options options, folder& users, folder& state);
+  /// @param in, users, state  outlive it. Both folders are on one file system.
+  replica(env& in, replica_options options, folder& users, folder& state);
 
-  /// Call it after the journal of `seen` is loaded.
-  awaitable<void> begin();
+  /// Call it once, before anything else. @throws system_error.
+  awaitable<void> open(raft::node_options joining, std::string journal_directory);
   /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
+  /// Call it before the server is closed.
   awaitable<void> close();
 
   /// Rescans the whole folder.
   void look_at_everything(sweep why = sweep::missed_hints);
-  /// Serves a method of protocol.hpp, except status and verify. @throws system_error.
-  awaitable<void> answer(method asked, bytes_view arguments, byte_buffer& result);
 
   [[nodiscard]] workspace& space() noexcept { return space_; }
+  [[nodiscard]] raft::basic_member<env, machine>& member() noexcept { return *space_.on.member; }
   [[nodiscard]] const inbox& incoming() const noexcept { return in_; }
   [[nodiscard]] const transfers& contents() const noexcept { return transfers_; }
   /// Paths that are to be compared, or whose edits are on their way.
@@ -33,8 +34,12 @@ class replica {
   [[nodiscard]] std::map<std::string, std::string> skipped() const;
 
  private:
+  awaitable<void> run_parts();
+  awaitable<void> close_parts();
   awaitable<void> start();
   awaitable<void> keep_house();
+  /// Serves a method of protocol.hpp, except status and verify.
+  awaitable<void> answer(method asked, bytes_view arguments, byte_buffer& result);
   [[nodiscard]] missing_files missing_up_to(index_t index) const;
 
   workspace space_;
@@ -44,7 +49,7 @@ class replica {
   outbox out_;
   inbox in_;
   old_versions old_;
-  const std::unique_ptr<bell> pause_;
+  seen_journal journal_;
 };
 
 }  // namespace lockstep::live_files

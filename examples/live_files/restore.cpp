@@ -1,6 +1,6 @@
 #include "live_files/restore.hpp"
 
-#include "common/values.hpp"
+#include "kit/values.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/reading.hpp"
 

@@ -29,13 +29,13 @@ void scanner::add(const std::string& path, hint what) {
   if (what != hint::growing) due.growing_since.reset();
   if (due.at <= now + wait) return;
   due.at = now + wait;
-  path_due_->ring();
+  path_due_.ring();
 }
 
 void scanner::retry(const std::string& path, std::uint64_t file_bytes, const std::string& why) {
   skipped_[path] = why;
   due_.try_emplace(path, due_path{.at = of_.on.now() + 500ms + pause_for(file_bytes), .was_written = true});
-  path_due_->ring();
+  path_due_.ring();
 }
 
 void scanner::resend(const std::string& path) {
@@ -57,7 +57,7 @@ void scanner::add_all(sweep why) {
   listed_[""] = true;
   add_below(of_.known.all(), "");
   add_below(skipped_, "");
-  path_due_->ring();
+  path_due_.ring();
 }
 
 time_point scanner::next_due() const {
@@ -85,9 +85,9 @@ awaitable<std::vector<finding>> scanner::next() {
     if (!found.all.empty()) co_return std::move(found.all);
     const time_point wake = gone_.empty() && listed_.empty() ? next_due() : of_.on.now();
     if (wake > of_.on.now()) {
-      co_await path_due_->wait(wake);
+      co_await path_due_.wait(wake);
     } else {
-      co_await of_.on.yield();
+      co_await let_others_run();
     }
   }
 }

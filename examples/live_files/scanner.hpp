@@ -19,7 +19,7 @@ struct finding {
 class scanner {
  public:
   /// @param of, restored  outlive it.
-  scanner(workspace& of, backups& restored) : of_(of), restored_(restored), path_due_(of.on.make_bell()) {}
+  scanner(workspace& of, backups& restored) : of_(of), restored_(restored), path_due_(of.on) {}
 
   /// Schedules a comparison of the path.
   void add(const std::string& path, hint what);
@@ -80,7 +80,7 @@ class scanner {
 
   workspace& of_;
   backups& restored_;
-  const std::unique_ptr<bell> path_due_;
+  bell path_due_;
   std::map<std::string, due_path> due_;  // paths with a hint
   std::map<std::string, bool> listed_;   // paths of a scan, and whether it descends into them
   bool expects_news_ = false;            // the scan is more than routine, and may find the new name of a missing file

@@ -1,11 +1,11 @@
 // The status of a node for live_ctl, its page and Prometheus.
-#include "common/output.hpp"
+#include "kit/http/metric_families.hpp"
+#include "kit/output.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/event_text.hpp"
 #include "live_files/node.hpp"
 #include "live_files/page.hpp"
 #include "live_files/reading.hpp"
-#include "monitoring/metric_families.hpp"
 
 namespace lockstep::live_files {
 
@@ -25,37 +25,36 @@ std::string node::fault() {
 node::json node::status() {
   constexpr std::size_t most_paths = 2000;  // an answer is one frame
   constexpr std::size_t most_conflicts = 200;
-  replica& files = self_.files();
   const auto& core = self_.member().node().core();
   json told;
   told["id"] = options_.id;
   told["leader"] = core.leader() == 0 ? json() : json(core.leader());
   told["term"] = core.term();
-  told["applied"] = self_.applied();
-  told["files"] = files.space().files.all().all().size();
-  told["to_send"] = files.to_send();
-  told["to_place"] = files.incoming().waiting();
+  told["applied"] = self_.space().on.applied();
+  told["files"] = self_.space().files.all().all().size();
+  told["to_send"] = self_.to_send();
+  told["to_place"] = self_.incoming().waiting();
   told["trouble"] = trouble();
   told["notice"] = watcher_.is_incomplete() ? watcher::too_few_watches : "";
-  told["stored_bytes"] = files.space().contents.bytes();
-  told["received_bytes"] = files.contents().counters().received_bytes;
-  told["reused_bytes"] = files.contents().counters().reused_bytes;
+  told["stored_bytes"] = self_.space().contents.bytes();
+  told["received_bytes"] = self_.contents().counters().received_bytes;
+  told["reused_bytes"] = self_.contents().counters().reused_bytes;
   told["transfers"] = json::array();
-  for (const download* const each : files.contents().running()) {
+  for (const download* const each : self_.contents().running()) {
     told["transfers"].push_back(
         {{"path", escape(each->wanted().path)}, {"done", each->done()}, {"size", each->wanted().size}});
   }
   told["late"] = json::array();
-  for (const auto& [path, at] : files.incoming().late()) {
+  for (const auto& [path, at] : self_.incoming().late()) {
     if (told["late"].size() < most_paths) told["late"].push_back(escape(path));
   }
-  const std::set<std::string>& conflicts = files.space().files.all().conflicts();
+  const std::set<std::string>& conflicts = self_.space().files.all().conflicts();
   told["conflict_count"] = conflicts.size();
   told["conflicts"] = json::array();
   for (auto each = conflicts.begin(); each != conflicts.end() && told["conflicts"].size() < most_conflicts; ++each) {
     told["conflicts"].push_back(escape(*each));
   }
-  const std::map<std::string, std::string> skipped = files.skipped();
+  const std::map<std::string, std::string> skipped = self_.skipped();
   told["skipped_count"] = skipped.size();
   json& listed = told["skipped"] = json::object();
   for (const bool ignored : {false, true}) {  // failures first
@@ -74,14 +73,14 @@ void node::serve_status() {
   });
   service.on(verify_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
     if (!users_->is_there()) throw rpc_error(1, trouble());
-    const folder_sum sum = co_await sum_up(self_, *users_, options_.ignored);
+    const folder_sum sum = co_await sum_up(*users_, options_.ignored);
     json told;
     told["id"] = options_.id;
     told["items"] = sum.items;
     told["sum"] = to_text(sum.hash);
     told["unread"] = sum.unread;
     told["first_unread"] = escape(sum.first_unread);
-    told["peers"] = self_.peers();
+    told["peers"] = self_.space().on.peers();
     out.body().append(as_bytes(told.dump()));
   });
 }
@@ -89,7 +88,7 @@ void node::serve_status() {
 awaitable<node::json> node::group_status() {
   json told;
   told["nodes"].push_back(status());
-  const std::vector<node_id> peers = self_.peers();
+  const std::vector<node_id> peers = self_.space().on.peers();
   for (const node_id peer : peers) {
     byte_buffer answer;
     const rpc_status called =
@@ -101,7 +100,7 @@ awaitable<node::json> node::group_status() {
   }
   told["nodes"][0]["reached"] = true;
   told["events"] = json::array();
-  for (const event& each : self_.files().space().files.past().newest("", 20)) told["events"].push_back(json_of(each));
+  for (const event& each : self_.space().files.past().newest("", 20)) told["events"].push_back(json_of(each));
   co_return told;
 }
 
@@ -120,7 +119,7 @@ std::string node::metrics() {
   gauge("live_conflicts", "conflict_count", "Conflict copies in the agreed tree");
   gauge("live_stored_bytes", "stored_bytes", "Old versions, and contents that wait to be placed");
   all.gauge("live_polling", "1 when there are too few inotify watches", watcher_.is_incomplete() ? 1 : 0);
-  const transfer_counters& counted = self_.files().contents().counters();
+  const transfer_counters& counted = self_.contents().counters();
   all.counter("live_received_bytes_total", "Content fetched from other nodes, beside the log", counted.received_bytes);
   all.counter("live_reused_bytes_total", "Content that transfers found on this node", counted.reused_bytes);
   return all.text();

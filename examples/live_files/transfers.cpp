@@ -23,7 +23,7 @@ awaitable<void> transfers::run(std::shared_ptr<job> one) {
   const std::vector<file_ptr> local = local_sources(wanted.hash);
   one->trouble = co_await one->work.run(local, peers);
   jobs_.erase(wanted.hash);
-  ended_->ring();
+  ended_.ring();
   one->work.close();
   on_end(wanted.hash, *one->trouble);
 }
@@ -34,7 +34,7 @@ awaitable<hold_answer> transfers::hold(wanted_content wanted, time_point deadlin
   answer.is_held = of_.contents.has_fresh(wanted.hash) || of_.open_known(wanted.hash);
   if (answer.is_held) co_return answer;
   const std::shared_ptr<job> one = job_for(wanted);
-  while (!one->trouble && of_.on.now() < deadline) co_await ended_->wait(deadline);
+  while (!one->trouble && of_.on.now() < deadline) co_await ended_.wait(deadline);
   answer.is_held = one->trouble && one->trouble->empty();
   answer.trouble = one->trouble.value_or("");
   if (!answer.trouble.empty()) unpin(wanted.hash);
@@ -97,7 +97,7 @@ std::shared_ptr<transfers::poll> transfers::ask_all(method what, const wanted_co
 /// The voters may change meanwhile. If the new ones were not asked, the outbox tries again.
 awaitable<std::string> transfers::wait_for_majority(const poll& asked) {
   const auto is_safe = [&] { return voters_among(asked.holders) > of_.on.voters().size() / 2; };
-  while (!is_safe() && voters_among(asked.open) != 0) co_await ended_->wait(time_point::max());
+  while (!is_safe() && voters_among(asked.open) != 0) co_await ended_.wait(time_point::max());
   if (is_safe()) co_return std::string();
   co_return "no majority can store it" + asked.troubles;
 }
@@ -125,7 +125,7 @@ awaitable<void> transfers::ask_to_hold(node_id peer, wanted_content wanted,
   into->open.erase(peer);
   if (answer.is_held) into->holders.insert(peer);
   if (!answer.is_held) into->troubles += "; node " + std::to_string(peer) + ": " + answer.trouble;
-  ended_->ring();
+  ended_.ring();
 }
 
 std::shared_ptr<transfers::offer> transfers::offer_of(const content_hash& hash) const {
@@ -170,7 +170,7 @@ awaitable<block_sums> transfers::read_sums(content_request asked) {
     read_block(asked, block);
     if (block.empty()) break;
     sums.push_back(sum_of_block(block.view()));
-    co_await of_.on.yield();
+    co_await let_others_run();
   }
   co_return sums;
 }

@@ -11,7 +11,7 @@ namespace lockstep::live_files {
 class transfers {
  public:
   /// @param of  outlives it.
-  explicit transfers(workspace& of) : of_(of), ended_(of.on.make_bell()), queue_(of.tasks) {}
+  explicit transfers(workspace& of) : of_(of), ended_(of.on), queue_(of.tasks) {}
 
   /// Starts to bring a content into the store, unless that is under way.
   void start(const wanted_content& wanted) { (void)job_for(wanted); }
@@ -65,7 +65,7 @@ class transfers {
   [[nodiscard]] std::shared_ptr<offer> offer_of(const content_hash& hash) const;
 
   workspace& of_;
-  const std::unique_ptr<bell> ended_;
+  bell ended_;
   work_queue queue_;
   std::map<content_hash, std::shared_ptr<job>> jobs_;
   std::map<content_hash, std::weak_ptr<offer>> offers_;  // users' files that the tree does not have yet

@@ -1,6 +1,6 @@
 #include "live_files/watcher.hpp"
 
-#include "common/unique_fd.hpp"
+#include "kit/unique_fd.hpp"
 #include "live_files/tree.hpp"
 
 #include <array>

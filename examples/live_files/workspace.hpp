@@ -6,6 +6,7 @@
 #include "live_files/ignore.hpp"
 #include "live_files/machine.hpp"
 #include "live_files/proposer.hpp"
+#include "live_files/reading.hpp"
 #include "live_files/seen.hpp"
 #include "live_files/store.hpp"
 
@@ -31,16 +32,17 @@ struct replica_options {
 };
 
 struct workspace {
-  workspace(host& in, replica_options with, folder& of_users, folder& own)
-      : on(in),
-        options(std::move(with)),
+  workspace(env& in, replica_options with, folder& of_users, folder& own)
+      : options(std::move(with)),
         users(of_users),
         state(own),
         contents(own),
         recent(contents, options.unsynced_bytes),
         files(contents, recent, options.id),
-        changes(in, files),
-        tasks(in.executor()) {}
+        on(in),
+        changes(files, {std::bind_front(&host::now, &on), std::bind_front(&host::wall_now, &on),
+                        std::bind_front(&host::commit, &on)}),
+        tasks(in.get_executor()) {}
   workspace(const workspace&) = delete;
 
   /// A file of the folder that has this content; null: there is none.
@@ -74,13 +76,13 @@ struct workspace {
     if (const std::string above = parent_of(path); !above.empty()) look_at(above, hint::found);
   }
 
-  host& on;
   const replica_options options;
   folder& users;
   folder& state;
   store contents;
   recent_contents recent;
   machine files;
+  host on;
   proposer changes;
   seen known;
 

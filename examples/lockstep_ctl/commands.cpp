@@ -1,6 +1,6 @@
 #include "lockstep_ctl/commands.hpp"
 
-#include "common/data_directory.hpp"
+#include "kit/data_directory.hpp"
 
 #include <lockstep/env/sleep.hpp>
 #include <lockstep/log/directory.hpp>

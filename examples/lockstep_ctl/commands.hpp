@@ -5,8 +5,8 @@
 
 #include <string>
 
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/output.hpp"
 #include "lockstep_ctl/route.hpp"
 
 namespace lockstep::ctl {

@@ -1,9 +1,9 @@
 // lockstep-ctl: operates any Raft group: of raft::members, or of nodes that serve raft/operators.hpp.
 #include "lockstep_ctl/commands.hpp"
 
-#include "common/cli.hpp"
-#include "common/converse.hpp"
-#include "common/encryption.hpp"
+#include "kit/cli.hpp"
+#include "kit/converse.hpp"
+#include "kit/encryption.hpp"
 
 #include <limits>
 

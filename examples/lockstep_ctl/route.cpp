@@ -1,7 +1,9 @@
 #include "lockstep_ctl/route.hpp"
 
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
+#include <lockstep/env/sleep.hpp>
+
+#include "kit/exit_codes.hpp"
+#include "kit/output.hpp"
 
 #include <algorithm>
 
@@ -90,9 +92,7 @@ awaitable<raft::group_answer> route::ask_once(std::uint32_t method, bytes_view a
 }
 
 awaitable<bool> route::find_leader(time_point deadline) {
-  real::env::timer pause(env());
-  pause.expires_at(std::min(deadline, env().now() + std::chrono::milliseconds(50)));
-  if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled);
+  co_await sleep_for(env(), std::min<duration>(deadline - env().now(), std::chrono::milliseconds(50)));
   (void)co_await look_for_group(raft::detail::known_members(given_.endpoints, seen_), member_limit);
   co_return true;
 }

@@ -8,8 +8,8 @@
 
 #include <lockstep/base/ids.hpp>
 
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/output.hpp"
 
 namespace lockstep::examples {
 

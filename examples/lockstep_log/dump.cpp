@@ -5,7 +5,7 @@
 #include <lockstep/log/file_cursor.hpp>
 
 #include "commands.hpp"
-#include "common/converse.hpp"
+#include "kit/converse.hpp"
 #include "show.hpp"
 
 namespace lockstep::examples {

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <thread>
 
-#include "common/cli.hpp"
+#include "kit/cli.hpp"
 
 using namespace lockstep::examples;
 

@@ -10,7 +10,7 @@
 #include <nlohmann/json.hpp>
 
 #include "commands.hpp"
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 namespace lockstep::examples {
 

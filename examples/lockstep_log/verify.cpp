@@ -5,8 +5,8 @@
 #include <spdlog/spdlog.h>
 
 #include "commands.hpp"
-#include "common/progress.hpp"
-#include "common/values.hpp"
+#include "kit/progress.hpp"
+#include "kit/values.hpp"
 #include "show.hpp"
 
 namespace lockstep::examples {

@@ -2,7 +2,7 @@
 // the simulator's. A program that uses prkdb::env can be linked with either.
 #pragma once
 
-#include "common/environment.hpp"
+#include "kit/environment.hpp"
 
 namespace lockstep::prkdb {
 

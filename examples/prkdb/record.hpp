@@ -12,7 +12,7 @@
 // unknown one is ignored by reads, and one of another type is an error that names it.
 #pragma once
 
-#include "common/utf8.hpp"
+#include "kit/utf8.hpp"
 #include "prkdb/core/registry.hpp"
 
 #include <array>

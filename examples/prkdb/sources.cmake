@@ -4,6 +4,6 @@ foreach(part IN ITEMS core node http)
        "${CMAKE_CURRENT_LIST_DIR}/${part}/*.cpp")
 endforeach()
 list(APPEND prkdb_node_sources prkdb/client.cpp prkdb/replication_manager.cpp)
-set(prkdb_common_sources common/exit_codes.cpp common/logging.cpp common/output.cpp common/terminal.cpp common/utf8.cpp
-                         common/values.cpp)
-set(prkdb_monitoring_sources monitoring/http_listener.cpp monitoring/http_server.cpp)
+set(prkdb_kit_sources kit/exit_codes.cpp kit/logging.cpp kit/output.cpp kit/ready.cpp kit/terminal.cpp kit/utf8.cpp
+                      kit/values.cpp)
+set(prkdb_monitoring_sources kit/http/http_listener.cpp kit/http/http_server.cpp)

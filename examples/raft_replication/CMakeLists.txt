@@ -1,5 +1,6 @@
 # What both programs and the tests need of the example.
-add_library(raft_replication STATIC asking.cpp command.cpp replica.cpp requests.cpp status.cpp tables.cpp topology.cpp)
+add_library(raft_replication STATIC asking.cpp command.cpp events.cpp methods.cpp replica.cpp requests.cpp status.cpp
+                                    tables.cpp)
 target_link_libraries(raft_replication PUBLIC lockstep_examples_common)
 lockstep_join_files(raft_replication)
 

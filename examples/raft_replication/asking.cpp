@@ -1,6 +1,6 @@
 #include "raft_replication/asking.hpp"
 
-#include "common/exit_codes.hpp"
+#include "kit/exit_codes.hpp"
 #include "raft_replication/protocol.hpp"
 
 #include <lockstep/base/fields.hpp>

@@ -1,9 +1,9 @@
 #include "raft_replication/command.hpp"
 
-#include "common/output.hpp"
-#include "common/utf8.hpp"
-#include "raft_replication/kv_codec.hpp"
-#include "raft_replication/topology.hpp"
+#include "kit/kv/kv_codec.hpp"
+#include "kit/output.hpp"
+#include "kit/peers.hpp"
+#include "kit/utf8.hpp"
 
 #include <fmt/format.h>
 
@@ -315,7 +315,7 @@ request parse_command(const std::vector<std::string>& words) {
         throw std::invalid_argument("a value has at most 3 MiB");
       }
       break;
-    case verb::add: made.address = parse_member_address(rest[1]).to_string(); [[fallthrough]];
+    case verb::add: made.address = examples::parse_member_address(rest[1]).to_string(); [[fallthrough]];
     case verb::promote:
     case verb::remove:
     case verb::transfer: made.node = parse_node(rest[0]); break;

@@ -6,7 +6,7 @@
 //   text      | length u32 | that many bytes |            integers are little-endian
 #pragma once
 
-#include "raft_replication/kv_codec.hpp"
+#include "kit/kv/kv_codec.hpp"
 
 #include <lockstep/base/bytes.hpp>
 #include <lockstep/base/ids.hpp>

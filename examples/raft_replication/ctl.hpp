@@ -1,8 +1,8 @@
 // The options and the connection code that the commands of raft_ctl share.
 #pragma once
 
-#include "common/exit_codes.hpp"
-#include "load/options.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/load/options.hpp"
 #include "raft_replication/asking.hpp"
 
 #include <nlohmann/json.hpp>

@@ -1,6 +1,6 @@
 #include "raft_replication/ctl.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 #include "raft_replication/protocol.hpp"
 
 #include <algorithm>

@@ -1,5 +1,5 @@
 // raft_ctl bench: the requests that the load generator sends.
-#include "load/bench.hpp"
+#include "kit/load/bench.hpp"
 #include "raft_replication/ctl.hpp"
 #include "raft_replication/protocol.hpp"
 

@@ -1,9 +1,9 @@
 // raft_ctl keys, export, import: many pairs at once.
-#include "common/output.hpp"
+#include "kit/kv/kv_codec.hpp"
+#include "kit/output.hpp"
+#include "kit/result_file.hpp"
 #include "raft_replication/ctl.hpp"
-#include "raft_replication/kv_codec.hpp"
 #include "raft_replication/protocol.hpp"
-#include "raft_replication/result_file.hpp"
 #include "raft_replication/tables.hpp"
 
 #include <lockstep/async/task_group.hpp>
@@ -194,7 +194,7 @@ awaitable<void> list_keys(real::env& env, const ctl_command& command, exit_code&
 }
 
 awaitable<void> export_pairs(real::env& env, const ctl_command& command, exit_code&) {
-  result_file to(command.file.empty() ? "-" : command.file);
+  examples::result_file to(command.file.empty() ? "-" : command.file);
   json line;  // written when it is known whether it is the last
   std::size_t count = 0;
   const pair_handler write = [&](const raft::kv::stored_pair& pair) {

@@ -1,7 +1,7 @@
 // raft_ctl watch: prints a key's changes from any reachable endpoint.
-#include "common/output.hpp"
+#include "kit/kv/kv_codec.hpp"
+#include "kit/output.hpp"
 #include "raft_replication/ctl.hpp"
-#include "raft_replication/kv_codec.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/tables.hpp"
 

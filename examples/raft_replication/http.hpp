@@ -1,7 +1,7 @@
 // raft_node's HTTP endpoints for monitoring and browsers.
 #pragma once
 
-#include "monitoring/http_server.hpp"
+#include "kit/http/http_server.hpp"
 #include "raft_replication/replica.hpp"
 
 namespace lockstep::raft_replication {

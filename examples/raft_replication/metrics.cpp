@@ -1,6 +1,6 @@
 #include "raft_replication/http.hpp"
 
-#include "monitoring/metric_families.hpp"
+#include "kit/http/metric_families.hpp"
 
 namespace lockstep::raft_replication {
 

@@ -1,20 +1,16 @@
 // The command line of raft_node.
 #pragma once
 
-#include "common/cli.hpp"
+#include "kit/member_flags.hpp"
 #include "raft_replication/replica.hpp"
 
 #include <optional>
-#include <string>
-#include <vector>
 
 namespace lockstep::raft_replication {
 
 struct node_command {
   replica_options node;
-  std::optional<address> listen;
-  std::vector<std::string> peers;
-  bool join = false;
+  examples::member_flags member;
   bool no_shell = false;
   std::optional<std::uint16_t> http;
   duration timeout = std::chrono::seconds(10);

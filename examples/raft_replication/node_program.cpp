@@ -1,9 +1,9 @@
-// Assembles raft_node from the replica, its shell and its HTTP server.
-#include "common/data_directory.hpp"
-#include "common/logging.hpp"
-#include "common/readable.hpp"
-#include "common/ready.hpp"
-#include "common/run_member.hpp"
+// Runs the replica as raft_node, with its shell and its HTTP server, and explains its failures.
+#include "kit/data_directory.hpp"
+#include "kit/logging.hpp"
+#include "kit/readable.hpp"
+#include "kit/ready.hpp"
+#include "kit/run_member.hpp"
 #include "raft_replication/http.hpp"
 #include "raft_replication/node_flags.hpp"
 #include "raft_replication/shell.hpp"
@@ -12,7 +12,6 @@
 #include <lockstep/raft/recover.hpp>
 
 #include <fmt/format.h>
-#include <sys/resource.h>
 
 #include <filesystem>
 
@@ -22,17 +21,13 @@ using namespace examples;
 
 namespace {
 
-/// Raises the file descriptor limit to its maximum, and lowers `max_clients` if that is not enough.
+/// Lowers `max_clients` if the process has too few file descriptors.
 void allow_descriptors(std::size_t& max_clients) {
-  rlimit limit{};
-  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
-  const rlimit before = std::exchange(limit, {limit.rlim_max, limit.rlim_max});
-  if (::setrlimit(RLIMIT_NOFILE, &limit) != 0) limit = before;
+  const std::size_t limit = real::descriptor_limit();
   constexpr std::size_t others = 256;  // members, log, snapshots, HTTP
-  if (limit.rlim_cur >= max_clients + others) return;
-  max_clients = limit.rlim_cur > 2 * others ? limit.rlim_cur - others : others;
-  spdlog::warn("this process may have {} files and connections: at most {} clients are served", limit.rlim_cur,
-               max_clients);
+  if (limit >= max_clients + others) return;
+  max_clients = limit > 2 * others ? limit - others : others;
+  spdlog::warn("this process may have {} files and connections: at most {} clients are served", limit, max_clients);
 }
 
 awaitable<void> run_shell(real::env& env, replica& of, duration timeout) {
@@ -64,13 +59,8 @@ awaitable<void> serve(real::env& env, stop_signal& signal, node_command command)
   const auto log_event = [log](const std::string& text) { log->info("{}", text); };
   const data_directory data = open_data_directory(command.node.data_dir);
   const std::unique_ptr<replica> member = co_await replica::open(env, command.node, log_event);
-  std::unique_ptr<http_server> http;
-  if (command.http) {
-    http = std::make_unique<http_server>(env, monitor(*member), address(command.node.listen.host, *command.http));
-    print_ready({{"raft", command.node.listen}, {"http", http->local_address()}}, data);
-  } else {
-    print_ready({{"raft", command.node.listen}}, data);
-  }
+  const address& where = command.node.listen;
+  const auto http = announce_ready(env, {{"raft", where}}, data, monitor(*member), where.host, command.http);
   task_group typing(env.get_executor());
   if (!command.no_shell && has_standard_input()) {
     typing.spawn(run_shell_then_stop(env, *member, command.timeout, signal, typing));

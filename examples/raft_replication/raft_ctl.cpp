@@ -1,13 +1,13 @@
 // raft_ctl: a client of a group of raft_nodes, for scripts. Any node answers, and forwards to the leader if necessary.
-#include "common/cli.hpp"
-#include "common/converse.hpp"
-#include "common/encryption.hpp"
-#include "common/value_argument.hpp"
-#include "load/flags.hpp"
+#include "kit/cli.hpp"
+#include "kit/converse.hpp"
+#include "kit/encryption.hpp"
+#include "kit/kv/kv_codec.hpp"
+#include "kit/load/flags.hpp"
+#include "kit/peers.hpp"
+#include "kit/value_argument.hpp"
 #include "raft_replication/ctl.hpp"
-#include "raft_replication/kv_codec.hpp"
 #include "raft_replication/tables.hpp"
-#include "raft_replication/topology.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>

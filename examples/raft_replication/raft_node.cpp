@@ -1,6 +1,6 @@
-// raft_node: a member of a replicated key-value map, with a shell. node_flags.cpp has the flags; node_program.cpp puts
+// raft_node: a member of a replicated key-value map, with a shell. node_flags.cpp has the flags; replica.cpp puts
 // the node together.
-#include "common/encryption.hpp"
+#include "kit/encryption.hpp"
 #include "raft_replication/node_flags.hpp"
 
 using namespace lockstep::examples;

@@ -1,6 +1,7 @@
 // One member of the group: the Raft node, its store, and the requests that it serves or forwards to the leader.
 #pragma once
 
+#include "kit/doorkeeper.hpp"
 #include "raft_replication/command.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/store.hpp"
@@ -123,9 +124,6 @@ class replica {
   awaitable<void> observe();
   void log_event(std::string_view what);
   void log_refusal(const server_event& what);
-  [[nodiscard]] bool is_client(const peer_info& peer) const;
-  [[nodiscard]] std::optional<refusal> admit(const peer_info& peer);
-  void on_server_event(const server_event& what);
   [[nodiscard]] reply gave_up(reply_code code, std::string why = {}) const;
   [[nodiscard]] reply to_reply(const raft::group_answer& answer) const;
   awaitable<void> ask_status(node_id of, std::string where, duration limit, nlohmann::ordered_json& into);
@@ -136,6 +134,7 @@ class replica {
   store store_;
   std::unique_ptr<member_type> member_;
   node_type* node_ = nullptr;  // owned by member_
+  examples::doorkeeper door_;
   std::unique_ptr<server> server_;
   time_point began_;
   time_point led_at_{};  // when this node last led
@@ -145,8 +144,7 @@ class replica {
 
   std::deque<group_event> events_;
   replica_counters counters_;
-  std::set<std::string> refused_;       // the refusals that were logged
-  std::multiset<std::string> clients_;  // the addresses of connected clients
+  std::set<std::string> refused_;  // the refusals that were logged
 };
 
 std::string_view name_of(raft::role role) noexcept;

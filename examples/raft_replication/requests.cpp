@@ -1,5 +1,5 @@
 // Executes a replica's requests, locally or through the leader. Each change is applied once.
-#include "common/exit_codes.hpp"
+#include "kit/exit_codes.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/replica.hpp"
 #include "raft_replication/tables.hpp"

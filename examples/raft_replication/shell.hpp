@@ -3,7 +3,7 @@
 
 #include "raft_replication/replica.hpp"
 
-#include "common/line_input.hpp"
+#include "kit/line_input.hpp"
 
 #include <lockstep/async/task_group.hpp>
 

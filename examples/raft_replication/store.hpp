@@ -1,7 +1,7 @@
 // The replicated map, and watches of its keys.
 #pragma once
 
-#include "raft_replication/kv.hpp"
+#include "kit/kv/kv.hpp"
 
 #include <lockstep/env/real.hpp>
 #include <lockstep/raft/feed_watch.hpp>

@@ -1,50 +1,16 @@
 #include "raft_replication/tables.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <cctype>
-#include <vector>
-
 namespace lockstep::raft_replication {
 
+using examples::cell;
+using examples::table;
 using json = nlohmann::ordered_json;
 
 namespace {
-
-std::string shown(const json& value) {
-  if (value.is_null()) return "-";
-  if (value.is_boolean()) return value.get<bool>() ? "yes" : "no";
-  return value.is_string() ? examples::escape(value.get_ref<const std::string&>()) : json_text(value);
-}
-
-/// Formats the fields `names` of each row as aligned columns, with upper-case headings.
-std::string table(const json& rows, const std::vector<std::string>& names) {
-  std::vector<std::vector<std::string>> lines(1);
-  for (const std::string& name : names) {
-    std::string title = name;
-    for (char& c : title) c = c == '_' ? ' ' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-    lines[0].push_back(title);
-  }
-  for (const json& row : rows) {
-    std::vector<std::string>& line = lines.emplace_back();
-    for (const std::string& name : names) line.push_back(shown(row.value(name, json())));
-  }
-  std::vector<std::size_t> widths(names.size());
-  for (const auto& line : lines) {
-    for (std::size_t i = 0; i < line.size(); ++i) widths[i] = std::max(widths[i], line[i].size());
-  }
-  std::string text;
-  for (const auto& line : lines) {
-    std::string one;
-    for (std::size_t i = 0; i < line.size(); ++i) one += fmt::format("{:<{}}  ", line[i], widths[i]);
-    text += one.substr(0, one.find_last_not_of(' ') + 1) + "\n";
-  }
-  text.pop_back();
-  return text;
-}
 
 /// A line for each peer that the node of `status` cannot connect to.
 std::string troubles(const json& status, const std::string& before) {
@@ -53,7 +19,7 @@ std::string troubles(const json& status, const std::string& before) {
     const json trouble = peer.value("trouble", json());
     if (trouble.is_null() || trouble == status.value("not_ready", json())) continue;  // such as its own full disk
     const bool has_dialled = peer.value("connected", false);
-    text += "\n" + before + cannot_connect_to(shown(peer["id"]), shown(trouble)) +
+    text += "\n" + before + cannot_connect_to(cell(peer["id"]), cell(trouble)) +
             (has_dialled ? "; it has connected to this one" : "");
   }
   return text;
@@ -69,7 +35,7 @@ std::string cannot_connect_to(std::string_view node, std::string_view trouble) {
 
 std::string status_table(const json& status) {
   examples::report report;
-  const auto text_of = [&](const char* name) { return shown(status.value(name, json())); };
+  const auto text_of = [&](const char* name) { return cell(status.value(name, json())); };
   const std::string leader = status["leader"].is_null() ? text_of("leaderless") : "node " + text_of("leader");
   report.add("Node", status["id"], fmt::format("{} at {}", text_of("id"), text_of("address")))
       .add("Role", status["role"])
@@ -95,18 +61,14 @@ std::string status_table(const json& status) {
          troubles(status, "");
 }
 
-std::string members_table(const json& members) {
-  return table(members, {"id", "address", "duty", "leader", "connected"});
-}
-
 std::string endpoints_table(const json& endpoints) {
   std::string text =
       table(endpoints, {"endpoint", "id", "role", "leader", "term", "commit", "applied", "last", "snapshot", "quorum"});
   for (const json& each : endpoints) {
-    const std::string where = shown(each["endpoint"]) + ": ";
-    if (each.contains("error")) text += "\n" + where + shown(each["error"]);
+    const std::string where = cell(each["endpoint"]) + ": ";
+    if (each.contains("error")) text += "\n" + where + cell(each["error"]);
     if (const json why_not = each.value("not_ready", json()); !why_not.is_null()) {
-      text += "\n" + where + "not ready: " + shown(why_not);
+      text += "\n" + where + "not ready: " + cell(why_not);
     }
     text += troubles(each, where);
   }

@@ -1,7 +1,7 @@
 // A client of the sharded store. It remembers each shard's leader, and has one connection to each machine.
 #pragma once
 
-#include "raft_replication/kv_codec.hpp"
+#include "kit/kv/kv_codec.hpp"
 #include "sharded_kv/protocol.hpp"
 
 #include <lockstep/base/fields.hpp>

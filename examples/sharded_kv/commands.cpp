@@ -1,7 +1,7 @@
 // The client's commands: put, get, del, status and bench.
-#include "common/converse.hpp"
-#include "common/value_argument.hpp"
-#include "load/bench.hpp"
+#include "kit/converse.hpp"
+#include "kit/load/bench.hpp"
+#include "kit/value_argument.hpp"
 #include "sharded_kv/client.hpp"
 #include "sharded_kv/program.hpp"
 

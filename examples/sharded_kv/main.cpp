@@ -1,10 +1,10 @@
 // sharded_kv: a key-value store whose shards are Raft groups on shared machines. store.hpp assembles it.
-#include "common/encryption.hpp"
-#include "common/value_argument.hpp"
-#include "load/bench.hpp"
-#include "load/flags.hpp"
-#include "monitoring/http_server.hpp"
-#include "raft_replication/topology.hpp"
+#include "kit/encryption.hpp"
+#include "kit/http/http_server.hpp"
+#include "kit/load/bench.hpp"
+#include "kit/load/flags.hpp"
+#include "kit/peers.hpp"
+#include "kit/value_argument.hpp"
 #include "sharded_kv/program.hpp"
 
 #include <thread>
@@ -14,8 +14,7 @@ namespace {
 
 std::map<node_id, address> parse_machines(std::string_view list) {
   std::map<node_id, address> machines;
-  for (const auto& [id, where] : raft_replication::parse_peers({std::string(list)}))
-    machines.emplace(id, address(where));
+  for (const auto& [id, where] : examples::parse_peers({std::string(list)})) machines.emplace(id, address(where));
   if (machines.empty()) throw std::invalid_argument("expected at least one machine");
   return machines;
 }

@@ -1,7 +1,7 @@
 // sharded_kv node: runs one machine of the store.
-#include "common/ready.hpp"
-#include "common/run.hpp"
-#include "monitoring/http_server.hpp"
+#include "kit/http/http_server.hpp"
+#include "kit/ready.hpp"
+#include "kit/run.hpp"
 #include "sharded_kv/program.hpp"
 #include "sharded_kv/store.hpp"
 
@@ -46,9 +46,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
   options.shards = given.shards;
 
   const address& where = given.machines.at(given.id);
-  std::error_code refused;
-  real::acceptor listening = env.listen(where, refused);
-  if (refused) throw examples::cannot_listen(where.to_string(), refused);
+  real::acceptor listening = examples::listen_on(env, where);
   const examples::data_directory data = examples::open_data_directory(options.host.directory);
 
   const real::env_threads threads(env, given.threads);
@@ -56,11 +54,8 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
   raft::host_status seen;
   std::unique_ptr<examples::http_server> http;
   const std::function<void()> on_ready = [&] {
-    if (given.http) {
-      http = std::make_unique<examples::http_server>(env, monitor(*machine, options, seen),
-                                                     address(where.host, *given.http));
-    }
-    examples::print_ready(examples::with_http({{"listen", where}}, http.get()), data);
+    http = examples::announce_ready(env, {{"listen", where}}, data, monitor(*machine, options, seen), where.host,
+                                    given.http);
   };
   const std::function<awaitable<void>()> close = [&] { return machine->close(); };
   first_failure steps;

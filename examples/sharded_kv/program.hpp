@@ -1,10 +1,10 @@
 // The commands of the program sharded_kv, and their arguments.
 #pragma once
 
-#include "common/exit_codes.hpp"
-#include "common/output.hpp"
-#include "load/options.hpp"
-#include "raft_replication/kv_codec.hpp"
+#include "kit/exit_codes.hpp"
+#include "kit/kv/kv_codec.hpp"
+#include "kit/load/options.hpp"
+#include "kit/output.hpp"
 
 #include <lockstep/env/env.hpp>
 

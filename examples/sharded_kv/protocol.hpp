@@ -1,6 +1,6 @@
 // The requests and replies of the sharded store, and the rule that places a key. Pure.
 //
-//   ask      a raft::kv::command (raft_replication/kv_codec.hpp)  ->  | verdict u8 | leader u64 | shards u32 | rest |
+//   ask      a raft::kv::command (kit/kv/kv_codec.hpp)  ->  | verdict u8 | leader u64 | shards u32 | rest |
 //            rest: a raft::kv::result if it is done, otherwise a text
 //   status   no arguments  ->  the leader of each shard as a u64, as far as that machine knows; 0: none
 //   ready    no arguments  ->  why that machine is not ready, as a text; empty if it is

@@ -1,7 +1,7 @@
 // One machine of the sharded store: a raft::host with a group for each shard, and a server for clients.
 #pragma once
 
-#include "raft_replication/kv.hpp"
+#include "kit/kv/kv.hpp"
 #include "sharded_kv/protocol.hpp"
 
 #include <lockstep/raft/host.hpp>

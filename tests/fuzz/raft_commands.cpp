@@ -4,7 +4,7 @@
 // Input: a byte that selects the property, then the bytes to decode, or the entries of a log.
 #include "lockstep/raft/sessions.hpp"
 
-#include "raft_replication/kv.hpp"
+#include "kit/kv/kv.hpp"
 #include "support/fuzz_input.hpp"
 #include "support/snapshot_streams.hpp"
 

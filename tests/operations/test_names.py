@@ -122,7 +122,8 @@ class Names(Case):
         headers = [*page.SOURCE.glob("examples/**/*.hpp"), page.SOURCE / "include/lockstep/raft/group_calls.hpp"]
         found: dict[str, set[str]] = {}
         for header in headers:
-            owner = header.relative_to(page.SOURCE).parts[1]
+            parts = header.relative_to(page.SOURCE).parts
+            owner = parts[2] if parts[1] == "kit" else parts[1]
             found.setdefault(owner, set()).update(method_numbers(header.read_text()))
         self.expect("methods", lambda: found)
 

@@ -3,13 +3,13 @@
 
 #include "scenarios.hpp"
 
+#include "kit/kv/kv.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/raft/sessions.hpp"
 #include "lockstep/rpc/peer.hpp"
 #include "lockstep/sim/check/durability.hpp"
 #include "lockstep/sim/check/linearizability.hpp"
 #include "lockstep/sim/durable_view.hpp"
-#include "raft_replication/kv.hpp"
 
 #include <map>
 #include <set>

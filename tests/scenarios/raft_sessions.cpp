@@ -3,9 +3,9 @@
 #include "scenarios.hpp"
 
 #include "../raft/session_traffic.hpp"
+#include "kit/kv/kv.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/raft/sessions.hpp"
-#include "raft_replication/kv.hpp"
 
 #include <cstring>
 

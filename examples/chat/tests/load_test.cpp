@@ -1,6 +1,6 @@
 #include "chat/load.hpp"
 
-#include "common/exit_codes.hpp"
+#include "kit/exit_codes.hpp"
 #include "run.hpp"
 
 #include "fake_chat.hpp"

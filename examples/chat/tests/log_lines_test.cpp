@@ -1,6 +1,6 @@
 #include "chat/log_lines.hpp"
 
-#include "common/logging.hpp"
+#include "kit/logging.hpp"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

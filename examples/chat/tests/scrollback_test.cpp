@@ -1,6 +1,6 @@
 #include "chat/scrollback.hpp"
 
-#include "common/terminal.hpp"
+#include "kit/terminal.hpp"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,6 +1,6 @@
 #include "chat/text.hpp"
 
-#include "common/terminal.hpp"
+#include "kit/terminal.hpp"
 
 #include <gtest/gtest.h>
 

@@ -4,7 +4,7 @@
 //
 // The rule: at the end all folders are equal, and every saved text is in them or can be restored from the history.
 // The exception is a text that a user or a power loss destroys before it is committed.
-#include "live_files/hosted_replica.hpp"
+#include "live_files/replica.hpp"
 #include "live_files/simulation/memory_disk.hpp"
 #include "live_files/simulation/user.hpp"
 
@@ -27,18 +27,12 @@ struct site {
   duration raced_at{-1};
 };
 
-awaitable<void> take_disk_time(sim::env& env) {
-  sim::env::timer timer(env);
-  timer.expires_after(std::chrono::microseconds(100 + env.random() % 20'000));
-  (void)co_await timer.wait();
-}
-
 awaitable<void> take_part(sim::env& env, site& at, node_id id) {
-  at.disk.wait_for_disk = [&env] { return take_disk_time(env); };
+  at.disk.wait_for_disk = [&env] { return sleep_for(env, std::chrono::microseconds(100 + env.random() % 20'000)); };
   replica_options options;
   options.id = id;
   options.unsynced_bytes = 8 * store::room_for(0);
-  hosted_replica<sim::env> self(env, options, at.disk.users(), at.disk.state());
+  replica self(env, options, at.disk.users(), at.disk.state());
   raft::node_options joining;
   joining.cluster = default_cluster;
   joining.directory = "/raft";
@@ -49,7 +43,7 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id) {
   serving.channel = self.member().hello();
   basic_server<sim::env> server(env, address(joining.members[id]), serving);
   self.member().serve_on(server);
-  at.running = &self.files();
+  at.running = &self;
   const std::shared_ptr<void> at_end(nullptr, [&at](void*) { at.running = nullptr; });
   task_group running(env.get_executor());
   running.spawn(server.run());

@@ -12,7 +12,7 @@ namespace {
 using namespace std::chrono_literals;
 
 /// A group of one, whose log time differs from the calendar.
-class live_proposer : public testing::Test, public host {
+class live_proposer : public testing::Test {
  protected:
   /// @return the time that the history shows, relative to the start.
   duration save(const std::string& path) {
@@ -25,17 +25,7 @@ class live_proposer : public testing::Test, public host {
     return duration(files.past().newest(path, 1).at(0).time_ns) - start;
   }
 
-  asio::any_io_executor executor() override { return io.get_executor(); }
-  time_point now() override { return time_point(elapsed); }
-  wall_time wall_now() override { return wall_time(start + elapsed); }
-  std::unique_ptr<bell> make_bell() override { return nullptr; }
-  std::vector<node_id> peers() override { return {}; }
-  std::set<node_id> voters() override { return {1}; }
-  index_t applied() override { return last; }
-  awaitable<void> catch_up(index_t) override { co_return; }
-  awaitable<void> compact_journal() override { co_return; }
-  awaitable<std::error_code> call(node_id, std::uint32_t, bytes_view, byte_buffer&) override { co_return errc::closed; }
-  awaitable<byte_buffer> commit(bytes_view command) override {
+  awaitable<byte_buffer> commit(bytes_view command) {
     elapsed += std::exchange(without_majority, 0s);
     raft::entry next;
     next.at.index = ++last;
@@ -58,7 +48,9 @@ class live_proposer : public testing::Test, public host {
   store contents{*state};
   recent_contents recent{contents};
   machine files{contents, recent, 1};
-  proposer changes{*this, files};
+  proposer changes{files,
+                   {[this] { return time_point(elapsed); }, [this] { return wall_time(start + elapsed); },
+                    [this](bytes_view command) { return commit(command); }}};
 };
 
 TEST_F(live_proposer, changes_are_dated_by_the_calendar_when_log_time_has_strayed) {

@@ -1,6 +1,6 @@
 #include "prkdb/core/config.hpp"
 
-#include "common/values.hpp"
+#include "kit/values.hpp"
 #include "prkdb/core/encoding.hpp"
 #include "prkdb/core/error.hpp"
 #include "prkdb/core/keys.hpp"

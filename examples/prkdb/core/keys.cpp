@@ -1,6 +1,6 @@
 #include "prkdb/core/keys.hpp"
 
-#include "common/utf8.hpp"
+#include "kit/utf8.hpp"
 #include "prkdb/core/error.hpp"
 
 #include <fmt/format.h>

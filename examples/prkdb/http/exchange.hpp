@@ -1,7 +1,7 @@
-// Forwards to monitoring/http_listener.hpp.
+// Forwards to kit/http/http_listener.hpp.
 #pragma once
 
-#include "monitoring/http_listener.hpp"
+#include "kit/http/http_listener.hpp"
 
 namespace lockstep::prkdb {
 

@@ -1,7 +1,7 @@
 #include "prkdb/http/http_api.hpp"
 
-#include "common/output.hpp"
-#include "common/values.hpp"
+#include "kit/output.hpp"
+#include "kit/values.hpp"
 #include "prkdb/core/export_format.hpp"
 #include "prkdb/node/neighbours.hpp"
 

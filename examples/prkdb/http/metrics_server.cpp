@@ -1,6 +1,6 @@
 #include "prkdb/http/metrics_server.hpp"
 
-#include "monitoring/metric_families.hpp"
+#include "kit/http/metric_families.hpp"
 #include "prkdb/node/node.hpp"
 #include "prkdb/page.hpp"
 

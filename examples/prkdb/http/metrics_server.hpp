@@ -2,7 +2,7 @@
 // and asks for no token.
 #pragma once
 
-#include "monitoring/http_server.hpp"
+#include "kit/http/http_server.hpp"
 #include "prkdb/replication_manager.hpp"
 
 namespace lockstep::prkdb {

@@ -1,6 +1,6 @@
 // A leader or a follower: PrkDB's records, greeting and calls around lockstep/shipping/node.hpp, and its lag.
 
-#include "common/exit_codes.hpp"
+#include "kit/exit_codes.hpp"
 #include "prkdb/core/snapshot.hpp"
 #include "prkdb/node/lost_writes.hpp"
 

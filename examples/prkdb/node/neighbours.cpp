@@ -1,6 +1,6 @@
 #include "prkdb/node/neighbours.hpp"
 
-#include "common/values.hpp"
+#include "kit/values.hpp"
 
 #include <fmt/format.h>
 

@@ -1,8 +1,8 @@
 #include "prkdb/node/node.hpp"
 
-#include "common/logging.hpp"
-#include "common/output.hpp"
-#include "common/values.hpp"
+#include "kit/logging.hpp"
+#include "kit/output.hpp"
+#include "kit/values.hpp"
 #include "prkdb/node/membership.hpp"
 
 namespace lockstep::prkdb {

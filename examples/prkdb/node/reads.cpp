@@ -1,6 +1,6 @@
 // A node's scans, from its state, and its changes, from its log.
 
-#include "common/values.hpp"
+#include "kit/values.hpp"
 #include "prkdb/node/membership.hpp"
 #include "prkdb/node/node.hpp"
 

@@ -1,6 +1,6 @@
 #include "prkdb/node/service.hpp"
 
-#include "common/output.hpp"
+#include "kit/output.hpp"
 #include "prkdb/node/membership.hpp"
 
 namespace lockstep::prkdb {

@@ -1,7 +1,7 @@
 // prkdb bench: the requests that the load generator sends.
 #pragma once
 
-#include "load/connection.hpp"
+#include "kit/load/connection.hpp"
 #include "prkdb/core/endpoint.hpp"
 
 #include <memory>

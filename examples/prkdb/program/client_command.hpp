@@ -1,8 +1,8 @@
 // What the commands that read and write a database share.
 #pragma once
 
-#include "common/converse.hpp"
-#include "load/flags.hpp"
+#include "kit/converse.hpp"
+#include "kit/load/flags.hpp"
 #include "prkdb/program/commands.hpp"
 #include "prkdb/program/connection_flags.hpp"
 

@@ -1,8 +1,8 @@
 // prkdb put, get, del, scan, collections, watch, state, health, promote and bench.
 
-#include "common/logging.hpp"
-#include "common/value_argument.hpp"
-#include "load/bench.hpp"
+#include "kit/load/bench.hpp"
+#include "kit/logging.hpp"
+#include "kit/value_argument.hpp"
 #include "prkdb/node/protocol.hpp"
 #include "prkdb/program/bench.hpp"
 #include "prkdb/program/client_command.hpp"

@@ -1,7 +1,7 @@
 // The commands of the program prkdb.
 #pragma once
 
-#include "common/cli.hpp"
+#include "kit/cli.hpp"
 #include "prkdb/prkdb.hpp"
 
 namespace lockstep::prkdb {

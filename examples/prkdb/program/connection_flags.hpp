@@ -1,7 +1,7 @@
 // The flags of every command that talks to nodes.
 #pragma once
 
-#include "common/cli.hpp"
+#include "kit/cli.hpp"
 #include "prkdb/client.hpp"
 
 #include <sstream>

@@ -1,7 +1,7 @@
 // prkdb demo: a leader and two followers in one process.
 
-#include "common/ready.hpp"
-#include "common/run.hpp"
+#include "kit/ready.hpp"
+#include "kit/run.hpp"
 #include "prkdb/order.hpp"
 #include "prkdb/program/commands.hpp"
 

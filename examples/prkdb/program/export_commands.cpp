@@ -1,8 +1,8 @@
 // prkdb export and import.
 
-#include "common/logging.hpp"
-#include "common/result_file.hpp"
-#include "common/text_input.hpp"
+#include "kit/logging.hpp"
+#include "kit/result_file.hpp"
+#include "kit/text_input.hpp"
 #include "prkdb/core/export_format.hpp"
 #include "prkdb/program/client_command.hpp"
 

@@ -1,6 +1,6 @@
 // prkdb: runs the nodes of a database of JSON records, and reads and writes it.
 
-#include "common/encryption.hpp"
+#include "kit/encryption.hpp"
 #include "prkdb/program/commands.hpp"
 
 namespace lockstep::prkdb {

@@ -1,10 +1,8 @@
 // prkdb members, and its commands add, promote and remove.
 
-#include "common/converse.hpp"
+#include "kit/converse.hpp"
 #include "prkdb/program/commands.hpp"
 #include "prkdb/program/connection_flags.hpp"
-
-#include <fmt/format.h>
 
 namespace lockstep::prkdb {
 using namespace examples;
@@ -15,28 +13,14 @@ struct members_flags : connection_flags {
   member_change change;
 };
 
-const char* role_of(const member_entry& one) { return one.votes ? "voter" : "learner"; }
-
-void print_members_as_json(const member_list& list) {
-  nlohmann::ordered_json all = nlohmann::ordered_json::array();
-  for (const member_entry& each : list.members)
-    all.push_back({{"name", each.name}, {"address", each.address}, {"role", role_of(each)}, {"leader", each.leads}});
-  report().add("Members", all).print(output_format::json);
-}
-
 void print_members(const members_flags& flags, const member_list& list) {
-  if (flags.prints_json()) return print_members_as_json(list);
-  std::size_t names = 4;
-  std::size_t addresses = 7;
+  nlohmann::ordered_json all = nlohmann::ordered_json::array();
   for (const member_entry& each : list.members) {
-    names = std::max(names, each.name.size());
-    addresses = std::max(addresses, each.address.size());
+    const char* const role = each.votes ? "voter" : "learner";
+    all.push_back({{"name", each.name}, {"address", each.address}, {"role", role}, {"leader", each.leads}});
   }
-  write_out(fmt::format("{:{}}  {:{}}  ROLE     LEADER\n", "NAME", names, "ADDRESS", addresses));
-  for (const member_entry& each : list.members) {
-    write_out(fmt::format("{:{}}  {:{}}  {:7}  {}\n", escape(each.name), names, escape(each.address), addresses,
-                          role_of(each), each.leads ? "yes" : "no"));
-  }
+  if (flags.prints_json()) return report().add("Members", all).print(output_format::json);
+  write_out(table(all, {"name", "address", "role", "leader"}) + "\n");
 }
 
 /// @return nothing if no member answers.

@@ -1,8 +1,8 @@
 // prkdb leader, follower and member.
 
-#include "common/ready.hpp"
-#include "common/run_member.hpp"
-#include "common/text_input.hpp"
+#include "kit/ready.hpp"
+#include "kit/run_member.hpp"
+#include "kit/text_input.hpp"
 #include "prkdb/program/commands.hpp"
 
 #include <lockstep/async/first_failure.hpp>
@@ -110,9 +110,7 @@ CLI::App& add_node_command(program& to, const char* name, const char* descriptio
   add_choice(app, "--storage", flags->kind,
              {{"memory", storage_kind::memory}, {"disk", storage_kind::disk}, {"rocksdb", storage_kind::rocksdb}},
              "memory keeps nothing; disk also holds all records in memory; rocksdb does not");
-  add_choice(app, "--sync", flags->kept.sync,
-             {{"always", sync_policy::always}, {"interval", sync_policy::interval}, {"never", sync_policy::never}},
-             "Sync the log before each acknowledgement, every 100 ms, or never");
+  add_sync(app, flags->kept.sync);
   add_choice(app, "--sync-on", flags->kept.sync_where, {{"thread", sync_on::disk_thread}, {"loop", sync_on::caller}},
              "loop: less latency, but the node answers nothing while its disk is busy");
   add_size(app, "--retain", flags->kept.retain_bytes, "Log to keep for followers and watches that are behind");

@@ -1,4 +1,4 @@
-#include "raft_replication/kv_codec.hpp"
+#include "kit/kv/kv_codec.hpp"
 
 #include <lockstep/log/options.hpp>
 #include <lockstep/raft/session_command.hpp>

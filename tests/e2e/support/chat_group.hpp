@@ -11,7 +11,7 @@
 #include "process.hpp"
 
 #include "chat/protocol.hpp"
-#include "common/converse.hpp"
+#include "kit/converse.hpp"
 #include "paths.hpp"
 
 #include <lockstep/sequencer/session.hpp>

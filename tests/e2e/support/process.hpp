@@ -14,7 +14,7 @@
 // (PR_SET_PDEATHSIG), so start it on the test's main thread.
 #pragma once
 
-#include "common/unique_fd.hpp"
+#include "kit/unique_fd.hpp"
 
 #include <cerrno>
 #include <chrono>

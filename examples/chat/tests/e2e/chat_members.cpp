@@ -1,6 +1,6 @@
 // Nodes join and leave a chat on Raft.
-#include "members/tests/e2e/own_network.hpp"
 #include "support/chat_clients.hpp"
+#include "support/own_network.hpp"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,7 +1,7 @@
 // Nodes join and leave a group of live_nodes.
-#include "members/tests/e2e/own_network.hpp"
 #include "paths.hpp"
 #include "support/live_group.hpp"
+#include "support/own_network.hpp"
 #include "support/web.hpp"
 
 #include <gmock/gmock.h>

@@ -1,7 +1,7 @@
 // raft_node and raft_ctl, the real programs: the document's three terminals, then what the programs promise beyond it.
 #include "support/raft_group.hpp"
 
-#include "common/converse.hpp"
+#include "kit/converse.hpp"
 #include "paths.hpp"
 #include "raft_replication/command.hpp"
 #include "raft_replication/protocol.hpp"

@@ -1,0 +1,45 @@
+# lockstep_examples_basics is for the programs without Raft, which need not wait for it to compile.
+file(GLOB sources CONFIGURE_DEPENDS *.cpp)
+add_library(lockstep_examples_basics STATIC ${sources})
+target_include_directories(lockstep_examples_basics PUBLIC ..)
+target_include_directories(lockstep_examples_basics SYSTEM PUBLIC "${libedit_INCLUDE_DIR}")
+target_link_libraries(lockstep_examples_basics PUBLIC lockstep_compiled_blocks lockstep::tls CLI11::CLI11 ${log_libraries}
+                                                      nlohmann_json::nlohmann_json ${editor_libraries})
+lockstep_join_files(lockstep_examples_basics)
+add_library(lockstep_examples_common INTERFACE)
+target_link_libraries(lockstep_examples_common INTERFACE lockstep_examples_basics lockstep_compiled)
+
+file(GLOB sources CONFIGURE_DEPENDS load/*.cpp)
+add_library(lockstep_examples_load STATIC ${sources})
+target_link_libraries(lockstep_examples_load PUBLIC lockstep_examples_basics)
+lockstep_join_files(lockstep_examples_load)
+
+file(GLOB sources CONFIGURE_DEPENDS members/*.cpp)
+add_library(lockstep_examples_members STATIC ${sources})
+target_link_libraries(lockstep_examples_members PUBLIC lockstep_examples_common)
+lockstep_join_files(lockstep_examples_members)
+
+find_path(restinio_INCLUDE_DIR restinio/all.hpp REQUIRED)
+if(EXISTS "${restinio_INCLUDE_DIR}/restinio/core.hpp")  # since 0.7
+  find_path(http_parser_INCLUDE_DIR llhttp.h REQUIRED)
+  find_library(http_parser_LIBRARY llhttp REQUIRED)
+  find_path(expected_lite_INCLUDE_DIR nonstd/expected.hpp REQUIRED)
+else()
+  find_path(http_parser_INCLUDE_DIR http_parser.h REQUIRED)
+  find_library(http_parser_LIBRARY http_parser REQUIRED)
+endif()
+add_library(monitoring STATIC http/http_listener.cpp http/http_server.cpp)
+target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}"
+                           PRIVATE "${http_parser_INCLUDE_DIR}" ${expected_lite_INCLUDE_DIR})
+target_link_libraries(monitoring PUBLIC lockstep_examples_basics "${http_parser_LIBRARY}")
+
+include(http/page.cmake)
+
+# Links a program with the HTTP server and the library of metric_families.hpp, and embeds the caller's page.html.
+function(lockstep_add_page target)
+  lockstep_embed_page(${target} "${CMAKE_CURRENT_SOURCE_DIR}")
+  find_path(prometheus_cpp_INCLUDE_DIR prometheus/text_serializer.h REQUIRED)
+  find_library(prometheus_cpp_core_LIBRARY prometheus-cpp-core REQUIRED)
+  target_include_directories(${target} SYSTEM PRIVATE "${prometheus_cpp_INCLUDE_DIR}")
+  target_link_libraries(${target} PRIVATE monitoring lockstep_examples_common "${prometheus_cpp_core_LIBRARY}")
+endfunction()

@@ -1,0 +1,26 @@
+#include "kit/doorkeeper.hpp"
+
+namespace lockstep::examples {
+
+void doorkeeper::watch(server_options& serving, std::size_t most, std::function<bool(const peer_info&)> is_client) {
+  serving.channel.admit = [this, most, is_client,
+                           others = std::move(serving.channel.admit)](const peer_info& peer) -> std::optional<refusal> {
+    if (std::optional<refusal> refused = others ? others(peer) : std::nullopt) return refused;
+    if (!is_client(peer)) return std::nullopt;
+    if (clients_.size() >= most) {
+      return refusal(errc::overloaded,
+                     "this node has " + std::to_string(most) +
+                         " clients connected and takes no more; ask another one, or share connections");
+    }
+    clients_.insert(peer.address + " " + peer.purpose);
+    return std::nullopt;
+  };
+  serving.on_event = [this, tell = std::move(serving.on_event)](const server_event& what) {
+    const bool is_over = what.kind == server_event_kind::ended || what.kind == server_event_kind::refused;
+    const auto gone = clients_.find(what.peer.address + " " + what.peer.purpose);
+    if (is_over && what.error != errc::overloaded && gone != clients_.end()) clients_.erase(gone);
+    if (tell) tell(what);
+  };
+}
+
+}  // namespace lockstep::examples

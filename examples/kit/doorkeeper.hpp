@@ -1,0 +1,21 @@
+// doorkeeper: keeps some of a server's connections free for the other nodes, however many clients come.
+#pragma once
+
+#include <lockstep/rpc/server.hpp>
+
+#include <set>
+
+namespace lockstep::examples {
+
+/// Thread safety: none.
+class doorkeeper {
+ public:
+  /// Adds a check and an event handler to `serving`, whose server this must outlive. Clients beyond `most`, counted
+  /// from their handshake on, are refused with errc::overloaded and a reason.
+  void watch(server_options& serving, std::size_t most, std::function<bool(const peer_info&)> is_client);
+
+ private:
+  std::multiset<std::string> clients_;  // address and purpose
+};
+
+}  // namespace lockstep::examples

@@ -1,0 +1,62 @@
+#include "live_files/host.hpp"
+
+namespace lockstep::live_files {
+namespace {
+
+constexpr duration attempt_limit = std::chrono::seconds(10);
+constexpr duration retry_pause = std::chrono::milliseconds(100);
+
+}  // namespace
+
+std::vector<node_id> host::peers() const {
+  std::vector<node_id> all;
+  for (const auto& [id, where] : member->node().core().members().addresses) {
+    if (id != member->node().core().id()) all.push_back(id);
+  }
+  return all;
+}
+
+std::set<node_id> host::voters() const {
+  const auto& all = member->node().core().members().voters.incoming;
+  return {all.begin(), all.end()};
+}
+
+awaitable<void> host::catch_up(index_t at_least) {
+  for (;;) {
+    const std::error_code late = co_await member->read_barrier(attempt_limit);
+    if (!late) break;
+    if (late != errc::not_leader) throw std::system_error(late);
+    co_await sleep_for(in, retry_pause);  // a removed node is refused at once
+  }
+  co_await wait_until_applied(at_least);
+}
+
+awaitable<byte_buffer> host::commit(bytes_view command) {
+  for (;;) {
+    while (is_removed()) co_await sleep_for(in, retry_pause);
+    raft::group_answer done = co_await member->apply(command, attempt_limit);
+    if (done.ok()) {
+      co_await wait_until_applied(done.at.index);
+      co_return std::move(done.result);
+    }
+    co_await sleep_for(in, retry_pause);  // a leader with a full disk refuses at once
+  }
+}
+
+awaitable<std::error_code> host::call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result) {
+  const rpc_status status = co_await member->call(to, method, arguments, result, std::chrono::minutes(1));
+  co_return status.code();
+}
+
+awaitable<void> host::wait_until_applied(index_t index) {
+  std::error_code late = errc::timed_out;
+  while (late == errc::timed_out) late = co_await member->node().applied(index, attempt_limit);
+  if (late) throw std::system_error(late);
+}
+
+awaitable<void> bell::wait(time_point deadline) {
+  const std::error_code ended = co_await waits_.wait(deadline);
+  if (is_cancelled(ended)) throw std::system_error(ended);
+}
+
+}  // namespace lockstep::live_files

@@ -1,3 +1,0 @@
-add_library(lockstep_examples_load STATIC bench.cpp flags.cpp histogram.cpp report.cpp runner.cpp)
-target_link_libraries(lockstep_examples_load PUBLIC lockstep_examples_basics)
-lockstep_join_files(lockstep_examples_load)
