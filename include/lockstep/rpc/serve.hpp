@@ -3,7 +3,7 @@
 //   const auto member = co_await raft::member<kv>::open(env, options, machine);
 //   co_await serve(env, *member, address("0.0.0.0:7101"));      // until it is cancelled
 //
-// It takes a raft::node, raft::member, raft::mesh_member or sequencer::member.
+// It takes a raft::node, raft::member, raft::mesh_member, shipping::member, sequencer::member or state_member.
 #pragma once
 
 #include "lockstep/async/first_failure.hpp"

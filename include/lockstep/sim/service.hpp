@@ -1,4 +1,4 @@
-// [building material] add_service: runs the members of a raft::service in a simulation.
+// add_service: runs the members of a raft::service in a simulation.
 //
 // @code
 //   void scenario(sim::simulation& run) {
