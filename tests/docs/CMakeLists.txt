@@ -1,6 +1,7 @@
 add_test(NAME docs.readme COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_readme.sh" "${PROJECT_SOURCE_DIR}")
+add_test(NAME docs.examples COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_examples.sh" "${PROJECT_SOURCE_DIR}")
 add_test(NAME docs.figures COMMAND python3 -B "${PROJECT_SOURCE_DIR}/bench/manual.py" --check)
-set_tests_properties(docs.readme docs.figures PROPERTIES LABELS unit)
+set_tests_properties(docs.readme docs.examples docs.figures PROPERTIES LABELS unit)
 
 if(NOT LOCKSTEP_BUILD_EXAMPLES)
   return()
@@ -24,11 +25,15 @@ if(NOT LOCKSTEP_SANITIZE)  # their simulations take minutes there, and tests/sce
                          "${bin}/simulated_locks" "${PROJECT_SOURCE_DIR}")
   lockstep_add_page_test(tickets sim.tickets "${examples}/tickets/check.sh" "${bin}/tickets" "${bin}/simulated_tickets"
                          "${PROJECT_SOURCE_DIR}/docs/simulation.md")
+  lockstep_add_page_test(three_ways sim.three_ways "${examples}/three_ways/check.sh" "${bin}/three_ways"
+                         "${PROJECT_SOURCE_DIR}/docs/choosing.md")
+  lockstep_add_page_test(upgraded_bank sim.upgraded_bank "${examples}/upgraded_bank/check.sh" "${bin}/upgraded_bank")
 endif()
 if(TARGET ledger AND NOT LOCKSTEP_SANITIZE)
   lockstep_add_page_test(ledger e2e.ledger "${examples}/ledger/check.sh" "${bin}/ledger" "${bin}/simulated_ledger")
 endif()
 lockstep_add_page_test(tls e2e "${CMAKE_CURRENT_SOURCE_DIR}/run_page.sh" "${PROJECT_SOURCE_DIR}/docs/tls.md" "${bin}")
+lockstep_add_page_test(tutorial e2e "${CMAKE_CURRENT_SOURCE_DIR}/run_page.sh" "${PROJECT_SOURCE_DIR}/docs/tutorial.md" "${bin}")
 lockstep_add_page_test(encrypted_examples e2e "${CMAKE_CURRENT_SOURCE_DIR}/encrypted_examples.sh" "${bin}")
 lockstep_add_page_test(live_replication e2e.live_files "${PROJECT_SOURCE_DIR}/scripts/tests/test_live_replication.sh")
 set_tests_properties(docs.live_replication PROPERTIES ENVIRONMENT "LIVE_BIN=${bin}")

@@ -27,18 +27,17 @@ shows() { # DOCUMENT SOURCE MOST_LINES
 shows README.md examples/quickstart/quickstart.cpp 25
 shows README.md examples/lock_service/locks.hpp 42
 shows README.md examples/lock_service/lock_service.cpp 18
-shows docs/log.md examples/job_queue/job_queue.cpp 45
 shows docs/rpc.md examples/thermometer/thermometer.cpp 60
 shows docs/catchup.md examples/mirrored_log/mirrored_log.cpp 65
 shows docs/simulation.md examples/tickets/tickets.hpp 60
 shows docs/simulation.md examples/tickets/simulated_tickets.cpp 40
-shows docs/raft.md examples/replicated_counter/replicated_counter.cpp 70
+shows docs/shipping.md examples/three_ways/guest_book.hpp 20
 shows docs/sequencer.md examples/ordered_lines/ordered_lines.cpp 115
 
 # Documents say that this state machine takes less than 150 lines.
-lines=$(wc -l <examples/raft_replication/kv.hpp)
+lines=$(wc -l <examples/kit/kv/kv.hpp)
 if [ "$lines" -ge 150 ]; then
-  echo "examples/raft_replication/kv.hpp has $lines lines, not less than 150" >&2
+  echo "examples/kit/kv/kv.hpp has $lines lines, not less than 150" >&2
   status=1
 fi
 

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 REFUSED = "Refused connections"
+FOLLOWERS = "A leader with followers"
 SECTIONS = {
-    "common": "All programs",
-    "members": "All programs",
+    "kit": "All programs",
     "cityhall": "CityHall",
     "chat": "Chat",
     "raft_replication": "Raft cluster",
@@ -43,29 +43,31 @@ DAMAGE = [
     Origin("include/lockstep/log/detail/record_patch.hpp", r"return describe_damage", section="All programs"),
     Origin("include/lockstep/catchup/mend.hpp", r'warn\((options_|")', section="All programs"),
     Origin("include/lockstep/sequencer/detail/node_copies.hpp", r"return options.directory", section="All programs"),
-    Origin("examples/cityhall/detail/store_scrubbing.hpp", r"options_.on_damage\(", section="All programs"),
+    Origin("include/lockstep/state/detail/snapshots_impl.hpp", r"on_damage_\(", section="All programs"),
 ]
-RAFT_TROUBLE = "include/lockstep/raft/detail/node/context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) trouble ="
+SHIPPING = [
+    Origin("include/lockstep/shipping/detail/node_succession.hpp", r"about::\w+, true, ", section=FOLLOWERS),
+    Origin("include/lockstep/shipping/detail/node_succession.hpp", r"split_brain\(theirs", "split brain: {}", FOLLOWERS),
+    Origin("include/lockstep/shipping/detail/node_roles.hpp", r'fact \+ "; restart', "split brain: {}", FOLLOWERS),
+    Origin("include/lockstep/shipping/detail/followers.hpp", r"report\(true, ", section=FOLLOWERS),
+    Origin("include/lockstep/shipping/program.hpp", r'true, std::string\(', section=FOLLOWERS),
+    *DAMAGE,
+]
+RAFT_TROUBLE = "include/lockstep/raft/detail/node/context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) health_"
 
 # The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
 # texts of other calls.
 ORIGINS: dict[tuple[str, str], list[Origin]] = {
-    ("common/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r'"; the last certificate')],
-    ("common/logging.cpp", '"{}", escape(text)'): DAMAGE,
+    ("kit/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r'"; the last certificate')],
+    ("kit/logging.cpp", '"{}", escape(text)'): DAMAGE,
     ("sharded_kv/node.cpp", '"shard {}: {}"'): DAMAGE,
-    ("members/registrar.cpp", '"{}", why_outside()'): [
-        Origin("examples/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
+    ("kit/members/registrar.cpp", '"{}", why_outside()'): [
+        Origin("examples/kit/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
     ],
-    ("cityhall/node_program.hpp", 'level, "{}", text'): [],
-    ("cityhall/leader.hpp", "event.text"): SERVER_EVENTS,
-    ("cityhall/replica.hpp", "event.text"): SERVER_EVENTS,
+    ("cityhall/node_program.cpp", '"{}", text'): [],
+    ("cityhall/node.hpp", "event.text"): SERVER_EVENTS,
+    ("cityhall/replica.hpp", "event.text"): SHIPPING,
     ("cityhall/replica.hpp", '"disconnected from'): [Origin("examples/cityhall/replica.hpp", r'return "this replica')],
-    ("cityhall/replica.hpp", "error.what()"): [
-        Origin("examples/cityhall/detail/store_impl.hpp", r'"cannot write " \+ history_path', "{}/history")
-    ],
-    ("cityhall/note_keeper.hpp", '"{}", error.what()'): [
-        Origin("examples/cityhall/status.cpp", r'"cannot write "', "{}/status.json")
-    ],
     ("chat/conversation.cpp", "is_up ?"): [
         Origin("examples/chat/conversation.cpp", r'return (in_short \? "no connection"|"connect)')
     ],
@@ -77,15 +79,12 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("chat/room.cpp", '"{} {}", transcript_.path(), trouble'): [Origin("examples/chat/room.cpp", r'changed = "')],
     ("prkdb/node/node.cpp", "examples::escape(text)"): [],
     ("prkdb/node/cluster_replicator.cpp", "text"): DAMAGE,
-    ("prkdb/node/following.cpp", "text"): DAMAGE,
-    ("prkdb/node/journal.cpp", "text"): DAMAGE,
+    ("prkdb/node/log_replicator.cpp", "event.text"): SHIPPING,
+    ("prkdb/node/log_replicator.cpp", "text"): [],
     ("prkdb/node/node.cpp", '"split brain: " + what'): [],
     ("prkdb/node/node.cpp", "of.last_error"): [
         Origin("examples/prkdb/node/lost_writes.cpp", r"of\.failed\("),
         Origin("examples/prkdb/node/*.?pp", r"no_leader ="),
-    ],
-    ("prkdb/node/log_replicator.cpp", "why_fenced()"): [
-        Origin("examples/prkdb/node/log_replicator.cpp", r'fmt::format\("{} leads since', "split brain: {}")
     ],
     ("prkdb/replication_manager.cpp", "self->why_stopped"): [
         Origin("examples/prkdb/replication_manager.cpp", r"why_stopped =")
@@ -106,7 +105,6 @@ LEVEL_USES = (
     '{"warn", level_enum::warn}',
     '{"error", level_enum::err}',
     "case level_enum::warn:",
-    "events.warning = log_at(",
     "made_.log_level =",
     "spdlog::set_level(",
     "spdlog::log(",

@@ -1,0 +1,2 @@
+add_executable(three_ways three_ways.cpp)
+target_link_libraries(three_ways PRIVATE lockstep_compiled_sim)

@@ -1,0 +1,2 @@
+add_executable(upgraded_bank upgraded_bank.cpp)
+target_link_libraries(upgraded_bank PRIVATE lockstep_compiled_sim_raft)
