@@ -47,6 +47,9 @@ class follower_events {
   virtual void heartbeat_heard(index_t source_last) { (void)source_last; }
   /// Called when all records that the source had at its last heartbeat have become durable here.
   virtual void caught_up(const position& at) { (void)at; }
+  /// Asks whether to follow a source whose last record has an older epoch than this log's. If not, run() throws
+  /// errc::stale_epoch.
+  virtual bool follows_older_source() { return false; }
   /// Asks whether to follow a source that shares no record with this log, because it is empty or unrelated. Following
   /// it discards this whole log, and the state that the program derived from compacted records.
   /// Called before anything is saved or changed, and only if follower_options::on_divergence allows repairs.

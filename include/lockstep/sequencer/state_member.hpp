@@ -99,6 +99,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   struct copying final : detail::until_caught_up<Env> {
     copying(basic_state_member& by, basic_channel<Env>& from) : detail::until_caught_up<Env>(from), self(by) {}
 
+    // An adopted order may end with an older epoch than the records that it replaces.
+    bool follows_older_source() override { return true; }
     repair nothing_common(index_t, index_t, index_t snapshot) override {
       const bool is_certain = self.options_.quorum_acks;
       is_unrelated = snapshot == 0 && !is_certain && self.node().log().base().index != 0;

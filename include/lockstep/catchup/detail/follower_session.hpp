@@ -150,6 +150,7 @@ class follower_session {
 
   void reject_stale_source(epoch_t source_epoch) const {
     if (source_epoch >= log_.last().epoch) return;
+    if (events_.follows_older_source()) return;
     throw std::system_error(errc::stale_epoch,
                             "the source is at epoch " + std::to_string(source_epoch) + ", this log at " +
                                 std::to_string(log_.last().epoch) +
