@@ -405,6 +405,21 @@ TEST(sequencer_node, a_refusal_answers_one_of_the_calls_that_wait_for_the_same_m
   EXPECT_EQ(statuses.at(1), std::nullopt) << "its outcome is unknown";
 }
 
+TEST(sequencer_node, a_refusal_by_the_next_leader_leaves_the_outcome_of_the_first_attempt_unknown) {
+  group all(17, 3);
+  all.lead(2, 1);
+  all.members[2].heard->loses = [](const message& of) { return of.type == message_type::submitted; };
+  submission of;
+  of.sender = 7;
+  of.n = 3;
+  all.world.at(all.world.elapsed() + 50ms, [&] { EXPECT_FALSE(all[3].lead(2)); });
+  const duration began = all.world.elapsed();
+  outcome done;
+  all.run_on(1, [&](node_type& node) -> awaitable<void> { done = co_await node.submit(of, 5s); });
+  EXPECT_EQ(done.status, std::nullopt);
+  EXPECT_LT(all.world.elapsed() - began, 1s);
+}
+
 TEST(sequencer_node, try_submit_waits_for_nothing_and_each_message_is_answered) {
   group all(10, 3);
   all.lead(3, 1);

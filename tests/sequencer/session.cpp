@@ -26,6 +26,16 @@ std::vector<std::uint64_t> sent(session& of, instant now) {
 }
 using numbers = std::vector<std::uint64_t>;
 
+TEST(sequencer_session, an_unanswered_attempt_is_repeated_soon_and_may_still_be_ordered) {
+  session mine(7, 5);
+  (void)mine.say(as_bytes("one"));
+  mine.unanswered(mine.next(0ms).value(), 10ms);
+  EXPECT_EQ(sent(mine, 59ms), numbers{});
+  EXPECT_EQ(sent(mine, 60ms), numbers{1});
+  (void)mine.heard(answered(1, submit_status::unknown_sender), 70ms);
+  EXPECT_EQ(mine.begin_again(8, 6), numbers{1});
+}
+
 TEST(sequencer_session, numbers_messages_and_sends_each_once_while_answers_come) {
   session mine(7, 5);
   EXPECT_EQ(mine.say(as_bytes("one")), 1u);

@@ -138,7 +138,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   void receive(const message& of);
 
   /// Submits a message for ordering, on any node. If the leader changes before the outcome is known, the node submits
-  /// it to the new leader too. sequencer/session.hpp numbers and retries the messages of one sender.
+  /// it to the new leader too. If that one refuses it, the outcome is unknown. sequencer/session.hpp numbers and
+  /// retries the messages of one sender.
   /// @param of     its payload must stay valid until this completes.
   /// @param limit  how long to wait for the outcome.
   /// @throws system_error: as try_submit(). Cancellation: as a timeout: it may still be ordered.

@@ -64,6 +64,9 @@ class session {
   /// Handles a node's answer. Returns the message if this is the first answer that reports it as ordered.
   std::optional<ordered> heard(const answer& reply, instant now);
 
+  /// An attempt has ended without an answer. If it was the first, the message is due again after `retry_after`.
+  void unanswered(const submission& of, instant now) noexcept;
+
   /// Makes all unanswered messages due at once, because the previous connection may have lost them.
   void reconnected() noexcept;
 

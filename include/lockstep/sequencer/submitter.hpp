@@ -224,6 +224,7 @@ awaitable<void> basic_submitter<Env>::submit(order_route& over, std::vector<std:
   has_gap_ = has_gap_ || refused;
   std::optional<session::ordered> ordered;
   if (done.status) ordered = session_.heard({of.sender, of.n, *done.status, done.index}, now());
+  if (!done.status && !refused) session_.unanswered(of, now());
   wake();
   if (refused) report(of.n, *refused);
   if (ordered) report(ordered->n, {fate::what::ordered, ordered->index});

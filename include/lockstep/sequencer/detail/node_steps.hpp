@@ -66,8 +66,10 @@ void basic_node<Env>::report_leader() {
 // The old leader will not answer. The new leader recognizes the messages that are ordered already.
 template <environment Env>
 void basic_node<Env>::resubmit() {
-  for (const auto* each = submissions_.oldest(); each; each = each->newer) {
-    if (!each->result.status) (void)try_submit(each->what);
+  for (auto* each = submissions_.oldest(); each; each = each->newer) {
+    if (each->result.status) continue;
+    each->was_resubmitted = true;
+    (void)try_submit(each->what);
   }
 }
 

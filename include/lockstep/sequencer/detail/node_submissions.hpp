@@ -34,13 +34,14 @@ class submissions {
     const gate::holder inside;
     const submission what;
     outcome result;
+    bool was_resubmitted = false;
     wait_list woken;  // by the answer, the deadline or stop()
   };
 
   explicit submissions(Env& env) : env_(env), alarm_(env, [this](time_point now) { return expire(now); }) {}
 
   /// The other waiters follow by its `newer`.
-  [[nodiscard]] const waiter* oldest() const noexcept { return table_.oldest(); }
+  [[nodiscard]] waiter* oldest() const noexcept { return table_.oldest(); }
 
   /// @return whether a call waited for this answer.
   bool complete(const answer& of) {
@@ -52,7 +53,8 @@ class submissions {
       if (is_ordered) each->complete(of);
     }
     // A refusal concerns one attempt. Another attempt with the same message may still succeed.
-    if (first && !is_ordered) first->complete(of);
+    if (first && !is_ordered && !first->was_resubmitted) first->complete(of);
+    if (first) first->woken.notify_all();
     return first != nullptr;
   }
 

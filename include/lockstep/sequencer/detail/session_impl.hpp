@@ -33,6 +33,12 @@ LOCKSTEP_SEQUENCER_DECL std::optional<submission> session::next(instant now) {
   return std::nullopt;
 }
 
+LOCKSTEP_SEQUENCER_DECL void session::unanswered(const submission& of, instant now) noexcept {
+  if (of.sender != sender_ || of.n < first_ || of.n - first_ >= messages_.size()) return;
+  message_state& about = messages_[of.n - first_];
+  if (about.sent == 1) about.due = std::min(about.due, now + options_.retry_after);
+}
+
 LOCKSTEP_SEQUENCER_DECL void session::reconnected() noexcept {
   due_at(instant::min());
   doubted_.reset();
