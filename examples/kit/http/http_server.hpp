@@ -57,12 +57,12 @@ class http_server {
 };
 
 /// Serves `of` at `host` if there is a `port`, and then prints the `ready:` line. @return null without a port.
-inline std::unique_ptr<http_server> announce_ready(real::env& env, std::vector<listening> ports,
+inline std::unique_ptr<http_server> announce_ready(real::env& on, std::vector<listening> ports,
                                                    const data_directory& data, monitored of, const std::string& host,
                                                    std::optional<std::uint16_t> port) {
   std::unique_ptr<http_server> http;
   if (port) {
-    http = std::make_unique<http_server>(env, std::move(of), address(host, *port));
+    http = std::make_unique<http_server>(on, std::move(of), address(host, *port));
     ports.push_back({"http", http->local_address()});
   }
   print_ready(ports, data);

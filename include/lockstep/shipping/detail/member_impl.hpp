@@ -115,8 +115,8 @@ awaitable<void> basic_member<Env>::close() {
 // A first leader that has lost its disk must not begin a second history.
 template <environment Env>
 awaitable<void> basic_member<Env>::found_if_new() {
-  for (const standing nothing{}; node_.latest().database == 0;
-       co_await sleep_for(env_, std::chrono::milliseconds(100))) {
+  const standing nothing{};
+  while (node_.latest().database == 0) {
     std::size_t new_members = 1;
     for (const auto& each : options_.members) {
       if (each.first == options_.id) continue;
@@ -125,6 +125,7 @@ awaitable<void> basic_member<Env>::found_if_new() {
       if (theirs) ++new_members;
     }
     if (2 * new_members > options_.members.size() && node_.latest().database == 0) co_return node_.found();
+    co_await sleep_for(env_, std::chrono::milliseconds(100));
   }
 }
 

@@ -239,7 +239,7 @@ awaitable<standing> basic_node<Env>::meet(standing other) {
     const std::error_code ec = co_await store_successor();
     if (ec) program_.report({about::own_trouble, true, "cannot store that this node is fenced: " + ec.message()});
   }
-  if (is_leader_ && !successor_leads_ && (successor_leads_ = other.leads)) note_change();
+  if (is_leader_ && other.leads && !std::exchange(successor_leads_, true)) note_change();
   co_return own;
 }
 
