@@ -75,7 +75,8 @@ void ship(sim::simulation& run) {
     if (shipped::process* const at = in.at(id)) at->jobs.spawn(promote(*at, lossy));
   };
   for (std::uint64_t left = random.below(6); left != 0; --left) {
-    run.in().at(std::chrono::milliseconds(random.below(30'000)), [ask, id = 1 + random.below(3)] { ask(id); });
+    const duration when = std::chrono::milliseconds(random.below(30'000));
+    run.in().at(when, [ask, id = 1 + random.below(3)] { ask(id); });
   }
   run.chaos();
   run.calm();
