@@ -1,5 +1,6 @@
 #include "chat/narrator.hpp"
 
+#include "kit/doorkeeper.hpp"
 #include "kit/output.hpp"
 
 #include <asio/post.hpp>
@@ -70,14 +71,12 @@ void narrator::hear_of_connection(const mesh_event& what) {
 std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log) {
   return [to = std::move(log), told = std::set<std::string>()](const server_event& what) mutable {
     if (what.kind != server_event_kind::refused || what.error == asio::error::eof) return;
-    // Each attempt comes from another port.
-    const std::string& from = what.peer.address;
-    const std::string host = from.substr(0, from.rfind(':'));
-    std::string why = what.text;
-    if (const std::size_t at = why.find(from); at != std::string::npos) why.replace(at, from.size(), host);
+    const examples::portless_event from(what);
     constexpr std::size_t most = 100;
     if (told.size() == most) told.clear();
-    if (told.insert(why).second) to->warn("Refused a connection of {}: {}", host, examples::escape(why));
+    if (told.insert(from.text).second) {
+      to->warn("Refused a connection of {}: {}", from.host, examples::escape(from.text));
+    }
   };
 }
 

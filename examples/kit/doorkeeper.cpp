@@ -23,4 +23,10 @@ void doorkeeper::watch(server_options& serving, std::size_t most, std::function<
   };
 }
 
+portless_event::portless_event(const server_event& what)
+    : host(what.peer.address.substr(0, what.peer.address.rfind(':'))), text(what.text) {
+  const std::string& from = what.peer.address;
+  if (const std::size_t at = text.find(from); at != std::string::npos) text.replace(at, from.size(), host);
+}
+
 }  // namespace lockstep::examples

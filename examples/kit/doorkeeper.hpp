@@ -18,4 +18,12 @@ class doorkeeper {
   std::multiset<std::string> clients_;  // address and purpose
 };
 
+/// An event's peer and text without the peer's port, which differs for each retry.
+struct portless_event {
+  explicit portless_event(const server_event& what);
+
+  std::string host;
+  std::string text;
+};
+
 }  // namespace lockstep::examples

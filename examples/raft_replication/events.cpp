@@ -66,13 +66,10 @@ void replica::log_refusal(const server_event& what) {
   const bool is_refused =
       what.kind == server_event_kind::refused || (what.kind == server_event_kind::ended && is_foreign);
   if (!is_refused || what.error == asio::error::eof) return;
-  const std::string& from = what.peer.address;
-  const std::string host = from.substr(0, from.rfind(':'));
-  std::string why = what.text;
-  if (const std::size_t at = why.find(from); at != std::string::npos) why.replace(at, from.size(), host);
+  const examples::portless_event from(what);
   constexpr std::size_t most = 100;
   if (refused_.size() == most) refused_.clear();
-  std::string text = "refused a connection of " + host + ": " + why;
+  std::string text = "refused a connection of " + from.host + ": " + from.text;
   if (refused_.insert(text).second) log_event(text);
 }
 
