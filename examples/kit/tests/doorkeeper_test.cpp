@@ -25,7 +25,7 @@ TEST(kit_doorkeeper, many_clients_leave_room_for_nodes) {
   EXPECT_FALSE(serving.channel.admit(peer_at("b:1", "mesh")));
 
   serving.on_event(server_event(server_event_kind::refused, peer_at("a:3", "client"), errc::overloaded, ""));
-  EXPECT_TRUE(serving.channel.admit(peer_at("a:4", "client"))) << "nobody has gone";
+  EXPECT_TRUE(serving.channel.admit(peer_at("a:4", "client"))) << "no admitted client has left";
   serving.on_event(server_event(server_event_kind::ended, peer_at("a:1", "client"), {}, ""));
   EXPECT_FALSE(serving.channel.admit(peer_at("a:5", "client")));
 }

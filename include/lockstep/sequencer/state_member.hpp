@@ -80,7 +80,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_return failed;
   }
 
-  /// Why clients should use another member, and nobody should read the machine. Empty: this one is ready.
+  /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() {
     if (!snapshots_.is_in_step()) return "this node restores its state";
     return machine_.trouble().empty() ? member_->node().status().not_ready : machine_.trouble();

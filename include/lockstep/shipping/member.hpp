@@ -83,7 +83,7 @@ class basic_member final : basic_program<Env> {
   awaitable<std::string> promote(bool forces = false) { return node_.promote(forces); }
 
   [[nodiscard]] bool leads() const { return node_.leads(); }
-  /// Why clients should use another member, and nobody should read the machine. Empty: this one is ready.
+  /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() { return machine_.trouble().empty() ? node_.not_ready() : machine_.trouble(); }
   /// The last record applied. After a loss, promote the member with the highest epoch and index.
   [[nodiscard]] position at() const { return machine_.at(); }
