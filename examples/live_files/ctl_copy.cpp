@@ -19,7 +19,7 @@ awaitable<bool> fetch(rpc_peer& node, const item& is, open_file& into, duration 
   content_hasher hasher;
   into.resize(0);
   for (std::uint64_t at = 0; at < is.size; at += block_bytes) {
-    const byte_buffer request = encoded(content_request{is.hash.low, is.hash.high, at});
+    const byte_buffer request = value_bytes(content_request{is.hash.low, is.hash.high, at});
     const std::size_t size = std::min<std::uint64_t>(block_bytes, is.size - at);
     byte_buffer answer;
     const rpc_status status = co_await node.call(content_method, request.view(), answer, limit);
@@ -37,7 +37,7 @@ awaitable<std::string> copy_file(rpc_peer& node, const std::string& path, const 
   const file_ptr file = to.create(path);
   bool is_whole = co_await fetch(node, is, *file, limit);
   hold_answer held;
-  const byte_buffer request = encoded(wanted_content{is.hash, is.size, path, is.author});
+  const byte_buffer request = value_bytes(wanted_content{is.hash, is.size, path, is.author});
   while (!is_whole && !held.is_held && held.trouble.empty()) {  // the node gets it from the others
     const byte_buffer answer = co_await ask(node, hold_method, request.view(), limit);
     held = decoded<hold_answer>(answer.view());
@@ -54,7 +54,7 @@ awaitable<std::string> copy_file(rpc_peer& node, const std::string& path, const 
 awaitable<listing_page> list_all(rpc_peer& node, const ctl_command& command) {
   listing_request asked{{command.path, command.at.index, command.at.time_ns}, ""};
   for (listing_page all;;) {
-    const byte_buffer request = encoded(asked);
+    const byte_buffer request = value_bytes(asked);
     const byte_buffer answer = co_await ask(node, listing_method, request.view(), command.timeout);
     auto page = decoded<listing_page>(answer.view());
     if (!page.refusal.empty()) throw exit_error(exit_code::negative, escape(page.refusal));

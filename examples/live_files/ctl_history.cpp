@@ -62,7 +62,7 @@ awaitable<byte_buffer> ask(rpc_peer& node, method what, bytes_view request, dura
 }
 
 awaitable<void> show_history(real::env& env, const ctl_command& command, exit_code&) {
-  const byte_buffer request = encoded(history_request{command.path, command.limit});
+  const byte_buffer request = value_bytes(history_request{command.path, command.limit});
   const byte_buffer answer = co_await ask_one(env, command, history_method, request.view());
   auto events = decoded<std::vector<event>>(answer.view());
   if (events.empty() && !command.path.empty()) {
@@ -81,7 +81,7 @@ awaitable<void> show_history(real::env& env, const ctl_command& command, exit_co
 
 awaitable<void> restore_files(real::env& env, const ctl_command& command, exit_code& code) {
   if (!command.to.empty()) co_return co_await copy_earlier_files(env, command, code);
-  const byte_buffer request = encoded(restore_request{command.path, command.at.index, command.at.time_ns});
+  const byte_buffer request = value_bytes(restore_request{command.path, command.at.index, command.at.time_ns});
   const byte_buffer answer =
       co_await ask_one(env, command, command.is_dry_run ? preview_method : restore_method, request.view());
   const restore_preview plan = command.is_dry_run ? decoded<restore_preview>(answer.view())

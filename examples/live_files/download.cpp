@@ -14,7 +14,7 @@ std::size_t download::size_at(std::uint64_t offset) const {
 }
 
 byte_buffer download::request_for(std::uint64_t offset) const {
-  return encoded(content_request{wanted_.hash.low, wanted_.hash.high, offset});
+  return value_bytes(content_request{wanted_.hash.low, wanted_.hash.high, offset});
 }
 
 awaitable<std::string> download::run(std::vector<file_ptr> local, std::vector<node_id> peers) {

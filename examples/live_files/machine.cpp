@@ -21,7 +21,7 @@ struct snapshot_head {
 
 template <class T>
 void append_sized(byte_buffer& to, const T& value) {
-  const byte_buffer one = encoded(value);
+  const byte_buffer one = value_bytes(value);
   field_writer(to).number(static_cast<std::uint32_t>(one.size()));
   to.append(one.view());
 }

@@ -95,13 +95,6 @@ struct listing_page {
   tree::items items;  ///< empty: there are no more
 };
 
-template <class T>
-byte_buffer encoded(const T& value) {
-  byte_buffer bytes;
-  write_value(bytes, value);
-  return bytes;
-}
-
 /// @throws system_error: malformed.
 template <class T>
 T decoded(bytes_view bytes) {

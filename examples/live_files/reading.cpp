@@ -79,8 +79,8 @@ awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored) {
         const std::optional<file_digest> read = co_await digest_of(file, is->size);
         if (read) one.hash = read->hash;
       }
-      all.add(encoded(path).view());
-      all.add(encoded(one).view());
+      all.add(value_bytes(path).view());
+      all.add(value_bytes(one).view());
       ++sum.items;
     } catch (const std::system_error& error) {
       if (error.code() == std::errc::cross_device_link) continue;

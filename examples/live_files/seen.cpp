@@ -63,7 +63,7 @@ void seen::take(const record& next) {
 void seen::write(record next) {
   next.upto = std::max(upto_, applied());
   take(next);
-  append(encoded(next).view());
+  append(value_bytes(next).view());
 }
 
 seen::record seen::root_record() const {
@@ -107,7 +107,7 @@ std::vector<std::string> seen::paths_to_rewrite() const {
 void seen::rewrite(const std::string& path) {
   record now{path, std::nullopt, upto_, unsynced_.contains(path) ? round_ : 0, "", is_in_doubt(path)};
   if (const known_item* const known = find(path)) now.now = *known;
-  append(encoded(path.empty() ? root_record() : now).view());
+  append(value_bytes(path.empty() ? root_record() : now).view());
 }
 
 awaitable<void> seen::checkpoint(folder& of) {

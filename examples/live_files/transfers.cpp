@@ -110,7 +110,7 @@ std::size_t transfers::voters_among(const std::set<node_id>& nodes) const {
 /// @param kept  stays on offer for as long as the peer pulls it.
 awaitable<void> transfers::ask_to_hold(node_id peer, wanted_content wanted,
                                        [[maybe_unused]] std::shared_ptr<offer> kept, std::shared_ptr<poll> into) {
-  const byte_buffer request = encoded(wanted);
+  const byte_buffer request = value_bytes(wanted);
   hold_answer answer;
   while (!answer.is_held && answer.trouble.empty()) {
     byte_buffer result;

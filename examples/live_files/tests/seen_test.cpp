@@ -29,8 +29,8 @@ TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
   EXPECT_FALSE(after.is_in_doubt("kept"));
 
   // The folder's record, as the next boot writes it.
-  after.load(encoded(std::tuple(std::string(), std::optional<known_item>(), index_t{1}, std::uint64_t{0},
-                                std::string("another boot"), false))
+  after.load(value_bytes(std::tuple(std::string(), std::optional<known_item>(), index_t{1}, std::uint64_t{0},
+                                    std::string("another boot"), false))
                  .view());
   EXPECT_TRUE(after.find("kept") && after.is_in_doubt("kept"));
   EXPECT_TRUE(!after.find("erased") && after.is_in_doubt("erased"));

@@ -55,6 +55,14 @@ struct value_as {};
 template <class T>
 void write_value(byte_buffer& to, const T& value);
 
+/// @return the encoding of `value`.
+template <class T>
+[[nodiscard]] byte_buffer value_bytes(const T& value) {
+  byte_buffer bytes;
+  write_value(bytes, value);
+  return bytes;
+}
+
 /// @return nothing unless `from` is exactly the encoding of a T, or of an earlier version of T.
 template <class T>
 std::optional<T> read_value(bytes_view from);

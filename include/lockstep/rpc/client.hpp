@@ -89,7 +89,7 @@ class basic_rpc_client {
   awaitable<rpc_result<Result>> call(rpc_method<Arguments, Result> method,
                                      const std::type_identity_t<Arguments>& arguments, duration timeout,
                                      rpc_repeat repeat = rpc_repeat::if_not_begun) {
-    return detail::call_typed<Result>(*this, method.number, detail::rpc_arguments(arguments), timeout, repeat);
+    return detail::call_typed<Result>(*this, method.number, value_bytes(arguments), timeout, repeat);
   }
 
   /// Returns the current connection, for streams and related calls. It may end at any time and does not reconnect.

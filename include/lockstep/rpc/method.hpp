@@ -100,13 +100,6 @@ class rpc_reader {
 namespace detail {
 
 // The typed calls are no coroutines, and encode at once: a spawned call must not refer to its caller's arguments.
-template <class Arguments>
-byte_buffer rpc_arguments(const Arguments& given) {
-  byte_buffer bytes;
-  write_value(bytes, given);
-  return bytes;
-}
-
 template <class Result, class Caller, class... Options>
 awaitable<rpc_result<Result>> call_typed(Caller& over, std::uint32_t method, byte_buffer arguments,
                                          Options... options) {

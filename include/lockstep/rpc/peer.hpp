@@ -123,7 +123,7 @@ class basic_rpc_peer {
   template <class Arguments, class Result>
   awaitable<rpc_result<Result>> call(rpc_method<Arguments, Result> method,
                                      const std::type_identity_t<Arguments>& arguments, duration timeout) {
-    return detail::call_typed<Result>(*this, method.number, detail::rpc_arguments(arguments), timeout);
+    return detail::call_typed<Result>(*this, method.number, value_bytes(arguments), timeout);
   }
 
   /// Requests the items of `method`. If the stream cannot start, it has already ended; see its status().
@@ -135,7 +135,7 @@ class basic_rpc_peer {
   awaitable<rpc_reader<Item, stream_type>> open_stream(rpc_stream_method<Arguments, Item> method,
                                                        const std::type_identity_t<Arguments>& arguments,
                                                        duration timeout = duration(0)) {
-    return detail::open_typed_stream<Item>(*this, method.number, detail::rpc_arguments(arguments), timeout);
+    return detail::open_typed_stream<Item>(*this, method.number, value_bytes(arguments), timeout);
   }
 
   /// Sends goodbye, after which neither side starts a call. Then cancels streams, waits up to drain_timeout for calls

@@ -141,7 +141,7 @@ channel_options basic_member<Env>::hello_to_leader() {
 
 template <environment Env>
 awaitable<lineage> basic_member<Env>::greet(basic_channel<Env>& leader) {
-  const byte_buffer own = lockstep::detail::rpc_arguments(node_.latest());
+  const byte_buffer own = value_bytes(node_.latest());
   co_await leader.send(detail::greeting_frame, 0, own.view());
   const detail::welcome answer = co_await detail::receive_greeting<detail::welcome>(leader);
   if (!answer.refusal.empty()) throw error(fault::refused, answer.refusal);
@@ -160,7 +160,7 @@ awaitable<void> basic_member<Env>::serve_follower(basic_channel<Env>& from) {
   } catch (const error& why) {
     answer.refusal = why.what();
   }
-  const byte_buffer bytes = lockstep::detail::rpc_arguments(answer);
+  const byte_buffer bytes = value_bytes(answer);
   co_await from.send(detail::greeting_frame, 0, bytes.view());
   if (answer.refusal.empty()) co_await node_.serve(name, from);
 }

@@ -200,7 +200,7 @@ class checked_machine {
           return at.index == each.last && std::count(checked_at_.begin(), checked_at_.end(), at) != 0;
         });
       });
-      (void)checks_.take_report(id, rpc_arguments(report.checkpoints).view());
+      (void)checks_.take_report(id, value_bytes(report.checkpoints).view());
     }
     const std::string before = checks_.found().text;
     const raft::detail::divergence& found = checks_.judge(members_);
