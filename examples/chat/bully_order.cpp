@@ -3,7 +3,6 @@
 #include "chat/order.hpp"
 #include "chat/protocol.hpp"
 
-#include <lockstep/env/sleep.hpp>
 #include <lockstep/sequencer/member.hpp>
 
 #include <lockstep/async/first_failure.hpp>
@@ -51,21 +50,10 @@ class bully_order final : public order, private sequencer::receiver {
     if (const auto& refused = member_->belonging()->why_refused()) co_await explain(refused->why);
     failure.rethrow();
   }
-  awaitable<void> close() override {
-    is_closed_ = true;
-    return member_->close();
-  }
+  awaitable<void> close() override { return member_->close(); }
 
   awaitable<std::optional<sequencer::answer>> submit(sequencer::submission of, duration limit) override {
-    const time_point deadline = env_.now() + limit;
-    sequencer::outcome done = co_await member_->node().submit(of, limit);
-    // A new leader refuses messages while it takes over. The old one may have ordered this, so no refusal is passed on.
-    constexpr duration pause = 50ms;
-    while (!done.status && !is_closed_ && env_.now() + pause < deadline) {
-      co_await sleep_for(env_, pause);
-      const sequencer::outcome again = co_await member_->node().submit(of, deadline - env_.now());
-      if (again.ordered()) done = again;
-    }
+    const sequencer::outcome done = co_await member_->node().submit(of, limit);
     std::optional<sequencer::answer> result;
     if (done.status) result = sequencer::answer{of.sender, of.n, *done.status, done.index};
     co_return result;
@@ -269,7 +257,6 @@ class bully_order final : public order, private sequencer::receiver {
   index_t loaded_ = 0;
   time_point waits_until_{};  // for the first election
   bool takes_part_ = false;
-  bool is_closed_ = false;
 };
 
 }  // namespace

@@ -420,6 +420,40 @@ TEST(sequencer_node, a_refusal_by_the_next_leader_leaves_the_outcome_of_the_firs
   EXPECT_LT(all.world.elapsed() - began, 1s);
 }
 
+TEST(sequencer_node, resubmits_messages_in_their_order_until_the_next_leader_has_taken_over) {
+  group all(18, 3);
+  all.lead(2, 1);
+  all.members[1].heard->loses = [](const message& of) { return of.type == message_type::submit; };
+  const duration began = all.world.elapsed();
+  bool hears_node_3 = false;
+  int refusals = 0;
+  all.world.at(began + 50ms, [&] {
+    all.machine(2).crash();
+    all.members[1].heard->loses = [&](const message& of) { return !hears_node_3 && of.type != message_type::submit; };
+    all.members[3].heard->loses = [&](const message& of) {
+      refusals += of.type == message_type::submitted && of.status == submit_status::not_leader ? 1 : 0;
+      return false;
+    };
+    EXPECT_FALSE(all[3].lead(2));
+  });
+  all.world.at(began + 300ms, [&] { hears_node_3 = true; });
+  std::array<outcome, 3> done;
+  const auto submit = [&done](node_type& node, std::uint64_t n) -> awaitable<void> {
+    submission of;
+    of.sender = 7;
+    of.n = n;
+    done.at(n - 1) = co_await node.submit(of, 5s);
+  };
+  all.run_on(1, [&](node_type& node) -> awaitable<void> {
+    task_group calls(co_await this_coro::executor);
+    for (std::uint64_t n = 1; n <= done.size(); ++n) calls.spawn(submit(node, n));
+    co_await calls.join();
+  });
+  EXPECT_GT(refusals, 6);
+  for (index_t n = 1; n <= done.size(); ++n) EXPECT_EQ(done.at(n - 1).index, n);
+  EXPECT_LT(all.world.elapsed() - began, 1s);
+}
+
 TEST(sequencer_node, try_submit_waits_for_nothing_and_each_message_is_answered) {
   group all(10, 3);
   all.lead(3, 1);

@@ -138,8 +138,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   void receive(const message& of);
 
   /// Submits a message for ordering, on any node. If the leader changes before the outcome is known, the node submits
-  /// it to the new leader too. If that one refuses it, the outcome is unknown. sequencer/session.hpp numbers and
-  /// retries the messages of one sender.
+  /// it to the new leader too. It then retries while that one takes over, and never reports a refusal: the outcome is
+  /// ordered or unknown. sequencer/session.hpp numbers and retries the messages of one sender.
   /// @param of     its payload must stay valid until this completes.
   /// @param limit  how long to wait for the outcome.
   /// @throws system_error: as try_submit(). Cancellation: as a timeout: it may still be ordered.
@@ -216,6 +216,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   std::error_code step_leader(leader_epoch next);
   void step_pending_leader();
   void resubmit();
+  void retry_submissions();
   [[nodiscard]] instant deadline() const override { return core_->deadline(); }
   const effects& tick() override { return core_->tick(driver_.now()); }
   [[nodiscard]] bool must_persist(const effects& decided) const override;

@@ -34,7 +34,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       scrubber_(env, *log_, detail::scrubbing_of(env, options_, opened.scrubbing)),
       outbox_(env, options_, *log_, around, scrubber_),
       deliverer_(*log_, around),
-      submissions_(env),
+      submissions_(env, [this] { driver_.post([this] { retry_submissions(); }); }),
       transfer_(env, options_, *log_, around, scrubber_, state_, [this] { return !hard_->state().lost; }),
       checkpoint_(env, options_, *log_),
       checkpoint_due_(env.get_executor()),

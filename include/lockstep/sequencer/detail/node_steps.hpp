@@ -66,10 +66,16 @@ void basic_node<Env>::report_leader() {
 // The old leader will not answer. The new leader recognizes the messages that are ordered already.
 template <environment Env>
 void basic_node<Env>::resubmit() {
+  for (auto* each = submissions_.oldest(); each; each = each->newer) each->was_resubmitted = each->needs_retry = true;
+  retry_submissions();
+}
+
+// The oldest first, because the leader takes a sender's messages only in their order.
+template <environment Env>
+void basic_node<Env>::retry_submissions() {
   for (auto* each = submissions_.oldest(); each; each = each->newer) {
-    if (each->result.status) continue;
-    each->was_resubmitted = true;
-    (void)try_submit(each->what);
+    if (!std::exchange(each->needs_retry, false) || each->result.status) continue;
+    if (!try_submit(each->what)) submissions_.retry_later(*each);
   }
 }
 

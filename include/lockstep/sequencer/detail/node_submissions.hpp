@@ -1,10 +1,13 @@
-// submissions: the submit() calls that wait for an answer, with one alarm for their deadlines.
+// submissions: the submit() calls that wait for an answer, with one alarm for their deadlines and retries.
 #pragma once
 
 #include "lockstep/async/gate.hpp"
 #include "lockstep/env/alarm.hpp"
 #include "lockstep/sequencer/detail/waiting_table.hpp"
 #include "lockstep/sequencer/message.hpp"
+
+#include <algorithm>
+#include <functional>
 
 namespace lockstep::sequencer::detail {
 
@@ -34,11 +37,14 @@ class submissions {
     const gate::holder inside;
     const submission what;
     outcome result;
-    bool was_resubmitted = false;
+    bool was_resubmitted = false;  // an earlier leader may have ordered it
+    bool needs_retry = false;
     wait_list woken;  // by the answer, the deadline or stop()
   };
 
-  explicit submissions(Env& env) : env_(env), alarm_(env, [this](time_point now) { return expire(now); }) {}
+  /// @param retry  must submit the waiters that need a retry again.
+  submissions(Env& env, std::function<void()> retry)
+      : env_(env), retry_(std::move(retry)), alarm_(env, [this](time_point now) { return sweep(now); }) {}
 
   /// The other waiters follow by its `newer`.
   [[nodiscard]] waiter* oldest() const noexcept { return table_.oldest(); }
@@ -53,9 +59,14 @@ class submissions {
       if (is_ordered) each->complete(of);
     }
     // A refusal concerns one attempt. Another attempt with the same message may still succeed.
-    if (first && !is_ordered && !first->was_resubmitted) first->complete(of);
-    if (first) first->woken.notify_all();
+    if (first && !is_ordered) refuse(*first, of);
     return first != nullptr;
+  }
+
+  void retry_later(waiter& which) {
+    which.needs_retry = true;
+    retry_at_ = std::min(retry_at_, env_.now() + retry_pause);
+    alarm_.at(retry_at_);
   }
 
   /// Wakes all waiters and stops the alarm.
@@ -66,16 +77,39 @@ class submissions {
   awaitable<void> join() { return alarm_.join(); }
 
  private:
-  time_point expire(time_point now) {
+  static constexpr duration retry_pause = std::chrono::milliseconds(50);
+
+  // A resubmitted message never ends as refused. If no retry can succeed, its outcome is unknown.
+  void refuse(waiter& which, const answer& with) {
+    if (!which.was_resubmitted) return which.complete(with);
+    const bool is_temporary = with.status == submit_status::not_leader || with.status == submit_status::overloaded;
+    if (is_temporary || waits_for(with.sender, with.n - 1)) return retry_later(which);
+    which.woken.notify_all();
+  }
+
+  [[nodiscard]] bool waits_for(sender_id sender, std::uint64_t n) {
+    for (const waiter* each = table_.some_of(sender, n); each; each = each->next) {
+      if (each->sender == sender && each->n == n) return true;
+    }
+    return false;
+  }
+
+  time_point sweep(time_point now) {
+    if (retry_at_ <= now) {
+      retry_at_ = lockstep::detail::never;
+      retry_();
+    }
     while (waiter* const first = table_.earliest()) {
-      if (first->deadline > now) return first->deadline;
+      if (first->deadline > now) return std::min(first->deadline, retry_at_);
       table_.forget_deadline(*first);
       first->woken.notify_all();
     }
-    return lockstep::detail::never;
+    return retry_at_;
   }
 
   Env& env_;
+  const std::function<void()> retry_;
+  time_point retry_at_ = lockstep::detail::never;
   waiting_table<waiter> table_;
   lockstep::detail::alarm<Env> alarm_;
 };
