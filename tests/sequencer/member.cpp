@@ -29,7 +29,6 @@ struct group {
     std::vector<node_id> leaders;   // the results of the elections
     member_type* self = nullptr;    // while it takes part
     sim::env* env = nullptr;
-    bool is_being_closed = false;  // by the test; the member must outlive that call
 
     void deliver(const delivered& next) override { texts.emplace_back(as_text(next.message.payload)); }
     void elected(const election::leadership& now) override { leaders.push_back(now.leader); }
@@ -77,7 +76,6 @@ struct group {
     running.spawn(served.run());
     running.spawn(take_part(*self, served));
     co_await running.join();
-    while (here.is_being_closed) co_await sleep_for(on, 1ms);
     co_await self->close();
   }
 
@@ -249,9 +247,7 @@ TEST(sequencer_member, say_ends_when_the_member_is_closed) {
   const group::said sent = g.say(1, "sent");
   g.in.run_for(10ms);
   group::machine& here = g.machines[1];
-  here.is_being_closed = true;
-  asio::co_spawn(here.env->get_executor(), here.self->close(),
-                 [&here](const std::exception_ptr&) { here.is_being_closed = false; });
+  asio::co_spawn(here.env->get_executor(), here.self->close(), asio::detached);
   ASSERT_TRUE(g.run_until([&] { return !g.node(1).running(); }));
   EXPECT_TRUE(sent->has_value());
   EXPECT_EQ(g.node(1).failure_text(), "");

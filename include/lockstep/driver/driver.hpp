@@ -14,6 +14,7 @@
 // 6. close() waits for the tasks and for the callers inside the gate. Then the host releases its files, once.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
@@ -67,7 +68,7 @@ class driver {
         tasks_(env.get_executor()),
         stepped_(env.get_executor()),
         stopped_(env.get_executor()),
-        released_(env.get_executor()),
+        closing_(env.get_executor()),
         callers_(env.get_executor()) {}
 
   // --- inputs
@@ -162,7 +163,7 @@ class driver {
 
   /// Idempotent. The host may be destroyed as soon as one call returns. The first call throws what release() throws.
   /// Cancellation: not honoured.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
  private:
   awaitable<void> perform_after(awaitable<void> persisting, const Effects& decided);
@@ -170,6 +171,7 @@ class driver {
   awaitable<void> supervise(awaitable<void> task);
   void run_posted();
   time_point tick_if_due();
+  awaitable<void> close_parts();
 
   Env& env_;
   core_host<Effects>& host_;
@@ -181,8 +183,7 @@ class driver {
   std::exception_ptr failure_;
   wait_list stepped_;
   wait_list stopped_;
-  wait_list released_;
-  bool is_released_ = false;
+  close_once closing_;
   gate callers_;  // last, so that it is gone before the lists destroy their waiters
 };
 
@@ -272,22 +273,12 @@ void driver<Env, Effects>::stop() {
 }
 
 template <class Env, class Effects>
-awaitable<void> driver<Env, Effects>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
-  first_failure releasing;
-  if (callers_.close()) {
-    stop();
-    co_await tasks_.join();
-    co_await callers_.join();
-    co_await releasing.of(host_.release());
-    is_released_ = true;
-    released_.notify_all();
-  } else if (!is_released_) {
-    (void)co_await released_.wait_uncancellable();  // the driver may be gone after this
-  }
-  co_await this_coro::throw_if_cancelled(throws);
-  releasing.rethrow();
+awaitable<void> driver<Env, Effects>::close_parts() {
+  callers_.close();
+  stop();
+  co_await tasks_.join();
+  co_await callers_.join();
+  co_await host_.release();
 }
 
 // --- tasks for a core that works on a log, as those of the sequencer and of Raft do

@@ -27,6 +27,7 @@
 // To follow a record, read append_parts() below the class, then detail/flusher.hpp.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/log/batch.hpp"
 #include "lockstep/log/detail/flusher.hpp"
 #include "lockstep/log/directory.hpp"
@@ -271,6 +272,7 @@ class basic_append_log {
   detail::log_waiters waiters_;
   detail::log_flusher<Env> flusher_;
   std::uint64_t rewinds_ = 0;
+  close_once closing_{env_.get_executor()};
   gate rewinding_;  // held by truncate_suffix() and reset(); appends are rejected meanwhile
 };
 

@@ -19,6 +19,7 @@
 // - A failed write or sync fails the journal, and each log with its next write. Damage to the journal keeps it closed.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/run_on.hpp"
 #include "lockstep/log/append_log.hpp"
@@ -55,7 +56,7 @@ class basic_journal final : public shared_sync {
 
   /// Call it after closing the logs. Empties the journal, unless it has failed. Idempotent.
   /// @throws system_error: the file system's error. The next open() then restores the logs.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   awaitable<std::error_code> make_durable(const std::string& path, std::uint64_t offset,
                                           std::span<const bytes_view> written) override {
@@ -97,6 +98,7 @@ class basic_journal final : public shared_sync {
   awaitable<void> sync_all();
   awaitable<void> checkpoint();
   [[nodiscard]] std::error_code failure() const noexcept { return failure_ ? failure_ : log_->failure(); }
+  awaitable<void> close_parts();
 
   Env& env_;
   const std::string root_;
@@ -105,11 +107,11 @@ class basic_journal final : public shared_sync {
   std::map<std::string, std::shared_ptr<segment>, std::less<>> segments_;  // by their directories, relative to root_
   std::uint64_t copied_bytes_ = 0;                                         // since the last checkpoint began
   std::error_code failure_;
-  bool closed_ = false;
   byte_buffer head_;               // reused by try_copy()
   std::vector<bytes_view> parts_;  // likewise
   wait_list sync_ended_;
   task_group checkpoint_;
+  close_once closing_{env_.get_executor()};
 };
 
 using journal = basic_journal<real::env>;

@@ -8,6 +8,7 @@
 // they all fail. mux/format.hpp has the protocol, and raft/host.hpp is the user.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/frame/channel.hpp"
@@ -64,7 +65,7 @@ class basic_multiplexer {
   [[nodiscard]] std::vector<machine_status> status() const;
 
   /// Aborts all connections, and waits until they have ended. Idempotent. Cancellation: not honoured.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
  private:
   struct connection {
@@ -93,6 +94,7 @@ class basic_multiplexer {
   awaitable<void> read(connection& from);
   awaitable<void> watch(connection& open);
   void tell_lanes(wire_event::what is, const connection& about, std::error_code error = {});
+  awaitable<void> close_parts();
 
   Env& env_;
   const multiplexer_options options_;
@@ -101,6 +103,7 @@ class basic_multiplexer {
   std::map<node_id, machine> machines_;  // never shrinks, so references stay valid
   task_group dialling_;
   gate connections_;
+  close_once closing_{env_.get_executor()};
 };
 
 // --- connecting
@@ -303,9 +306,7 @@ std::vector<machine_status> basic_multiplexer<Env>::status() const {
 }
 
 template <environment Env>
-awaitable<void> basic_multiplexer<Env>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
+awaitable<void> basic_multiplexer<Env>::close_parts() {
   connections_.close();
   for (const auto& each : machines_) {
     if (const auto open = each.second.current.lock()) open->channel.abort();
@@ -313,7 +314,6 @@ awaitable<void> basic_multiplexer<Env>::close() {
   dialling_.cancel();
   co_await dialling_.join();
   co_await connections_.join();
-  co_await this_coro::throw_if_cancelled(throws);
 }
 
 }  // namespace lockstep::mux

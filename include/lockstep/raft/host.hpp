@@ -26,6 +26,7 @@
 // - A failure that would stop a node ends run(), whichever group it is in.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/run_on.hpp"
 #include "lockstep/mux/multiplexer.hpp"
 #include "lockstep/raft/detail/host/thread.hpp"
@@ -62,7 +63,7 @@ class basic_host_base {
   /// close(). Cancellation: returns normally.
   awaitable<void> run();
   /// Closes all groups and connections; pending calls end as with basic_node::close(). Idempotent.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Opens or creates this machine's member of a group, which then runs. Add the groups after each start. A member
   /// whose files are damaged or gone is rebuilt from its group, with a new state machine.
@@ -102,6 +103,7 @@ class basic_host_base {
   awaitable<void> operate(group_number group, const typename detail::host_thread<Env>::work& use);
   [[nodiscard]] std::string address_of(node_id machine) const;
   void replace_addresses(std::string& encoded_changes) const;
+  awaitable<void> close_parts();
 
   Env& env_;
   host_options options_;  // constant after start(), because all threads read it
@@ -112,7 +114,7 @@ class basic_host_base {
   std::optional<mux::basic_multiplexer<Env>> connections_;
   std::vector<std::unique_ptr<detail::host_thread<Env>>> threads_;
   wait_list stopped_;
-  gate closing_;  // held by the first close()
+  close_once closing_;
   gate callers_;
 };
 

@@ -13,8 +13,8 @@
 // (raft/change_feed.hpp).
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
-#include "lockstep/async/gate.hpp"
 #include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/client.hpp"
@@ -91,7 +91,7 @@ class basic_member_base : basic_leader_route<Env> {
   /// Cancellation: as basic_node::run().
   awaitable<void> run();
   /// Stops the member; pending calls end as `closed`. Idempotent. Cancellation: not honoured.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` exactly once, through the current leader.
   /// @param command  must stay valid until this completes.
@@ -173,6 +173,7 @@ class basic_member_base : basic_leader_route<Env> {
   time_point report_events(bool is_urgent);
   awaitable<void> run_while_leading(const std::function<awaitable<void>()>& work);
   awaitable<void> cancel_when_deposed(task_group& working, term_t term);
+  awaitable<void> close_parts();
 
   const member_options options_;
   const machine_access machine_;
@@ -185,7 +186,7 @@ class basic_member_base : basic_leader_route<Env> {
   basic_command_session<Env> commands_;
   std::map<node_id, member_connection> connections_;
   time_point caught_up_at_{};  // for watches: when this node last had every committed record
-  gate gate_;
+  close_once closing_;
 };
 
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp

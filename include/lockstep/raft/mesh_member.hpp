@@ -17,6 +17,7 @@
 // The mesh connects node_options::members. A program that changes the members also calls mesh().set_members().
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
@@ -70,13 +71,7 @@ class basic_mesh_member {
     co_await node_->run();
   }
   /// Idempotent. Cancellation: not honoured.
-  awaitable<void> close() {
-    first_failure failure;
-    co_await failure.of(node_->close());
-    co_await failure.of(calls_.close());
-    co_await failure.of(mesh_.close());
-    failure.rethrow();
-  }
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Sends `request` to the leader's handler, without retrying.
   /// @param request  must stay valid until this completes.
@@ -98,10 +93,19 @@ class basic_mesh_member {
       : purpose_(options.purpose),
         node_(std::move(opened)),
         mesh_(env, mesh_options_of(options, *node_)),
-        calls_(env, mesh_, request_kind, reply_kind) {
+        calls_(env, mesh_, request_kind, reply_kind),
+        closing_(env.get_executor()) {
     for (const auto& [id, where] : options.members) members_.emplace(id, address(where));
     calls_.serve(
         [this](node_id, bytes_view request, byte_buffer& reply) { return handler_(request, reply, forwarded_limit); });
+  }
+
+  awaitable<void> close_parts() {
+    first_failure failure;
+    co_await failure.of(node_->close());
+    co_await failure.of(calls_.close());
+    co_await failure.of(mesh_.close());
+    failure.rethrow();
   }
 
   /// Groups that share a port have a mesh each.
@@ -125,6 +129,7 @@ class basic_mesh_member {
   basic_mesh<Env> mesh_;
   basic_mesh_calls<Env> calls_;
   handler handler_;
+  close_once closing_;
 };
 
 template <state_machine Machine>

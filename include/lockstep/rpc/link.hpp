@@ -15,6 +15,7 @@
 // does not choose among several peers; the caller does that with redirect().
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/async/wait_list.hpp"
@@ -114,13 +115,14 @@ class basic_link {
   /// Closes the connection gracefully, so that the session's receive fails with errc::closed. Cancels the session if it
   /// is still running then, and waits for run() to end. The link stays closed.
   /// Cancellation: closes at once; completes normally.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
  private:
   awaitable<void> keep_connected();
   awaitable<void> connect_once();
   void change(link_state to);
   void fail(std::error_code error, std::string text);
+  awaitable<void> close_parts();
 
   Env& env_;
   const link_options options_;
@@ -136,6 +138,7 @@ class basic_link {
   bool redirected_ = false;
   bool retries_now_ = false;
   gate gate_;  // held by run() and its connection
+  close_once closing_{env_.get_executor()};
 };
 
 using uplink = basic_link<real::env>;
@@ -288,9 +291,7 @@ void basic_link<Env>::redirect(address where) {
 }
 
 template <class Env>
-awaitable<void> basic_link<Env>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
+awaitable<void> basic_link<Env>::close_parts() {
   const bool was_up = report_.state == link_state::up;
   change(link_state::closed);
   if (channel_ && was_up) {
@@ -299,7 +300,6 @@ awaitable<void> basic_link<Env>::close() {
   }
   tasks_.cancel();
   co_await gate_.join();
-  co_await this_coro::throw_if_cancelled(throws);
 }
 
 }  // namespace lockstep

@@ -26,6 +26,7 @@
 //   serving.channel = data.hello();
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/async/wait_list.hpp"
@@ -151,7 +152,7 @@ class basic_mesh {
   [[nodiscard]] channel_options hello() const;
 
   /// Ends all connections and waits for their handlers. Idempotent. Cancellation: not honoured.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   [[nodiscard]] node_id id() const noexcept { return options_.id; }
   [[nodiscard]] const std::string& cluster() const noexcept { return options_.cluster; }
@@ -204,6 +205,7 @@ class basic_mesh {
   static awaitable<void> close_channel(channel_type closing);
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
   void notify(mesh_event::what is, const route& about, std::error_code error, std::string text) const;
+  awaitable<void> close_parts();
 
   Env& env_;
   mesh_options options_;
@@ -214,6 +216,7 @@ class basic_mesh {
   task_group dialling_;
   wait_list session_ended_;
   gate gate_;  // held by serve()
+  close_once closing_{env_.get_executor()};
 };
 
 using mesh = basic_mesh<real::env>;

@@ -12,6 +12,7 @@
 // cancellation never ends.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/async/wait_list.hpp"
@@ -106,7 +107,7 @@ class basic_server {
   /// receives of other sessions fail with errc::closed. Cancels sessions that still run drain_timeout later, and waits
   /// for run() to end.
   /// Cancellation: cancels the sessions at once and completes normally.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Returns the listening address, with the actual port.
   [[nodiscard]] address local_address() const { return acceptor_.local_address(); }
@@ -169,6 +170,7 @@ class basic_server {
   [[nodiscard]] std::size_t spare_descriptors() const;
   [[nodiscard]] bool descriptors_left(std::size_t count) const;
   void notify(server_event_kind kind, const peer_info& peer, std::error_code error = {}, std::string text = {}) const;
+  awaitable<void> close_parts();
 
   Env& env_;
   typename Env::acceptor acceptor_;
@@ -182,6 +184,7 @@ class basic_server {
   wait_list has_room_;
   detail::alarm<Env> drain_;
   gate gate_;  // held by run() and its connections
+  close_once closing_{env_.get_executor()};
 };
 
 using server = basic_server<real::env>;
@@ -363,30 +366,26 @@ awaitable<void> basic_server<Env>::run_session(connection& in) {
 }
 
 template <class Env>
-awaitable<void> basic_server<Env>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
-  if (gate_.close()) {
-    acceptor_.close();
-    pause_.cancel();
-    task_group closers(env_.get_executor());
-    for (connection* const each : open_) {
-      if (each->peer) {
-        closers.spawn(close_peer(each->peer));
-      } else if (each->in_session) {
-        closers.spawn(close_channel(each->channel.share()));
-      } else {
-        each->channel.abort();
-      }
+awaitable<void> basic_server<Env>::close_parts() {
+  gate_.close();
+  acceptor_.close();
+  pause_.cancel();
+  task_group closers(env_.get_executor());
+  for (connection* const each : open_) {
+    if (each->peer) {
+      closers.spawn(close_peer(each->peer));
+    } else if (each->in_session) {
+      closers.spawn(close_channel(each->channel.share()));
+    } else {
+      each->channel.abort();
     }
-    co_await closers.join_passing_cancellation();
-    has_room_.notify_all();
-    const auto state = co_await this_coro::cancellation_state;
-    if (state.cancelled() != asio::cancellation_type::none) tasks_.cancel();
-    if (!gate_.empty()) drain_.at(saturating_add(env_.now(), options_.drain_timeout));
   }
+  co_await closers.join_passing_cancellation();
+  has_room_.notify_all();
+  const auto state = co_await this_coro::cancellation_state;
+  if (state.cancelled() != asio::cancellation_type::none) tasks_.cancel();
+  if (!gate_.empty()) drain_.at(saturating_add(env_.now(), options_.drain_timeout));
   co_await gate_.join();
-  co_await this_coro::throw_if_cancelled(throws);
 }
 
 /// Matches on the cluster alone if the purpose is unknown, so that admit() can list that cluster's services.

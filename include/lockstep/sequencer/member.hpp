@@ -19,6 +19,7 @@
 // docs/sequencer.md has the guarantees, and the cost of each option.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/election/elector.hpp"
@@ -106,7 +107,7 @@ class basic_member : program, order_route {
   awaitable<void> run();
   /// Returns when run() has ended. Idempotent. Call it before the server is closed.
   /// Cancellation: not honoured.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Orders `payload` exactly once, even if the leader changes. Concurrent calls keep the order in which they began.
   /// @param limit  how long to wait.
@@ -172,6 +173,7 @@ class basic_member : program, order_route {
   awaitable<outcome> submit(submission of, duration limit) override { return ordering_->submit(of, limit); }
   awaitable<std::uint64_t> log_time_ns() override { co_return ordering_->log_time_ns(); }
   [[nodiscard]] bool takes_messages() const override { return elector_->leader() != 0; }
+  awaitable<void> close_parts();
 
   Env& env_;
   const member_options options_;
@@ -186,6 +188,7 @@ class basic_member : program, order_route {
   timed_waits<Env> gathering_;  // notified when a member appears or disappears
   bool hears_leader_ = false;   // a leader's message has arrived, perhaps before the elector runs
   gate gate_;                   // held by run()
+  close_once closing_{env_.get_executor()};
 };
 
 using member = basic_member<real::env>;
@@ -332,9 +335,7 @@ awaitable<void> basic_member<Env>::run() {
 }
 
 template <environment Env>
-awaitable<void> basic_member<Env>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
+awaitable<void> basic_member<Env>::close_parts() {
   gate_.close();
   gathering_.notify_all();
   submitter_.close();
@@ -345,7 +346,6 @@ awaitable<void> basic_member<Env>::close() {
   co_await failure.of(data_->close());
   co_await failure.of(nodes_.close());
   co_await gate_.join();
-  co_await this_coro::throw_if_cancelled(throws);
   failure.rethrow();
 }
 

@@ -12,6 +12,7 @@
 // state. docs/sequencer.md has the guarantees.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/rpc/serve.hpp"
 #include "lockstep/sequencer/member.hpp"
 #include "lockstep/state/detail/checked_machine.hpp"
@@ -56,14 +57,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     tasks_.spawn(member_->run());
     co_await tasks_.join_passing_cancellation();
   }
-  awaitable<void> close() {
-    is_closed_ = true;
-    applied_.notify_all();
-    tasks_.cancel();
-    first_failure reported_by_run;
-    co_await reported_by_run.of(tasks_.join());
-    co_await member_->close();
-  }
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
   /// @throws system_error: record_too_large.
@@ -72,7 +66,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     const auto claim = machine_.claim_results();
     const outcome said = co_await member_->say(command, limit);
     std::error_code late;
-    while (said.ordered() && at().index < said.index && !late && !is_closed_) late = co_await applied_.wait(deadline);
+    while (said.ordered() && at().index < said.index && !late && !closing_.has_begun())
+      late = co_await applied_.wait(deadline);
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
     raft::group_answer failed;
     failed.outcome_unknown = !said.status;
@@ -220,6 +215,14 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_return !events.is_unrelated;
   }
 
+  awaitable<void> close_parts() {
+    applied_.notify_all();
+    tasks_.cancel();
+    first_failure reported_by_run;
+    co_await reported_by_run.of(tasks_.join());
+    co_await member_->close();
+  }
+
   Env& env_;
   state_options options_;
   basic_snapshots<Env> snapshots_;
@@ -227,8 +230,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   std::optional<sender_table> restored_;  // from restore() until reload() returns it
   std::unique_ptr<basic_member<Env>> member_;
   timed_waits<Env> applied_;
-  bool is_closed_ = false;
   task_group tasks_;
+  close_once closing_{env_.get_executor()};
 };
 
 using state_member = basic_state_member<real::env>;

@@ -14,6 +14,7 @@
 // docs/shipping.md has the guarantees.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/rpc/backoff.hpp"
 #include "lockstep/rpc/serve.hpp"
 #include "lockstep/shipping/detail/machine_state.hpp"
@@ -66,7 +67,7 @@ class basic_member final : basic_program<Env> {
   void serve_on(basic_server<Env>& by);
   /// @throws the error of the disk, raft::apply_failed, raft::state_diverged.
   awaitable<void> run();
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` on the leader, at most once, and returns its result. A follower forwards it.
   /// @param limit  how long to wait for a leader that takes it.
@@ -117,6 +118,7 @@ class basic_member final : basic_program<Env> {
   channel_options hello_to_leader() override;
   awaitable<lineage> greet(basic_channel<Env>& leader) override;
   awaitable<void> give_up(index_t shared) override;
+  awaitable<void> close_parts();
 
   Env& env_;
   const member_options options_;
@@ -127,6 +129,7 @@ class basic_member final : basic_program<Env> {
   backoff retries_{std::chrono::milliseconds(50), std::chrono::seconds(1)};
   std::string reported_;  // the last reason for having no leader
   task_group tasks_;
+  close_once closing_{env_.get_executor()};
 };
 
 using member = basic_member<real::env>;

@@ -6,6 +6,7 @@
 // writes, also after a restart.
 #pragma once
 
+#include "lockstep/async/close_once.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
 
@@ -26,7 +27,8 @@ class basic_node {
   /// Runs until close(). @throws the error of the disk, the state or the program that has stopped the node.
   awaitable<void> run();
   /// A leader first lets its connected followers finish, for as long as they make progress, up to a minute.
-  awaitable<void> close();
+  awaitable<void> close() { return closing_.run(close_parts()); }
+  [[nodiscard]] const node_options& options() const noexcept { return options_; }
 
   // --- the leader
 
@@ -108,6 +110,7 @@ class basic_node {
   awaitable<position> tell_last();
   template <class Result>
   static awaitable<Result> answer(awaitable<Result> call);
+  awaitable<void> close_parts();
 
   Env& env_;
   const node_options options_;
@@ -121,7 +124,6 @@ class basic_node {
 
   bool is_leader_ = false;    // also when it is fenced
   bool is_promoted_ = false;  // and play_role() has not begun the epoch yet
-  bool is_closing_ = false;
   bool is_closed_ = false;
   std::size_t unasked_ = 0;  // start_as::member: the rivals that were not yet asked since the start
 
@@ -138,6 +140,7 @@ class basic_node {
   std::size_t refused_bytes_ = 0;
   timed_waits<Env> role_changed_;
   task_group tasks_;
+  close_once closing_{env_.get_executor()};
 };
 
 }  // namespace lockstep::shipping

@@ -1,6 +1,7 @@
 // The part of lockstep/compiled.hpp below the blocks: coroutine primitives, real::env and run().
 #pragma once
 
+#include "lockstep/async/detail/close_once_impl.hpp"
 #include "lockstep/async/detail/first_failure_impl.hpp"
 #include "lockstep/async/detail/gate_impl.hpp"
 #include "lockstep/async/detail/parked_impl.hpp"

@@ -37,8 +37,7 @@ auto basic_journal<Env>::open(Env& env, std::string root, journal_options option
 }
 
 template <environment Env>
-awaitable<void> basic_journal<Env>::close() {
-  if (std::exchange(closed_, true)) co_return;
+awaitable<void> basic_journal<Env>::close_parts() {
   first_failure steps;
   co_await steps.of(checkpoint_.join());
   co_await steps.of(sync_all());

@@ -83,7 +83,7 @@ awaitable<std::error_code> basic_append_log<Env>::failed() {
 
 template <environment Env>
 awaitable<void> basic_append_log<Env>::close() {
-  return flusher_.close();
+  return closing_.run(flusher_.close());
 }
 
 }  // namespace lockstep

@@ -335,9 +335,7 @@ std::vector<mesh_peer> basic_mesh<Env>::status() const {
 }
 
 template <environment Env>
-awaitable<void> basic_mesh<Env>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
+awaitable<void> basic_mesh<Env>::close_parts() {
   gate_.close();
   // Close gracefully: other nodes may be waiting for the last posted frames.
   task_group closers(env_.get_executor());
@@ -350,7 +348,6 @@ awaitable<void> basic_mesh<Env>::close() {
   dialling_.cancel();
   co_await dialling_.join();
   routes_.clear();
-  co_await this_coro::throw_if_cancelled(throws);
 }
 
 template <environment Env>

@@ -104,7 +104,7 @@ awaitable<void> basic_member<Env>::run() {
 }
 
 template <environment Env>
-awaitable<void> basic_member<Env>::close() {
+awaitable<void> basic_member<Env>::close_parts() {
   first_failure failure, reported_by_run;
   co_await failure.of(node_.close());
   tasks_.cancel();

@@ -80,8 +80,7 @@ awaitable<void> basic_node<Env>::run() {
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::close() {
-  is_closing_ = true;
+awaitable<void> basic_node<Env>::close_parts() {
   following_->stop();
   store_.notify();
   first_failure failure;
@@ -97,7 +96,8 @@ awaitable<void> basic_node<Env>::close() {
 template <environment Env>
 awaitable<void> basic_node<Env>::play_role() {
   const auto must_follow = [this] {
-    return options_.start == start_as::member && is_fenced() && successor_leads_ && !is_succeeding_ && !is_closing_;
+    return options_.start == start_as::member && is_fenced() && successor_leads_ && !is_succeeding_ &&
+           !closing_.has_begun();
   };
   for (;;) {
     store_.apply_before_sync(!is_leader_ && options_.applies_before_sync);
@@ -137,7 +137,7 @@ void basic_node<Env>::note_change() {
 template <environment Env>
 void basic_node<Env>::require_writable() const {
   if (!leads()) throw not_leader();
-  if (is_closing_) throw error(fault::unavailable, options_.name + " is stopping");
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
   if (unasked_ != 0) throw error(fault::unavailable, options_.name + " asks the others whether it still leads");
   if (followers_.count() < options_.min_followers) {
     throw error(fault::unavailable, "a write needs " + std::to_string(options_.min_followers) + " followers, and " +

@@ -37,7 +37,7 @@ awaitable<Result> basic_node<Env>::answer(awaitable<Result> call) {
 
 template <environment Env>
 awaitable<std::string> basic_node<Env>::promote(bool forces) {
-  while ((is_succeeding_ || is_yielding_) && !is_closing_) co_await store_.wait_for_change();
+  while ((is_succeeding_ || is_yielding_) && !closing_.has_begun()) co_await store_.wait_for_change();
   if (leads()) co_return std::string();
   if (latest().database == 0 || !store_.snapshots().is_in_step()) {
     throw error(fault::unavailable, options_.name + " has no copy of the database yet; promote another follower");
@@ -46,9 +46,9 @@ awaitable<std::string> basic_node<Env>::promote(bool forces) {
   succession_ = {};
   const auto result = std::make_shared<promotion>();
   tasks_.spawn(succeed(forces, result));  // not cancelled with the caller: a fenced leader needs its successor
-  while (!result->has_ended && !is_closing_) co_await store_.wait_for_change();
+  while (!result->has_ended && !closing_.has_begun()) co_await store_.wait_for_change();
   if (result->refusal) std::rethrow_exception(result->refusal);
-  if (is_closing_) throw error(fault::outcome_unknown, options_.name + " is stopping; outcome unknown");
+  if (closing_.has_begun()) throw error(fault::outcome_unknown, options_.name + " is stopping; outcome unknown");
   if (!leads()) throw not_leader();
   co_return result->loss;
 }
@@ -86,7 +86,7 @@ awaitable<std::string> basic_node<Env>::fetch_all_writes(bool forces) {
     co_return succession_.is_whole ? "" : "the last leader did not answer, so any writes that only it has are missing";
   } catch (const std::runtime_error& why) {
     const std::string reason = why.what();
-    if (forces && !is_closing_ && !tasks_.cancelled()) {
+    if (forces && !closing_.has_begun() && !tasks_.cancelled()) {
       co_return "the promotion was forced, so writes may be missing: " + reason;
     }
     const auto* const known = dynamic_cast<const error*>(&why);
@@ -134,7 +134,7 @@ awaitable<void> basic_node<Env>::fetch_up_to(position last) {
     if (std::exchange(progress, following_->progress()) != following_->progress()) {
       deadline = saturating_add(env_.now(), options_.request_timeout);
     }
-    if (env_.now() >= deadline || is_closing_) {
+    if (env_.now() >= deadline || closing_.has_begun()) {
       const std::string why = following_->is_connected() ? "" : ": " + following_->trouble();
       throw error(fault::unavailable, "cannot fetch the leader's last writes" + why);
     }
@@ -148,7 +148,7 @@ awaitable<std::optional<standing>> basic_node<Env>::standing_at(std::string wher
   const standing own{latest(), false};
   std::optional<standing> theirs;
   if (!where.empty()) theirs = co_await program_.meet(where, own);
-  if (is_closing_) throw error(fault::unavailable, options_.name + " is stopping");
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
   if (theirs && (theirs->latest.database != latest().database || latest().outranks(theirs->latest))) theirs.reset();
   co_return theirs;
 }
@@ -164,14 +164,14 @@ awaitable<void> basic_node<Env>::require_no_leader_at(std::string where) {
 
 template <environment Env>
 awaitable<position> basic_node<Env>::tell_last() {
-  if (is_closing_) throw error(fault::unavailable, options_.name + " is stopping");
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
   co_return state_.at();
 }
 
 template <environment Env>
 awaitable<handed_over> basic_node<Env>::yield_to(claim successor) {
   if (!is_leader_) throw not_leader();
-  if (is_closing_) throw error(fault::unavailable, options_.name + " is stopping");
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
   if (successor.database != latest().database || successor.leader == options_.name) {
     throw error(fault::invalid, "the successor is no follower of " + options_.name);
   }

@@ -120,21 +120,14 @@ awaitable<host_status> basic_host_base<Env>::status() {
 
 // The connections go first, so that the other machines elect new leaders while this one closes its files.
 template <environment Env>
-awaitable<void> basic_host_base<Env>::close() {
-  const bool throws = co_await this_coro::throw_if_cancelled();
-  co_await this_coro::throw_if_cancelled(false);
+awaitable<void> basic_host_base<Env>::close_parts() {
   first_failure steps;
-  if (callers_.close()) {
-    const gate::holder inside(closing_);
-    stopped_.notify_all();
-    co_await steps.of(connections_->close());
-    for (const auto& each : threads_) co_await steps.of(run_on(each->executor(), each->close()));
-    co_await callers_.join();
-    co_await steps.of(journal_->close());
-  } else {
-    co_await closing_.join();
-  }
-  co_await this_coro::throw_if_cancelled(throws);
+  callers_.close();
+  stopped_.notify_all();
+  co_await steps.of(connections_->close());
+  for (const auto& each : threads_) co_await steps.of(run_on(each->executor(), each->close()));
+  co_await callers_.join();
+  co_await steps.of(journal_->close());
   steps.rethrow();
 }
 

@@ -17,7 +17,7 @@ basic_member_base<Env>::basic_member_base(Env& env, member_options with, std::un
       leading_(*node_, machine_.sessions, options_.max_sessions, options_.max_response_bytes),
       watcher_(options_.on_event),
       commands_(env, *this, options_.session),
-      gate_(env.get_executor()) {
+      closing_(env.get_executor()) {
   if (machine_.feed) machine_.feed->keep(options_.kept_changes);
   if (machine_.sessions.service) machine_.sessions.service->rejected_records = options_.rejected_records;
   serve_clients();
@@ -72,8 +72,7 @@ awaitable<void> basic_member_base<Env>::run() {
 }
 
 template <environment Env>
-awaitable<void> basic_member_base<Env>::close() {
-  if (!gate_.close()) co_return;
+awaitable<void> basic_member_base<Env>::close_parts() {
   first_failure failure;
   co_await failure.of(node_->close());
   for (auto& [id, to] : connections_) co_await failure.of(to.rpc->close());
@@ -149,7 +148,7 @@ awaitable<group_answer> basic_member_base<Env>::apply(bytes_view command, durati
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   // A closed node still reports its last leader.
-  if (gate_.is_closed()) throw std::system_error(errc::closed, "this node is stopping");
+  if (closing_.has_begun()) throw std::system_error(errc::closed, "this node is stopping");
   const node_id leader = node_->core().leader();
   return leader == id() ? execute(method, arguments, limit) : forward(leader, method, arguments, limit);
 }
