@@ -54,8 +54,8 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
         tasks_(of.in.get_executor()) {}
 
   awaitable<void> open() override {
-    mend_options<env> mending(options_of(node_).directory);
-    for (const address& each : options_of(node_).leaders)
+    mend_options<env> mending(shipping_.options().directory);
+    for (const address& each : shipping_.options().leaders)
       mending.sources[each.to_string()] = [this, each] { return dial(each); };
     if (mending.sources.empty()) {
       mending.asks_followers = true;
