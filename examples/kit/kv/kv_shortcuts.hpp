@@ -20,7 +20,7 @@ class shortcuts {
 
   /// Returns what `into.lower_bound(key)` would.
   pairs::iterator lower_bound(std::string_view key) {
-    const std::size_t wanted = std::min(2 * items_.size(), most_slots);
+    const std::size_t wanted = std::min(4 * items_.size(), most_slots);
     if (slots_.size() < wanted) slots_.assign(std::bit_ceil(wanted), items_.end());
     pairs::iterator& slot = slot_of(key);
     if (slot != items_.end() && slot->first == key) return slot;

@@ -19,7 +19,9 @@ struct item {
 
   /// Reuses the memory of `value`, unless much of it would stay unused.
   void set(std::string_view to, std::uint64_t at) {
-    if (value.capacity() < to.size() || value.capacity() > 2 * to.size() + 32) {
+    if (value.size() == to.size()) {
+      to.copy(value.data(), to.size());
+    } else if (value.capacity() < to.size() || value.capacity() > 2 * to.size() + 32) {
       std::string(to).swap(value);
     } else {
       value.assign(to);

@@ -89,6 +89,7 @@ class change_feed {
   void drop_oldest();
   // Reuses the memory of `text`, unless much of it would stay unused: only sizes count towards most_bytes_.
   static void overwrite(std::string& text, std::string_view with);
+  void wake_for(const change_batch& next);
   void wake(std::string_view topic, index_t before);
 
   // The batch of the record that is being applied. It may be a dropped one: only its first published_ changes count.

@@ -28,6 +28,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -55,7 +56,7 @@ class session_table {
   /// Marks the session as used and records the acknowledgement.
   /// @return nothing if the caller must apply the command and pass its response to keep_response().
   std::optional<known_answer> answer_to(const session_command& command);
-  void keep_response(const session_command& command, bytes_view response);
+  void keep_response(const session_command& command, bytes_view answer);
   session_status keep_alive(const keep_session_alive& kept);
   session_status close(const close_session& closed);
   /// From now on each session keeps the limits that it was opened with, and none is evicted. Idempotent.
@@ -91,15 +92,35 @@ class session_table {
   // Empty if the response was too long to keep.
   using kept_response = std::optional<std::basic_string<char, std::char_traits<char>, allocator<char>>>;
 
+  struct response {
+    std::uint64_t sequence = 0;
+    kept_response bytes;
+  };
+
+  // Ascends by sequence. Responses nearly always come at the end, and leave at the front.
+  class response_queue {
+   public:
+    [[nodiscard]] std::span<const response> all() const noexcept { return std::span(kept_).subspan(first_); }
+    /// Null if there is none.
+    [[nodiscard]] const response* find(std::uint64_t sequence) const noexcept;
+    /// @pre it has no response of `sequence`.
+    kept_response& add(std::uint64_t sequence);
+    void forget_up_to(std::uint64_t sequence);
+
+   private:
+    [[nodiscard]] std::size_t place_of(std::uint64_t sequence) const noexcept;
+
+    std::vector<response, allocator<response>> kept_;
+    std::size_t first_ = 0;  // those before it are forgotten
+  };
+
   struct session {
     index_t used = 0;           // the last entry that used it
     std::uint64_t used_ns = 0;  // its log time
     std::uint64_t acknowledged = 0;
     session_limits own;          // if has_own_limits_
     std::uint64_t filed_ns = 0;  // its key in by_expiry_
-    // By sequence.
-    std::map<std::uint64_t, kept_response, std::less<>, allocator<std::pair<const std::uint64_t, kept_response>>>
-        responses;
+    response_queue responses;
   };
 
   enum class responses_are : bool { kept, left_out };

@@ -31,6 +31,7 @@ LOCKSTEP_DECL void change_feed::drop_oldest() {
 }
 
 LOCKSTEP_DECL void change_feed::overwrite(std::string& text, std::string_view with) {
+  if (text.size() == with.size()) return (void)with.copy(text.data(), with.size());
   if (text.capacity() > 2 * with.size() + 32) std::string().swap(text);
   text.assign(with);
 }
@@ -54,25 +55,29 @@ LOCKSTEP_DECL void change_feed::applied(index_t index) {
     last_ = index;
     return;
   }
-  const std::shared_ptr<change_batch> batch = std::move(pending_);
+  std::shared_ptr<change_batch> batch = std::move(pending_);
   batch->index = index;
   batch->changes.resize(std::exchange(published_, 0));
   if (batch->changes.capacity() > 2 * batch->changes.size()) batch->changes.shrink_to_fit();
   const std::size_t size = std::exchange(pending_bytes_, 0);
+  if (!readers_->empty()) wake_for(*batch);
   if (size > longest_batch) {
     kept_.clear();
     bytes_ = 0;
     complete_after_ = index;
   } else {
-    kept_.push_back({batch, size});
+    kept_.push_back({std::move(batch), size});
     bytes_ += size;
     drop_oldest();
   }
-  for (const published_change& each : batch->changes) {
+  last_ = index;
+}
+
+LOCKSTEP_DECL void change_feed::wake_for(const change_batch& next) {
+  for (const published_change& each : next.changes) {
     if (!each.topic.empty()) wake(each.topic, last_);
   }
   wake({}, last_);
-  last_ = index;
 }
 
 LOCKSTEP_DECL void change_feed::restored(index_t index) {

@@ -7,6 +7,32 @@
 
 namespace lockstep::raft {
 
+LOCKSTEP_DECL std::size_t session_table::response_queue::place_of(std::uint64_t sequence) const noexcept {
+  if (kept_.empty() || kept_.back().sequence < sequence) return kept_.size();
+  const std::span<const response> live = all();
+  const auto is_before = [sequence](const response& each) { return each.sequence < sequence; };
+  return first_ + static_cast<std::size_t>(std::partition_point(live.begin(), live.end(), is_before) - live.begin());
+}
+
+LOCKSTEP_DECL auto session_table::response_queue::find(std::uint64_t sequence) const noexcept -> const response* {
+  const std::size_t place = place_of(sequence);
+  return place != kept_.size() && kept_[place].sequence == sequence ? &kept_[place] : nullptr;
+}
+
+LOCKSTEP_DECL auto session_table::response_queue::add(std::uint64_t sequence) -> kept_response& {
+  const std::size_t place = place_of(sequence);
+  response& added =
+      place == kept_.size() ? kept_.emplace_back() : *kept_.emplace(kept_.begin() + static_cast<std::ptrdiff_t>(place));
+  added.sequence = sequence;
+  return added.bytes;
+}
+
+LOCKSTEP_DECL void session_table::response_queue::forget_up_to(std::uint64_t sequence) {
+  while (first_ != kept_.size() && kept_[first_].sequence <= sequence) kept_[first_++].bytes.reset();
+  if (first_ == 0 || first_ < kept_.size() - first_) return;
+  kept_.erase(kept_.begin(), kept_.begin() + static_cast<std::ptrdiff_t>(std::exchange(first_, 0)));
+}
+
 LOCKSTEP_DECL std::vector<session_id> session_table::take_ended() { return std::exchange(ended_, {}); }
 
 LOCKSTEP_DECL bool session_table::contains(session_id id) const { return sessions_.contains(id); }
@@ -78,24 +104,21 @@ LOCKSTEP_DECL session_id session_table::open(const session_limits& limits) {
 
 LOCKSTEP_DECL std::optional<session_table::known_answer> session_table::answer_to(const session_command& command) {
   const session* const known = use(command.session, command.acknowledged);
-  const bool is_newest = known && (known->responses.empty() || command.sequence > known->responses.rbegin()->first);
   if (!known) return known_answer{session_status::unknown_session, {}};
   if (command.sequence <= known->acknowledged) return known_answer{session_status::forgotten, {}};
-  const auto found = is_newest ? known->responses.end() : known->responses.find(command.sequence);
-  if (found != known->responses.end()) {
-    if (!found->second) return known_answer{session_status::forgotten, {}};
-    return known_answer{session_status::done, *found->second};
+  if (const response* const found = known->responses.find(command.sequence)) {
+    if (!found->bytes) return known_answer{session_status::forgotten, {}};
+    return known_answer{session_status::done, *found->bytes};
   }
   const std::uint32_t window = limits_of(*known).window;
   if (command.sequence - known->acknowledged > window) return known_answer{session_status::outside_window, {}};
   return std::nullopt;
 }
 
-LOCKSTEP_DECL void session_table::keep_response(const session_command& command, bytes_view response) {
-  kept_response kept;
+LOCKSTEP_DECL void session_table::keep_response(const session_command& command, bytes_view answer) {
   session& owner = sessions_.at(command.session);
-  if (response.size() <= limits_of(owner).max_response_bytes) kept = as_text(response);
-  owner.responses.emplace_hint(owner.responses.end(), command.sequence, std::move(kept));
+  kept_response& kept = owner.responses.add(command.sequence);
+  if (answer.size() <= limits_of(owner).max_response_bytes) kept.emplace(as_text(answer));
 }
 
 LOCKSTEP_DECL session_status session_table::keep_alive(const keep_session_alive& kept) {
@@ -124,7 +147,7 @@ LOCKSTEP_DECL session_table::session* session_table::use(session_id id, std::uin
   used.used = index_;
   used.used_ns = time_ns_;
   used.acknowledged = std::max(used.acknowledged, acknowledged);
-  used.responses.erase(used.responses.begin(), used.responses.upper_bound(used.acknowledged));
+  used.responses.forget_up_to(used.acknowledged);
   return &used;
 }
 
@@ -158,11 +181,11 @@ LOCKSTEP_DECL void session_table::write_session(field_writer to, session_id id, 
   const session& each = sessions_.at(id);
   if (has_own_limits_) detail::write_limits(to, each.own);
   to.number(id).number(each.used).number(each.used_ns).number(each.acknowledged);
-  to.number(static_cast<std::uint32_t>(each.responses.size()));
-  for (const auto& [sequence, response] : each.responses) {
-    const bool is_kept = response && responses == responses_are::kept;
+  to.number(static_cast<std::uint32_t>(each.responses.all().size()));
+  for (const auto& [sequence, bytes] : each.responses.all()) {
+    const bool is_kept = bytes && responses == responses_are::kept;
     to.number(sequence).number(static_cast<std::uint8_t>(is_kept ? 1 : 0));
-    if (is_kept) to.text(*response);
+    if (is_kept) to.text(*bytes);
   }
 }
 
@@ -201,8 +224,8 @@ LOCKSTEP_DECL bool session_table::read_session(field_reader& from) {
     const auto kept = from.number<std::uint8_t>();
     if (sequence <= last || kept > 1) return false;
     last = sequence;
-    auto& response = next.responses.emplace_hint(next.responses.end(), sequence, std::nullopt)->second;
-    if (kept == 1) response = from.text();
+    kept_response& bytes = next.responses.add(sequence);
+    if (kept == 1) bytes.emplace(from.text());
   }
   if (!from.good() || id == 0 || id > next.used || next.used_ns > time_ns_) return false;
   if (has_own_limits_) {
