@@ -38,6 +38,7 @@
 #include <cstdint>
 #include <limits>
 #include <optional>
+#include <span>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -230,6 +231,8 @@ class core {
   /// Appends a record to the leader's log. Sets `ec` to not_leader, or to overloaded if too many bytes are uncommitted
   /// or a leadership transfer is in progress.
   const effects& propose(record_kind kind, bytes_view payload, std::error_code& ec);
+  /// Appends a data record for each command, up to the first that propose() would refuse.
+  const effects& propose_many(std::span<const bytes_view> commands);
   /// Proposes a membership change.
   /// @param changes  applied to members().
   /// @param ec  as for propose(). Also overloaded if the previous change is uncommitted, and wrong_node if the leader
@@ -401,6 +404,7 @@ class core {
   [[nodiscard]] bool hears_quorum();
 
   // --- detail/core/replication.hpp
+  [[nodiscard]] std::error_code why_refused(bytes_view proposed) const;
   void append_as_leader(record_kind kind, bytes_view payload);
   void on_append(const message& in);
   void append_records(const message& in);

@@ -103,6 +103,13 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// @param limit    how long to wait for the outcome.
   /// Cancellation: as after a timeout, the command may still be applied.
   awaitable<outcome> propose(bytes_view command, duration limit);
+  /// Replicates several commands in one step, each as its own record, and waits until this node has applied them.
+  /// @param commands  must stay valid until this completes.
+  /// @param results  for each command that was applied, in order, the call appends its position and then its result as
+  ///   a text (base/fields.hpp). A command that was taken and has no result may still be applied.
+  /// @return how many commands were taken, from the first on. The others have changed nothing; propose() says why.
+  /// Cancellation: as propose().
+  awaitable<std::size_t> propose_many(std::span<const bytes_view> commands, byte_buffer& results, duration limit);
 
   /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
   /// state machine is then linearizable. A follower asks its leader.
@@ -208,6 +215,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   // node/replication.hpp
   [[nodiscard]] std::error_code check_room(bytes_view command) const;
   [[nodiscard]] std::error_code step_proposal(bytes_view command);
+  [[nodiscard]] std::size_t step_proposals(std::span<const bytes_view> commands);
   void perform(const effects& decided) override;
   void append(const effects& decided, detail::step_result& result);
 

@@ -13,18 +13,29 @@ namespace lockstep::raft {
 template <core_log Log>
 const effects& core<Log>::propose(record_kind kind, bytes_view payload, std::error_code& ec) {
   begin(now_);
-  const leading* const lead = as_leader();
-  const bool is_full =
-      uncommitted_.bytes() != 0 && uncommitted_.bytes() + payload.size() > options_.max_uncommitted_bytes;
-  ec.clear();
-  if (!lead) {
-    ec = errc::not_leader;
-  } else if (is_full || lead->transfer_to != 0) {
-    ec = errc::overloaded;
-  } else {
-    append_as_leader(kind, payload);
+  ec = why_refused(payload);
+  if (!ec) append_as_leader(kind, payload);
+  return done();
+}
+
+template <core_log Log>
+const effects& core<Log>::propose_many(std::span<const bytes_view> commands) {
+  begin(now_);
+  for (const bytes_view each : commands) {
+    if (why_refused(each)) break;
+    append_as_leader(data_record, each);
   }
   return done();
+}
+
+template <core_log Log>
+std::error_code core<Log>::why_refused(bytes_view proposed) const {
+  const leading* const lead = as_leader();
+  if (!lead) return errc::not_leader;
+  const bool is_full =
+      uncommitted_.bytes() != 0 && uncommitted_.bytes() + proposed.size() > options_.max_uncommitted_bytes;
+  if (is_full || lead->transfer_to != 0) return errc::overloaded;
+  return {};
 }
 
 template <core_log Log>

@@ -17,11 +17,15 @@ class pending_proposals {
   class proposal {
    public:
     proposal(pending_proposals& list, const gate::holder& inside, const position& at, outcome& result) noexcept;
+    /// Stands for `count` records up to `last`. See basic_node_base::propose_many() for `results`.
+    proposal(pending_proposals& list, const gate::holder& inside, const position& last, std::size_t count,
+             byte_buffer& results) noexcept;
     proposal(const proposal&) = delete;
     ~proposal() {
       if (!done() && !inside_.owner_is_gone()) unlink();
     }
 
+    /// Of its last record.
     [[nodiscard]] index_t index() const noexcept { return at_.index; }
     /// Whether the outcome is filled in.
     [[nodiscard]] bool done() const noexcept { return list_ == nullptr; }
@@ -30,11 +34,14 @@ class pending_proposals {
     friend class pending_proposals;
 
     void unlink() noexcept;
+    void fail(std::error_code error) noexcept;
 
     pending_proposals* list_;
     const gate::holder& inside_;
     position at_;
-    outcome& result_;
+    index_t awaited_;                 // the first of its records that is not applied
+    outcome* result_ = nullptr;       // for one record
+    byte_buffer* results_ = nullptr;  // for several
     proposal* previous_;
     proposal* next_ = nullptr;
   };

@@ -2,15 +2,34 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/fields.hpp"
 #include "lockstep/raft/detail/node/pending.hpp"
 
 namespace lockstep::raft::detail {
 
 LOCKSTEP_DECL pending_proposals::proposal::proposal(pending_proposals& list, const gate::holder& inside,
                                                     const position& at, outcome& result) noexcept
-    : list_(&list), inside_(inside), at_(at), result_(result), previous_(list.last_) {
+    : list_(&list), inside_(inside), at_(at), awaited_(at.index), result_(&result), previous_(list.last_) {
   (previous_ ? previous_->next_ : list.first_) = this;
   list.last_ = this;
+}
+
+LOCKSTEP_DECL pending_proposals::proposal::proposal(pending_proposals& list, const gate::holder& inside,
+                                                    const position& last, std::size_t count,
+                                                    byte_buffer& results) noexcept
+    : list_(&list),
+      inside_(inside),
+      at_(last),
+      awaited_(last.index + 1 - count),
+      results_(&results),
+      previous_(list.last_) {
+  (previous_ ? previous_->next_ : list.first_) = this;
+  list.last_ = this;
+}
+
+LOCKSTEP_DECL void pending_proposals::proposal::fail(std::error_code error) noexcept {
+  if (result_) result_->error = error;
+  unlink();
 }
 
 LOCKSTEP_DECL void pending_proposals::proposal::unlink() noexcept {
@@ -20,23 +39,24 @@ LOCKSTEP_DECL void pending_proposals::proposal::unlink() noexcept {
 }
 
 LOCKSTEP_DECL void pending_proposals::complete(const position& applied, bytes_view result) {
-  while (first_ && first_->index() <= applied.index) {
+  while (first_ && first_->awaited_ <= applied.index) {
     proposal& oldest = *first_;
-    oldest.unlink();
-    if (oldest.index() == applied.index && oldest.at_.epoch == applied.epoch) {
-      oldest.result_.at = applied;
-      oldest.result_.result.append(result);
-    } else {
-      oldest.result_.error = errc::not_leader;  // another leader's record has replaced it
+    if (oldest.awaited_ != applied.index || oldest.at_.epoch != applied.epoch) {
+      oldest.fail(errc::not_leader);  // another leader's record has replaced it
+      continue;
     }
+    if (oldest.results_) {
+      field_writer(*oldest.results_).at(applied).text(as_text(result));
+    } else {
+      oldest.result_->at = applied;
+      oldest.result_->result.append(result);
+    }
+    if (oldest.awaited_++ == oldest.index()) oldest.unlink();
   }
 }
 
 LOCKSTEP_DECL void pending_proposals::fail_after(index_t index, std::error_code error) noexcept {
-  while (last_ && last_->index() > index) {
-    last_->result_.error = error;
-    last_->unlink();
-  }
+  while (last_ && last_->index() > index) last_->fail(error);
 }
 
 LOCKSTEP_DECL pending_reads::read::read(pending_reads& list, const gate::holder& inside)

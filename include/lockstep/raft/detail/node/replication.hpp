@@ -19,6 +19,8 @@
 #include <array>
 #include <cassert>
 #include <memory>
+#include <optional>
+#include <span>
 
 namespace lockstep::raft {
 
@@ -41,6 +43,35 @@ awaitable<outcome> basic_node_base<Env>::propose(bytes_view command, duration li
   }
   result.leader = core().leader();
   co_return result;
+}
+
+template <environment Env>
+awaitable<std::size_t> basic_node_base<Env>::propose_many(std::span<const bytes_view> commands, byte_buffer& results,
+                                                          duration limit) {
+  const gate::holder inside(node_.driver().callers());
+  const time_point until = node_.deadline_after(limit);
+  const std::size_t taken = node_.driver().ready() ? step_proposals(commands) : 0;
+  if (taken == 0) co_return 0;
+  detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), taken, results);
+  while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
+  co_return taken;
+}
+
+// Returns how many of the commands are the last records of the log now.
+template <environment Env>
+std::size_t basic_node_base<Env>::step_proposals(std::span<const bytes_view> commands) {
+  std::size_t fitting = 0, bytes = 0;
+  for (const bytes_view each : commands) {
+    if (check_room(each)) break;
+    bytes += log_format::record_bytes(detail::timestamp_bytes + each.size());
+    if (fitting != 0 && (bytes > node_.options().log.max_unsynced_bytes || !log().has_room_for(bytes))) break;
+    ++fitting;
+  }
+  if (fitting == 0) return 0;
+  const index_t before = log().last().index;
+  detail::step_result result;
+  node_.step(result, [&]() -> const effects& { return node_.core_for_step().propose_many(commands.first(fitting)); });
+  return static_cast<std::size_t>(log().last().index - before);
 }
 
 template <environment Env>
@@ -99,10 +130,11 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
       bytes_view encoded = decided.append.bytes();
       result.bad_records = log().append_encoded(encoded) != log_codec::record_verdict::ok;
     }
+    std::optional<std::array<std::byte, detail::timestamp_bytes>> timestamp;
     for (const own_record& each : decided.append_own) {
       if (each.kind == data_record) {
-        const auto timestamp = node_.clock().stamp();
-        const std::array<bytes_view, 2> payload{bytes_view(timestamp), each.payload};
+        if (!timestamp) timestamp = node_.clock().stamp();
+        const std::array<bytes_view, 2> payload{bytes_view(*timestamp), each.payload};
         (void)log().append(core().term(), payload, each.kind);
       } else {
         (void)log().append(core().term(), each.payload, each.kind);
@@ -166,7 +198,9 @@ inline record_batch strip_commands(const record_batch& records) {
 template <environment Env>
 std::optional<message> node_links<Env>::read_append(remote& peer, const append_plan& plan) {
   basic_append_log<Env>& log = node_.log();
-  if (peer.place.next != plan.next || log.position_at(plan.next - 1) != peer.shipped) {
+  // position_at() searches a chunk. A record of this leader's term needs no check, because it cannot be truncated.
+  const bool continues = peer.shipped == position{node_.core().term(), plan.next - 1, peer.place.chain};
+  if (peer.place.next != plan.next || (!continues && log.position_at(plan.next - 1) != peer.shipped)) {
     peer.place = {};
     peer.place.next = plan.next;
     peer.shipped = *log.position_at(plan.next - 1);
