@@ -13,9 +13,6 @@ using namespace std::chrono_literals;
 
 namespace {
 
-/// The number of commands that the node's session may have in flight.
-constexpr std::uint32_t session_window = 1024;
-
 /// Connections reserved for members, which open two each.
 constexpr std::size_t kept_for_members = 64;
 
@@ -52,7 +49,6 @@ awaitable<std::unique_ptr<replica>> replica::open(real::env& env, replica_option
 
   const raft::node_options node = node_options_of(with);
   raft::member_options joining;
-  joining.session.window = session_window;
   joining.clients.drain_timeout = 1s;
   self.member_ = co_await member_type::open(env, node, self.store_, joining);
   if (examples::have_all_moved(with.peers, self.member_->node().core().members().addresses)) {

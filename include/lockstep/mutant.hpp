@@ -9,6 +9,7 @@
 #pragma once
 
 #include "lockstep/base/invariants.hpp"
+#include "lockstep/mutant/detail/batches.hpp"
 #include "lockstep/mutant/detail/client.hpp"
 #include "lockstep/mutant/detail/healing.hpp"
 #include "lockstep/mutant/detail/log.hpp"
@@ -39,7 +40,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_ORDERING_MUTANTS(X)    \
   LOCKSTEP_DETAIL_CLIENT_MUTANTS(X)      \
   LOCKSTEP_DETAIL_SERVICE_MUTANTS(X)     \
-  LOCKSTEP_DETAIL_HEALING_MUTANTS(X)
+  LOCKSTEP_DETAIL_HEALING_MUTANTS(X)     \
+  LOCKSTEP_DETAIL_BATCH_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.

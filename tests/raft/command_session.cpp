@@ -133,6 +133,20 @@ TEST_F(raft_command_session, a_timeout_reports_whether_the_command_may_have_been
   EXPECT_TRUE(doubtful.outcome_unknown);
 }
 
+TEST_F(raft_command_session, a_command_waits_while_another_client_has_made_the_shared_window_too_small) {
+  EXPECT_TRUE(apply("a").ok());
+  basic_command_session<real::env> other{env, route, session_limits{100, 2, 1, 100}};
+  EXPECT_TRUE(lockstep::test::run(io, other.apply(as_bytes("b"), env.now() + 5s)).ok());
+  int calls = 0;
+  route.next_way = [&] { return ++calls == 1 ? way::nowhere : way::there_and_back; };
+  auto first = lockstep::test::start(io, session.apply(as_bytes("c"), env.now() + 5s));
+  const group_answer second = apply("d");
+  EXPECT_TRUE(second.ok()) << second.message();
+  EXPECT_TRUE(first.result().ok());
+  EXPECT_THAT(route.book.lines, ElementsAre("a", "b", "c", "d"));
+  EXPECT_EQ(calls, 4);
+}
+
 TEST_F(raft_command_session, an_answer_too_long_to_be_kept_may_be_lost) {
   const std::string large(200, 'x');
   EXPECT_TRUE(apply(large).ok());

@@ -34,7 +34,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "host") order = {"sharded_kv"};
   if (block == "sequencer") order = {"sequencer_core", "repair", "sequencer"};
   if (block == "election") order = {"election_core", "election"};
-  if (block == "client") order = {"service_clients"};
+  if (block == "client" || block == "batch") order = {"service_clients"};
   if (block == "service") order = {"service_changes", "service_on_disk"};
   if (block == "membership") order = {"election"};
   if (block == "sessions" || block == "kv") order = {"raft_sessions", "raft"};

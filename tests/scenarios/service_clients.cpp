@@ -1,6 +1,6 @@
 // A replicated service whose clients find the leader, open sessions and retry commands on their own. Each deposit
 // counts once despite crashes, and a client reports an unknown outcome. Watchers receive each deposit once and in
-// order, or a gap.
+// order, or a gap. A client's calls overlap, so they travel in batches, and some are cancelled.
 #include "scenarios.hpp"
 
 #include "lockstep/raft/service.hpp"
@@ -15,6 +15,11 @@ namespace service_clients_scenario {
 
 struct deposit {
   std::uint64_t account = 0;
+  std::uint64_t slip = 0;  // identifies the call
+};
+struct receipt {
+  std::uint64_t balance = 0;
+  std::uint64_t slip = 0;
 };
 struct balance {
   std::uint64_t account = 0;
@@ -35,11 +40,11 @@ struct bank {
   std::map<raft::session_id, std::uint64_t> customers;  // the last account of each session
   std::uint64_t count = 0;
 
-  std::uint64_t apply(const deposit& made, const raft::context& now, raft::publisher<deposited>& out) {
+  receipt apply(const deposit& made, const raft::context& now, raft::publisher<deposited>& out) {
     customers[now.session] = made.account;
     const std::uint64_t balance = ++accounts[made.account];
     out.publish({made.account, balance, ++count, now.time}, std::to_string(made.account));
-    return balance;
+    return {balance, made.slip};
   }
   std::uint64_t read(const deposits&) const { return count; }
   std::uint64_t read(const balance& of) const {
@@ -64,13 +69,20 @@ struct known {
   raft::session_limits session;
   duration patience = 5s;
   std::uint64_t accounts = 0;
+  std::uint64_t most_calls = 3;                // of one client at a time
   std::vector<std::uint64_t> answers;          // the responses of each client and the events of each watcher
   std::map<std::uint64_t, deposited> watched;  // by number; all watchers must agree
 };
 
+raft::client_options at_one_member(sim::env& on, const known& in) {
+  raft::client_options options;
+  options.members = {address(in.of.members.at(1 + on.random() % in.of.members.size()))};
+  return options;
+}
+
 struct customer {
   customer(sim::env& on, known& in, std::uint64_t which, const raft::client_options& options)
-      : env(on), group(in), number(which), client(on, in.of, options) {
+      : env(on), group(in), number(which), client(on, in.of, options), reader(on, in.of, at_one_member(on, in)) {
     open_account();
   }
 
@@ -83,9 +95,13 @@ struct customer {
     const std::shared_ptr<account> into = mine;
     deposit one;
     one.account = into->number;
+    one.slip = ++slips;
     ++into->made;
+    const duration patience = env.random() % 4 == 0 ? group.patience / 50 : group.patience;
     const std::uint64_t least = into->answered;
-    const std::uint64_t now = co_await client.apply(one, group.patience);
+    const receipt got = co_await client.apply(one, patience);
+    sim::simulation::require(got.slip == one.slip, "a call got the answer of another one");
+    const std::uint64_t now = got.balance;
     sim::simulation::require(least < now && now <= into->made, "an account has " + std::to_string(now) + " after " +
                                                                    std::to_string(into->made) + " deposits, of which " +
                                                                    std::to_string(least) + " were answered before");
@@ -97,7 +113,8 @@ struct customer {
     balance asked;
     asked.account = at->number;
     const std::uint64_t least = at->answered;
-    const std::uint64_t now = co_await client.read(asked, group.patience);
+    banking::client<sim::env>& by = env.random() % 2 == 0 ? client : reader;
+    const std::uint64_t now = co_await by.read(asked, group.patience);
     sim::simulation::require(least <= now && now <= at->made, "a balance is not what was deposited");
   }
 
@@ -113,7 +130,8 @@ struct customer {
       ++group.answers[number];
       co_return;
     } catch (const std::system_error& error) {
-      const bool is_doubtful = error.code() == errc::timed_out || error.code() == errc::session_lost;
+      const bool is_doubtful =
+          error.code() == errc::timed_out || error.code() == errc::session_lost || is_cancelled(error.code());
       const bool is_refused = error.code() == errc::not_leader ||
                               error.code() == errc::remote_failure ||  // a full disk
                               error.code() == errc::overloaded;
@@ -124,22 +142,33 @@ struct customer {
     }
   }
 
+  awaitable<void> do_and_give_up() {
+    task_group doing(env.get_executor());
+    doing.spawn(do_something());
+    co_await sleep_for(env, std::chrono::microseconds(env.random() % 5000));
+    doing.cancel();
+    co_await doing.join();
+  }
+
   sim::env& env;
   known& group;
   const std::uint64_t number;
   banking::client<sim::env> client;
+  banking::client<sim::env> reader;  // it does not move to the leader
+  std::uint64_t slips = 0;
   std::shared_ptr<account> mine;
 };
 
 awaitable<void> visit(sim::env& on, known& in, std::uint64_t number) {
   for (;;) {
-    raft::client_options options;
+    raft::client_options options = on.random() % 2 == 0 ? at_one_member(on, in) : raft::client_options();
     options.session = in.session;
-    if (on.random() % 2 == 0) options.members = {address(in.of.members.at(1 + on.random() % in.of.members.size()))};
     customer self(on, in, number, options);
     while (on.random() % 30 != 0) {
       task_group together(on.get_executor());
-      for (std::uint64_t count = 1 + on.random() % 3; count != 0; --count) together.spawn(self.do_something());
+      for (std::uint64_t count = 1 + on.random() % in.most_calls; count != 0; --count) {
+        together.spawn(on.random() % 32 == 0 ? self.do_and_give_up() : self.do_something());
+      }
       co_await together.join();
       co_await sleep_for(on, std::chrono::milliseconds(on.random() % 200));
     }
@@ -231,9 +260,7 @@ struct watcher {
 
 awaitable<void> look_on(sim::env& on, known& in, std::uint64_t number) {
   for (;;) {
-    raft::client_options options;
-    options.members = {address(in.of.members.at(1 + on.random() % in.of.members.size()))};
-    watcher self(on, in, number, options);
+    watcher self(on, in, number, at_one_member(on, in));
     const std::uint64_t longest_ms = self.account == 0 ? 20'000 : 2'000;
     for (std::uint64_t interruptions = on.random() % 3;; --interruptions) {
       task_group watching(on.get_executor());
@@ -278,7 +305,8 @@ void run(sim::simulation& of) {
   in.patience = std::chrono::milliseconds(500 + random.below(20'000));
   if (random.chance(0.5)) in.session.max_sessions = 2;  // fewer than there are clients
   if (random.chance(0.5)) in.session.expiry_ns = 2'000'000'000;
-  in.session.window = static_cast<std::uint32_t>(1 + random.below(8));
+  in.session.window = static_cast<std::uint32_t>(1 + random.below(12));
+  if (random.chance(0.4)) in.most_calls = 8;
   const std::size_t clients = 1 + random.below(4);
   const std::size_t watchers = 1 + random.below(2);
   in.answers.resize(clients + watchers);

@@ -26,6 +26,7 @@
 #include "lockstep/rpc/client.hpp"
 
 #include <algorithm>
+#include <array>
 #include <memory>
 #include <optional>
 #include <string>
@@ -36,12 +37,12 @@ namespace lockstep::raft {
 
 struct client_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
-  client_options() {}
+  client_options() { session.window = detail::default_client_window; }
 
   std::vector<address> members;  ///< at least one
   std::string cluster;           ///< the group's name
   std::string purpose = client_purpose;
-  session_limits session;
+  session_limits session;  ///< its window is 1,024
   /// The connection's limits and timeouts. Its `where`, cluster and purpose are filled in.
   rpc_client_options connection;
 };
@@ -102,12 +103,16 @@ class basic_client {
   basic_client(Env& env, client_options options);
   basic_client(const basic_client&) = delete;
   basic_client& operator=(const basic_client&) = delete;
+  ~basic_client() { stop_batches(); }
 
-  /// Applies `command` exactly once. Any number of calls may overlap; their commands are applied in any order.
+  /// Applies `command` exactly once. Any number of calls may overlap, and then share messages. Their commands are
+  /// applied in the order of the calls, except that a retried command may come after later ones.
   /// @param command  must stay valid until this completes.
   /// @param limit  how long to retry.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, duration limit = duration::max());
+  awaitable<group_answer> apply(bytes_view command, duration limit = duration::max()) {
+    return state_->commands.apply(command, limit, state_);
+  }
 
   /// A linearizable read. Any member may answer, once it has applied everything that was committed before.
   awaitable<group_answer> read(bytes_view query, duration limit = duration::max());
@@ -161,14 +166,27 @@ class basic_client {
  private:
   struct state {
     state(Env& in, client_options with)
-        : env(in), options(with), route(in, std::move(with)), commands(in, route, options.session) {}
+        : env(in),
+          options(with),
+          route(in, std::move(with)),
+          commands(in, route, options.session),
+          reads(in, read_method),
+          stale_reads(in, stale_read_method) {}
+    [[nodiscard]] std::array<detail::request_batches<Env>*, 3> batches() {
+      return {&commands.batches(), &reads, &stale_reads};
+    }
+
     Env& env;
     const client_options options;
     detail::client_route<Env> route;
     basic_command_session<Env> commands;
+    detail::request_batches<Env> reads;
+    detail::request_batches<Env> stale_reads;
     std::shared_ptr<basic_rpc_client<Env>> watching;  // null until there is a watch
   };
   static awaitable<void> keep_session(std::shared_ptr<state> self);
+  awaitable<group_answer> read_by(std::uint32_t method, bytes_view query, duration limit);
+  void stop_batches();
 
   const std::shared_ptr<state> state_;
   task_group tasks_;
@@ -274,18 +292,27 @@ awaitable<void> client_route<Env>::locate_leader() {
 
 template <environment Env>
 basic_client<Env>::basic_client(Env& env, client_options options)
-    : state_(std::make_shared<state>(env, std::move(options))), tasks_(env.get_executor()) {}
+    : state_(std::make_shared<state>(env, std::move(options))), tasks_(env.get_executor()) {
+  state_->commands.on_opened([this] {
+    if (!std::exchange(keeps_session_, true)) tasks_.spawn(keep_session(state_));
+  });
+  const detail::batch_call call = [&rpc = state_->route.rpc()](bytes_view arguments, byte_buffer& answers,
+                                                               duration limit) {
+    return detail::call_batch(rpc.open_connection(), arguments, answers, limit);
+  };
+  for (auto* const each : state_->batches()) each->send_by(call, detail::batch_target::maybe_remote, state_);
+}
+
+// Calls that are under way share the state, and may outlive the client.
+template <environment Env>
+void basic_client<Env>::stop_batches() {
+  state_->commands.on_opened({});
+  for (auto* const each : state_->batches()) each->close();
+}
 
 template <environment Env>
 awaitable<void> basic_client<Env>::keep_session(std::shared_ptr<state> self) {
   co_await self->commands.keep_alive();
-}
-
-template <environment Env>
-awaitable<group_answer> basic_client<Env>::apply(bytes_view command, duration limit) {
-  const std::shared_ptr<state> self = state_;
-  if (!std::exchange(keeps_session_, true)) tasks_.spawn(keep_session(self));
-  co_return co_await self->commands.apply(command, saturating_add(self->env.now(), limit));
 }
 
 template <environment Env>
@@ -298,12 +325,28 @@ awaitable<group_answer> basic_client<Env>::ask(std::uint32_t method, bytes_view 
 
 template <environment Env>
 awaitable<group_answer> basic_client<Env>::read(bytes_view query, duration limit) {
-  return ask(read_method, query, limit);
+  return read_by(read_method, query, limit);
 }
 
 template <environment Env>
 awaitable<group_answer> basic_client<Env>::read_stale(bytes_view query, duration limit) {
-  return ask(stale_read_method, query, limit);
+  return read_by(stale_read_method, query, limit);
+}
+
+template <environment Env>
+awaitable<group_answer> basic_client<Env>::read_by(std::uint32_t method, bytes_view query, duration limit) {
+  const std::shared_ptr<state> self = state_;
+  const time_point deadline = saturating_add(self->env.now(), limit);
+  group_answer answer;
+  typename detail::request_batches<Env>::seat place(method == read_method ? self->reads : self->stale_reads, deadline,
+                                                    answer);
+  if (byte_buffer* const to = place.enter(query.size())) to->append(query);
+  while (place.must_wait()) co_await place.wait();
+  if (place.is_answered()) co_return answer;
+  const call_effect earlier = place.is_doubtful() ? call_effect::unknown : call_effect::not_applied;
+  answer = co_await self->route.keep_asking(method, query, deadline, earlier);
+  answer.outcome_unknown = false;  // it changes nothing
+  co_return answer;
 }
 
 template <environment Env>
@@ -359,6 +402,9 @@ template <environment Env>
 awaitable<void> basic_client<Env>::close() {
   const std::shared_ptr<state> self = state_;
   tasks_.cancel();
+  stop_batches();
+  const auto batches = self->batches();
+  for (auto* const each : batches) co_await each->join();
   co_await self->commands.end(saturating_add(self->env.now(), std::chrono::seconds(2)));
   co_await self->route.rpc().close();
   if (self->watching) co_await self->watching->close();

@@ -3,13 +3,17 @@
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"
+#include "lockstep/env/sleep.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/raft/detail/command_window.hpp"
+#include "lockstep/raft/detail/request_batches.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/leader_route.hpp"
 #include "lockstep/raft/session_command.hpp"
 
 #include <algorithm>
+#include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -24,12 +28,29 @@ class basic_command_session {
  public:
   /// @param env, to  must outlive this.
   basic_command_session(Env& env, basic_leader_route<Env>& to, session_limits limits)
-      : env_(env), route_(to), limits_(limits), window_(env, limits.window), ended_(env), opening_(env) {}
+      : env_(env),
+        route_(to),
+        limits_(limits),
+        window_(env, limits.window),
+        ended_(env),
+        opening_(env),
+        batches_(env, propose_method) {}
   basic_command_session(const basic_command_session&) = delete;
 
   /// Applies `command` exactly once. @param command  must stay valid until this completes.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, time_point deadline);
+  awaitable<group_answer> apply(bytes_view command, time_point deadline) {
+    return apply_until(command, deadline, duration::max(), nullptr);
+  }
+  /// The same with a limit that counts from the start of the coroutine. @param owner  is kept until it ends.
+  awaitable<group_answer> apply(bytes_view command, duration limit, std::shared_ptr<void> owner) {
+    return apply_until(command, time_point::max(), limit, std::move(owner));
+  }
+
+  /// Sets the function that is called whenever a session was opened.
+  void on_opened(std::function<void()> callback) { on_opened_ = std::move(callback); }
+  /// Overlapping commands share calls once these have a sender.
+  [[nodiscard]] detail::request_batches<Env>& batches() noexcept { return batches_; }
 
   /// Keeps an idle session from expiring. Runs until it is cancelled.
   awaitable<void> keep_alive();
@@ -48,9 +69,16 @@ class basic_command_session {
   [[nodiscard]] std::size_t queued() const noexcept { return window_.queued(); }
 
  private:
+  using seat = typename detail::request_batches<Env>::seat;
+  enum class next_step : std::uint8_t { finish, repeat, repeat_later };
+
+  awaitable<group_answer> apply_until(bytes_view command, time_point deadline, duration limit,
+                                      std::shared_ptr<void> owner);
+  next_step judge(group_answer& answer, session_id used, time_point deadline);
   awaitable<group_answer> ensure_session(time_point deadline);
   awaitable<group_answer> open(time_point deadline);
   awaitable<group_answer> send(const session_request& what, time_point deadline);
+  void check(group_answer& answer, time_point began);
   [[nodiscard]] group_answer window_full(std::size_t queued_before) const;
   void forget(session_id gone) {
     if (session_ != gone) return;
@@ -69,6 +97,8 @@ class basic_command_session {
   time_point confirmed_{};  // when the last request began that the group has applied in the session
   timed_waits<Env> ended_;
   single_flight<Env> opening_;
+  std::function<void()> on_opened_;
+  detail::request_batches<Env> batches_;
 };
 
 // --- implementation
@@ -79,7 +109,14 @@ awaitable<group_answer> basic_command_session<Env>::send(const session_request& 
   encode_session_request(request, what);
   const time_point began = env_.now();
   group_answer answer = co_await route_.ask(propose_method, request.view(), deadline);
-  if (!answer.ok()) co_return answer;
+  check(answer, began);
+  co_return answer;
+}
+
+/// Afterwards an answer that is ok() has a session_response.
+template <environment Env>
+void basic_command_session<Env>::check(group_answer& answer, time_point began) {
+  if (!answer.ok()) return;
   const std::optional<session_response> response = decode_session_response(answer.result.view());
   if (!response) {
     answer.error = errc::malformed;
@@ -88,7 +125,6 @@ awaitable<group_answer> basic_command_session<Env>::send(const session_request& 
   } else if (response->status != session_status::unknown_session) {
     confirmed_ = std::max(confirmed_, began);
   }
-  co_return answer;
 }
 
 template <environment Env>
@@ -106,6 +142,7 @@ awaitable<group_answer> basic_command_session<Env>::open(time_point deadline) {
   const std::optional<session_id> opened = decode_opened_session(*decode_session_response(answer.result.view()));
   if (opened) {
     session_ = *opened;
+    if (on_opened_) on_opened_();
   } else {
     answer.error = errc::malformed;
   }
@@ -139,7 +176,11 @@ group_answer basic_command_session<Env>::window_full(std::size_t queued_before) 
 }
 
 template <environment Env>
-awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, time_point deadline) {
+awaitable<group_answer> basic_command_session<Env>::apply_until(bytes_view command, time_point deadline, duration limit,
+                                                                std::shared_ptr<void> owner) {
+  const std::shared_ptr<void> kept = std::move(owner);
+  const time_point began = env_.now();
+  deadline = std::min(deadline, saturating_add(began, limit));
   const std::size_t before = window_.queued();
   std::uint64_t number = window_.try_enter();
   if (number == 0) number = co_await window_.enter(deadline);
@@ -150,38 +191,61 @@ awaitable<group_answer> basic_command_session<Env>::apply(bytes_view command, ti
       group_answer ready = co_await ensure_session(deadline);
       if (!ready.ok()) co_return ready;
     }
-    session_command sent;
-    sent.session = session_;
-    sent.sequence = mine.value();
-    sent.acknowledged = window_.acknowledged();
-    sent.payload = command;
-    const session_request request = sent;
-    group_answer answer = co_await send(request, deadline);
-    if (!answer.ok()) co_return answer;
-    const session_response response = *decode_session_response(answer.result.view());
-    if (response.status == session_status::done) {
-      answer.result.consume(answer.result.size() - response.body.size());  // the status before the body
-      co_return answer;
+    const session_id used = session_;
+    const session_request request = session_command{used, mine.value(), window_.acknowledged(), command};
+    group_answer answer;
+    seat place(batches_, deadline, answer);
+    if (byte_buffer* const to = place.enter(detail::command_header_bytes + command.size())) {
+      encode_session_request(*to, request);
     }
-    const bool is_gone = response.status == session_status::unknown_session;
-    if (is_gone) forget(sent.session);
-    // Retry in a new session only if no earlier attempt can have been applied.
-    if (is_gone && !answer.was_doubtful) {
-      if (env_.now() < deadline) continue;
-      answer.error = errc::not_leader;
-      answer.text = "the group forgets sessions before they can be used; nothing was changed";
-      co_return answer;
+    while (place.must_wait()) co_await place.wait();
+    if (!place.is_answered()) {
+      byte_buffer alone(detail::command_header_bytes + command.size());
+      encode_session_request(alone, request);
+      const call_effect earlier = place.is_doubtful() ? call_effect::unknown : call_effect::not_applied;
+      answer = co_await route_.keep_asking(propose_method, alone.view(), deadline, earlier);
     }
-    answer.error = errc::session_lost;
-    answer.outcome_unknown = true;
-    if (response.status == session_status::forgotten) {  // it is not acknowledged yet, so its answer was too long
-      answer.error = errc::answer_lost;
-      answer.text =
-          "the command was applied, but its answer was lost on the way, and the group keeps no answer longer "
-          "than max_response_bytes";
-    }
-    co_return answer;
+    check(answer, began);
+    const next_step next = judge(answer, used, deadline);
+    if (next == next_step::finish) co_return answer;
+    if (next == next_step::repeat_later) co_await sleep_for(env_, std::chrono::milliseconds(5));
   }
+}
+
+/// Turns the group's response to a command into the caller's answer.
+template <environment Env>
+auto basic_command_session<Env>::judge(group_answer& answer, session_id used, time_point deadline) -> next_step {
+  if (!answer.ok()) return next_step::finish;
+  const auto status = static_cast<session_status>(answer.result.view().front());
+  if (status == session_status::done) {
+    answer.result.consume(sizeof status);
+    return next_step::finish;
+  }
+  // Before all members keep each session's own limits, another client's smaller window applies to this session too.
+  if (status == session_status::outside_window && !answer.was_doubtful) {
+    if (env_.now() < deadline) return next_step::repeat_later;
+    answer.error = errc::overloaded;
+    answer.text = "the group allows this client fewer commands in flight; nothing was changed";
+    return next_step::finish;
+  }
+  const bool is_gone = status == session_status::unknown_session;
+  if (is_gone) forget(used);
+  // Retry in a new session only if no earlier attempt can have been applied.
+  if (is_gone && !answer.was_doubtful) {
+    if (env_.now() < deadline) return next_step::repeat;
+    answer.error = errc::not_leader;
+    answer.text = "the group forgets sessions before they can be used; nothing was changed";
+    return next_step::finish;
+  }
+  answer.error = errc::session_lost;
+  answer.outcome_unknown = true;
+  if (status == session_status::forgotten) {  // it is not acknowledged yet, so its answer was too long
+    answer.error = errc::answer_lost;
+    answer.text =
+        "the command was applied, but its answer was lost on the way, and the group keeps no answer longer "
+        "than max_response_bytes";
+  }
+  return next_step::finish;
 }
 
 template <environment Env>

@@ -14,6 +14,7 @@
 //   L+5 backup        nothing                                   a stream of items                   every member
 //   L+6 member_view   nothing                                   a member_view (base/values.hpp)     every member
 //   L+7 check_state   nothing                                   | at |, where all states are equal  every member
+//   L+10 batch        | method u32 | request (text) | … |       a stream of items                   as `method`
 //
 // Bare nodes and hosts serve 4, 5, 100, L+6 and L+7 inside L+8, and L+5 inside L+9; see raft/operators.hpp:
 //
@@ -28,6 +29,11 @@
 //   | 1 u8 | index u64 |                                a gap: changes up to `index` may be missing
 //   | 2 u8 | index u64 |                                progress: there are no other changes up to `index`
 //
+// A batch has up to 1,024 requests of propose (commands only), read or stale_read. Its items, joined, are
+//   | taken u32 | at | answer (text) | … |   the answers of the first requests, in their order
+// A request among the first `taken` that has no answer may still be applied. The requests after those have changed
+// nothing, and the client sends them alone to learn why. A member of an older release answers unknown_method.
+//
 // The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 |. The others are the bytes
 // of that snapshot's file. With size 0 they are the encoded records of the log, from the first up to `at`.
 //
@@ -36,6 +42,7 @@
 
 #include "lockstep/base/ids.hpp"
 
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -62,7 +69,11 @@ enum group_method : std::uint32_t {
   check_state_method = 0x4c530007,
   operator_method = 0x4c530008,
   operator_backup_method = 0x4c530009,
+  batch_method = 0x4c53000a,
 };
+
+/// A call of batch_method with more requests is malformed.
+inline constexpr std::size_t max_batch_requests = 1024;
 
 /// The reasons for which a member rejects a request; see rpc_status::remote_code().
 enum group_refusal : std::uint32_t {

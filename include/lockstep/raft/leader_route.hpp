@@ -34,7 +34,12 @@ class basic_leader_route {
   /// @param method  see group_calls.hpp.
   /// @param arguments  must stay valid until this completes.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> ask(std::uint32_t method, bytes_view arguments, time_point deadline);
+  awaitable<group_answer> ask(std::uint32_t method, bytes_view arguments, time_point deadline) {
+    return keep_asking(method, arguments, deadline, call_effect::not_applied);
+  }
+  /// As ask(), after an attempt elsewhere that has ended with the effect `earlier`.
+  awaitable<group_answer> keep_asking(std::uint32_t method, bytes_view arguments, time_point deadline,
+                                      call_effect earlier);
 
   /// Adds, promotes or removes a member, or changes its address. Idempotent.
   awaitable<group_answer> change(raft::change one, duration limit);
@@ -59,11 +64,18 @@ class basic_leader_route {
 // --- implementation
 
 template <environment Env>
-awaitable<group_answer> basic_leader_route<Env>::ask(std::uint32_t method, bytes_view arguments, time_point deadline) {
+awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t method, bytes_view arguments,
+                                                             time_point deadline, call_effect earlier) {
   bool doubtful = false;
   for (;;) {
-    const duration left = std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1));
-    group_answer answer = co_await ask_once(method, arguments, std::min<duration>(left, longest_attempt));
+    group_answer answer;
+    if (std::exchange(earlier, call_effect::not_applied) == call_effect::not_applied) {
+      const duration left = std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1));
+      answer = co_await ask_once(method, arguments, std::min<duration>(left, longest_attempt));
+    } else {
+      answer.error = errc::timed_out;
+      answer.outcome_unknown = true;
+    }
     answer.was_doubtful = doubtful;
     doubtful = doubtful || answer.outcome_unknown;
     const bool is_final = answer.error != errc::not_leader && answer.error != errc::timed_out;

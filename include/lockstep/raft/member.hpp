@@ -49,12 +49,12 @@ concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& a
 };
 
 struct member_options {
-  member_options() {}
+  member_options() { session.window = detail::default_client_window; }
 
   /// How many bytes of published changes are kept for watches.
   std::size_t kept_changes = change_feed::default_kept_bytes;
   std::string client_purpose = raft::client_purpose;  ///< of client connections and forwarded requests
-  session_limits session;                             ///< limits of the session for this member's own commands
+  session_limits session;                             ///< for this member's own commands; its window is 1,024
   rpc_options clients;
 
   /// As the leader, this member refuses to open more sessions. It never evicts one.
@@ -157,6 +157,14 @@ class basic_member_base : basic_leader_route<Env> {
   awaitable<group_answer> wait_until_ready(duration limit);
   awaitable<group_answer> execute_other(std::uint32_t method, bytes_view arguments, duration limit);
 
+  // member/batches.hpp
+  using request_list = std::vector<bytes_view, lockstep::detail::cached_allocator<bytes_view>>;
+  void serve_batches();
+  awaitable<void> answer_batch(const rpc_request& in, rpc_item_writer& out);
+  awaitable<call_effect> execute_batch(bytes_view arguments, byte_buffer& answers, duration limit);
+  [[nodiscard]] std::size_t count_admitted(const request_list& commands);
+  std::size_t read_many(const request_list& queries, byte_buffer& answers);
+
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
@@ -184,6 +192,8 @@ class basic_member_base : basic_leader_route<Env> {
   std::list<std::function<awaitable<void>()>> leaders_work_;
   rpc_service service_;
   basic_command_session<Env> commands_;
+  detail::request_batches<Env> served_commands_;  // single calls, of any connections
+  detail::request_batches<Env> served_reads_;
   std::map<node_id, member_connection> connections_;
   time_point caught_up_at_{};  // for watches: when this node last had every committed record
   close_once closing_;
@@ -268,4 +278,5 @@ using member = basic_member<real::env, Machine>;
 template <lockstep::environment Env>
 inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_member_base<Env>> = true;
 
+#include "lockstep/raft/detail/member/batches.hpp"
 #include "lockstep/raft/detail/member/member_impl.hpp"

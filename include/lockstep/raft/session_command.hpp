@@ -99,12 +99,16 @@ inline constexpr std::string_view upgrade_request = "LOCKUPGR";
 
 enum class session_request_kind : std::uint8_t { open = 1, command = 2, keep_alive = 3, close = 4 };
 
+inline constexpr std::size_t command_header_bytes = 1 + 3 * sizeof(std::uint64_t);
+
+/// The window that a client or a member asks for by default: enough for several batches in flight.
+inline constexpr std::uint32_t default_client_window = 1024;
+
 /// The machine's part of a session_command, without checking the numbers before it.
 inline std::optional<bytes_view> command_in(bytes_view request) noexcept {
-  constexpr std::size_t header_bytes = 1 + 3 * sizeof(std::uint64_t);
   constexpr std::byte kind{static_cast<std::uint8_t>(session_request_kind::command)};
-  if (request.size() < header_bytes || request.front() != kind) return std::nullopt;
-  return request.subspan(header_bytes);
+  if (request.size() < command_header_bytes || request.front() != kind) return std::nullopt;
+  return request.subspan(command_header_bytes);
 }
 
 }  // namespace detail

@@ -55,7 +55,20 @@ awaitable<void> keep_putting(rpc_client& to, std::size_t client, put_count& coun
   }
 }
 
-awaitable<std::size_t> count_allocations(rpc_client& to, std::size_t clients) {
+awaitable<void> keep_putting(raft::client& to, std::size_t client, put_count& count) {
+  const std::string key = "a key that is too long for a short string " + std::to_string(1000 + client);
+  const std::string value(256, 'x');
+  byte_buffer command;
+  encode(command, raft::kv::command{raft::kv::operation::put, key, value, std::nullopt});
+  while (!count.is_done()) {
+    const raft::group_answer done = co_await to.apply(command.view(), 60s);
+    done.throw_if_failed();
+    count.add_put();
+  }
+}
+
+template <class Client>
+awaitable<std::size_t> count_allocations(Client& to, std::size_t clients) {
   put_count count;
   task_group all(co_await this_coro::executor);
   for (std::size_t i = 0; i < clients; ++i) all.spawn(keep_putting(to, i, count));
@@ -84,13 +97,22 @@ struct put_allocation : testing::TestWithParam<std::size_t> {
     test::run(io, running.join());
   }
 
-  void expect_no_allocation_through(raft::role role) {
+  /// Waits for a leader.
+  address address_of(raft::role role) {
     const auto is_led = [](const auto& each) { return each->node().core().leader() != 0; };
-    ASSERT_TRUE(test::run_until(io, [&] { return std::ranges::all_of(nodes, is_led); }));
+    EXPECT_TRUE(test::run_until(io, [&] { return std::ranges::all_of(nodes, is_led); }));
     const auto asked =
         std::ranges::find_if(nodes, [&](const auto& each) { return each->node().core().role() == role; });
-    ASSERT_NE(asked, nodes.end());
-    rpc_client client(env, rpc_client_options({(*asked)->options().listen}, client_purpose, "raft_replication"));
+    return nodes.at(static_cast<std::size_t>(asked - nodes.begin()))->options().listen;
+  }
+
+  void expect_no_allocation_through(raft::role role) {
+    rpc_client client(env, rpc_client_options({address_of(role)}, client_purpose, "raft_replication"));
+    expect_no_allocation_by(client);
+  }
+
+  template <class Client>
+  void expect_no_allocation_by(Client& client) {
     const time_point began = env.now();
     const std::size_t counted = test::run_counting(io, count_allocations(client, GetParam()));
     test::run(io, client.close());
@@ -109,6 +131,13 @@ struct put_allocation : testing::TestWithParam<std::size_t> {
 
 TEST_P(put_allocation, is_none_through_the_leader) { expect_no_allocation_through(raft::role::leader); }
 TEST_P(put_allocation, is_none_through_a_follower) { expect_no_allocation_through(raft::role::follower); }
+TEST_P(put_allocation, is_none_in_batches) {
+  raft::client_options options;
+  options.cluster = "raft_replication";
+  options.members = {address_of(raft::role::leader)};
+  raft::client client(env, options);
+  expect_no_allocation_by(client);
+}
 
 INSTANTIATE_TEST_SUITE_P(of_clients, put_allocation, testing::Values(16, 256),
                          [](const auto& each) { return std::to_string(each.param); });

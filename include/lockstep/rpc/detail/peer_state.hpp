@@ -63,7 +63,11 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     bool ended = false;
   };
 
-  struct stream_call : call {
+  struct stream_call final : call {
+    // NOLINTNEXTLINE(misc-new-delete-overloads): it is freed with its size
+    static void* operator new(std::size_t bytes) { return block_cache::allocate(bytes); }
+    static void operator delete(void* memory, std::size_t bytes) noexcept { block_cache::free(memory, bytes); }
+
     byte_buffer arriving;          ///< newly received items: u32 size, then the bytes
     byte_buffer current;           ///< items that are being read
     std::size_t read = 0;          ///< consumed bytes of `current`

@@ -17,10 +17,13 @@ basic_member_base<Env>::basic_member_base(Env& env, member_options with, std::un
       leading_(*node_, machine_.sessions, options_.max_sessions, options_.max_response_bytes),
       watcher_(options_.on_event),
       commands_(env, *this, options_.session),
+      served_commands_(env, propose_method),
+      served_reads_(env, read_method),
       closing_(env.get_executor()) {
   if (machine_.feed) machine_.feed->keep(options_.kept_changes);
   if (machine_.sessions.service) machine_.sessions.service->rejected_records = options_.rejected_records;
   serve_clients();
+  serve_batches();
 }
 
 template <environment Env>
@@ -73,9 +76,12 @@ awaitable<void> basic_member_base<Env>::run() {
 
 template <environment Env>
 awaitable<void> basic_member_base<Env>::close_parts() {
+  const std::array batches{&commands_.batches(), &served_commands_, &served_reads_};
+  for (auto* const each : batches) each->close();
   first_failure failure;
   co_await failure.of(node_->close());
   for (auto& [id, to] : connections_) co_await failure.of(to.rpc->close());
+  for (auto* const each : batches) co_await each->join();
   failure.rethrow();
 }
 
@@ -316,7 +322,19 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
     co_return;
   }
   try {
-    const group_answer done = co_await execute(method, in.arguments, limit_of(in));
+    group_answer done;
+    duration limit = limit_of(in);
+    std::optional<typename detail::request_batches<Env>::seat> place;
+    if (method == propose_method && detail::command_in(in.arguments)) {
+      const time_point deadline = this->env().now() + limit;
+      place.emplace(served_commands_, deadline, done);
+      if (byte_buffer* const to = place->enter(in.arguments.size())) to->append(in.arguments);
+      while (place->must_wait()) co_await place->wait();
+      if (place->is_doubtful()) co_return detail::reply_with(detail::answer_of_node(errc::timed_out), out);
+      if (place->is_answered()) co_return detail::reply_with(done, out);
+      limit = deadline - this->env().now();
+    }
+    done = co_await execute(method, in.arguments, limit);
     detail::reply_with(done, out);
   } catch (const std::system_error& error) {
     if (error.code() != errc::closed) throw;
@@ -328,7 +346,13 @@ template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_reply& out) {
   if (!machine_.read) co_return answer_from_state(in, out);
   if (node_->is_stalled()) co_return out.fail(refused_not_leader, node_->status().trouble);
-  const std::error_code late = co_await node_->read_barrier(limit_of(in));
+  const time_point deadline = this->env().now() + limit_of(in);
+  group_answer done;
+  typename detail::request_batches<Env>::seat place(served_reads_, deadline, done);
+  if (byte_buffer* const to = place.enter(in.arguments.size())) to->append(in.arguments);
+  while (place.must_wait()) co_await place.wait();
+  if (place.is_answered()) co_return detail::reply_with(done, out);
+  const std::error_code late = co_await node_->read_barrier(deadline - this->env().now());
   if (late) {
     out.fail(refused_not_leader, "this node has no leader");
     co_return;

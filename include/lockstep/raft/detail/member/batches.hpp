@@ -1,0 +1,111 @@
+// A member carries out a batch of commands or reads: for a client's call of batch_method, for the single calls that it
+// has gathered from its connections, and for its own commands.
+//
+// It takes the requests from the first on, and stops at one that would need a wait or a refusal. The caller sends that
+// one and the later ones alone.
+#pragma once
+
+#include "lockstep/raft/member.hpp"
+
+namespace lockstep::raft {
+
+template <environment Env>
+void basic_member_base<Env>::serve_batches() {
+  const detail::batch_call here = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
+    return execute_batch(arguments, answers, limit);
+  };
+  served_commands_.send_by(here, detail::batch_target::this_node);
+  served_reads_.send_by(here, detail::batch_target::this_node);
+  const detail::batch_call at_leader = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
+    const node_id leader = node_->core().leader();
+    if (leader == id()) return execute_batch(arguments, answers, limit);
+    const basic_rpc_client<Env>* const rpc = connection_to(leader);
+    return detail::call_batch(rpc ? rpc->open_connection() : nullptr, arguments, answers, limit);
+  };
+  commands_.batches().send_by(at_leader, detail::batch_target::maybe_remote);
+  service_.on_stream(batch_method,
+                     [this](const rpc_request& in, rpc_item_writer& out) { return answer_batch(in, out); });
+}
+
+// A stream, because the answers together may exceed a frame.
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_item_writer& out) {
+  if (field_reader(in.arguments).number<std::uint32_t>() == propose_method) {
+    // A single command of the same client may have arrived just before.
+    group_answer unused;
+    typename detail::request_batches<Env>::seat place(served_commands_, time_point::max(), unused);
+    place.enter_alone();
+    while (place.must_wait()) co_await place.wait();
+  }
+  byte_buffer answers(lockstep::detail::block_cache::max_block_bytes);
+  const call_effect effect = co_await execute_batch(in.arguments, answers, limit_of(in));
+  if (effect != call_effect::applied) throw rpc_error(refused_malformed, "malformed request");
+  constexpr std::size_t item_bytes = std::size_t{64} << 10;
+  for (bytes_view rest = answers.view(); !rest.empty();) {
+    const bytes_view item = rest.first(std::min(rest.size(), item_bytes));
+    rest = rest.subspan(item.size());
+    co_await out.write(item);
+  }
+}
+
+/// @return applied; not_applied: `arguments` are malformed.
+template <environment Env>
+awaitable<call_effect> basic_member_base<Env>::execute_batch(bytes_view arguments, byte_buffer& answers,
+                                                             duration limit) {
+  field_reader from(arguments);
+  const auto method = from.number<std::uint32_t>();
+  request_list requests;
+  requests.reserve(64);
+  while (from.good() && from.left() != 0 && requests.size() < max_batch_requests) {
+    requests.push_back(as_bytes(from.text()));
+  }
+  if (!from.complete()) co_return call_effect::not_applied;
+
+  field_writer(answers).number(std::uint32_t{0});
+  std::size_t taken = 0;
+  if (method == propose_method) {
+    requests.resize(count_admitted(requests));
+    taken = co_await node_->propose_many(requests, answers, limit);
+  } else if (method == read_method && machine_.read && !node_->is_stalled()) {
+    const std::error_code late = co_await node_->read_barrier(limit);
+    if (!late) taken = read_many(requests, answers);
+  } else if (method == stale_read_method && machine_.read) {
+    taken = read_many(requests, answers);
+  }
+  store_le(answers.data(), static_cast<std::uint32_t>(taken));
+  co_return call_effect::applied;
+}
+
+template <environment Env>
+std::size_t basic_member_base<Env>::count_admitted(const request_list& commands) {
+  if (node_->core().leader() != id() || !leading_.is_ready()) return 0;
+  byte_buffer rewritten;  // stays empty for a command
+  group_answer refusal;
+  std::size_t count = 0;
+  for (bytes_view each : commands) {
+    if (!detail::command_in(each) || !leading_.admit(each, rewritten, refusal)) break;
+    ++count;
+  }
+  return count;
+}
+
+template <environment Env>
+std::size_t basic_member_base<Env>::read_many(const request_list& queries, byte_buffer& answers) {
+  constexpr std::size_t most_bytes = std::size_t{1} << 20;
+  rpc_reply one;
+  std::size_t count = 0;
+  for (; count < queries.size() && answers.size() < most_bytes; ++count) {
+    one.reset();
+    try {
+      if (!begin_answer_from_state(one)) break;
+      machine_.read(queries[count], one.body());
+    } catch (...) {
+      break;  // it throws again when it comes alone
+    }
+    field_reader from(one.body().view());
+    field_writer(answers).at(from.at()).text(as_text(from.rest()));
+  }
+  return count;
+}
+
+}  // namespace lockstep::raft
