@@ -64,6 +64,7 @@ awaitable<void> connect_and_run(real::env& env, const stop_signal& signal, const
   } catch (const exit_error& error) {
     throw keys_remain(load, error, failure);
   }
+  for (const auto& each : connections) co_await each->close();
   failure.rethrow();
 }
 

@@ -30,6 +30,8 @@ class connection {
   /// @return the server's name for the report. @throws exit_error
   virtual awaitable<std::string> open() = 0;
   virtual std::unique_ptr<client> make_client() = 0;
+  /// Is called after the keys were removed.
+  virtual awaitable<void> close() { co_return; }
 };
 
 using connector = std::function<std::unique_ptr<connection>(real::env&)>;

@@ -11,6 +11,7 @@ constexpr std::uint64_t most_clients = 10'000;
 constexpr std::uint64_t most_connections = 1000;          // a server accepts 1,024
 constexpr std::uint64_t most_clients_a_connection = 256;  // rpc_options::max_requests
 constexpr std::uint64_t most_bytes_in_flight = std::uint64_t{1} << 30;
+constexpr std::uint64_t highest_rate = 100'000'000;
 constexpr std::uint64_t most_keys = 100'000'000;
 constexpr std::uint64_t usual_keys = 1000;
 constexpr std::uint64_t usual_stored_bytes = std::uint64_t{64} << 20;
@@ -51,6 +52,8 @@ void add_flags(examples::program& of, CLI::App& command, options& target, value_
   using examples::add_parsed;
   add_count(command, "--clients", target.clients, most_clients, "Clients, each with one request in flight")
       ->default_str(std::to_string(target.clients));
+  add_count(command, "--rate", target.rate, highest_rate,
+            "Send N requests a second on a schedule, and measure each from its planned time");
   add_parsed(command, "--duration", target.length, parse_length, "DURATION",
              "How long to measure; Ctrl+C prints the result so far")
       ->default_str(examples::format_duration(target.length));

@@ -78,6 +78,7 @@ std::string summary(const std::string& server, const options& load, const result
                                examples::format_size(static_cast<double>(load.value_bytes))))
       .add("Duration", rounded(measured.elapsed) + (measured.interrupted ? " (interrupted)" : ""))
       .add("Throughput", fmt::format("{:.0f} ops/s", per_second(measured.succeeded(), measured)));
+  if (load.rate != 0) lines.add("Schedule", fmt::format("{} ops/s, {} not sent", load.rate, measured.unsent));
   if (measured.misses != 0) lines.add("Misses", counted(measured.misses, "get") + " found no value");
   lines.add("Errors", measured.failed());
   std::string text = lines.text();
@@ -155,6 +156,7 @@ json report_json(const std::string& server, const options& load, const result& m
   out["server"] = server;
   out["clients"] = load.clients;
   out["connections"] = load.connections;
+  out["rate"] = load.rate == 0 ? json() : json(load.rate);
   out["read_percent"] = load.read_percent;
   out["keys"] = load.keys;
   out["prefix"] = examples::json_bytes(load.prefix);
@@ -163,6 +165,7 @@ json report_json(const std::string& server, const options& load, const result& m
   out["interrupted"] = measured.interrupted;
   out["operations"] = measured.succeeded();
   out["ops_per_second"] = per_second(measured.succeeded(), measured);
+  out["unsent"] = measured.unsent;
   out["misses"] = measured.misses;
   out["errors"] = measured.failed();
   json& kinds = out["error_kinds"] = json::array();

@@ -22,6 +22,7 @@ struct result {
   histogram puts;  ///< of the requests that succeeded
   histogram gets;
   std::uint64_t misses = 0;  ///< gets that did not find their key
+  std::uint64_t unsent = 0;  ///< with a rate: requests that were due at the end, but found no free client
   std::map<examples::exit_code, errors_of_a_kind> errors;
 
   [[nodiscard]] std::uint64_t succeeded() const noexcept { return puts.count() + gets.count(); }

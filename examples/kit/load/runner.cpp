@@ -46,6 +46,7 @@ runner::runner(real::env& env, const stop_signal& signal, options load, std::vec
       options_(std::move(load)),
       clients_(std::move(clients)),
       letters_(options_.value_bytes + distinct_values, 'a'),
+      free_clients_(env.get_executor()),
       measuring_(env.get_executor()) {
   for (char& each : letters_) each = static_cast<char>('a' + random_() % 26);
 }
@@ -104,8 +105,9 @@ awaitable<result> runner::measure() {
   result_.interrupted = signal_.has_come();
   if (result_.interrupted) co_return result_;
 
-  const time_point start = env_.now();
+  const time_point start = start_ = env_.now();
   for (const auto& each : clients_) measuring_.spawn(measure_with(*each, start + options_.length));
+  if (options_.rate != 0) measuring_.spawn(keep_schedule(start + options_.length));
 
   examples::status_line& line = examples::status_line::standard_error();
   examples::progress_meter meter(0, 0, start);
@@ -122,6 +124,7 @@ awaitable<result> runner::measure() {
 
   if (measuring_.cancelled()) co_await measuring_.join();  // rethrows what was not an exit_error
   result_.elapsed = (measuring_.idle() ? last_end_ : env_.now()) - start;
+  result_.unsent = due_ - taken_;
   result_.interrupted = signal_.has_come();
   co_return result_;
 }
@@ -130,7 +133,12 @@ awaitable<void> runner::measure_with(client& one, time_point deadline) {
   std::string key;
   last_end_ = env_.now();
   while (last_end_ < deadline && !signal_.has_come()) {
-    const time_point began = last_end_;  // this client has just set it; saves a reading of the clock
+    time_point began = last_end_;  // this client has just set it; saves a reading of the clock
+    if (options_.rate != 0) {
+      while (taken_ == due_ && !schedule_has_ended_) (void)co_await free_clients_.wait();
+      if (taken_ == due_) break;
+      began = planned(taken_++);
+    }
     spell_key(key, random_() % options_.keys);
     const bool reads = random_() % 100 < options_.read_percent;
     try {
@@ -149,6 +157,24 @@ awaitable<void> runner::measure_with(client& one, time_point deadline) {
     co_await sleep_for(env_, pause_after_error);
     last_end_ = env_.now();
   }
+}
+
+time_point runner::planned(std::uint64_t request) const {
+  const std::uint64_t rate = options_.rate;
+  return start_ + std::chrono::seconds(request / rate) +
+         std::chrono::nanoseconds(request % rate * 1'000'000'000 / rate);
+}
+
+// A request that finds no free client is sent late, and that time counts towards its latency.
+awaitable<void> runner::keep_schedule(time_point deadline) {
+  for (time_point now = env_.now(); !signal_.has_come(); now = env_.now()) {
+    for (; planned(due_) <= now && planned(due_) < deadline; ++due_) free_clients_.notify_one();
+    if (now >= deadline) break;
+    co_await sleep_for(env_, std::min<duration>(std::min(planned(due_), deadline) - now, tick));
+  }
+  last_end_ = env_.now();
+  schedule_has_ended_ = true;
+  free_clients_.notify_all();
 }
 
 void runner::count_error(const exit_error& error) {

@@ -1,4 +1,4 @@
-// runner: a closed loop. Each client sends its next request when the previous one has ended.
+// runner: each client sends its next request when the previous one has ended, or with options::rate when it is due.
 //
 // Call fill(), measure() and remove_keys() in this order, and remove_keys() even if fill() has failed. Each draws its
 // progress if standard error is a terminal.
@@ -47,6 +47,8 @@ class runner {
   awaitable<void> sweep(sweep_kind kind, std::uint64_t keys);
   awaitable<void> sweep_with(client& one, sweep_kind kind, std::uint64_t keys, examples::progress& bar);
   awaitable<void> measure_with(client& one, time_point deadline);
+  awaitable<void> keep_schedule(time_point deadline);
+  [[nodiscard]] time_point planned(std::uint64_t request) const;
   void count_error(const examples::exit_error& error);
   void spell_key(std::string& to, std::uint64_t number) const;
   [[nodiscard]] std::string_view next_value();
@@ -64,6 +66,11 @@ class runner {
 
   result result_;
   time_point last_end_{};
+  time_point start_{};
+  std::uint64_t due_ = 0;    // requests of the schedule whose time has come
+  std::uint64_t taken_ = 0;  // those of them that a client has sent
+  bool schedule_has_ended_ = false;
+  wait_list free_clients_;
   task_group measuring_;
 };
 

@@ -1,5 +1,6 @@
 #include "kit/load/runner.hpp"
 
+#include <lockstep/env/sleep.hpp>
 #include <lockstep/run.hpp>
 
 #include <gtest/gtest.h>
@@ -38,6 +39,7 @@ struct load_runner : testing::Test {
       const int number = ++of_.requests;
       if (number == of_.last_request) signal_.stop();
       of_.most_in_flight = std::max(of_.most_in_flight, ++of_.in_flight);
+      if (number > 10 && number <= 14 && of_.stall != duration(0)) co_await sleep_for(env_, of_.stall);
       do {
         co_await asio::post(env_.get_executor(), asio::use_awaitable);
       } while (number == of_.slow_request && (!of_.measured || of_.in_flight > 1));
@@ -75,6 +77,7 @@ struct load_runner : testing::Test {
   options load{.keys = 10, .value_bytes = 7, .length = std::chrono::hours(1)};
   int last_request = 1010;
   int slow_request = 0;  // ends after measure() and after all other requests
+  duration stall{};      // of the first four requests of measure()
   std::function<void(int number)> on_request = [](int) {};
 
   map pairs = users_pairs;
@@ -86,6 +89,28 @@ struct load_runner : testing::Test {
   std::uint64_t ended = 0;  // requests during measure()
   std::optional<exit_code> fill_failure;
 };
+
+TEST_F(load_runner, with_a_rate_it_sends_no_request_early_and_accounts_for_each) {
+  load.rate = 1000;
+  load.length = std::chrono::milliseconds(200);
+  time_point last_sent{};
+  on_request = [&](int) {
+    if (!measured) last_sent = std::chrono::steady_clock::now();
+  };
+  const time_point began = std::chrono::steady_clock::now();
+  run();
+  EXPECT_EQ(measured->succeeded() + measured->unsent, 200U);
+  EXPECT_GE(last_sent - began, std::chrono::milliseconds(measured->succeeded() - 1));
+}
+
+TEST_F(load_runner, with_a_rate_a_stall_counts_for_every_request_that_it_delays) {
+  load.rate = 1000;
+  load.read_percent = 0;
+  stall = std::chrono::milliseconds(200);
+  last_request = 110;
+  run();
+  EXPECT_GE(measured->puts.quantile(500), std::chrono::milliseconds(100));
+}
 
 TEST_F(load_runner, writes_its_keys_counts_each_request_and_removes_the_keys) {
   load.read_percent = 80;
