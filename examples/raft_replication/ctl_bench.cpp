@@ -1,12 +1,15 @@
 // raft_ctl bench: the requests that the load generator sends.
+#include "kit/kv/kv_codec.hpp"
 #include "kit/load/bench.hpp"
 #include "raft_replication/ctl.hpp"
 #include "raft_replication/protocol.hpp"
 
 #include <lockstep/base/fields.hpp>
+#include <lockstep/raft/client.hpp>
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 
 namespace lockstep::raft_replication {
 namespace {
@@ -65,6 +68,63 @@ class bench_client final : public load::client {
   byte_buffer result_;
 };
 
+class batching_client;
+
+}  // namespace
+}  // namespace lockstep::raft_replication
+
+template <>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft_replication::batching_client> = true;
+
+namespace lockstep::raft_replication {
+namespace {
+
+/// Shares a raft::client with other clients, which batches their requests.
+class batching_client final : public load::client {
+ public:
+  batching_client(raft::client& group, const ctl_command& command) : group_(group), command_(command) {}
+
+  awaitable<void> put(std::string_view key, std::string_view value) override {
+    const raft::group_answer done =
+        co_await group_.apply(encoded(raft::kv::operation::put, key, value), command_.timeout);
+    (void)is_present(done);
+  }
+  awaitable<bool> get(std::string_view key) override {
+    const bytes_view query = encoded(raft::kv::operation::get, key, {});
+    awaitable<raft::group_answer> reading =
+        command_.asked.stale ? group_.read_stale(query, command_.timeout) : group_.read(query, command_.timeout);
+    const raft::group_answer done = co_await std::move(reading);
+    co_return is_present(done);
+  }
+  awaitable<void> remove(std::string_view key) override {
+    const raft::group_answer done = co_await group_.apply(encoded(raft::kv::operation::del, key, {}), command_.timeout);
+    (void)is_present(done);
+  }
+
+ private:
+  bytes_view encoded(raft::kv::operation op, std::string_view key, std::string_view value) {
+    request_.clear();
+    encode(request_, raft::kv::command{op, key, value, std::nullopt});
+    return request_.view();
+  }
+
+  static bool is_present(const raft::group_answer& done) {
+    if (!done.ok()) {
+      if (done.outcome_unknown || done.error == errc::timed_out)
+        throw exit_error(exit_code::outcome_unknown, done.message());
+      const bool is_unavailable = done.error == errc::not_leader || done.error == errc::overloaded;
+      throw exit_error(is_unavailable ? exit_code::unreachable : exit_code::failure, done.message());
+    }
+    const std::optional<raft::kv::result> result = raft::kv::decode_result(done.result.view());
+    if (!result || result->is == raft::kv::outcome::malformed) throw exit_error(exit_code::failure, "malformed answer");
+    return result->is != raft::kv::outcome::absent;
+  }
+
+  raft::client& group_;
+  const ctl_command& command_;
+  byte_buffer request_;
+};
+
 class bench_connection final : public load::connection {
  public:
   bench_connection(real::env& env, const ctl_command& command)
@@ -76,12 +136,33 @@ class bench_connection final : public load::connection {
     const bool is_there = co_await nodes_.choose(accepts, env_.now() + command_.timeout);
     if (!is_there) throw exit_error(exit_code::unreachable, nodes_.why_down());
     const bool leads = co_await is_at_leader();
-    co_return nodes_.where().to_string() + (leads ? " (leader)" : " (not the leader)");
+    const std::string name = nodes_.where().to_string() + (leads ? " (leader)" : " (not the leader)");
+    if (leads && command_.bench.clients > command_.bench.connections) co_await try_batches();
+    co_return name;
   }
 
-  std::unique_ptr<load::client> make_client() override { return std::make_unique<bench_client>(nodes_, command_); }
+  awaitable<void> close() override {
+    if (group_) co_await group_->close();
+  }
+
+  std::unique_ptr<load::client> make_client() override {
+    if (group_) return std::make_unique<batching_client>(*group_, command_);
+    return std::make_unique<bench_client>(nodes_, command_);
+  }
 
  private:
+  /// A node of an older release does not answer a raft::client's reads.
+  awaitable<void> try_batches() {
+    raft::client_options options;
+    options.members = {nodes_.where()};
+    options.cluster = command_.cluster;
+    options.connection = connection_to(command_, options.members);
+    group_.emplace(env_, std::move(options));
+    const raft::group_answer read = co_await group_->read_stale({}, command_.timeout);
+    if (read.ok()) co_await nodes_.close();
+    if (!read.ok()) group_.reset();
+  }
+
   awaitable<bool> is_at_leader() {
     const nlohmann::ordered_json status = co_await status_of(nodes_, command_.timeout);
     co_return status.value("role", "") == "leader";
@@ -90,6 +171,7 @@ class bench_connection final : public load::connection {
   real::env& env_;
   const ctl_command& command_;
   rpc_client nodes_;
+  std::optional<raft::client> group_;
 };
 
 }  // namespace

@@ -19,10 +19,10 @@ class store {
  public:
   store()
       : keys_([this](std::string_view key, const raft::kv::item* now) {
-          byte_buffer became;
-          encode(became, now ? raft::kv::result{raft::kv::outcome::ok, now->revision, now->value}
-                             : raft::kv::result{raft::kv::outcome::absent, 0, {}});
-          changes_.publish(key, as_text(became.view()));
+          became_.clear();
+          encode(became_, now ? raft::kv::result{raft::kv::outcome::ok, now->revision, now->value}
+                              : raft::kv::result{raft::kv::outcome::absent, 0, {}});
+          changes_.publish(key, as_text(became_.view()));
         }) {}
 
   /// See raft::kv::machine::find().
@@ -32,11 +32,20 @@ class store {
   [[nodiscard]] raft::change_feed& changes() noexcept { return changes_; }
 
   void apply(const raft::entry& next, byte_buffer& result) { keys_.apply(next, result); }
+  /// Answers raft::client::read(). A query is a raft::kv::command that gets a key.
+  void read(bytes_view query, byte_buffer& answer) const {
+    using raft::kv::outcome, raft::kv::result;
+    const std::optional<raft::kv::command> wanted = raft::kv::decode_command(query);
+    if (!wanted || wanted->op != raft::kv::operation::get) return encode(answer, result{outcome::malformed, 0, {}});
+    const raft::kv::item* const now = find(wanted->key);
+    encode(answer, now ? result{outcome::ok, now->revision, now->value} : result{outcome::absent, 0, {}});
+  }
   awaitable<void> snapshot(raft::snapshot_sink& to) { return keys_.snapshot(to); }
   awaitable<void> restore(raft::snapshot_source& from) { return keys_.restore(from); }
 
  private:
   raft::change_feed changes_;
+  byte_buffer became_;  // reused
   raft::kv::machine keys_;
 };
 
