@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <vector>
 
 namespace lockstep::scenarios {
 namespace service_clients_scenario {
@@ -34,6 +35,9 @@ struct deposited {
   friend bool operator==(const deposited&, const deposited&) = default;
 };
 
+// The record that has applied each slip, on any member. It belongs to the thread's current run.
+thread_local std::map<std::uint64_t, index_t>* applied_slips = nullptr;
+
 struct bank {
   using change = deposited;
   std::map<std::uint64_t, std::uint64_t> accounts;
@@ -41,6 +45,8 @@ struct bank {
   std::uint64_t count = 0;
 
   receipt apply(const deposit& made, const raft::context& now, raft::publisher<deposited>& out) {
+    const bool is_once = applied_slips->emplace(made.slip, now.at.index).first->second == now.at.index;
+    sim::simulation::require(is_once, "a deposit was applied twice");
     customers[now.session] = made.account;
     const std::uint64_t balance = ++accounts[made.account];
     out.publish({made.account, balance, ++count, now.time}, std::to_string(made.account));
@@ -69,6 +75,9 @@ struct known {
   raft::session_limits session;
   duration patience = 5s;
   std::uint64_t accounts = 0;
+  std::uint64_t slips = 0;
+  std::map<std::uint64_t, index_t> applied;    // see applied_slips
+  std::vector<std::uint64_t> refused;          // slips whose clients were told that nothing was changed
   std::uint64_t most_calls = 3;                // of one client at a time
   std::vector<std::uint64_t> answers;          // the responses of each client and the events of each watcher
   std::map<std::uint64_t, deposited> watched;  // by number; all watchers must agree
@@ -91,11 +100,11 @@ struct customer {
     mine->number = ++group.accounts;
   }
 
-  awaitable<void> make_deposit() {
+  awaitable<void> make_deposit(std::uint64_t slip) {
     const std::shared_ptr<account> into = mine;
     deposit one;
     one.account = into->number;
-    one.slip = ++slips;
+    one.slip = slip;
     ++into->made;
     const duration patience = env.random() % 4 == 0 ? group.patience / 50 : group.patience;
     const std::uint64_t least = into->answered;
@@ -120,10 +129,11 @@ struct customer {
 
   awaitable<void> do_something() {
     const std::shared_ptr<account> with = mine;
+    const std::uint64_t slip = ++group.slips;
     const bool deposits = env.random() % 3 != 0;
     try {
       if (deposits) {
-        co_await make_deposit();
+        co_await make_deposit(slip);
       } else {
         co_await look();
       }
@@ -138,6 +148,7 @@ struct customer {
       if (!is_doubtful && !is_refused)
         throw std::runtime_error(std::string("a client got an unexpected error: ") + error.what());
       if (deposits && is_refused) --with->made;
+      if (deposits && is_refused) group.refused.push_back(slip);
       if (deposits && is_doubtful && mine == with) open_account();
     }
   }
@@ -155,7 +166,6 @@ struct customer {
   const std::uint64_t number;
   banking::client<sim::env> client;
   banking::client<sim::env> reader;  // it does not move to the leader
-  std::uint64_t slips = 0;
   std::shared_ptr<account> mine;
 };
 
@@ -296,6 +306,7 @@ void run(sim::simulation& of) {
   const auto owner = std::make_shared<known>(raft::cluster("bank", members));
   known& in = *owner;
   of.keep(owner);
+  applied_slips = &in.applied;
   in.options.log = drawn_log_options(of.random("log options"));
   in.options.log.max_unsynced_bytes = 16U << 20;
   in.options.snapshot_after_bytes = std::uint64_t{500} << random.below(6);
@@ -325,6 +336,9 @@ void run(sim::simulation& of) {
   of.chaos(faults);
   of.calm();
   served_again(of, in, "after all faults");
+  for (const std::uint64_t slip : in.refused) {
+    sim::simulation::require(!in.applied.contains(slip), "a deposit was applied, but its client was told otherwise");
+  }
   require_log_time_ignores_wall_clocks(of, in);
 }
 
