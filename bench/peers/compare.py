@@ -14,6 +14,7 @@ BENCH = Path(__file__).resolve().parent.parent
 sys.path += [str(BENCH), str(BENCH / "prkdb")]
 
 from contests import Contest, Setting, contests
+from instructions import count_instructions, counts_text
 
 
 def spread(ratios: list[float]) -> str:
@@ -31,8 +32,8 @@ def measure(contest: Contest, turn: int) -> tuple[float, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path, help="the folder with lockstep's programs and benchmarks")
-    parser.add_argument("peers", type=Path, help="the folder with the programs built from go/")
-    parser.add_argument("--filter", default="", metavar="REGEX", help="only the rows that it matches")
+    parser.add_argument("peers", type=Path, help="the folder with the other systems' programs")
+    parser.add_argument("--filter", default="", metavar="REGEX", help="only the rows that it matches, or `instructions`")
     parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
     parser.add_argument("--seconds", type=float, default=3, help="duration of each measurement of a group")
     given = parser.parse_args()
@@ -40,7 +41,8 @@ def main() -> None:
     os.environ["PATH"] = f"{given.peers.resolve()}{os.pathsep}{os.environ['PATH']}"
     setting = Setting(given.programs.resolve(), given.peers.resolve(), given.seconds)
     chosen = [each for each in contests(setting) if re.search(given.filter, each.name)]
-    if not chosen:
+    counts = re.search(given.filter, "instructions")
+    if not chosen and not counts:
         parser.error("--filter matches no row")
     rates: dict[str, list[tuple[float, float]]] = {each.name: [] for each in chosen}
     for turn in range(given.rounds):
@@ -49,7 +51,10 @@ def main() -> None:
             print(f"round {turn + 1}: {each.name}: {ours:,.0f} and {theirs:,.0f} a second", file=sys.stderr)
             rates[each.name].append((ours, theirs))
 
-    print("\n| lockstep | peer | load | lockstep, a second | peer, a second | ratio |\n|---|---|---|---|---|---|")
+    if counts:
+        print("\n" + counts_text(count_instructions(setting.programs)))
+    if chosen:
+        print("\n| lockstep | peer | load | lockstep, a second | peer, a second | ratio |\n|---|---|---|---|---|---|")
     for each in chosen:
         ours, theirs = (statistics.median(side) for side in zip(*rates[each.name]))
         print(f"| {each.name} | {ours:,.0f} | {theirs:,.0f} | {spread([a / b for a, b in rates[each.name]])} |")

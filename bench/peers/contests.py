@@ -18,6 +18,8 @@ from systems import ALL, System, until
 
 VALUE_BYTES = 256
 KEYS = 10_000
+JAVA = """java --add-opens java.base/jdk.internal.misc=ALL-UNNAMED --add-opens java.base/java.util.zip=ALL-UNNAMED
+    -Xmx512m -XX:+UseSerialGC -XX:-UsePerfData -Djava.net.preferIPv4Stack=true -Dagrona.disable.bounds.checks=true""".split()
 
 
 @dataclass
@@ -90,12 +92,47 @@ class Setting:
             def command(self, port: int) -> list[str]:
                 return [*program, "raft", str(port), *addresses([port, *self.ports])]
 
-        with self.running(Members) as group:
+        return self.rate_of_leader(Members, "hashicorp/raft")
+
+    def dragonboat(self, clients: int) -> float:
+        program, load = str(self.peers / "dragonboat"), [str(clients), str(VALUE_BYTES), str(self.seconds)]
+
+        class Members(System):
+            elects = True
+
+            def command(self, port: int) -> list[str]:
+                return [program, str(self.ports.index(port) + 1), ",".join(addresses(self.ports)), str(port), *load]
+
+        return self.rate_of_leader(Members, "dragonboat")
+
+    def rate_of_leader(self, kind: Callable[[Path, Path], System], name: str) -> float:
+        """For a group whose leader runs the clients, prints their rate and exits."""
+        with self.running(kind) as group:
             until(lambda: any(each.poll() is not None for each in group.processes.values()))
             printed = (group.root / "output").read_text()
         if found := re.search(r'^\{"rate".*', printed, re.MULTILINE):
             return float(json.loads(found[0])["rate"])
-        raise RuntimeError(f"hashicorp/raft has failed:\n{printed}")
+        raise RuntimeError(f"{name} has failed:\n{printed}")
+
+    def aeron(self, clients: int) -> float:
+        """Aeron expects a core for each thread. Without them, its best way to idle depends on the load."""
+        return max(self.aeron_idling(clients, how) for how in ("backoff", "sleep"))
+
+    def aeron_idling(self, clients: int, how: str) -> float:
+        classes = self.peers / "aeron"
+
+        def program(role: object, ports: list[int]) -> list[str]:
+            load = role, ",".join(map(str, ports)), buffers, clients, VALUE_BYTES, self.seconds, how
+            return [*JAVA, "-cp", f"{classes}:{classes}/*", "AeronPeer", *map(str, load)]
+
+        class Members(System):
+            elects = True
+
+            def command(self, port: int) -> list[str]:
+                return program(self.ports.index(port), self.ports)
+
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as buffers, self.running(Members) as group:
+            return float(output_of(*program("client", group.ports))["rate"])
 
     def database(self, name: str, clients: int) -> float:
         with self.running(ALL[name]) as system:
@@ -115,10 +152,14 @@ class Setting:
 
 def contests(of: Setting) -> Iterator[Contest]:
     def load(clients: int) -> str:
-        return "1 client" if clients == 1 else f"{clients} clients"
+        return "1 client" if clients == 1 else f"{clients:,} clients"
 
-    for n in 1, 16, 64, 256:
+    for n in 1, 16, 64, 256, 1024:
         yield Contest(f"`raft_node` | etcd | {load(n)}", partial(of.raft_node, n), partial(of.etcd, n))
+    for n in 1, 64, 1024:
+        yield Contest(f"`raft_node` | Aeron Cluster | {load(n)}", partial(of.raft_node, n), partial(of.aeron, n))
+        yield Contest(f"`raft_node` | Raft block | {load(n)}", partial(of.raft_node, n), partial(of.raft_block, n))
+        yield Contest(f"Raft block | dragonboat | {load(n)}", partial(of.raft_block, n), partial(of.dragonboat, n))
     for n in 1, 16, 64:
         yield Contest(f"Raft block | hashicorp/raft | {load(n)}", partial(of.raft_block, n), partial(of.hashicorp, n))
     for name, ours, theirs in ("PrkDB cluster | NATS", "prkdb-cluster", "nats"), ("PrkDB | Redis", "prkdb", "redis"):
