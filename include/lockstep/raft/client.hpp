@@ -106,7 +106,7 @@ class basic_client {
   ~basic_client() { stop_batches(); }
 
   /// Applies `command` exactly once. Any number of calls may overlap, and then share messages. Their commands are
-  /// applied in the order of the calls, except that a retried command may come after later ones.
+  /// applied in the order of the calls, but one that is retried, or waits for the session or its window, may be later.
   /// @param command  must stay valid until this completes.
   /// @param limit  how long to retry.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
