@@ -46,9 +46,10 @@ for id in 1 2; do
     --majority-gate --quorum-acks >"$work/node$id.log" 2>&1 &
   nodes+=($!)
 done
+SECONDS=0
 until in_root health --config /configs/node1.yml 2>/dev/null &&
   in_root health --config /configs/node2.yml 2>/dev/null; do
-  if [ $SECONDS -gt 550 ] || ! kill -0 "${nodes[@]}"; then
+  if [ $SECONDS -gt 60 ] || ! kill -0 "${nodes[@]}"; then
     tail -n 100 "$work"/node?.log
     echo "FAILED: the nodes do not take messages"
     exit 1
