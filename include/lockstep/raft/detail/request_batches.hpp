@@ -270,7 +270,7 @@ void request_batches<Env>::end_call() {
   if (open_ && has_room_for_call()) start(*open_);
 }
 
-// A request whose caller has left must not be sent any more.
+// If the batch is not sent yet, the empty seat dissolves it, so that the abandoned request is never sent.
 template <environment Env>
 void request_batches<Env>::leave(seat& which) {
   end_waking(which);
