@@ -93,6 +93,7 @@ awaitable<void> inbox::place_some() {
     attempt(path, [&] { update(path, ready); });
   }
   under_way_ = ready.size();
+  for (const ready_item& each : ready) transfers_.begin_placing(each.is.hash);
   std::string trouble;
   try {
     if (of_.options.syncs) co_await sync(ready);
@@ -112,6 +113,7 @@ awaitable<void> inbox::place_some() {
     of_.contents.rescue(each.at.path);
   }
   under_way_ = 0;
+  transfers_.end_placing();
 }
 
 awaitable<void> inbox::sync(const std::vector<ready_item>& all) {

@@ -31,14 +31,20 @@ awaitable<void> transfers::run(std::shared_ptr<job> one) {
 awaitable<hold_answer> transfers::hold(wanted_content wanted, time_point deadline) {
   hold_answer answer;
   if (!of_.files.all().has_content(wanted.hash)) pin(wanted.hash);
+  while (being_placed_.contains(wanted.hash) && of_.on.now() < deadline) co_await ended_.wait(deadline);
   answer.is_held = of_.contents.has_fresh(wanted.hash) || of_.open_known(wanted.hash);
-  if (answer.is_held) co_return answer;
+  if (answer.is_held || being_placed_.contains(wanted.hash)) co_return answer;
   const std::shared_ptr<job> one = job_for(wanted);
   while (!one->trouble && of_.on.now() < deadline) co_await ended_.wait(deadline);
   answer.is_held = one->trouble && one->trouble->empty();
   answer.trouble = one->trouble.value_or("");
   if (!answer.trouble.empty()) unpin(wanted.hash);
   co_return answer;
+}
+
+void transfers::end_placing() {
+  being_placed_.clear();
+  ended_.ring();
 }
 
 void transfers::pin(const content_hash& hash) { pins_[hash] = of_.on.now() + std::chrono::hours(1); }

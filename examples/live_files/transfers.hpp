@@ -35,6 +35,10 @@ class transfers {
   void unpin(const content_hash& hash) { pins_.erase(hash); }
   [[nodiscard]] bool is_pinned(const content_hash& hash) const;
 
+  /// Marks a content that is between the store and the user's folder. hold() waits for it instead of fetching it again.
+  void begin_placing(const content_hash& hash) { being_placed_.insert(hash); }
+  void end_placing();
+
   /// The running downloads of large files. Valid until the caller suspends.
   [[nodiscard]] std::vector<const download*> running() const;
   [[nodiscard]] const transfer_counters& counters() const noexcept { return counters_; }
@@ -70,6 +74,7 @@ class transfers {
   std::map<content_hash, std::shared_ptr<job>> jobs_;
   std::map<content_hash, std::weak_ptr<offer>> offers_;  // users' files that the tree does not have yet
   std::map<content_hash, time_point> pins_;
+  std::set<content_hash> being_placed_;
   transfer_counters counters_;
 };
 
