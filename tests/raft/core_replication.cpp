@@ -50,6 +50,44 @@ TEST(raft_replication, a_record_of_an_older_term_is_never_committed_by_counting)
   EXPECT_EQ(c[leader].commit(), 3u);
 }
 
+TEST(raft_replication, an_append_that_only_passes_on_a_commit_is_not_answered_but_a_probe_is) {
+  cluster c(3);
+  lead_alone(c);
+  propose(c, 1, 3);
+  const index_t last = c.last(1);
+  c.receive(append(c, 1, 2, last - 2, last));
+  c.sync(1);
+  c.sync(2);
+  c.receive(c.take(message_type::append_response, 2, 1).value());
+  c.receive(append(c, 1, 2, last + 1, last, last - 2));
+  EXPECT_EQ(c[2].commit(), last - 2);
+  EXPECT_FALSE(c.take(message_type::append_response, 2, 1));
+  c.receive(append(c, 1, 2, last + 1, last, last - 2));
+  EXPECT_TRUE(c.take(message_type::append_response, 2, 1)) << "it has no news, so it is a probe";
+  c.lose_connection(1, 2);
+  c.receive(append(c, 1, 2, last + 1, last, last));
+  EXPECT_TRUE(c.take(message_type::append_response, 2, 1));
+}
+
+TEST(raft_replication, a_commit_may_wait_unless_a_read_at_that_follower_needs_it) {
+  cluster c(3);
+  lead_alone(c);
+  propose(c, 1, 1);
+  c.ship(1);
+  for (const node_id each : {2U, 3U}) {
+    c.deliver(1, each);
+    c.sync(each);
+    c.deliver(each, 1);
+  }
+  ASSERT_EQ(c[1].next_append(2).send, append_plan::what::commit);
+  c.receive(c.made(message_type::read_request, 2, 1));
+  message confirmation = c.made(message_type::heartbeat_response, 3, 1);
+  confirmation.round = c.take(message_type::heartbeat, 1, 3).value().round;
+  c.receive(confirmation);
+  EXPECT_FALSE(c[1].next_append(2).may_wait);
+  EXPECT_TRUE(c[1].next_append(3).may_wait);
+}
+
 TEST(raft_replication, a_leader_counts_itself_when_its_own_disk_has_the_record) {  // dissertation, 10.2.1
   cluster c(3);
   c.crash(3);

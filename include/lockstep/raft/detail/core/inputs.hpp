@@ -108,6 +108,7 @@ const effects& core<Log>::disconnected(node_id other, instant now) {
     wake();
     std::erase_if(lead->reads, [other](const pending_read& each) { return each.from == other; });
   } else if (leader() == other) {
+    acknowledged_ = 0;  // so that the leader's probe is answered
     refuse_reads();
     if (is_quiet()) reset_election_deadline();
     std::get<following>(state_).quiet = false;

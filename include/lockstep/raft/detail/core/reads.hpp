@@ -149,6 +149,7 @@ void core<Log>::answer_read(const pending_read& read, index_t index) {
     message& response = send(read.from, message_type::read_response);
     response.round = read.id;
     response.index = index;
+    if (peer* const reader = find_peer(read.from)) reader->reads_at = std::max(reader->reads_at, index);
   }
 }
 

@@ -67,6 +67,7 @@ append_plan core<Log>::next_append(node_id to) {
     plan.send = append_plan::what::records;
   } else if (target->commit_sent < commit_ || target->progress.state() == progress::state_t::probe) {
     plan.send = append_plan::what::commit;
+    plan.may_wait = target->progress.state() != progress::state_t::probe && target->reads_at <= target->commit_sent;
   }
   return plan;
 }
@@ -120,9 +121,13 @@ void core<Log>::append_records(const message& in) {
     end = in.records.last();
   }
   matched_ = std::max({matched_, end, std::min(commit_, last_index_)});
+  // An append that only passes on a commit needs no answer. A probe does, and looks the same only if the leader has
+  // noticed a lost connection first. It is then repeated after the next heartbeat.
+  const bool is_only_commit =
+      in.records.empty() && in.commit > known_commit_ && acknowledged_ != 0 && acknowledged_ == acknowledgeable();
   known_commit_ = std::max(known_commit_, in.commit);
   follow_commit();
-  if (effects_.append.empty()) acknowledge(in.from);  // otherwise persisted() does
+  if (effects_.append.empty() && !is_only_commit) acknowledge(in.from);  // persisted() acknowledges new records
 }
 
 template <core_log Log>

@@ -41,6 +41,7 @@ struct node_log_view {
 
 /// Reports to the source of an input how its effects went. These faults concern that caller or connection only.
 struct step_result {
+  buffer_donor* read_buffer = nullptr;            ///< set by the source: the holder of the message's records
   bool performed = false;                         ///< false: the effects wait for the disk, or the node has stopped
   std::optional<std::system_error> append_error;  ///< the log rejected a record, for example because the disk is full
   std::optional<std::system_error> read_error;    ///< the core could not read the log, and dropped the message

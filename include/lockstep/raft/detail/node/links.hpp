@@ -9,6 +9,7 @@
 
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/frame/channel.hpp"
+#include "lockstep/raft/detail/commit_delay.hpp"
 #include "lockstep/raft/detail/node/connection.hpp"
 #include "lockstep/raft/detail/node/snapshot_transfer.hpp"
 #include "lockstep/raft/member_change.hpp"
@@ -30,6 +31,7 @@ class node_links {
         incarnation_(process_features(context.env().random())),
         recipient_(context, snapshots),
         primary_changed_(context.env().get_executor()),
+        delayed_commits_(context.env(), [this](time_point now) { return wake_for_delayed_commits(now); }),
         connections_(context.env().get_executor()) {}
 
   /// Keeps the connections in line with the configuration and the group's id, until the node stops.
@@ -84,6 +86,8 @@ class node_links {
     position shipped;                                  // the record before that
     index_t ever_shipped = 0;                          // the greatest index so far
     index_t damaged = 0;                               // it gets a snapshot in place of this record
+    commit_delay delay;
+    time_point commit_due = time_point::max();  // while ship() delays a commit
     snapshot_sender<Env> snapshot;
     std::optional<position> wants_after;  // it has asked for the records after this
     std::uint8_t wants_by = 0;            // the kind of that request
@@ -124,6 +128,8 @@ class node_links {
 
   // node/replication.hpp
   awaitable<void> ship(remote& peer, connection& via);
+  bool delays_commit(remote& peer, const append_plan& plan);
+  time_point wake_for_delayed_commits(time_point now);
   std::optional<message> read_append(remote& peer, const append_plan& plan);
   awaitable<void> receive(remote& peer, connection& via);
 
@@ -155,7 +161,9 @@ class node_links {
   std::unique_ptr<pending_fetch> fetching_;
   std::map<node_id, std::string> former_members_;
   bool has_ignored_leader_ = false;
+  bool has_delayed_ = false;  // a commit, since the last sweep of delayed_commits_
   wait_list primary_changed_;
+  lockstep::detail::alarm<Env> delayed_commits_;
   gate connections_;
 };
 
@@ -425,7 +433,9 @@ void node_links<Env>::report_refusal(node_id id) {
 template <environment Env>
 awaitable<void> node_links<Env>::close() {
   for (auto& [id, peer] : remotes_) peer.abort_connections();
-  return connections_.join();
+  delayed_commits_.stop();
+  co_await connections_.join();
+  co_await delayed_commits_.join();
 }
 
 // --- status

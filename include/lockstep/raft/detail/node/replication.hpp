@@ -128,7 +128,7 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
       for (const record each : decided.append) (void)log().append(each.epoch, each.payload, each.kind);
     } else if (!decided.append.empty()) {
       bytes_view encoded = decided.append.bytes();
-      result.bad_records = log().append_encoded(encoded) != log_codec::record_verdict::ok;
+      result.bad_records = log().append_encoded(encoded, result.read_buffer) != log_codec::record_verdict::ok;
     }
     std::optional<std::array<std::byte, detail::timestamp_bytes>> timestamp;
     for (const own_record& each : decided.append_own) {
@@ -166,7 +166,7 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       continue;
     }
     const append_plan plan = may_ship(peer, via) ? node_.core_for_step().next_append(peer.id) : append_plan();
-    if (plan.send == append_plan::what::nothing) {
+    if (delays_commit(peer, plan) || plan.send == append_plan::what::nothing) {
       tell_if_removed(peer, via);
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
     } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged) {
@@ -178,6 +178,35 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       co_await via.channel().send(static_cast<std::uint8_t>(out->type), parts, frame_flags_of(out->type));
     }
   }
+}
+
+// Also tells peer.delay what is about to be sent.
+template <environment Env>
+bool node_links<Env>::delays_commit(remote& peer, const append_plan& plan) {
+  peer.commit_due = time_point::max();
+  if (plan.send == append_plan::what::records) peer.delay.on_records_sent(node_.now());
+  if (plan.send != append_plan::what::commit || !plan.may_wait) return false;
+  const instant now = node_.now();
+  const instant due = peer.delay.due(now);
+  if (due <= now) {
+    peer.delay.on_commit_sent(now);
+    return false;
+  }
+  peer.commit_due = time_point(due);
+  delayed_commits_.at(peer.commit_due);
+  has_delayed_ = true;
+  return true;
+}
+
+template <environment Env>
+time_point node_links<Env>::wake_for_delayed_commits(time_point now) {
+  // Under load the alarm keeps running, because starting it allocates.
+  time_point next = std::exchange(has_delayed_, false) ? now + commit_delay::longest : time_point::max();
+  for (const auto& [id, peer] : remotes_) {
+    if (peer.commit_due <= now) node_.notify_changed();
+    if (peer.commit_due > now) next = std::min(next, peer.commit_due);
+  }
+  return next;
 }
 
 /// Copies `records` without their commands. A witness encodes its own records from the copy.
@@ -263,6 +292,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
 
     if (node_.driver().busy()) co_await node_.wait_while_busy();
     step_result result;
+    result.read_buffer = via.channel().read_buffer();
     node_.receive(result, *in);
     if (!result.performed) co_await node_.wait_until_performed(result);
     after_message(peer, via, *in, result);
