@@ -3,7 +3,7 @@
 // A benchmark's limit omits that work, such as a checksum for each record. The ratio to the bare program therefore
 // shows what lockstep itself adds, and the rest of the distance to the limit is the format's cost on this machine.
 
-#include <sys/mman.h>
+#include <sys/sendfile.h>
 
 #include <array>
 #include <cstring>
@@ -147,7 +147,7 @@ measurement bare_append(std::size_t payload_bytes, segment kind) {
   return {watch.seconds(), count, 0};
 }
 
-// --- ship: maps and sends a file of records; the receiver verifies each, and may store them
+// --- ship: sends a file of records with sendfile; the receiver verifies each, and may store them
 
 // Like a log without sync, it syncs each full segment in the background.
 class segment_files {
@@ -214,12 +214,9 @@ measurement bare_ship(const record_size& size, receiver_does what) {
   const pinned to_first(0);
   wait_for_answer(here.get());
   const stopwatch watch;
-  void* const mapped = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, file.get(), 0);
-  if (mapped == MAP_FAILED) throw_errno("mmap");
-  for (std::size_t at = 0; at < bytes; at += chunk_bytes) {
-    write_all(here.get(), static_cast<const char*>(mapped) + at, std::min(chunk_bytes, bytes - at));
+  for (off_t at = 0; static_cast<std::size_t>(at) < bytes;) {
+    if (::sendfile(here.get(), file.get(), &at, chunk_bytes) <= 0) throw_errno("sendfile");
   }
-  ::munmap(mapped, bytes);
   wait_for_answer(here.get());
   return {watch.seconds(), 0, bytes};
 }

@@ -225,7 +225,8 @@ awaitable<void> send_records(channel& sending, append_log& log, std::size_t time
     cursor reading(log, 1);
     while (reading.next_index() <= log.last().index) {
       const record_batch batch = reading.try_next(chunk_bytes);
-      co_await sending.send(records_kind, 0, batch.bytes(), frame_flag::self_checked);
+      co_await sending.send_from_file(records_kind, 0, batch.bytes(), reading.place_of(batch),
+                                      frame_flag::self_checked);
     }
   }
   co_await sending.flush();

@@ -4,6 +4,7 @@
 
 #include "faulty_env.hpp"
 #include "run.hpp"
+#include "streams.hpp"
 #include "temporary_directory.hpp"
 
 #include "lockstep/catchup/follower.hpp"
@@ -30,11 +31,11 @@ channel_options options_of(node_id id) {
 }
 
 template <class Env>
-awaitable<std::unique_ptr<basic_append_log<Env>>> open_log(Env& env, std::string directory) {
+awaitable<std::unique_ptr<basic_append_log<Env>>> open_log(Env& env, std::string directory, std::size_t scale = 1) {
   log_options options;
-  options.segment_bytes = 64 << 10;
-  options.hot_tail_bytes = 32 << 10;
-  options.chunk_bytes = 8 << 10;
+  options.segment_bytes = scale * 64 << 10;
+  options.hot_tail_bytes = scale * 32 << 10;
+  options.chunk_bytes = scale * 8 << 10;
   auto opened = co_await basic_append_log<Env>::open(env, std::move(directory), options);
   co_return std::move(opened.log);
 }
@@ -134,6 +135,64 @@ TEST_P(catchup_over_sockets, of_tcp_with_files_in_memory_the_logs_become_equal) 
   faulty_env source_env(io.get_executor(), here);
   faulty_env follower_env(io.get_executor(), there);
   ship_over_sockets(io, source_env, "/log", follower_env, "/log", address("127.0.0.1", 0), options());
+}
+
+TEST_P(catchup_over_sockets, with_frames_large_enough_to_be_sent_from_files_and_taken_whole_the_logs_become_equal) {
+  real::env env(io.get_executor());
+  auto source_log = run(io, open_log(env, directory.file("source"), 32));
+  auto follower_log = run(io, open_log(env, directory.file("follower"), 32));
+  while (source_log->segment_count() < 4) {
+    fill(*source_log, source_log->last().index + 500, 1000 + source_log->last().index % 777);
+    run(io, source_log->durable(source_log->last().index));
+  }
+  std::error_code ec;
+  auto acceptor = env.listen(address("127.0.0.1", 0), ec);
+  ASSERT_FALSE(ec);
+  basic_source<real::env> source(env, *source_log);
+  no_events events;
+  basic_follower<real::env> follower(env, *follower_log, events, options());
+  auto serving = start(io, serve_connections(env, acceptor, source, 1));
+  run(io, follow_until(env, acceptor.local_address(), follower, *follower_log, source_log->last().index));
+  run_until(io, [&] { return serving.done(); });
+  run(io, follower_log->close());
+  follower_log = run(io, open_log(env, directory.file("follower"), 32));
+  EXPECT_EQ(follower_log->last(), source_log->last());
+  run(io, source_log->close());
+  run(io, follower_log->close());
+}
+
+// The socket refers to the segment's pages, so new records in that file would change the bytes in flight.
+TEST(catchup_from_files, a_segment_is_not_recycled_before_the_follower_has_acknowledged_it) {
+  const temporary_directory directory;
+  asio::io_context io;
+  real::env env(io.get_executor());
+  auto log = run(io, open_log(env, directory.file("source"), 2));
+  const auto fill_segments = [&](std::size_t count) {
+    while (log->segment_count() < count) {
+      fill(*log, log->last().index + 1, 1000);
+      run(io, log->durable(log->last().index));
+    }
+  };
+  fill_segments(3);
+  auto [here, there] = connected_streams(io, 1 << 20);
+  channel sending(env, std::move(here), options_of(1)), receiving(env, std::move(there), options_of(2));
+  basic_source<real::env> source(env, *log);
+  auto serving = start(io, source.serve(sending));
+  catchup::subscribe_message subscription;
+  subscription.max_frame_bytes = 1 << 20;
+  run(io, lockstep::detail::send_catchup(receiving, catchup::message::subscribe, subscription));
+  ASSERT_TRUE(run_until(io, [&] { return source.followers().front().subscribed; }));
+  poll(io);
+  run(io, log->compact_prefix(log->first_index() + 200));
+  fill_segments(5);
+
+  frame_view frame;
+  while (frame.kind != static_cast<std::uint8_t>(catchup::message::records)) frame = run(io, receiving.receive());
+  record first;
+  EXPECT_EQ(log_codec::decode_record(frame.payload, {}, first), log_codec::record_verdict::ok);
+  sending.abort();
+  run_until(io, [&] { return serving.done(); });
+  run(io, log->close());
 }
 
 TEST_P(catchup_over_sockets, with_a_thread_for_each_side_the_logs_become_equal) {

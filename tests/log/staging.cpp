@@ -61,6 +61,62 @@ TEST(append_log_encoded, stops_at_the_first_bad_record_and_keeps_those_before) {
   process.close();
 }
 
+// Holds records after 8 bytes of a header, in a buffer that is as large as a chunk of small_options().
+struct received_records final : buffer_donor {
+  explicit received_records(bytes_view records) {
+    buffer.resize(small_options().chunk_bytes);
+    std::memcpy(buffer.data() + 8, records.data(), records.size());
+    rest = buffer.view().subspan(8, records.size());
+  }
+  [[nodiscard]] std::size_t offered_bytes() const noexcept override { return buffer.size(); }
+  void exchange(byte_buffer& spare) noexcept override {
+    std::swap(buffer, spare);
+    std::memset(buffer.data(), 0xee, buffer.size());  // as the next read would
+    was_taken = true;
+  }
+
+  byte_buffer buffer;
+  bytes_view rest;
+  bool was_taken = false;
+};
+
+TEST(append_log_encoded, takes_a_well_filled_buffer_unless_its_records_cross_a_segment) {
+  const byte_buffer bytes = encoded_records(1, 40);
+  for (const sync_policy policy : {sync_policy::always, sync_policy::interval, sync_policy::never}) {
+    faulty_disk disk;
+    log_process process(disk, small_options(policy));
+    process.opened();
+    std::string taken;
+    for (const std::size_t count : {4U, 1U, 4U, 4U, 3U, 4U, 4U, 4U, 4U, 4U, 4U}) {
+      received_records frame(bytes.view().subspan(40 * process.log->last().index, 40 * count));
+      EXPECT_EQ(process.log->append_encoded(frame.rest, &frame), log_codec::record_verdict::ok);
+      EXPECT_TRUE(frame.rest.empty());
+      taken += frame.was_taken ? 'y' : 'n';
+      if (count == 4) process.durable();
+      EXPECT_EQ(contents(*process.log, visibility::staged), numbered(1, process.log->last().index));
+    }
+    EXPECT_EQ(taken, "ynynyynynyy");
+    process.close();
+    EXPECT_EQ(recovered(disk), numbered(1, 40));
+  }
+}
+
+TEST(append_log_encoded, takes_no_buffer_with_a_bad_record_or_beyond_the_unsynced_limit) {
+  const byte_buffer bytes = encoded_records(1, 4);
+  faulty_disk disk;
+  log_options options = small_options();
+  options.max_unsynced_bytes = 120;
+  log_process process(disk, options);
+  process.opened();
+  received_records damaged(bytes.view().first(120)), large(bytes.view());
+  damaged.buffer.data()[8 + 33] ^= std::byte{1};
+  EXPECT_EQ(process.log->append_encoded(damaged.rest, &damaged), log_codec::record_verdict::bad_chain);
+  EXPECT_EQ(error_of([&] { (void)process.log->append_encoded(large.rest, &large); }), errc::overloaded);
+  EXPECT_FALSE(damaged.was_taken || large.was_taken);
+  EXPECT_EQ(process.log->last().index, 3u);
+  process.close();
+}
+
 TEST(append_log_encoded, refuses_a_gap_a_repetition_and_another_history) {
   const byte_buffer bytes = encoded_records(1, 5);
   faulty_disk disk;

@@ -19,6 +19,12 @@ namespace lockstep {
 using bytes_view = std::span<const std::byte>;
 using mutable_bytes = std::span<std::byte>;
 
+/// Where some bytes stand in a file. Does not own the path.
+struct place_in_file {
+  const char* path = nullptr;  ///< null: in no file
+  std::uint64_t offset = 0;
+};
+
 /// The bytes of `text`; valid as long as the characters are.
 inline bytes_view as_bytes(std::string_view text) noexcept {
   return {reinterpret_cast<const std::byte*>(text.data()), text.size()};

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/errors.hpp"
+#include "lockstep/env/disk_descriptors.hpp"
 #include "lockstep/env/encryption.hpp"
 #include "lockstep/env/env.hpp"
 
@@ -137,6 +138,11 @@ class stream {
 
   /// An encrypted stream always reports would_block.
   std::size_t write_now(std::span<const bytes_view> gather, std::error_code& ec);
+
+  /// Opens a file for send_file_now(). The result is closed if that fails, or if the stream is encrypted.
+  [[nodiscard]] detail::descriptor open_to_send(const char* path) const noexcept;
+  /// Like write_now(), for `count` bytes of a file. It raises no SIGPIPE.
+  std::size_t send_file_now(int file, std::uint64_t offset, std::size_t count, std::error_code& ec);
 
   void shutdown_send(std::error_code& ec);
   void close();

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/buffer_donor.hpp"
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/frame/codec.hpp"
 
@@ -26,6 +27,8 @@ class any_channel {
     return try_send(kind, std::span<const bytes_view>(&payload, 1), flags);
   }
   virtual awaitable<frame_view> receive() = 0;
+  /// May be null.
+  [[nodiscard]] virtual buffer_donor* read_buffer() noexcept { return nullptr; }
   virtual void abort() noexcept = 0;
   [[nodiscard]] virtual const peer_info& peer() const noexcept = 0;
 };
@@ -47,6 +50,7 @@ class channel_adaptor final : public any_channel {
     return channel_.try_send(kind, 0, parts, flags);
   }
   awaitable<frame_view> receive() override { return channel_.receive(); }
+  [[nodiscard]] buffer_donor* read_buffer() noexcept override { return channel_.read_buffer(); }
   void abort() noexcept override { channel_.abort(); }
   [[nodiscard]] const peer_info& peer() const noexcept override { return channel_.peer(); }
 

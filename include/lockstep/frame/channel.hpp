@@ -92,6 +92,11 @@ class basic_channel {
   awaitable<void> send(std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                        std::uint8_t flags = frame_flag::none);
 
+  /// Like send(), for a payload that also stands in a file. If the stream can (a plain socket), the system sends it
+  /// from there without a copy. It may read those bytes until the peer has received them, so they must not change.
+  awaitable<void> send_from_file(std::uint8_t kind, std::uint64_t id, bytes_view payload, place_in_file also_at,
+                                 std::uint8_t flags = frame_flag::none);
+
   /// Like send(), but gives up at `deadline`. If it throws, `*begun` indicates whether a part of the frame was written,
   /// in which case the whole frame may have arrived.
   /// @return false if the frame was withdrawn before any of it was written; true if it was sent, or was partly written
@@ -132,6 +137,9 @@ class basic_channel {
 
   /// Takes the next frame if it has already arrived. @return false if receive() would wait or throw.
   bool try_receive(frame_view& frame) { return state_->take_frame(frame) == state::arrival::frame; }
+
+  /// The holder of the last received frame, for basic_append_log::append_encoded().
+  [[nodiscard]] buffer_donor* read_buffer() noexcept { return state_.get(); }
 
   /// Closes gracefully: sends the queued frames, shuts down sending, and waits for the peer to do the same, all within
   /// close_timeout. Returns when no operation is pending. New operations and a waiting receive fail at once with
@@ -177,7 +185,8 @@ class basic_channel {
     return bytes;
   }
 
-  awaitable<void> send_frame(frame_header header, bytes_view payload, std::span<const bytes_view> parts);
+  awaitable<void> send_frame(frame_header header, bytes_view payload, std::span<const bytes_view> parts, int file = -1,
+                             std::uint64_t file_offset = 0);
 
   std::shared_ptr<state> state_;
 };
@@ -274,11 +283,24 @@ awaitable<void> basic_channel<Env, Stream>::send(std::uint8_t kind, std::uint64_
   return send_frame({kind, flags, id}, {}, parts);
 }
 
+template <class Env, class Stream>
+awaitable<void> basic_channel<Env, Stream>::send_from_file(std::uint8_t kind, std::uint64_t id, bytes_view payload,
+                                                           [[maybe_unused]] place_in_file also_at, std::uint8_t flags) {
+  const frame_header header{kind, flags, id};
+  if constexpr (sends_files<Stream>) {
+    const auto file = state_->stream.open_to_send(also_at.path);
+    co_await send_frame(header, payload, {}, payload.empty() ? -1 : file.get(), also_at.offset);
+  } else {
+    co_await send_frame(header, payload, {});
+  }
+}
+
 // Sends `parts`, or `payload` if `parts` is empty. One coroutine handles both the fast and the waiting case, because a
 // second frame would slow down every send.
 template <class Env, class Stream>
 awaitable<void> basic_channel<Env, Stream>::send_frame(frame_header header, bytes_view payload,
-                                                       std::span<const bytes_view> parts) {
+                                                       std::span<const bytes_view> parts, int file,
+                                                       std::uint64_t file_offset) {
   assert(header.kind != frame_kind::keepalive);
   if (parts.empty()) parts = std::span<const bytes_view>(&payload, 1);
   const std::size_t bytes = size_of(parts);
@@ -287,6 +309,8 @@ awaitable<void> basic_channel<Env, Stream>::send_frame(frame_header header, byte
 
   typename state::waiting_frame frame(*state_);
   frame.set(header, parts, bytes);
+  frame.file = file;
+  frame.file_offset = file_offset;
   if (frame.self->submit(frame)) {
     detail::parked waiter;
     co_await waiter.wait(frame.self->executor, frame.sender);

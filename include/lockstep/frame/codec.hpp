@@ -100,6 +100,12 @@ class frame_decoder {
     discarding_ = true;
   }
 
+  /// See buffer_donor. The buffer is on offer while few bytes are unread, because exchange() copies those.
+  [[nodiscard]] std::size_t offered_bytes() const noexcept {
+    return 8 * unread().size() <= buffer_.size() ? buffer_.size() : 0;
+  }
+  void exchange(byte_buffer& spare) noexcept;
+
   [[nodiscard]] std::size_t max_payload_bytes() const noexcept { return max_payload_; }
 
  private:
@@ -244,8 +250,13 @@ inline verdict frame_decoder::examine() noexcept {
 inline void frame_decoder::reallocate(std::size_t capacity) {
   byte_buffer other;
   other.resize(capacity);
-  if (end_ != begin_) std::memcpy(other.data(), buffer_.data() + begin_, end_ - begin_);
-  buffer_ = std::move(other);
+  exchange(other);
+}
+
+inline void frame_decoder::exchange(byte_buffer& spare) noexcept {
+  assert(spare.size() >= end_ - begin_);
+  if (end_ != begin_) std::memcpy(spare.data(), buffer_.data() + begin_, end_ - begin_);
+  std::swap(buffer_, spare);
   end_ -= begin_;
   begin_ = 0;
   small_reads_ = 0;

@@ -21,6 +21,14 @@ concept writes_now = requires(S& stream, std::span<const bytes_view> gather, std
   { stream.write_now(gather, ec) } -> std::same_as<std::size_t>;
 };
 
+/// A stream that can also send from a file, so that the process does not copy the bytes.
+template <class S>
+concept sends_files = writes_now<S> && requires(S& stream, const char* path, std::error_code& ec) {
+  {
+    stream.send_file_now(stream.open_to_send(path).get(), std::uint64_t{}, std::size_t{}, ec)
+    } -> std::same_as<std::size_t>;
+};
+
 namespace detail {
 
 /// Returns whether write_now() works on this particular stream. It does not on an encrypted one.

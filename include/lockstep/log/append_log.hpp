@@ -28,11 +28,13 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
+#include "lockstep/base/buffer_donor.hpp"
 #include "lockstep/log/batch.hpp"
 #include "lockstep/log/detail/flusher.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/log/options.hpp"
 
+#include <cassert>
 #include <memory>
 
 namespace lockstep {
@@ -104,6 +106,12 @@ class basic_append_log {
   /// @return the verdict on that record, or `ok` if all were staged.
   /// @throws system_error as append() does. Earlier records stay staged.
   log_codec::record_verdict append_encoded(bytes_view& records);
+  /// The same, but if `records` fill most of the buffer in which `holder` has received them, the log takes that buffer
+  /// instead of copying. Their bytes then stay valid only until the caller suspends or appends again.
+  log_codec::record_verdict append_encoded(bytes_view& records, buffer_donor* holder) {
+    if (holder && is_worth_taking(holder->offered_bytes(), records.size())) take_buffer(records, *holder);
+    return append_encoded(records);
+  }
 
   /// Waits until record `index` is synced (policy `always`) or only written to the page cache (`interval`, `never`).
   /// That covers all earlier records too. Callers share a group commit: one write and at most one datasync.
@@ -240,6 +248,10 @@ class basic_append_log {
   position append_parts(epoch_t epoch, std::span<const bytes_view, Parts> payload, record_kind kind);
   detail::tail_chunk& room_for(std::size_t bytes);
   detail::tail_chunk& room_in_next_segment(std::size_t bytes);
+  [[nodiscard]] bool is_worth_taking(std::size_t buffer_bytes, std::size_t record_bytes) const noexcept {
+    return 2 * record_bytes >= buffer_bytes && staging_.tail().can_reuse(buffer_bytes);
+  }
+  void take_buffer(bytes_view& records, buffer_donor& holder);
   awaitable<void> wait_for_ack_and_rewind(index_t index);
 
   [[noreturn]] void throw_error(std::error_code ec, const char* action) const;
@@ -288,7 +300,7 @@ position basic_append_log<Env>::append_parts(epoch_t epoch, std::span<const byte
   if (length > options_.max_payload_bytes) reject_append(errc::record_too_large);
   const std::size_t bytes = log_format::record_bytes(length);
   detail::tail_chunk& chunk = room_for(bytes);
-  const position added = log_codec::encode_parts(chunk.data.get() + chunk.used, last(), epoch, kind, payload);
+  const position added = log_codec::encode_parts(chunk.data + chunk.used, last(), epoch, kind, payload);
   staging_.add_record(chunk, bytes, added);
   flusher_.notify_staged();
   return added;
@@ -334,12 +346,41 @@ log_codec::record_verdict basic_append_log<Env>::append_encoded(bytes_view& reco
     if (next.payload.size() > options_.max_payload_bytes) reject_append(errc::record_too_large);
     const std::size_t bytes = log_format::record_bytes(next.payload.size());
     detail::tail_chunk& chunk = room_for(bytes);
-    std::memcpy(chunk.data.get() + chunk.used, records.data(), bytes);
+    std::memcpy(chunk.data + chunk.used, records.data(), bytes);
     staging_.add_record(chunk, bytes, next.position());
     flusher_.notify_staged();
     records = records.subspan(bytes);
   }
   return log_codec::record_verdict::ok;
+}
+
+// Stages all of `records`, or none: the copying path knows how to stop at a bad record, a limit or a segment's end.
+template <environment Env>
+void basic_append_log<Env>::take_buffer(bytes_view& records, buffer_donor& holder) {
+  const std::size_t bytes = records.size();
+  const std::uint64_t end = staging_.next_offset() + bytes;
+  const bool fits = end <= options_.segment_bytes && staging_.unsynced_bytes() + bytes <= options_.max_unsynced_bytes;
+  if (!fits || records.empty() || !flusher_.is_running() || !rewinding_.empty()) return;
+  position verified = last();
+  for (bytes_view rest = records; !rest.empty();) {
+    record next;
+    if (log_codec::decode_record(rest, verified, next) != log_codec::record_verdict::ok) return;
+    if (next.payload.size() > options_.max_payload_bytes) return;
+    verified = next.position();
+    rest = rest.subspan(log_format::record_bytes(next.payload.size()));
+  }
+  if (auto& file = segments_.newest_file(); end > file.reserved && segments_.reserve(file, end)) return;
+
+  if (detail::tail_chunk* const before = staging_.seal_chunk()) flusher_.write_early(*before);
+  detail::tail_chunk& taken = staging_.add_chunk(options_.chunk_bytes);
+  holder.exchange(taken.memory);
+  taken.data = taken.memory.data() + (records.data() - taken.memory.data());
+  taken.capacity = bytes;
+  assert(taken.data >= taken.memory.data() && taken.data + bytes <= taken.memory.data() + taken.memory.size());
+  staging_.add_record(taken, bytes, verified);
+  records = records.subspan(bytes);
+  flusher_.notify_staged();
+  flusher_.write_early(*staging_.seal_chunk());
 }
 
 template <environment Env>

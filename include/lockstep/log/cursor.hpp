@@ -35,6 +35,11 @@ class basic_cursor {
     return log_->read(place_, max_bytes, seen_);
   }
 
+  /// Where `just_read` stands in its segment, unless it came from memory. Use the result before you suspend.
+  [[nodiscard]] place_in_file place_of(const record_batch& just_read) const noexcept {
+    return place_.reader && !just_read.empty() ? place_.reader->place_of(just_read.bytes()) : place_in_file();
+  }
+
  private:
   // After a truncation or reset, the cursor continues only if its last record is still in the log.
   void follow_rewind();

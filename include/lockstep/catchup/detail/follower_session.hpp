@@ -178,7 +178,7 @@ class follower_session {
   // Verifies and stages records, and removes them from `records`. Returns false if the log has no room for all.
   bool stage_records(bytes_view& records) {
     try {
-      const log_codec::record_verdict verdict = log_.append_encoded(records);
+      const log_codec::record_verdict verdict = log_.append_encoded(records, channel_.read_buffer());
       if (verdict != log_codec::record_verdict::ok) reject_record(verdict);
     } catch (const std::system_error& error) {
       if (error.code() != errc::overloaded) throw;

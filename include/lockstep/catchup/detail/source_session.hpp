@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace lockstep::detail {
 
@@ -72,6 +73,12 @@ class source_session {
 
  private:
   enum class phase { idle, searching, repairing, shipping, sending_snapshot };
+
+  // The system may still read a segment's pages. While a batch keeps it mapped, its file is neither reused nor shrunk.
+  struct sent_file {
+    const char* path;
+    record_batch last;
+  };
 
   // --- the log, as followers may see it
 
@@ -139,6 +146,7 @@ class source_session {
 
   void note_acked(const position& durable) {
     status_->acked = durable;
+    std::erase_if(sent_files_, [&](const sent_file& each) { return each.last.last() <= durable.index; });
     if (options_.on_ack) options_.on_ack(*status_);
   }
 
@@ -294,19 +302,29 @@ class source_session {
         if (ec) throw std::system_error(ec, log_.directory());
         continue;
       }
-      if (pulling) {
-        fetch_.reset();
-        if (env_.now() >= next_heartbeat_) co_await send_heartbeat();
+      place_in_file place = is_large(batch.bytes().size()) ? reader_->place_of(batch) : place_in_file();
+      if (pulling) fetch_.reset();
+      if (pulling && env_.now() >= next_heartbeat_) {
+        co_await send_heartbeat();
+        place = {};  // a truncation may have replaced the file
       }
       // The batch keeps the log's chunk or mapping alive while the socket sends from it.
-      co_await channel_.send(static_cast<std::uint8_t>(catchup::message::records), 0, batch.bytes(),
-                             frame_flag::self_checked);
-      if (ends_turn(batch.bytes().size())) co_await asio::post(env_.get_executor(), use_awaitable);
+      co_await send_records(batch, place);
+      if (is_large(batch.bytes().size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
   }
 
-  // A send to a fast follower does not suspend, so a long transfer would stop the log's writers.
-  static bool ends_turn(std::size_t sent_bytes) noexcept { return sent_bytes >= std::size_t{64} << 10; }
+  awaitable<void> send_records(const record_batch& batch, place_in_file place) {
+    constexpr auto kind = static_cast<std::uint8_t>(catchup::message::records);
+    if (!place.path) return channel_.send(kind, 0, batch.bytes(), frame_flag::self_checked);
+    if (sent_files_.empty() || sent_files_.back().path != place.path) sent_files_.push_back({place.path, {}});
+    sent_files_.back().last = batch;
+    return channel_.send_from_file(kind, 0, batch.bytes(), place, frame_flag::self_checked);
+  }
+
+  // A large send ends the turn. To a fast follower it does not suspend, so a long transfer would stop the log's
+  // writers.
+  static bool is_large(std::size_t sent_bytes) noexcept { return sent_bytes >= std::size_t{64} << 10; }
 
   // Never suspends, so that a heartbeat that is sent right afterwards covers the batch.
   record_batch next_batch() {
@@ -400,7 +418,7 @@ class source_session {
       co_await channel_.send(static_cast<std::uint8_t>(catchup::message::snapshot_chunk), 0, chunk);
       if (image.on_sent) image.on_sent(chunk);
       rest = rest.subspan(chunk.size());
-      if (ends_turn(chunk.size())) co_await asio::post(env_.get_executor(), use_awaitable);
+      if (is_large(chunk.size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
     catchup::position_message end;
     end.position = image.upto;
@@ -427,6 +445,7 @@ class source_session {
   wait_list may_ship_;                       // notified when phase_ or fetch_ changes
   catchup::subscribe_message subscription_;  // the latest
   std::optional<basic_cursor<Env>> reader_;
+  std::vector<sent_file> sent_files_;                 // until the follower has acknowledged them
   index_t reading_ = 0;                               // the first record that is or was being read or repaired
   std::uint64_t rewinds_ = 0;                         // the log's rewinds() when reader_ was last checked
   std::optional<catchup::divergence_search> search_;  // while searching

@@ -4,6 +4,11 @@
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/env/socket.hpp"
 
+#include <signal.h>
+#ifdef __linux__
+#include <sys/sendfile.h>
+#endif
+
 namespace lockstep::real {
 
 namespace detail {
@@ -86,6 +91,33 @@ LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, 
   }
   ec.clear();
   return static_cast<std::size_t>(sent);
+}
+
+// Not by descriptor::open(), because the logs need the reserve, and a slow peer may keep this file open for long.
+LOCKSTEP_DECL detail::descriptor stream::open_to_send(const char* path) const noexcept {
+  return detail::descriptor(encrypted_ || !path ? -1 : ::open(path, O_RDONLY | O_CLOEXEC));
+}
+
+// sendfile() has no MSG_NOSIGNAL. So this blocks the signal, and takes it if the call may have raised it.
+LOCKSTEP_DECL std::size_t stream::send_file_now(int file, std::uint64_t offset, std::size_t count,
+                                                std::error_code& ec) {
+#ifdef __linux__
+  sigset_t broken_pipe, before;
+  ::sigemptyset(&broken_pipe);
+  ::sigaddset(&broken_pipe, SIGPIPE);
+  ::pthread_sigmask(SIG_BLOCK, &broken_pipe, &before);
+  auto from = static_cast<off_t>(offset);
+  const ssize_t sent = ::sendfile(socket_.native_handle(), file, &from, count);
+  ec.assign(sent < 0 ? errno : 0, asio::error::get_system_category());
+  const timespec at_once{};
+  if (sent != static_cast<ssize_t>(count)) (void)::sigtimedwait(&broken_pipe, nullptr, &at_once);
+  ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  return static_cast<std::size_t>(std::max<ssize_t>(sent, 0));
+#else
+  (void)file, (void)offset, (void)count;
+  ec = asio::error::operation_not_supported;
+  return 0;
+#endif
 }
 
 LOCKSTEP_DECL void stream::shutdown_send(std::error_code& ec) {

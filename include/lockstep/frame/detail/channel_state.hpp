@@ -7,6 +7,7 @@
 
 #include "lockstep/async/detail/parked.hpp"
 #include "lockstep/async/wait_list.hpp"
+#include "lockstep/base/buffer_donor.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/env/alarm.hpp"
 #include "lockstep/frame/channel_options.hpp"
@@ -26,7 +27,7 @@
 namespace lockstep::detail {
 
 template <class Env, class Stream>
-class channel_state : public std::enable_shared_from_this<channel_state<Env, Stream>> {
+class channel_state final : public buffer_donor, public std::enable_shared_from_this<channel_state<Env, Stream>> {
  public:
   static constexpr std::size_t most_in_batch = 512;
   static constexpr std::size_t most_in_write = 16;  ///< pieces: headers and payloads that are too long to be copied
@@ -81,6 +82,9 @@ class channel_state : public std::enable_shared_from_this<channel_state<Env, Str
     const mutable_bytes room = decoder.prepare();
     stream.async_read_some(asio::mutable_buffer(room.data(), room.size()), read_handler(this->shared_from_this()));
   }
+
+  [[nodiscard]] std::size_t offered_bytes() const noexcept override { return reading_ ? 0 : decoder.offered_bytes(); }
+  void exchange(byte_buffer& spare) noexcept override { decoder.exchange(spare); }
 
   /// The callback of a running deliver().
   struct frame_sink {
@@ -255,6 +259,7 @@ class channel_state : public std::enable_shared_from_this<channel_state<Env, Str
 
   void finish_write(std::error_code ec, std::size_t bytes);
   void write_and_collect(parked::batch& woken);
+  std::size_t write_now(std::size_t& offered, std::error_code& ec) requires writes_now<Stream>;
   void start_write();
 
   void notify_ended() {

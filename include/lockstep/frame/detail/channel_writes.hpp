@@ -67,11 +67,9 @@ inline void channel_state<Env, Stream>::write_and_collect(parked::batch& woken) 
     if (queue_.empty()) break;
     ++liveness_.writes.count;
     if constexpr (writes_now<Stream>) {
-      std::array<bytes_view, most_in_write> pieces;
       std::size_t total = 0;
-      const std::size_t count = queue_.gather(pieces, total);
       std::error_code ec;
-      const std::size_t taken = stream.write_now(std::span<const bytes_view>(pieces.data(), count), ec);
+      const std::size_t taken = write_now(total, ec);
       if (ec && ec != asio::error::would_block) {
         end_sending(ec, woken);
         break;
@@ -82,6 +80,23 @@ inline void channel_state<Env, Stream>::write_and_collect(parked::batch& woken) 
     start_write();
     break;
   }
+}
+
+// Offers the stream the first bytes of the queue. @return how many it has taken.
+template <class Env, class Stream>
+inline std::size_t channel_state<Env, Stream>::write_now(std::size_t& offered,
+                                                         std::error_code& ec) requires writes_now<Stream> {
+  if constexpr (sends_files<Stream>) {
+    if (send_queue::reference* const next = queue_.next_from_file()) {
+      offered = next->bytes;
+      const std::size_t taken = stream.send_file_now(next->file, next->file_offset + next->offset, offered, ec);
+      if (taken != 0 || ec == asio::error::would_block) return taken;
+      next->file = -1;  // the file may be at fault; if the socket is, the write below fails too
+    }
+  }
+  std::array<bytes_view, most_in_write> pieces;
+  const std::size_t count = queue_.gather(pieces, offered);
+  return stream.write_now(std::span<const bytes_view>(pieces.data(), count), ec);
 }
 
 template <class Env, class Stream>

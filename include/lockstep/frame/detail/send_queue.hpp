@@ -33,6 +33,8 @@ class send_queue {
     reference* previous = nullptr;
     reference* next = nullptr;
     bool queued = false;
+    int file = -1;  ///< if not -1: the only part is sent from this descriptor, where it begins at file_offset
+    std::uint64_t file_offset = 0;
 
     void take(std::size_t count) noexcept {
       bytes -= count;
@@ -128,7 +130,14 @@ class send_queue {
     }
   }
 
-  /// Fills `into` with the first unsent pieces, and sets `total` to their size. @return the number of pieces.
+  /// Returns the frame whose payload is next, if that is sent from a file.
+  [[nodiscard]] reference* next_from_file() const noexcept {
+    return first_ && first_->file >= 0 && first_->header_sent == frame_header_bytes && owned_bytes() == 0 ? first_
+                                                                                                          : nullptr;
+  }
+
+  /// Fills `into` with the first unsent pieces, up to a payload in a file, and sets `total` to their size.
+  /// @return the number of pieces.
   std::size_t gather(std::span<bytes_view> into, std::size_t& total) const noexcept {
     std::size_t count = 0;
     total = 0;
@@ -139,7 +148,11 @@ class send_queue {
     };
     if (pinned_sent_ < pinned_.size() && !add(pinned_.view().subspan(pinned_sent_))) return count;
     if (!copied_.empty() && !add(copied_.view())) return count;
-    for (const reference* each = first_; each && count < into.size(); each = each->next) each->for_each_piece(add);
+    const reference* each = first_;
+    for (; each && each->file < 0 && count < into.size(); each = each->next) each->for_each_piece(add);
+    if (each && count < into.size() && each->header_sent < frame_header_bytes) {
+      add(bytes_view(each->header).subspan(each->header_sent));
+    }
     return count;
   }
 

@@ -11,8 +11,9 @@ namespace lockstep::detail {
 
 /// Consecutive encoded records of one segment.
 struct tail_chunk {
-  std::unique_ptr<std::byte[]> data;
-  std::size_t capacity = 0;
+  byte_buffer memory;
+  std::byte* data = nullptr;   ///< in `memory`
+  std::size_t capacity = 0;    ///< from `data` on
   std::size_t used = 0;        ///< bytes encoded; only grows
   std::size_t written = 0;     ///< bytes written to the file; at most `used`
   std::size_t acked = 0;       ///< bytes acknowledged; at most `written`
@@ -22,7 +23,7 @@ struct tail_chunk {
   bool opens_segment = false;  ///< the chunk's first record is the first of a segment that is not yet created
 
   [[nodiscard]] index_t first_index() const noexcept { return before.index + 1; }
-  [[nodiscard]] bytes_view unwritten() const noexcept { return {data.get() + written, used - written}; }
+  [[nodiscard]] bytes_view unwritten() const noexcept { return {data + written, used - written}; }
 };
 
 /// The chunks in order. A chunk that has left the tail is reused once no reader holds its shared_ptr.
@@ -39,6 +40,11 @@ class hot_tail {
 
   /// Adds an empty chunk with room for at least `bytes`.
   tail_chunk& add(std::size_t bytes, std::uint64_t offset, const position& before);
+
+  /// Whether a buffer of this size can be reused for any chunk.
+  [[nodiscard]] bool can_reuse(std::size_t bytes) const noexcept {
+    return bytes >= chunk_bytes_ && bytes <= 2 * chunk_bytes_;
+  }
 
   /// Drops the oldest acknowledged chunks while more than `most` bytes are kept.
   void trim(std::size_t most);

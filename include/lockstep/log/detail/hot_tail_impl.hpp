@@ -8,6 +8,8 @@ namespace lockstep::detail {
 
 LOCKSTEP_DECL tail_chunk& hot_tail::add(std::size_t bytes, std::uint64_t offset, const position& before) {
   chunk_ptr added = take(bytes);
+  added->data = added->memory.data();
+  added->capacity = added->memory.size();
   added->used = added->written = added->acked = 0;
   added->offset = offset;
   added->before = added->last = before;
@@ -18,10 +20,10 @@ LOCKSTEP_DECL tail_chunk& hot_tail::add(std::size_t bytes, std::uint64_t offset,
 
 LOCKSTEP_DECL void hot_tail::trim(std::size_t most) {
   std::size_t kept = 0;
-  for (const chunk_ptr& each : chunks_) kept += each->capacity;
+  for (const chunk_ptr& each : chunks_) kept += each->memory.size();
   std::size_t drop = 0;
   while (drop + 1 < chunks_.size() && kept > most && chunks_[drop]->acked == chunks_[drop]->used) {
-    kept -= chunks_[drop]->capacity;
+    kept -= chunks_[drop]->memory.size();
     recycle(std::move(chunks_[drop]));
     ++drop;
   }
@@ -58,14 +60,15 @@ LOCKSTEP_DECL hot_tail::chunk_ptr hot_tail::take(std::size_t bytes) {
   }
   auto made = std::make_shared<tail_chunk>();
   const std::size_t grown = chunks_.empty() ? 1024 : 4 * chunks_.back()->capacity;
-  made->capacity = std::max(bytes, begins_small_ ? std::min(grown, chunk_bytes_) : chunk_bytes_);
-  made->data.reset(new std::byte[made->capacity]);
+  const std::size_t size = std::max(bytes, begins_small_ ? std::min(grown, chunk_bytes_) : chunk_bytes_);
+  made->memory.reserve(size);
+  made->memory.resize(size);
   return made;
 }
 
 LOCKSTEP_DECL void hot_tail::recycle(chunk_ptr&& gone) {
   constexpr std::size_t most_spare = 4;
-  if (gone->capacity == chunk_bytes_ && spare_.size() < most_spare) spare_.push_back(std::move(gone));
+  if (can_reuse(gone->memory.size()) && spare_.size() < most_spare) spare_.push_back(std::move(gone));
   gone.reset();
 }
 

@@ -21,7 +21,7 @@ template <environment Env>
 record_batch basic_append_log<Env>::read_chunk(read_place& place, const detail::hot_tail::chunk_ptr& chunk,
                                                std::size_t max_bytes, visibility seen) {
   const index_t end = last_visible(seen).index + 1;
-  const bytes_view all(chunk->data.get(), seen == visibility::durable ? chunk->acked : chunk->used);
+  const bytes_view all(chunk->data, seen == visibility::durable ? chunk->acked : chunk->used);
   if (place.source != chunk) {
     place.offset = walk_records(all, chunk->first_index(), place.next, all.size()).bytes;
     place.source = chunk;

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <memory>
+#include <string>
 #include <vector>
 
 namespace lockstep::detail {
@@ -13,7 +14,8 @@ namespace lockstep::detail {
 template <environment Env>
 class segment_reader {
  public:
-  segment_reader(typename Env::mapping mapped, const position& base) : mapped_(std::move(mapped)) {
+  segment_reader(typename Env::mapping mapped, const position& base, std::string path = {})
+      : mapped_(std::move(mapped)), path_(std::move(path)) {
     marks_.push_back({base.index + 1, log_format::segment_header_bytes});
   }
 
@@ -34,6 +36,10 @@ class segment_reader {
   }
 
   [[nodiscard]] bytes_view bytes() const noexcept { return mapped_.bytes(); }
+  /// Needs the path. @param part  of bytes().
+  [[nodiscard]] place_in_file place_of(bytes_view part) const noexcept {
+    return {path_.c_str(), static_cast<std::uint64_t>(part.data() - bytes().data())};
+  }
 
  private:
   static constexpr std::uint64_t mark_bytes = 256 << 10;
@@ -42,6 +48,7 @@ class segment_reader {
     std::uint64_t offset;
   };
   typename Env::mapping mapped_;
+  std::string path_;
   std::vector<mark> marks_;  // ascending; the first is the segment's first record
 };
 

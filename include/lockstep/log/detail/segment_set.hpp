@@ -169,13 +169,13 @@ auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
   if (mapped && mapped->bytes().size() >= wanted.end) return mapped;
   std::error_code ec;
   const bool is_active = number + 1 == segments_.size();
-  const std::string name = path_of(wanted.header);
+  std::string name = path_of(wanted.header);
   const file opened = env_.open(name, open_mode::read, ec);
   typename Env::mapping bytes;
   // The active file is mapped as far as it may grow, but read only as far as it was written.
   if (!ec) bytes = opened.map(0, is_active ? std::max(wanted.end, options_.segment_bytes) : wanted.end, ec);
   if (ec) throw std::system_error(ec, "cannot read " + name);
-  mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base);
+  mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base, std::move(name));
   wanted.mapped = mapped;
   return mapped;
 }
