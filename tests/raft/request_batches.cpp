@@ -1,4 +1,4 @@
-#include "lockstep/raft/detail/request_batches.hpp"
+#include "lockstep/raft/request_batches.hpp"
 
 #include "lockstep/env/real.hpp"
 
@@ -17,14 +17,14 @@ namespace {
 using namespace std::chrono_literals;
 using lockstep::test::poll;
 using testing::ElementsAre;
-using batches_type = detail::request_batches<real::env>;
+using batches_type = request_batches<real::env>;
 using call = lockstep::test::started<std::string>;
 
 // The test lets each batch, and each request that goes alone, return when it likes.
 struct raft_request_batches : testing::Test {
   raft_request_batches() {
     batches.send_by([this](bytes_view arguments, byte_buffer& answers, duration) { return send(arguments, answers); },
-                    detail::batch_target::maybe_remote);
+                    batch_target::maybe_remote);
   }
   void TearDown() override {
     batches.close();
@@ -51,7 +51,7 @@ struct raft_request_batches : testing::Test {
   awaitable<std::string> ask(std::string request, duration limit) {
     group_answer answer;
     batches_type::seat seat(batches, saturating_add(env.now(), limit), answer);
-    if (byte_buffer* const to = seat.enter(request.size())) to->append(as_bytes(request));
+    seat.enter(as_bytes(request));
     while (seat.must_wait()) co_await seat.wait();
     if (seat.is_answered()) co_return std::string(as_text(answer.result.view()));
     if (seat.is_doubtful()) co_return "doubtful";

@@ -172,16 +172,14 @@ class basic_client {
           commands(in, route, options.session),
           reads(in, read_method),
           stale_reads(in, stale_read_method) {}
-    [[nodiscard]] std::array<detail::request_batches<Env>*, 3> batches() {
-      return {&commands.batches(), &reads, &stale_reads};
-    }
+    [[nodiscard]] std::array<request_batches<Env>*, 3> batches() { return {&commands.batches(), &reads, &stale_reads}; }
 
     Env& env;
     const client_options options;
     detail::client_route<Env> route;
     basic_command_session<Env> commands;
-    detail::request_batches<Env> reads;
-    detail::request_batches<Env> stale_reads;
+    request_batches<Env> reads;
+    request_batches<Env> stale_reads;
     std::shared_ptr<basic_rpc_client<Env>> watching;  // null until there is a watch
   };
   static awaitable<void> keep_session(std::shared_ptr<state> self);
@@ -296,11 +294,10 @@ basic_client<Env>::basic_client(Env& env, client_options options)
   state_->commands.on_opened([this] {
     if (!std::exchange(keeps_session_, true)) tasks_.spawn(keep_session(state_));
   });
-  const detail::batch_call call = [&rpc = state_->route.rpc()](bytes_view arguments, byte_buffer& answers,
-                                                               duration limit) {
-    return detail::call_batch(rpc.open_connection(), arguments, answers, limit);
+  const batch_call call = [&rpc = state_->route.rpc()](bytes_view arguments, byte_buffer& answers, duration limit) {
+    return call_batch(rpc.open_connection(), arguments, answers, limit);
   };
-  for (auto* const each : state_->batches()) each->send_by(call, detail::batch_target::maybe_remote, state_);
+  for (auto* const each : state_->batches()) each->send_by(call, batch_target::maybe_remote, state_);
 }
 
 // Calls that are under way share the state, and may outlive the client.
@@ -338,9 +335,8 @@ awaitable<group_answer> basic_client<Env>::read_by(std::uint32_t method, bytes_v
   const std::shared_ptr<state> self = state_;
   const time_point deadline = saturating_add(self->env.now(), limit);
   group_answer answer;
-  typename detail::request_batches<Env>::seat place(method == read_method ? self->reads : self->stale_reads, deadline,
-                                                    answer);
-  if (byte_buffer* const to = place.enter(query.size())) to->append(query);
+  typename request_batches<Env>::seat place(method == read_method ? self->reads : self->stale_reads, deadline, answer);
+  place.enter(query);
   while (place.must_wait()) co_await place.wait();
   if (place.is_answered()) co_return answer;
   const call_effect earlier = place.is_doubtful() ? call_effect::unknown : call_effect::not_applied;

@@ -6,9 +6,9 @@
 #include "lockstep/env/sleep.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/raft/detail/command_window.hpp"
-#include "lockstep/raft/detail/request_batches.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/leader_route.hpp"
+#include "lockstep/raft/request_batches.hpp"
 #include "lockstep/raft/session_command.hpp"
 
 #include <algorithm>
@@ -50,7 +50,7 @@ class basic_command_session {
   /// Sets the function that is called whenever a session was opened.
   void on_opened(std::function<void()> callback) { on_opened_ = std::move(callback); }
   /// Overlapping commands share calls once these have a sender.
-  [[nodiscard]] detail::request_batches<Env>& batches() noexcept { return batches_; }
+  [[nodiscard]] request_batches<Env>& batches() noexcept { return batches_; }
 
   /// Keeps an idle session from expiring. Runs until it is cancelled.
   awaitable<void> keep_alive();
@@ -69,7 +69,7 @@ class basic_command_session {
   [[nodiscard]] std::size_t queued() const noexcept { return window_.queued(); }
 
  private:
-  using seat = typename detail::request_batches<Env>::seat;
+  using seat = typename request_batches<Env>::seat;
   enum class next_step : std::uint8_t { finish, repeat, repeat_later };
 
   awaitable<group_answer> apply_until(bytes_view command, time_point deadline, duration limit,
@@ -98,7 +98,7 @@ class basic_command_session {
   timed_waits<Env> ended_;
   single_flight<Env> opening_;
   std::function<void()> on_opened_;
-  detail::request_batches<Env> batches_;
+  request_batches<Env> batches_;
 };
 
 // --- implementation

@@ -29,10 +29,8 @@
 //   | 1 u8 | index u64 |                                a gap: changes up to `index` may be missing
 //   | 2 u8 | index u64 |                                progress: there are no other changes up to `index`
 //
-// A batch has up to 1,024 requests of propose (commands only), read or stale_read. Its items, joined, are
-//   | taken u32 | at | answer (text) | … |   the answers of the first requests, in their order
-// A request among the first `taken` that has no answer may still be applied. The requests after those have changed
-// nothing, and the client sends them alone to learn why. A member of an older release answers unknown_method.
+// A batch has up to 1,024 requests of propose (commands only), read or stale_read. Its items, joined, are the result
+// in raft/batch_format.hpp. A member of an older release answers unknown_method.
 //
 // The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 |. The others are the bytes
 // of that snapshot's file. With size 0 they are the encoded records of the log, from the first up to `at`.

@@ -158,12 +158,11 @@ class basic_member_base : basic_leader_route<Env> {
   awaitable<group_answer> execute_other(std::uint32_t method, bytes_view arguments, duration limit);
 
   // member/batches.hpp
-  using request_list = std::vector<bytes_view, lockstep::detail::cached_allocator<bytes_view>>;
   void serve_batches();
   awaitable<void> answer_batch(const rpc_request& in, rpc_item_writer& out);
   awaitable<call_effect> execute_batch(bytes_view arguments, byte_buffer& answers, duration limit);
-  [[nodiscard]] std::size_t count_admitted(const request_list& commands);
-  std::size_t read_many(const request_list& queries, byte_buffer& answers);
+  [[nodiscard]] std::size_t count_admitted(std::span<const bytes_view> commands);
+  std::size_t read_many(std::span<const bytes_view> queries, batch_answers& answers);
 
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
@@ -192,8 +191,8 @@ class basic_member_base : basic_leader_route<Env> {
   std::list<std::function<awaitable<void>()>> leaders_work_;
   rpc_service service_;
   basic_command_session<Env> commands_;
-  detail::request_batches<Env> served_commands_;  // single calls, of any connections
-  detail::request_batches<Env> served_reads_;
+  request_batches<Env> served_commands_;  // single calls, of any connections
+  request_batches<Env> served_reads_;
   std::map<node_id, member_connection> connections_;
   time_point caught_up_at_{};  // for watches: when this node last had every committed record
   close_once closing_;

@@ -7,10 +7,12 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
+#include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
 
 #include <set>
+#include <vector>
 
 namespace lockstep::shipping {
 
@@ -35,6 +37,9 @@ class basic_node {
   /// Completes when the record is acknowledged, and applied here. @param payload  is copied.
   /// @throws error: not_leader, unavailable, outcome_unknown. Cancellation: the outcome is unknown.
   awaitable<position> commit(std::span<const bytes_view> payload);
+  /// Commits a record for each payload with one wait, up to the first that commit() would refuse or wait for.
+  /// @param appended  gets their positions, also if this throws. @throws error: outcome_unknown, for all of them.
+  awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);
   /// Call it for a follower that has connected. @param theirs  its latest claim, if it tells that. @throws error.
   awaitable<void> admit(std::string name, claim theirs);
   /// Ships the log to an admitted follower until its connection ends.
@@ -94,6 +99,8 @@ class basic_node {
   void note_change();
   [[nodiscard]] error not_leader() const;
   void require_writable() const;
+  awaitable<void> acknowledged(position at, std::size_t bytes);
+  std::string note_write_failure(const std::system_error& why, std::size_t bytes);
 
   // detail/node_succession.hpp
   [[nodiscard]] standing own_standing() const;
@@ -144,6 +151,9 @@ class basic_node {
 };
 
 }  // namespace lockstep::shipping
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::shipping::basic_node<Env>> = true;
 
 #include "lockstep/shipping/detail/node_roles.hpp"
 #include "lockstep/shipping/detail/node_succession.hpp"

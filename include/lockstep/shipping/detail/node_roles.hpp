@@ -155,14 +155,41 @@ awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload)
     while (!log().has_room_for(log_format::record_bytes(bytes))) co_await log().make_room();
     require_writable();
     at = log().append(latest().epoch, payload);
+  } catch (const std::system_error& why) {
+    throw error(fault::unavailable, note_write_failure(why, bytes));
+  }
+  co_await acknowledged(at, bytes);
+  co_return at;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended) {
+  appended.clear();
+  try {
+    require_writable();
+    for (const bytes_view each : payloads) appended.push_back(log().append(latest().epoch, each));
+  } catch (const std::runtime_error&) {
+    // commit() waits for room, or reports the reason.
+  }
+  if (!appended.empty()) co_await acknowledged(appended.back(), payloads.front().size());
+}
+
+/// Call it in the handler of `why`. @return the text for the caller.
+template <environment Env>
+std::string basic_node<Env>::note_write_failure(const std::system_error& why, std::size_t bytes) {
+  if (is_cancelled(why.code())) throw;
+  write_failure_ = why;
+  write_failed_at_ = env_.now();
+  refused_bytes_ = bytes;
+  return std::string("cannot write: ") + why.what();
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes) {
+  try {
     co_await log().durable(at.index);
   } catch (const std::system_error& why) {
-    if (is_cancelled(why.code())) throw;
-    write_failure_ = why;
-    write_failed_at_ = env_.now();
-    refused_bytes_ = bytes;
-    const std::string text = std::string("cannot write: ") + why.what();
-    throw at.index != 0 ? error(fault::outcome_unknown, text + "; outcome unknown") : error(fault::unavailable, text);
+    throw error(fault::outcome_unknown, note_write_failure(why, bytes) + "; outcome unknown");
   }
   write_failure_.reset();
   try {
@@ -172,7 +199,7 @@ awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload)
   }
   bool is_acknowledged = is_leader_ && state_.at().index >= at.index;
   if (is_acknowledged && options_.min_followers != 0) is_acknowledged = co_await followers_.acknowledge(at.index);
-  if (is_acknowledged) co_return at;
+  if (is_acknowledged) co_return;
   throw error(fault::outcome_unknown,
               "the leader has the write, but too few followers have acknowledged it; outcome unknown");
 }

@@ -1,8 +1,5 @@
 // A member carries out a batch of commands or reads: for a client's call of batch_method, for the single calls that it
 // has gathered from its connections, and for its own commands.
-//
-// It takes the requests from the first on, and stops at one that would need a wait or a refusal. The caller sends that
-// one and the later ones alone.
 #pragma once
 
 #include "lockstep/raft/member.hpp"
@@ -11,18 +8,18 @@ namespace lockstep::raft {
 
 template <environment Env>
 void basic_member_base<Env>::serve_batches() {
-  const detail::batch_call here = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
+  const batch_call here = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
     return execute_batch(arguments, answers, limit);
   };
-  served_commands_.send_by(here, detail::batch_target::this_node);
-  served_reads_.send_by(here, detail::batch_target::this_node);
-  const detail::batch_call at_leader = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
+  served_commands_.send_by(here, batch_target::this_node);
+  served_reads_.send_by(here, batch_target::this_node);
+  const batch_call at_leader = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
     const node_id leader = node_->core().leader();
     if (leader == id()) return execute_batch(arguments, answers, limit);
     const basic_rpc_client<Env>* const rpc = connection_to(leader);
-    return detail::call_batch(rpc ? rpc->open_connection() : nullptr, arguments, answers, limit);
+    return call_batch(rpc ? rpc->open_connection() : nullptr, arguments, answers, limit);
   };
-  commands_.batches().send_by(at_leader, detail::batch_target::maybe_remote);
+  commands_.batches().send_by(at_leader, batch_target::maybe_remote);
   service_.on_stream(batch_method,
                      [this](const rpc_request& in, rpc_item_writer& out) { return answer_batch(in, out); });
 }
@@ -33,7 +30,7 @@ awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_
   if (field_reader(in.arguments).number<std::uint32_t>() == propose_method) {
     // A single command of the same client may have arrived just before.
     group_answer unused;
-    typename detail::request_batches<Env>::seat place(served_commands_, time_point::max(), unused);
+    typename request_batches<Env>::seat place(served_commands_, time_point::max(), unused);
     place.enter_alone();
     while (place.must_wait()) co_await place.wait();
   }
@@ -52,32 +49,25 @@ awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_
 template <environment Env>
 awaitable<call_effect> basic_member_base<Env>::execute_batch(bytes_view arguments, byte_buffer& answers,
                                                              duration limit) {
-  field_reader from(arguments);
-  const auto method = from.number<std::uint32_t>();
-  request_list requests;
-  requests.reserve(64);
-  while (from.good() && from.left() != 0 && requests.size() < max_batch_requests) {
-    requests.push_back(as_bytes(from.text()));
-  }
-  if (!from.complete()) co_return call_effect::not_applied;
-
-  field_writer(answers).number(std::uint32_t{0});
+  const std::optional<batch_requests> requests = batch_requests::decode(arguments);
+  if (!requests) co_return call_effect::not_applied;
+  const std::span<const bytes_view> all = requests->all;
+  batch_answers result(answers);
   std::size_t taken = 0;
-  if (method == propose_method) {
-    requests.resize(count_admitted(requests));
-    taken = co_await node_->propose_many(requests, answers, limit);
-  } else if (method == read_method && machine_.read && !node_->is_stalled()) {
+  if (requests->method == propose_method) {
+    taken = co_await node_->propose_many(all.first(count_admitted(all)), result.bytes(), limit);
+  } else if (requests->method == read_method && machine_.read && !node_->is_stalled()) {
     const std::error_code late = co_await node_->read_barrier(limit);
-    if (!late) taken = read_many(requests, answers);
-  } else if (method == stale_read_method && machine_.read) {
-    taken = read_many(requests, answers);
+    if (!late) taken = read_many(all, result);
+  } else if (requests->method == stale_read_method && machine_.read) {
+    taken = read_many(all, result);
   }
-  store_le(answers.data(), static_cast<std::uint32_t>(taken));
+  result.set_taken(taken);
   co_return call_effect::applied;
 }
 
 template <environment Env>
-std::size_t basic_member_base<Env>::count_admitted(const request_list& commands) {
+std::size_t basic_member_base<Env>::count_admitted(std::span<const bytes_view> commands) {
   if (node_->core().leader() != id() || !leading_.is_ready()) return 0;
   byte_buffer rewritten;  // stays empty for a command
   group_answer refusal;
@@ -90,20 +80,21 @@ std::size_t basic_member_base<Env>::count_admitted(const request_list& commands)
 }
 
 template <environment Env>
-std::size_t basic_member_base<Env>::read_many(const request_list& queries, byte_buffer& answers) {
+std::size_t basic_member_base<Env>::read_many(std::span<const bytes_view> queries, batch_answers& answers) {
   constexpr std::size_t most_bytes = std::size_t{1} << 20;
-  rpc_reply one;
+  if (!leading_.has_state()) return 0;
+  position at;
+  at.index = node_->applied();
+  byte_buffer one;
   std::size_t count = 0;
-  for (; count < queries.size() && answers.size() < most_bytes; ++count) {
-    one.reset();
+  for (; count < queries.size() && answers.bytes().size() < most_bytes; ++count) {
+    one.clear();
     try {
-      if (!begin_answer_from_state(one)) break;
-      machine_.read(queries[count], one.body());
+      machine_.read(queries[count], one);
     } catch (...) {
       break;  // it throws again when it comes alone
     }
-    field_reader from(one.body().view());
-    field_writer(answers).at(from.at()).text(as_text(from.rest()));
+    answers.add(at, one.view());
   }
   return count;
 }

@@ -324,11 +324,11 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
   try {
     group_answer done;
     duration limit = limit_of(in);
-    std::optional<typename detail::request_batches<Env>::seat> place;
+    std::optional<typename request_batches<Env>::seat> place;
     if (method == propose_method && detail::command_in(in.arguments)) {
       const time_point deadline = this->env().now() + limit;
       place.emplace(served_commands_, deadline, done);
-      if (byte_buffer* const to = place->enter(in.arguments.size())) to->append(in.arguments);
+      place->enter(in.arguments);
       while (place->must_wait()) co_await place->wait();
       if (place->is_doubtful()) co_return detail::reply_with(detail::answer_of_node(errc::timed_out), out);
       if (place->is_answered()) co_return detail::reply_with(done, out);
@@ -348,8 +348,8 @@ awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_r
   if (node_->is_stalled()) co_return out.fail(refused_not_leader, node_->status().trouble);
   const time_point deadline = this->env().now() + limit_of(in);
   group_answer done;
-  typename detail::request_batches<Env>::seat place(served_reads_, deadline, done);
-  if (byte_buffer* const to = place.enter(in.arguments.size())) to->append(in.arguments);
+  typename request_batches<Env>::seat place(served_reads_, deadline, done);
+  place.enter(in.arguments);
   while (place.must_wait()) co_await place.wait();
   if (place.is_answered()) co_return detail::reply_with(done, out);
   const std::error_code late = co_await node_->read_barrier(deadline - this->env().now());

@@ -33,6 +33,7 @@ class pending_proposals {
    private:
     friend class pending_proposals;
 
+    proposal(pending_proposals& list, const gate::holder& inside, const position& last, std::size_t count) noexcept;
     void unlink() noexcept;
     void fail(std::error_code error) noexcept;
 

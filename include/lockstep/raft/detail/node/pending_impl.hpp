@@ -8,23 +8,23 @@
 namespace lockstep::raft::detail {
 
 LOCKSTEP_DECL pending_proposals::proposal::proposal(pending_proposals& list, const gate::holder& inside,
-                                                    const position& at, outcome& result) noexcept
-    : list_(&list), inside_(inside), at_(at), awaited_(at.index), result_(&result), previous_(list.last_) {
+                                                    const position& last, std::size_t count) noexcept
+    : list_(&list), inside_(inside), at_(last), awaited_(last.index + 1 - count), previous_(list.last_) {
   (previous_ ? previous_->next_ : list.first_) = this;
   list.last_ = this;
 }
 
 LOCKSTEP_DECL pending_proposals::proposal::proposal(pending_proposals& list, const gate::holder& inside,
+                                                    const position& at, outcome& result) noexcept
+    : proposal(list, inside, at, std::size_t{1}) {
+  result_ = &result;
+}
+
+LOCKSTEP_DECL pending_proposals::proposal::proposal(pending_proposals& list, const gate::holder& inside,
                                                     const position& last, std::size_t count,
                                                     byte_buffer& results) noexcept
-    : list_(&list),
-      inside_(inside),
-      at_(last),
-      awaited_(last.index + 1 - count),
-      results_(&results),
-      previous_(list.last_) {
-  (previous_ ? previous_->next_ : list.first_) = this;
-  list.last_ = this;
+    : proposal(list, inside, last, count) {
+  results_ = &results;
 }
 
 LOCKSTEP_DECL void pending_proposals::proposal::fail(std::error_code error) noexcept {

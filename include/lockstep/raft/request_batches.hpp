@@ -1,8 +1,8 @@
-// request_batches: gathers the requests of one turn of the event loop, so that they share one call of batch_method
-// (raft/group_calls.hpp). Each caller waits once, in its own frame.
+// [building material] request_batches: gathers the requests of one turn of the event loop, so that they share one call
+// (raft/batch_format.hpp). Each caller waits once, in its own frame.
 //
 //   typename request_batches<Env>::seat seat(batches, deadline, answer);
-//   if (byte_buffer* const to = seat.enter(request.size())) to->append(request);
+//   seat.enter(request);
 //   while (seat.must_wait()) co_await seat.wait();
 //   if (!seat.is_answered()) answer = co_await send_alone(request, seat.is_doubtful());
 //
@@ -15,8 +15,9 @@
 #include "lockstep/async/wait_list.hpp"
 #include "lockstep/base/fields.hpp"
 #include "lockstep/env/alarm.hpp"
+#include "lockstep/raft/batch_format.hpp"
 #include "lockstep/raft/group_answer.hpp"
-#include "lockstep/raft/group_calls.hpp"
+#include "lockstep/rpc/status.hpp"
 
 #include <algorithm>
 #include <array>
@@ -29,9 +30,9 @@
 #include <utility>
 #include <vector>
 
-namespace lockstep::raft::detail {
+namespace lockstep::raft {
 
-/// Carries out the arguments of batch_method, and appends the result to `answers`.
+/// Carries out the arguments of a batch, and appends the result to `answers`.
 /// @return applied: `answers` is complete. not_applied: no request was taken. unknown: any may have been, and
 ///   `answers` may have the first bytes of the result.
 using batch_call = std::function<awaitable<call_effect>(bytes_view arguments, byte_buffer& answers, duration limit)>;
@@ -56,7 +57,10 @@ class request_batches {
       if ((batch_ || is_counted_ || is_next_) && !inside_.owner_is_gone()) of_.leave(*this);
     }
 
-    /// @return where to append the request, which has `bytes`. Null: it goes alone.
+    void enter(bytes_view request) {
+      if (byte_buffer* const to = enter(request.size())) to->append(request);
+    }
+    /// Saves a copy. @return where to append the request, which has `bytes`. Null: it goes alone.
     byte_buffer* enter(std::size_t bytes) { return of_.enter(*this, bytes); }
     /// For a request that goes alone, but after the earlier ones.
     void enter_alone() { (void)of_.enter(*this, most_bytes + 1); }
@@ -89,10 +93,14 @@ class request_batches {
     wait_list::place place_;
   };
 
-  /// Until send_by(), every request goes alone. @param env  must outlive this.
-  request_batches(Env& env, std::uint32_t method)
+  /// Until send_by(), every request goes alone.
+  /// @param env  must outlive this.
+  /// @param longest_call  limits a batch, besides its callers' deadlines. Pass duration::max() if they cannot repeat a
+  ///   doubtful request.
+  request_batches(Env& env, std::uint32_t method, duration longest_call = std::chrono::seconds(2))
       : env_(env),
         method_(method),
+        longest_call_(longest_call),
         deadlines_(env, [this](time_point now) { return expire(now); }),
         senders_(env.get_executor()),
         seats_(env.get_executor()) {}
@@ -114,13 +122,11 @@ class request_batches {
   }
 
  private:
-  // Small answers of so many requests fit into a cached block, and a client's window has several batches in flight.
-  static constexpr std::size_t most_requests = 64;
+  static constexpr std::size_t most_requests = usual_batch_requests;
   static constexpr std::size_t most_bytes = std::size_t{64} << 10;
   // A server runs rpc_options::max_requests calls of a connection, commands and reads together. Beyond this number a
   // batch is sent only when it is full, or when a call ends.
   static constexpr std::size_t most_calls = 100;
-  static constexpr duration longest_call = std::chrono::seconds(2);
   // The server may run a release without batches, or the group may be electing a leader.
   static constexpr duration pause_after_failure = std::chrono::milliseconds(250);
 
@@ -183,6 +189,7 @@ class request_batches {
 
   Env& env_;
   const std::uint32_t method_;
+  const duration longest_call_;
   batch_call call_;
   batch_target target_ = batch_target::maybe_remote;
   std::weak_ptr<void> owner_;
@@ -198,7 +205,14 @@ class request_batches {
   gate seats_;  // last, so that it is gone before the lists destroy their waiters
 };
 
-/// Calls batch_method on a connection, as a batch_call. It does not wait for one: `over` may be null.
+/// The result of a batch_call whose rpc call has ended so.
+inline call_effect effect_of_batch(const rpc_status& ended) {
+  if (ended.ok()) return call_effect::applied;
+  const bool has_thrown = ended.code() == errc::remote_failure && ended.remote_code() == 0;
+  return ended.outcome_unknown() || has_thrown ? call_effect::unknown : call_effect::not_applied;
+}
+
+/// Calls a group's batch_method on a connection, as a batch_call. It does not wait for one: `over` may be null.
 template <class Peer>
 awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, bytes_view arguments, byte_buffer& answers,
                                   duration limit) {
@@ -209,9 +223,7 @@ awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, bytes_view argumen
     if (!item) break;
     answers.append(*item);
   }
-  if (items.status().ok()) co_return call_effect::applied;
-  const bool may_have_begun = items.status().outcome_unknown() || items.status().code() == errc::remote_failure;
-  co_return may_have_begun ? call_effect::unknown : call_effect::not_applied;
+  co_return effect_of_batch(items.status());
 }
 
 // --- gathering
@@ -335,7 +347,7 @@ duration request_batches<Env>::begin_sending(batch& which) {
     if (!each || each->deadline_ <= now) which.is_dissolved = true;
     if (each) latest = std::max(latest, each->deadline_);
   }
-  return std::min<duration>(latest - now, longest_call);
+  return std::min<duration>(latest - now, longest_call_);
 }
 
 template <environment Env>
@@ -376,7 +388,7 @@ void request_batches<Env>::close() {
   for (batch& each : all_) each.is_due.notify_all();
 }
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::raft
 
 template <lockstep::environment Env>
-inline constexpr bool lockstep::recycles_frames<lockstep::raft::detail::request_batches<Env>> = true;
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::request_batches<Env>> = true;
