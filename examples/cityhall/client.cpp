@@ -5,6 +5,8 @@
 #include "kit/load/bench.hpp"
 #include "kit/value_argument.hpp"
 
+#include <lockstep/raft/request_batches.hpp>
+
 #include <fmt/format.h>
 
 #include <csignal>
@@ -49,9 +51,27 @@ void check(const rpc_status& status, const client_command& command, method which
   throw exit_error(unknown ? exit_code::outcome_unknown : exit_code::unreachable, at + status.message());
 }
 
+/// A connection whose overlapping puts share calls.
+struct node_connection {
+  node_connection(real::env& on, const client_command& command)
+      : env(on), rpc(on, connection_to(command)), puts(on, put_method, duration::max()) {}
+
+  awaitable<raft::call_effect> put_many(bytes_view arguments, byte_buffer& answers, duration limit) {
+    const std::shared_ptr<rpc_peer> peer = rpc.open_connection();
+    if (!peer) co_return raft::call_effect::not_applied;
+    const rpc_status ended = co_await peer->call(put_many_method, arguments, answers, limit);
+    if (!ended.ok()) answers.clear();
+    co_return raft::effect_of_batch(ended);
+  }
+
+  real::env& env;
+  rpc_client rpc;
+  raft::request_batches<real::env> puts;
+};
+
 class caller final : public load::client {
  public:
-  caller(rpc_client& server, const client_command& command) : server_(server), command_(command) {}
+  caller(node_connection& server, const client_command& command) : server_(server), command_(command) {}
 
   template <class Request>
   awaitable<void> call(method which, const Request& request) {
@@ -68,7 +88,17 @@ class caller final : public load::client {
   }
 
   awaitable<void> put(std::string_view key, std::string_view value) override {
-    return call(put_method, change_request{key, value});
+    arguments_.clear();
+    write_flat(arguments_, change_request{key, value});
+    raft::group_answer together;
+    raft::request_batches<real::env>::seat seat(server_.puts, saturating_add(server_.env.now(), command_.timeout),
+                                                together);
+    seat.enter(arguments_.view());
+    while (seat.must_wait()) co_await seat.wait();
+    if (seat.is_doubtful()) {
+      throw exit_error(exit_code::outcome_unknown, command_.addr.to_string() + ": not acknowledged; outcome unknown");
+    }
+    if (!seat.is_answered()) co_await send(put_method);
   }
   awaitable<void> remove(std::string_view key) override { return call(del_method, change_request{key, {}}); }
   awaitable<bool> get(std::string_view key) override {
@@ -81,11 +111,11 @@ class caller final : public load::client {
   awaitable<void> send(method which) {
     result_.clear();
     const duration timeout = which == promote_method ? duration(0) : command_.timeout;
-    const rpc_status status = co_await server_.call(which, arguments_.view(), result_, timeout);
+    const rpc_status status = co_await server_.rpc.call(which, arguments_.view(), result_, timeout);
     check(status, command_, which);
   }
 
-  rpc_client& server_;
+  node_connection& server_;
   const client_command& command_;
   byte_buffer arguments_;
   byte_buffer result_;
@@ -144,8 +174,8 @@ exit_code print_status(const status_reply& reply, const client_command& command)
 }
 
 awaitable<void> ask(real::env& env, const client_command& command, method which, exit_code& code) {
-  rpc_client server(env, connection_to(command));
-  const std::shared_ptr<rpc_peer> connection = co_await connected(server);
+  node_connection server(env, command);
+  const std::shared_ptr<rpc_peer> connection = co_await connected(server.rpc);
   caller node(server, command);
   if (which == put_method || which == del_method) {
     const change_request request{command.key, command.value};
@@ -173,8 +203,8 @@ awaitable<void> ask(real::env& env, const client_command& command, method which,
       if (watching) flush_out();
     }
     if (watching && items.status().code() == errc::closed) {
-      co_await server.close();
-      throw unreachable(server.report());
+      co_await server.rpc.close();
+      throw unreachable(server.rpc.report());
     }
     check(items.status(), command, which);
   }
@@ -183,17 +213,21 @@ awaitable<void> ask(real::env& env, const client_command& command, method which,
 class bench_connection final : public load::connection {
  public:
   bench_connection(real::env& env, const client_command& command)
-      : command_(command), server_(env, connection_to(command)) {}
+      : command_(command), server_(std::make_shared<node_connection>(env, command)) {
+    server_->puts.send_by(std::bind_front(&node_connection::put_many, server_.get()), raft::batch_target::maybe_remote,
+                          server_);
+  }
+  ~bench_connection() override { server_->puts.close(); }
 
   awaitable<std::string> open() override {
-    (void)co_await connected(server_);
+    (void)co_await connected(server_->rpc);
     co_return command_.addr.to_string();
   }
-  std::unique_ptr<load::client> make_client() override { return std::make_unique<caller>(server_, command_); }
+  std::unique_ptr<load::client> make_client() override { return std::make_unique<caller>(*server_, command_); }
 
  private:
   const client_command& command_;
-  rpc_client server_;
+  const std::shared_ptr<node_connection> server_;
 };
 
 }  // namespace

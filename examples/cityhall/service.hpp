@@ -7,6 +7,8 @@
 #include "cityhall/replica.hpp"
 #include "cityhall/watch.hpp"
 
+#include <lockstep/raft/batch_format.hpp>
+
 namespace lockstep::cityhall {
 
 class service {
@@ -23,6 +25,7 @@ class service {
                [this](const rpc_request& call, rpc_reply& out) { return write(operation::put, call, out); });
     methods.on(del_method,
                [this](const rpc_request& call, rpc_reply& out) { return write(operation::del, call, out); });
+    methods.on(put_many_method, std::bind_front(&service::put_many, this));
     methods.on(get_method, std::bind_front(&service::get, this));
     methods.on(status_method, std::bind_front(&service::status, this));
     methods.on(promote_method, std::bind_front(&service::promote, this));
@@ -105,10 +108,14 @@ class service {
             self + (leader.empty() ? "its leader is not known yet" : "write to the leader at " + leader)};
   }
 
+  static bool is_too_large(const change_request& request) {
+    return request.key.size() > max_key_bytes || request.value.size() > max_value_bytes;
+  }
+
   awaitable<void> write(operation op, const rpc_request& call, rpc_reply& out) {
     if (!node_.leads()) throw not_leader();
     const auto request = decode<change_request>(call);
-    if (request.key.size() > max_key_bytes || request.value.size() > max_value_bytes) {
+    if (is_too_large(request)) {
       throw rpc_error(refused_too_large, "key or value too large: at most " + std::to_string(max_key_bytes) + " and " +
                                              std::to_string(max_value_bytes) + " bytes");
     }
@@ -121,6 +128,24 @@ class service {
     if (batch->failure->kind() == shipping::fault::not_leader) throw not_leader();
     const bool is_unchanged = batch->failure->kind() == shipping::fault::unavailable;
     throw rpc_error(refused_storage, batch->failure->what() + std::string(is_unchanged ? "; nothing was changed" : ""));
+  }
+
+  awaitable<void> put_many(const rpc_request& call, rpc_reply& out) {
+    if (!node_.leads()) throw not_leader();
+    const std::optional<raft::batch_requests> requests = raft::batch_requests::decode(call.arguments);
+    if (!requests) throw rpc_error(refused_malformed, "malformed request");
+    const std::shared_ptr<pending_batch> batch = open_batch_;
+    std::size_t taken = 0;
+    for (; taken < requests->all.size() && !batch->changes.full(); ++taken) {
+      const std::optional<change_request> request = from_flat<change_request>(requests->all[taken]);
+      if (!request || is_too_large(*request)) break;
+      batch->changes.add({operation::put, request->key, request->value});
+    }
+    batch_started_.notify_one();
+    while (taken != 0 && !batch->is_done) (void)co_await batch_done_.wait();
+    raft::batch_answers answers(out.body());
+    if (!batch->failure || batch->failure->kind() == shipping::fault::outcome_unknown) answers.set_taken(taken);
+    for (std::size_t i = 0; i < taken && !batch->failure; ++i) answers.add(batch->reply.at, {});
   }
 
   awaitable<void> wait_for(position wanted) {

@@ -3,6 +3,7 @@
 #include "prkdb/core/config.hpp"
 #include "prkdb/node/protocol.hpp"
 
+#include <lockstep/raft/request_batches.hpp>
 #include <lockstep/rpc/client.hpp>
 
 namespace lockstep::prkdb {
@@ -26,14 +27,55 @@ page page_in(std::string_view packed) {
   return from_bytes<page>(unpack(packed, scratch));
 }
 
+byte_buffer request_of(std::string_view token, std::string_view arguments) {
+  byte_buffer request(4 + token.size() + arguments.size());
+  field_writer(request).text(token);
+  request.append(as_bytes(arguments));
+  return request;
+}
+
 }  // namespace
+
+/// A batch that is under way keeps this alive.
+struct client::shared_writes {
+  shared_writes(env& in, std::string bearer)
+      : token(std::move(bearer)), batches(in, static_cast<std::uint32_t>(method::write), duration::max()) {}
+
+  awaitable<raft::call_effect> send(bytes_view arguments, byte_buffer& answers, duration limit) {
+    const connection to = over.lock();
+    const auto peer = to ? to->open_connection() : nullptr;
+    if (!peer) co_return raft::call_effect::not_applied;
+    const byte_buffer request = request_of(token, as_text(arguments));
+    byte_buffer result;
+    const rpc_status ended =
+        co_await peer->call(static_cast<std::uint32_t>(method::write_many), request.view(), result, limit);
+    if (!ended.ok()) co_return raft::effect_of_batch(ended);
+    field_reader from(result.view());
+    const partition theirs{from.number<std::uint32_t>(), from.number<std::uint32_t>()};
+    if (theirs.index >= theirs.count) co_return raft::call_effect::unknown;
+    of = theirs;
+    answers.append(from.rest());
+    co_return raft::call_effect::applied;
+  }
+
+  const std::string token;
+  std::weak_ptr<basic_rpc_client<env>> over;
+  partition of;
+  raft::request_batches<env> batches;
+};
 
 client::client(env& in, std::string_view addresses, client_options options)
     : env_(in),
       options_(std::move(options)),
       addresses_(addresses_in("address", addresses)),
       given_(addresses_.size()),
-      connections_(given_) {}
+      connections_(given_),
+      writes_(std::make_shared<shared_writes>(in, options_.token)) {
+  writes_->batches.send_by(std::bind_front(&shared_writes::send, writes_.get()), raft::batch_target::maybe_remote,
+                           writes_);
+}
+
+client::~client() { writes_->batches.close(); }
 
 client::connection client::connection_to(std::size_t node) {
   if (!connections_[node]) {
@@ -51,16 +93,13 @@ client::connection client::connection_to(std::size_t node) {
   return connections_[node];
 }
 
-byte_buffer client::request_with(std::string_view arguments) const {
-  byte_buffer request(4 + options_.token.size() + arguments.size());
-  field_writer(request).text(options_.token);
-  request.append(as_bytes(arguments));
-  return request;
+void client::move_on_from(std::size_t node) {
+  if (current_ == node) current_ = (node + 1) % addresses_.size();
 }
 
 // Only a cluster's members answer this request. Other followers may name a deposed leader that still takes writes.
 awaitable<void> client::follow(const referral& named, duration limit) {
-  const byte_buffer request = request_with(to_bytes(members_request{false}));
+  const byte_buffer request = request_of(options_.token, to_bytes(members_request{false}));
   byte_buffer ignored;
   const connection over = connection_to(named.node);
   const rpc_status ended =
@@ -85,7 +124,7 @@ awaitable<std::optional<std::string>> client::call_if_known(method what, std::st
 }
 
 awaitable<std::string> client::call(method what, std::string arguments, duration wait, bool* is_unknown) {
-  const byte_buffer request = request_with(arguments);
+  const byte_buffer request = request_of(options_.token, arguments);
   const bool changes_data = what == method::write || what == method::write_with_version || what == method::promote ||
                             what == method::change_members || what == method::configure;
   const bool seeks_leader = what == method::members || what == method::change_members;
@@ -113,8 +152,7 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
       continue;
     }
     const bool may_retry = why.kind() == fault::unavailable || why.kind() == fault::not_leader;
-    if (current_ == node && (may_retry || why.kind() == fault::outcome_unknown))
-      current_ = (node + 1) % addresses_.size();
+    if (may_retry || why.kind() == fault::outcome_unknown) move_on_from(node);
     const bool has_choice = given_ > 1 || (seeks_leader && (node == given_ || ended.code() == errc::remote_failure));
     if (!may_retry || !has_choice || deadline - env_.now() < 2 * pause) throw error(why);
     const std::optional<address> leader = address::parse(why.leader());
@@ -140,7 +178,19 @@ awaitable<member_list> client::change_members(const member_change& wanted) {
 }
 
 awaitable<write_token> client::write(const write_batch& batch) {
-  const std::string answer = co_await call(method::write, to_bytes(batch));
+  std::string request = to_bytes(batch);
+  const std::size_t node = current_;
+  writes_->over = connections_[node];
+  raft::group_answer together;
+  raft::request_batches<env>::seat seat(writes_->batches, saturating_add(env_.now(), options_.timeout), together);
+  seat.enter(as_bytes(request));
+  while (seat.must_wait()) co_await seat.wait();
+  if (seat.is_answered() && together.result.empty()) co_return write_token::of(together.at, writes_->of);
+  if (seat.is_doubtful()) {
+    move_on_from(node);
+    throw error(fault::outcome_unknown, "the write was sent, but not acknowledged; outcome unknown");
+  }
+  const std::string answer = co_await call(method::write, std::move(request));
   co_return from_bytes<write_token>(answer);
 }
 

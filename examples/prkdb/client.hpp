@@ -31,11 +31,13 @@ struct versioned_write {
 
 /// If a node is unreachable or not the leader, it tries the next of its addresses, until the timeout. If it has several
 /// and none of them leads, it also tries the leader that a cluster's member names. It never resends a write whose
-/// outcome is unknown.
+/// outcome is unknown. Writes that overlap share messages, and are applied in any order.
 class client final : public endpoint {
  public:
   /// @param addresses  HOST:PORT, with commas. @throws error: invalid.
   client(env& in, std::string_view addresses, client_options options = {});
+  client(const client&) = delete;
+  ~client() override;
 
   awaitable<write_token> write(const write_batch& batch) override;
   awaitable<page> scan(const scan_request& asked) override;
@@ -67,8 +69,10 @@ class client final : public endpoint {
     address leader;
   };
 
+  struct shared_writes;
+
   connection connection_to(std::size_t node);
-  [[nodiscard]] byte_buffer request_with(std::string_view arguments) const;
+  void move_on_from(std::size_t node);
   awaitable<std::string> call(method what, std::string arguments, duration wait, bool* is_unknown);
   awaitable<void> follow(const referral& named, duration limit);
 
@@ -78,6 +82,7 @@ class client final : public endpoint {
   const std::size_t given_;
   std::vector<connection> connections_;
   std::size_t current_ = 0;
+  const std::shared_ptr<shared_writes> writes_;
 };
 
 inline std::shared_ptr<endpoint> connect(env& in, std::string_view addresses, client_options options = {}) {

@@ -4,6 +4,7 @@
 #include "prkdb/node/node.hpp"
 
 #include <lockstep/async/first_failure.hpp>
+#include <lockstep/raft/request_batches.hpp>
 
 #include <fmt/format.h>
 
@@ -18,7 +19,9 @@ struct snapshot_file final : raft::snapshot_sink {
 
 class cluster_replicator final : public replicator {
  public:
-  explicit cluster_replicator(node& of) : node_(of), tasks_(of.in.get_executor()) {}
+  explicit cluster_replicator(node& of) : node_(of), tasks_(of.in.get_executor()) {
+    gathered_.send_by(std::bind_front(&cluster_replicator::commit_gathered, this), raft::batch_target::this_node);
+  }
 
   awaitable<void> open() override {
     if (!node_.kept.uses_rocksdb) co_await leave_rocksdb();
@@ -47,7 +50,9 @@ class cluster_replicator final : public replicator {
   awaitable<void> close() override {
     (void)co_await raft_->hand_over(node_.config.timing.election_timeout);
     first_failure failure;
+    gathered_.close();
     co_await failure.of(raft_->close());
+    co_await gathered_.join();
     tasks_.cancel();
     failure.rethrow();
   }
@@ -68,17 +73,28 @@ class cluster_replicator final : public replicator {
 
   awaitable<std::optional<position>> commit(bytes_view record) override {
     const time_point deadline = node_.request_deadline();
+    raft::group_answer together;
+    raft::request_batches<env>::seat seat(gathered_, deadline, together);
+    seat.enter(record);
+    while (seat.must_wait()) co_await seat.wait();
+    if (seat.is_doubtful()) throw error(fault::outcome_unknown, no_quorum);
+    if (seat.is_answered()) co_return together.result.empty() ? std::optional(together.at) : std::nullopt;
     for (;;) {
       const raft::outcome done = co_await raft_->propose(record, node_.config.timing.request_timeout);
       if (done.ok() && done.result.empty()) co_return done.at;
       if (done.ok()) co_return std::nullopt;
       if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, leader_address());
-      if (done.error == errc::timed_out)
-        throw error(fault::outcome_unknown, "no quorum has acknowledged the write; outcome unknown");
+      if (done.error == errc::timed_out) throw error(fault::outcome_unknown, no_quorum);
       if (done.error != errc::overloaded || node_.in.now() >= deadline)
         throw error(fault::unavailable, "cannot write: " + done.error.message());
       co_await sleep_for(node_.in, std::chrono::milliseconds(10));
     }
+  }
+
+  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers) override {
+    const std::size_t taken =
+        co_await raft_->propose_many(records, answers.bytes(), node_.config.timing.request_timeout);
+    answers.set_taken(taken);
   }
 
   awaitable<void> barrier() override {
@@ -130,6 +146,14 @@ class cluster_replicator final : public replicator {
  private:
   static constexpr std::size_t expected_members = 9;  // connections are reserved only once, before members are added
   static constexpr const char* elects_itself = "a cluster elects its leader by itself";
+  static constexpr const char* no_quorum = "no quorum has acknowledged the write; outcome unknown";
+
+  awaitable<raft::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration /*limit*/) {
+    const raft::batch_requests records = raft::batch_requests::decode(arguments).value();
+    raft::batch_answers answers(result);
+    co_await commit_many(records.all, answers);
+    co_return raft::call_effect::applied;
+  }
 
   [[nodiscard]] raft::node_options options() const {
     raft::node_options made;
@@ -261,6 +285,7 @@ class cluster_replicator final : public replicator {
   std::uint64_t generation_ = 0;
   epoch_t current_in_ = 0;
   timed_waits<env> new_leader_{node_.in};
+  raft::request_batches<env> gathered_{node_.in, 0};  // the records of all connections share steps of the core
   task_group tasks_;
 };
 

@@ -113,6 +113,17 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     co_return std::nullopt;
   }
 
+  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers) override {
+    std::vector<position> appended;
+    try {
+      co_await shipping_.commit_many(records, appended);
+      for (const position& at : appended) answers.add(at, as_bytes(node_.data.was_rejected(at.index) ? "!" : ""));
+    } catch (const shipping::error&) {
+      // They stay without an answer, so their outcome is unknown.
+    }
+    answers.set_taken(appended.size());
+  }
+
   awaitable<bool> will_never_reach(position at) override {
     if (leads()) co_return at.epoch > shipping_.latest().epoch || at.index > log().last().index;
     if (!node_.sync.connected) co_return false;

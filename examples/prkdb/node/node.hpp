@@ -70,6 +70,8 @@ class node final : public endpoint {
   std::string why_no_member();
 
   awaitable<write_token> write(const write_batch& batch) override;
+  /// Carries out the first of several encoded write_batches together. The others need write(), which waits or refuses.
+  awaitable<void> write_many(std::span<const bytes_view> requests, raft::batch_answers& answers);
   /// Takes the writes of another leader, with their histories. Idempotent.
   /// @param their_settings  of another region. @throws error: refused, at a conflict that it resolves differently.
   awaitable<void> merge(const std::vector<item>& theirs, const database_settings* their_settings = nullptr);
@@ -171,12 +173,15 @@ class node final : public endpoint {
   bool check(const write_batch& batch);
   [[nodiscard]] strategy strategy_of(std::string_view collection) const;
   [[nodiscard]] bool keeps_history(std::string_view collection) const;
+  bool plan_at_once(const write_batch& batch, byte_buffer& record, std::vector<std::string>& held);
   void plan_write(const write_op& one, byte_buffer& record);
   bool plan_merge(std::string_view stored_key, const key_history& theirs, const database_settings* their_settings,
                   byte_buffer& record);
   awaitable<std::optional<position>> commit(byte_buffer& record);
   awaitable<position> commit_planned(const planner& plan);
   awaitable<position> commit_in_turn(const std::vector<std::string>& keys, const planner& plan);
+  [[nodiscard]] bool is_any_busy(const std::vector<std::string>& keys) const;
+  void free_keys(const std::vector<std::string>& keys);
 
   std::optional<std::pair<std::uint64_t, std::uint64_t>> in_step_at_;  // the log's rewinds, the state's generation
   std::set<std::string> busy_keys_;                                    // of writes that depend on what is stored

@@ -18,6 +18,9 @@
 //   configure  replicate  database_settings  database_settings
 //   write_with_version  write  write_batch  versioned_write
 //   renew_versions  write
+//   write_many  write    a batch of write_batch   partition, and the batch's result
+//
+// lockstep/raft/batch_format.hpp has a batch's format. An answer that is not empty means that its write was rejected.
 //
 // A member of a cluster also serves lockstep/raft/operators.hpp there.
 //
@@ -54,7 +57,8 @@ enum class method : std::uint32_t {
   introduce,
   configure,
   write_with_version,
-  renew_versions
+  renew_versions,
+  write_many
 };
 
 struct promote_request {

@@ -6,6 +6,7 @@
 #include "prkdb/node/protocol.hpp"
 
 #include <lockstep/log/append_log.hpp>
+#include <lockstep/raft/batch_format.hpp>
 #include <lockstep/rpc/server.hpp>
 
 namespace lockstep::prkdb {
@@ -39,6 +40,8 @@ class replicator {
   virtual std::string leader_address() = 0;
   /// Completes when the record is acknowledged and applied here. @return nothing: it was rejected. @throws error.
   virtual awaitable<std::optional<position>> commit(bytes_view record) = 0;
+  /// Commits the first of `records` with one wait, and answers as lockstep/raft/batch_format.hpp says.
+  virtual awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers) = 0;
   /// Completes when the state has all acknowledged writes. @throws error.
   virtual awaitable<void> barrier() = 0;
   /// Whether a leader has applied all records of the leaders before it.

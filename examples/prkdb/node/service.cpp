@@ -19,6 +19,14 @@ awaitable<void> answer_write(node& self, bytes_view in, byte_buffer& out) {
   write_value(out, written);
 }
 
+awaitable<void> answer_write_many(node& self, bytes_view in, byte_buffer& out) {
+  const std::optional<raft::batch_requests> requests = raft::batch_requests::decode(in);
+  if (!requests) throw error(fault::invalid, "the request is malformed");
+  field_writer(out).number(self.config.partition.index).number(self.config.partition.count);
+  raft::batch_answers answers(out);
+  co_await self.write_many(requests->all, answers);
+}
+
 template <class Request, awaitable<page> (node::*Read)(const Request&)>
 awaitable<void> answer_read(node& self, bytes_view in, byte_buffer& out) {
   const auto asked = argument<Request>(in);
@@ -105,7 +113,7 @@ struct served_method {
   awaitable<void> (*answer)(node&, bytes_view, byte_buffer&);
 };
 
-constexpr std::array<served_method, 15> served_methods{{
+constexpr std::array<served_method, 16> served_methods{{
     {method::write, right::write, answer_write},
     {method::scan, right::read, answer_read<scan_request, &node::scan>},
     {method::changes, right::read, answer_read<changes_request, &node::changes>},
@@ -121,6 +129,7 @@ constexpr std::array<served_method, 15> served_methods{{
     {method::configure, right::replicate, answer_configure},
     {method::write_with_version, right::write, answer_write_with_version},
     {method::renew_versions, right::write, answer_renew_versions},
+    {method::write_many, right::write, answer_write_many},
 }};
 
 awaitable<void> answer_call(node& self, const served_method& called, const rpc_request& in, rpc_reply& out) {

@@ -3,6 +3,8 @@
 
 #include "prkdb/node/node.hpp"
 
+#include <lockstep/async/first_failure.hpp>
+
 #include <fmt/format.h>
 
 namespace lockstep::prkdb {
@@ -17,6 +19,11 @@ std::vector<std::string> keys_of(const write_batch& batch) {
   if (std::adjacent_find(keys.begin(), keys.end()) != keys.end())
     throw error(fault::invalid, "the batch has a key twice");
   return keys;
+}
+
+std::string packed(const byte_buffer& record) {
+  if (record.size() > max_record_bytes) throw error(fault::too_large, "the batch is longer than 32 MiB");
+  return pack(as_text(record.view()));
 }
 
 }  // namespace
@@ -66,6 +73,41 @@ awaitable<write_token> node::write(const write_batch& batch) {
     at = co_await commit(record);
   }
   co_return write_token::of(*at, config.partition);
+}
+
+awaitable<void> node::write_many(std::span<const bytes_view> requests, raft::batch_answers& answers) {
+  require_leader();
+  std::vector<std::string> records, held;
+  try {
+    byte_buffer record;
+    for (const bytes_view each : requests) {
+      record.clear();
+      if (!is_prepared() || !plan_at_once(from_bytes<write_batch>(as_text(each)), record, held)) break;
+      records.push_back(packed(record));
+    }
+  } catch (const std::exception&) {
+    // write() throws it again.
+  }
+  std::vector<bytes_view> views;
+  for (const std::string& each : records) views.push_back(as_bytes(each));
+  first_failure failure;
+  co_await failure.of(role->commit_many(views, answers));
+  free_keys(held);
+  failure.rethrow();
+}
+
+/// @param held  gets the keys that this makes busy. @return false: the batch must wait for its turn.
+bool node::plan_at_once(const write_batch& batch, byte_buffer& record, std::vector<std::string>& held) {
+  if (!check(batch) && !keeps_history(batch[0].collection)) {
+    append_mutation(record, {batch[0].collection, batch[0].key, value_of(batch[0]), {}, {}});
+    return true;
+  }
+  const std::vector<std::string> keys = keys_of(batch);
+  if (is_any_busy(keys)) return false;
+  for (const write_op& each : batch) plan_write(each, record);
+  busy_keys_.insert(keys.begin(), keys.end());
+  held.insert(held.end(), keys.begin(), keys.end());
+  return true;
 }
 
 awaitable<void> node::write_internal(std::string key, std::string value) {
@@ -154,10 +196,9 @@ bool node::plan_merge(std::string_view stored_key, const key_history& theirs, co
 
 /// @param record  is packed in place.
 awaitable<std::optional<position>> node::commit(byte_buffer& record) {
-  if (record.size() > max_record_bytes) throw error(fault::too_large, "the batch is longer than 32 MiB");
-  const std::string packed = pack(as_text(record.view()));
+  const std::string bytes = packed(record);
   record.clear();
-  record.append(as_bytes(packed));
+  record.append(as_bytes(bytes));
   return running().commit(record.view());
 }
 
@@ -187,8 +228,7 @@ awaitable<position> node::commit_planned(const planner& plan) {
 
 /// Writes to one key take turns, so that they do not fill the log with rejected records.
 awaitable<position> node::commit_in_turn(const std::vector<std::string>& keys, const planner& plan) {
-  const auto is_busy = [this](const std::string& key) { return busy_keys_.contains(key); };
-  while (std::any_of(keys.begin(), keys.end(), is_busy)) (void)co_await keys_freed_.wait();
+  while (is_any_busy(keys)) (void)co_await keys_freed_.wait();
   busy_keys_.insert(keys.begin(), keys.end());
   position at;
   std::exception_ptr failure;
@@ -197,10 +237,18 @@ awaitable<position> node::commit_in_turn(const std::vector<std::string>& keys, c
   } catch (...) {  // not in a destructor: a simulated crash may destroy the node before this frame
     failure = std::current_exception();
   }
-  for (const std::string& each : keys) busy_keys_.erase(each);
-  keys_freed_.notify_all();
+  free_keys(keys);
   if (failure) std::rethrow_exception(failure);
   co_return at;
+}
+
+bool node::is_any_busy(const std::vector<std::string>& keys) const {
+  return std::any_of(keys.begin(), keys.end(), [this](const std::string& key) { return busy_keys_.contains(key); });
+}
+
+void node::free_keys(const std::vector<std::string>& keys) {
+  for (const std::string& each : keys) busy_keys_.erase(each);
+  if (!keys.empty()) keys_freed_.notify_all();
 }
 
 }  // namespace lockstep::prkdb

@@ -91,6 +91,21 @@ class chaos_run {
     ++updates_;
   }
 
+  awaitable<void> write_new(collection<order> orders) try {
+    const order next{++last_id_, "bob", 1};
+    (void)co_await orders.put(next);
+    acknowledged_.push_back(next.id);
+  } catch (const error&) {
+    // Not acknowledged.
+  }
+
+  /// The writes overlap, and so travel in a batch.
+  awaitable<void> write_as_client(env& in, std::shared_ptr<endpoint> leader) {
+    task_group together(in.get_executor());
+    for (int i = 0; i < 4; ++i) together.spawn(write_new(collection<order>(leader)));
+    co_await together.join();
+  }
+
   /// In one region, a version names one write at all nodes and times.
   awaitable<void> check_version(collection<order> orders) {
     const change<order> found = co_await orders.get_versioned(random_.between(1, 4));
@@ -101,6 +116,7 @@ class chaos_run {
   }
 
   awaitable<void> keep_writing(site::process& at) {
+    const std::shared_ptr<endpoint> self = connect(at.in, at.manager.self().address);
     for (node_status before; is_writing_;) {
       node_status now = at.manager.get_status();
       if (now.health.lag_seconds < 0 || now.health.outbox_drift > 100'000)
@@ -110,6 +126,7 @@ class chaos_run {
       before = now;
       try {
         if (now.leads) co_await write_once(at.db.collection<order>());
+        if (now.leads && random_.chance(0.1)) co_await write_as_client(at.in, self);
         co_await check_version(at.db.collection<order>());
       } catch (const error&) {
         // Not acknowledged.
