@@ -101,7 +101,7 @@ foreach(block IN ITEMS election membership sequencer state traces)
 endforeach()
 
 file(GLOB blocks CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
-list(REMOVE_ITEM blocks support allocation deploy docs e2e fuzz headers mutants operations package released scenarios)
+list(REMOVE_ITEM blocks support allocation deploy docs e2e fuzz headers histories mutants operations package released scenarios)
 foreach(block IN LISTS blocks)
   lockstep_find_tests(sources ${block})
   if(NOT sources)
@@ -185,6 +185,11 @@ if(LOCKSTEP_BUILD_EXAMPLES)
   lockstep_join_files(programs_e2e_objects)
   add_dependencies(programs_e2e lockstep_examples)
   add_dependencies(lockstep_e2e lockstep_examples)
+endif()
+
+if(TARGET raft_node)  # for ./dev histories
+  add_executable(batched_clients EXCLUDE_FROM_ALL histories/batched.cpp)
+  target_link_libraries(batched_clients PRIVATE lockstep_examples_common)
 endif()
 
 if(TARGET prkdb)

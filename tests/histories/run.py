@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Runs raft_node processes through kills, pauses, partitions, replacements and damaged files under concurrent
-clients, and gives the history to Porcupine. Each node has a network namespace, inside one that this script makes.
+clients, and gives the history to Porcupine. Some clients are raft_ctl, and one sends batches (batched.cpp). Each node
+has a network namespace, inside one that this script makes.
 
 usage: run.py PROGRAMS CHECKER [ROUNDS [SEED]]
 """
@@ -16,8 +17,9 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 KEYS = 8
@@ -182,7 +184,22 @@ def use(group: Group, client: int, stop: threading.Event) -> list[Operation]:
     return history
 
 
-def disturb(group: Group, rounds: int, dice: random.Random) -> Counter[str]:
+@contextmanager
+def batched_client(group: Group, name: str, history: list[Operation]) -> Iterator[None]:
+    command = [str(group.programs / "batched_clients"), name, *map(address, group.members)]
+    with open(group.home / "batched.json", "w+") as lines, subprocess.Popen(command, stdout=lines) as process:
+        try:
+            until("the batched client has begun", lambda: os.path.getsize(lines.name))
+            yield
+        finally:
+            process.terminate()
+        if process.wait() != 0:
+            raise RuntimeError(f"the batched client ended with {process.returncode}")
+        lines.seek(0)
+        history += map(json.loads, lines)
+
+
+def disturb(group: Group, rounds: int, dice: random.Random, batched: list[Operation]) -> Counter[str]:
     faults = Faults(group)
     kinds: list[Callable[[int], None]] = [faults.kill, faults.pause, faults.partition, faults.replace]
     kinds += [faults.damage, faults.damage_all]
@@ -192,7 +209,8 @@ def disturb(group: Group, rounds: int, dice: random.Random) -> Counter[str]:
         leaders = [each.get("leader") for each in group.statuses()]
         aimed = [node for node in group.members if node in leaders] * 2
         fault = kinds[number % len(kinds)] if number < len(kinds) else dice.choice(kinds)
-        fault(dice.choice(group.members + aimed))
+        with batched_client(group, f"batched-{number}", batched):
+            fault(dice.choice(group.members + aimed))
         done[fault.__name__] += 1
     group.await_all("end")
     return done
@@ -205,14 +223,15 @@ def is_linearizable(checker: str, history: list[Operation]) -> bool:
 
 def run(programs: Path, checker: str, rounds: int, seed: int, home: Path) -> None:
     group, stop = Group(programs, home), threading.Event()
+    batched: list[Operation] = []
     with ThreadPoolExecutor(CLIENTS) as pool:
         try:
             for node in group.members:
                 group.start(node)
             clients = [pool.submit(use, group, client, stop) for client in range(CLIENTS)]
-            faults = disturb(group, rounds, random.Random(seed))
+            faults = disturb(group, rounds, random.Random(seed), batched)
             stop.set()
-            history = [operation for client in clients for operation in client.result()]
+            history = batched + [operation for client in clients for operation in client.result()]
         finally:
             stop.set()
             group.kill(*group.processes)
@@ -224,7 +243,8 @@ def run(programs: Path, checker: str, rounds: int, seed: int, home: Path) -> Non
     if is_linearizable(checker, history):
         sys.exit("the checker has accepted a lost write")
     unknown = sum(each["end"] is None for each in history)
-    print(f"linearizable: {len(history)} operations, {unknown} with an unknown outcome; faults: {dict(faults)}")
+    counts = f"{len(history)} operations, {len(batched)} of the batched client, {unknown} with an unknown outcome"
+    print(f"linearizable: {counts}; faults: {dict(faults)}")
 
 
 def main() -> None:
