@@ -36,10 +36,16 @@ byte_buffer request_of(std::string_view token, std::string_view arguments) {
 
 }  // namespace
 
-/// A batch that is under way keeps this alive.
 struct client::shared_writes {
   shared_writes(env& in, std::string bearer)
       : token(std::move(bearer)), batches(in, static_cast<std::uint32_t>(method::write), duration::max()) {}
+
+  /// The last copy of the result closes the batches. One that is under way keeps the object alive.
+  static std::shared_ptr<shared_writes> open(env& in, std::string bearer) {
+    const auto made = std::make_shared<shared_writes>(in, std::move(bearer));
+    made->batches.send_by(std::bind_front(&shared_writes::send, made.get()), raft::batch_target::maybe_remote, made);
+    return {made.get(), [made](shared_writes* /*same*/) { made->batches.close(); }};
+  }
 
   awaitable<raft::call_effect> send(bytes_view arguments, byte_buffer& answers, duration limit) {
     const connection to = over.lock();
@@ -70,12 +76,7 @@ client::client(env& in, std::string_view addresses, client_options options)
       addresses_(addresses_in("address", addresses)),
       given_(addresses_.size()),
       connections_(given_),
-      writes_(std::make_shared<shared_writes>(in, options_.token)) {
-  writes_->batches.send_by(std::bind_front(&shared_writes::send, writes_.get()), raft::batch_target::maybe_remote,
-                           writes_);
-}
-
-client::~client() { writes_->batches.close(); }
+      writes_(shared_writes::open(in, options_.token)) {}
 
 client::connection client::connection_to(std::size_t node) {
   if (!connections_[node]) {

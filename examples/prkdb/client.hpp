@@ -36,8 +36,6 @@ class client final : public endpoint {
  public:
   /// @param addresses  HOST:PORT, with commas. @throws error: invalid.
   client(env& in, std::string_view addresses, client_options options = {});
-  client(const client&) = delete;
-  ~client() override;
 
   awaitable<write_token> write(const write_batch& batch) override;
   awaitable<page> scan(const scan_request& asked) override;
