@@ -63,6 +63,24 @@ struct real_process {
   }
 };
 
+TEST(append_log_zeros, are_written_ahead_only_while_writes_are_small) {
+  const temporary_directory directory;
+  real_process process;
+  process.opened(directory / "log", log_options());
+  const auto bytes_ahead_after = [&](std::size_t payload_bytes, int writes) {
+    for (int i = 0; i < writes; ++i) {
+      const position at = process.log->append(1, as_bytes(std::string(payload_bytes, 'x')));
+      run(process.io, process.log->durable(at.index));
+    }
+    return std::filesystem::file_size(directory / "log/00000000000000000001.seg") - process.log->size_bytes();
+  };
+  EXPECT_GT(bytes_ahead_after(100, 1), 0U);
+  EXPECT_EQ(bytes_ahead_after(200'000, 8), 0U);
+  EXPECT_EQ(bytes_ahead_after(100, 1), 0U);
+  EXPECT_GT(bytes_ahead_after(100, 20), 0U);
+  process.close();
+}
+
 struct append_log_on_real_files : testing::TestWithParam<std::tuple<sync_policy, sync_on>> {
   temporary_directory directory;
   [[nodiscard]] static log_options options() { return small_options(std::get<0>(GetParam()), std::get<1>(GetParam())); }

@@ -42,7 +42,8 @@ struct log_options {
   /// For thousands of logs in one process: staging buffers begin small, and are freed after an idle check_interval.
   bool shrinks_when_idle = false;
   std::uint64_t reserve_bytes = 4 << 20;  ///< disk space is reserved in steps of this
-  /// A small write is followed by this many zeros, so that the file does not grow with every sync. 0 disables this.
+  /// While writes are small, this many zeros are written ahead, so that the file does not grow with every sync. 0
+  /// disables this.
   std::uint64_t prewrite_bytes = 1 << 20;
   std::size_t recycled_segments = 2;  ///< compacted segment files kept for reuse
 

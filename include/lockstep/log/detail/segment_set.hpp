@@ -79,7 +79,7 @@ class segment_set {
   /// Reserves `bytes` of `next` and makes it the newest file. Removes it on an error.
   std::error_code prepare(writable_file next, std::uint64_t bytes);
   /// May add zeros to the buffers of a write to [from, to) of the active file. Returns where the write then ends.
-  std::uint64_t pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers) const;
+  std::uint64_t pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers);
   /// Notes a successful write to the active file.
   void mark_written(std::uint64_t records_end, std::uint64_t write_end) noexcept {
     active_.size = std::max(active_.size, write_end);
@@ -150,6 +150,7 @@ class segment_set {
   std::deque<segment> segments_;
   writable_file active_;
   std::deque<writable_file> prepared_;
+  std::uint64_t usual_write_bytes_ = 0;  // a moving average
   bool checks_enabled_ = false;
   time_point last_check_ = time_point::min();
   std::unique_ptr<header_bytes> header_page_;  // only while it is being written
@@ -231,10 +232,12 @@ std::error_code segment_set<Env>::prepare(writable_file next, std::uint64_t byte
 }
 
 // A datasync costs 50 % more if the file grows. So a small write extends the file for the writes that follow it.
+// Among large writes it does not: the zeros would double what a busy disk has to write.
 template <environment Env>
-std::uint64_t segment_set<Env>::pad_write(std::uint64_t from, std::uint64_t to,
-                                          std::vector<bytes_view>& buffers) const {
-  const bool is_small = (to - from) * 16 <= options_.prewrite_bytes;
+std::uint64_t segment_set<Env>::pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers) {
+  constexpr std::uint64_t busy_write_bytes = 32 << 10;
+  usual_write_bytes_ = (7 * usual_write_bytes_ + (to - from)) / 8;
+  const bool is_small = (to - from) * 16 <= options_.prewrite_bytes && usual_write_bytes_ <= busy_write_bytes;
   if (!syncs() || to <= active_.size || !is_small || !prepared_.empty()) return to;
   const std::uint64_t zeros_end = std::min(to + options_.prewrite_bytes, active_.reserved);
   while (to < zeros_end) {
