@@ -1,8 +1,10 @@
 # bench/*.cpp        into lockstep_bench (Google Benchmark)
 # bench/groups/*.cpp, bench/raft/*.cpp, bench/sequencer/*.cpp
 #                    into lockstep_bench_groups, _raft and _sequencer, programs of their own since they start processes
-# bench/service/     lockstep_bench_service, where SQLite is installed; commands.cpp is built by its script
+# bench/service/     lockstep_bench_service, where SQLite is installed, and lockstep_bench_empty_service;
+#                    commands.cpp is built by its script
 # bench/peers/*.cpp  into lockstep_bench_peers, where RocksDB and LevelDB are installed
+# bench/syncs/       lockstep_bench_syncs, where liburing is installed
 # bench/growth/      scripts that run the example programs
 
 find_package(benchmark REQUIRED)
@@ -47,6 +49,16 @@ if(TARGET ledger)
   target_link_libraries(lockstep_bench_service PRIVATE lockstep_compiled SQLite::SQLite3)
   add_test(NAME lockstep_bench_service COMMAND lockstep_bench_service 2)
   set_tests_properties(lockstep_bench_service PROPERTIES LABELS e2e TIMEOUT 300)
+endif()
+
+add_executable(lockstep_bench_empty_service service/empty.cpp)
+target_link_libraries(lockstep_bench_empty_service PRIVATE lockstep_compiled)
+
+find_library(URING_LIBRARY uring)
+mark_as_advanced(URING_LIBRARY)
+if(URING_LIBRARY)
+  add_executable(lockstep_bench_syncs syncs/syncs.cpp)
+  target_link_libraries(lockstep_bench_syncs PRIVATE lockstep::lockstep "${URING_LIBRARY}")
 endif()
 
 file(GLOB peer_sources CONFIGURE_DEPENDS peers/*.cpp)

@@ -19,6 +19,7 @@ import time
 import traceback
 from pathlib import Path
 
+import manual_latency_plot
 import manual_pages
 import manual_plot
 from manual_results import PATH, ROOT, Results, Section
@@ -99,13 +100,15 @@ def render(only_checks: bool) -> bool:
     if results.missing:
         faults.append(f"{PATH.name} lacks {len(results.missing)} figures, such as {min(results.missing)}")
     if only_checks:
-        for path in [*stale] if manual_plot.shows(results) else [*stale, manual_plot.PATH]:
+        plots = [each for each in (manual_plot.PATH, manual_latency_plot.PATH) if not manual_plot.shows(each, results)]
+        for path in [*stale, *plots]:
             faults.append(f"{path.relative_to(ROOT)} differs from {PATH.name}; run bench/manual.py --render")
     else:
         for path, text in stale.items():
             path.write_text(text)
         try:
             manual_plot.draw(results)
+            manual_latency_plot.draw(results)
         except ImportError:
             faults.append("no plot: install python3-matplotlib, and run bench/manual.py --render")
     for each in faults:

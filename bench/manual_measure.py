@@ -26,7 +26,8 @@ sys.path += [str(BENCH / folder) for folder in ("live_files", "peers", "prkdb")]
 import manual_results as rows
 import run
 from live_files import compare as live, synchronizers
-from peers.contests import RaftNodes, Setting, output_of
+from peers.contests import Load, Measured, RaftNodes, Setting, output_of
+from peers.instructions import count_instructions
 from prkdb import compare as databases
 from prkdb.systems import until
 
@@ -84,7 +85,6 @@ def limits(now: Round) -> Samples:
 def peers(now: Round) -> Samples:
     of = now.setting
     contests: dict[str, tuple[Callable[[], float], Callable[[], float]]] = {
-        "etcd": (partial(of.raft_node, 64), partial(of.etcd, 64)),
         "hashicorp": (partial(of.raft_block, 64), partial(of.hashicorp, 64)),
     }
     for name, pair in ("rocksdb", "peers/rocksdb_sync/64"), ("leveldb", "peers/leveldb/100B"):
@@ -92,6 +92,56 @@ def peers(now: Round) -> Samples:
     for name, sides in contests.items():
         for label, measure in now.in_turns(zip(("lockstep", "peer"), sides)):
             yield f"peers/{name}/{label}", measure()
+
+
+def remote(now: Round) -> Samples:
+    of, loads = now.setting, [Load(each) for each in rows.IN_FLIGHT]
+
+    def in_leader(rate: Callable[[int], float]) -> Callable[[list[Load]], list[Measured]]:
+        return lambda chosen: [{"rate": rate(each.in_flight)} for each in chosen]
+
+    systems: dict[str, Callable[[list[Load]], list[Measured]]] = {
+        "etcd": of.etcd,
+        "raft_node": of.raft_node,
+        "Aeron Cluster": of.aeron,
+        "empty service": of.empty_service,
+        "Raft block": in_leader(of.raft_block),
+        "dragonboat": in_leader(of.dragonboat),
+    }
+    for name, measure in now.in_turns(systems.items()):
+        yield from ((f"remote/{name}/{load.in_flight}", each["rate"]) for load, each in zip(loads, measure(loads)))
+
+
+def latency(now: Round) -> Samples:
+    of = Setting(now.programs, now.peers, 2 * now.seconds)
+    loads = [Load(1024, each) for each in rows.FIXED_RATES]
+    systems: dict[str, Callable[[list[Load]], list[Measured]]] = {
+        "etcd": of.etcd,
+        "raft_node": of.raft_node,
+        "Aeron Cluster": of.aeron,
+    }
+    for name, measure in now.in_turns(systems.items()):
+        for load, each in zip(loads, measure(loads)):
+            yield from ((f"latency/{name}/{load.rate}/{key}", each[key]) for key in ("rate", *rows.PERCENTILES))
+
+
+def distant(now: Round) -> Samples:
+    of, loads = now.setting, [Load(each) for each in rows.DISTANT_IN_FLIGHT]
+    for name, measure in now.in_turns({"raft_node": of.raft_node, "etcd": of.etcd}.items()):
+        for load, each in zip(loads, measure(loads, True)):
+            yield from ((f"distant/{name}/{load.in_flight}/{key}", each[key]) for key in ("rate", "p50"))
+
+
+def instructions(now: Round) -> Samples:
+    client, leader, *followers = count_instructions(now.programs)
+    yield from (("instructions/client", client), ("instructions/leader", leader))
+    yield "instructions/follower", sum(followers) / len(followers)
+
+
+def syncs(now: Round) -> Samples:
+    with tempfile.TemporaryDirectory() as scratch:
+        printed = subprocess.check_output([now.programs / "lockstep_bench_syncs", str(now.seconds / 2)], cwd=scratch)
+    yield from ((f"syncs/{name}", rate) for name, rate in json.loads(printed).items())
 
 
 def group_rates(block: str, clients: list[int], flags: list[str], now: Round) -> Samples:
@@ -110,7 +160,7 @@ def raft_failover(now: Round, how: signal.Signals) -> float:
             flags = f"--endpoints=127.0.0.1:{port}", "--timeout=30s", "-ojson"
             return output_of(now.programs / "raft_ctl", *flags, *words)
 
-        group.ctl("put", "ready", "yes")
+        until(lambda: group.ctl("put", "ready", "yes"))
         leader = until(lambda: [port for port in group.ports if ctl(port, "status")[0]["role"] == "leader"])[0]
         follower = next(port for port in group.ports if port != leader)
         ctl(follower, "put", "ready", "again")
@@ -191,7 +241,13 @@ class Section:
 
 SECTIONS = {
     "limits": Section(limits, "lockstep_bench"),
-    "peers": Section(peers, "raft_node raft_ctl lockstep_bench_raft lockstep_bench_peers", "peers etcd"),
+    "syncs": Section(syncs, "lockstep_bench_syncs"),
+    "peers": Section(peers, "lockstep_bench_raft lockstep_bench_peers", "peers"),
+    "remote": Section(
+        remote, "raft_node raft_ctl lockstep_bench_raft lockstep_bench_empty_service", "peers etcd dragonboat java"
+    ),
+    "latency": Section(latency, "raft_node raft_ctl", "peers etcd java"),
+    "distant": Section(distant, "raft_node raft_ctl", "peers etcd"),
     "raft": Section(partial(group_rates, "raft", rows.RAFT_CLIENTS, ["--bytes=256"]), "lockstep_bench_raft"),
     "sequencer": Section(partial(group_rates, "sequencer", rows.SEQUENCER_CLIENTS, []), "lockstep_bench_sequencer"),
     "failover": Section(failover, "raft_node raft_ctl lockstep_bench_sequencer"),
@@ -200,6 +256,7 @@ SECTIONS = {
     "busy-groups": Section(busy_groups, "lockstep_bench_groups"),
     "simulator": Section(simulator, "sim_run"),
     "idle-groups": Section(idle_groups, "lockstep_bench_groups", repeats=False),
+    "instructions": Section(instructions, "raft_node raft_ctl", "valgrind", repeats=False),
 }
 
 
@@ -233,6 +290,8 @@ def describe_machine(programs: Path) -> dict[str, str]:
 def other_versions() -> dict[str, str]:
     commands = {
         "etcd": ["etcd", "--version"],
+        "Aeron": ["grep", "-A1", "aeron-all", str(BENCH / "peers/aeron/pom.xml")],
+        "dragonboat": ["grep", "require.*dragonboat", str(BENCH / "peers/dragonboat/go.mod")],
         "hashicorp/raft": ["grep", "hashicorp/raft ", str(BENCH / "peers/go/go.mod")],
         "NATS": ["nats-server", "--version"],
         "Redis": ["redis-server", "--version"],

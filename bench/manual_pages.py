@@ -16,11 +16,13 @@ MARKED = re.compile(r"<!-- figure (\S+) -->.*?<!-- end -->", re.DOTALL)
 QUIET = 0.1  # the share of the processors that other programs may use without a remark
 
 PEERS = {  # lockstep's side, the other side, and the load
-    "etcd": ("`raft_node`, three nodes", "etcd", "64 clients"),
     "hashicorp": ("Raft block, three nodes", "hashicorp/raft with BoltDB", "64 clients"),
     "rocksdb": ("log", "RocksDB", "64 writers"),
     "leveldb": ("log", "LevelDB's log", "1 writer, no sync"),
 }
+HEADLINE_PEERS = [("raft_node", "Aeron Cluster"), ("raft_node", "etcd"), ("Raft block", "dragonboat")]
+REMOTE_PEERS = [*HEADLINE_PEERS, ("empty service", "Aeron Cluster"), ("raft_node", "Raft block")]
+IN_FLIGHT_HEADING = " | ".join(f"{each:,} in flight" for each in rows.IN_FLIGHT)
 DATABASE_PEERS = [("prkdb-cluster", "nats"), ("prkdb", "redis")]
 
 
@@ -53,7 +55,7 @@ def setting(of: Results) -> str:
     runs: dict[str, list[str]] = {}
     most_rounds = max(each.rounds for each in of.sections.values())
     for name, each in of.sections.items():
-        rounds = most_rounds if name == "idle-groups" else each.rounds  # its page says that it runs once
+        rounds = most_rounds if name in ("idle-groups", "instructions") else each.rounds  # these run once
         text = f"on {each.date}, in {rounds} round{'s' * (rounds != 1)} with `--seconds {each.seconds:g}`"
         if each.busy_before > QUIET:
             text += f", **while other programs used {100 * each.busy_before:.0f} % of the processors**"
@@ -70,6 +72,10 @@ def setting(of: Results) -> str:
 
 def against_peer(of: Results, name: str) -> Ratio:
     return of.ratio(f"peers/{name}/lockstep", f"peers/{name}/peer")
+
+
+def against_remote(of: Results, ours: str, theirs: str, in_flight: int) -> Ratio:
+    return of.ratio(f"remote/{ours}/{in_flight}", f"remote/{theirs}/{in_flight}")
 
 
 def against_database(of: Results, ours: str, theirs: str) -> Ratio:
@@ -89,11 +95,60 @@ def peers(of: Results) -> str:
 
 
 def headline(of: Results) -> str:
-    lines = [[*PEERS[name][:2], number(against_peer(of, name).middle, 2)] for name in ("etcd", "hashicorp", "rocksdb")]
+    lines = [
+        [as_cell(ours), theirs, *(number(against_remote(of, ours, theirs, each).middle, 2) for each in rows.IN_FLIGHT)]
+        for ours, theirs in HEADLINE_PEERS
+    ]
+    lines.append([*PEERS["rocksdb"][:2], "", number(against_peer(of, "rocksdb").middle, 2), ""])
     for ours, theirs in DATABASE_PEERS:
-        ratio = against_database(of, ours, theirs)
-        lines.append([rows.DATABASES[ours], rows.DATABASES[theirs], number(ratio.middle, 2)])
-    return table("lockstep | compared with | ratio", lines)
+        ratios = (of.ratio(f"prkdb/{ours}/{load}", f"prkdb/{theirs}/{load}") for load in rows.DATABASE_LOADS)
+        lines.append([rows.DATABASES[ours], rows.DATABASES[theirs], *(number(each.middle, 2) for each in ratios), ""])
+    return table(f"lockstep | compared with | {IN_FLIGHT_HEADING}", lines)
+
+
+def as_cell(system: str) -> str:
+    return f"`{system}`" if "_" in system else system
+
+
+def remote(of: Results) -> str:
+    lines = [
+        [as_cell(name), *(number(of.median(f"remote/{name}/{each}")) for each in rows.IN_FLIGHT)]
+        for name in ("raft_node", "empty service", "Aeron Cluster", "etcd", "Raft block", "dragonboat")
+    ]
+    for ours, theirs in REMOTE_PEERS:
+        ratios = (times(against_remote(of, ours, theirs, each)) for each in rows.IN_FLIGHT)
+        lines.append([f"**{as_cell(ours)} : {theirs}**", *ratios])
+    return table(f"writes a second | {IN_FLIGHT_HEADING}", lines)
+
+
+def sustained_rates(of: Results, system: str) -> list[int]:
+    return [each for each in rows.FIXED_RATES if of.median(f"latency/{system}/{each}/rate") >= 0.95 * each]
+
+
+def distant(of: Results) -> str:
+    def cells(load: str) -> list[str]:
+        return [number(of.median(f"{load}/rate")), number(of.median(f"{load}/p50") / 1000)]
+
+    lines = [
+        [f"{each:,}", *cells(f"distant/raft_node/{each}"), *cells(f"distant/etcd/{each}")]
+        for each in rows.DISTANT_IN_FLIGHT
+    ]
+    return table("in flight | `raft_node`: a second | p50 ms | etcd: a second | p50 ms", lines)
+
+
+def instructions(of: Results) -> str:
+    client, leader, follower = (of.median(f"instructions/{each}") for each in ("client", "leader", "follower"))
+    parts = f"{number(client)} in the client, {number(leader)} in the leader and {number(follower)} in each follower"
+    return f"{number(client + leader + 2 * follower)} user instructions: {parts}"
+
+
+def syncs(of: Results) -> str:
+    def cells(by: str, loops: int) -> Iterable[str]:
+        today = f"syncs/{loops}/thread, fdatasync"
+        return (times(of.ratio(f"syncs/{loops}/{by}, {way}", today)) for way in rows.SYNC_WAYS)
+
+    lines = [[loops, by, *cells(by, loops)] for loops in (1, 3) for by in ("thread", "io_uring")]
+    return table(" | ".join(["loops", "by", *(f"`{way}`" for way in rows.SYNC_WAYS)]), lines)
 
 
 def limits(of: Results) -> str:
@@ -124,8 +179,8 @@ def group_rates(of: Results, block: str, counts: list[int]) -> str:
 
 def failover(of: Results) -> str:
     lines = [
-        ["`raft_node`", "see below", with_range(of, "failover/raft/stopped")],
-        ["sequencer", *(with_range(of, f"failover/sequencer/{how}") for how in ("killed", "stopped"))],
+        [title, *(with_range(of, f"failover/{name}/{how}") for how in ("killed", "stopped"))]
+        for name, title in (("raft", "`raft_node`"), ("sequencer", "sequencer"))
     ]
     return table("ms until the next write | leader killed | leader stopped", lines)
 
@@ -179,6 +234,10 @@ def parts(of: Results) -> dict[str, str]:
     return {
         "setting": setting(of),
         "peers": peers(of),
+        "remote": remote(of),
+        "distant": distant(of),
+        "instructions": instructions(of),
+        "syncs": syncs(of),
         "limits": limits(of),
         "raft": group_rates(of, "raft", rows.RAFT_CLIENTS),
         "sequencer": group_rates(of, "sequencer", rows.SEQUENCER_CLIENTS),
@@ -191,6 +250,7 @@ def parts(of: Results) -> dict[str, str]:
         "simulator": simulator(of),
         # The README's headline figures.
         "headline": headline(of),
+        "raft-killed": f"{number(of.median('failover/raft/killed'), 2)} ms",
         "processors": of.machine["processors"],
         "ordered": number(of.median("sequencer/off/1000/per_second")),
         "ordered-synced": number(of.median("sequencer/on/1000/per_second")),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from pathlib import Path
 from typing import Any
 
 import manual_pages as pages
@@ -17,9 +18,9 @@ def stamp(of: Results) -> str:
     return f"Drawn from bench/results.json, {of.digest()}"
 
 
-def shows(of: Results) -> bool:
+def shows(plot: Path, of: Results) -> bool:
     """Compares the stamp, since the drawing differs between versions of matplotlib."""
-    return PATH.exists() and stamp(of) in PATH.read_text()
+    return plot.exists() and stamp(of) in plot.read_text()
 
 
 def draw_panel(axes: Any, title: str, ratios: dict[str, Ratio]) -> None:
@@ -54,15 +55,18 @@ def draw(of: Results) -> None:
     from matplotlib import pyplot
 
     systems = {
-        f"{ours.replace('`', '')} : {theirs}{', no sync' * ('no sync' in load)}": pages.against_peer(of, name)
-        for name, (ours, theirs, load) in pages.PEERS.items()
+        f"{ours} : {theirs}, {count:,} in flight": pages.against_remote(of, ours, theirs, count)
+        for ours, theirs in pages.HEADLINE_PEERS
+        for count in (1, 1024)
     }
+    for name, (ours, theirs, load) in pages.PEERS.items():
+        systems[f"{ours} : {theirs}{', no sync' * ('no sync' in load)}"] = pages.against_peer(of, name)
     for ours, theirs in pages.DATABASE_PEERS:
         systems[f"{rows.DATABASES[ours]} : {rows.DATABASES[theirs]}"] = pages.against_database(of, ours, theirs)
     limits = {name: pages.against_limit(of, name) for name in rows.LIMITS}
 
     matplotlib.rcParams.update({"font.size": 9, "svg.hashsalt": "lockstep"})  # the salt keeps the ids the same
-    figure, (upper, lower) = pyplot.subplots(2, figsize=(8.5, 5.6), height_ratios=[len(systems), len(limits)])
+    figure, (upper, lower) = pyplot.subplots(2, figsize=(8.5, 6.8), height_ratios=[len(systems), len(limits)])
     draw_panel(upper, "Against other systems", systems)
     draw_panel(lower, "Against the limits", limits)
     lower.set_xlabel("lockstep's rate divided by the other's; the thin line is the range of the rounds")

@@ -88,8 +88,13 @@ LIMITS = {  # the pairs of run.py, with their unit
     "ship/sealed/1KiB": "B/s",
     "ship/follower_log/1KiB": "B/s",
 }
-BARE = ["frame/pipelined/100B", "ship/sealed/1KiB", "ship/follower_log/1KiB"]
-RAFT_CLIENTS = [1, 16, 256, 1024]  # 64 are measured beside hashicorp/raft
+BARE = ["frame/pipelined/100B", "append/100B/recycled", "ship/sealed/1KiB", "ship/follower_log/1KiB"]
+IN_FLIGHT = [1, 64, 1024]
+FIXED_RATES = [1000, 4000, 16_000, 64_000, 256_000]
+PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}
+DISTANT_IN_FLIGHT = [1, 1024]
+SYNC_WAYS = ["fdatasync", "RWF_DSYNC", "O_DIRECT"]
+RAFT_CLIENTS = [1, 16, 256, 1024]
 SEQUENCER_CLIENTS = [1, 64, 1000]
 SYNCHRONIZERS = ["live_node", "Syncthing", "lsyncd"]
 LARGE_MEBIBYTES, SMALL_FILES = 64, 300
@@ -105,6 +110,7 @@ DATABASE_LOADS = {"1 client": 1, "64 clients": 64}
 BUSY_GROUPS = {  # the layout and the flags of lockstep_bench_groups
     "1,024, off | one member": ("one member", ""),
     "1,024, off | three processes": ("three processes", ""),
+    "1,024, journal | three processes": ("three processes", "--sync"),
     "64, journal | three processes": ("three processes", "--clients=64 --sync"),
     "64, separate syncs | three processes": ("three processes", "--clients=64 --separate-syncs"),
 }

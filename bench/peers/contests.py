@@ -14,12 +14,22 @@ from pathlib import Path
 from typing import Any, Callable, Iterator
 
 from run import find_pairs
-from systems import ALL, System, until
+from systems import ALL, PORTS, System, until
 
 VALUE_BYTES = 256
 KEYS = 10_000
+ROUND_TRIP_MS = 30  # between distant nodes
 JAVA = """java --add-opens java.base/jdk.internal.misc=ALL-UNNAMED --add-opens java.base/java.util.zip=ALL-UNNAMED
     -Xmx512m -XX:+UseSerialGC -XX:-UsePerfData -Djava.net.preferIPv4Stack=true -Dagrona.disable.bounds.checks=true""".split()
+
+
+Measured = dict[str, float]  # writes a second as "rate", and "p50", "p99" and "p999" in microseconds
+
+
+@dataclass(frozen=True)
+class Load:
+    in_flight: int
+    rate: int = 0  # writes a second, on a schedule; 0: as fast as they are answered
 
 
 @dataclass
@@ -50,6 +60,38 @@ class RaftNodes(System):
         return output_of(self.programs / "raft_ctl", "--endpoints", endpoints, "--timeout=30s", "-ojson", *arguments)
 
 
+class DistantRaftNodes(RaftNodes):
+    """A founder must listen at its own address. So a fourth node founds the group, adds the three, and leaves."""
+
+    def command(self, port: int) -> list[str]:
+        role = "--join" if port in self.ports else f"--peer {port}=127.0.0.1:{port}"
+        flags = f"--id {port} --listen 127.0.0.1:{port} {role} --data-dir {port} --no-shell"
+        return [str(self.programs / "raft_node"), *flags.split()]
+
+    def open(self) -> None:
+        self.start(founder := next(PORTS))
+        super().open()
+
+        def change(*words: object) -> None:
+            until(lambda: output_of(self.programs / "raft_ctl", "--endpoints", *addresses([founder]), "-ojson", *words))
+
+        for port in self.ports:
+            change("add", port, *addresses([port + self.relay_offset]))
+            change("promote", port)
+        change("remove", founder)
+        self.stop(founder)
+
+
+class EmptyService(System):
+    elects = True
+
+    def program(self, *arguments: object) -> list[str]:
+        return [str(self.programs / "lockstep_bench_empty_service"), *addresses(self.ports), *map(str, arguments)]
+
+    def command(self, port: int) -> list[str]:
+        return self.program(self.ports.index(port) + 1)
+
+
 @dataclass
 class Setting:
     programs: Path
@@ -57,25 +99,44 @@ class Setting:
     seconds: float
 
     @contextmanager
-    def running(self, kind: Callable[[Path, Path], System]) -> Iterator[Any]:
+    def running(self, kind: Callable[[Path, Path], System], distant: bool = False) -> Iterator[Any]:
         with tempfile.TemporaryDirectory() as root, closing(kind(self.programs, Path(root))) as system:
             os.sync()
+            if distant:
+                self.add_relays(system)
             system.open()
             yield system
+
+    def add_relays(self, between: System) -> None:
+        between.relay_offset = 4
+        for port in (each + offset for each in between.ports for offset in (0, 1)):
+            relay = f"-delay={ROUND_TRIP_MS / 2}ms", "relay", *addresses([port + between.relay_offset, port])
+            between.processes[port + between.relay_offset] = subprocess.Popen([self.peers / "peers", *relay])
 
     def go_program(self, clients: int) -> list[str]:
         return [str(self.peers / "peers"), f"-clients={clients}", f"-bytes={VALUE_BYTES}", f"-seconds={self.seconds}"]
 
-    def raft_node(self, clients: int) -> float:
-        with self.running(RaftNodes) as group:
-            group.ctl("put", "ready", "yes")
-            load = f"--clients {clients} --reads 0 --value-size {VALUE_BYTES} --keys {KEYS}"
-            return float(group.ctl("bench", *load.split(), f"--duration={self.seconds * 1000:.0f}ms")["ops_per_second"])
+    def raft_node(self, loads: list[Load], distant: bool = False) -> list[Measured]:
+        def measure(load: Load) -> Measured:
+            keys = min(KEYS, load.in_flight * (10 if distant else 1000))  # it writes and removes each of them too
+            flags = f"--clients {load.in_flight} --reads 0 --value-size {VALUE_BYTES} --keys {keys}"
+            flags += f" --duration={self.seconds * 1000:.0f}ms" + f" --rate {load.rate}" * (load.rate != 0)
+            report = group.ctl("bench", *flags.split())
+            return {"rate": report["ops_per_second"], **report["put"]["latency_us"]}
 
-    def etcd(self, clients: int) -> float:
-        with self.running(ALL["etcd"]) as group:
-            leader = until(lambda: [port for port in group.ports if group.leads(port)])
-            return float(output_of(*self.go_program(clients), "etcd", *addresses(leader[:1]))["rate"])
+        with self.running(DistantRaftNodes if distant else RaftNodes, distant) as group:
+            until(lambda: group.ctl("put", "ready", "yes"))
+            return [measure(each) for each in loads]
+
+    def empty_service(self, loads: list[Load]) -> list[Measured]:
+        with self.running(EmptyService) as group:
+            lasts = round(self.seconds * 1000)
+            return [output_of(*group.program(0, each.in_flight, VALUE_BYTES, lasts)) for each in loads]
+
+    def etcd(self, loads: list[Load], distant: bool = False) -> list[Measured]:
+        with self.running(ALL["etcd"], distant) as group:
+            leader = addresses(until(lambda: [port for port in group.ports if group.leads(port)]))[0]
+            return [output_of(*self.go_program(each.in_flight), f"-rate={each.rate}", "etcd", leader) for each in loads]
 
     def raft_block(self, clients: int) -> float:
         load = f"--sync --clients={clients} --bytes={VALUE_BYTES} --seconds={self.seconds} --rounds=1 --output=json"
@@ -110,19 +171,24 @@ class Setting:
         with self.running(kind) as group:
             until(lambda: any(each.poll() is not None for each in group.processes.values()))
             printed = (group.root / "output").read_text()
-        if found := re.search(r'^\{"rate".*', printed, re.MULTILINE):
+        if found := re.search(r'^\{.*"rate".*', printed, re.MULTILINE):
             return float(json.loads(found[0])["rate"])
         raise RuntimeError(f"{name} has failed:\n{printed}")
 
-    def aeron(self, clients: int) -> float:
+    def aeron(self, loads: list[Load]) -> list[Measured]:
         """Aeron expects a core for each thread. Without them, its best way to idle depends on the load."""
-        return max(self.aeron_idling(clients, how) for how in ("backoff", "sleep"))
 
-    def aeron_idling(self, clients: int, how: str) -> float:
-        classes = self.peers / "aeron"
+        def merit(load: Load, of: Measured) -> tuple[float, float]:
+            return min(of["rate"], 0.95 * load.rate or of["rate"]), -of["p99"]
+
+        both = zip(*(self.aeron_idling(loads, how) for how in ("backoff", "sleep")))
+        return [max(each, key=partial(merit, load)) for load, each in zip(loads, both)]
+
+    def aeron_idling(self, loads: list[Load], how: str) -> list[Measured]:
+        classes, listed = self.peers / "aeron", ",".join(f"{each.in_flight}:{each.rate}" for each in loads)
 
         def program(role: object, ports: list[int]) -> list[str]:
-            load = role, ",".join(map(str, ports)), buffers, clients, VALUE_BYTES, self.seconds, how
+            load = role, ",".join(map(str, ports)), buffers, listed, VALUE_BYTES, self.seconds, how
             return [*JAVA, "-cp", f"{classes}:{classes}/*", "AeronPeer", *map(str, load)]
 
         class Members(System):
@@ -132,7 +198,7 @@ class Setting:
                 return program(self.ports.index(port), self.ports)
 
         with tempfile.TemporaryDirectory(dir="/dev/shm") as buffers, self.running(Members) as group:
-            return float(output_of(*program("client", group.ports))["rate"])
+            return list(output_of(*program("client", group.ports)))
 
     def database(self, name: str, clients: int) -> float:
         with self.running(ALL[name]) as system:
@@ -154,11 +220,15 @@ def contests(of: Setting) -> Iterator[Contest]:
     def load(clients: int) -> str:
         return "1 client" if clients == 1 else f"{clients:,} clients"
 
+    def rate(system: Callable[[list[Load]], list[Measured]], clients: int) -> Callable[[], float]:
+        return lambda: system([Load(clients)])[0]["rate"]
+
     for n in 1, 16, 64, 256, 1024:
-        yield Contest(f"`raft_node` | etcd | {load(n)}", partial(of.raft_node, n), partial(of.etcd, n))
+        yield Contest(f"`raft_node` | etcd | {load(n)}", rate(of.raft_node, n), rate(of.etcd, n))
     for n in 1, 64, 1024:
-        yield Contest(f"`raft_node` | Aeron Cluster | {load(n)}", partial(of.raft_node, n), partial(of.aeron, n))
-        yield Contest(f"`raft_node` | Raft block | {load(n)}", partial(of.raft_node, n), partial(of.raft_block, n))
+        yield Contest(f"`raft_node` | Aeron Cluster | {load(n)}", rate(of.raft_node, n), rate(of.aeron, n))
+        yield Contest(f"empty service | Aeron Cluster | {load(n)}", rate(of.empty_service, n), rate(of.aeron, n))
+        yield Contest(f"`raft_node` | Raft block | {load(n)}", rate(of.raft_node, n), partial(of.raft_block, n))
         yield Contest(f"Raft block | dragonboat | {load(n)}", partial(of.raft_block, n), partial(of.dragonboat, n))
     for n in 1, 16, 64:
         yield Contest(f"Raft block | hashicorp/raft | {load(n)}", partial(of.raft_block, n), partial(of.hashicorp, n))

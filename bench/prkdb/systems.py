@@ -42,6 +42,7 @@ class System:
     elects = False
     stop_signal = signal.SIGTERM
     user: str | None = None
+    relay_offset = 0  # the nodes reach each other so many ports higher
 
     def __init__(self, programs: Path, root: Path) -> None:
         self.programs, self.root = programs, root
@@ -185,9 +186,11 @@ class Etcd(System):
 
     def command(self, port: int) -> list[str]:
         clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}"
-        members = ",".join(f"{each}=http://127.0.0.1:{each + 1}" for each in self.ports)
+        known_as = {each: f"http://127.0.0.1:{each + 1 + self.relay_offset}" for each in self.ports}
+        members = ",".join(f"{each}={url}" for each, url in known_as.items())
         return f"""etcd --name {port} --listen-client-urls {clients} --advertise-client-urls {clients}
-                   --listen-peer-urls {peers} --initial-advertise-peer-urls {peers} --initial-cluster {members}""".split()
+                   --listen-peer-urls {peers} --initial-advertise-peer-urls {known_as[port]}
+                   --initial-cluster {members}""".split()
 
     def leads(self, port: int) -> bool:
         status = fetch(port, "/v3/maintenance/status", "{}")

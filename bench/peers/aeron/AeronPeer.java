@@ -1,6 +1,7 @@
 // A member of a three-node Aeron Cluster on loopback, or its client. The service answers each message with 8 bytes.
-//   AeronPeer 0|1|2|client PORT,PORT,PORT SHM IN_FLIGHT SIZE SECONDS backoff|sleep
-// A member uses five UDP ports from its own on, and syncs its log in the current folder. The client prints JSON.
+//   AeronPeer 0|1|2|client PORT,PORT,PORT SHM IN_FLIGHT:RATE,... SIZE SECONDS backoff|sleep
+// A member uses five UDP ports from its own on, and syncs its log in the current folder. The client runs each
+// load in turn, and prints JSON. With a rate of 0 it sends as fast as it is answered.
 import io.aeron.ExclusivePublication;
 import io.aeron.Image;
 import io.aeron.archive.Archive;
@@ -20,6 +21,8 @@ import io.aeron.exceptions.AeronException;
 import io.aeron.logbuffer.Header;
 import java.io.File;
 import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.StringJoiner;
 import org.agrona.DirectBuffer;
 import org.agrona.concurrent.*;
 
@@ -101,13 +104,14 @@ public final class AeronPeer {
 
   /** Keeps a number of messages in flight in one session. Each begins with the time at which it became due. */
   static final class Load {
-    long counted, from = Long.MAX_VALUE, until = Long.MAX_VALUE;
-    int inFlight;
+    final long[] latencies = new long[1 << 23];
+    long from, until;
+    int inFlight, counted;
 
     void onAnswer(long session, long time, DirectBuffer bytes, int at, int length, Header header) {
       --inFlight;
-      final long began = bytes.getLong(at);
-      if (began >= from && began < until) ++counted;
+      final long now = System.nanoTime();
+      if (now >= from && now < until) latencies[counted++ % latencies.length] = now - bytes.getLong(at);
     }
 
     /** An attempt that begins during the first election may never be answered. */
@@ -121,21 +125,28 @@ public final class AeronPeer {
       }
     }
 
-    void run(AeronCluster.Context with, int window, int size, double seconds) {
-      final AeronCluster cluster = connect(with);
+    String run(AeronCluster cluster, int window, long rate, int size, long lasts) {
       final UnsafeBuffer message = new UnsafeBuffer(ByteBuffer.allocateDirect(size));
       final IdleStrategy idle = idle();
-      from = System.nanoTime() + WARM_UP;
-      until = from + (long) (seconds * SECOND);
-      for (long now; (now = System.nanoTime()) < until || inFlight > 0; ) {
+      final long began = System.nanoTime();
+      from = began + SECOND / 2;
+      until = from + lasts;
+      counted = 0;
+      for (long now, sent = 0; (now = System.nanoTime()) < until || inFlight > 0; ) {
         if (now > until + 10 * SECOND) throw new IllegalStateException(inFlight + " messages were not answered");
         int work = 0;
-        message.putLong(0, now);
-        for (; now < until && inFlight < window && cluster.offer(message, 0, size) > 0; ++work) ++inFlight;
+        for (; now < until && inFlight < window; ++work, ++sent, ++inFlight) {
+          final long due = rate == 0 ? now : began + sent * SECOND / rate;
+          message.putLong(0, due);
+          if (due > now || cluster.offer(message, 0, size) <= 0) break;
+        }
         idle.idle(work + cluster.pollEgress());
       }
       if (counted == 0) throw new IllegalStateException("no message was answered");
-      System.out.println("{\"rate\": " + counted / seconds + "}");
+      final int kept = Math.min(counted, latencies.length);
+      Arrays.sort(latencies, 0, kept);
+      return "{\"rate\": " + (double) counted * SECOND / lasts + ", \"p50\": " + latencies[kept / 2] / 1e3
+          + ", \"p99\": " + latencies[(int) (kept * 0.99)] / 1e3 + ", \"p999\": " + latencies[(int) (kept * 0.999)] / 1e3 + "}";
     }
   }
 
@@ -150,7 +161,17 @@ public final class AeronPeer {
     MediaDriver.launch(driver(shm));
     final AeronCluster.Context client = new AeronCluster.Context().aeronDirectoryName(shm).ingressChannel(UDP)
         .egressChannel(ANY_PORT).ingressEndpoints("0=" + endpoint(0, 0) + ",1=" + endpoint(1, 0) + ",2=" + endpoint(2, 0));
-    new Load().run(client, Integer.parseInt(given[3]), Integer.parseInt(given[4]), Double.parseDouble(given[5]));
+    final Load load = new Load();
+    final AeronCluster cluster = load.connect(client);
+    final int size = Integer.parseInt(given[4]);
+    load.run(cluster, 256, 0, size, WARM_UP);
+    final StringJoiner results = new StringJoiner(", ", "[", "]");
+    for (final String each : given[3].split(",")) {
+      final String[] parts = each.split(":");
+      final long lasts = (long) (Double.parseDouble(given[5]) * SECOND);
+      results.add(load.run(cluster, Integer.parseInt(parts[0]), Long.parseLong(parts[1]), size, lasts));
+    }
+    System.out.println(results);
   }
 
   public static void main(String[] given) {
