@@ -4,6 +4,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+
 namespace lockstep::test {
 namespace {
 
@@ -46,6 +48,16 @@ struct journaled_logs {
   void append(log_type& to, const std::string& text, epoch_t epoch = 1) {
     run(to.durable(to.append(epoch, as_bytes(text)).index));
   }
+  /// Appends to `a` until it begins a new segment.
+  void fill_segment() {
+    for (const std::size_t count = a->segment_count(); a->segment_count() == count;) append(*a, std::string(4000, 'a'));
+  }
+  /// Since keep_history(), without the syncs of new headers.
+  [[nodiscard]] auto syncs_of_segments(const std::string& log) const {
+    return std::ranges::count_if(machine.storage.history(), [&](const sim::op& each) {
+      return each.kind == sim::op_kind::datasync && each.path.starts_with(log) && each.path.ends_with(".seg");
+    });
+  }
   static std::string text_of(log_type& log) {
     std::string all;
     lockstep::detail::for_each_verified(log, [&](const record& each) { all += as_text(each.payload); });
@@ -78,6 +90,109 @@ TEST(journal, acknowledged_records_survive_a_power_loss_across_segments_and_chec
     ASSERT_TRUE(c.text_of(*c.a) == expected) << seed;
     ASSERT_EQ(c.b->last().index, c.a->last().index);
   }
+}
+
+TEST(journal, segments_that_are_compacted_soon_are_never_synced) {
+  journaled_logs c;
+  c.options.checkpoint_bytes = 256 << 10;
+  ASSERT_EQ(c.restart(), "");
+  c.fill_segment();
+  c.machine.storage.keep_history(true);
+  for (int round = 0; round < 20; ++round) {
+    c.fill_segment();
+    (void)finish(c.world, *c.env, c.a->compact_prefix(c.a->segment_of(c.a->last().index) - 1));
+  }
+  EXPECT_EQ(c.syncs_of_segments("/data/a/"), 0);
+  EXPECT_LT(c.journal->log().size_bytes(), 200U << 10);
+  const std::string kept = c.text_of(*c.a);
+  ASSERT_EQ(c.a->segment_count(), 2U);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_TRUE(c.text_of(*c.a) == kept);
+}
+
+TEST(journal, segments_that_stay_for_half_a_minute_are_synced_and_their_copies_dropped) {
+  journaled_logs c;
+  c.options.checkpoint_bytes = 1 << 20;
+  ASSERT_EQ(c.restart(), "");
+  for (int round = 0; round < 3; ++round) c.fill_segment();
+  c.machine.storage.keep_history(true);
+  c.world.run_for(20s);
+  EXPECT_EQ(c.syncs_of_segments("/data/a/"), 0);
+  c.world.run_for(11s);
+  EXPECT_GE(c.syncs_of_segments("/data/a/"), 3);
+  EXPECT_LT(c.journal->log().size_bytes(), 50U << 10);
+  const std::string kept = c.text_of(*c.a);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_TRUE(c.text_of(*c.a) == kept);
+}
+
+TEST(journal, a_write_during_a_checkpoint_is_synced_by_a_later_one) {
+  journaled_logs c;
+  c.options.checkpoint_bytes = 1 << 20;
+  ASSERT_EQ(c.restart(), "");
+  for (int i = 0; i < 5; ++i) c.append(*c.a, std::string(4000, 'a'));
+  c.machine.storage.hold_syncs();
+  c.world.run_for(31s);
+  const index_t late = c.a->append(1, as_bytes("late")).index;
+  c.world.run_for(1s);
+  c.machine.storage.release_syncs();
+  c.run(c.a->durable(late));
+  const index_t copy = c.journal->log().last().index;
+  for (int i = 0; i < 15; ++i) c.append(*c.b, std::string(4000, 'b'));
+  c.world.run_for(31s);
+  ASSERT_GT(c.journal->log().first_index(), copy);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_TRUE(c.text_of(*c.a).ends_with("late"));
+}
+
+TEST(journal, a_log_has_at_most_four_full_segments_that_are_not_synced) {
+  journaled_logs c;
+  c.options.checkpoint_bytes = 1 << 20;
+  ASSERT_EQ(c.restart(), "");
+  c.machine.storage.keep_history(true);
+  for (int round = 0; round < 7; ++round) c.fill_segment();
+  EXPECT_EQ(c.syncs_of_segments("/data/a/"), 3);
+}
+
+TEST(journal, a_large_write_syncs_its_segment_unless_that_would_mostly_write_copied_records_again) {
+  journaled_logs c;
+  c.options.direct_bytes = 2000;
+  ASSERT_EQ(c.restart(), "");
+  c.machine.storage.keep_history(true);
+  c.append(*c.a, std::string(3000, 'L'));
+  EXPECT_EQ(c.journal->log().last().index, 0U);
+  for (int i = 0; i < 4; ++i) c.append(*c.a, std::string(1000, 's'));
+  c.append(*c.a, std::string(3000, 'L'));
+  EXPECT_EQ(c.journal->log().last().index, 5U);
+  EXPECT_EQ(c.syncs_of_segments("/data/a/"), 1);
+}
+
+TEST(journal, a_truncation_into_a_full_segment_voids_its_copies) {
+  journaled_logs c;
+  c.options.checkpoint_bytes = 1 << 20;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.a, "1");
+  for (int round = 0; round < 2; ++round) c.fill_segment();
+  c.run(c.a->truncate_suffix(1));
+  c.append(*c.a, "x", 2);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "1x");
+}
+
+TEST(journal, a_full_disk_begins_a_checkpoint) {
+  journaled_logs c;
+  c.options.checkpoint_bytes = 1 << 20;
+  ASSERT_EQ(c.restart(), "");
+  for (int round = 0; round < 3; ++round) c.fill_segment();
+  c.machine.storage.inject({.kinds = {sim::op_kind::allocate},
+                            .path_contains = "journal",
+                            .error = sim::disk_error(ENOSPC),
+                            .how_often = sim::times::from_then_on});
+  ASSERT_EQ(c.journal->log().first_index(), 1U);
+  const index_t copies = c.journal->log().last().index;
+  c.fill_segment();
+  c.world.run_for(1s);
+  EXPECT_GT(c.journal->log().first_index(), copies * 3 / 4);
 }
 
 // Linux reports a failed write-back only to the descriptors that were open by then, once another program has seen it.

@@ -78,6 +78,8 @@ class env {
   /// These two return before the space of a large removed or replaced file is free; see env/space_reclaimer.hpp.
   void rename(const std::string& from, const std::string& to, std::error_code& ec);
   void remove(const std::string& path, std::error_code& ec);
+  /// Like remove(), for a file that was not synced: freeing its space does not write its content to the disk.
+  void discard(const std::string& path, std::error_code& ec);
 
   /// Returns `path` unchanged if the working directory no longer exists.
   [[nodiscard]] std::string absolute(const std::string& path) const;

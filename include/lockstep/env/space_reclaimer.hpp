@@ -22,6 +22,7 @@ namespace lockstep::real::detail {
 class space_reclaimer {
  public:
   using clock = std::chrono::steady_clock;
+  enum class content : std::uint8_t { on_disk, unsynced };
 
   static constexpr std::uint64_t step_bytes = 1 << 20;
   static constexpr std::uint64_t least_file_bytes = 4 << 20;
@@ -37,7 +38,7 @@ class space_reclaimer {
   /// Call it before the name `path` is removed or replaced. @return a closed descriptor if deferring is not worthwhile.
   [[nodiscard]] descriptor hold(const std::string& path) const;
   /// Takes the result of hold() afterwards. Leaves the file alone if it still has a name.
-  void reclaim(descriptor held, const std::string& path);
+  void reclaim(descriptor held, const std::string& path, content is = content::on_disk);
   /// Reports a successful sync. Until then a power loss may bring a name back, so its file must stay whole.
   void on_directory_synced(const std::string& directory, clock::time_point began);
   /// The number of files whose space is not yet free.
@@ -48,13 +49,14 @@ class space_reclaimer {
     descriptor opened;
     std::string directory;  // empty once the removal is durable
     clock::time_point removed;
+    content is;
   };
   enum class progress : std::uint8_t { shrunk, must_wait, done };
 
   // If its directory is not synced within this time, a file is closed whole.
   static constexpr std::chrono::seconds wait_for_sync{2};
 
-  static progress shrink(int file) noexcept;
+  static progress shrink(int file, content is) noexcept;
   progress advance(removed_file& file, std::unique_lock<std::mutex>& lock);
   void work();
 

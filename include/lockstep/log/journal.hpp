@@ -8,14 +8,16 @@
 //   co_await opened.log->close();
 //   co_await shared->close();
 //
-// A log writes its records to its own segment without a sync, and the journal appends a copy to a log of its own.
-// Checkpoints sync the segments in the background and compact the journal. open() writes the copies back, so every log
-// keeps its format and its guarantees. detail/journal_replay.hpp has the records.
+// A log writes its records to its segments' page cache, and the journal writes and syncs a copy. A segment that its log
+// compacts soon enough is never synced, so its records reach the disk once. Checkpoints sync the other segments in the
+// background, and compact the journal. open() writes the copies back, so every log keeps its format and its guarantees.
+// detail/journal_replay.hpp has the records.
 //
 // Limits:
 // - After a power loss, a log may lack acknowledged records until open() has run. After close() no log needs the
-// journal.
-// - Records reach the disk twice, except in writes above journal_options::direct_bytes.
+//   journal.
+// - A record reaches the disk twice if its log keeps it for more than 30 s, journal_options::checkpoint_bytes, or four
+//   full segments.
 // - A failed write or sync fails the journal, and each log with its next write. Damage to the journal keeps it closed.
 #pragma once
 
@@ -26,6 +28,8 @@
 #include "lockstep/log/detail/journal_replay.hpp"
 #include "lockstep/log/shared_sync.hpp"
 
+#include <algorithm>
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
@@ -38,9 +42,11 @@ namespace lockstep {
 struct journal_options {
   journal_options() { log.segment_bytes = 16 << 20; }
 
-  log_options log;                            ///< for the journal's own log, which always syncs
-  std::uint64_t checkpoint_bytes = 64 << 20;  ///< a checkpoint begins after this many bytes
-  std::size_t direct_bytes = 256 << 10;       ///< a larger write is not copied: its segment is synced instead
+  log_options log;  ///< for the journal's own log, which always syncs
+  /// A checkpoint begins when the journal has this many bytes. After a crash, open() writes about as many back.
+  std::uint64_t checkpoint_bytes = 1 << 30;
+  /// A larger write is not copied, and its segment is synced instead, unless that would sync more of earlier writes.
+  std::size_t direct_bytes = 256 << 10;
 };
 
 /// See the top of this file.
@@ -65,20 +71,44 @@ class basic_journal final : public shared_sync {
   awaitable<std::error_code> release(const std::string& directory) override {
     return run_on(env_.get_executor(), sync_and_void(directory));
   }
+  awaitable<std::error_code> seal(const std::string& directory) override {
+    return run_on(env_.get_executor(), keep_or_sync(directory));
+  }
+  awaitable<bool> covers(const std::string& path) override { return run_on(env_.get_executor(), is_unsynced(path)); }
+  awaitable<void> forget(const std::string& path) override { return run_on(env_.get_executor(), drop(path)); }
 
   /// The absolute form of open()'s `root`.
   [[nodiscard]] const std::string& root() const noexcept { return root_; }
   [[nodiscard]] const basic_append_log<Env>& log() const noexcept { return *log_; }
 
  private:
-  // The active segment of a log.
+  // Linux writes a page back at this age anyway.
+  static constexpr duration longest_copy = std::chrono::seconds(30);
+  // For each log. They keep a descriptor each.
+  static constexpr std::size_t most_sealed = 4;
+
   struct segment {
     std::string path;
     // F1: a descriptor that is opened later misses a failed write-back that another program has already seen.
     std::optional<typename Env::file> opened;
-    index_t last_copy = 0;  // the journal's last record about it
-    bool dirty = false;     // it has writes that none of its own syncs has begun to cover
+    std::uint64_t end = 0;          // of its last write
+    std::uint64_t dirty_bytes = 0;  // of the writes that none of its own syncs has begun to cover
+    index_t first_needed = 0;       // it needs no copy before this one; 0: none at all
+    index_t last_copy = 0;
+    bool is_sealed = false;
     bool syncing = false;
+  };
+  using segment_ptr = std::shared_ptr<segment>;
+
+  struct served_log {
+    std::vector<segment_ptr> segments;  // the oldest first; only the last one may be unsealed
+    index_t last_copy = 0;              // the journal's last record about it
+  };
+
+  // About one segment of the journal. A checkpoint drops the oldest.
+  struct stretch {
+    index_t last;
+    time_point due;
   };
 
   basic_journal(Env& env, std::string root, const journal_options& options)
@@ -86,17 +116,27 @@ class basic_journal final : public shared_sync {
         root_(std::move(root)),
         options_(options),
         sync_ended_(env.get_executor()),
-        checkpoint_(env.get_executor()) {}
+        checkpoint_timer_(env),
+        checkpoints_(env.get_executor()) {}
 
   [[nodiscard]] std::string_view relative(const std::string& path) const noexcept;
   awaitable<std::error_code> copy_or_sync(const std::string& path, std::uint64_t offset,
                                           std::span<const bytes_view> written);
   index_t try_copy(std::string_view path, std::uint64_t offset, std::span<const bytes_view> written);
   awaitable<std::error_code> sync_and_void(const std::string& directory);
+  awaitable<std::error_code> keep_or_sync(const std::string& directory);
+  [[nodiscard]] segment_ptr find(const std::string& path) const;
+  awaitable<bool> is_unsynced(const std::string& path);
+  awaitable<void> drop(const std::string& path);
   std::error_code hold_open(segment& file);
-  awaitable<std::error_code> sync(std::shared_ptr<segment> file);
-  awaitable<void> sync_all();
-  awaitable<void> checkpoint();
+  awaitable<std::error_code> sync(segment_ptr file);
+  awaitable<std::error_code> sync_each(std::vector<segment_ptr> files);
+  [[nodiscard]] std::vector<segment_ptr> needing(index_t last_copy) const;
+  [[nodiscard]] std::uint64_t stretch_bytes() const noexcept {
+    return std::min(options_.log.segment_bytes, options_.checkpoint_bytes);
+  }
+  void wake_checkpoints();
+  awaitable<void> run_checkpoints();
   [[nodiscard]] std::error_code failure() const noexcept { return failure_ ? failure_ : log_->failure(); }
   awaitable<void> close_parts();
 
@@ -104,13 +144,16 @@ class basic_journal final : public shared_sync {
   const std::string root_;
   const journal_options options_;
   std::unique_ptr<basic_append_log<Env>> log_;
-  std::map<std::string, std::shared_ptr<segment>, std::less<>> segments_;  // by their directories, relative to root_
-  std::uint64_t copied_bytes_ = 0;                                         // since the last checkpoint began
+  std::map<std::string, served_log, std::less<>> logs_;  // by their directories, relative to root_
+  std::deque<stretch> stretches_;
+  std::uint64_t copied_bytes_ = 0;  // since the last stretch
+  bool is_closing_ = false;
   std::error_code failure_;
   byte_buffer head_;               // reused by try_copy()
   std::vector<bytes_view> parts_;  // likewise
   wait_list sync_ended_;
-  task_group checkpoint_;
+  typename Env::timer checkpoint_timer_;
+  task_group checkpoints_;
   close_once closing_{env_.get_executor()};
 };
 

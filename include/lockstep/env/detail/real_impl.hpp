@@ -79,6 +79,12 @@ LOCKSTEP_DECL void env::remove(const std::string& path, std::error_code& ec) {
   reclaimer_.reclaim(std::move(removed), path);
 }
 
+LOCKSTEP_DECL void env::discard(const std::string& path, std::error_code& ec) {
+  detail::descriptor removed = reclaimer_.hold(path);
+  ec = std::remove(path.c_str()) == 0 ? std::error_code() : detail::last_error();
+  reclaimer_.reclaim(std::move(removed), path, detail::space_reclaimer::content::unsynced);
+}
+
 // These three do without <filesystem>, which would cost each header-only file half a second.
 
 LOCKSTEP_DECL std::optional<std::uint64_t> env::free_space(const std::string& path) noexcept {

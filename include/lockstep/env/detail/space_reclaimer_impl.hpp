@@ -46,7 +46,7 @@ LOCKSTEP_DECL descriptor space_reclaimer::hold(const std::string& path) const {
   return descriptor(::open(path.c_str(), O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
 }
 
-LOCKSTEP_DECL void space_reclaimer::reclaim(descriptor held, const std::string& path) {
+LOCKSTEP_DECL void space_reclaimer::reclaim(descriptor held, const std::string& path, content is) {
   struct stat opened {};
   if (!held.is_open() || ::fstat(held.get(), &opened) != 0 || opened.st_nlink != 0) return;
   const std::lock_guard lock(mutex_);
@@ -55,7 +55,7 @@ LOCKSTEP_DECL void space_reclaimer::reclaim(descriptor held, const std::string& 
   } catch (const std::system_error&) {
     return;  // without a thread, closing `held` frees the file
   }
-  files_.push_back({std::move(held), file_paths::parent(path), clock::now()});
+  files_.push_back({std::move(held), file_paths::parent(path), clock::now(), is});
   wake_.notify_one();
 }
 
@@ -74,7 +74,8 @@ LOCKSTEP_DECL std::size_t space_reclaimer::pending() const {
 
 // A reader in any process may still have the file open or mapped, and must see all of it. The kernel grants a write
 // lease only if there is no such reader. Where leases do not work, the file is closed whole.
-LOCKSTEP_DECL auto space_reclaimer::shrink([[maybe_unused]] int file) noexcept -> progress {
+LOCKSTEP_DECL auto space_reclaimer::shrink([[maybe_unused]] int file, [[maybe_unused]] content is) noexcept
+    -> progress {
 #ifdef F_SETLEASE
   if (!leases_reveal_all_readers(file)) return progress::done;
   (void)::fcntl(file, F_SETSIG, SIGURG);  // the default for a broken lease, SIGIO, would end the process
@@ -84,7 +85,7 @@ LOCKSTEP_DECL auto space_reclaimer::shrink([[maybe_unused]] int file) noexcept -
   if (::fstat(file, &opened) != 0 || opened.st_size == 0) return progress::done;
   const off_t left = std::max<off_t>(opened.st_size - static_cast<off_t>(step_bytes), 0);
   // The sync keeps a journalling file system from freeing many steps in the commit that a log waits for.
-  if (::ftruncate(file, left) == 0 && ::fdatasync(file) == 0) return progress::shrunk;
+  if (::ftruncate(file, left) == 0 && (is == content::unsynced || ::fdatasync(file) == 0)) return progress::shrunk;
 #endif
   return progress::done;
 }
@@ -94,7 +95,7 @@ LOCKSTEP_DECL auto space_reclaimer::advance(removed_file& file, std::unique_lock
   if (!is_durable && clock::now() - file.removed < wait_for_sync) return progress::must_wait;
   lock.unlock();
   const clock::time_point began = clock::now();
-  const progress made = is_durable ? shrink(file.opened.get()) : progress::done;
+  const progress made = is_durable ? shrink(file.opened.get(), file.is) : progress::done;
   if (made == progress::done) file.opened.reset();
   // Leaves the disk to the logs for half of the time, unless files are removed faster than that frees them.
   if (made == progress::shrunk && pending() < most_files / 8) std::this_thread::sleep_for(clock::now() - began);

@@ -242,7 +242,7 @@ void log_flusher<Env>::write_early(tail_chunk& full) {
 template <environment Env>
 awaitable<std::error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first) {
   std::error_code ec;
-  if (uses_journal()) ec = co_await options_.journal->release(directory_.path());
+  if (uses_journal()) ec = co_await options_.journal->seal(directory_.path());
   if (options_.sync == sync_policy::interval) ec = co_await sync_active();
   if (ec) co_return ec;
   while (full_segments_.size() >= max_full_segments && !failure_) {

@@ -39,8 +39,10 @@ auto basic_journal<Env>::open(Env& env, std::string root, journal_options option
 template <environment Env>
 awaitable<void> basic_journal<Env>::close_parts() {
   first_failure steps;
-  co_await steps.of(checkpoint_.join());
-  co_await steps.of(sync_all());
+  is_closing_ = true;
+  checkpoint_timer_.cancel();
+  co_await steps.of(checkpoints_.join());
+  (void)co_await sync_each(needing(log_->last().index));
   if (!failure() && log_->last() != log_->base()) co_await steps.of(log_->reset(log_->last()));
   co_await steps.of(log_->close());
   steps.rethrow();
@@ -61,19 +63,27 @@ awaitable<std::error_code> basic_journal<Env>::copy_or_sync(const std::string& p
                                                             std::span<const bytes_view> written) {
   if (failure()) co_return failure();
   const std::string_view name = relative(path);
-  auto known = segments_.find(detail::directory_of(name));
-  if (known == segments_.end()) {
-    known = segments_.emplace(detail::directory_of(name), std::make_shared<segment>()).first;
-    known->second->path = path;
-  }
-  const std::shared_ptr<segment> file = known->second;
+  auto known = logs_.find(detail::directory_of(name));
+  if (known == logs_.end()) known = logs_.emplace(detail::directory_of(name), served_log()).first;
+  std::vector<segment_ptr>& files = known->second.segments;
+  if (files.empty() || files.back()->is_sealed) files.emplace_back(std::make_shared<segment>())->path = path;
+  const segment_ptr file = files.back();
   (void)hold_open(*file);  // sync() tries again, and reports a failure
-  file->dirty = true;
-  const index_t copy = try_copy(name, offset, written);
+  file->end = offset;
+  for (const bytes_view part : written) file->end += part.size();
+  const std::uint64_t bytes = file->end - offset;
+  file->dirty_bytes += bytes;
+  const bool is_direct = bytes > options_.direct_bytes && 2 * bytes >= file->dirty_bytes;
+  const index_t copy = is_direct ? 0 : try_copy(name, offset, written);
   if (copy == 0) co_return co_await sync(file);
 
-  file->last_copy = copy;
-  if (copied_bytes_ >= options_.checkpoint_bytes && checkpoint_.idle()) checkpoint_.spawn(checkpoint());
+  known->second.last_copy = file->last_copy = copy;
+  if (file->first_needed == 0) file->first_needed = copy;
+  if (copied_bytes_ >= stretch_bytes()) {
+    copied_bytes_ = 0;
+    stretches_.push_back({copy, env_.now() + longest_copy});
+    wake_checkpoints();
+  }
   try {
     co_await log_->durable(copy);
   } catch (const std::system_error& error) {
@@ -82,7 +92,7 @@ awaitable<std::error_code> basic_journal<Env>::copy_or_sync(const std::string& p
   co_return std::error_code();
 }
 
-// Returns 0 if the write is too large, or the journal or its disk has no room.
+// Returns 0 if the journal or its disk has no room for the write.
 template <environment Env>
 index_t basic_journal<Env>::try_copy(std::string_view path, std::uint64_t offset, std::span<const bytes_view> written) {
   head_.clear();
@@ -91,12 +101,16 @@ index_t basic_journal<Env>::try_copy(std::string_view path, std::uint64_t offset
   parts_.insert(parts_.end(), written.begin(), written.end());
   std::size_t bytes = 0;
   for (const bytes_view part : parts_) bytes += part.size();
-  if (bytes > options_.direct_bytes || !log_->has_room_for(log_format::record_bytes(bytes))) return 0;
+  if (!log_->has_room_for(log_format::record_bytes(bytes))) return 0;
   try {
     const position added = log_->append(0, parts_, detail::journal_copy);
     copied_bytes_ += bytes;
     return added.index;
-  } catch (const std::system_error&) {
+  } catch (const std::system_error& error) {
+    if (is_disk_full(error.code())) {
+      for (stretch& each : stretches_) each.due = env_.now();
+      wake_checkpoints();
+    }
     return 0;
   }
 }
@@ -105,13 +119,13 @@ template <environment Env>
 awaitable<std::error_code> basic_journal<Env>::sync_and_void(const std::string& directory) {
   const std::string_view name = relative(directory);
   if (name.empty()) co_return std::make_error_code(std::errc::invalid_argument);
-  const auto known = segments_.find(name);
-  if (known == segments_.end()) co_return failure();
-  const std::shared_ptr<segment> file = known->second;
-  const std::error_code ec = co_await sync(file);
+  const auto known = logs_.find(name);
+  if (known == logs_.end()) co_return failure();
+  const index_t last_copy = known->second.last_copy;
+  const std::error_code ec = co_await sync_each(known->second.segments);
   if (ec) co_return ec;
   try {
-    if (file->last_copy != 0) {
+    if (last_copy != 0) {
       while (!log_->has_room_for(log_format::record_bytes(name.size()))) co_await log_->make_room();
       const position voided = log_->append(0, as_bytes(name), detail::journal_release);
       co_await log_->durable(voided.index);
@@ -119,8 +133,52 @@ awaitable<std::error_code> basic_journal<Env>::sync_and_void(const std::string& 
   } catch (const std::system_error& error) {
     co_return failure() ? failure() : error.code();
   }
-  segments_.erase(std::string(name));
+  logs_.erase(std::string(name));
+  wake_checkpoints();
   co_return std::error_code();
+}
+
+// --- sealed segments
+
+// The copies of a sealed segment need no release: its bytes never change, and its name returns only after one.
+template <environment Env>
+awaitable<std::error_code> basic_journal<Env>::keep_or_sync(const std::string& directory) {
+  const auto known = logs_.find(relative(directory));
+  if (known == logs_.end() || known->second.segments.empty()) co_return failure();
+  std::vector<segment_ptr>& files = known->second.segments;
+  const segment_ptr full = files.back();
+  full->is_sealed = true;
+  std::erase_if(files, [](const segment_ptr& each) { return each->first_needed == 0; });
+  std::vector<segment_ptr> due;
+  // One that is mostly on the disk is worth more as a recycled file.
+  if (!full->opened || 4 * full->dirty_bytes < full->end - log_format::segment_header_bytes) due.push_back(full);
+  if (files.size() > most_sealed) due.push_back(files.front());
+  co_return co_await sync_each(std::move(due));
+}
+
+template <environment Env>
+auto basic_journal<Env>::find(const std::string& path) const -> segment_ptr {
+  const auto known = logs_.find(detail::directory_of(relative(path)));
+  if (known == logs_.end()) return nullptr;
+  for (const segment_ptr& each : known->second.segments) {
+    if (each->path == path) return each;
+  }
+  return nullptr;
+}
+
+template <environment Env>
+awaitable<bool> basic_journal<Env>::is_unsynced(const std::string& path) {
+  const segment_ptr file = find(path);
+  co_return file != nullptr && file->first_needed != 0;
+}
+
+template <environment Env>
+awaitable<void> basic_journal<Env>::drop(const std::string& path) {
+  const segment_ptr file = find(path);
+  if (!file) co_return;
+  file->dirty_bytes = 0;  // a checkpoint may have chosen it already
+  std::erase(logs_.find(detail::directory_of(relative(path)))->second.segments, file);
+  wake_checkpoints();
 }
 
 // --- syncing the segments
@@ -135,38 +193,70 @@ std::error_code basic_journal<Env>::hold_open(segment& file) {
 
 // F1: only one of two concurrent syncs might report a lost write, so a file has one sync at a time.
 template <environment Env>
-awaitable<std::error_code> basic_journal<Env>::sync(std::shared_ptr<segment> file) {
+awaitable<std::error_code> basic_journal<Env>::sync(segment_ptr file) {
   while (file->syncing) (void)co_await sync_ended_.wait_uncancellable();
-  if (failure() || !std::exchange(file->dirty, false)) co_return failure();
+  if (failure() || std::exchange(file->dirty_bytes, 0) == 0) co_return failure();
+  const index_t covered = log_->last().index;
   std::error_code ec = hold_open(*file);
-  if (ec == std::errc::no_such_file_or_directory) co_return std::error_code();  // its log reports the loss
   file->syncing = true;
   if (!ec) ec = co_await file->opened->datasync(options_.log.sync_where);
   file->syncing = false;
+  if (ec == std::errc::no_such_file_or_directory && !file->opened) ec.clear();  // its log reports the loss
   if (ec && !failure_) failure_ = ec;
+  if (!ec) file->first_needed = file->last_copy > covered ? covered + 1 : 0;
+  if (file->is_sealed && file->first_needed == 0) file->opened.reset();
   sync_ended_.notify_all();
   co_return failure();
 }
 
 template <environment Env>
-awaitable<void> basic_journal<Env>::sync_all() {
-  std::vector<std::shared_ptr<segment>> files;
-  files.reserve(segments_.size());
-  for (const auto& each : segments_) files.push_back(each.second);
-  for (const std::shared_ptr<segment>& each : files) (void)co_await sync(each);
+awaitable<std::error_code> basic_journal<Env>::sync_each(std::vector<segment_ptr> files) {
+  for (const segment_ptr& each : files) (void)co_await sync(each);
+  co_return failure();
 }
 
+// --- checkpoints
+
+// Returns the segments that need one of the copies up to `last_copy`.
+template <environment Env>
+auto basic_journal<Env>::needing(index_t last_copy) const -> std::vector<segment_ptr> {
+  std::vector<segment_ptr> found;
+  for (const auto& [directory, served] : logs_) {
+    for (const segment_ptr& each : served.segments) {
+      if (each->first_needed != 0 && each->first_needed <= last_copy) found.push_back(each);
+    }
+  }
+  return found;
+}
+
+template <environment Env>
+void basic_journal<Env>::wake_checkpoints() {
+  checkpoint_timer_.cancel();
+  if (!stretches_.empty() && !is_closing_ && checkpoints_.idle()) checkpoints_.spawn(run_checkpoints());
+}
+
+// Waits as long as it may, because the logs may remove the segments that it would have to sync.
 // Compaction removes a prefix, so a release stays in the journal for as long as the copies that it voids.
 template <environment Env>
-awaitable<void> basic_journal<Env>::checkpoint() {
-  copied_bytes_ = 0;
-  const index_t covered = log_->last().index;
-  co_await sync_all();
-  if (failure()) co_return;
-  try {
-    (void)co_await log_->compact_prefix(covered + 1);
-  } catch (const std::system_error& error) {
-    failure_ = error.code();
+awaitable<void> basic_journal<Env>::run_checkpoints() {
+  while (!stretches_.empty() && !is_closing_ && !failure()) {
+    const stretch oldest = stretches_.front();
+    std::vector<segment_ptr> files = needing(oldest.last);
+    const bool has_room = stretches_.size() * stretch_bytes() < options_.checkpoint_bytes;
+    if (!files.empty() && has_room && env_.now() < oldest.due) {
+      files.clear();  // each keeps its file's space
+      checkpoint_timer_.expires_at(oldest.due);
+      (void)co_await checkpoint_timer_.wait();
+      continue;
+    }
+    const std::error_code ec = co_await sync_each(std::move(files));
+    if (ec) co_return;
+    stretches_.pop_front();
+    try {
+      (void)co_await log_->compact_prefix(oldest.last + 1);
+    } catch (const std::system_error& error) {
+      failure_ = error.code();
+    }
   }
 }
 

@@ -62,6 +62,8 @@ class locked_directory {
     return publish_file(env_, temporary_path(name), path(name), options_.sync_where);
   }
   awaitable<std::error_code> remove_and_sync(std::string name);
+  /// The same for a file whose content need not reach the disk.
+  awaitable<std::error_code> discard_and_sync(std::string name);
   /// Removes all segments and all temporary and recycled files. Does not sync.
   std::error_code remove_segments();
 
@@ -158,6 +160,18 @@ awaitable<std::error_code> locked_directory<Env>::remove_and_sync(std::string na
   env_.remove(path(name), ec);
   if (ec) co_return ec;
   co_return co_await sync();
+}
+
+template <environment Env>
+awaitable<std::error_code> locked_directory<Env>::discard_and_sync(std::string name) {
+  if constexpr (requires(std::error_code & ec) { env_.discard(name, ec); }) {
+    std::error_code ec;
+    env_.discard(path(name), ec);
+    if (!ec) ec = co_await sync();
+    co_return ec;
+  } else {
+    co_return co_await remove_and_sync(std::move(name));
+  }
 }
 
 template <environment Env>

@@ -345,11 +345,21 @@ awaitable<std::error_code> segment_set<Env>::rewrite(segment_header header, byte
 
 template <environment Env>
 awaitable<std::error_code> segment_set<Env>::remove_oldest() {
+  const std::string path = path_of(front().header);
+  bool is_unsynced = false;
+  if (options_.journal) is_unsynced = co_await options_.journal->covers(path);
   const segment oldest = std::move(segments_.front());
   segments_.pop_front();  // first, so that a reader gets errc::compacted instead of a missing file
-  // A file that is still mapped must not be overwritten.
-  if (directory_.can_recycle() && oldest.mapped.expired()) return directory_.recycle(oldest.header.first_index());
-  return directory_.remove_and_sync(name_of(oldest.header));
+  std::error_code ec;
+  if (is_unsynced) {  // recycling would write its dead records to the disk
+    ec = co_await directory_.discard_and_sync(name_of(oldest.header));
+    if (!ec) co_await options_.journal->forget(path);
+  } else if (directory_.can_recycle() && oldest.mapped.expired()) {  // a mapped file must not be overwritten
+    ec = co_await directory_.recycle(oldest.header.first_index());
+  } else {
+    ec = co_await directory_.remove_and_sync(name_of(oldest.header));
+  }
+  co_return ec;
 }
 
 template <environment Env>

@@ -1,4 +1,4 @@
-// The mutants of batched commands and reads.
+// The mutants of shared work: batched commands and reads, and the journal.
 // Each entry is X(id, name, block, bug); see mutant_info in lockstep/mutant.hpp.
 #pragma once
 
@@ -13,5 +13,11 @@
   X(shift_answers, "batch-shift-answers", "batch", \
     "The answer for a caller that has left goes to the next caller of its batch.") \
   X(read_batch_without_barrier, "batch-read-without-barrier", "batch", \
-    "A member serves a batch of reads from its applied state, however far that lags.")
+    "A member serves a batch of reads from its applied state, however far that lags.") \
+  X(checkpoint_skips_sealed, "host-checkpoint-skips-sealed", "host", \
+    "A checkpoint drops the copies of full segments without syncing those.") \
+  X(release_skips_sealed, "host-release-skips-sealed", "host", \
+    "The journal voids the copies of a log after syncing only its last segment.") \
+  X(release_keeps_copies, "host-release-keeps-copies", "host", \
+    "The journal's copies stay valid when their log is truncated or reset.")
 // clang-format on
