@@ -57,11 +57,7 @@ struct node_connection {
       : env(on), rpc(on, connection_to(command)), puts(on, put_method, duration::max()) {}
 
   awaitable<raft::call_effect> put_many(bytes_view arguments, byte_buffer& answers, duration limit) {
-    const std::shared_ptr<rpc_peer> peer = rpc.open_connection();
-    if (!peer) co_return raft::call_effect::not_applied;
-    const rpc_status ended = co_await peer->call(put_many_method, arguments, answers, limit);
-    if (!ended.ok()) answers.clear();
-    co_return raft::effect_of_batch(ended);
+    return raft::call_batch(rpc.open_connection(), put_many_method, arguments, answers, limit);
   }
 
   real::env& env;

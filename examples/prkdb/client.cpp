@@ -50,12 +50,11 @@ struct client::shared_writes {
   awaitable<raft::call_effect> send(bytes_view arguments, byte_buffer& answers, duration limit) {
     const connection to = over.lock();
     const auto peer = to ? to->open_connection() : nullptr;
-    if (!peer) co_return raft::call_effect::not_applied;
     const byte_buffer request = request_of(token, as_text(arguments));
     byte_buffer result;
-    const rpc_status ended =
-        co_await peer->call(static_cast<std::uint32_t>(method::write_many), request.view(), result, limit);
-    if (!ended.ok()) co_return raft::effect_of_batch(ended);
+    const raft::call_effect effect =
+        co_await raft::call_batch(peer, static_cast<std::uint32_t>(method::write_many), request.view(), result, limit);
+    if (effect != raft::call_effect::applied) co_return effect;
     field_reader from(result.view());
     const partition theirs{from.number<std::uint32_t>(), from.number<std::uint32_t>()};
     if (theirs.index >= theirs.count) co_return raft::call_effect::unknown;

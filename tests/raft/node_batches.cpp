@@ -67,6 +67,51 @@ awaitable<void> expect_own_answers(const ask& how, std::vector<std::size_t> size
   }
 }
 
+// A server 30 ms away, which gets a request every 100 microseconds.
+struct distant_server {
+  awaitable<call_effect> call() {
+    ++calls;
+    co_await sleep_for(*env, 30ms);
+    co_return call_effect::unknown;
+  }
+  awaitable<void> ask(request_batches<sim::env>& batches) {
+    const time_point began = env->now();
+    group_answer answer;
+    request_batches<sim::env>::seat seat(batches, time_point::max(), answer);
+    seat.enter(as_bytes("request"));
+    while (seat.must_wait()) co_await seat.wait();
+    if (!seat.is_doubtful()) (void)co_await call();
+    longest = std::max(longest, env->now() - began);
+  }
+  awaitable<void> run(sim::env& on) {
+    env = &on;
+    request_batches<sim::env> batches(on, propose_method);
+    batches.send_by([this](bytes_view, byte_buffer&, duration) { return call(); }, batch_target::maybe_remote);
+    task_group all(on.get_executor());
+    for (int count = 0; count < 200; ++count) {
+      all.spawn(ask(batches));
+      co_await sleep_for(on, 100us);
+    }
+    co_await all.join();
+    batches.close();
+    co_await batches.join();
+  }
+
+  sim::env* env = nullptr;
+  std::size_t calls = 0;
+  duration longest{};
+};
+
+TEST(raft_batches_at_a_steady_rate, share_calls_and_wait_a_millisecond_at_most) {
+  distant_server server;
+  sim::world world(1);
+  world.add_node("client").start([&](sim::env& on) { return server.run(on); });
+  world.run_for(1s);
+  EXPECT_GE(server.calls, 20U);
+  EXPECT_LE(server.calls, 25U);
+  EXPECT_EQ(server.longest, 31ms);
+}
+
 class raft_batches : public testing::Test {
  protected:
   awaitable<void> be_member(sim::env& on, node_id id) {

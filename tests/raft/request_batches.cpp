@@ -64,6 +64,12 @@ struct raft_request_batches : testing::Test {
   void begin(std::string_view letters, duration limit = duration::max()) {
     for (const char each : letters) calls.push_back(lockstep::test::start(io, ask(std::string(1, each), limit)));
   }
+  void send_one_by_one(std::size_t count) {
+    while (sent.size() < count) {
+      begin("a");
+      ASSERT_TRUE(lockstep::test::run_until(io, [&] { return sent.size() == calls.size(); }));
+    }
+  }
   std::vector<std::string> finish() {
     for (poll(io); !may_return.empty(); poll(io)) may_return.notify_all();
     std::vector<std::string> results;
@@ -138,21 +144,19 @@ TEST_F(raft_request_batches, the_requests_of_a_refused_batch_go_alone_in_their_o
 }
 
 TEST_F(raft_request_batches, requests_gather_while_too_many_calls_are_under_way) {
-  for (int count = 0; count < 103; ++count) {
-    begin(count < 100 ? "a" : "b");
-    poll(io);
+  send_one_by_one(100);
+  for (int count = 0; count < 3; ++count) {
+    begin("b");
+    lockstep::test::run_for(io, 2ms);  // longer than a batch is held among fewer calls
   }
   EXPECT_EQ(sent.size(), 100U);
   may_return.notify_one();
-  poll(io);
+  ASSERT_TRUE(lockstep::test::run_until(io, [&] { return sent.size() > 100; }));
   EXPECT_EQ(sent.back(), "[bbb]");
 }
 
 TEST_F(raft_request_batches, a_request_that_is_cancelled_while_it_gathers_is_never_sent) {
-  for (int count = 0; count < 100; ++count) {
-    begin("a");
-    poll(io);
-  }
+  send_one_by_one(100);
   begin("bcd");
   poll(io);
   calls[101].cancel();

@@ -1,4 +1,4 @@
-// [building material] request_batches: gathers the requests of one turn of the event loop, so that they share one call
+// [building material] request_batches: gathers requests that overlap, so that they share one call
 // (raft/batch_format.hpp). Each caller waits once, in its own frame.
 //
 //   typename request_batches<Env>::seat seat(batches, deadline, answer);
@@ -124,8 +124,12 @@ class request_batches {
  private:
   static constexpr std::size_t most_requests = usual_batch_requests;
   static constexpr std::size_t most_bytes = std::size_t{64} << 10;
-  // A server runs rpc_options::max_requests calls of a connection, commands and reads together. Beyond this number a
-  // batch is sent only when it is full, or when a call ends.
+  // Requests that come one by one would each cost a call. So from this number of calls on, a batch gathers until it is
+  // full, until fewer calls remain, or for longest_hold. That limit keeps a distant server from delaying it.
+  static constexpr std::size_t few_calls = 4;
+  static constexpr duration longest_hold = std::chrono::milliseconds(1);
+  // A server runs rpc_options::max_requests calls of a connection, commands and reads together. From this number on, a
+  // batch gathers beyond longest_hold.
   static constexpr std::size_t most_calls = 100;
   // The server may run a release without batches, or the group may be electing a leader.
   static constexpr duration pause_after_failure = std::chrono::milliseconds(250);
@@ -178,7 +182,7 @@ class request_batches {
   }
   void end_call();
   [[nodiscard]] bool has_room_for_call() const noexcept {
-    return calls_ < most_calls || target_ == batch_target::this_node;
+    return calls_ < (is_overdue_ ? most_calls : few_calls) || target_ == batch_target::this_node;
   }
   void open();
   void start(batch& which);
@@ -199,6 +203,8 @@ class request_batches {
   std::vector<batch*> unsent_;  // held or started, the oldest first
   std::size_t waking_ = 0;      // callers of a dissolved batch that have not resumed yet
   std::size_t calls_ = 0;       // batches that are started or sent, and requests that go alone
+  time_point held_until_{};     // of open_
+  bool is_overdue_ = false;     // that time has passed
   std::optional<time_point> paused_until_;
   lockstep::detail::alarm<Env> deadlines_;
   gate senders_;
@@ -224,6 +230,16 @@ awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, bytes_view argumen
     answers.append(*item);
   }
   co_return effect_of_batch(items.status());
+}
+
+/// The same for a program's own `method`, which answers in one piece.
+template <class Peer>
+awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, std::uint32_t method, bytes_view arguments,
+                                  byte_buffer& answers, duration limit) {
+  if (!over) co_return call_effect::not_applied;
+  const rpc_status ended = co_await over->call(method, arguments, answers, limit);
+  if (!ended.ok()) answers.clear();
+  co_return effect_of_batch(ended);
 }
 
 // --- gathering
@@ -264,7 +280,10 @@ void request_batches<Env>::open() {
   open_->now = stage::held;
   field_writer(open_->arguments).number(method_);
   unsent_.push_back(open_);
-  if (has_room_for_call()) start(*open_);
+  is_overdue_ = false;
+  if (has_room_for_call()) return start(*open_);
+  held_until_ = env_.now() + longest_hold;
+  deadlines_.at(held_until_);
 }
 
 // The sender runs after the handlers that are ready now. Until then the batch may take more requests.
@@ -297,6 +316,11 @@ void request_batches<Env>::leave(seat& which) {
 template <environment Env>
 time_point request_batches<Env>::expire(time_point now) {
   time_point next = lockstep::detail::never;
+  if (open_ && open_->now == stage::held) {
+    is_overdue_ = held_until_ <= now;
+    if (!is_overdue_) next = held_until_;
+    if (has_room_for_call()) start(*open_);
+  }
   for (batch& each : all_) {
     for (seat* const waiting : each.taken()) {
       if (!waiting) continue;
