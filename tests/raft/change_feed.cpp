@@ -89,6 +89,25 @@ TEST_F(raft_change_feed, a_slow_reader_gets_a_gap_and_others_miss_nothing) {
   EXPECT_THAT(read_all(elsewhere), ElementsAre("11: a")) << "nothing of its topic was dropped";
 }
 
+TEST_F(raft_change_feed, keeps_records_of_any_size_whole_while_it_drops_older_ones) {
+  feed.keep(300'000);
+  reader behind(feed, "x", 0);
+  std::vector<std::string> expected;
+  for (std::size_t round = 1; round <= 600; ++round) {
+    std::vector<std::string> bodies;
+    std::string text = std::to_string(round) + ":";
+    for (std::size_t count = 1 + round % 4; count != 0; --count) {
+      text += " " + bodies.emplace_back(round * count * 7919 % (round % 7 == 0 ? 40'000 : 900), 'a' + round % 26);
+    }
+    apply("x", bodies);
+    expected.push_back(text);
+    if (round % 5 == 0) {
+      ASSERT_TRUE(read_all(behind) == std::exchange(expected, {})) << round;
+    }
+  }
+  EXPECT_GT(feed.complete_after(), 400U);
+}
+
 TEST_F(raft_change_feed, changes_too_large_for_a_frame_become_a_gap) {
   reader waiting(feed, "x", 0);
   EXPECT_THAT(read_all(waiting), IsEmpty());

@@ -19,6 +19,7 @@
 #pragma once
 
 #include "lockstep/base/detail/block_cache.hpp"
+#include "lockstep/base/fields.hpp"
 #include "lockstep/base/ids.hpp"
 
 #include <algorithm>
@@ -81,21 +82,30 @@ class change_feed {
   friend change_reader;
   using readers = std::multimap<std::string, change_reader*, std::less<>>;  // by topic
 
+  // A change costs one copy and no allocation. Only a reader turns it into strings.
   struct kept_batch {
-    std::shared_ptr<change_batch> what;
-    std::size_t bytes = 0;
+    index_t index;
+    bytes_view changes;  // in one of blocks_: | topic (text) | body (text) | for each
+    std::size_t bytes;   // as counted
   };
+  struct block {
+    byte_buffer bytes;  // never reallocated
+    index_t last = 0;   // its last batch
+  };
+  static constexpr std::size_t block_bytes = std::size_t{64} << 10;
 
+  void begin_block(std::size_t more);
   void drop_oldest();
-  // Reuses the memory of `text`, unless much of it would stay unused: only sizes count towards most_bytes_.
-  static void overwrite(std::string& text, std::string_view with);
-  void wake_for(const change_batch& next);
+  void drop_all();
+  [[nodiscard]] std::shared_ptr<const change_batch> decoded(const kept_batch& kept);
+  void wake_for(bytes_view changes);
   void wake(std::string_view topic, index_t before);
 
-  // The batch of the record that is being applied. It may be a dropped one: only its first published_ changes count.
-  std::shared_ptr<change_batch> pending_;
-  std::size_t published_ = 0;
-  std::size_t pending_bytes_ = 0;
+  std::deque<block> blocks_;
+  byte_buffer spare_;
+  std::size_t pending_size_ = 0;   // the end of the last block has the changes of the record that is being applied
+  std::size_t pending_bytes_ = 0;  // the same, as counted
+  std::shared_ptr<const change_batch> last_decoded_;                             // readers at one place share it
   std::deque<kept_batch, lockstep::detail::cached_allocator<kept_batch>> kept_;  // sorted by index
   std::size_t bytes_ = 0;                                                        // the size of kept_
   std::size_t most_bytes_ = default_kept_bytes;
@@ -130,7 +140,7 @@ class change_reader {
 
  private:
   friend change_feed;
-  [[nodiscard]] bool wants_some(const change_batch& of) const;
+  [[nodiscard]] bool wants_some(bytes_view changes) const;
 
   change_feed& of_;
   const std::function<void()> on_readable_;

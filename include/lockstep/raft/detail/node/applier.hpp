@@ -87,6 +87,7 @@ class node_applier {
   class hashing_sink;
 
   void apply_batch();
+  void unread(const record& next, const record_batch& in) noexcept;
   void apply(const record& next, std::optional<std::uint64_t> time_ns);
   [[noreturn]] static void fail_at(index_t index);
 

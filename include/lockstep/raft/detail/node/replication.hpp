@@ -362,7 +362,7 @@ void node_applier<Env>::apply_batch() {
   const index_t verify_up_to = node_.options().witness ? 0 : node_.storage().last_at_open();
   lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
   for (const record each : batch) {
-    if (each.index > limit_) return seek(each.index);
+    if (each.index > limit_) return unread(each, batch);
     verifier.verify(each, node_.log().directory());
     const bool is_command = each.kind == data_record && !node_.options().witness;
     const std::optional<std::uint64_t> time_ns = is_command ? timestamp_of(each.payload) : std::nullopt;
@@ -373,6 +373,15 @@ void node_applier<Env>::apply_batch() {
     }
     apply(each, time_ns);
   }
+}
+
+// Moves place_ back to `next`. Unlike seek(), it spares the log a search from the start of its chunk.
+template <environment Env>
+void node_applier<Env>::unread(const record& next, const record_batch& in) noexcept {
+  const std::byte* const begin = next.payload.data() - log_format::record_header_bytes;
+  place_.offset -= static_cast<std::size_t>(in.bytes().data() + in.bytes().size() - begin);
+  place_.next = next.index;
+  place_.chain = applied_.chain;
 }
 
 template <environment Env>
