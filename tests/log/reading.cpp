@@ -48,6 +48,24 @@ TEST(append_log_read, takes_as_many_records_as_fit_and_at_least_one) {
   process.close();
 }
 
+TEST(append_log_read, keeps_recent_records_in_memory_only_while_it_has_readers) {
+  faulty_disk disk;
+  log_process process(disk);
+  const auto is_in_memory = [&](index_t index) {
+    log_process::log_type::read_place place;
+    place.next = index;
+    EXPECT_EQ(payloads(process.log->read(place, 1)), numbered(index, index));
+    return place.reader == nullptr;
+  };
+  process.opened().write_up_to(10);
+  EXPECT_TRUE(is_in_memory(3));
+  process.write_up_to(40);
+  EXPECT_FALSE(is_in_memory(33));
+  process.write_up_to(50);
+  EXPECT_TRUE(is_in_memory(43));
+  process.close();
+}
+
 TEST(append_log_read, starts_anywhere_in_memory_and_on_disk) {
   faulty_disk disk;
   log_process process(disk);

@@ -246,7 +246,12 @@ class basic_append_log {
 
   template <std::size_t Parts>
   position append_parts(epoch_t epoch, std::span<const bytes_view, Parts> payload, record_kind kind);
-  detail::tail_chunk& room_for(std::size_t bytes);
+  // Returns the chunk to encode a record of `bytes` into.
+  detail::tail_chunk& room_for(std::size_t bytes) {
+    detail::tail_chunk* const checked = staging_.checked_room(bytes);
+    return checked ? *checked : check_and_reserve(bytes);
+  }
+  detail::tail_chunk& check_and_reserve(std::size_t bytes);
   detail::tail_chunk& room_in_next_segment(std::size_t bytes);
   [[nodiscard]] bool is_worth_taking(std::size_t buffer_bytes, std::size_t record_bytes) const noexcept {
     return 2 * record_bytes >= buffer_bytes && staging_.tail().can_reuse(buffer_bytes);
@@ -306,9 +311,8 @@ position basic_append_log<Env>::append_parts(epoch_t epoch, std::span<const byte
   return added;
 }
 
-// Reserves disk space for a record of `bytes`, and returns the chunk to encode it into.
 template <environment Env>
-[[gnu::always_inline]] inline detail::tail_chunk& basic_append_log<Env>::room_for(std::size_t bytes) {
+detail::tail_chunk& basic_append_log<Env>::check_and_reserve(std::size_t bytes) {
   if (!flusher_.is_running()) flusher_.throw_unless_running();
   if (!rewinding_.empty() || !has_room_for(bytes)) reject_append(errc::overloaded);
 
@@ -316,10 +320,16 @@ template <environment Env>
   if (end > options_.segment_bytes && staging_.next_offset() > log_format::segment_header_bytes) {
     return room_in_next_segment(bytes);
   }
-  if (auto& file = segments_.newest_file(); end > file.reserved) {
+  auto& file = segments_.newest_file();
+  if (end > file.reserved) {
     if (const std::error_code ec = segments_.reserve(file, end)) reject_append(ec);
   }
-  if (detail::tail_chunk* const chunk = staging_.chunk_with_room(bytes)) return *chunk;
+  if (detail::tail_chunk* const chunk = staging_.chunk_with_room(bytes)) {
+    const std::uint64_t unsynced = std::min(staging_.unsynced_bytes(), options_.max_unsynced_bytes);
+    const std::uint64_t allowed = std::min<std::uint64_t>(options_.max_unsynced_bytes - unsynced, chunk->capacity);
+    staging_.open_room(*chunk, std::min({staging_.next_offset() + allowed, options_.segment_bytes, file.reserved}));
+    return *chunk;
+  }
   if (detail::tail_chunk* const full = staging_.seal_chunk()) flusher_.write_early(*full);
   return staging_.add_chunk(bytes);
 }

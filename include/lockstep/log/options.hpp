@@ -37,8 +37,9 @@ struct log_options {
   /// fail with errc::overloaded.
   std::uint64_t max_unsynced_bytes = 16 << 20;
   std::size_t max_payload_bytes = 8 << 20;
-  std::size_t chunk_bytes = 256 << 10;   ///< a staging buffer's size; one write can cover many
-  std::size_t hot_tail_bytes = 4 << 20;  ///< the newest records kept in memory for readers
+  std::size_t chunk_bytes = 256 << 10;  ///< a staging buffer's size; one write can cover many
+  /// The newest records kept in memory for readers. After twice as many without a read, none are kept until the next.
+  std::size_t hot_tail_bytes = 4 << 20;
   /// For thousands of logs in one process: staging buffers begin small, and are freed after an idle check_interval.
   bool shrinks_when_idle = false;
   std::uint64_t reserve_bytes = 4 << 20;  ///< disk space is reserved in steps of this

@@ -64,8 +64,8 @@ class log_flusher {
   [[nodiscard]] bool is_closed() const noexcept { return files_.is_closed(); }
 
   void notify_staged() {
-    has_work_.notify_one();
-    waiters_.more_staged.notify_all();
+    if (!has_work_.empty()) has_work_.notify_one();  // the test spares an append the making of an error_code
+    if (!waiters_.more_staged.empty()) waiters_.more_staged.notify_all();
   }
   /// Writes a full chunk at once, while it is in the processor's cache, if the policy acknowledges without a sync.
   /// @throws system_error: log_failed.
@@ -414,6 +414,7 @@ void log_flusher<Env>::start() {
 
 template <environment Env>
 void log_flusher<Env>::notify_stopped() {
+  staging_.close_room();
   has_work_.notify_all();
   waiters_.stopped.notify_all();
   sync_timer_.cancel();

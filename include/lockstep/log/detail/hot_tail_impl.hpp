@@ -50,7 +50,7 @@ LOCKSTEP_DECL const hot_tail::chunk_ptr* hot_tail::find(index_t index) const noe
 
 LOCKSTEP_DECL hot_tail::chunk_ptr hot_tail::take(std::size_t bytes) {
   if (bytes <= chunk_bytes_) {
-    for (std::size_t i = 0; i < spare_.size(); ++i) {
+    for (std::size_t i = spare_.size(); i-- != 0;) {  // the last one was used last
       if (spare_[i].use_count() != 1) continue;
       chunk_ptr found = std::move(spare_[i]);
       spare_[i] = std::move(spare_.back());
@@ -61,7 +61,6 @@ LOCKSTEP_DECL hot_tail::chunk_ptr hot_tail::take(std::size_t bytes) {
   auto made = std::make_shared<tail_chunk>();
   const std::size_t grown = chunks_.empty() ? 1024 : 4 * chunks_.back()->capacity;
   const std::size_t size = std::max(bytes, begins_small_ ? std::min(grown, chunk_bytes_) : chunk_bytes_);
-  made->memory.reserve(size);
   made->memory.resize(size);
   return made;
 }

@@ -12,6 +12,7 @@ record_batch basic_append_log<Env>::read(read_place& place, std::size_t max_byte
   if (flusher_.is_closed()) flusher_.throw_unless_running();
   if (place.next > last().index + 1) throw_error(errc::out_of_range, "reading beyond the end of");
   if (place.next <= base().index) throw_error(errc::compacted, "reading before the start of");
+  staging_.note_read();
   if (place.next > last_visible(seen).index) return {};
   if (const auto* const chunk = staging_.tail().find(place.next)) return read_chunk(place, *chunk, max_bytes, seen);
   return read_segment(place, max_bytes, seen);

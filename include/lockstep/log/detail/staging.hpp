@@ -38,7 +38,22 @@ class log_staging {
   // --- appending
 
   /// Returns the newest chunk if `bytes` more fit into it, otherwise null.
-  [[nodiscard]] tail_chunk* chunk_with_room(std::size_t bytes) noexcept;
+  [[nodiscard]] tail_chunk* chunk_with_room(std::size_t bytes) noexcept {
+    tail_chunk* const newest = tail_.back();
+    return newest && newest->capacity - newest->used >= bytes ? newest : nullptr;
+  }
+
+  /// The log checks its limits once for many appends: records up to the file offset `end` may go into `newest`, as far
+  /// as they fit. Whatever must stop appends calls close_room().
+  void open_room(tail_chunk& newest, std::uint64_t end) noexcept {
+    room_ = &newest;
+    room_end_ = std::min(end, newest.offset + newest.capacity);
+  }
+  void close_room() noexcept { room_end_ = 0; }
+  /// Returns null if the limits must be checked for `bytes` more.
+  [[nodiscard]] tail_chunk* checked_room(std::size_t bytes) const noexcept {
+    return next_offset_ + bytes <= room_end_ ? room_ : nullptr;
+  }
 
   /// Records where the newest chunk ends, before another is added. Returns it, or null if there is none.
   tail_chunk* seal_chunk() noexcept;
@@ -49,7 +64,15 @@ class log_staging {
   tail_chunk& begin_segment(std::size_t bytes);
 
   /// Accounts for a record that the caller has encoded at the end of `chunk`.
-  void add_record(tail_chunk& chunk, std::size_t bytes, const position& added) noexcept;
+  void add_record(tail_chunk& chunk, std::size_t bytes, const position& added) noexcept {
+    // Field by field: g++ 12 would load two at once that were just stored separately, which stalls the processor.
+    last_.epoch = added.epoch;
+    last_.index = added.index;
+    last_.chain = added.chain;
+    chunk.used += bytes;
+    next_offset_ += bytes;
+    unsynced_bytes_ += bytes;
+  }
 
   // --- flushing
 
@@ -68,11 +91,15 @@ class log_staging {
   /// Marks all written records as acknowledged, and drops the oldest chunks.
   void mark_acked();
 
+  /// A log that nobody reads keeps no chunks, so that it reuses those that are still in the processor's cache.
+  void note_read() noexcept { unread_bytes_ = 0; }
+
   /// Lowers unsynced_bytes().
   void release(std::uint64_t bytes) noexcept { unsynced_bytes_ -= bytes; }
 
   /// Drops all chunks, if their records are acknowledged. Readers then use the files.
   void free_memory() {
+    close_room();
     if (acked_ == last_) tail_.free_memory();
   }
 
@@ -92,7 +119,10 @@ class log_staging {
   const std::size_t kept_bytes_;
   std::uint64_t next_offset_ = 0;
   std::uint64_t unsynced_bytes_ = 0;
-  write_group spare_group_;  // the next group reuses its vectors
+  tail_chunk* room_ = nullptr;  // valid while room_end_ is not 0
+  std::uint64_t room_end_ = 0;
+  std::uint64_t unread_bytes_ = 0;  // acknowledged since the last read
+  write_group spare_group_;         // the next group reuses its vectors
 };
 
 }  // namespace lockstep::detail

@@ -6,12 +6,8 @@
 
 namespace lockstep::detail {
 
-LOCKSTEP_DECL tail_chunk* log_staging::chunk_with_room(std::size_t bytes) noexcept {
-  tail_chunk* const newest = tail_.back();
-  return newest && newest->capacity - newest->used >= bytes ? newest : nullptr;
-}
-
 LOCKSTEP_DECL tail_chunk* log_staging::seal_chunk() noexcept {
+  close_room();
   tail_chunk* const newest = tail_.back();
   if (newest) newest->last = last_;
   return newest;
@@ -23,16 +19,6 @@ LOCKSTEP_DECL tail_chunk& log_staging::begin_segment(std::size_t bytes) {
   tail_chunk& first = add_chunk(bytes);
   first.opens_segment = true;
   return first;
-}
-
-LOCKSTEP_DECL void log_staging::add_record(tail_chunk& chunk, std::size_t bytes, const position& added) noexcept {
-  // Field by field: g++ 12 would load two at once that were just stored separately, which stalls the processor.
-  last_.epoch = added.epoch;
-  last_.index = added.index;
-  last_.chain = added.chain;
-  chunk.used += bytes;
-  next_offset_ += bytes;
-  unsynced_bytes_ += bytes;
 }
 
 LOCKSTEP_DECL const hot_tail::chunk_ptr& log_staging::first_unwritten() const noexcept {
@@ -73,13 +59,15 @@ LOCKSTEP_DECL void log_staging::mark_written(tail_chunk& sealed) noexcept {
 
 LOCKSTEP_DECL void log_staging::mark_acked() {
   acked_ = written_;
-  for (const auto& chunk : tail_.chunks()) chunk->acked = chunk->written;
-  tail_.trim(kept_bytes_);
+  for (const auto& chunk : tail_.chunks())
+    unread_bytes_ += chunk->written - std::exchange(chunk->acked, chunk->written);
+  tail_.trim(unread_bytes_ / 2 > kept_bytes_ ? 0 : kept_bytes_);
 }
 
 LOCKSTEP_DECL void log_staging::rewind_to(const position& kept) {
   last_ = written_ = acked_ = kept;
   unsynced_bytes_ = 0;
+  close_room();
   tail_.clear();
 }
 

@@ -16,6 +16,7 @@ awaitable<void> basic_append_log<Env>::truncate_suffix(index_t keep) {
 template <environment Env>
 awaitable<std::error_code> basic_append_log<Env>::remove_after(index_t keep) {
   const gate::holder rejecting_appends(rewinding_);
+  staging_.close_room();
   // After this sync no durable() waits for a record that is removed, and the watermark may name any record.
   std::error_code ec = co_await flusher_.flush_and_sync();
   if (ec || keep >= last().index) co_return ec;
@@ -112,6 +113,7 @@ awaitable<void> basic_append_log<Env>::reset(position start) {
 template <environment Env>
 awaitable<std::error_code> basic_append_log<Env>::remove_all(position start) {
   const gate::holder rejecting_appends(rewinding_);
+  staging_.close_room();
   std::error_code ec = co_await flusher_.flush_and_sync();
   if (ec) co_return ec;
   const std::string intent(log_files::reset_intent);
