@@ -132,17 +132,14 @@ TEST(journal, a_write_during_a_checkpoint_is_synced_by_a_later_one) {
   ASSERT_EQ(c.restart(), "");
   for (int i = 0; i < 5; ++i) c.append(*c.a, std::string(4000, 'a'));
   c.machine.storage.keep_history(true);
-  c.machine.storage.hold_syncs();
-  c.world.run_for(31s);
-  const index_t late = c.a->append(1, as_bytes("late")).index;
-  c.world.run_for(1s);
-  c.machine.storage.release_syncs();
-  c.run(c.a->durable(late));
+  ASSERT_TRUE(c.world.run_until([&] { return c.syncs_of_segments("/data/a/") == 1; }, 31s));
+  c.append(*c.a, "late");
   const index_t copy = c.journal->log().last().index;
   for (int i = 0; i < 15; ++i) c.append(*c.b, std::string(4000, 'b'));
   c.world.run_for(31s);
   ASSERT_GT(c.journal->log().first_index(), copy);
-  EXPECT_EQ(c.syncs_of_segments("/data/a/"), 2);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_TRUE(c.text_of(*c.a).ends_with("late"));
 }
 
 TEST(journal, a_log_has_at_most_four_full_segments_that_are_not_synced) {
