@@ -91,7 +91,7 @@ class log_staging {
   /// Marks all written records as acknowledged, and drops the oldest chunks.
   void mark_acked();
 
-  /// A log that nobody reads keeps no chunks, so that it reuses those that are still in the processor's cache.
+  /// Without reads the log drops its acknowledged chunks, and reuses them while they are in the processor's cache.
   void note_read() noexcept { unread_bytes_ = 0; }
 
   /// Lowers unsynced_bytes().
