@@ -6,6 +6,7 @@ project(
   DESCRIPTION "Header-only C++20 coroutine toolkit for programs that must agree over a network"
   LANGUAGES CXX)
 
+option(LOCKSTEP_USE_BOOST_ASIO "Run on Boost.Asio instead of standalone Asio" OFF)
 include(cmake/LockstepPrograms.cmake)  # LOCKSTEP_BUILD_TESTS, _EXAMPLES, _BENCHMARKS
 option(LOCKSTEP_BUILD_FUZZERS "Build the libFuzzer targets (clang only)" OFF)
 option(LOCKSTEP_INSTALL "Generate the install target" ${PROJECT_IS_TOP_LEVEL})
@@ -19,7 +20,8 @@ list(APPEND CMAKE_MODULE_PATH "${PROJECT_SOURCE_DIR}/cmake")
 
 set(THREADS_PREFER_PTHREAD_FLAG ON)
 find_package(Threads REQUIRED)
-find_package(Asio REQUIRED)
+include(cmake/lockstepAsio.cmake)
+find_package(${lockstep_asio_package} REQUIRED)
 find_package(xxHash REQUIRED)
 
 file(GLOB_RECURSE lockstep_headers CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/include/*.hpp")
@@ -32,11 +34,8 @@ target_sources(
             BASE_DIRS "${PROJECT_SOURCE_DIR}/include"
             FILES ${lockstep_headers})
 target_compile_features(lockstep INTERFACE cxx_std_20)
-# Asio up to 1.22 does not see that clang on libstdc++ has coroutines.
-target_compile_definitions(
-  lockstep INTERFACE ASIO_STANDALONE
-                     "$<$<CXX_COMPILER_ID:Clang>:ASIO_HAS_CO_AWAIT=1;ASIO_HAS_STD_COROUTINE=1>")
-target_link_libraries(lockstep INTERFACE asio::asio xxHash::xxhash Threads::Threads)
+lockstep_link_asio(lockstep)
+target_link_libraries(lockstep INTERFACE xxHash::xxhash Threads::Threads)
 
 # For lockstep/tls.hpp. A project that links it calls find_package(OpenSSL) first; the rest needs no OpenSSL.
 add_library(lockstep_tls INTERFACE)
@@ -46,8 +45,7 @@ target_link_libraries(lockstep_tls INTERFACE lockstep OpenSSL::SSL OpenSSL::Cryp
 
 if(NOT PROJECT_IS_TOP_LEVEL)
   # Another project's warnings are about its own code, as they are with an installed lockstep.
-  set_property(
-    TARGET lockstep PROPERTY INTERFACE_SYSTEM_INCLUDE_DIRECTORIES "$<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>")
+  lockstep_add_unexported(lockstep SYSTEM_INCLUDE_DIRECTORIES "${PROJECT_SOURCE_DIR}/include")
 endif()
 
 if(LOCKSTEP_INSTALL)

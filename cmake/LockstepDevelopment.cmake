@@ -53,7 +53,7 @@ endif()
 # (docs/building.md). Every unit of a program must agree on it. Not under a sanitizer, which should see frames that are
 # used after they ended.
 if(NOT LOCKSTEP_SANITIZE)
-  add_compile_definitions(ASIO_RECYCLING_ALLOCATOR_CACHE_SIZE=32)
+  add_compile_definitions($<$<BOOL:${LOCKSTEP_USE_BOOST_ASIO}>:BOOST_>ASIO_RECYCLING_ALLOCATOR_CACHE_SIZE=32)
 endif()
 
 # Sanitizers.

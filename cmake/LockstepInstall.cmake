@@ -27,9 +27,11 @@ write_basic_package_version_file(
 install(
   FILES "${PROJECT_BINARY_DIR}/lockstepConfig.cmake"
         "${PROJECT_BINARY_DIR}/lockstepConfigVersion.cmake"
+        cmake/lockstepAsio.cmake
         cmake/lockstepCompiled.cmake
         cmake/lockstepDependencies.cmake
         cmake/FindAsio.cmake
+        cmake/FindBoostAsio.cmake
         cmake/FindxxHash.cmake
   DESTINATION "${lockstep_cmake_dir}")
 
@@ -56,6 +58,11 @@ else()
   file(RELATIVE_PATH lockstep_pc_prefix "/${lockstep_pc_dir}" "/")
   string(REGEX REPLACE "/$" "" lockstep_pc_prefix "\${pcfiledir}/${lockstep_pc_prefix}")
   set(lockstep_pc_includedir "\${prefix}/${CMAKE_INSTALL_INCLUDEDIR}")
+endif()
+if(LOCKSTEP_USE_BOOST_ASIO)
+  set(lockstep_pc_asio -DLOCKSTEP_USE_BOOST_ASIO)
+else()
+  set(lockstep_pc_asio "-DASIO_STANDALONE -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1")
 endif()
 foreach(pc IN ITEMS lockstep.pc lockstep-tls.pc)
   configure_file(cmake/${pc}.in "${PROJECT_BINARY_DIR}/${pc}" @ONLY)

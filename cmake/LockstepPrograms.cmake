@@ -2,6 +2,8 @@
 # each as the user says. Otherwise a part is built where this is the main project and what the part needs is installed,
 # so that the library can be installed on a machine that has nothing but Asio and xxHash.
 
+set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, and the kit; empty for all")
+
 # Not cached: once the packages are there, the next configuration finds them.
 function(lockstep_choose part)
   cmake_parse_arguments(PARSE_ARGV 1 needed "" "" "PACKAGES;HEADERS")
@@ -42,6 +44,13 @@ function(lockstep_choose part)
 endfunction()
 
 lockstep_choose(TESTS PACKAGES GTest HEADERS gmock/gmock.h)
+if(LOCKSTEP_USE_BOOST_ASIO)
+  if(LOCKSTEP_BUILD_EXAMPLES OR LOCKSTEP_BUILD_BENCHMARKS)
+    message(FATAL_ERROR "The examples and benchmarks need standalone Asio: switch them off, or LOCKSTEP_USE_BOOST_ASIO")
+  endif()
+  set(LOCKSTEP_BUILD_EXAMPLES OFF)
+  set(LOCKSTEP_BUILD_BENCHMARKS OFF)
+endif()
 lockstep_choose(EXAMPLES PACKAGES CLI11 spdlog fmt nlohmann_json yaml-cpp
                 HEADERS curses.h histedit.h restinio/all.hpp prometheus/text_serializer.h)
 lockstep_choose(BENCHMARKS PACKAGES benchmark CLI11 nlohmann_json)

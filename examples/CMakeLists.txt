@@ -4,8 +4,6 @@
 # The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder. All of them
 # start from the precompiled kit/pch.hpp.
 
-set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, and the kit; empty for all")
-
 find_package(CLI11 REQUIRED)
 find_package(spdlog REQUIRED)
 find_package(fmt REQUIRED)

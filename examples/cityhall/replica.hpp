@@ -112,7 +112,7 @@ class replica final : public shipping::basic_program<env> {
     if (rule_ != on_divergence::stop) {
       const kinship found = holds_data() ? kinship_after(parted, shared) : kinship::same;
       if (found != kinship::same && !may_clear()) {
-        throw std::system_error(found == kinship::older ? errc::stale_epoch : errc::diverged, refusal_text(found));
+        throw system_error(found == kinship::older ? errc::stale_epoch : errc::diverged, refusal_text(found));
       }
       const std::string saved = co_await node_.store().save_records_after(shared);
       text += ", saved to " + saved + " and cut off";
@@ -122,7 +122,7 @@ class replica final : public shipping::basic_program<env> {
     }
     events_.warning("diverged from the leader after index " + text);
     must_stop_ = rule_ == on_divergence::stop;
-    if (must_stop_) throw std::system_error(errc::diverged, records + " are not the source's");
+    if (must_stop_) throw system_error(errc::diverged, records + " are not the source's");
   }
 
   awaitable<void> set_aside() {
@@ -156,7 +156,7 @@ class replica final : public shipping::basic_program<env> {
     return pause;
   }
 
-  duration cannot_snapshot(const std::system_error& why) override {
+  duration cannot_snapshot(const system_error& why) override {
     events_.warning(std::string(why.what()) + "; the log keeps everything meanwhile, and grows");
     return std::chrono::seconds(10);
   }

@@ -69,7 +69,7 @@ class service {
       }
       batch->is_done = true;
       batch_done_.notify_all();
-      const std::optional<std::system_error> refusal = batch->failure ? node_.write_failure() : std::nullopt;
+      const std::optional<system_error> refusal = batch->failure ? node_.write_failure() : std::nullopt;
       if (refusal && !std::exchange(refuses, true)) {
         events_.warning("changes are refused: " + refusal->code().message() +
                         "; they are taken again when that has passed");
@@ -149,14 +149,14 @@ class service {
   }
 
   awaitable<void> wait_for(position wanted) {
-    const std::error_code ec = co_await node_.store().wait_applied(wanted);
+    const error_code ec = co_await node_.store().wait_applied(wanted);
     if (ec == errc::diverged) {
       throw rpc_error(refused_lost, "the record of epoch " + std::to_string(wanted.epoch) + " at index " +
                                         std::to_string(wanted.index) +
                                         " is lost: the history goes on without it, at epoch " +
                                         std::to_string(store_.at().epoch));
     }
-    if (ec) throw std::system_error(ec);
+    if (ec) throw system_error(ec);
   }
 
   awaitable<void> get(const rpc_request& call, rpc_reply& out) {

@@ -48,8 +48,8 @@ class store final : public shipping::state {
     if (as == stored_history_) co_return;
     std::array<char, 18> line{};
     std::snprintf(line.data(), line.size(), "%016llx\n", static_cast<unsigned long long>(as));
-    const std::error_code ec = co_await replace_file(env_, history_path_, as_bytes(std::string_view(line.data())));
-    if (ec) throw std::system_error(ec, "cannot write " + history_path_);
+    const error_code ec = co_await replace_file(env_, history_path_, as_bytes(std::string_view(line.data())));
+    if (ec) throw system_error(ec, "cannot write " + history_path_);
     stored_history_ = as;
   }
 
@@ -60,7 +60,7 @@ class store final : public shipping::state {
       watches_.wake(key);
     });
     if (verdict != apply_verdict::ok) {
-      throw std::system_error(errc::corrupt, "record " + std::to_string(next.index) + ": " + explain(verdict));
+      throw system_error(errc::corrupt, "record " + std::to_string(next.index) + ": " + explain(verdict));
     }
     if (next.kind == epoch_record) name_history(next.index == 1 ? history_of(next.position()) : history_);
     if (on_applied) on_applied(next);
@@ -98,7 +98,7 @@ class store final : public shipping::state {
       const std::string_view key = from.text();
       pairs.emplace_hint(pairs.end(), key, from.text());
     }
-    if (!from.good() || pairs.size() != head.keys) throw std::system_error(errc::corrupt);
+    if (!from.good() || pairs.size() != head.keys) throw system_error(errc::corrupt);
     replace(kv_state(upto, head.counts, std::move(head.leader_clients), std::move(pairs)));
     co_return;
   }

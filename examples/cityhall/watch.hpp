@@ -18,8 +18,8 @@ class watch {
   awaitable<record_batch> next() {
     for (;;) {
       if (std::exchange(rewinds_, log_.rewinds()) != log_.rewinds()) {
-        if (after_.index < log_.base().index) throw std::system_error(errc::compacted, log_.directory());
-        if (log_.position_at(after_.index) != after_) throw std::system_error(errc::diverged, log_.directory());
+        if (after_.index < log_.base().index) throw system_error(errc::compacted, log_.directory());
+        if (log_.position_at(after_.index) != after_) throw system_error(errc::diverged, log_.directory());
         place_ = {};
       }
       place_.next = after_.index + 1;
@@ -38,8 +38,8 @@ class watch {
     const idle_watches::registration registered(store_.watches(), prefix_, [this, &changed] {
       if (changed.notify_one() && store_.at().index > after_.index) after_ = store_.at();
     });
-    const std::error_code ec = co_await changed.wait();
-    if (ec) throw std::system_error(ec);
+    const error_code ec = co_await changed.wait();
+    if (ec) throw system_error(ec);
   }
 
   store& store_;

@@ -104,7 +104,7 @@ class client {
     const bytes_view rest = from.rest();
     const auto result = raft::kv::decode_result(rest);
     if (shards == 0 || shards > most_shards || got.is > verdict::refused || (got.is == verdict::done && !result)) {
-      throw std::system_error(errc::malformed, "the answer of machine " + std::to_string(machine));
+      throw system_error(errc::malformed, "the answer of machine " + std::to_string(machine));
     }
     leaders_.resize(shards);
     if (got.is == verdict::done) got.outcome = result->is;

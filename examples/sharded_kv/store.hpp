@@ -100,7 +100,7 @@ class store {
     for (const auto& each : options_.host.machines) founders.push_back(each.first);
     try {
       for (std::uint32_t shard = 0; shard < options_.shards; ++shard) co_await host_->add(shard, founders);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::closed) throw;
     }
   }
@@ -114,7 +114,7 @@ class store {
       const group_work look_up = [&](node_type& node, raft::kv::machine& pairs) {
         return read(node, pairs, asked->key, done);
       };
-      const std::error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
+      const error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
       if (absent) done.error = absent;
     } else {
       done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, options_.request_limit);
@@ -141,7 +141,7 @@ class store {
                               : raft::kv::result{raft::kv::outcome::absent, 0, {}});
   }
 
-  static verdict verdict_on(const std::error_code& error) {
+  static verdict verdict_on(const error_code& error) {
     if (!error) return verdict::done;
     if (error == errc::timed_out) return verdict::unknown;
     return error == errc::malformed || error == errc::record_too_large ? verdict::refused : verdict::not_done;
@@ -159,7 +159,7 @@ class store {
       co_return;
     };
     for (std::uint32_t shard = 0; shard < options_.shards; ++shard) {
-      const std::error_code absent = co_await host_->with(shard, look);
+      const error_code absent = co_await host_->with(shard, look);
       field_writer(out.body()).number(absent ? 0 : leader);
     }
   }

@@ -25,7 +25,7 @@ awaitable<void> serve(real::env& env) {
   service.on(watch_method, [&](rpc_nothing, rpc_writer<reading>& out) -> awaitable<void> {
     for (std::size_t next = 0;;) {
       for (; next != readings.size(); ++next) co_await out.write(readings[next]);  // waits while the reader is slow
-      const std::error_code ended = co_await news.wait();
+      const error_code ended = co_await news.wait();
       if (ended) co_return;
     }
   });

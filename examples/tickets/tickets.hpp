@@ -27,9 +27,9 @@ template <class Env>
 awaitable<void> office(Env& env, std::string directory, address where, bool careless = false) {
   auto opened = co_await basic_append_log<Env>::open(env, directory);
   if (!opened.log) throw std::runtime_error(opened.report.reason);
-  std::error_code ec;
+  error_code ec;
   basic_server<Env> server(env, env.listen(where, ec), server_options());
-  if (ec) throw std::system_error(ec, where.to_string());
+  if (ec) throw system_error(ec, where.to_string());
   server.on("tickets", [&](basic_channel<Env>& visitor) { return serve(*opened.log, visitor, careless); });
   co_await server.run();
 }

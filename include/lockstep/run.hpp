@@ -34,8 +34,8 @@
 #include "lockstep/env/real.hpp"
 #include "lockstep/stop_signal.hpp"
 
-#include <asio/io_context.hpp>
-#include <asio/signal_set.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/signal_set.hpp)
 
 #include <algorithm>
 #include <csignal>
@@ -46,7 +46,6 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 

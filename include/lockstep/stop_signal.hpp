@@ -15,7 +15,7 @@
 #include "lockstep/async/task_group.hpp"
 
 #include <unistd.h>
-#include <asio/signal_set.hpp>
+#include LOCKSTEP_ASIO(asio/signal_set.hpp)
 
 #include <csignal>
 #include <functional>

@@ -29,7 +29,7 @@
 #include "lockstep/tls/detail/x509.hpp"
 
 #include <sys/stat.h>
-#include <asio/ssl/context.hpp>
+#include LOCKSTEP_ASIO(asio/ssl/context.hpp)
 
 #include <array>
 #include <atomic>
@@ -40,7 +40,6 @@
 #include <memory>
 #include <stdexcept>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -125,15 +124,15 @@ class certificates final : public real::encryption {
     context_ = std::move(renewed);
     expiry_ = detail::expiry_of(context_->native_handle());
     return {};
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     return error.what();
   }
 
   [[nodiscard]] std::shared_ptr<asio::ssl::context> read(occasion when) const {
     auto made = std::make_shared<asio::ssl::context>(asio::ssl::context::tls);
     SSL_CTX* const native = made->native_handle();
-    const auto check = [](const std::error_code& ec, const std::string& file) {
-      if (ec) throw std::system_error(ec, "cannot use " + file);
+    const auto check = [](const error_code& ec, const std::string& file) {
+      if (ec) throw system_error(ec, "cannot use " + file);
     };
     const auto wants_pass_phrase = std::make_shared<bool>(false);
     if (when == occasion::renewal) {  // OpenSSL would wait for an answer on the terminal
@@ -142,14 +141,14 @@ class certificates final : public real::encryption {
         return std::string();
       });
     }
-    std::error_code ec;
+    error_code ec;
     check(made->use_certificate_chain_file(certificate_, ec), certificate_);
     ec = made->use_private_key_file(key_, asio::ssl::context::pem, ec);
     ::ERR_clear_error();
     check(ec, *wants_pass_phrase ? key_ + ", which has a pass phrase" : key_);
     if (::SSL_CTX_check_private_key(native) != 1) {
       ::ERR_clear_error();
-      check(std::make_error_code(std::errc::invalid_argument), key_ + ", which is not the key of " + certificate_);
+      check(generic_error(std::errc::invalid_argument), key_ + ", which is not the key of " + certificate_);
     }
     check(made->load_verify_file(authority_, ec), authority_);
     // An intermediate authority is trusted without its root, which would also admit its siblings.

@@ -8,8 +8,8 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <chrono>
 #include <memory>

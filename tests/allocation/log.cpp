@@ -7,7 +7,7 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <string>

@@ -7,7 +7,7 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <array>
 #include <chrono>
@@ -46,12 +46,12 @@ log_options quick_log() {
 /// Three nodes in one process, over loopback.
 struct raft_allocation_group : testing::TestWithParam<std::size_t> {
   raft_allocation_group() {
-    std::error_code ec;
+    error_code ec;
     std::vector<real::acceptor> listening;
     std::map<node_id, std::string> members;
     for (std::size_t i = 0; i < group_size; ++i) {
       listening.push_back(env.listen(address("127.0.0.1", 0), ec));
-      if (ec) throw std::system_error(ec, "listen");
+      if (ec) throw system_error(ec, "listen");
       members[i + 1] = listening.back().local_address().to_string();
     }
     for (std::size_t i = 0; i < group_size; ++i) {
@@ -92,7 +92,7 @@ struct raft_allocation_group : testing::TestWithParam<std::size_t> {
 awaitable<void> propose(node<counter>& leader, std::size_t commands, const std::string& command) {
   for (std::size_t i = 0; i < commands; ++i) {
     const outcome done = co_await leader.propose(as_bytes(command), std::chrono::seconds(30));
-    if (!done.ok()) throw std::system_error(done.error);
+    if (!done.ok()) throw system_error(done.error);
   }
 }
 

@@ -3,7 +3,7 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <stdexcept>

@@ -1,8 +1,8 @@
 #include "lockstep/async/first_failure.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/co_spawn.hpp>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/co_spawn.hpp)
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <stdexcept>
 #include <string>

@@ -3,7 +3,7 @@
 #include "lockstep/async/wait_list.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <string>
@@ -30,8 +30,8 @@ namespace {
 awaitable<std::string> recycling_service::answer(std::shared_ptr<int> held) {
   const asio::any_io_executor executor = co_await this_coro::executor;
   co_await asio::post(executor, use_awaitable);
-  const std::error_code ended = co_await released.wait();
-  if (ended) throw std::system_error(ended);
+  const error_code ended = co_await released.wait();
+  if (ended) throw system_error(ended);
   co_return std::string(40, 'x') + std::to_string(*held);
 }
 
@@ -54,10 +54,10 @@ struct recycled_frames : testing::Test {
     io->restart();
     io->poll();
   }
-  [[nodiscard]] std::error_code error() const {
+  [[nodiscard]] error_code error() const {
     try {
       if (failure) std::rethrow_exception(failure);
-    } catch (const std::system_error& thrown) {
+    } catch (const system_error& thrown) {
       return thrown.code();
     }
     return {};
@@ -81,7 +81,7 @@ TEST_F(recycled_frames, pass_results_to_their_callers) {
 
 TEST_F(recycled_frames, pass_exceptions_to_their_callers) {
   start();
-  service.released.notify_all(std::make_error_code(std::errc::io_error));
+  service.released.notify_all(generic_error(std::errc::io_error));
   poll();
   EXPECT_EQ(error(), std::errc::io_error);
 }

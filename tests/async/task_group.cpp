@@ -286,7 +286,7 @@ TEST_F(a_task_group, a_cancelled_caller_waits_for_a_task_spawned_late_too) {
   EXPECT_FALSE(joining.failed());
 }
 
-awaitable<void> be_cancelled_then_join(wait_list& told, task_group& group, std::error_code& after) {
+awaitable<void> be_cancelled_then_join(wait_list& told, task_group& group, error_code& after) {
   (void)co_await told.wait();
   co_await this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
   group.cancel();
@@ -296,7 +296,7 @@ awaitable<void> be_cancelled_then_join(wait_list& told, task_group& group, std::
 
 TEST_F(a_task_group, a_caller_that_was_cancelled_before_joins_after_resetting_its_cancellation) {
   wait_list other(io.get_executor());
-  std::error_code after;
+  error_code after;
   group.spawn(end_when_told(told, ended));
   auto caller = start(io, be_cancelled_then_join(other, group, after));
   poll(io);

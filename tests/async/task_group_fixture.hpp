@@ -7,8 +7,8 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/steady_timer.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/steady_timer.hpp)
 
 #include <memory>
 #include <optional>
@@ -36,9 +36,9 @@ inline awaitable<void> end_when_told(wait_list& told, int& ended) {
 }
 
 inline awaitable<void> end_when_told_or_cancelled(wait_list& told, int& ended) {
-  const std::error_code ec = co_await told.wait();
+  const error_code ec = co_await told.wait();
   ++ended;
-  if (ec) throw std::system_error(ec);
+  if (ec) throw system_error(ec);
 }
 
 inline awaitable<void> throw_when_told(wait_list& told, std::string what) {

@@ -5,7 +5,7 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <stdexcept>
 
@@ -22,7 +22,7 @@ struct uncancellable_work : testing::Test {
   bool caller_resumed = false;
 
   awaitable<void> work() {
-    const std::error_code ec = co_await released.wait();
+    const error_code ec = co_await released.wait();
     finished = !ec;
   }
   awaitable<void> work_then_wait() {

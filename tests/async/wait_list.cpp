@@ -62,11 +62,11 @@ TEST_F(waiting, every_waiter_gets_the_code_given_to_notify) {
   auto first = start(io, wait(list));
   auto second = start(io, wait(list));
   poll(io);
-  list.notify_one(make_error_code(std::errc::io_error));
+  list.notify_one(generic_error(std::errc::io_error));
   list.notify_one();
   poll(io);
   EXPECT_EQ(first.result(), std::errc::io_error);
-  EXPECT_EQ(second.result(), std::error_code());
+  EXPECT_EQ(second.result(), error_code());
 }
 
 TEST_F(waiting, a_woken_coroutine_that_waits_again_is_woken_by_the_next_notification_only) {
@@ -96,7 +96,7 @@ TEST_F(waiting, a_woken_coroutine_may_notify) {
   EXPECT_EQ(woken, (numbers{1, 2, 3, 4}));
 }
 
-awaitable<void> wait_at_places(wait_list& list, std::vector<std::error_code>& results) {
+awaitable<void> wait_at_places(wait_list& list, std::vector<error_code>& results) {
   for (int i = 0; i < 2; ++i) {
     wait_list::place here;
     co_await list.wait_at(here);
@@ -105,11 +105,11 @@ awaitable<void> wait_at_places(wait_list& list, std::vector<std::error_code>& re
 }
 
 TEST_F(waiting, a_wait_at_a_place_of_the_callers_is_a_wait) {
-  std::vector<std::error_code> results;
+  std::vector<error_code> results;
   auto waiter = start(io, wait_at_places(list, results));
   start(io, wait_and_note(list, 2, woken));
   poll(io);
-  EXPECT_TRUE(list.notify_one(make_error_code(std::errc::io_error)));
+  EXPECT_TRUE(list.notify_one(generic_error(std::errc::io_error)));
   poll(io);
   EXPECT_EQ(results.size(), 1u);
   EXPECT_EQ(results.at(0), std::errc::io_error);
@@ -123,11 +123,11 @@ TEST_F(waiting, a_wait_at_a_place_of_the_callers_is_a_wait) {
 /// Waits until its number is reached; may end at once.
 struct numbered_wait {
   std::uint64_t number = 0;
-  std::optional<std::error_code> at_once{};
+  std::optional<error_code> at_once{};
 
-  std::optional<std::error_code> begin() { return at_once; }
-  std::exception_ptr end(std::error_code ec) {
-    return ec ? std::make_exception_ptr(std::system_error(ec, "wait " + std::to_string(number))) : nullptr;
+  std::optional<error_code> begin() { return at_once; }
+  std::exception_ptr end(error_code ec) {
+    return ec ? std::make_exception_ptr(system_error(ec, "wait " + std::to_string(number))) : nullptr;
   }
 };
 
@@ -144,15 +144,15 @@ TEST_F(waiting, numbered_waits_end_when_their_number_is_reached) {
   poll(io);
   EXPECT_TRUE(first.done() && second.done());
   EXPECT_FALSE(third.done());
-  list.notify_all(make_error_code(std::errc::io_error));
+  list.notify_all(generic_error(std::errc::io_error));
   poll(io);
   EXPECT_EQ(third.error(), std::errc::io_error);
   EXPECT_TRUE(list.empty());
 }
 
 TEST_F(waiting, a_wait_may_end_when_it_begins) {
-  auto good = start(io, list.wait_as(numbered_wait{5, std::error_code()}));
-  auto bad = start(io, list.wait_as(numbered_wait{6, make_error_code(std::errc::io_error)}));
+  auto good = start(io, list.wait_as(numbered_wait{5, error_code()}));
+  auto bad = start(io, list.wait_as(numbered_wait{6, generic_error(std::errc::io_error)}));
   poll(io);
   EXPECT_TRUE(good.done());
   EXPECT_FALSE(good.failed());
@@ -169,7 +169,7 @@ TEST_F(waiting, a_numbered_wait_can_be_cancelled_and_reports_its_number) {
   EXPECT_EQ(waiter.error(), asio::error::operation_aborted);
   try {
     waiter.result();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_NE(std::string(error.what()).find("wait 7"), std::string::npos);
   }
   EXPECT_FALSE(other.done());
@@ -241,7 +241,7 @@ TEST_F(waiting, a_cancellation_does_not_undo_an_earlier_notification) {
   list.notify_all();
   waiter.cancel();
   poll(io);
-  EXPECT_EQ(waiter.result(), std::error_code());
+  EXPECT_EQ(waiter.result(), error_code());
 }
 
 TEST_F(waiting, a_notification_after_the_cancellation_goes_to_the_next) {
@@ -253,7 +253,7 @@ TEST_F(waiting, a_notification_after_the_cancellation_goes_to_the_next) {
   EXPECT_FALSE(list.notify_one());
   poll(io);
   EXPECT_EQ(cancelled.result(), asio::error::operation_aborted);
-  EXPECT_EQ(next.result(), std::error_code());
+  EXPECT_EQ(next.result(), error_code());
 }
 
 TEST_F(waiting, cancelling_twice_is_cancelling_once) {
@@ -291,8 +291,8 @@ TEST_F(waiting, a_woken_coroutine_may_cancel_one_that_was_woken_with_it) {
   EXPECT_EQ(woken, (numbers{1, 2}));
 }
 
-awaitable<std::vector<std::error_code>> wait_after_reset(wait_list& list) {
-  std::vector<std::error_code> results;
+awaitable<std::vector<error_code>> wait_after_reset(wait_list& list) {
+  std::vector<error_code> results;
   results.push_back(co_await list.wait());
   co_await this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
   results.push_back(co_await list.wait());
@@ -309,7 +309,7 @@ TEST_F(waiting, a_coroutine_may_wait_again_after_its_cancellation_was_reset) {
   poll(io);
   const auto results = waiter.result();
   EXPECT_EQ(results.at(0), asio::error::operation_aborted);
-  EXPECT_EQ(results.at(1), std::error_code());
+  EXPECT_EQ(results.at(1), error_code());
 }
 
 TEST_F(waiting, a_second_cancellation_ends_the_second_wait) {
@@ -323,7 +323,7 @@ TEST_F(waiting, a_second_cancellation_ends_the_second_wait) {
   EXPECT_EQ(results.at(1), asio::error::operation_aborted);
 }
 
-awaitable<std::error_code> wait_deaf(wait_list& list) { co_return co_await list.wait_uncancellable(); }
+awaitable<error_code> wait_deaf(wait_list& list) { co_return co_await list.wait_uncancellable(); }
 
 TEST_F(waiting, an_uncancellable_wait_ends_by_notification_only) {
   auto waiter = start(io, wait_deaf(list));
@@ -334,7 +334,7 @@ TEST_F(waiting, an_uncancellable_wait_ends_by_notification_only) {
   EXPECT_FALSE(list.empty());
   list.notify_all();
   poll(io);
-  EXPECT_EQ(waiter.result(), std::error_code());
+  EXPECT_EQ(waiter.result(), error_code());
 }
 
 // --- exceptions
@@ -392,7 +392,7 @@ TEST_F(waiting, wait_until_tests_the_condition_after_each_notification) {
 TEST_F(waiting, wait_until_returns_the_error_given_to_notify) {
   auto waiter = start(io, list.wait_until([] { return false; }));
   poll(io);
-  list.notify_all(std::make_error_code(std::errc::io_error));
+  list.notify_all(generic_error(std::errc::io_error));
   poll(io);
   EXPECT_EQ(waiter.result(), std::errc::io_error);
 }

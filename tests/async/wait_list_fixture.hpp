@@ -7,7 +7,7 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <optional>
@@ -24,7 +24,7 @@ using test::started;
 using test::wait_in_marked_frame;
 using numbers = std::vector<int>;
 
-inline awaitable<std::error_code> wait(wait_list& list) { co_return co_await list.wait(); }
+inline awaitable<error_code> wait(wait_list& list) { co_return co_await list.wait(); }
 
 inline awaitable<void> wait_and_note(wait_list& list, int id, numbers& woken) {
   (void)co_await list.wait();

@@ -8,6 +8,10 @@
 #include <random>
 #include <vector>
 
+#ifdef __aarch64__
+static_assert(XXH_VECTOR == XXH_NEON);
+#endif
+
 namespace lockstep {
 namespace {
 

@@ -98,7 +98,7 @@ TEST_P(catchup_crash_of_the_follower, at_any_operation_loses_no_acknowledged_rec
         if (acked != position{}) events.acked = acked;
         return acked == source.log().last() || link.over();
       });
-    } catch (const std::system_error&) {  // the crash came while the log was being opened
+    } catch (const system_error&) {  // the crash came while the log was being opened
     }
     return events;
   };
@@ -175,7 +175,7 @@ TEST(catchup_crash_of_the_source, at_any_operation_leaves_no_follower_ahead_of_w
         in.settle();
         events.acked_at_source = source.log().acked();
       }
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
     }
     return events;
   };
@@ -216,7 +216,7 @@ TEST(catchup_crash_of_the_source, that_ships_staged_records_is_repaired_if_the_f
         (void)in.run_until([&] { return follower.has_all_of(source) || link.over(); });
         events.acked_at_source = source.log().acked();
       }
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
     }
     return events;
   };

@@ -43,7 +43,7 @@ struct scene {
   }
 
   // The connection's end is the only thing that goes wrong.
-  static void expect_only_the_cut(std::error_code ec) {
+  static void expect_only_the_cut(error_code ec) {
     const bool cut = !ec || ec == asio::error::eof || ec == asio::error::connection_reset ||
                      ec == asio::error::broken_pipe || ec == errc::truncated || ec == errc::closed;
     EXPECT_TRUE(cut) << ec.message();
@@ -180,7 +180,7 @@ TEST_P(catchup_cutting, by_cancellation_of_either_side_after_each_step_is_comple
         auto& cancelled = side == 0 ? link.serving : link.following;
         cancelled.cancel();
         ASSERT_TRUE(of.in.run_until([&] { return cancelled.done(); }));
-        const std::error_code ec = cancelled.error();
+        const error_code ec = cancelled.error();
         EXPECT_TRUE(!ec || is_cancelled(ec)) << ec.message();
         ASSERT_TRUE(link.ends());
       }

@@ -50,7 +50,7 @@ TEST_F(catchup_divergence, stops_a_follower_that_may_not_repair_and_changes_noth
   connection link(in, source, follower);
   ASSERT_TRUE(link.ends());
   EXPECT_EQ(link.following.error(), errc::diverged);
-  EXPECT_EQ(link.serving.error(), std::error_code());
+  EXPECT_EQ(link.serving.error(), error_code());
   ASSERT_EQ(follower.events.divergences.size(), 1u);
   const auto& events = follower.events.divergences[0];
   EXPECT_EQ(events.common, source.at.at(10));
@@ -358,7 +358,7 @@ TEST_F(catchup_divergence, of_a_follower_that_compacts_during_the_search_is_sear
       // Compaction may remove the common position while the records are saved, and a segment cannot be read while its
       // file is removed. The follower then reconnects.
       if (link.over()) {
-        const std::error_code ec = link.following.error();
+        const error_code ec = link.following.error();
         ASSERT_TRUE(ec == errc::compacted || ec == std::errc::no_such_file_or_directory) << ec.message();
       }
     }

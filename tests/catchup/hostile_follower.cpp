@@ -43,7 +43,7 @@ class catchup_hostile_follower : public testing::Test {
       if (!in.run_until([&] { return serving.done(); })) ADD_FAILURE() << "the session does not end";
     }
     // @return how serve() ended.
-    std::error_code end() {
+    error_code end() {
       if (!in.run_until([&] { return serving.done(); }, 1min)) return make_error_code(errc::timed_out);
       return serving.error();
     }
@@ -313,7 +313,7 @@ TEST_F(catchup_hostile_follower, that_sends_random_messages_does_no_harm) {
         in.settle();
       }
     }
-    const std::error_code ec = met->end();
+    const error_code ec = met->end();
     if (ec == errc::timed_out) continue;  // all its messages were valid
     ++ended;
     EXPECT_TRUE(ec == errc::malformed || ec == errc::snapshot_required) << ec.message();

@@ -63,7 +63,7 @@ TEST_F(catchup_hostile_source, that_sends_an_unexpected_message_is_refused_in_ev
       const auto met = bring_to(where);
       met->peer.send_bytes(each.kind, each.bytes);
       if (right) {
-        const auto error = met->following.done() ? met->following.error() : std::error_code();
+        const auto error = met->following.done() ? met->following.error() : error_code();
         EXPECT_TRUE(!error || error == errc::diverged) << error.message();
       } else {
         EXPECT_EQ(met->end(), errc::malformed);

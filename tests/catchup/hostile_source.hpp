@@ -50,7 +50,7 @@ class catchup_hostile_source : public testing::Test {
       peer.channel.abort();
       if (!in.run_until([&] { return following.done(); })) ADD_FAILURE() << "the session does not end";
     }
-    std::error_code end() {
+    error_code end() {
       if (!in.run_until([&] { return following.done(); }, 1min)) return make_error_code(errc::timed_out);
       return following.error();
     }

@@ -39,8 +39,8 @@ class virtual_clock {
     }
     void expires_after(duration after) { expires_at(clock_.now_ + after); }
     void cancel() { waiting_.notify_all(asio::error::operation_aborted); }
-    awaitable<std::error_code> wait() {
-      if (when_ <= clock_.now_) co_return std::error_code();
+    awaitable<error_code> wait() {
+      if (when_ <= clock_.now_) co_return error_code();
       co_return co_await waiting_.wait();
     }
 
@@ -99,13 +99,13 @@ namespace detail {
 
 struct io_handler {
   virtual ~io_handler() = default;
-  virtual void call(std::error_code ec, std::size_t bytes) = 0;
+  virtual void call(error_code ec, std::size_t bytes) = 0;
 };
 
 template <class Handler>
 struct io_handler_of final : io_handler {
   explicit io_handler_of(Handler&& of) : handler(std::move(of)) {}
-  void call(std::error_code ec, std::size_t bytes) override { std::move(handler)(ec, bytes); }
+  void call(error_code ec, std::size_t bytes) override { std::move(handler)(ec, bytes); }
   Handler handler;
 };
 
@@ -117,7 +117,7 @@ class wire {
   [[nodiscard]] const asio::any_io_executor& executor() const { return executor_; }
   [[nodiscard]] std::uint64_t carried(unsigned side) const { return ways_[side].carried; }
 
-  std::size_t write(unsigned side, bytes_view from, std::error_code& ec) {
+  std::size_t write(unsigned side, bytes_view from, error_code& ec) {
     way& out = ways_[side];
     if (closed_[side] || out.ended) {
       ec = asio::error::broken_pipe;
@@ -139,11 +139,11 @@ class wire {
     out.carried += room;
     if (out.carried == options_.cut_after[side]) reset();
     if (room != 0) wake(1 - side);
-    ec = room == 0 && !from.empty() ? std::error_code(asio::error::would_block) : std::error_code();
+    ec = room == 0 && !from.empty() ? error_code(asio::error::would_block) : error_code();
     return room;
   }
 
-  std::size_t read(unsigned side, mutable_bytes into, std::error_code& ec) {
+  std::size_t read(unsigned side, mutable_bytes into, error_code& ec) {
     way& in = ways_[1 - side];
     ec.clear();
     if (closed_[side]) {
@@ -184,7 +184,7 @@ class wire {
     (reading ? readers_ : writers_)[side] = {std::move(handler), data, size};
   }
 
-  void complete(std::unique_ptr<io_handler> handler, std::error_code ec, std::size_t bytes) {
+  void complete(std::unique_ptr<io_handler> handler, error_code ec, std::size_t bytes) {
     asio::post(executor_, [kept = std::move(handler), ec, bytes] { kept->call(ec, bytes); });
   }
 
@@ -207,13 +207,13 @@ class wire {
   // Retries the parked operations of `side`.
   void wake(unsigned side) {
     if (readers_[side].handler) {
-      std::error_code ec;
+      error_code ec;
       const auto& parked = readers_[side];
       const std::size_t got = read_quietly(side, {static_cast<std::byte*>(parked.data), parked.size}, ec);
       if (ec != asio::error::would_block) complete(std::move(readers_[side].handler), ec, got);
     }
     if (writers_[side].handler) {
-      std::error_code ec;
+      error_code ec;
       const parked_operation parked = std::move(writers_[side]);
       writers_[side] = {};
       const std::size_t took = write(side, {static_cast<const std::byte*>(parked.data), parked.size}, ec);
@@ -225,7 +225,7 @@ class wire {
       }
     }
   }
-  std::size_t read_quietly(unsigned side, mutable_bytes into, std::error_code& ec) {
+  std::size_t read_quietly(unsigned side, mutable_bytes into, error_code& ec) {
     const parked_operation reader = std::move(readers_[side]);
     readers_[side] = {};
     const std::size_t got = read(side, into, ec);
@@ -258,10 +258,10 @@ class pipe_stream {
 
   template <class Token>
   auto async_read_some(const asio::mutable_buffer& into, Token&& token) {
-    return asio::async_initiate<Token, void(std::error_code, std::size_t)>(
+    return asio::async_initiate<Token, void(error_code, std::size_t)>(
         [on = wire_, side = side_, into](auto&& handler) {
           auto kept = erase(std::forward<decltype(handler)>(handler));
-          std::error_code ec;
+          error_code ec;
           const std::size_t got = on->read(side, {static_cast<std::byte*>(into.data()), into.size()}, ec);
           if (ec == asio::error::would_block) {
             on->park(side, true, std::move(kept), into.size(), into.data());
@@ -274,10 +274,10 @@ class pipe_stream {
 
   template <class Token>
   auto async_write_some(const asio::const_buffer& from, Token&& token) {
-    return asio::async_initiate<Token, void(std::error_code, std::size_t)>(
+    return asio::async_initiate<Token, void(error_code, std::size_t)>(
         [on = wire_, side = side_, from](auto&& handler) {
           auto kept = erase(std::forward<decltype(handler)>(handler));
-          std::error_code ec;
+          error_code ec;
           const std::size_t took = on->write(side, {static_cast<const std::byte*>(from.data()), from.size()}, ec);
           if (ec == asio::error::would_block) {
             on->park(side, false, std::move(kept), from.size(), const_cast<void*>(from.data()));
@@ -288,7 +288,7 @@ class pipe_stream {
         token);
   }
 
-  std::size_t write_now(std::span<const bytes_view> gather, std::error_code& ec) {
+  std::size_t write_now(std::span<const bytes_view> gather, error_code& ec) {
     std::size_t total = 0;
     for (const bytes_view piece : gather) {
       const std::size_t took = wire_->write(side_, piece, ec);
@@ -299,7 +299,7 @@ class pipe_stream {
     return total;
   }
 
-  void shutdown_send(std::error_code& ec) {
+  void shutdown_send(error_code& ec) {
     ec.clear();
     wire_->end_sending(side_);
   }
@@ -335,17 +335,17 @@ class pipe_env : public faulty_env {
     acceptor(acceptor&&) = default;
     acceptor& operator=(acceptor&&) = default;
     awaitable<stream> accept() {
-      throw std::system_error(asio::error::operation_not_supported);
+      throw system_error(asio::error::operation_not_supported);
       co_return stream(nullptr, 0);
     }
     [[nodiscard]] address local_address() const { return {}; }
     void close() {}
   };
   awaitable<stream> connect(const address&, duration) {
-    throw std::system_error(asio::error::operation_not_supported);
+    throw system_error(asio::error::operation_not_supported);
     co_return stream(nullptr, 0);
   }
-  acceptor listen(const address&, std::error_code& ec) {
+  acceptor listen(const address&, error_code& ec) {
     ec = asio::error::operation_not_supported;
     return {};
   }

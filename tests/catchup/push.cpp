@@ -325,12 +325,12 @@ TEST_F(catchup_push, a_record_that_no_frame_can_hold_ends_with_an_error_that_bot
   EXPECT_EQ(link.following.error(), errc::remote_failure);
   try {
     link.serving.result();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_NE(std::string(error.what()).find("record 4 takes 5032 bytes"), std::string::npos) << error.what();
   }
   try {
     link.following.result();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_NE(std::string(error.what()).find("frame exceeds the size limit, at record 4"), std::string::npos)
         << error.what();
   }

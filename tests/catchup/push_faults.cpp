@@ -35,7 +35,7 @@ TEST_F(catchup_push_faults, a_follower_whose_log_fails_stops_and_acknowledges_no
     source.at.append(10);
     ASSERT_TRUE(link.ends());
     EXPECT_EQ(link.following.error(), errc::log_failed);
-    EXPECT_EQ(link.serving.error(), std::error_code()) << "a follower may disconnect";
+    EXPECT_EQ(link.serving.error(), error_code()) << "a follower may disconnect";
     EXPECT_EQ(follower.log().acked().index, 10u);
     (void)error_of([&] { follower.at.close(); });
   }

@@ -7,7 +7,7 @@
 
 #include <gtest/gtest.h>
 
-#include <asio/detached.hpp>
+#include LOCKSTEP_ASIO(asio/detached.hpp)
 
 #include <chrono>
 #include <optional>
@@ -159,7 +159,7 @@ TEST_F(catchup_snapshot, that_the_program_fails_to_store_leaves_the_log_as_it_wa
     write_and_compact(source);
     source.snapshots.upto = source.at.at(150);
     follower.events.on_snapshot = [&](const char* step) {
-      if (step == failing) throw std::system_error(make_error_code(std::errc::no_space_on_device), "test");
+      if (step == failing) throw system_error(generic_error(std::errc::no_space_on_device), "test");
     };
     {
       connection link(in, source, follower);

@@ -10,7 +10,7 @@
 #include "lockstep/catchup/follower.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <chrono>
 #include <memory>
@@ -49,7 +49,7 @@ awaitable<void> serve_connections(Env& env, typename Env::acceptor& on, basic_so
     try {
       co_await with.handshake();
       co_await source.serve(with);
-    } catch (const std::system_error&) {  // the connection was cut
+    } catch (const system_error&) {  // the connection was cut
     }
   }
 }
@@ -64,8 +64,8 @@ awaitable<void> follow_until(Env& env, address where, basic_follower<Env>& follo
   task_group running(env.get_executor());
   running.spawn(follower.run(with));
   while (log.acked().index < upto) {
-    const std::error_code ec = co_await log.readable(log.acked().index + 1, visibility::durable);
-    if (ec) throw std::system_error(ec);
+    const error_code ec = co_await log.readable(log.acked().index + 1, visibility::durable);
+    if (ec) throw system_error(ec);
   }
   running.cancel();
   co_await running.join();
@@ -83,7 +83,7 @@ void ship_over_sockets(asio::io_context& io, Env& source_env, const std::string&
                        const std::string& follower_directory, const address& where, follower_options options) {
   auto source_log = run(io, open_log(source_env, source_directory));
   auto follower_log = run(io, open_log(follower_env, follower_directory));
-  std::error_code ec;
+  error_code ec;
   auto acceptor = source_env.listen(where, ec);
   ASSERT_FALSE(ec) << ec.message();
   basic_source<Env> source(source_env, *source_log);
@@ -145,7 +145,7 @@ TEST_P(catchup_over_sockets, with_frames_large_enough_to_be_sent_from_files_and_
     fill(*source_log, source_log->last().index + 500, 1000 + source_log->last().index % 777);
     run(io, source_log->durable(source_log->last().index));
   }
-  std::error_code ec;
+  error_code ec;
   auto acceptor = env.listen(address("127.0.0.1", 0), ec);
   ASSERT_FALSE(ec);
   basic_source<real::env> source(env, *source_log);
@@ -199,7 +199,7 @@ TEST_P(catchup_over_sockets, with_a_thread_for_each_side_the_logs_become_equal) 
   constexpr index_t count = 3000;
   real::env source_env(io.get_executor());
   auto source_log = run(io, open_log(source_env, directory.file("source")));
-  std::error_code ec;
+  error_code ec;
   auto acceptor = source_env.listen(address("127.0.0.1", 0), ec);
   ASSERT_FALSE(ec);
   fill(*source_log, count, 300);

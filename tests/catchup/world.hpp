@@ -8,7 +8,7 @@
 #include "lockstep/catchup/source.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <functional>
 #include <memory>
@@ -312,7 +312,7 @@ inline awaitable<void> serve(test_source& source, test_channel& with) {
   std::exception_ptr failure;
   try {
     co_await source.serve(with);
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     failure = std::current_exception();
   }
   co_await with.close();

@@ -22,7 +22,7 @@ struct core_driver : testing::Test, detail::core_host<std::string> {
   [[nodiscard]] bool must_persist(const std::string& decided) const override { return decided.ends_with('!'); }
   awaitable<void> persist(const std::string&) override { return wait_for_disk(); }
   void perform(const std::string& decided) override {
-    if (decided == "bad") throw std::system_error(errc::diverged);
+    if (decided == "bad") throw system_error(errc::diverged);
     done.push_back(decided);
   }
   awaitable<void> release() override {
@@ -31,10 +31,10 @@ struct core_driver : testing::Test, detail::core_host<std::string> {
   }
 
   awaitable<void> wait_for_disk() {
-    const std::error_code ec = co_await disk.wait();
-    if (ec) throw std::system_error(ec);
+    const error_code ec = co_await disk.wait();
+    if (ec) throw system_error(ec);
   }
-  void finish_write(std::error_code result = {}) {
+  void finish_write(error_code result = {}) {
     test::poll(io);
     EXPECT_TRUE(disk.notify_one(result));
     test::poll(io);
@@ -43,8 +43,8 @@ struct core_driver : testing::Test, detail::core_host<std::string> {
     return [this, next] { driver.step([&]() -> const std::string& { return word = next; }); };
   }
   awaitable<void> step_when_ready(const char* next) {
-    const std::error_code ec = co_await driver.wait_until_ready();
-    if (ec) throw std::system_error(ec);
+    const error_code ec = co_await driver.wait_until_ready();
+    if (ec) throw system_error(ec);
     input(next)();
   }
   void advance(duration by) {
@@ -119,7 +119,7 @@ TEST_F(core_driver, a_failed_write_performs_nothing_and_ends_the_run_and_its_wai
 
 TEST_F(core_driver, run_throws_the_first_failure) {
   driver.post(input("bad"));
-  driver.fail(std::make_exception_ptr(std::system_error(errc::corrupt)));
+  driver.fail(std::make_exception_ptr(system_error(errc::corrupt)));
   test::poll(io);
   EXPECT_EQ(running.error(), errc::diverged);
 }

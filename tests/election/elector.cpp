@@ -223,7 +223,7 @@ TEST(elector, changed_reports_each_change_and_the_close) {
   std::vector<std::string> told;
   const auto watch = [](basic_elector<sim::env>& of, std::vector<std::string>& to) -> awaitable<void> {
     leadership known;
-    std::error_code ec;
+    error_code ec;
     while (!ec) {
       ec = co_await of.changed(known);
       to.push_back(ec ? ec.message() : std::to_string(known.leader));

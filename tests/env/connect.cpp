@@ -6,7 +6,7 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <dlfcn.h>
 #include <netdb.h>
@@ -81,9 +81,9 @@ struct connect_test : testing::Test {
   env world{io.get_executor()};
 
   acceptor listen(const address& where) {
-    std::error_code ec;
+    error_code ec;
     acceptor result = world.listen(where, ec);
-    if (ec) throw std::system_error(ec, "listen on " + where.to_string());
+    if (ec) throw system_error(ec, "listen on " + where.to_string());
     return result;
   }
 

@@ -4,9 +4,9 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/read.hpp>
-#include <asio/write.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/read.hpp)
+#include LOCKSTEP_ASIO(asio/write.hpp)
 
 #include <array>
 #include <memory>
@@ -25,9 +25,9 @@ struct faulty_env_test : testing::Test {
   faulty_env env{io.get_executor(), disk};
 
   faulty_env::file open(const std::string& path) {
-    std::error_code ec;
+    error_code ec;
     auto opened = env.open(path, open_mode::create, ec);
-    if (ec) throw std::system_error(ec, "open " + path);
+    if (ec) throw system_error(ec, "open " + path);
     return opened;
   }
 };
@@ -50,8 +50,8 @@ awaitable<void> look_on(faulty_disk& disk, const bool& stop, std::vector<std::st
   }
 }
 
-awaitable<std::error_code> then(awaitable<std::error_code> sync, bool& stop) {
-  const std::error_code ec = co_await std::move(sync);
+awaitable<error_code> then(awaitable<error_code> sync, bool& stop) {
+  const error_code ec = co_await std::move(sync);
   stop = true;
   co_return ec;
 }
@@ -61,7 +61,7 @@ TEST_F(syncs, let_other_coroutines_run_before_them_and_while_they_last) {
   bool stop = false;
   const std::uint64_t before = disk.operations();
   auto looking = start(io, look_on(disk, stop, seen));
-  EXPECT_EQ(run(io, then(f.pwrite_datasync(0, gather, sync_on::disk_thread), stop)), std::error_code());
+  EXPECT_EQ(run(io, then(f.pwrite_datasync(0, gather, sync_on::disk_thread), stop)), error_code());
   EXPECT_EQ(seen, (std::vector<std::string>{std::to_string(before) + " operations, not durable",
                                             std::to_string(before + 2) + " operations, not durable"}));
   EXPECT_TRUE(disk.is_durable("/f", 0, as_bytes("content")));
@@ -76,7 +76,7 @@ TEST_F(syncs, on_the_callers_thread_end_without_a_suspension) {
 
 TEST_F(syncs, on_the_callers_thread_are_never_held) {
   disk.hold_syncs();
-  EXPECT_EQ(run(io, f.pwrite_datasync(0, gather, sync_on::caller)), std::error_code());
+  EXPECT_EQ(run(io, f.pwrite_datasync(0, gather, sync_on::caller)), error_code());
 }
 
 TEST_F(syncs, can_be_held_between_the_write_and_its_durability) {
@@ -92,7 +92,7 @@ TEST_F(syncs, can_be_held_between_the_write_and_its_durability) {
   disk.release_syncs();
   EXPECT_FALSE(syncing.done());
   poll(io);
-  EXPECT_EQ(syncing.result(), std::error_code());
+  EXPECT_EQ(syncing.result(), error_code());
   EXPECT_TRUE(disk.is_durable("/f", 0, as_bytes("content")));
 }
 
@@ -105,7 +105,7 @@ TEST_F(syncs, held_of_directories_too) {
   open("/newer");
   disk.release_syncs();
   poll(io);
-  EXPECT_EQ(syncing.result(), std::error_code());
+  EXPECT_EQ(syncing.result(), error_code());
   EXPECT_TRUE(disk.exists("/new", view::durable));
   EXPECT_FALSE(disk.exists("/newer", view::durable));
 }
@@ -113,10 +113,10 @@ TEST_F(syncs, held_of_directories_too) {
 TEST_F(syncs, after_the_release_are_not_held) {
   disk.hold_syncs();
   disk.release_syncs();
-  EXPECT_EQ(run(io, f.datasync(sync_on::disk_thread)), std::error_code());
+  EXPECT_EQ(run(io, f.datasync(sync_on::disk_thread)), error_code());
 }
 
-awaitable<void> note(awaitable<std::error_code> sync, int id, std::vector<int>& order) {
+awaitable<void> note(awaitable<error_code> sync, int id, std::vector<int>& order) {
   (void)co_await std::move(sync);
   order.push_back(id);
 }
@@ -140,7 +140,7 @@ TEST_F(syncs, are_not_cancelled) {
   EXPECT_FALSE(syncing.done());
   disk.release_syncs();
   poll(io);
-  EXPECT_EQ(syncing.result(), std::error_code());
+  EXPECT_EQ(syncing.result(), error_code());
 }
 
 TEST_F(syncs, keep_the_io_context_at_work_while_they_are_held) {
@@ -172,7 +172,7 @@ TEST_F(syncs, are_not_begun_after_a_write_that_failed) {
 
 awaitable<void> sync_in_marked_frame(faulty_env& env, int& destroyed) {
   const frame_mark mark(destroyed);
-  std::error_code ec;
+  error_code ec;
   auto synced = env.open("/f", open_mode::create, ec);
   (void)co_await synced.datasync(sync_on::disk_thread);
 }
@@ -230,7 +230,7 @@ TEST(faulty_env_end, files_and_maps_outlive_the_disk) {
   auto disk = std::make_unique<faulty_disk>();
   faulty_env env(io.get_executor(), *disk);
   disk->replace("/f", as_bytes("content"));
-  std::error_code ec;
+  error_code ec;
   auto f = env.open("/f", open_mode::read_write, ec);
   const auto mapped = f.map(0, 7, ec);
   disk.reset();
@@ -245,7 +245,7 @@ using programs = faulty_env_test;
 TEST_F(programs, see_each_others_files_and_locks) {
   faulty_env other(io.get_executor(), disk);
   EXPECT_NE(env.pid(), other.pid());
-  std::error_code ec;
+  error_code ec;
   const auto lock = env.lock("/lock", ec);
   EXPECT_EQ(lock.holder_pid(), env.pid());
   const auto refused = other.lock("/lock", ec);
@@ -268,9 +268,9 @@ TEST_F(clocks, a_timer_set_after_an_advance_takes_its_time) {
   env.advance(24h);
   faulty_env::timer timer(env);
   timer.expires_at(env.now() + 1ms);
-  EXPECT_EQ(run(io, timer.wait()), std::error_code());
+  EXPECT_EQ(run(io, timer.wait()), error_code());
   timer.expires_after(1ms);
-  EXPECT_EQ(run(io, timer.wait()), std::error_code());
+  EXPECT_EQ(run(io, timer.wait()), error_code());
   timer.expires_after(1h);
   auto waiting = start(io, timer.wait());
   poll(io);
@@ -304,7 +304,7 @@ TEST_F(clocks, chance_is_the_same_for_the_same_seed) {
 using network = faulty_env_test;
 
 TEST_F(network, is_the_real_one) {
-  std::error_code ec;
+  error_code ec;
   auto listening = env.listen(address("127.0.0.1", 0), ec);
   ASSERT_FALSE(ec);
   auto client = run(io, env.connect(listening.local_address(), 20s));
@@ -319,14 +319,14 @@ TEST_F(network, is_the_real_one) {
 // --- the helpers that run coroutines
 
 awaitable<int> give(int value) { co_return value; }
-awaitable<int> fail(std::error_code with) {
-  throw std::system_error(with);
+awaitable<int> fail(error_code with) {
+  throw system_error(with);
   co_return 0;
 }
 awaitable<void> never(faulty_env& env) {
   faulty_env::timer timer(env);
   timer.expires_after(1h);
-  if (const std::error_code ec = co_await timer.wait()) throw std::system_error(ec);
+  if (const error_code ec = co_await timer.wait()) throw system_error(ec);
 }
 
 using run_helper = faulty_env_test;
@@ -334,7 +334,7 @@ using run_helper = faulty_env_test;
 TEST_F(run_helper, returns_the_value_and_rethrows_the_exception) {
   EXPECT_EQ(run(io, give(7)), 7);
   EXPECT_EQ(error_of([&] { (void)run(io, fail(disk_error(EIO))); }), std::errc::io_error);
-  EXPECT_EQ(error_of([] {}), std::error_code());
+  EXPECT_EQ(error_of([] {}), error_code());
 }
 
 TEST_F(run_helper, a_hang_is_an_exception_that_names_the_test) {

@@ -106,7 +106,7 @@ TYPED_TEST(file_contract, a_write_beyond_the_end_leaves_zeros_between) {
 TYPED_TEST(file_contract, a_gather_write_puts_all_buffers_in_order) {
   auto f = this->open("f");
   const std::array<bytes_view, 3> gather = {as_bytes("one "), as_bytes("two "), as_bytes("three")};
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   f.pwrite(5, gather, ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(this->all(f), std::string(5, '\0') + "one two three");
@@ -123,7 +123,7 @@ TYPED_TEST(file_contract, a_gather_write_takes_any_number_of_buffers) {
       gather.push_back(as_bytes(each));
       expected += each;
     }
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     f.pwrite(0, gather, ec);
     EXPECT_FALSE(ec);
     EXPECT_EQ(this->all(f), expected) << count << " buffers";
@@ -140,7 +140,7 @@ TYPED_TEST(file_contract, empty_buffers_are_ignored_at_any_position) {
     add_empties();
     gather.push_back(as_bytes("two"));
     add_empties();
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     f.pwrite(0, gather, ec);
     EXPECT_FALSE(ec) << ec.message();
     EXPECT_EQ(this->all(f), "one two") << empties << " empty buffers";
@@ -149,7 +149,7 @@ TYPED_TEST(file_contract, empty_buffers_are_ignored_at_any_position) {
 
 TYPED_TEST(file_contract, writing_nothing_is_no_error_and_no_change) {
   auto f = this->open("f");
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   f.pwrite(100, {}, ec);
   EXPECT_FALSE(ec);
   EXPECT_FALSE(this->write(f, 100, ""));
@@ -160,7 +160,7 @@ TYPED_TEST(file_contract, a_file_opened_for_reading_is_not_changed) {
   this->put("f", "content");
   auto f = this->open("f", open_mode::read);
   EXPECT_EQ(this->write(f, 0, "x"), std::errc::bad_file_descriptor);
-  std::error_code ec;
+  error_code ec;
   f.truncate(0, ec);
   EXPECT_EQ(ec, std::errc::invalid_argument);
   f.allocate(0, 4096, ec);
@@ -173,7 +173,7 @@ TYPED_TEST(file_contract, a_file_opened_for_reading_is_not_changed) {
 TYPED_TEST(file_contract, truncate_cuts_and_extends_with_zeros) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, "0123456789"));
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   f.truncate(4, ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(this->all(f), "0123");
@@ -185,7 +185,7 @@ TYPED_TEST(file_contract, truncate_cuts_and_extends_with_zeros) {
 TYPED_TEST(file_contract, truncated_bytes_do_not_reappear) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, std::string(20'000, 'x')));
-  std::error_code ec;
+  error_code ec;
   f.truncate(100, ec);
   EXPECT_FALSE(this->write(f, 20'000, "y"));
   EXPECT_EQ(this->all(f), std::string(100, 'x') + std::string(19'900, '\0') + "y");
@@ -194,7 +194,7 @@ TYPED_TEST(file_contract, truncated_bytes_do_not_reappear) {
 TYPED_TEST(file_contract, allocate_changes_neither_size_nor_bytes) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, "content"));
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   f.allocate(0, 1 << 20, ec);
   if (ec == std::errc::not_supported) GTEST_SKIP() << "this file system does not allocate";
   EXPECT_FALSE(ec);
@@ -205,7 +205,7 @@ TYPED_TEST(file_contract, allocate_changes_neither_size_nor_bytes) {
 
 TYPED_TEST(file_contract, allocating_nothing_is_an_error) {
   auto f = this->open("f");
-  std::error_code ec;
+  error_code ec;
   f.allocate(0, 0, ec);
   EXPECT_TRUE(ec);
 }
@@ -221,7 +221,7 @@ TYPED_TEST(file_contract, a_map_shows_the_bytes_at_any_offset) {
     for (const std::size_t length :
          std::initializer_list<std::size_t>{std::size_t{1}, std::size_t{5000}, content.size() - offset}) {
       if (offset + length > content.size()) continue;
-      std::error_code ec = make_error_code(errc::corrupt);
+      error_code ec = make_error_code(errc::corrupt);
       const auto mapped = f.map(offset, length, ec);
       ASSERT_FALSE(ec);
       EXPECT_EQ(as_text(mapped.bytes()), std::string_view(content).substr(offset, length)) << offset;
@@ -231,7 +231,7 @@ TYPED_TEST(file_contract, a_map_shows_the_bytes_at_any_offset) {
 
 TYPED_TEST(file_contract, a_map_of_nothing_is_empty) {
   auto f = this->open("f");
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   const auto mapped = f.map(0, 0, ec);
   EXPECT_FALSE(ec);
   EXPECT_TRUE(mapped.bytes().empty());
@@ -241,7 +241,7 @@ TYPED_TEST(file_contract, a_map_of_nothing_is_empty) {
 TYPED_TEST(file_contract, a_map_sees_later_writes) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, std::string(10'000, 'a')));
-  std::error_code ec;
+  error_code ec;
   const auto mapped = f.map(5, 9'000, ec);
   EXPECT_FALSE(this->write(f, 4'000, "later"));
   EXPECT_EQ(as_text(mapped.bytes().subspan(3'995, 5)), "later");
@@ -252,7 +252,7 @@ TYPED_TEST(file_contract, a_map_sees_later_writes) {
 TYPED_TEST(file_contract, a_map_outlives_its_handle_and_its_name) {
   std::optional<typename TestFixture::file> f(this->open("f"));
   EXPECT_FALSE(this->write(*f, 0, "content"));
-  std::error_code ec;
+  error_code ec;
   const auto mapped = f->map(0, 7, ec);
   f.reset();
   this->env.remove(this->at("f"), ec);
@@ -263,7 +263,7 @@ TYPED_TEST(file_contract, a_map_outlives_its_handle_and_its_name) {
 TYPED_TEST(file_contract, a_moved_map_keeps_its_address) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, "content and more"));
-  std::error_code ec;
+  error_code ec;
   auto first = f.map(0, 7, ec);
   const std::byte* const address = first.bytes().data();
   auto second = std::move(first);
@@ -280,11 +280,11 @@ TYPED_TEST(file_contract, syncs_on_either_thread_report_success) {
   for (const auto where : {sync_on::caller, sync_on::disk_thread}) {
     auto f = this->open("f");
     EXPECT_FALSE(this->write(f, 0, "content"));
-    EXPECT_EQ(run(this->world.io, f.datasync(where)), std::error_code());
+    EXPECT_EQ(run(this->world.io, f.datasync(where)), error_code());
     const std::array<bytes_view, 2> gather = {as_bytes("new "), as_bytes("content")};
-    EXPECT_EQ(run(this->world.io, f.pwrite_datasync(3, gather, where)), std::error_code());
+    EXPECT_EQ(run(this->world.io, f.pwrite_datasync(3, gather, where)), error_code());
     EXPECT_EQ(this->all(f), "connew content");
-    EXPECT_EQ(run(this->world.io, this->env.sync_directory(this->at(""), where)), std::error_code());
+    EXPECT_EQ(run(this->world.io, this->env.sync_directory(this->at(""), where)), error_code());
   }
 }
 

@@ -11,7 +11,7 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <algorithm>
 #include <array>
@@ -55,54 +55,54 @@ struct file_contract : testing::Test {
   std::string at(const std::string& name) const { return world.at(name); }
 
   file open(const std::string& name, open_mode mode = open_mode::create) {
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     file opened = env.open(at(name), mode, ec);
-    if (ec) throw std::system_error(ec, "open " + name);
+    if (ec) throw system_error(ec, "open " + name);
     return opened;
   }
-  std::error_code open_error(const std::string& name, open_mode mode) {
-    std::error_code ec;
+  error_code open_error(const std::string& name, open_mode mode) {
+    error_code ec;
     const file opened = env.open(at(name), mode, ec);
     EXPECT_NE(opened.is_open(), static_cast<bool>(ec));
     return ec;
   }
   void make_directory(const std::string& name) {
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     env.create_directory(at(name), ec);
-    if (ec) throw std::system_error(ec, "create_directory " + name);
+    if (ec) throw system_error(ec, "create_directory " + name);
   }
   std::vector<std::string> list(const std::string& name = "") {
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     auto names = env.list(at(name), ec);
-    if (ec) throw std::system_error(ec, "list " + name);
+    if (ec) throw system_error(ec, "list " + name);
     std::sort(names.begin(), names.end());
     return names;
   }
 
-  static std::error_code write(file& to, std::uint64_t offset, std::string_view text) {
+  static error_code write(file& to, std::uint64_t offset, std::string_view text) {
     const std::array<bytes_view, 1> gather = {as_bytes(text)};
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     to.pwrite(offset, gather, ec);
     return ec;
   }
   static std::string read(const file& from, std::uint64_t offset, std::size_t count) {
     std::string text(count, '?');
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     const std::size_t got = from.pread(offset, {reinterpret_cast<std::byte*>(text.data()), count}, ec);
-    if (ec) throw std::system_error(ec, "pread");
+    if (ec) throw system_error(ec, "pread");
     text.resize(got);
     return text;
   }
   static std::string all(const file& from) { return read(from, 0, static_cast<std::size_t>(size(from))); }
   static std::uint64_t size(const file& of) {
-    std::error_code ec = make_error_code(errc::corrupt);
+    error_code ec = make_error_code(errc::corrupt);
     const std::uint64_t result = of.size(ec);
-    if (ec) throw std::system_error(ec, "size");
+    if (ec) throw system_error(ec, "size");
     return result;
   }
   void put(const std::string& name, std::string_view content) {
     file to = open(name, open_mode::truncate);
-    if (const std::error_code ec = write(to, 0, content)) throw std::system_error(ec, "pwrite " + name);
+    if (const error_code ec = write(to, 0, content)) throw system_error(ec, "pwrite " + name);
   }
   std::string content(const std::string& name) { return all(open(name, open_mode::read)); }
 };

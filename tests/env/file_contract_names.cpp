@@ -18,7 +18,7 @@ TYPED_TEST(file_contract, list_gives_names_and_no_paths) {
 }
 
 TYPED_TEST(file_contract, only_a_directory_that_exists_is_listed) {
-  std::error_code ec;
+  error_code ec;
   EXPECT_TRUE(this->env.list(this->at("missing"), ec).empty());
   EXPECT_EQ(ec, std::errc::no_such_file_or_directory);
   this->put("f", "");
@@ -28,7 +28,7 @@ TYPED_TEST(file_contract, only_a_directory_that_exists_is_listed) {
 
 TYPED_TEST(file_contract, rename_moves_the_content) {
   this->put("old", "content");
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   this->env.rename(this->at("old"), this->at("new"), ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(this->list(), std::vector<std::string>{"new"});
@@ -38,7 +38,7 @@ TYPED_TEST(file_contract, rename_moves_the_content) {
 TYPED_TEST(file_contract, rename_replaces_a_file_that_is_there) {
   this->put("old", "old content");
   this->put("new", "new content");
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   this->env.rename(this->at("new"), this->at("old"), ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(this->list(), std::vector<std::string>{"old"});
@@ -47,7 +47,7 @@ TYPED_TEST(file_contract, rename_replaces_a_file_that_is_there) {
 
 TYPED_TEST(file_contract, rename_to_its_own_name_changes_nothing) {
   this->put("f", "content");
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   this->env.rename(this->at("f"), this->at("f"), ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(this->content("f"), "content");
@@ -57,7 +57,7 @@ TYPED_TEST(file_contract, rename_moves_between_directories_and_moves_directories
   this->make_directory("d");
   this->make_directory("e");
   this->put("d/f", "content");
-  std::error_code ec;
+  error_code ec;
   this->env.rename(this->at("d/f"), this->at("e/g"), ec);
   EXPECT_FALSE(ec);
   EXPECT_TRUE(this->list("d").empty());
@@ -72,7 +72,7 @@ TYPED_TEST(file_contract, rename_that_cannot_be_is_an_error_and_changes_nothing)
   this->put("d/inner", "");
   this->make_directory("e");
   const auto rename_error = [this](const std::string& from, const std::string& to) {
-    std::error_code ec;
+    error_code ec;
     this->env.rename(this->at(from), this->at(to), ec);
     return ec;
   };
@@ -89,7 +89,7 @@ TYPED_TEST(file_contract, a_replaced_file_stays_readable_through_open_handles) {
   this->put("old", "old content");
   this->put("new", "new content");
   const auto open_old = this->open("old", open_mode::read);
-  std::error_code ec;
+  error_code ec;
   this->env.rename(this->at("new"), this->at("old"), ec);
   EXPECT_EQ(this->all(open_old), "old content");
 }
@@ -97,7 +97,7 @@ TYPED_TEST(file_contract, a_replaced_file_stays_readable_through_open_handles) {
 TYPED_TEST(file_contract, remove_takes_the_name_and_not_the_open_file) {
   auto f = this->open("f");
   EXPECT_FALSE(this->write(f, 0, "content"));
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   this->env.remove(this->at("f"), ec);
   EXPECT_FALSE(ec);
   EXPECT_TRUE(this->list().empty());
@@ -110,7 +110,7 @@ TYPED_TEST(file_contract, remove_takes_the_name_and_not_the_open_file) {
 TYPED_TEST(file_contract, remove_takes_empty_directories_only) {
   this->make_directory("d");
   this->put("d/f", "");
-  std::error_code ec;
+  error_code ec;
   this->env.remove(this->at("d"), ec);
   EXPECT_EQ(ec, std::errc::directory_not_empty);
   this->env.remove(this->at("d/f"), ec);
@@ -131,7 +131,7 @@ TYPED_TEST(file_contract, a_directory_that_exists_is_created_without_an_error) {
 
 TYPED_TEST(file_contract, a_directory_is_not_created_over_a_file_or_without_its_parent) {
   this->put("f", "content");
-  std::error_code ec;
+  error_code ec;
   this->env.create_directory(this->at("f"), ec);
   EXPECT_TRUE(ec);
   EXPECT_EQ(this->content("f"), "content");
@@ -142,7 +142,7 @@ TYPED_TEST(file_contract, a_directory_is_not_created_over_a_file_or_without_its_
 // --- lock
 
 TYPED_TEST(file_contract, a_lock_is_held_until_its_end) {
-  std::error_code ec = make_error_code(errc::corrupt);
+  error_code ec = make_error_code(errc::corrupt);
   {
     const auto first = this->env.lock(this->at("lock"), ec);
     EXPECT_FALSE(ec);
@@ -159,20 +159,20 @@ TYPED_TEST(file_contract, a_lock_is_held_until_its_end) {
 }
 
 TYPED_TEST(file_contract, the_lock_file_holds_the_pid) {
-  std::error_code ec;
+  error_code ec;
   const auto lock = this->env.lock(this->at("lock"), ec);
   EXPECT_EQ(this->content("lock"), std::to_string(lock.holder_pid()) + "\n");
 }
 
 TYPED_TEST(file_contract, a_longer_old_pid_is_replaced_entirely) {
   this->put("lock", "99999999999999999\n");
-  std::error_code ec;
+  error_code ec;
   const auto lock = this->env.lock(this->at("lock"), ec);
   EXPECT_EQ(this->content("lock"), std::to_string(lock.holder_pid()) + "\n");
 }
 
 TYPED_TEST(file_contract, a_moved_lock_is_held_by_its_new_owner) {
-  std::error_code ec;
+  error_code ec;
   auto first = this->env.lock(this->at("a"), ec);
   auto second = std::move(first);
   EXPECT_FALSE(first.held());  // NOLINT(bugprone-use-after-move)
@@ -186,7 +186,7 @@ TYPED_TEST(file_contract, a_moved_lock_is_held_by_its_new_owner) {
 }
 
 TYPED_TEST(file_contract, a_lock_without_its_directory_is_an_error) {
-  std::error_code ec;
+  error_code ec;
   const auto lock = this->env.lock(this->at("missing/lock"), ec);
   EXPECT_EQ(ec, std::errc::no_such_file_or_directory);
   EXPECT_FALSE(lock.held());
@@ -194,7 +194,7 @@ TYPED_TEST(file_contract, a_lock_without_its_directory_is_an_error) {
 }
 
 TYPED_TEST(file_contract, different_files_are_locked_independently) {
-  std::error_code ec;
+  error_code ec;
   const auto a = this->env.lock(this->at("a"), ec);
   EXPECT_FALSE(ec);
   const auto b = this->env.lock(this->at("b"), ec);

@@ -6,7 +6,7 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <dlfcn.h>
 #include <sys/mount.h>
@@ -83,17 +83,17 @@ struct posix_file_test : testing::Test {
   }
 
   file open(const std::string& path, open_mode mode = open_mode::create) {
-    std::error_code ec;
+    error_code ec;
     file opened = world->open(path, mode, ec);
-    if (ec) throw std::system_error(ec, "open " + path);
+    if (ec) throw system_error(ec, "open " + path);
     return opened;
   }
   file open_new() { return open(directory.file("f"), open_mode::truncate); }
 };
 
-std::error_code write(file& to, std::string_view text) {
+error_code write(file& to, std::string_view text) {
   const std::array<bytes_view, 1> gather = {as_bytes(text)};
-  std::error_code ec;
+  error_code ec;
   to.pwrite(0, gather, ec);
   return ec;
 }
@@ -119,7 +119,7 @@ TEST_F(mappings, an_unloaded_part_leaves_the_page_tables_and_stays_readable) {
   const std::string content = std::string(16 << 20, 'x') + "end";
   file opened = open_new();
   ASSERT_FALSE(write(opened, content));
-  std::error_code ec;
+  error_code ec;
   const mapping mapped = opened.map(5, content.size() - 5, ec);
   ASSERT_TRUE(as_text(mapped.bytes()) == std::string_view(content).substr(5));
   const std::size_t loaded = mapped_kib();
@@ -137,12 +137,12 @@ TEST_F(on_disk_thread, the_sync_runs_elsewhere_and_the_coroutine_resumes_here) {
   instead_of_fdatasync() = [&](int) { return synced_on = std::this_thread::get_id(), 0; };
   file f = open_new();
   std::optional<std::thread::id> resumed_on;
-  const auto sync = [](file& synced, std::optional<std::thread::id>& on) -> awaitable<std::error_code> {
-    const std::error_code ec = co_await synced.datasync(sync_on::disk_thread);
+  const auto sync = [](file& synced, std::optional<std::thread::id>& on) -> awaitable<error_code> {
+    const error_code ec = co_await synced.datasync(sync_on::disk_thread);
     on = std::this_thread::get_id();
     co_return ec;
   };
-  EXPECT_EQ(run(io, sync(f, resumed_on)), std::error_code());
+  EXPECT_EQ(run(io, sync(f, resumed_on)), error_code());
   ASSERT_TRUE(synced_on);
   EXPECT_NE(synced_on, std::this_thread::get_id());
   EXPECT_EQ(resumed_on, std::this_thread::get_id());
@@ -162,7 +162,7 @@ TEST_F(on_disk_thread, the_node_goes_on_meanwhile) {
   EXPECT_FALSE(syncing.done());
   disk.open();
   ASSERT_TRUE(test::run_until(io, [&] { return syncing.done(); }));
-  EXPECT_EQ(syncing.result(), std::error_code());
+  EXPECT_EQ(syncing.result(), error_code());
 }
 
 TEST_F(on_disk_thread, the_io_context_does_not_run_out_of_work_before_the_sync_ends) {
@@ -191,7 +191,7 @@ TEST_F(on_disk_thread, a_sync_is_not_cancelled) {
   EXPECT_FALSE(syncing.done());
   disk.open();
   ASSERT_TRUE(test::run_until(io, [&] { return syncing.done(); }));
-  EXPECT_EQ(syncing.result(), std::error_code());
+  EXPECT_EQ(syncing.result(), error_code());
 }
 
 TEST_F(on_disk_thread, a_failed_sync_is_reported) {
@@ -208,7 +208,7 @@ TEST_F(on_disk_thread, pwrite_datasync_writes_before_it_syncs) {
     file f = open_new();
     synced.clear();
     const std::array<bytes_view, 1> gather = {as_bytes("content")};
-    EXPECT_EQ(run(io, f.pwrite_datasync(0, gather, where)), std::error_code());
+    EXPECT_EQ(run(io, f.pwrite_datasync(0, gather, where)), error_code());
     EXPECT_EQ(synced, "content");
   }
 }
@@ -252,7 +252,7 @@ TEST_F(on_disk_thread, destroying_the_env_waits_for_what_runs_there) {
   EXPECT_TRUE(synced);
   opener.join();
   ASSERT_TRUE(test::run_until(io, [&] { return syncing.done(); }));
-  EXPECT_EQ(syncing.result(), std::error_code());
+  EXPECT_EQ(syncing.result(), error_code());
 }
 
 class frame_mark {
@@ -280,7 +280,7 @@ TEST(on_disk_thread_end, a_coroutine_whose_sync_came_back_too_late_ends_with_the
     asio::io_context io;
     {
       env world(io.get_executor());
-      std::error_code ec;
+      error_code ec;
       file synced = world.open(directory.file("f"), open_mode::create, ec);
       start(io, sync_in_marked_frame(std::move(synced), destroyed));
       test::poll(io);
@@ -340,7 +340,7 @@ TEST_F(disk_errors, a_full_file_system_fails_writes_and_allocations_and_stays_re
   file f = open_new();
   EXPECT_FALSE(write(f, "content"));
   EXPECT_EQ(write(f, std::string(100 * 1024, 'x')), std::errc::no_space_on_device);
-  std::error_code ec;
+  error_code ec;
   f.truncate(7, ec);
   EXPECT_FALSE(ec);
   f.allocate(0, 100 * 1024, ec);
@@ -364,7 +364,7 @@ TEST_F(disk_errors, reserved_space_is_there_on_a_full_btrfs_too) {
   }
   constexpr std::size_t size = 1 << 20;
   file f = open(directory.file("disk/file"));
-  std::error_code ec;
+  error_code ec;
   f.allocate(0, size, ec);
   EXPECT_FALSE(ec);
   EXPECT_FALSE(write(f, std::string(size, 'x')));
@@ -378,7 +378,7 @@ TEST_F(disk_errors, reserved_space_is_there_on_a_full_btrfs_too) {
 
 TEST_F(disk_errors, a_file_system_that_cannot_allocate_reports_not_supported) {
   file f = open("/dev/null", open_mode::read_write);
-  std::error_code ec;
+  error_code ec;
   f.allocate(0, 4096, ec);
   EXPECT_TRUE(ec);
   // proc is a file system without the call.
@@ -391,14 +391,14 @@ TEST_F(disk_errors, permissions_are_asked) {
   if (::geteuid() == 0) GTEST_SKIP() << "root may do everything";
   open_new();
   ASSERT_EQ(::chmod(directory.file("f").c_str(), 0444), 0);
-  std::error_code ec;
+  error_code ec;
   (void)world->open(directory.file("f"), open_mode::read_write, ec);
   EXPECT_EQ(ec, std::errc::permission_denied);
 }
 
 TEST_F(disk_errors, a_file_is_not_left_open_to_programs_that_are_started) {
   file f = open_new();
-  std::error_code ec;
+  error_code ec;
   const auto lock = world->lock(directory.file("lock"), ec);
   for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd")) {
     const std::string target = std::filesystem::read_symlink(entry, ec).string();
@@ -410,7 +410,7 @@ TEST_F(disk_errors, a_file_is_not_left_open_to_programs_that_are_started) {
 
 TEST_F(disk_errors, a_default_file_fails_every_call) {
   file closed;
-  std::error_code ec;
+  error_code ec;
   std::array<std::byte, 1> byte{};
   EXPECT_EQ(closed.pread(0, byte, ec), 0u);
   EXPECT_EQ(ec, std::errc::bad_file_descriptor);
@@ -430,10 +430,10 @@ class holder {
  public:
   explicit holder(const std::string& path) {
     std::array<int, 2> up{}, down{};
-    if (::pipe(up.data()) != 0 || ::pipe(down.data()) != 0) throw std::system_error(errno, std::system_category());
+    if (::pipe(up.data()) != 0 || ::pipe(down.data()) != 0) throw system_error(os_error(errno));
     pid_ = ::fork();
     if (pid_ == 0) {
-      std::error_code ec;
+      error_code ec;
       const auto lock = file_lock::acquire(path, ec);
       const char answer = ec ? '-' : '+';
       (void)!::write(up[1], &answer, 1);
@@ -469,7 +469,7 @@ class holder {
 
 TEST_F(locks, a_lock_of_another_process_names_its_pid) {
   holder other(directory.file("lock"));
-  std::error_code ec;
+  error_code ec;
   const auto refused = world->lock(directory.file("lock"), ec);
   EXPECT_EQ(ec, errc::log_locked);
   EXPECT_FALSE(refused.held());
@@ -479,14 +479,14 @@ TEST_F(locks, a_lock_of_another_process_names_its_pid) {
 TEST_F(locks, a_lock_ends_with_its_process_also_when_it_is_killed) {
   holder other(directory.file("lock"));
   other.kill();
-  std::error_code ec;
+  error_code ec;
   const auto lock = world->lock(directory.file("lock"), ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(lock.holder_pid(), ::getpid());
 }
 
 TEST_F(locks, a_lock_file_without_a_pid_has_an_unknown_holder) {
-  std::error_code ec;
+  error_code ec;
   const auto lock = world->lock(directory.file("lock"), ec);
   std::ofstream(directory.file("lock"), std::ios::trunc) << "";
   const auto refused = world->lock(directory.file("lock"), ec);

@@ -6,7 +6,7 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -53,9 +53,9 @@ struct odd_system : testing::Test {
 
   void TearDown() override { instead_of_fsync() = instead_of_fallocate() = nullptr; }
 
-  std::error_code sync(const std::string& path) { return test::run(io, world.sync_directory(path, sync_on::caller)); }
-  std::error_code allocate() {
-    std::error_code ec;
+  error_code sync(const std::string& path) { return test::run(io, world.sync_directory(path, sync_on::caller)); }
+  error_code allocate() {
+    error_code ec;
     file f = world.open(directory.file("f"), open_mode::create, ec);
     f.allocate(0, 10'000, ec);
     return ec;
@@ -110,7 +110,7 @@ class forked_child {
  public:
   explicit forked_child(const std::function<void()>& does) {
     std::array<int, 2> ends{};
-    if (::pipe(ends.data()) != 0) throw std::system_error(errno, std::system_category());
+    if (::pipe(ends.data()) != 0) throw system_error(os_error(errno));
     pid_ = ::fork();
     if (pid_ == 0) {
       ::close(ends[1]);
@@ -134,7 +134,7 @@ class forked_child {
 };
 
 TEST_F(odd_system, a_lock_that_is_released_is_free_though_a_child_was_forked_meanwhile) {
-  std::error_code ec;
+  error_code ec;
   auto lock = world.lock(directory.file("lock"), ec);
   const forked_child child([] {});
   lock = file_lock();
@@ -143,7 +143,7 @@ TEST_F(odd_system, a_lock_that_is_released_is_free_though_a_child_was_forked_mea
 }
 
 TEST_F(odd_system, a_forked_child_that_destroys_its_copy_does_not_release_the_lock) {
-  std::error_code ec;
+  error_code ec;
   auto lock = world.lock(directory.file("lock"), ec);
   std::array<int, 2> done{};
   ASSERT_EQ(::pipe(done.data()), 0);

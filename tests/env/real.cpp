@@ -4,8 +4,8 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/strand.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/strand.hpp)
 
 #include <filesystem>
 #include <set>
@@ -92,7 +92,7 @@ TEST_F(clock_test, wall_now_is_the_calendar) {
 
 // --- timers
 
-awaitable<std::error_code> wait(timer& on) { co_return co_await on.wait(); }
+awaitable<error_code> wait(timer& on) { co_return co_await on.wait(); }
 
 struct timer_test : real_test {
   timer on{world};
@@ -101,20 +101,20 @@ struct timer_test : real_test {
 TEST_F(timer_test, expires_after_its_time_and_not_before) {
   const time_point begun = world.now();
   on.expires_after(5ms);
-  EXPECT_EQ(run(io, on.wait()), std::error_code());
+  EXPECT_EQ(run(io, on.wait()), error_code());
   EXPECT_GE(world.now() - begun, 5ms);
 }
 
 TEST_F(timer_test, expires_at_a_time_of_now) {
   const time_point when = world.now() + 5ms;
   on.expires_at(when);
-  EXPECT_EQ(run(io, on.wait()), std::error_code());
+  EXPECT_EQ(run(io, on.wait()), error_code());
   EXPECT_GE(world.now(), when);
 }
 
 TEST_F(timer_test, a_time_that_has_passed_is_at_once_and_not_inside_the_call) {
   on.expires_at(world.now() - 1h);
-  EXPECT_EQ(run(io, on.wait()), std::error_code());
+  EXPECT_EQ(run(io, on.wait()), error_code());
 }
 
 TEST_F(timer_test, cancel_ends_the_wait_with_operation_aborted) {
@@ -134,7 +134,7 @@ TEST_F(timer_test, setting_it_again_ends_the_wait_with_operation_aborted) {
   on.expires_after(1ms);
   test::poll(io);
   EXPECT_EQ(waiting.result(), asio::error::operation_aborted);
-  EXPECT_EQ(run(io, on.wait()), std::error_code());
+  EXPECT_EQ(run(io, on.wait()), error_code());
 }
 
 TEST_F(timer_test, several_may_wait_for_it) {
@@ -142,8 +142,8 @@ TEST_F(timer_test, several_may_wait_for_it) {
   auto first = start(io, wait(on));
   auto second = start(io, wait(on));
   ASSERT_TRUE(test::run_until(io, [&] { return first.done() && second.done(); }));
-  EXPECT_EQ(first.result(), std::error_code());
-  EXPECT_EQ(second.result(), std::error_code());
+  EXPECT_EQ(first.result(), error_code());
+  EXPECT_EQ(second.result(), error_code());
 }
 
 TEST_F(timer_test, a_wait_can_be_cancelled_by_its_coroutine) {
@@ -192,7 +192,7 @@ TEST(real_env, gives_the_executor_that_it_was_given) {
 using io_strand = asio::strand<asio::io_context::executor_type>;
 
 awaitable<bool> is_on_strand_after_a_sync(real::env& env, io_strand strand, std::string directory) {
-  const std::error_code ec = co_await env.sync_directory(directory, sync_on::disk_thread);
+  const error_code ec = co_await env.sync_directory(directory, sync_on::disk_thread);
   EXPECT_FALSE(ec);
   co_return strand.running_in_this_thread();
 }

@@ -7,7 +7,7 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <filesystem>
 #include <fstream>
@@ -47,10 +47,10 @@ struct replacing_a_file : testing::Test {
     return content;
   }
 
-  awaitable<std::error_code> write_new(real::file& file, std::error_code result) {
+  awaitable<error_code> write_new(real::file& file, error_code result) {
     const bytes_view content = as_bytes("new");
     const std::span<const bytes_view> parts(&content, 1);
-    const std::error_code ec = co_await file.pwrite_datasync(0, parts, sync_on::caller);
+    const error_code ec = co_await file.pwrite_datasync(0, parts, sync_on::caller);
     EXPECT_FALSE(ec);
     EXPECT_EQ(content_of(path), "old");
     co_return result;
@@ -66,7 +66,7 @@ TEST_F(replacing_a_file, with_a_writer_overwrites_a_stale_temporary_file) {
 }
 
 TEST_F(replacing_a_file, with_a_failing_writer_keeps_the_old_content) {
-  const std::error_code full = std::make_error_code(std::errc::no_space_on_device);
+  const error_code full = generic_error(std::errc::no_space_on_device);
   const auto write = [&](real::file& file) { return write_new(file, full); };
   EXPECT_EQ(test::run(io, replace_file_with(env, path, write)), full);
   EXPECT_EQ(content_of(path), "old");
@@ -111,7 +111,7 @@ TEST(replace_file, a_crash_leaves_the_old_or_the_new_content_and_success_is_dura
     replaced = !test::run(io, replace_file(env, "state", as_bytes("new")));
     test::for_each_crash_image(disk, 20, [&](test::faulty_disk& image, const std::string& which) {
       test::faulty_env restarted(io.get_executor(), image);
-      std::error_code ec;
+      error_code ec;
       const auto file = restarted.open("state", open_mode::read, ec);
       ASSERT_FALSE(ec) << which;
       std::byte buffer[8];

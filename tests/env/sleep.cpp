@@ -4,7 +4,7 @@
 #include "run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 namespace lockstep {
 namespace {
@@ -35,7 +35,7 @@ TEST_F(sleeping, without_a_limit_ends_only_by_cancellation) {
   EXPECT_FALSE(slept.done());
   slept.cancel();
   ASSERT_TRUE(test::run_until(io, [&] { return slept.done(); }));
-  EXPECT_THROW(slept.result(), std::system_error);
+  EXPECT_THROW(slept.result(), system_error);
 }
 
 }  // namespace

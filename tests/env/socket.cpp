@@ -62,7 +62,7 @@ TEST_P(stream_test, programs_that_are_started_inherit_no_socket) {
 TEST_P(stream_test, write_now_sends_all_buffers_in_order) {
   auto [client, server] = connected();
   const std::array<bytes_view, 4> gather = {as_bytes("one "), bytes_view(), as_bytes("two "), as_bytes("three")};
-  std::error_code ec = make_error_code(errc::closed);
+  error_code ec = make_error_code(errc::closed);
   EXPECT_EQ(client.write_now(gather, ec), 13u);
   EXPECT_FALSE(ec);
   EXPECT_EQ(run(io, read_exactly(server, 13)), "one two three");
@@ -76,7 +76,7 @@ TEST_P(stream_test, write_now_takes_a_part_of_many_buffers) {
   std::vector<bytes_view> left;
   for (const std::string& each : texts) left.push_back(as_bytes(each));
   while (!left.empty()) {
-    std::error_code ec;
+    error_code ec;
     std::size_t sent = client.write_now(left, ec);
     ASSERT_FALSE(ec);
     ASSERT_GT(sent, 0u);
@@ -93,7 +93,7 @@ TEST_P(stream_test, write_now_finds_the_bytes_after_many_empty_buffers) {
   auto [client, server] = connected();
   std::vector<bytes_view> gather(500);
   gather.push_back(as_bytes("x"));
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(client.write_now(gather, ec), 1u);
   EXPECT_FALSE(ec);
   EXPECT_EQ(run(io, read_exactly(server, 1)), "x");
@@ -101,7 +101,7 @@ TEST_P(stream_test, write_now_finds_the_bytes_after_many_empty_buffers) {
 
 TEST_P(stream_test, write_now_of_nothing_sends_nothing) {
   auto [client, server] = connected();
-  std::error_code ec = make_error_code(errc::closed);
+  error_code ec = make_error_code(errc::closed);
   EXPECT_EQ(client.write_now({}, ec), 0u);
   EXPECT_FALSE(ec);
 }
@@ -109,7 +109,7 @@ TEST_P(stream_test, write_now_of_nothing_sends_nothing) {
 TEST_P(stream_test, write_now_reports_would_block_when_the_peer_does_not_read) {
   auto [client, server] = connected();
   const std::string much(1 << 20, 'x');
-  std::error_code ec;
+  error_code ec;
   std::size_t total = 0;
   while (!ec) total += write_text(client, much, ec);
   EXPECT_EQ(ec, asio::error::would_block);
@@ -121,7 +121,7 @@ TEST_P(stream_test, write_now_reports_would_block_when_the_peer_does_not_read) {
 TEST_P(stream_test, a_full_stream_can_be_written_again_when_the_peer_has_read) {
   auto [client, server] = connected();
   const std::string much(1 << 20, 'x');
-  std::error_code ec;
+  error_code ec;
   std::size_t total = 0;
   while (!ec) total += write_text(client, much, ec);
   auto writing = start(io, write_all(client, "the last"));
@@ -138,7 +138,7 @@ TEST_P(stream_test, a_peer_that_is_gone_is_an_error_code_and_no_signal) {
   ::sigaction(SIGPIPE, &fatal, &before);
   auto [client, server] = connected();
   server.close();
-  std::error_code ec;
+  error_code ec;
   // The first write may still succeed; the peer's host answers it with a reset.
   for (int i = 0; i < 1000 && !ec; ++i) {
     write_text(client, "anybody there?", ec);
@@ -152,7 +152,7 @@ TEST_P(stream_test, a_peer_that_is_gone_is_an_error_code_and_no_signal) {
 TEST_P(stream_test, shutdown_send_ends_one_direction_only) {
   auto [client, server] = connected();
   run(io, write_all(client, "the end"));
-  std::error_code ec;
+  error_code ec;
   client.shutdown_send(ec);
   EXPECT_FALSE(ec);
   EXPECT_EQ(run(io, read_all(server)), "the end");
@@ -181,7 +181,7 @@ TEST_P(stream_test, close_ends_pending_operations) {
 TEST_P(stream_test, writing_to_a_closed_stream_is_an_error) {
   auto [client, server] = connected();
   client.close();
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(write_text(client, "x", ec), 0u);
   EXPECT_EQ(ec, asio::error::bad_descriptor);
   client.shutdown_send(ec);

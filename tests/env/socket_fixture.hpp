@@ -10,9 +10,9 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/read.hpp>
-#include <asio/write.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/read.hpp)
+#include LOCKSTEP_ASIO(asio/write.hpp)
 
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -38,13 +38,13 @@ using test::started;
 constexpr duration patience = 20s;
 
 // Asio 1.22's system category is not the standard's, and its codes do not equal std::errc's.
-inline std::error_code system_error(int number) { return {number, asio::error::get_system_category()}; }
+inline error_code asio_error(int number) { return {number, asio::error::get_system_category()}; }
 
 inline awaitable<std::string> read_all(stream& from) {
   std::string text;
-  std::error_code ec;
+  error_code ec;
   co_await asio::async_read(from, asio::dynamic_buffer(text), asio::redirect_error(use_awaitable, ec));
-  if (ec != asio::error::eof) throw std::system_error(ec);
+  if (ec != asio::error::eof) throw system_error(ec);
   co_return text;
 }
 
@@ -58,7 +58,7 @@ inline awaitable<void> write_all(stream& to, std::string text) {
   co_await asio::async_write(to, asio::buffer(text), use_awaitable);
 }
 
-inline std::size_t write_text(stream& to, std::string_view text, std::error_code& ec) {
+inline std::size_t write_text(stream& to, std::string_view text, error_code& ec) {
   const std::array<bytes_view, 1> gather = {as_bytes(text)};
   return to.write_now(gather, ec);
 }
@@ -69,13 +69,13 @@ struct socket_test : testing::Test {
   env world{io.get_executor()};
 
   acceptor listen(const address& where) {
-    std::error_code ec;
+    error_code ec;
     acceptor result = world.listen(where, ec);
-    if (ec) throw std::system_error(ec, "listen on " + where.to_string());
+    if (ec) throw system_error(ec, "listen on " + where.to_string());
     return result;
   }
-  std::error_code listen_error(const address& where) {
-    std::error_code ec;
+  error_code listen_error(const address& where) {
+    error_code ec;
     (void)world.listen(where, ec);
     return ec;
   }

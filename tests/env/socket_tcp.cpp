@@ -29,7 +29,7 @@ TEST_F(tcp_test, remote_addresses_name_the_peer) {
 }
 
 TEST_F(tcp_test, an_ipv6_address_is_written_with_brackets) {
-  std::error_code ec;
+  error_code ec;
   acceptor listening = world.listen(address("::1", 0), ec);
   if (ec) GTEST_SKIP() << "this machine has no IPv6";
   EXPECT_EQ(listening.local_address().to_string().rfind("[::1]:", 0), 0u) << listening.local_address().to_string();
@@ -47,7 +47,7 @@ TEST_F(tcp_test, a_name_is_no_address_to_listen_on) {
 }
 
 TEST_F(tcp_test, an_address_of_another_machine_is_no_address_to_listen_on) {
-  EXPECT_EQ(listen_error(address("192.0.2.1", 0)), system_error(EADDRNOTAVAIL));
+  EXPECT_EQ(listen_error(address("192.0.2.1", 0)), asio_error(EADDRNOTAVAIL));
 }
 
 TEST_F(tcp_test, sends_without_delay) {
@@ -75,7 +75,7 @@ TEST_F(tcp_test, a_refused_connection_names_the_address) {
   try {
     (void)connect(where);
     FAIL() << "connected";
-  } catch (const std::system_error& refused) {
+  } catch (const system_error& refused) {
     EXPECT_EQ(refused.code(), asio::error::connection_refused);
     EXPECT_NE(std::string(refused.what()).find("cannot connect to " + where.to_string()), std::string::npos)
         << refused.what();
@@ -86,7 +86,7 @@ TEST_F(tcp_test, an_unresolvable_name_is_an_error_that_names_it) {
   try {
     (void)connect(address("no.such.host.invalid", 1));
     FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
+  } catch (const system_error& thrown) {
     EXPECT_TRUE(thrown.code());
     EXPECT_NE(std::string(thrown.what()).find("no.such.host.invalid:1"), std::string::npos) << thrown.what();
   }
@@ -97,7 +97,7 @@ TEST_F(tcp_test, connecting_to_a_full_listener_times_out) {
   try {
     (void)run(io, world.connect(full.where(), 50ms));
     FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
+  } catch (const system_error& thrown) {
     EXPECT_EQ(thrown.code(), errc::timed_out);
     EXPECT_NE(std::string(thrown.what()).find(full.where().to_string()), std::string::npos) << thrown.what();
   }

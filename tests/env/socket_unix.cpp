@@ -83,8 +83,8 @@ TEST_F(unix_test, connecting_to_a_missing_path_names_it) {
   try {
     (void)connect(unix_address());
     FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
-    EXPECT_EQ(thrown.code(), system_error(ENOENT));
+  } catch (const system_error& thrown) {
+    EXPECT_EQ(thrown.code(), asio_error(ENOENT));
     EXPECT_NE(std::string(thrown.what()).find(unix_address().to_string()), std::string::npos) << thrown.what();
   }
 }
@@ -100,14 +100,14 @@ TEST_F(unix_test, a_path_that_is_too_long_is_an_error_code) {
   try {
     (void)connect(where);
     FAIL() << "connected";
-  } catch (const std::system_error& thrown) {
+  } catch (const system_error& thrown) {
     EXPECT_EQ(thrown.code(), asio::error::name_too_long);
     EXPECT_NE(std::string(thrown.what()).find("cannot connect to unix:"), std::string::npos) << thrown.what();
   }
 }
 
 TEST_F(unix_test, a_directory_that_is_missing_is_an_error_code) {
-  EXPECT_EQ(listen_error(address::unix_socket(directory.file("missing/socket"))), system_error(ENOENT));
+  EXPECT_EQ(listen_error(address::unix_socket(directory.file("missing/socket"))), asio_error(ENOENT));
 }
 
 }  // namespace

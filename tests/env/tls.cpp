@@ -8,9 +8,9 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
-#include <asio/read.hpp>
-#include <asio/write.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/read.hpp)
+#include LOCKSTEP_ASIO(asio/write.hpp)
 
 #include <filesystem>
 #include <fstream>
@@ -213,7 +213,7 @@ TEST_F(tls_test, cancelling_one_operation_spares_the_other) {
   for (const bool cancels_read : {true, false}) {
     for (const bool during_handshake : {true, false}) {
       SCOPED_TRACE(std::to_string(cancels_read) + std::to_string(during_handshake));
-      std::error_code ec;
+      error_code ec;
       real::acceptor listening = node.listen(address("127.0.0.1", 0), ec);
       real::env plain(io.get_executor());
       real::stream near = test::run(io, plain.connect(listening.local_address(), 10s));
@@ -228,9 +228,9 @@ TEST_F(tls_test, cancelling_one_operation_spares_the_other) {
       std::vector<char> received(large.size());
       char one = 0;
       asio::cancellation_signal stop_read, stop_write;
-      std::optional<std::error_code> read, written;
-      const auto into = [](std::optional<std::error_code>& result, asio::cancellation_signal& stop) {
-        return asio::bind_cancellation_slot(stop.slot(), [&result](std::error_code of, std::size_t) { result = of; });
+      std::optional<error_code> read, written;
+      const auto into = [](std::optional<error_code>& result, asio::cancellation_signal& stop) {
+        return asio::bind_cancellation_slot(stop.slot(), [&result](error_code of, std::size_t) { result = of; });
       };
       near.async_read_some(asio::buffer(&one, 1), into(read, stop_read));
       asio::async_write(near, asio::buffer(large), into(written, stop_write));
@@ -241,9 +241,9 @@ TEST_F(tls_test, cancelling_one_operation_spares_the_other) {
 
       (cancels_read ? stop_read : stop_write).emit(asio::cancellation_type::terminal);
       ASSERT_TRUE(test::run_until(io, [&] { return read || written; }));
-      EXPECT_EQ(cancels_read ? read : written, std::error_code(asio::error::operation_aborted));
+      EXPECT_EQ(cancels_read ? read : written, error_code(asio::error::operation_aborted));
       bool has_answered = false;
-      const auto answered = [&has_answered](std::error_code, std::size_t) { has_answered = true; };
+      const auto answered = [&has_answered](error_code, std::size_t) { has_answered = true; };
       if (cancels_read) asio::async_read(*far, asio::buffer(received), answered);
       if (!cancels_read) asio::async_write(*far, asio::buffer("x", 1), answered);
       ASSERT_TRUE(test::run_until(io, [&] { return read && written && has_answered; }));
@@ -351,7 +351,7 @@ TEST_F(tls_test, a_slow_handshake_delays_only_its_own_connection) {
 
 TEST_F(tls_test, a_server_that_does_not_shake_hands_is_given_up) {
   real::env plain(io.get_executor());
-  std::error_code ec;
+  error_code ec;
   const real::acceptor silent = plain.listen(address("127.0.0.1", 0), ec);
   ASSERT_FALSE(ec);
   real::env client(io.get_executor(), with(ours.certificate("ann")));
@@ -364,7 +364,7 @@ TEST_F(tls_test, a_file_that_cannot_be_used_is_named) {
   const auto reason = [this](const std::string& certificate, const std::string& key) -> std::string {
     try {
       tls::certificates(certificate, key, ours.path("ca.pem"));
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       return error.what();
     }
     return "";

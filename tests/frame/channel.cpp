@@ -11,7 +11,7 @@ namespace {
 TEST(frame_channel, frames_of_all_sizes_arrive_in_order_and_whole) {
   two_channels c;
   auto sending = start(c.io, send_sizes_and_close(c.here, many_sizes));
-  std::error_code end;
+  error_code end;
   EXPECT_EQ(run(c.io, receive_all(c.there, end)), numbers_below(many_sizes.size()));
   EXPECT_EQ(end, asio::error::eof);
   run(c.io, c.there.close());
@@ -28,7 +28,7 @@ TEST(frame_channel, a_stream_that_is_only_an_asio_stream_will_do) {
   auto greeting = start(io, here.handshake());
   run(io, there.handshake());
   auto sending = start(io, send_sizes_and_close(here, many_sizes));
-  std::error_code end;
+  error_code end;
   EXPECT_EQ(run(io, receive_all(there, end)), numbers_below(many_sizes.size()));
   EXPECT_EQ(end, asio::error::eof);
   run(io, there.close());
@@ -309,7 +309,7 @@ TEST(frame_channel, a_sender_waits_for_room_and_everything_arrives_in_order) {
   test::poll(c.io);
   EXPECT_FALSE(sending.done());
   EXPECT_LE(c.here.queued_bytes(), options.send_queue_bytes);
-  std::error_code end;
+  error_code end;
   auto receiving = start(c.io, receive_all(c.there, end));
   EXPECT_TRUE(test::run_until(c.io, [&] { return sending.done(); }));
   run(c.io, c.here.flush());
@@ -329,7 +329,7 @@ TEST(frame_channel, waiting_senders_keep_the_order_of_their_calls) {
   test::poll(c.io);
   EXPECT_LE(c.here.queued_bytes(), options.send_queue_bytes + 4096) << "4096: being handed over from a sender's memory";
   EXPECT_FALSE(c.here.try_send(1, 999, as_bytes("must not overtake")));
-  std::error_code end;
+  error_code end;
   auto receiving = start(c.io, receive_all(c.there, end));
   run(c.io, c.here.flush());
   for (auto& each : senders) EXPECT_TRUE(each.done());
@@ -406,7 +406,7 @@ TEST(frame_channel, a_cancelled_send_that_has_not_begun_leaves_no_trace) {
   second.cancel();
   test::poll(c.io);
   EXPECT_EQ(second.error(), asio::error::operation_aborted);
-  std::error_code end;
+  error_code end;
   auto receiving = start(c.io, receive_all(c.there, end));
   run(c.io, c.here.flush());
   EXPECT_TRUE(first.done() && third.done());
@@ -423,7 +423,7 @@ TEST(frame_channel, a_cancelled_send_that_has_begun_is_completed_from_a_copy) {
   first.cancel();
   test::poll(c.io);
   EXPECT_EQ(first.error(), asio::error::operation_aborted);
-  std::error_code end;
+  error_code end;
   auto receiving = start(c.io, receive_all(c.there, end));
   run(c.io, c.here.flush());
   c.here.abort();

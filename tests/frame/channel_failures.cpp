@@ -55,13 +55,13 @@ TEST(frame_channel, a_connection_cut_anywhere_delivers_a_prefix_of_the_frames) {
     one_channel<> c;
     c.peer.send(all.substr(0, cut));
     c.peer.close();
-    std::error_code end;
+    error_code end;
     const auto received = run(c.io, receive_all(*c.here, end));
     std::size_t whole = 0;
     std::size_t bytes = 0;
     while (whole < frames.size() && bytes + frames[whole].size() <= cut) bytes += frames[whole++].size();
     EXPECT_EQ(received, numbers_below(whole)) << "cut at " << cut;
-    EXPECT_EQ(end, cut == bytes ? std::error_code(asio::error::eof) : make_error_code(errc::truncated)) << cut;
+    EXPECT_EQ(end, cut == bytes ? error_code(asio::error::eof) : make_error_code(errc::truncated)) << cut;
   }
 }
 
@@ -109,7 +109,7 @@ TEST(frame_channel, a_peer_that_goes_while_senders_wait_ends_them) {
 TEST(frame_channel, errors_name_the_peer) {
   asio::io_context io(1);
   real::env env(io.get_executor());
-  std::error_code ec;
+  error_code ec;
   auto acceptor = env.listen(address("127.0.0.1", 0), ec);
   ASSERT_FALSE(ec);
   auto accepting = start(io, acceptor.accept());
@@ -119,7 +119,7 @@ TEST(frame_channel, errors_name_the_peer) {
   try {
     run(io, here.receive());
     FAIL() << "no error";
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_NE(std::string(error.what()).find(acceptor.local_address().to_string()), std::string::npos) << error.what();
   }
 }

@@ -8,7 +8,7 @@
 #include "streams.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <array>
 #include <functional>
@@ -81,7 +81,7 @@ inline std::string receive_raw(asio::io_context& io, const test::raw_peer& peer,
 
 /// Receives until the channel ends. @return the ids of the frames, in order; `end` is why it ended.
 template <class Channel>
-awaitable<std::vector<std::uint64_t>> receive_all(Channel& from, std::error_code& end) {
+awaitable<std::vector<std::uint64_t>> receive_all(Channel& from, error_code& end) {
   std::vector<std::uint64_t> ids;
   try {
     for (;;) {
@@ -90,7 +90,7 @@ awaitable<std::vector<std::uint64_t>> receive_all(Channel& from, std::error_code
         ids.push_back(frame.id);
       }
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     end = error.code();
   }
   co_return ids;

@@ -6,7 +6,7 @@
 #include "streams.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <optional>
@@ -202,9 +202,7 @@ TEST(frame_closing, works_after_any_end) {
     }
     run(s.io, s.here->close());
     EXPECT_FALSE(s.here->is_open());
-    EXPECT_EQ(test::error_of([&] { run(s.io, s.here->send(1, 1, as_bytes("x"))); }).default_error_condition() ==
-                  std::error_condition(),
-              false);
+    EXPECT_TRUE(test::error_of([&] { run(s.io, s.here->send(1, 1, as_bytes("x"))); }));
   }
 }
 

@@ -51,7 +51,7 @@ TEST_F(frame_from_file, a_peer_that_is_gone_is_an_error_and_no_signal) {
   asio::io_context io;
   auto [here, there] = test::connected_streams(io);
   there.close();
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(here.send_file_now(here.open_to_send(path.c_str()).get(), 0, 1000, ec), 0U);
   EXPECT_EQ(ec, asio::error::broken_pipe);
 }

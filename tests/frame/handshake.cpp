@@ -6,7 +6,7 @@
 
 #include <gtest/gtest.h>
 #include <unistd.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <optional>
 #include <string>
@@ -28,7 +28,7 @@ channel_options as(const std::string& cluster, node_id node, const std::string& 
 /// How a handshake ended.
 struct outcome {
   peer_info peer;
-  std::error_code code;
+  error_code code;
   std::string text;
 };
 
@@ -36,7 +36,7 @@ outcome outcome_of(test::started<peer_info>& shaking) {
   outcome result;
   try {
     result.peer = shaking.result();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     result.code = error.code();
     result.text = error.what();
   }
@@ -254,8 +254,8 @@ TEST(frame_handshake, a_peer_that_goes_in_the_middle_is_reported_wherever_it_goe
     against_bytes c;
     c.peer.send(theirs.substr(0, cut));
     c.peer.end_sending();
-    const std::error_code expected =
-        cut == 0 || cut == offer ? std::error_code(asio::error::eof) : make_error_code(errc::truncated);
+    const error_code expected =
+        cut == 0 || cut == offer ? error_code(asio::error::eof) : make_error_code(errc::truncated);
     EXPECT_EQ(c.ended().code, expected) << "cut at " << cut;
     EXPECT_FALSE(c.here.is_open());
   }
@@ -299,7 +299,7 @@ awaitable<peer_info> accept_and_shake(real::env& env, real::acceptor& acceptor, 
 void shake_over(const address& where) {
   asio::io_context io(1);
   real::env env(io.get_executor());
-  std::error_code ec;
+  error_code ec;
   auto acceptor = env.listen(where, ec);
   ASSERT_FALSE(ec) << ec.message();
   auto accepting = test::start(io, accept_and_shake(env, acceptor, as("a", 2)));

@@ -9,6 +9,9 @@
 #   check.sh asio_version        only async/asio_compat.hpp knows Asio's versions
 #   check.sh asio_moved          async/asio_compat.hpp takes each name from where newer versions of Asio have it
 #   check.sh asio_refusals       asio.sh refuses a folder without Asio, and an Asio that is too old or incomplete
+#   check.sh flavor              only base/asio_flavor.hpp knows which Asio it is
+#   check.sh boost               the headers compile against Boost.Asio, with the blocks instantiated
+#   check.sh mixed_flavors       units of the two modes do not link, with any linker that is installed
 #   check.sh refusals COMPILER   what lacks C++20 or coroutines is told so, and nothing else
 #
 # Exits 77 where the compiler is not installed.
@@ -96,6 +99,48 @@ check_asio_version() {
   echo "$count headers leave Asio's versions to async/asio_compat.hpp"
 }
 
+check_flavor() {
+  # std::thread throws the standard library's error in both modes.
+  if (cd "$include" && headers | grep -v /asio_flavor.hpp | xargs grep -nE \
+    'boost[:/]|BOOST|#include <asio|std::(error_code|system_error|make_error_code|(error|system|generic)_category)' |
+    grep -vE '// of std::thread$|^lockstep/base/errors.hpp'); then
+    fail "use the names of lockstep/base/asio_flavor.hpp"
+  fi
+  echo "$(count_headers) headers leave the choice of Asio to base/asio_flavor.hpp"
+}
+
+use_boost() { # COMPILER
+  use_compiler "$1" -std=c++20
+  "${compile[@]}" -E -x c++ - <<<'#include <boost/asio/version.hpp>' >/dev/null 2>&1 || skip "Boost is not installed"
+}
+
+check_boost() {
+  use_boost clang++
+  {
+    printf '%s\n' '#define LOCKSTEP_SEPARATE_COMPILATION' '#include "lockstep/compiled.hpp"'
+    include_everything
+    printf '%s\n' '#ifdef ASIO_VERSION' '#error "standalone Asio is included"' '#endif'
+  } | "${compile[@]}" -DLOCKSTEP_USE_BOOST_ASIO -fsyntax-only -x c++ - || fail "the headers do not compile with Boost"
+  echo "the headers compile against Boost.Asio"
+}
+
+check_mixed_flavors() {
+  use_boost g++
+  local mode linker output
+  cd "$scratch"
+  for mode in D U; do
+    "${compile[@]}" -${mode}LOCKSTEP_USE_BOOST_ASIO -c -x c++ "$include/lockstep/base/errors.hpp" -o $mode.o -w
+    cp $mode.o $mode-too.o
+  done
+  "${compile[@]}" -c -x c++ - -o main.o <<<'int main() {}'
+  for linker in bfd gold lld; do
+    command -v ld.$linker >/dev/null || continue
+    for mode in D U; do g++ -fuse-ld=$linker main.o $mode.o $mode-too.o || fail "$linker refuses units of one mode"; done
+    if output=$(g++ -fuse-ld=$linker main.o D.o U.o 2>&1); then fail "$linker links units of both modes"; fi
+    grep -m 1 lockstep_cannot_mix_boost_asio_with_standalone_asio <<<"$output" || fail "$linker says: $output"
+  done
+}
+
 # Asio 1.33 without the rest of it: its version, the new place of what moved, and the old one gone.
 check_asio_moved() {
   use_compiler g++ -std=c++20 -I "$scratch"
@@ -166,5 +211,6 @@ check_refusals() {
 case $#:${1:-} in
   2:refusals) check_refusals "$2" ;;
   1:alone | 1:pure | 1:floors | 1:moved | 1:marks | 1:asio_version | 1:asio_moved | 1:asio_refusals) "check_$1" ;;
-  *) fail "usage: $0 alone|pure|floors|moved|marks|asio_version|asio_moved|asio_refusals, or $0 refusals COMPILER" ;;
+  1:flavor | 1:boost | 1:mixed_flavors) "check_$1" ;;
+  *) fail "usage: see the top of $0" ;;
 esac

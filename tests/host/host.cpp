@@ -131,7 +131,7 @@ TEST(host, a_new_machine_joins_a_group_by_a_snapshot_larger_than_the_window) {
   const hosts::work add = [](hosts::host::node_type& node, tape&) -> awaitable<void> {
     raft::change_error why{};
     EXPECT_GT(node.log().base().index, 0U);
-    const std::error_code failed = co_await node.add(4, "host", 5s, why);
+    const error_code failed = co_await node.add(4, "host", 5s, why);
     EXPECT_FALSE(failed);
   };
   EXPECT_FALSE(c.on(leader, c[leader].with(0, add)));

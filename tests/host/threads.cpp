@@ -40,7 +40,7 @@ awaitable<void> commit_on_any(std::list<real_machine>& all, raft::group_number g
   while (count != 0) {
     for (real_machine& each : all) {
       const raft::outcome done = co_await each.groups->propose(group, as_bytes(text), 20s);
-      if (done.error == errc::timed_out) throw std::system_error(done.error);
+      if (done.error == errc::timed_out) throw system_error(done.error);
       if (done.ok() && --count == 0) co_return;
     }
     timer.expires_after(5ms);
@@ -91,7 +91,7 @@ TEST_F(host_threads, machines_with_different_numbers_of_threads_replicate_all_gr
 
   std::set<std::thread::id> threads;
   const group_work check = [&](real_host::node_type& node, tape& state) -> awaitable<void> {
-    std::error_code late = co_await node.read_barrier(20s);
+    error_code late = co_await node.read_barrier(20s);
     while (late == errc::not_leader) {  // the hosts are spreading their leaders
       (void)co_await node.changed(std::chrono::steady_clock::now() + 100ms);
       late = co_await node.read_barrier(20s);

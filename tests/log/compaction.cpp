@@ -170,7 +170,7 @@ TEST(append_log_recycling, goes_on_without_a_file_that_cannot_be_reused) {
   log_process process(disk);
   process.opened().write_up_to(25);
   process.compact(21);
-  std::error_code ec;
+  error_code ec;
   for (const std::string& each : names(disk)) {
     if (each.ends_with(".old")) process.env.remove("/log/" + each, ec);
   }

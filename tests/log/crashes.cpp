@@ -79,7 +79,7 @@ class program {
         if (!process_ || !process_->log) open();
         if (testing::Test::HasFatalFailure()) break;
         each(*this);
-      } catch (const std::system_error&) {
+      } catch (const system_error&) {
         if (disk_.crashed()) break;
         resolve();
       }
@@ -104,7 +104,7 @@ class program {
     strings found;
     try {
       found = process_->contents();
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       process_.reset();  // killed
       throw;
     }
@@ -245,7 +245,7 @@ struct append_log_crashes : testing::TestWithParam<crash_case> {
   static void prepare(faulty_disk& disk) {
     if (GetParam().allocates) return;
     disk.inject({.kinds = {op_kind::allocate},
-                 .error = std::make_error_code(std::errc::not_supported),
+                 .error = generic_error(std::errc::not_supported),
                  .how_often = times::from_then_on});
   }
 };

@@ -245,7 +245,7 @@ TEST_P(log_cursor, fails_when_the_log_was_reset) {
     ASSERT_EQ(payloads(cursor.try_next(200)).back(), "r5");
     process.reset({2, begin, 9});
     process.write_up_to(begin + 12, 2);
-    const std::error_code ec = error_of([&] { (void)next(process, cursor); });
+    const error_code ec = error_of([&] { (void)next(process, cursor); });
     EXPECT_EQ(ec, begin > 5 ? errc::compacted : errc::diverged) << begin;
     process.close();
   }

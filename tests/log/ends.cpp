@@ -83,7 +83,7 @@ TEST_P(append_log_ends, truncation_before_the_base_is_refused_and_the_log_contin
   process.sync();
   process.compact(15);
   EXPECT_EQ(error_of([&] { process.truncate(9); }), errc::compacted);
-  EXPECT_EQ(process.log->failure(), std::error_code());
+  EXPECT_EQ(process.log->failure(), error_code());
   process.write_up_to(26);
   EXPECT_EQ(process.contents(), numbered(11, 26));
   process.truncate(10);
@@ -155,7 +155,7 @@ awaitable<void> append_after_one_refusal(log_process::log_type& log) {
   try {
     log.append(log.last().epoch + 1, as_bytes("x"));
     co_return;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::overloaded);
   }
   co_await log.durable(log.last().index);
@@ -185,10 +185,10 @@ awaitable<void> append_when_possible(log_process::log_type& log, int times, std:
   for (int i = 0; i < times; ++i) {
     const std::uint64_t rewinds = log.rewinds();
     position at;
-    std::error_code refused;
+    error_code refused;
     try {
       at = log.append(log.last().epoch + 1, as_bytes("x"));
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       refused = error.code();
     }
     if (refused) {
@@ -312,7 +312,7 @@ void look_around(log_process& process, index_t upto) {
     try {
       found = payloads(log.read(place, 1, visibility::durable));
       (void)log.position_at(i);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       ASSERT_TRUE(error.code() == errc::compacted || error.code() == errc::out_of_range) << error.what();
     }
     ASSERT_TRUE(found.empty() || found == numbered(i, i)) << i;
@@ -357,7 +357,7 @@ TEST_P(append_log_ends, a_failed_change_leaves_a_log_that_can_be_inspected) {
       log_process process(fresh, options());
       process.opened().write_up_to(28);
       fresh.fail_operation(nth);
-      const std::error_code ec = error_of([&] {
+      const error_code ec = error_of([&] {
         if (resets) {
           process.reset({3, 17, 5});
         } else {
@@ -380,7 +380,7 @@ TEST_P(append_log_ends, a_failed_change_leaves_a_log_that_can_be_inspected) {
       EXPECT_LE(process.log->base().index, process.log->last().index);
       try {
         (void)process.contents();
-      } catch (const std::system_error&) {
+      } catch (const system_error&) {
         // Files may be missing, but no other error may occur.
       }
       (void)error_of([&] { run(process.io, process.log->close()); });

@@ -16,9 +16,8 @@ struct append_log_failures : every_policy {};
 INSTANTIATE_TEST_SUITE_P(policies, append_log_failures, policies(), name_of_policy);
 
 fault no_allocate() {
-  return {.kinds = {op_kind::allocate},
-          .error = std::make_error_code(std::errc::not_supported),
-          .how_often = times::from_then_on};
+  return {
+      .kinds = {op_kind::allocate}, .error = generic_error(std::errc::not_supported), .how_often = times::from_then_on};
 }
 
 // --- P3: a file system that cannot reserve space
@@ -104,7 +103,7 @@ TEST_P(append_log_failures, p4_a_full_disk_refuses_the_append_whole_and_takes_it
       process.opened();
       const std::uint64_t capacity = fresh.used() + pages * page_size;
       fresh.set_capacity(capacity);
-      std::error_code refused;
+      error_code refused;
       index_t last = 0;
       for (int i = 0; i < 100 && !refused; ++i) {
         last = process.log->last().index;
@@ -137,7 +136,7 @@ TEST_P(append_log_failures, p4_a_full_disk_that_is_restarted_still_has_its_recor
   process.close();
   // open() has no space to rewrite the tail either. It fails, and nothing is lost.
   disk.set_capacity(disk.used());
-  const std::error_code ec = error_of([&] { process.opened().close(); });
+  const error_code ec = error_of([&] { process.opened().close(); });
   EXPECT_TRUE(!ec || ec == std::errc::no_space_on_device) << ec.message();
   disk.set_capacity(disk.used() + 10 * page_size);
   EXPECT_EQ(recovered(disk, options()), numbered(1, last));
@@ -264,11 +263,11 @@ TEST(append_log_f1, every_waiter_is_notified) {
               compacting.done() && resetting.done());
   EXPECT_FALSE(in_flight.failed());
   EXPECT_EQ(queued.error(), errc::log_failed);
-  EXPECT_EQ(reading.result(), std::error_code());
+  EXPECT_EQ(reading.result(), error_code());
   EXPECT_EQ(reading_staged.result(), errc::log_failed);
   EXPECT_TRUE(cutting.failed() && resetting.failed() && syncing.failed());
   EXPECT_EQ(process.log->acked().index, 1u);
-  EXPECT_THROW(run(process.io, process.log->close()), std::system_error) << "record 2 is lost";
+  EXPECT_THROW(run(process.io, process.log->close()), system_error) << "record 2 is lost";
 }
 
 TEST(append_log_f1, the_text_names_the_disks_error) {
@@ -279,12 +278,12 @@ TEST(append_log_f1, the_text_names_the_disks_error) {
   try {
     process.durable();
     ADD_FAILURE();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::log_failed);
     EXPECT_NE(std::string(error.what()).find("Input/output error"), std::string::npos) << error.what();
     EXPECT_NE(std::string(error.what()).find("/log"), std::string::npos) << error.what();
   }
-  EXPECT_THROW(run(process.io, process.log->close()), std::system_error);
+  EXPECT_THROW(run(process.io, process.log->close()), system_error);
 }
 
 TEST(append_log_f1, a_failed_background_sync_fails_the_log) {

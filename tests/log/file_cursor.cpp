@@ -6,7 +6,7 @@
 #include "temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <algorithm>
 #include <memory>
@@ -170,7 +170,7 @@ TEST_F(file_cursor_test, damage_is_not_taken_for_the_end) {
   write(100);
   close();
   const std::string file = log_files::join(where, log_files::segment_name(1));
-  std::error_code ec;
+  error_code ec;
   auto segment = env.open(file, open_mode::read_write, ec);
   const bytes_view zeros = as_bytes(std::string_view("\0\0\0\0\0\0\0\0", 8));
   segment.pwrite(log_format::segment_header_bytes + 100, {&zeros, 1}, ec);

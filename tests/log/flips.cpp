@@ -35,7 +35,7 @@ strings good_records(log_process::log_type& log) {
         rest = rest.subspan(log_format::record_bytes(next.payload.size()));
       }
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::corrupt) << error.what();
     return found;
   }
@@ -254,7 +254,7 @@ TEST_F(flipped, or_missing_or_renamed_or_cut_files_are_corruption_and_nothing_is
     EXPECT_EQ(report.rule, rule) << what << ": " << report.reason;
     EXPECT_EQ(files_but_the_lock(damaged), before) << what;
   };
-  std::error_code ec;
+  error_code ec;
   expect_corrupt("the middle segment is missing", corruption::structure,
                  [&](faulty_env& env) { env.remove(segment_path(11), ec); });
   expect_corrupt("the last segment is missing", corruption::watermark,

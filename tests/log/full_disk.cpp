@@ -64,7 +64,7 @@ TEST_P(log_on_full_disk, a_start_that_must_rewrite_reports_the_needed_space_and_
     try {
       (void)process.open();
       FAIL() << "it opened";
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       EXPECT_EQ(error.code(), std::errc::no_space_on_device);
       EXPECT_NE(std::string(error.what()).find("needs 5 KiB"), std::string::npos) << error.what();
     }

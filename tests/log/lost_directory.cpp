@@ -33,7 +33,7 @@ struct lost_log_directory : testing::Test {
   std::string refusal() {
     try {
       write();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       EXPECT_EQ(error.code(), errc::log_failed);
       return error.what();
     }

@@ -25,7 +25,7 @@ TEST(append_log_open, makes_the_directory_and_syncs_its_parent) {
 TEST(append_log_open, in_an_unsynced_directory_syncs_its_parent) {
   faulty_disk disk;
   log_process process(disk);
-  std::error_code ec;
+  error_code ec;
   process.env.create_directory("/log", ec);
   process.opened().write_up_to(1);
   faulty_disk after = disk.power_loss(power_cut{});
@@ -62,7 +62,7 @@ TEST(append_log_open, of_a_locked_directory_names_the_holders_pid) {
   try {
     other.open();
     ADD_FAILURE() << "opened twice";
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::log_locked);
     EXPECT_NE(std::string(error.what()).find("/log is locked by pid " + std::to_string(holder.env.pid())),
               std::string::npos)
@@ -90,7 +90,7 @@ TEST(append_log_open, truncates_and_reports_a_torn_tail) {
     process.opened().write_up_to(3);
     disk.crash_at(0, 50);  // in the next write: one record and a quarter
     process.append_up_to(6);
-    EXPECT_THROW(process.durable(), std::system_error);
+    EXPECT_THROW(process.durable(), system_error);
   }
   faulty_disk image = disk.process_crash();
   log_process process(image);

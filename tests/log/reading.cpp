@@ -143,13 +143,13 @@ TEST(append_log_read, of_a_file_that_is_gone_is_an_error_that_names_it) {
   faulty_disk disk;
   log_process process(disk);
   process.opened().write_up_to(25);
-  std::error_code ec;
+  error_code ec;
   process.env.remove(segment_path(1), ec);
   log_process::log_type::read_place place;
   try {
     (void)process.log->read(place, 100);
     ADD_FAILURE() << "read a file that is gone";
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), std::errc::no_such_file_or_directory);
     EXPECT_NE(std::string(error.what()).find(segment_path(1)), std::string::npos) << error.what();
   }

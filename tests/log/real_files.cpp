@@ -25,12 +25,12 @@ class temporary_directory {
  public:
   temporary_directory() {
     std::string pattern = (std::filesystem::temp_directory_path() / "lockstep-log-XXXXXX").string();
-    if (!::mkdtemp(pattern.data())) throw std::system_error(errno, std::system_category(), pattern);
+    if (!::mkdtemp(pattern.data())) throw system_error(os_error(errno), pattern);
     path_ = pattern;
   }
   temporary_directory(const temporary_directory&) = delete;
   ~temporary_directory() {
-    std::error_code ignored;
+    error_code ignored;
     std::filesystem::remove_all(path_, ignored);
   }
   [[nodiscard]] std::string operator/(const std::string& name) const { return path_ + "/" + name; }
@@ -121,15 +121,15 @@ awaitable<void> write_and_wait(append_log& log, int times, std::atomic<index_t>*
   for (int i = 0; i < times; ++i) {
     position at;
     for (;;) {
-      std::error_code refused;
+      error_code refused;
       try {
         const std::string payload = "r" + std::to_string(log.last().index + 1);
         at = log.append(1, as_bytes(payload));
         break;
-      } catch (const std::system_error& error) {
+      } catch (const system_error& error) {
         refused = error.code();
       }
-      if (refused != errc::overloaded) throw std::system_error(refused);
+      if (refused != errc::overloaded) throw system_error(refused);
       co_await log.durable(log.last().index);
     }
     co_await log.durable(at.index);
@@ -236,7 +236,7 @@ TEST(append_log_real, of_a_locked_directory_names_the_pid) {
   try {
     other.opened(directory / "log", small_options());
     ADD_FAILURE() << "opened twice";
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::log_locked);
     EXPECT_NE(std::string(error.what()).find("is locked by pid " + std::to_string(::getpid())), std::string::npos)
         << error.what();

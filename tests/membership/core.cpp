@@ -329,7 +329,7 @@ TEST(membership, a_leader_that_leaves_tells_the_others) {
 
 TEST(membership, only_the_leader_removes_a_node_that_is_gone_for_good) {
   three c;
-  std::error_code ec;
+  error_code ec;
   c.perform(2, c[2].remove(3, c.now, ec));
   EXPECT_EQ(ec, errc::not_leader);
   c.perform(1, c[1].remove(9, c.now, ec));

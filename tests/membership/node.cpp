@@ -127,7 +127,7 @@ TEST(membership_node, the_id_of_a_member_that_is_down_is_not_free_until_it_is_re
   EXPECT_THAT(again.failure_text(), HasSubstr("refused node 1: another node with this id is a member of the cluster"));
   EXPECT_EQ(c[2].remove(1), errc::not_leader);
   EXPECT_EQ(c[3].remove(9), errc::wrong_node);
-  EXPECT_EQ(c[3].remove(1), std::error_code());
+  EXPECT_EQ(c[3].remove(1), error_code());
   again.start();
   EXPECT_TRUE(c.agree({2, 3, 4}, {1, 2, 3}));
 }

@@ -201,7 +201,7 @@ class chaos {
   }
 
   void change_members(node_id id) {
-    std::error_code ec;
+    error_code ec;
     if (group_[id].members().is_joint() && below(2) == 0) {
       change_error why{};
       group_.perform(id, group_[id].leave_joint(ec, why));
@@ -248,7 +248,7 @@ class chaos {
     if (leader == 0) return false;
     const configuration members = group_[leader].members();
     if (members.is_joint() && !members.auto_leave) {
-      std::error_code ec;
+      error_code ec;
       change_error why{};
       group_.perform(leader, group_[leader].leave_joint(ec, why));
     }

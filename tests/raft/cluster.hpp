@@ -259,7 +259,7 @@ class cluster : public core_test::core_cluster<node, message, effects> {
   }
 
   bool propose(node_id id, std::string_view text) {
-    std::error_code ec;
+    error_code ec;
     const effects& wanted = (*this)[id].propose(data_record, as_bytes(text), ec);
     if (!ec) {
       const handover& last = handovers_[id];
@@ -271,8 +271,8 @@ class cluster : public core_test::core_cluster<node, message, effects> {
     return !ec;
   }
   /// Requests a read index. The answer appears in `reads`.
-  std::error_code read(node_id id, std::uint64_t read_id) {
-    std::error_code ec;
+  error_code read(node_id id, std::uint64_t read_id) {
+    error_code ec;
     asked_[read_id] = {id, rules.committed.size(), clock(id)};
     const effects& answer = (*this)[id].read(read_id, clock(id), ec);
     if (ec) asked_.erase(read_id);
@@ -285,13 +285,13 @@ class cluster : public core_test::core_cluster<node, message, effects> {
   [[nodiscard]] bool all_reads_answered() const {
     return std::all_of(asked_.begin(), asked_.end(), [this](const auto& each) { return reads.contains(each.first); });
   }
-  change_error change_members(node_id id, const change_list& changes, std::error_code& ec) {
+  change_error change_members(node_id id, const change_list& changes, error_code& ec) {
     change_error why{};
     perform(id, (*this)[id].change_members(changes, ec, why));
     return why;
   }
-  std::error_code transfer(node_id id, node_id to) {
-    std::error_code ec;
+  error_code transfer(node_id id, node_id to) {
+    error_code ec;
     perform(id, (*this)[id].transfer(to, clock(id), ec));
     if (!ec && to != id) handovers_[id] = {to, (*this)[id].term(), clock(id) + nodes.at(id).options.heartbeat_interval};
     return ec;

@@ -7,7 +7,7 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <functional>
 #include <string>

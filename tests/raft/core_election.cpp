@@ -66,7 +66,7 @@ TEST(raft_election, a_removed_node_does_not_disrupt_the_group) {  // dissertatio
   const term_t term = c[leader].term();
   const node_id removed = c.follower();
   c.isolate(removed);
-  std::error_code ec;
+  error_code ec;
   c.change_members(leader, {transition::simple, {{change_type::remove, removed, ""}}}, ec);
   c.settle();
   c.heal();
@@ -151,7 +151,7 @@ TEST(raft_election, a_promoted_learner_that_does_not_know_it_yet_votes) {  // di
   cluster c(first);
   c.elect(1);
   c.isolate(3);
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::simple, {{change_type::add_voter, 3, ""}}}, ec);
   c.settle();  // 1 and 2 are a quorum of three
   ASSERT_EQ(c[2].commit(), c.last(1));
@@ -167,7 +167,7 @@ TEST(raft_election, a_candidate_uses_its_latest_configuration_even_if_uncommitte
   c.elect(1);
   c.cut_off(1, 3);
   c.slow_disks = {2};
-  std::error_code ec;
+  error_code ec;
   const change_list both = {transition::joint_explicit,
                             {{change_type::add_voter, 4, ""}, {change_type::add_voter, 5, ""}}};
   c.change_members(1, both, ec);
@@ -186,7 +186,7 @@ TEST(raft_election, a_candidate_uses_its_latest_configuration_even_if_uncommitte
 TEST(raft_election, a_removed_node_stays_electable_until_its_removal_commits) {  // dissertation, 4.2.2
   cluster c(2);
   c.elect(1);
-  std::error_code ec;
+  error_code ec;
   c.isolate(2);
   c.change_members(1, {transition::simple, {{change_type::remove, 1, ""}}}, ec);
   c.sync(1);
@@ -333,7 +333,7 @@ TEST(raft_election, a_node_that_is_demoted_during_its_pre_vote_begins_no_term) {
   cluster c(3);
   c.elect(1);
   c.slow_disks = {3};
-  std::error_code ec;
+  error_code ec;
   ASSERT_EQ(c.change_members(1, {transition::simple, {{change_type::add_learner, 3, ""}}}, ec), change_error::none);
   c.settle();
   c.wake(3);

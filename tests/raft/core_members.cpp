@@ -19,8 +19,8 @@ change_list replace_two(transition how) {
            {change_type::remove, 3, ""}}};
 }
 
-std::error_code change(cluster& c, node_id leader, const change_list& changes) {
-  std::error_code ec;
+error_code change(cluster& c, node_id leader, const change_list& changes) {
+  error_code ec;
   EXPECT_EQ(c.change_members(leader, changes, ec), change_error::none);
   return ec;
 }
@@ -77,7 +77,7 @@ TEST(raft_members, only_the_leader_accepts_changes_and_only_valid_ones) {
   cluster c(3);
   c.elect(1);
   EXPECT_EQ(change(c, 2, simply(change_type::remove, 3)), errc::not_leader);
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(c.change_members(1, {transition::simple, replace_two(transition::simple).changes}, ec),
             change_error::too_many_voters);
   change_error why{};
@@ -205,7 +205,7 @@ TEST(raft_members, an_explicit_joint_configuration_is_left_on_request) {
   add_nodes(c);
   c.elect(1);
   EXPECT_FALSE(change(c, 1, replace_two(transition::joint_explicit)));
-  std::error_code ec;
+  error_code ec;
   change_error why{};
   c.perform(1, c[1].leave_joint(ec, why));
   EXPECT_EQ(ec, errc::overloaded);  // the joint one is not committed yet

@@ -414,7 +414,7 @@ TEST(raft_replication, the_first_leader_names_the_group_in_its_first_record_and_
 TEST(raft_replication, a_witness_gets_no_payloads_once_it_has_its_configuration) {
   cluster c(3);
   c.elect(1);
-  std::error_code ec;
+  error_code ec;
   c.slow_disks = {3};
   c.change_members(1, {transition::simple, {{change_type::add_witness, 3, ""}}}, ec);
   c.propose(1, "a");

@@ -46,7 +46,7 @@ TEST(raft_snapshots, a_fully_compacted_leader_sends_a_snapshot_to_an_empty_follo
   c.compact(1);
   ASSERT_EQ(c.nodes.at(1).log.base(), c.nodes.at(1).log.last());
   c.add(4, {});
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::simple, {{change_type::add_voter, 4, ""}}}, ec);
   EXPECT_TRUE(catches_up(c, 4));
   EXPECT_EQ(c.nodes.at(4).snap->at.index, 11u);
@@ -93,7 +93,7 @@ TEST(raft_snapshots, removing_the_follower_during_a_transfer_does_no_harm) {
   c.installs_at_once = false;
   c.heal();
   ASSERT_TRUE(c.run_until([&] { return c[1].progress_of(3)->state() == progress::state_t::snapshot; }));
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::simple, {{change_type::remove, 3, ""}}}, ec);
   c.settle();
   c.install(3);
@@ -125,7 +125,7 @@ TEST(raft_snapshots, a_snapshot_carries_the_configuration_that_was_in_force) {
   cluster c(4);
   c.elect(1);
   c.isolate(4);
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::simple, {{change_type::remove, 3, ""}}}, ec);
   commit(c, 1, 3);
   c.compact(1);
@@ -142,7 +142,7 @@ TEST(raft_snapshots, a_snapshot_replaces_uncommitted_configurations) {
   cluster c(3);
   c.elect(3);
   c.isolate(3);
-  std::error_code ec;
+  error_code ec;
   c.change_members(3, {transition::simple, {{change_type::remove, 2, ""}}}, ec);
   c.sync(3);
   ASSERT_TRUE(c.run_until([&] { return c.leader() != 0 && c.leader() != 3; }));
@@ -159,7 +159,7 @@ TEST(raft_snapshots, installing_a_snapshot_ends_a_campaign) {
   cluster c(3);
   c.elect(1);
   c.isolate(3);
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::simple, {{change_type::add_learner, 3, ""}}}, ec);
   commit(c, 1, 3);
   c.compact(1);

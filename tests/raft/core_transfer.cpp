@@ -41,7 +41,7 @@ TEST(raft_transfer, refuses_proposals_and_changes_until_it_is_given_up) {
   c.settle();
   EXPECT_FALSE(c.transfer(1, 3));
   EXPECT_FALSE(c.propose(1, "b"));
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::simple, {{change_type::remove, 2, ""}}}, ec);
   EXPECT_EQ(ec, errc::overloaded);
   c.run_until([] { return false; }, timeout + core_options{}.heartbeat_interval);
@@ -66,7 +66,7 @@ TEST(raft_transfer, accepts_only_voters_that_can_lead) {
 TEST(raft_transfer, ends_when_its_target_is_removed) {
   cluster c(4);
   c.elect(1);
-  std::error_code ec;
+  error_code ec;
   c.change_members(1, {transition::joint_auto_leave, {{change_type::remove, 4, ""}}}, ec);
   EXPECT_FALSE(c.transfer(1, 4));
   c.isolate(4);

@@ -56,7 +56,7 @@ std::string open_error(faulty_disk& disk, errc expected, const node_identity& id
   incarnation next(disk);
   try {
     next.opened(identity);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), expected) << error.what();
     return error.what();
   }
@@ -100,7 +100,7 @@ knowledge run_scenario(faulty_disk& disk, knowledge known = {}, sync_on where = 
         known.acknowledged = known.attempted;
       }
       return known;
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (now.file && is_disk_full(error.code())) {
         EXPECT_FALSE(now.file->failure()) << "it may be tried again";
       } else if (now.file) {
@@ -401,7 +401,7 @@ TEST(raft_hard_state_file, a_write_that_has_begun_ignores_cancellation) {
   writing.cancel();
   disk.release_syncs();
   ASSERT_TRUE(run_until(now.io, [&] { return writing.done(); }));
-  EXPECT_EQ(writing.error(), std::error_code());
+  EXPECT_EQ(writing.error(), error_code());
   EXPECT_EQ(now.file->state(), (hard_state{1, 2}));
 }
 

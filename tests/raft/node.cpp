@@ -58,13 +58,13 @@ TEST(raft_node, a_directory_on_which_a_node_runs_is_refused_before_it_is_touched
   options.cluster = "test";
   options.directory = "/data";
   adder other;
-  std::error_code refused;
+  error_code refused;
   bool ended = false;
   const auto done = [&](std::exception_ptr failure, const std::unique_ptr<basic_node<sim::env, adder>>&) {
     ended = true;
     try {
       if (failure) std::rethrow_exception(failure);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       refused = error.code();
     }
   };
@@ -80,11 +80,11 @@ TEST(raft_node, changed_returns_after_a_change_or_at_the_deadline) {
   for (std::size_t i = 1; i < of.size; ++i) of.world.nodes()[i]->crash();
   of.world.run_for(10s);
   const index_t before = of.nodes[0]->applied();
-  std::optional<std::error_code> ended;
-  const auto done = [&](std::exception_ptr, std::error_code result) { ended = result; };
+  std::optional<error_code> ended;
+  const auto done = [&](std::exception_ptr, error_code result) { ended = result; };
   asio::co_spawn(of.envs[0]->get_executor(), of.nodes[0]->changed(of.envs[0]->now() + 1ms), done);
   ASSERT_TRUE(of.world.run_until([&] { return ended.has_value(); }, 100ms));
-  EXPECT_EQ(*ended, std::error_code());
+  EXPECT_EQ(*ended, error_code());
   EXPECT_EQ(of.nodes[0]->applied(), before);
 }
 
@@ -95,7 +95,7 @@ TEST(raft_node, a_witness_applies_nothing_and_answers_no_reads) {
   of.founders = 3;
   of.witness = 4;
   ASSERT_TRUE(of.goes_on(20));
-  std::error_code changed, read;
+  error_code changed, read;
   of.run_on(of.leader(), [&](sim::env&, node_type& node) -> awaitable<void> {
     change_list add;
     add.changes.push_back({change_type::add_witness, 4, "n4:7000"});
@@ -115,7 +115,7 @@ TEST(raft_node, a_leader_that_removes_itself_reports_success_and_hands_over_at_o
   group of(4);
   ASSERT_TRUE(of.goes_on(20));
   const std::size_t old = of.leader();
-  std::error_code changed;
+  error_code changed;
   of.run_on(old, [&](sim::env&, node_type& node) -> awaitable<void> {
     change_error why{};
     changed = co_await node.remove(old + 1, 5s, why);
@@ -155,7 +155,7 @@ TEST(raft_node, an_unreachable_or_lagging_learner_is_not_promoted) {
   sim::node& fourth = *of.world.nodes()[3];
   fourth.crash();
   change_error why{};
-  std::error_code ec;
+  error_code ec;
   const auto promote = [&](sim::env&, node_type& node) -> awaitable<void> { ec = co_await node.promote(4, 2s, why); };
   of.run_on(of.leader(),
             [&](sim::env&, node_type& node) -> awaitable<void> { ec = co_await node.add(4, "n4:7000", 5s, why); });
@@ -252,7 +252,7 @@ TEST(raft_node, a_directory_belongs_to_one_node_at_a_time) {
     adder other;
     try {
       (void)co_await node_type::open(on, of.options_of(0), other);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() == errc::log_locked) refused = error.what();
     }
   });

@@ -18,7 +18,7 @@ awaitable<void> say(sim::env& on, message what) {
       co_await connect_to(on, what.from, static_cast<std::size_t>(what.to), over);
       co_await send(*over, what);
       co_await hear_all(*over);
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       // The receiver does not listen yet, or has stopped.
     }
     timer.expires_after(20ms);
@@ -26,10 +26,10 @@ awaitable<void> say(sim::env& on, message what) {
   }
 }
 
-std::error_code failure_of(const sim::node& ended) {
+error_code failure_of(const sim::node& ended) {
   try {
     if (ended.failure()) std::rethrow_exception(ended.failure());
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     return error.code();
   }
   return {};
@@ -358,7 +358,7 @@ TEST(raft_node_answers, batches_are_bounded_by_bytes_and_heartbeats_carry_no_rec
   });
   of.run_on(0, [&](sim::env&, node_type& node) -> awaitable<void> {
     change_error why{};
-    const std::error_code changed = co_await node.add(2, "n2:7000", 5s, why);
+    const error_code changed = co_await node.add(2, "n2:7000", 5s, why);
     EXPECT_FALSE(changed) << changed.message();
   });
   ASSERT_TRUE(of.world.run_until([&] { return learner.heartbeats >= 20; }, 10s)) << "while nothing is acknowledged";

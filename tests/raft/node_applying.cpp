@@ -77,7 +77,7 @@ struct spoken_leader {
         both.spawn(speak(on, *over));
         both.spawn(hear(*over));
         co_await both.join_passing_cancellation();
-      } catch (const std::system_error&) {
+      } catch (const system_error&) {
         // Node 2 does not run yet, or has crashed.
       }
       timer.expires_after(20ms);
@@ -284,14 +284,14 @@ struct held_group {
     by.tell(records->append(from, last, last));
   }
   /// Starts a snapshot, which blocks until writing.open().
-  [[nodiscard]] bool hold_snapshot(std::optional<std::error_code>& ended) {
+  [[nodiscard]] bool hold_snapshot(std::optional<error_code>& ended) {
     writing.shut = true;
-    const auto done = [&ended](std::exception_ptr, std::error_code result) { ended = result; };
+    const auto done = [&ended](std::exception_ptr, error_code result) { ended = result; };
     asio::co_spawn(env->get_executor(), node->snapshot(60s), done);
     return world.run_until([&] { return machine->snapshotting; }, 10s);
   }
-  void read(std::optional<std::error_code>& ended, std::function<void()> then) {
-    const auto done = [&ended, then](std::exception_ptr, std::error_code result) {
+  void read(std::optional<error_code>& ended, std::function<void()> then) {
+    const auto done = [&ended, then](std::exception_ptr, error_code result) {
       ended = result;
       then();
     };
@@ -351,7 +351,7 @@ TEST(raft_node_installing, waits_for_a_snapshot_that_is_being_taken) {
   held_group of(31);
   of.append(of.first, 2, 30);
   ASSERT_TRUE(of.has_applied(30));
-  std::optional<std::error_code> taken;
+  std::optional<error_code> taken;
   ASSERT_TRUE(of.hold_snapshot(taken));
   of.append(of.first, 31, 40);
   ASSERT_TRUE(of.has_applied(40)) << "applying goes on meanwhile";
@@ -365,7 +365,7 @@ TEST(raft_node_installing, waits_for_a_snapshot_that_is_being_taken) {
   of.writing.open();
   EXPECT_TRUE(of.has_applied(60));
   EXPECT_TRUE(of.world.run_until([&] { return taken.has_value(); }, 10s));
-  EXPECT_EQ(*taken, std::error_code());
+  EXPECT_EQ(*taken, error_code());
   EXPECT_EQ(of.machine->restored, 1u);
   EXPECT_TRUE(of.world.run_until([&] { return of.node->log().base().index == 60; }, 10s));
   of.append(of.first, 61, 70);
@@ -383,7 +383,7 @@ TEST(raft_node_installing, skips_the_snapshot_when_later_records_have_arrived_me
     held_group of(32);
     of.append(of.first, 2, 30);
     ASSERT_TRUE(of.has_applied(30));
-    std::optional<std::error_code> taken;
+    std::optional<error_code> taken;
     ASSERT_TRUE(of.hold_snapshot(taken));
     of.send_snapshot(60);
     ASSERT_TRUE(of.has_received_snapshot(60));
@@ -410,7 +410,7 @@ TEST(raft_node_installing, what_is_applied_while_a_snapshot_is_taken_is_not_in_i
   held_group of(33);
   of.append(of.first, 2, 30);
   ASSERT_TRUE(of.has_applied(30));
-  std::optional<std::error_code> taken;
+  std::optional<error_code> taken;
   ASSERT_TRUE(of.hold_snapshot(taken));
   of.append(of.first, 31, 40);
   ASSERT_TRUE(of.has_applied(40));
@@ -432,7 +432,7 @@ TEST(raft_node_installing, no_read_is_answered_while_a_state_is_restored) {
   of.first.commit = 60;
   std::size_t seen_before = 0;
   std::size_t seen_meanwhile = 0;
-  std::optional<std::error_code> before, meanwhile;
+  std::optional<error_code> before, meanwhile;
   of.read(before, [&] { seen_before = of.machine->restoring ? 0 : of.machine->applied.size(); });
   of.world.run_for(100ms);  // its index is known then
   EXPECT_FALSE(before);
@@ -446,8 +446,8 @@ TEST(raft_node_installing, no_read_is_answered_while_a_state_is_restored) {
   EXPECT_EQ(of.node->applied(), 30u);
   of.reading.open();
   ASSERT_TRUE(of.world.run_until([&] { return before && meanwhile; }, 10s));
-  EXPECT_EQ(*before, std::error_code());
-  EXPECT_EQ(*meanwhile, std::error_code());
+  EXPECT_EQ(*before, error_code());
+  EXPECT_EQ(*meanwhile, error_code());
   EXPECT_EQ(seen_before, of.records->applied_at(60).size());
   EXPECT_EQ(seen_meanwhile, of.records->applied_at(60).size());
   EXPECT_TRUE(of.has_applied(60));

@@ -10,41 +10,41 @@ namespace {
 struct ending {
   std::function<bool(node_type&)> when = [](node_type&) { return true; };  // when the calls start
   std::function<bool(node_type&)> then = [](node_type&) { return true; };  // when the node is closed
-  std::function<awaitable<std::error_code>(node_type&)> asks_first;        // the first of the calls
+  std::function<awaitable<error_code>(node_type&)> asks_first;             // the first of the calls
   bool runs = true;
   bool closes_twice_at_once = false;
   std::size_t passing = 0;  // how often to yield in between
 
-  std::map<std::string, std::optional<std::error_code>> waits;  // the result of each call
-  std::vector<std::string> under_way;                           // calls pending when close() began
-  std::vector<std::string> late;                                // calls pending when close() returned
-  std::optional<std::error_code> run_ended;
+  std::map<std::string, std::optional<error_code>> waits;  // the result of each call
+  std::vector<std::string> under_way;                      // calls pending when close() began
+  std::vector<std::string> late;                           // calls pending when close() returned
+  std::optional<error_code> run_ended;
   bool over = false;
   std::uint64_t operations = 0;  // disk operations until then
   change_error why{};
 };
 
-awaitable<void> note(awaitable<std::error_code> what, std::size_t& begun, std::optional<std::error_code>& ended) {
+awaitable<void> note(awaitable<error_code> what, std::size_t& begun, std::optional<error_code>& ended) {
   ++begun;
   ended = co_await std::move(what);
 }
-awaitable<std::error_code> error_of_proposal(node_type& to) {
+awaitable<error_code> error_of_proposal(node_type& to) {
   const outcome done = co_await to.propose(as_bytes("last words"), 1h);
   co_return done.error;
 }
-awaitable<std::error_code> close_quietly(node_type& node) {
+awaitable<error_code> close_quietly(node_type& node) {
   try {
     co_await node.close();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     co_return error.code();
   }
-  co_return std::error_code();
+  co_return error_code();
 }
-awaitable<void> run(node_type& node, std::optional<std::error_code>& ended) {
+awaitable<void> run(node_type& node, std::optional<error_code>& ended) {
   try {
     co_await node.run();
-    ended = std::error_code();
-  } catch (const std::system_error& error) {
+    ended = error_code();
+  } catch (const system_error& error) {
     ended = error.code();
   }
 }
@@ -117,7 +117,7 @@ void expect_a_clean_end(group& of, std::size_t i, ending& told, const std::vecto
     EXPECT_EQ(std::count(told.under_way.begin(), told.under_way.end(), name), 1) << name << " did not wait";
   }
   for (const std::string& name : told.under_way) {
-    const std::error_code ended = told.waits[name].value_or(std::error_code());
+    const error_code ended = told.waits[name].value_or(error_code());
     EXPECT_TRUE(ended == errc::closed || ended == errc::timed_out) << name << ": " << ended.message();
   }
   for (std::size_t other = 0; other < of.size; ++other) {
@@ -252,7 +252,7 @@ TEST(raft_node_close, during_a_leadership_transfer) {
     told.passing = passing;
     begin_alone(of, i, told);
     expect_a_clean_end(of, i, told, {"read_barrier"});
-    EXPECT_EQ(told.waits["first"], std::error_code());
+    EXPECT_EQ(told.waits["first"], error_code());
     EXPECT_EQ(told.waits["propose"], make_error_code(errc::overloaded)) << "the transfer has ended";
     EXPECT_EQ(told.waits["read_barrier"], make_error_code(errc::closed));
   }
@@ -265,7 +265,7 @@ TEST(raft_node_close, while_a_joint_configuration_is_left) {
     ASSERT_TRUE(of.goes_on(5));
     const std::size_t leader = of.leader();
     const std::size_t i = (leader + 1) % 3;
-    std::error_code joined;
+    error_code joined;
     of.run_on(leader, [&](sim::env&, node_type& node) -> awaitable<void> {
       change_list demote;
       demote.how = transition::joint_explicit;
@@ -396,7 +396,7 @@ TEST(raft_node_close, at_any_step_of_the_installation_of_a_snapshot) {
 }
 
 /// Cancels run() while a snapshot is being written. The write runs to its end.
-awaitable<void> ask_while_its_run_ends(sim::env& on, group& of, std::size_t i, std::vector<std::error_code>& answers) {
+awaitable<void> ask_while_its_run_ends(sim::env& on, group& of, std::size_t i, std::vector<error_code>& answers) {
   sim::node& self = on.on();
   bool publishes = false;
   self.disk_time.extra = 50ms;
@@ -424,12 +424,12 @@ TEST(raft_node_close, begins_when_its_run_is_cancelled) {
   ASSERT_TRUE(of.goes_on(5));
   const std::size_t i = (of.leader() + 1) % 3;
   sim::node& target = *of.world.nodes()[i];
-  std::vector<std::error_code> answers;
+  std::vector<error_code> answers;
   target.crash();
   target.start([&](sim::env& on) { return ask_while_its_run_ends(on, of, i, answers); });
   ASSERT_TRUE(of.world.run_until([&] { return !target.running(); }, 60s));
   EXPECT_EQ(target.failure_text(), "");
-  EXPECT_EQ(answers, std::vector<std::error_code>(2, errc::closed));
+  EXPECT_EQ(answers, std::vector<error_code>(2, errc::closed));
 }
 
 TEST(raft_node_close, after_a_failure) {

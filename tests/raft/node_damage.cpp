@@ -48,7 +48,7 @@ TEST(raft_node, a_leader_survives_a_failed_read_while_it_searches_a_followers_po
   sim::fault no_memory;
   no_memory.kinds = {sim::op_kind::map};
   no_memory.path_contains = "00000000000000000001.seg";
-  no_memory.error = std::make_error_code(std::errc::not_enough_memory);
+  no_memory.error = generic_error(std::errc::not_enough_memory);
   of.world.nodes()[next]->storage.inject(no_memory);
   of.start(lagging);
   EXPECT_TRUE(of.world.run_until([&] { return of.machines[lagging]->applied.size() >= 300; }, 30s));
@@ -225,7 +225,7 @@ TEST(raft_node, after_damage_the_last_configuration_decides_whether_it_can_be_re
       for (node_id id = 1; id <= 3; ++id) {
         if (id == survivor + 1) continue;
         change_error why{};
-        std::error_code ec;
+        error_code ec;
         if (grows) {
           ec = co_await node.add(id, "n" + std::to_string(id) + ":7000", 10s, why);
           EXPECT_FALSE(ec) << ec.message();

@@ -6,7 +6,7 @@
 #include "lockstep/sim.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <algorithm>
 #include <array>
@@ -75,11 +75,11 @@ using session_type = std::function<awaitable<void>(channel_type&)>;
 
 /// Listens on a member's port, and runs `session` for each connection.
 inline awaitable<void> serve_as(sim::env& on, channel_options hello, session_type session, std::uint16_t port = 7000) {
-  std::error_code ec;
+  error_code ec;
   lockstep::server_options serving;
   serving.channel = std::move(hello);
   basic_server<sim::env> server(on, on.listen(address("0.0.0.0", port), ec), serving);
-  if (ec) throw std::system_error(ec);
+  if (ec) throw system_error(ec);
   server.on(raft_purpose, [&session](channel_type& from) { return session(from); });
   co_await server.run();
 }
@@ -171,7 +171,7 @@ struct group {
     }
     try {
       co_await node->close();
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       // The failure that stopped the node is the better report.
     }
     if (failure) std::rethrow_exception(failure);

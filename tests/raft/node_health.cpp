@@ -50,7 +50,7 @@ TEST(raft_node_health, a_leader_with_a_stalled_disk_hands_over_and_its_calls_kee
   of.run_on(slow, [&](sim::env& on, node_type& node) -> awaitable<void> {  // it waits for its new term to be durable
     const time_point begun = on.now();
     const outcome done = co_await node.propose(as_bytes("1"), 100ms);
-    const std::error_code read = co_await node.read_barrier(100ms);
+    const error_code read = co_await node.read_barrier(100ms);
     EXPECT_EQ(done.error, errc::overloaded);
     EXPECT_EQ(read, errc::timed_out);
     EXPECT_LT(on.now() - begun, 300ms);
@@ -118,7 +118,7 @@ TEST(raft_heal, starts_over_three_times_and_warns_in_one_line) {
   std::vector<std::string> warnings;
   const std::function<awaitable<void>()> start = [&]() -> awaitable<void> {
     ++starts;
-    throw refill_begun(std::system_error(errc::corrupt, "a\nb"));
+    throw refill_begun(system_error(errc::corrupt, "a\nb"));
     co_return;
   };
   sim::world world(1);

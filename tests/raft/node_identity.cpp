@@ -139,7 +139,7 @@ TEST(raft_identity, a_node_of_another_group_that_is_added_goes_on_as_it_was) {
   };
   ASSERT_TRUE(of.world.run_until(both_lead, 30s));
   ASSERT_TRUE(of.goes_on(20));
-  std::error_code added;
+  error_code added;
   of.run_on(0, [&](sim::env&, node_type& node) -> awaitable<void> {
     change_error why{};
     added = co_await node.add(2, "n2:7000", 5s, why);

@@ -52,7 +52,7 @@ class mesh_member_test : public testing::Test {
 
   node_id leader = 0;
   std::set<node_id> answered;
-  std::map<node_id, std::error_code> errors;
+  std::map<node_id, error_code> errors;
   std::map<node_id, sim::node*> nodes;
   sim::world in{1};
 };

@@ -22,7 +22,7 @@ TEST(raft_operations, a_call_without_a_time_limit_waits_for_its_outcome) {
   group of(1);
   ASSERT_TRUE(of.goes_on(5));
   outcome done;
-  std::error_code read, applied, changed;
+  error_code read, applied, changed;
   change_error why{};
   of.run_on(of.leader(), [&](sim::env& on, node_type& node) -> awaitable<void> {
     done = co_await node.propose(as_bytes("endless"), time_point::max() - on.now());
@@ -42,7 +42,7 @@ TEST(raft_operations, a_leader_that_stops_hands_over_before) {
   group of(2, options);
   ASSERT_TRUE(of.goes_on(20));
   const std::size_t old = of.leader();
-  std::error_code ended;
+  error_code ended;
   duration took{};
   of.run_on(old, [&](sim::env& on, node_type& node) -> awaitable<void> {
     const time_point begun = on.now();
@@ -71,7 +71,7 @@ TEST(raft_operations, a_member_can_move_also_while_it_leads) {
   of.run_on(of.leader(), lead);
   ASSERT_TRUE(of.world.run_until([&] { return of.nodes[moved]->core().role() == role::leader; }, 30s));
   ASSERT_TRUE(of.goes_on(5));
-  std::error_code changed;
+  error_code changed;
   of.run_on(moved, [&](sim::env&, node_type& node) -> awaitable<void> {
     change_error why{};
     changed = co_await node.change_address(id, where, 10s, why);
@@ -175,7 +175,7 @@ TEST(raft_space, a_snapshot_that_does_not_fit_neither_stops_the_node_nor_leaves_
       full.error = sim::disk_error(error);
       full.how_often = sim::times::from_then_on;
       disk.inject(full);
-      std::error_code taken;
+      error_code taken;
       const auto take = [&](sim::env&, node_type& node) -> awaitable<void> { taken = co_await node.snapshot(2s); };
       of.run_on(0, take);
       EXPECT_EQ(taken, errc::timed_out);
@@ -342,7 +342,7 @@ TEST(raft_recovery, one_survivor_founds_a_group_with_the_data_and_refuses_the_ol
     of.folders[1] = "/empty";
     of.named[1] = {};
     of.start(1);
-    std::error_code added;
+    error_code added;
     of.run_on(0, [&](sim::env&, node_type& node) -> awaitable<void> {
       change_error why{};
       added = co_await node.add(2, "n2:7000", 10s, why);
@@ -392,7 +392,7 @@ TEST(raft_recovery, invalid_requests_are_refused) {
     of.run_alone(0, [&](sim::env& on) -> awaitable<void> {
       try {
         (void)co_await recover_group(on, options);
-      } catch (const std::system_error& error) {
+      } catch (const system_error& error) {
         why = error.what();
       }
     });
@@ -419,7 +419,7 @@ TEST(raft_node, a_removal_that_would_leave_no_running_majority_is_refused) {
   for (const std::size_t leaving : {running, leader, down}) {
     of.run_on(leader, [&](sim::env&, node_type& node) -> awaitable<void> {
       change_error why{};
-      const std::error_code ec = co_await node.remove(leaving + 1, 10s, why);
+      const error_code ec = co_await node.remove(leaving + 1, 10s, why);
       EXPECT_FALSE(ec);
       EXPECT_EQ(why, leaving == down ? change_error::none : change_error::no_majority_left);
     });

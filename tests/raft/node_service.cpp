@@ -149,7 +149,7 @@ TEST(raft_service_machine, its_whole_state_is_the_snapshot) {
   EXPECT_EQ(again.with_sessions.table().size(), 1U);
 
   lockstep::test::memory_source cut(bytes.view().first(bytes.size() - 1), 1000);
-  EXPECT_THROW(lockstep::test::run_in_memory(again.with_sessions.restore(cut)), std::system_error);
+  EXPECT_THROW(lockstep::test::run_in_memory(again.with_sessions.restore(cut)), system_error);
 }
 
 TEST(raft_service_machine, an_unknown_request_changes_nothing) {
@@ -285,10 +285,10 @@ TEST_F(raft_service_group, reports_when_no_leader_is_found_in_time) {
   visit([this](sim::env& on) -> awaitable<void> {
     lock_service::client client(on, of);
     const take wanted{"file", 1h};
-    std::error_code told;
+    error_code told;
     try {
       (void)co_await client.apply(wanted, 3s);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       told = error.code();
     }
     EXPECT_EQ(told, errc::not_leader);

@@ -29,11 +29,11 @@ TEST(raft_node, a_snapshot_is_taken_on_request) {
   basic_node<sim::env, adder>& node = *of.nodes[1];
   EXPECT_EQ(node.snapshot_index(), 0U) << "none is due";
   const index_t applied = node.applied();
-  std::optional<std::error_code> ended;
-  const auto done = [&](std::exception_ptr, std::error_code result) { ended = result; };
+  std::optional<error_code> ended;
+  const auto done = [&](std::exception_ptr, error_code result) { ended = result; };
   asio::co_spawn(of.envs[1]->get_executor(), node.snapshot(5s), done);
   ASSERT_TRUE(of.world.run_until([&] { return ended.has_value(); }, 10s));
-  EXPECT_EQ(*ended, std::error_code());
+  EXPECT_EQ(*ended, error_code());
   EXPECT_GE(node.snapshot_index(), applied);
   const index_t taken = node.snapshot_index();
   of.world.nodes()[1]->crash();
@@ -247,7 +247,7 @@ TEST(raft_node, members_that_only_a_snapshot_lists_count_after_a_restart) {
   group of(17, with_small_snapshots(), 4);
   of.founders = 3;
   ASSERT_TRUE(of.goes_on(5));
-  std::error_code changed;
+  error_code changed;
   of.run_on(of.leader(), [&](sim::env&, node_type& node) -> awaitable<void> {
     change_error why{};
     changed = co_await node.add(4, "n4:7000", 5s, why);

@@ -51,7 +51,7 @@ class journal {
     lines_.clear();
     for (field_reader fields(bytes.view()); fields.left() != 0;) {
       lines_.emplace_back(fields.text());
-      if (!fields.good()) throw std::system_error(errc::malformed);
+      if (!fields.good()) throw system_error(errc::malformed);
     }
   }
 

@@ -16,7 +16,7 @@ TEST(raft_snapshot_store, p4_a_full_disk_leaves_it_as_it_was) {
       faulty_disk disk;
       if (!allocates) {
         disk.inject({.kinds = {op_kind::allocate},
-                     .error = std::make_error_code(std::errc::not_supported),
+                     .error = generic_error(std::errc::not_supported),
                      .how_often = times::from_then_on});
       }
       incarnation now(disk);
@@ -137,7 +137,7 @@ knowledge run_scenario(faulty_disk& disk, knowledge known = {}) {
       now.remove_older(2);
       EXPECT_EQ(indexes(*now.store), (index_list{30, 20}));
       return known;
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       EXPECT_NE(error.code(), errc::corrupt) << error.what();
     }
   }

@@ -154,7 +154,7 @@ using index_list = std::vector<index_t>;
 inline std::string what_of(const std::function<void()>& call) {
   try {
     call();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::corrupt) << error.what();
     return error.what();
   }

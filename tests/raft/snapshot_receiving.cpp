@@ -202,7 +202,7 @@ TEST(raft_snapshot_store, finish_ignores_cancellation_once_the_sync_has_begun) {
     finishing.cancel();
     disk.release_syncs();
     ASSERT_TRUE(run_until(now.io, [&] { return finishing.done(); }));
-    EXPECT_EQ(finishing.error(), std::error_code());
+    EXPECT_EQ(finishing.error(), error_code());
     EXPECT_EQ(now.store->newest()->id.at, at(9));
     faulty_disk after = disk.power_loss(power_cut{});
     EXPECT_EQ(found_in(after), index_list{9});

@@ -220,10 +220,10 @@ TEST_F(raft_watch, continues_from_the_index_of_a_read) {
     const watched<became> next = co_await watch.next();
     EXPECT_TRUE(next.change && next.change->value == "3");
     co_await client.close();
-    std::error_code ended;
+    error_code ended;
     try {
       for (;;) (void)co_await watch.next();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       ended = error.code();
     }
     EXPECT_EQ(ended, errc::closed);
@@ -274,7 +274,7 @@ TEST(raft_watch_of_a_silent_state, is_refused) {
   sim::simulation run{sim::run_options()};
   const cluster of("silence", {{1, "n1:7000"}});
   run.add("n1", [&of](sim::env& on) { return silence::member(on, of, 1, "/silence"); });
-  std::error_code refused;
+  error_code refused;
   run.add("visitor", [&](sim::env& on) -> awaitable<void> {
     client_options options;
     options.members = of.addresses();
@@ -283,7 +283,7 @@ TEST(raft_watch_of_a_silent_state, is_refused) {
     auto watch = client.watch();
     try {
       (void)co_await watch.next();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       refused = error.code();
     }
   });

@@ -8,7 +8,7 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <optional>
@@ -159,7 +159,7 @@ TEST_F(rpc_client_test, can_give_up_when_each_server_has_failed_once) {
 
 TEST_F(rpc_client_test, may_wait_for_a_connection_without_a_limit) {
   // This server accepts the connection and never sends its hello.
-  std::error_code ec;
+  error_code ec;
   const real::acceptor silent = env.listen(at("silent"), ec);
   ASSERT_FALSE(ec);
   for (const bool has_limit : {true, false}) {

@@ -42,7 +42,7 @@ awaitable<void> apply(called& know, const rpc_request& in, rpc_reply&) {
 awaitable<void> serve(sim::env& on, called& know) {
   rpc_service service;
   service.on(1, [&know](const rpc_request& in, rpc_reply& out) { return apply(know, in, out); });
-  std::error_code ec;
+  error_code ec;
   sim::env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
   server_options options;
   basic_server<sim::env> server(on, std::move(acceptor), options);

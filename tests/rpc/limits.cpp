@@ -6,7 +6,7 @@
 #include "streams.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <optional>
 #include <string>
@@ -26,7 +26,7 @@ struct limits_test : testing::Test {
     service.on(hold, [this](const rpc_request& in, rpc_reply&) -> awaitable<void> {
       deadline = in.deadline;
       ++begun;
-      if (const auto ec = co_await held.wait()) throw std::system_error(ec);
+      if (const auto ec = co_await held.wait()) throw system_error(ec);
     });
     service.on(echo, [](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
       out.body().append(in.arguments);
@@ -34,12 +34,12 @@ struct limits_test : testing::Test {
     });
     service.on_stream(quiet_stream, [this](const rpc_request&, rpc_item_writer&) -> awaitable<void> {
       ++begun;
-      if (const auto ec = co_await held.wait()) throw std::system_error(ec);
+      if (const auto ec = co_await held.wait()) throw system_error(ec);
     });
     service.on_stream(ticks, [this](const rpc_request&, rpc_item_writer& out) -> awaitable<void> {
       for (;;) {
         ++begun;
-        if (const auto ec = co_await held.wait()) throw std::system_error(ec);
+        if (const auto ec = co_await held.wait()) throw system_error(ec);
         co_await out.write(as_bytes("tick"));
       }
     });

@@ -7,7 +7,7 @@
 
 #include <gtest/gtest.h>
 #include <unistd.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <optional>
@@ -61,7 +61,7 @@ struct scene {
   }
 
   void listen() {
-    std::error_code ec;
+    error_code ec;
     listener.emplace(env.listen(where, ec));
     ASSERT_FALSE(ec) << ec.message();
   }
@@ -368,8 +368,8 @@ TEST(rpc_link, can_be_closed_in_every_state_and_often) {
 
 awaitable<void> wait_forever(scene& of, wait_list& where) {
   ++of.sessions;
-  const std::error_code woken = co_await where.wait();
-  if (woken) throw std::system_error(woken);
+  const error_code woken = co_await where.wait();
+  if (woken) throw system_error(woken);
 }
 
 TEST(rpc_link, closing_cancels_a_session_that_does_not_notice) {

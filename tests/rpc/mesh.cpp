@@ -70,7 +70,7 @@ struct cluster {
     mesh_type mesh(on, options);
     mesh.on(word_kind, [&](node_id from, const frame_view& frame) { return of.hear(on, mine, from, frame); });
     mesh.on_event([&mine](const mesh_event& event) { mine.events.push_back(event.text); });
-    std::error_code ec;
+    error_code ec;
     server_options serving;
     serving.channel = mesh.hello();
     serving.on_event = [&mine](const server_event& event) {
@@ -295,11 +295,10 @@ TEST(mesh, send_waits_for_room_and_post_does_not) {
   while (posted < 1000 && c.say(1, 2, large)) ++posted;
   EXPECT_GT(posted, 0u);
   EXPECT_LT(posted, 1000u);
-  std::optional<std::error_code> sent;
-  const auto send = [](mesh_type& over, const std::string& what,
-                       std::optional<std::error_code>& to) -> awaitable<void> {
+  std::optional<error_code> sent;
+  const auto send = [](mesh_type& over, const std::string& what, std::optional<error_code>& to) -> awaitable<void> {
     const bytes_view part = as_bytes(what);
-    const std::error_code ec = co_await over.send(2, word_kind, 0, std::span<const bytes_view>(&part, 1));
+    const error_code ec = co_await over.send(2, word_kind, 0, std::span<const bytes_view>(&part, 1));
     to = ec;
   };
   asio::co_spawn(c.nodes[0].executor, send(c.mesh(1), large, sent), asio::detached);

@@ -62,10 +62,10 @@ class mesh_calls_test : public testing::Test {
   }
 
   member& first() { return nodes[1]; }
-  test::started<std::error_code> ask(node_id whom, const char* question, byte_buffer& answer, duration limit = 10s) {
+  test::started<error_code> ask(node_id whom, const char* question, byte_buffer& answer, duration limit = 10s) {
     return test::start(first().executor, first().calls->ask(whom, as_bytes(question), answer, limit));
   }
-  std::error_code result_of(test::started<std::error_code>& asked) {
+  error_code result_of(test::started<error_code>& asked) {
     EXPECT_TRUE(in.run_until([&] { return asked.done(); }, 30s));
     return asked.result();
   }
@@ -80,10 +80,10 @@ TEST_F(mesh_calls_test, an_easy_question_is_answered_before_a_hard_one) {
   byte_buffer soon;
   auto hard = ask(2, "hard", late);
   auto easy = ask(2, "easy", soon);
-  EXPECT_EQ(result_of(easy), std::error_code());
+  EXPECT_EQ(result_of(easy), error_code());
   EXPECT_EQ(as_text(soon.view()), "easy for 1");
   EXPECT_FALSE(hard.done());
-  EXPECT_EQ(result_of(hard), std::error_code());
+  EXPECT_EQ(result_of(hard), error_code());
   EXPECT_EQ(as_text(late.view()), "hard for 1");
 }
 
@@ -94,7 +94,7 @@ TEST_F(mesh_calls_test, an_error_reports_why_there_is_no_answer) {
   auto bad = ask(2, "bad", answer, 1s);
   EXPECT_EQ(result_of(bad), errc::timed_out);
   auto easy = ask(2, "easy", answer);
-  EXPECT_EQ(result_of(easy), std::error_code()) << "a handler that threw holds up no other question";
+  EXPECT_EQ(result_of(easy), error_code()) << "a handler that threw holds up no other question";
   answer.clear();
   auto impatient = ask(2, "hard", answer, 1s);
   EXPECT_EQ(result_of(impatient), errc::timed_out);

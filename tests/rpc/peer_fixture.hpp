@@ -8,7 +8,7 @@
 #include "streams.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <deque>
 #include <memory>
@@ -72,7 +72,7 @@ struct handlers {
     const auto ec = co_await of.held.wait();
     if (ec) {
       ++of.cancelled;
-      throw std::system_error(ec);
+      throw system_error(ec);
     }
     out.body().append(in.arguments);
   }
@@ -90,7 +90,7 @@ struct handlers {
         co_await out.write(as_bytes(item));
         ++of.written;
       }
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       ++of.cancelled;
       throw;
     }

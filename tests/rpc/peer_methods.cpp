@@ -60,7 +60,7 @@ TEST_F(rpc_typed, the_error_of_a_handler_is_the_status_and_value_throws_it) {
   const auto got = run(io, here->call(greet, {"", 1}, no_timeout));
   EXPECT_EQ(got.code(), errc::remote_failure);
   EXPECT_EQ(got.remote_code(), 7u);
-  EXPECT_THROW((void)got.value(), std::system_error);
+  EXPECT_THROW((void)got.value(), system_error);
 }
 
 TEST_F(rpc_typed, older_arguments_are_completed_and_newer_ones_never_reach_the_handler) {

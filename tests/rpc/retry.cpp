@@ -8,7 +8,7 @@
 #include "temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <memory>
 #include <optional>
@@ -40,7 +40,7 @@ class retrying_client {
     byte_buffer result;
     for (;;) {
       if (++attempts > 100) throw std::runtime_error("the retry loop starves the other coroutines");
-      const std::error_code down = co_await way_.wait_until_up(deadline);
+      const error_code down = co_await way_.wait_until_up(deadline);
       if (down) co_return rpc_status(down);
       const std::shared_ptr<peer_type> peer = peer_;
       if (!peer) continue;

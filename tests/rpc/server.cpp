@@ -6,7 +6,7 @@
 #include "temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <deque>
 #include <filesystem>
@@ -33,9 +33,9 @@ class failing_env : public test::manual_time_env {
     awaitable<real::stream> accept() {
       ++env_->accepts;
       if (!env_->accept_errors.empty()) {
-        const std::error_code failed = env_->accept_errors.front();
+        const error_code failed = env_->accept_errors.front();
         env_->accept_errors.pop_front();
-        throw std::system_error(failed);
+        throw system_error(failed);
       }
       real::stream next = co_await over_.accept();
       co_return next;
@@ -49,7 +49,7 @@ class failing_env : public test::manual_time_env {
   };
 
   using test::manual_time_env::manual_time_env;
-  acceptor listen(const address& where, std::error_code& ec) {
+  acceptor listen(const address& where, error_code& ec) {
     return acceptor(*this, test::manual_time_env::listen(where, ec));
   }
 
@@ -57,7 +57,7 @@ class failing_env : public test::manual_time_env {
   [[nodiscard]] static std::size_t descriptor_limit() noexcept { return 100; }
 
   std::size_t free_descriptors = 90;
-  std::deque<std::error_code> accept_errors;
+  std::deque<error_code> accept_errors;
   int accepts = 0;
 };
 static_assert(environment<failing_env>);
@@ -96,7 +96,7 @@ struct scene {
   }
 
   failing_env::acceptor listen() {
-    std::error_code ec;
+    error_code ec;
     auto result = env.listen(address("127.0.0.1", 0), ec);
     EXPECT_FALSE(ec) << ec.message();
     return result;
@@ -119,13 +119,13 @@ struct scene {
   }
   static awaitable<void> hold(scene& of, const rpc_request& in, rpc_reply& out) {
     ++of.begun;
-    if (const auto ec = co_await of.held.wait()) throw std::system_error(ec);
+    if (const auto ec = co_await of.held.wait()) throw system_error(ec);
     out.body().append(in.arguments);
   }
   static awaitable<void> wait_deaf(scene& of) {
     if (const auto ec = co_await of.held.wait()) {
       ++of.cancelled;
-      throw std::system_error(ec);
+      throw system_error(ec);
     }
   }
 
@@ -142,11 +142,11 @@ struct scene {
     run(io, connect(*this, purpose, result));
     return result;
   }
-  std::error_code refused(const std::string& purpose, std::string& text) {
+  error_code refused(const std::string& purpose, std::string& text) {
     std::unique_ptr<channel_type> result;
     try {
       run(io, connect(*this, purpose, result));
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       text = error.what();
       return error.code();
     }
@@ -160,7 +160,7 @@ struct scene {
   int begun = 0;
   int cancelled = 0;
   std::vector<server_event_kind> events;
-  std::vector<std::error_code> errors;
+  std::vector<error_code> errors;
   std::vector<std::string> texts;
   server_type under_test;
   std::optional<test::started<void>> runs;
@@ -180,7 +180,7 @@ TEST(rpc_server, serves_each_purpose_with_its_session) {
 
   const rpc_service none;
   peer_type peer(s.client("rpc")->share(), none);
-  EXPECT_EQ(test::error_of([&] { run(s.io, peer.run()); }), std::error_code()) << "the channel it shared is gone";
+  EXPECT_EQ(test::error_of([&] { run(s.io, peer.run()); }), error_code()) << "the channel it shared is gone";
   EXPECT_FALSE(peer.is_open());
 
   const auto over = s.client("rpc");
@@ -300,7 +300,7 @@ TEST(rpc_server, listens_on_the_given_address_or_reports_the_error) {
   try {
     const server_type second(env, first.local_address(), server_options());
     FAIL() << "two listen on one port";
-  } catch (const std::system_error& taken) {
+  } catch (const system_error& taken) {
     EXPECT_EQ(taken.code(), asio::error::address_in_use);
     EXPECT_TRUE(contains(taken.what(), "cannot listen on " + first.local_address().to_string())) << taken.what();
   }
@@ -429,7 +429,7 @@ TEST(rpc_server, cancelling_run_ends_everything_at_once) {
 }
 
 awaitable<void> own_and_run(real::env& env, address where, const rpc_service& service) {
-  std::error_code ec;
+  error_code ec;
   basic_server<real::env> owned(env, env.listen(where, ec), server_options());
   owned.on("rpc", service);
   co_await owned.run();

@@ -3,7 +3,6 @@
 #include <gtest/gtest.h>
 
 #include <string>
-#include <system_error>
 
 namespace lockstep {
 namespace {
@@ -26,7 +25,7 @@ TEST(rpc_status, is_thrown_with_its_message) {
   try {
     rpc_status(errc::timed_out, true).throw_if_failed();
     FAIL();
-  } catch (const std::system_error& thrown) {
+  } catch (const system_error& thrown) {
     EXPECT_EQ(thrown.code(), errc::timed_out);
     EXPECT_NE(std::string(thrown.what()).find("outcome unknown"), std::string::npos);
   }

@@ -18,7 +18,7 @@ awaitable<void> wait_for_ever(real::env& env) {
   real::timer never(env);
   never.expires_at(time_point::max());
   std::raise(SIGTERM);
-  if (const std::error_code ec = co_await never.wait()) throw std::system_error(ec);
+  if (const error_code ec = co_await never.wait()) throw system_error(ec);
 }
 
 TEST(run, an_error_is_a_line_and_the_exit_code_1) {
@@ -38,7 +38,7 @@ TEST(run, a_server_takes_the_signal_itself) {
     real::timer pause(env);
     while (!signal.has_come()) {
       pause.expires_after(std::chrono::milliseconds(1));
-      const std::error_code ec = co_await pause.wait();
+      const error_code ec = co_await pause.wait();
       if (ec) steps += "cancelled ";
     }
     steps += "closed";

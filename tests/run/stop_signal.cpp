@@ -5,7 +5,7 @@
 #include "run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <optional>
 #include <stdexcept>

@@ -12,12 +12,12 @@ struct ledger {
 };
 
 awaitable<void> careless(sim::env& on, ledger& book) {
-  std::error_code ec;
+  error_code ec;
   sim::env::file file = on.open("/count", open_mode::create, ec);
-  if (ec) throw std::system_error(ec, "/count");
+  if (ec) throw system_error(ec, "/count");
   std::array<std::byte, 8> bytes{};
   (void)file.pread(0, bytes, ec);
-  if (ec) throw std::system_error(ec, "/count");
+  if (ec) throw system_error(ec, "/count");
   std::uint64_t count = load_le<std::uint64_t>(bytes.data());
   if (count < book.promised) {
     throw std::logic_error("counted to " + std::to_string(count) + " after it had promised " +
@@ -27,12 +27,12 @@ awaitable<void> careless(sim::env& on, ledger& book) {
     store_le(bytes.data(), ++count);
     const bytes_view view(bytes);
     file.pwrite(0, {&view, 1}, ec);
-    if (ec) throw std::system_error(ec, "/count");
+    if (ec) throw system_error(ec, "/count");
     book.promised = count;  // before the sync
     co_await sleep_for(on, 100ms);
     ec = co_await file.datasync(sync_on::disk_thread);
     if (!ec) ec = co_await on.sync_directory("/", sync_on::disk_thread);
-    if (ec) throw std::system_error(ec, "/count");
+    if (ec) throw system_error(ec, "/count");
   }
 }
 

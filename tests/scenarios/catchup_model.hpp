@@ -137,7 +137,7 @@ inline awaitable<void> join_and_close(task_group& tasks, log_type& log) {
   }
   try {
     co_await log.close();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The error that ended the tasks is the root cause.
   }
   if (failure) std::rethrow_exception(failure);

@@ -22,9 +22,9 @@ class leading final : public snapshot_provider {
     begin_incarnation();
     if (incarnation_->epoch != log_.last().epoch) append(0);
     co_await log_.durable(log_.last().index);
-    std::error_code ec;
+    error_code ec;
     sim::env::acceptor accepts = on_.listen(address("0.0.0.0", 7000), ec);
-    if (ec) throw std::system_error(ec, "listen");
+    if (ec) throw system_error(ec, "listen");
     server_options options;
     options.channel = in_.channel;
     options.channel.node = model::first_source_id + in_.incarnations.size() - 1;
@@ -76,7 +76,7 @@ class leading final : public snapshot_provider {
   awaitable<void> write() {
     for (;;) {
       while (in_.quiet && !in_.one_more) {
-        if (log_.failure()) throw std::system_error(log_.failure(), log_.directory());
+        if (log_.failure()) throw system_error(log_.failure(), log_.directory());
         co_await sleep_for(on_, 5ms);
       }
       in_.one_more = false;
@@ -84,7 +84,7 @@ class leading final : public snapshot_provider {
       const std::uint64_t burst = in_.quiet ? 1 : 1 + random_.below(many);
       try {
         for (std::uint64_t i = 0; i < burst; ++i) append(random_.below(in_.longest));
-      } catch (const std::system_error& error) {
+      } catch (const system_error& error) {
         if (error.code() != errc::overloaded && error.code() != std::errc::no_space_on_device) throw;
         in_.one_more = in_.quiet;
       }
@@ -105,8 +105,8 @@ class leading final : public snapshot_provider {
   awaitable<void> serve(basic_channel<sim::env>& up) {
     try {
       co_await source_.serve(up);
-    } catch (const std::system_error& error) {
-      const std::error_code ec = error.code();
+    } catch (const system_error& error) {
+      const error_code ec = error.code();
       in_.must(ec != errc::malformed && ec != errc::corrupt && ec != errc::diverged && ec != errc::frame_too_large &&
                    ec != errc::snapshot_required,
                "the source could not serve a follower: " + std::string(error.what()));
@@ -214,14 +214,14 @@ class following final : public follower_events {
          "received a different snapshot than was sent");
     see_base();
     const std::string temporary = std::string(snapshot_path) + ".tmp";
-    std::error_code ec;
+    error_code ec;
     sim::env::file to = on_.open(temporary, open_mode::truncate, ec);
     const bytes_view bytes(arriving_);
     if (!ec) to.pwrite(0, {&bytes, 1}, ec);
     if (!ec) ec = co_await to.datasync(sync_on::disk_thread);
     if (!ec) on_.rename(temporary, snapshot_path, ec);
     if (!ec) ec = co_await on_.sync_directory("/", sync_on::disk_thread);
-    if (ec) throw std::system_error(ec, snapshot_path);
+    if (ec) throw system_error(ec, snapshot_path);
     is_.snapshots.insert(upto_.chain);
   }
 
@@ -270,8 +270,8 @@ class following final : public follower_events {
     const std::uint64_t rewinds = log_.rewinds();
     try {
       co_await follower_.run(up);
-    } catch (const std::system_error& error) {
-      const std::error_code ec = error.code();
+    } catch (const system_error& error) {
+      const error_code ec = error.code();
       must(ec != errc::malformed && ec != errc::corrupt && ec != errc::snapshot_required,
            "could not follow: " + std::string(error.what()));
       const bool older = source_->epoch < had.epoch;

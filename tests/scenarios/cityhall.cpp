@@ -9,9 +9,9 @@ namespace lockstep::scenarios {
 namespace cityhall_scenario {
 
 sim::env::acceptor listen(sim::env& on, std::uint16_t port) {
-  std::error_code ec;
+  error_code ec;
   sim::env::acceptor made = on.listen(address("0.0.0.0", port), ec);
-  if (ec) throw std::system_error(ec, "listen");
+  if (ec) throw system_error(ec, "listen");
   return made;
 }
 
@@ -67,9 +67,9 @@ awaitable<void> serve_once(sim::env& on, city& in, std::size_t number) {
 }
 
 awaitable<void> serve(sim::env& on, city& in, std::size_t number) {
-  std::error_code ec;
+  error_code ec;
   on.create_directory("/data", ec);
-  if (ec) throw std::system_error(ec, "/data");
+  if (ec) throw system_error(ec, "/data");
   co_await sync_names(on, "/");
   do {
     co_await serve_once(on, in, number);
@@ -187,7 +187,7 @@ awaitable<void> visit(sim::env& on, city& in, session& mine) {
   peer.abort();
   try {
     co_await running.join();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The connection was aborted, so an error is expected.
   }
   if (failure) std::rethrow_exception(failure);
@@ -205,7 +205,7 @@ awaitable<void> ask_forever(sim::env& on, city& in, std::uint64_t id) {
     }
     try {
       co_await visit(on, in, mine);
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       // The connection failed; retry.
     }
     co_await sleep_for(on, std::chrono::milliseconds(10 + on.random() % 200));
@@ -300,8 +300,8 @@ void must_be_the_disk(sim::node& ended) {
   sim::simulation::require(ended.failure() != nullptr, ended.name + " ended for no reason");
   try {
     std::rethrow_exception(ended.failure());
-  } catch (const std::system_error& error) {
-    const std::error_code ec = error.code();
+  } catch (const system_error& error) {
+    const error_code ec = error.code();
     const bool refused = ec == std::errc::io_error || ec == std::errc::no_space_on_device || ec == errc::log_failed;
     sim::simulation::require(refused, ended.name + " ended, and not because of its disk: " + error.what());
     const std::string why = error.what();

@@ -49,7 +49,7 @@ class findings {
 
   /// Whether a connection may end with this error. Errors that indicate corruption are allowed only if the network has
   /// altered bytes.
-  [[nodiscard]] bool may_end_by(const std::error_code& code) const {
+  [[nodiscard]] bool may_end_by(const error_code& code) const {
     if (code == asio::error::eof || code == asio::error::connection_reset || code == asio::error::broken_pipe ||
         code == asio::error::timed_out || code == asio::error::connection_refused ||
         code == asio::error::connection_aborted || code == errc::truncated || code == errc::idle_timeout ||
@@ -77,13 +77,13 @@ inline awaitable<void> cancel_after(sim::env& on, awaitable<void> task, duration
   std::exception_ptr failure;
   try {
     co_await sleep_for(on, after);
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     failure = std::current_exception();
   }
   one.cancel();
   try {
     co_await one.join();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     if (!failure) failure = std::current_exception();
   }
   co_await this_coro::throw_if_cancelled(throws);

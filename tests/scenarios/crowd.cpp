@@ -33,7 +33,7 @@ awaitable<void> write_down(log_type& log, channel_type& up) {
 // Opens other files, as a program does for a checkpoint or its configuration.
 awaitable<void> open_files(sim::env& on, log_type& log, crowd_book& know) {
   for (;;) {
-    std::error_code ec;
+    error_code ec;
     (void)on.open("/checkpoint", open_mode::create, ec);  // and closed again
     know.wrong.must(ec != std::errc::too_many_files_open, "connections have left the program no file to open");
     know.wrong.must(!log.failure(), "the log has failed under a crowd of clients");
@@ -83,7 +83,7 @@ awaitable<void> come_again(sim::env& on, const char* purpose, std::uint64_t& ans
     const auto stays = std::chrono::milliseconds(random.below(3000));
     try {
       co_await ask_once(on, purpose, answers, stays);
-    } catch (const std::system_error&) {  // refused or disconnected; retry
+    } catch (const system_error&) {  // refused or disconnected; retry
     }
     co_await sleep_for(on, std::chrono::milliseconds(random.between(10, 200)));
   }

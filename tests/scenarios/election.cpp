@@ -237,7 +237,7 @@ void may_end(sim::node& ended) {
   if (!ended.failure()) return;
   try {
     std::rethrow_exception(ended.failure());
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     const bool is_ours = error.code().category() == lockstep_category();
     sim::simulation::require(!is_ours || error.code() == errc::log_failed, ended.name + " has ended: " + error.what());
   }

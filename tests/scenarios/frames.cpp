@@ -53,15 +53,15 @@ awaitable<void> send_doubtful(session& of, drawn_frame& frame, std::optional<tim
 
 awaitable<void> send_too_large(session& of) {
   const std::vector<std::byte> payload(of.over.options().max_frame_bytes + 1);
-  std::error_code code;
+  error_code code;
   try {
     co_await of.over.send(1, 1, payload);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     code = error.code();
   }
   of.know.wrong.must(code == errc::frame_too_large || of.know.wrong.may_end_by(code),
                      "a frame beyond the limit was taken, or refused with: " + code.message());
-  if (code != errc::frame_too_large) throw std::system_error(code);
+  if (code != errc::frame_too_large) throw system_error(code);
 }
 
 void sending_certain(session& of, const drawn_frame& frame) {
@@ -145,11 +145,11 @@ awaitable<void> receive_some(session& of, sim::random_stream& random) {
   }
   frame_view frame;
   while (random.chance(0.2) && of.over.try_receive(frame)) of.got(frame);
-  if (of.damaged) throw std::system_error(errc::bad_checksum);
+  if (of.damaged) throw system_error(errc::bad_checksum);
 }
 
 // Checks the error that ended the stream against the frames that the peer sent.
-void check_received(const session& of, const std::error_code& code) {
+void check_received(const session& of, const error_code& code) {
   if (!of.in) return;
   findings& wrong = of.know.wrong;
   const bool closing = of.on.on().in().elapsed() < of.in->closing_until;
@@ -167,13 +167,13 @@ void check_received(const session& of, const std::error_code& code) {
 awaitable<void> receive_frames(session& of, std::uint64_t seed) {
   sim::random_stream random(seed);
   const bool slow = random.chance(0.3);
-  std::error_code code;
+  error_code code;
   try {
     for (;;) {
       co_await receive_some(of, random);
       if (slow && random.chance(0.1)) co_await sleep_for(of.on, std::chrono::milliseconds(random.below(300)));
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     code = error.code();
     check_received(of, code);
     if (code != asio::error::eof && (code != errc::closed || !of.stopping)) throw;
@@ -184,15 +184,15 @@ awaitable<void> receive_frames(session& of, std::uint64_t seed) {
 awaitable<void> after_the_end(session& of) {
   of.know.wrong.must(!of.over.is_open(), "a channel is open after its close()");
   of.know.wrong.must(!of.over.try_send(1, 1, bytes_view()), "a closed channel took a frame");
-  std::error_code sent, received;
+  error_code sent, received;
   try {
     co_await of.over.send(1, 1, bytes_view());
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     sent = error.code();
   }
   try {
     (void)co_await of.over.receive();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     received = error.code();
   }
   // A closed channel keeps reporting its first error.
@@ -231,7 +231,7 @@ enum class ending : std::uint8_t { abort, close, flush_and_close };
 
 awaitable<void> finish(session& of, ending how, std::uint64_t seed) {
   while (!of.stopping || of.senders != 0) {
-    if (const std::error_code ec = co_await of.changed.wait()) throw std::system_error(ec);
+    if (const error_code ec = co_await of.changed.wait()) throw system_error(ec);
   }
   sim::random_stream random(seed);
   for (std::uint64_t i = of.out->sent == 0 ? 0 : random.below(6); i != 0; --i) {
@@ -246,7 +246,7 @@ awaitable<void> finish(session& of, ending how, std::uint64_t seed) {
   co_await after_the_end(of);
 }
 
-void check_end(const session& of, const std::error_code& code, duration since) {
+void check_end(const session& of, const error_code& code, duration since) {
   of.know.wrong.must(of.know.wrong.may_end_by(code) || is_cancelled(code),
                      "a connection ended by: " + code.message() + " (" + code.category().name() + ")");
   if (code == errc::idle_timeout) {
@@ -276,7 +276,7 @@ awaitable<void> exchange(sim::env& on, channel_type& over, frames_book& know, no
   std::exception_ptr failure;
   try {
     co_await tasks.join_passing_cancellation();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     failure = std::current_exception();
     check_end(of, error.code(), on.on().in().elapsed());
   }
@@ -287,7 +287,7 @@ awaitable<void> exchange(sim::env& on, channel_type& over, frames_book& know, no
 }
 
 awaitable<void> serve_frames(sim::env& on, frames_book& know, channel_options options) {
-  std::error_code ec;
+  error_code ec;
   sim::env::acceptor acceptor = on.listen(address("0.0.0.0", port), ec);
   if (ec) throw std::logic_error("cannot listen: " + ec.message());
   server_options serving;
@@ -308,7 +308,7 @@ awaitable<void> serve_frames(sim::env& on, frames_book& know, channel_options op
 awaitable<void> ask_whether_up(sim::env& on, link_type& link, frames_book& know) {
   for (;;) {
     const time_point deadline = on.now() + 700ms;
-    const std::error_code ec = co_await link.wait_until_up(deadline);
+    const error_code ec = co_await link.wait_until_up(deadline);
     if (is_cancelled(ec)) co_return;
     if (ec == errc::closed && link.report().state == link_state::closed) co_return;
     const bool up = link.report().state == link_state::up;
@@ -350,7 +350,7 @@ awaitable<void> reconnect_by_hand(sim::env& on, frames_book& know, channel_optio
       channel_type over(on, std::move(stream), options);
       (void)co_await over.handshake();
       co_await exchange(on, over, know, options.node, side::client);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       know.wrong.must(know.wrong.may_end_by(error.code()), std::string("a connection ended by: ") + error.what());
     }
     co_await sleep_for(on, 200ms);
@@ -367,7 +367,7 @@ awaitable<void> come_from_another_cluster(sim::env& on, frames_book& know, chann
       channel_type over(on, std::move(stream), options);
       (void)co_await over.handshake();
       know.wrong.must(false, "a server of another cluster was accepted");
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       const std::string words = error.what();
       if (error.code() == errc::wrong_cluster) {
         ++know.strangers_refused;
@@ -383,7 +383,7 @@ awaitable<void> come_from_another_cluster(sim::env& on, frames_book& know, chann
 
 awaitable<void> read_to_the_end(sim::env::stream& from, bool& ended) {
   std::array<std::byte, 64> room;
-  std::error_code ec;
+  error_code ec;
   while (!ec) {
     (void)co_await from.async_read_some(asio::mutable_buffer(room.data(), room.size()),
                                         asio::redirect_error(use_awaitable, ec));
@@ -399,13 +399,13 @@ awaitable<void> connect_and_be_mute(sim::env& on, frames_book& know) {
     try {
       sim::env::stream stream = co_await on.connect(address("server", port), 1s);
       const bytes_view half = as_bytes("lockst");
-      std::error_code ignored;
+      error_code ignored;
       (void)stream.write_now({&half, 1}, ignored);
       bool ended = false;
       co_await cancel_after(on, read_to_the_end(stream, ended), 5s);
       know.wrong.must(ended || know.wrong.disturbed(begin, 5s), "a handshake took longer than its timeout");
       if (ended) ++know.mutes_dropped;
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       know.wrong.must(know.wrong.may_end_by(error.code()), std::string("a connect failed by: ") + error.what());
     }
     co_await sleep_for(on, 100ms);

@@ -77,7 +77,7 @@ struct model {
 
   /// Discards the log, as a replica does before it is rebuilt from another one.
   void begin_afresh(sim::env& on) {
-    std::error_code ec;
+    error_code ec;
     for (const std::string& name : on.list(directory, ec)) on.remove(log_files::join(directory, name), ec);
     directory = "/log" + std::to_string(++directories);
     oracle.emplace(disk, directory);
@@ -110,10 +110,10 @@ position position_after(const position& last, epoch_t epoch, bytes_view payload)
 void must_refuse_stale_epoch(log_type& log) {
   const position last = log.last();
   if (last.epoch == 0) return;
-  std::error_code refused;
+  error_code refused;
   try {
     (void)log.append(last.epoch - 1, bytes_view());
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     refused = error.code();
   }
   must(refused == errc::stale_epoch && log.last() == last, "a record of an older epoch was appended");
@@ -141,7 +141,7 @@ awaitable<void> append_and_wait(sim::env& on, log_type& log, model& know, std::u
         epoch = std::max(epoch, log.last().epoch);
         append_one(log, know, epoch, payload);
       }
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::overloaded && error.code() != std::errc::no_space_on_device) throw;
       must(!log.failure(), "an append that was refused has failed the log");
     }
@@ -157,7 +157,7 @@ awaitable<void> append_and_wait(sim::env& on, log_type& log, model& know, std::u
         if (know.options.sync == sync_policy::always && know.looks(random, log)) must(know.oracle->must_hold(last));
       }
       if (know.looks(random, log)) must(know.oracle->must_hold(log.synced()));
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::out_of_range) throw;
     }
     if (random.chance(0.5)) co_await sleep_for(on, std::chrono::microseconds(random.below(20'000)));
@@ -168,7 +168,7 @@ awaitable<void> append_and_wait(sim::env& on, log_type& log, model& know, std::u
 awaitable<bool> was_refused(log_type& log, model& know, awaitable<void> change) {
   try {
     co_await std::move(change);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (!is_disk_full(error.code()) || log.failure()) throw;
     must(know.rewinding->rewinds_before == log.rewinds(), "a refused change has truncated records");
     know.rewinding.reset();
@@ -246,7 +246,7 @@ void verify(const record_batch& batch, position& last, Visit visit) {
     const log_codec::record_verdict verdict = log_codec::decode_record(rest, last, next);
     if (verdict != log_codec::record_verdict::ok) {
       const std::string which = "record " + std::to_string(last.index + 1);
-      throw std::system_error(errc::corrupt, which + ": " + log_codec::explain(verdict));
+      throw system_error(errc::corrupt, which + ": " + log_codec::explain(verdict));
     }
     visit(next);
     last = next.position();
@@ -275,7 +275,7 @@ awaitable<void> read_on(sim::env& on, log_type& log, model& know, std::uint64_t 
         must(last.index <= log.acked().index, "a reader of durable records was given one that is not");
         if (know.options.sync == sync_policy::always && know.looks(random, log)) must(know.oracle->must_hold(last));
       }
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       damage_found = error.code() == errc::corrupt && know.damaged;
       if (!damage_found && error.code() != errc::compacted && error.code() != errc::diverged) throw;
     }
@@ -307,7 +307,7 @@ std::optional<std::vector<sim::check::logged_record>> read_all(log_type& log, bo
   position last = log.base();
   try {
     while (place.next <= log.last().index) verify(log.read(place, 4096), last, keep);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::corrupt || !damaged) throw;
     return std::nullopt;
   }
@@ -370,7 +370,7 @@ awaitable<void> close(log_type& log, model& know) {
     co_await log.close();
     know.closed = !log.failure();
     know.powered = true;
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The error that ended the tasks is the root cause.
   }
 }
@@ -449,7 +449,7 @@ void run_log(sim::simulation& of, damage to_disk) {
   of.on_end = [&know](sim::node& ended) {
     try {
       if (ended.failure()) std::rethrow_exception(ended.failure());
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       // A disk error stops the node but does not fail the scenario.
       const bool is_the_logs = error.code().category() == make_error_code(errc::corrupt).category();
       const bool damage_reported =

@@ -30,7 +30,7 @@ struct model {
   const log_type* open = nullptr;
   std::optional<duration> lost_at;  // world time
   std::optional<duration> noticed_at;
-  std::error_code reason;
+  error_code reason;
   bool stops_writing = false;
 };
 
@@ -47,7 +47,7 @@ awaitable<void> write(sim::env& on, log_type& log, model& know) {
         if (log.has_room_for(log_format::record_bytes(payload.size()))) (void)log.append(1, payload);
       }
       co_await log.durable(log.last().index);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       const std::string text = error.what();
       sim::simulation::require(know.lost_at && error.code() == errc::log_failed, "a write failed: " + text);
       sim::simulation::require(text.find(know.directory) != std::string::npos, "no directory is named: " + text);
@@ -73,7 +73,7 @@ awaitable<void> program(sim::env& on, model& know) {
   know.open = nullptr;
   try {
     co_await log.close();
-  } catch (const std::system_error&) {  // the staged records are lost
+  } catch (const system_error&) {  // the staged records are lost
   }
 }
 

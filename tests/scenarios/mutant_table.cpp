@@ -250,10 +250,10 @@ std::string how_it_died(int status) {
 template <class Find>
 mutant_row in_a_child(const mutant_info& bug, Find find) {
   int ends[2];
-  if (pipe(ends) != 0) throw std::system_error(errno, std::generic_category(), "pipe");
+  if (pipe(ends) != 0) throw system_error(generic_error(static_cast<std::errc>(errno)), "pipe");
   std::cout.flush();
   const pid_t child = fork();
-  if (child < 0) throw std::system_error(errno, std::generic_category(), "fork");
+  if (child < 0) throw system_error(generic_error(static_cast<std::errc>(errno)), "fork");
   if (child == 0) {
     close(ends[0]);
     const std::string text = to_json(find()).dump(-1, ' ', false, json::error_handler_t::replace);

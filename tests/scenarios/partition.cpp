@@ -118,10 +118,10 @@ struct orderly final : sequencer::program {
 
 awaitable<void> follow_election(group& in, elector_type& elector, sequencer_node& node, node_id id) {
   for (election::leadership known;;) {
-    const std::error_code closed = co_await elector.changed(known);
+    const error_code closed = co_await elector.changed(known);
     if (closed) co_return;
     in.leads[id] = known.role == election::role::leader;
-    std::error_code refused;
+    error_code refused;
     if (in.leads[id])
       refused = node.lead(known.epoch);
     else
@@ -175,9 +175,9 @@ awaitable<void> live_by_bully(sim::env& on, group& in, node_id id) {
   mesh.on(mesh_kind::sequencer, [&node](node_id from, const frame_view& frame) { return node->hear(from, frame); });
   server_options serving;
   serving.channel = mesh.hello();
-  std::error_code ec;
+  error_code ec;
   basic_server<sim::env> server(on, on.listen(address("0.0.0.0", port), ec), serving);
-  if (ec) throw std::system_error(ec, "listen");
+  if (ec) throw system_error(ec, "listen");
   server.on(meeting.purpose, [&mesh](basic_channel<sim::env>& from) { return mesh.serve(from); });
   server.on(sequencer::catch_up_purpose, [&node](basic_channel<sim::env>& from) { return node->serve(from); });
   mesh.set_members(members);
@@ -240,9 +240,9 @@ awaitable<void> live_by_raft(sim::env& on, group& in, node_id id) {
   const auto node = co_await raft_node::open(on, options, order);
   server_options serving;
   serving.channel = node->hello();
-  std::error_code ec;
+  error_code ec;
   basic_server<sim::env> server(on, on.listen(address("0.0.0.0", port), ec), serving);
-  if (ec) throw std::system_error(ec, "listen");
+  if (ec) throw system_error(ec, "listen");
   server.on(raft::raft_purpose, [&node](basic_channel<sim::env>& from) { return node->serve(from); });
   task_group running(on.get_executor());
   running.spawn(server.run());

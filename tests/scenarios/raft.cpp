@@ -32,7 +32,7 @@ awaitable<rpc_status> ask_once(sim::env& on, node_id target, std::uint32_t metho
   peer.abort();
   try {
     co_await running.join();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The connection was aborted, so an error is expected.
   }
   co_return status;
@@ -49,7 +49,7 @@ awaitable<bool> ask(sim::env& on, model& in, std::uint32_t method, bytes_view ar
       result.clear();
       const rpc_status status = co_await ask_once(on, target, method, arguments, result);
       if (status.ok()) co_return true;
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       // The connection failed; retry.
     }
     co_await sleep_for(on, std::chrono::milliseconds(5 + on.random() % 100));

@@ -118,10 +118,10 @@ awaitable<void> must_refuse_others(sim::env& on, model& know) {
     other.node = 4;
   else
     other.cluster = "another";
-  std::error_code refused;
+  error_code refused;
   try {
     (void)co_await hard_state_type::open(on, know.directory, other);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::wrong_node && error.code() != errc::wrong_cluster) throw;
     refused = error.code();
   }
@@ -187,14 +187,14 @@ awaitable<void> take_one(store_type& store, model& know, sim::random_stream& ran
       rest = rest.subspan(part.size());
       if (random.chance(0.02)) co_return;
     }
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     failure = std::current_exception();
   }
   bool is_finished = false;
   try {
     (void)co_await writer->finish();
     is_finished = true;
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     if (!failure) failure = std::current_exception();
   }
   must(!is_finished || !failure, "a snapshot was finished though a write of it has failed (F1)");
@@ -226,7 +226,7 @@ awaitable<bool> bring(sim::env& on, store_type::receiver& to, const announced& f
     }
     try {
       co_await to.write(to.offset(), chunk);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::corrupt) throw;
       must(is_wrong || know.damaged, "a valid chunk of a snapshot was rejected");
       is_wrong = false;
@@ -242,13 +242,13 @@ awaitable<snapshot_info> finish_arrival(store_type::receiver& of) {
   std::exception_ptr failure;
   try {
     co_return co_await of.finish();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != std::errc::io_error) throw;
     failure = std::current_exception();
   }
   try {
     (void)co_await of.finish();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     std::rethrow_exception(failure);
   }
   must(false, "a received snapshot was finished though a sync of it has failed (F1)");
@@ -306,7 +306,7 @@ awaitable<void> program(sim::env& on, model& know) {
     if (random.chance(0.3)) co_await sleep_for(on, std::chrono::milliseconds(random.below(300)));
     const auto store = co_await open_snapshots(on, know);
     co_await use(on, *file, *store, know);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::corrupt || !know.damaged) throw;
     know.begin_afresh();
   }
@@ -327,7 +327,7 @@ void run(sim::simulation& of) {
   of.on_end = [](sim::node& ended) {
     try {
       if (ended.failure()) std::rethrow_exception(ended.failure());
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       // A disk error stops the node but does not fail the scenario.
       const bool is_ours = error.code().category() == make_error_code(errc::corrupt).category();
       if (is_ours && error.code() != errc::log_failed) throw;

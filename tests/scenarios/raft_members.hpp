@@ -150,7 +150,7 @@ struct member {
   std::unique_ptr<node_type> node;
   rpc_service service;
 
-  static void refuse(rpc_reply& out, std::error_code why) {
+  static void refuse(rpc_reply& out, error_code why) {
     out.fail(why == errc::timed_out ? refused_unknown : refused_leader, why.message());
   }
 
@@ -166,7 +166,7 @@ struct member {
   }
 
   awaitable<void> read(const rpc_request& in, rpc_reply& out) {
-    const std::error_code ec = co_await node->read_barrier(2s);
+    const error_code ec = co_await node->read_barrier(2s);
     if (ec) {
       refuse(out, ec);
       co_return;
@@ -178,7 +178,7 @@ struct member {
     const std::optional<change_list> list = decode_changes(in.arguments);
     sim::simulation::require(list.has_value(), "a list of changes could not be decoded");
     change_error why{};
-    std::error_code ec = errc::not_leader;
+    error_code ec = errc::not_leader;
     if (!group.changes) {
       // The request arrived after the scenario stopped making changes.
     } else if (list->changes.empty())
@@ -189,7 +189,7 @@ struct member {
   }
 
   awaitable<void> transfer(const rpc_request& in, rpc_reply& out) {
-    const std::error_code ec = co_await node->transfer(load_le<node_id>(in.arguments.data()));
+    const error_code ec = co_await node->transfer(load_le<node_id>(in.arguments.data()));
     if (ec) refuse(out, ec);
   }
 };
@@ -281,11 +281,11 @@ inline awaitable<void> live(sim::env& on, model& in, node_id id) {
                              "a damaged node has forgotten what it has lost");
   }
   add_methods(self);
-  std::error_code ec;
+  error_code ec;
   server_options serving;
   serving.channel = self.node->hello();
   basic_server<sim::env> server(on, on.listen(address("0.0.0.0", 7000), ec), serving);
-  if (ec) throw std::system_error(ec, "listen");
+  if (ec) throw system_error(ec, "listen");
   if (id != in.firewalled) {
     server.on(raft_purpose, [&self](basic_channel<sim::env>& from) { return self.node->serve(from); });
   }
@@ -301,7 +301,7 @@ inline awaitable<void> live(sim::env& on, model& in, node_id id) {
   }
   try {
     co_await self.node->close();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The error that ended the node is the root cause.
   }
   if (failure) std::rethrow_exception(failure);
@@ -312,7 +312,7 @@ inline void may_end(const model& in, sim::node& ended) {
   if (!ended.failure()) return;
   try {
     std::rethrow_exception(ended.failure());
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     const bool is_ours = error.code().category() == lockstep_category();
     const bool forgiven = !is_ours || error.code() == errc::log_failed || error.code() == errc::closed ||
                           (error.code() == errc::corrupt && ended.index + 1 == in.damaged);

@@ -94,7 +94,7 @@ awaitable<void> talk(sim::env& on, group& in, member_type& self) {
 awaitable<void> take_part(sim::env& on, group& in, std::size_t i) {
   place& here = in.places[i];
   here.texts.clear();
-  std::error_code ec;
+  error_code ec;
   if (!here.loses.empty()) on.rename(std::exchange(here.loses, ""), "/gone", ec);
   sequencer::member_options options("repair", i + 1, {{1, {"n1", 7000}}, {2, {"n2", 7000}}, {3, {"n3", 7000}}});
   options.directory = "/data";
@@ -311,7 +311,7 @@ void all_copies_are_damaged(copies& in) {
 awaitable<std::exception_ptr> try_to_open(sim::env& on, position& last) {
   const log_options options = small_and_cold();
   const auto opened = co_await log_type::open(on, "/log", options);
-  if (!opened.log) co_return std::make_exception_ptr(std::system_error(errc::corrupt, opened.report.reason));
+  if (!opened.log) co_return std::make_exception_ptr(system_error(errc::corrupt, opened.report.reason));
   last = opened.log->last();
   co_await opened.log->close();
   co_return nullptr;

@@ -183,7 +183,7 @@ struct call_site {
 
   // Allows only the outcomes in the table of status.hpp.
   void check_status(const drawn_call& of, const rpc_status& status) const {
-    const std::error_code& code = status.code();
+    const error_code& code = status.code();
     const bool expected = status.ok() || code == errc::remote_failure || code == errc::unknown_method ||
                           code == errc::overloaded || code == errc::closed || code == errc::timed_out ||
                           code == errc::frame_too_large;
@@ -334,7 +334,7 @@ awaitable<void> make_calls(sim::env& on, channel_type& over, calls_book& know, s
   std::exception_ptr failure;
   try {
     co_await peer.run();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     failure = std::current_exception();
     know.wrong.must(know.wrong.may_end_by(error.code()) || is_cancelled(error.code()),
                     std::string("a peer's run ended by: ") + error.what());
@@ -362,7 +362,7 @@ awaitable<void> serve_calls(sim::env& on, calls_book& know, channel_options opti
                             calls_setup setup) {
   rpc_service service;
   add_methods(service, on, know);
-  std::error_code ec;
+  error_code ec;
   sim::env::acceptor acceptor = on.listen(address("0.0.0.0", port), ec);
   if (ec) throw std::logic_error("cannot listen: " + ec.message());
   server_options serving;

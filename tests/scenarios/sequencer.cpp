@@ -52,7 +52,7 @@ struct client {
       co_await sleep_for(
           on, duration(static_cast<std::int64_t>(on.random() % static_cast<std::uint64_t>(in.load.slow.count()))));
     }
-    throw std::system_error(errc::closed, "goes elsewhere");
+    throw system_error(errc::closed, "goes elsewhere");
   }
 
   awaitable<void> hear(channel_type& over) {
@@ -101,7 +101,7 @@ awaitable<void> speak(sim::env& on, model& in, std::size_t number, sender_id& la
   for (;;) {
     try {
       co_await self.visit(1 + on.random() % in.nodes);
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       // The connection failed; try another node.
     }
     co_await sleep_for(on, std::chrono::milliseconds(5 + on.random() % 100));

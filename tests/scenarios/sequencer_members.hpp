@@ -217,7 +217,7 @@ inline awaitable<void> live(sim::env& on, model& in, node_id id) {
   try {
     co_await connections.join();
     co_await self.node->close();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The error that ended the node is the root cause.
   }
   if (failure) std::rethrow_exception(failure);
@@ -228,7 +228,7 @@ inline void may_end(sim::node& ended) {
   if (!ended.failure()) return;
   try {
     std::rethrow_exception(ended.failure());
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     const bool is_ours = error.code().category() == lockstep_category();
     const bool forgiven = !is_ours || error.code() == errc::log_failed || error.code() == errc::closed;
     sim::simulation::require(forgiven, ended.name + " has ended: " + error.what());

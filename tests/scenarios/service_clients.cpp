@@ -139,7 +139,7 @@ struct customer {
       }
       ++group.answers[number];
       co_return;
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       const bool is_doubtful =
           error.code() == errc::timed_out || error.code() == errc::session_lost || is_cancelled(error.code());
       const bool is_refused = error.code() == errc::not_leader ||
@@ -211,7 +211,7 @@ struct watcher {
         last = now;
         at = index;
       }
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (is_cancelled(error.code())) throw;
     }
   }
@@ -234,7 +234,7 @@ struct watcher {
   awaitable<raft::watched<deposited>> next() {
     try {
       co_return co_await watch.next();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (is_cancelled(error.code())) throw;
       throw std::runtime_error(std::string("a watch has ended: ") + error.what());
     }

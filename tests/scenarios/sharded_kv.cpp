@@ -42,9 +42,9 @@ awaitable<void> count_leaders(sim::env& on, sharded_kv::store<sim::env>& of, std
 awaitable<void> machine(sim::env& on, known& in, node_id id) {
   sharded_kv::store_options options = in.options;
   options.host.id = id;
-  std::error_code ec;
+  error_code ec;
   auto listening = on.listen(options.host.machines.at(id), ec);
-  if (ec) throw std::system_error(ec);
+  if (ec) throw system_error(ec);
   std::vector<sim::env*> lanes(1 + on.random() % 3, &on);
   const auto store = co_await sharded_kv::store<sim::env>::open(on, options, std::move(listening), std::move(lanes));
   const std::function<void()> nothing = [] {};
@@ -152,7 +152,7 @@ void run(sim::simulation& of) {
   of.on_end = [](sim::node& ended) {
     try {
       if (ended.failure()) std::rethrow_exception(ended.failure());
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() == errc::corrupt || error.code() == errc::diverged) throw;
     }
   };

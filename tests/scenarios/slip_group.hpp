@@ -127,7 +127,7 @@ inline awaitable<void> propose(sim::env& on, slip& in, std::size_t i) {
     }
     if (i != 0 || in.add_to_first == 0) continue;
     const node_id added = std::exchange(in.add_to_first, 0);
-    const std::error_code ec = co_await node.add(added, address_of(added), 10s, why);
+    const error_code ec = co_await node.add(added, address_of(added), 10s, why);
     if (ec) in.add_to_first = added;
   }
 }
@@ -153,9 +153,9 @@ inline awaitable<void> live(sim::env& on, slip& in, std::size_t i) {
   here.applied = machine.applied;
   server_options serving;
   serving.channel = node->hello();
-  std::error_code ec;
+  error_code ec;
   basic_server<sim::env> server(on, on.listen(address("0.0.0.0", here.port), ec), serving);
-  if (ec) throw std::system_error(ec, "listen");
+  if (ec) throw system_error(ec, "listen");
   server.on(raft_purpose, [&node](basic_channel<sim::env>& from) { return node->serve(from); });
   task_group running(on.get_executor());
   running.spawn(server.run());

@@ -103,8 +103,8 @@ class cluster : public core_test::core_cluster<node, message, effects> {
 
   // --- roles, as an election would give them
 
-  std::error_code appoint(node_id id, epoch_t to) {
-    std::error_code ec;
+  error_code appoint(node_id id, epoch_t to) {
+    error_code ec;
     epoch = std::max(epoch, to);
     appointed_[id] = to;
     const effects& of = (*this)[id].lead(to, now, wall(), ec);
@@ -116,7 +116,7 @@ class cluster : public core_test::core_cluster<node, message, effects> {
     const auto found = appointed_.find(id);
     return found == appointed_.end() ? 0 : found->second;
   }
-  std::error_code appoint(node_id id) { return appoint(id, epoch + 1); }
+  error_code appoint(node_id id) { return appoint(id, epoch + 1); }
   /// Makes this node the leader, and lets all reachable nodes catch up.
   void elect(node_id id) {
     require(!appoint(id), "node ", id, " may not lead");
@@ -124,8 +124,8 @@ class cluster : public core_test::core_cluster<node, message, effects> {
     require(leads, "node ", id, " does not lead");
     settle();
   }
-  std::error_code follow(node_id id, node_id leader, epoch_t of) {
-    std::error_code ec;
+  error_code follow(node_id id, node_id leader, epoch_t of) {
+    error_code ec;
     perform(id, (*this)[id].follow(leader, of, now, ec));
     return ec;
   }
@@ -361,7 +361,7 @@ class cluster : public core_test::core_cluster<node, message, effects> {
     start(id);
     const auto found = appointed_.find(id);
     if (found == appointed_.end() || nodes.at(id).hard.leader != id || nodes.at(id).hard.epoch != found->second) return;
-    std::error_code ec;
+    error_code ec;
     perform(id, (*this)[id].lead(found->second, now, wall(), ec));
   }
 

@@ -282,7 +282,7 @@ TEST(sequencer_once, log_time_goes_on_from_the_last_message_under_a_leader_whose
   say(c, 1, 7, 1, 1);
   const std::uint64_t before = c[1].log_time_ns();
   c.crash(1);
-  std::error_code ec;
+  error_code ec;
   c.perform(2, c[2].lead(2, c.now, 5, ec));
   c.run_until([&] { return c[2].role() == role::leader; });
   const auto time_of = [&c](index_t index) { return decode_entry(c.nodes.at(2).log.payload_of(index))->time_ns; };

@@ -5,8 +5,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <asio/co_spawn.hpp>
-#include <asio/detached.hpp>
+#include LOCKSTEP_ASIO(asio/co_spawn.hpp)
+#include LOCKSTEP_ASIO(asio/detached.hpp)
 
 #include <algorithm>
 #include <map>
@@ -224,12 +224,12 @@ TEST(sequencer_member, say_ends_in_time_without_a_leader_and_its_message_is_not_
 TEST(sequencer_member, refuses_a_message_that_no_member_can_take_and_takes_the_next) {
   group g({1, 2, 3}, [](member_options& options) { options.ordering.log.max_payload_bytes = 1000; });
   ASSERT_TRUE(g.follow(3, {1, 2, 3}));
-  std::error_code refused;
-  const auto too_large = [](member_type& by, std::error_code& into) -> awaitable<void> {
+  error_code refused;
+  const auto too_large = [](member_type& by, error_code& into) -> awaitable<void> {
     const std::string text(1000, 'x');
     try {
       (void)co_await by.say(as_bytes(text));
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       into = error.code();
     }
   };

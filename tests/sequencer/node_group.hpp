@@ -9,8 +9,8 @@
 
 #include <gtest/gtest.h>
 
-#include <asio/co_spawn.hpp>
-#include <asio/detached.hpp>
+#include LOCKSTEP_ASIO(asio/co_spawn.hpp)
+#include LOCKSTEP_ASIO(asio/detached.hpp)
 
 #include <algorithm>
 
@@ -65,7 +65,7 @@ struct listener : program {
   void led_by(node_id leader, epoch_t epoch) override {
     events.push_back("led by " + std::to_string(leader) + " in " + std::to_string(epoch));
   }
-  void refused_leader(node_id leader, epoch_t epoch, const std::error_code& why) override {
+  void refused_leader(node_id leader, epoch_t epoch, const error_code& why) override {
     EXPECT_EQ(why, errc::stale_epoch);
     events.push_back("refuses " + std::to_string(leader) + " in " + std::to_string(epoch));
   }
@@ -140,14 +140,14 @@ struct group {
     connections.spawn(over.run(on, *node));
     try {
       co_await node->run();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       is.failure = error.what();
     }
     connections.cancel();
     co_await connections.join();
     try {
       co_await node->close();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       is.failure += error.what();
     }
   }

@@ -26,10 +26,10 @@ struct fake_order final : order_route {
   bool loses_answers = false;
   bool has_leader = true;
   std::string refused;
-  std::error_code broken;  // the connection's error
+  error_code broken;  // the connection's error
 
   awaitable<outcome> submit(submission of, duration) override {
-    if (broken) throw std::system_error(broken);
+    if (broken) throw system_error(broken);
     outcome told;
     const std::string text(as_text(of.payload));
     if (text == refused) throw message_refused("no such word");

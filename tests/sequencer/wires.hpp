@@ -56,9 +56,9 @@ class wires {
 
   /// Keeps the connections, and serves `node` with those of others.
   awaitable<void> run(sim::env& on, node_type& node) {
-    std::error_code ec;
+    error_code ec;
     basic_server<sim::env> server(on, on.listen(address("0.0.0.0", 7000), ec), serving);
-    if (ec) throw std::system_error(ec, "listen");
+    if (ec) throw system_error(ec, "listen");
     server.on(member_purpose, [&node](channel_type& from) { return hear(node, from); });
     server.on(catch_up_purpose, [&node](channel_type& from) { return node.serve(from); });
     for (const auto& [purpose, session] : others_) server.on(purpose, session);

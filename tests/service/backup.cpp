@@ -17,7 +17,7 @@ class service_backup : public service_fixture {
   }
   template <class T>
   std::string error_of(awaitable<T> call) {
-    return failure_of<std::system_error>(std::move(call)).what();
+    return failure_of<system_error>(std::move(call)).what();
   }
 
   awaitable<recovered> restore(const std::string& backup, const std::string& directory) {
@@ -46,7 +46,7 @@ TEST_F(service_backup, has_all_that_was_acknowledged_and_replaces_the_one_before
   (void)deposit();
   (void)get(back_up());
   (void)deposit();
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(visitor().list("/backup/snapshots", ec).size(), 1U);
   EXPECT_EQ(deposit_after_restoring(), 15);
 }
@@ -57,7 +57,7 @@ TEST_F(service_backup, goes_on_at_another_member_when_its_own_dies) {
   auto at_any = client_of<v1::service>();
   const auto copying = begin(at_any.untyped().back_up("/backup", 30s));
   wait_until([this] {
-    std::error_code ec;
+    error_code ec;
     return !visitor().list("/backup/snapshots", ec).empty();
   });
   ASSERT_FALSE(copying->ended);

@@ -93,7 +93,7 @@ TEST(cow_map, a_snapshot_is_written_in_pieces_and_has_the_bytes_of_a_plain_map) 
   EXPECT_EQ(state.last, "4999");
   for (const std::size_t size : {std::size_t{3}, std::size_t{12}, bytes.size() / 2, bytes.size() - 1}) {
     memory_source cut(bytes.view().first(size), 1000);
-    EXPECT_THROW(run_in_memory(machine.restore(cut)), std::system_error) << size;
+    EXPECT_THROW(run_in_memory(machine.restore(cut)), system_error) << size;
   }
 }
 

@@ -77,7 +77,7 @@ TEST_F(service_object, takes_the_users_state_and_serves_local_calls_on_any_membe
     EXPECT_EQ(next.self->state().all.at("founder").balance, balance);
   }
   EXPECT_THROW(get(all[1].self->apply(v1::withdraw{"ann", 1}), all[1].env), rejected);
-  EXPECT_EQ(get(all[2].self->check_state(30s), all[2].env), std::error_code());
+  EXPECT_EQ(get(all[2].self->check_state(30s), all[2].env), error_code());
 }
 
 TEST_F(service_object, its_work_runs_only_while_it_leads) {

@@ -14,7 +14,7 @@ TEST_F(counted_operations, each_call_is_one_operation_with_a_description) {
   ASSERT_FALSE(create_directory("/d"));
   file f = open("/d/f", open_mode::create_new);
   ASSERT_FALSE(write(f, 5, "hello"));
-  std::error_code ec;
+  error_code ec;
   f.allocate(0, 8192, ec);
   ASSERT_FALSE(truncate(f, 7));
   ASSERT_TRUE(read(f, 1, 3));
@@ -57,7 +57,7 @@ TEST_F(counted_operations, pwrite_datasync_is_two) {
 }
 
 TEST_F(counted_operations, a_failed_one_is_described_with_its_error) {
-  std::error_code ec;
+  error_code ec;
   (void)env.open("/missing", open_mode::read, ec);
   EXPECT_EQ(disk.history().back().error, std::errc::no_such_file_or_directory);
   EXPECT_EQ(disk.story(1), "0 open /missing: No such file or directory\n");
@@ -152,7 +152,7 @@ TEST_F(space, a_write_that_does_not_fit_fails_after_what_fits) {
 TEST_F(space, what_is_allocated_is_there_for_the_file_and_for_no_other) {
   file f = open("/f");
   file g = open("/g");
-  std::error_code ec;
+  error_code ec;
   f.allocate(0, 3 * page_size, ec);
   ASSERT_FALSE(ec);
   EXPECT_EQ(disk.used(), 3 * page_size);
@@ -163,7 +163,7 @@ TEST_F(space, what_is_allocated_is_there_for_the_file_and_for_no_other) {
 
 TEST_F(space, an_allocation_that_does_not_fit_takes_nothing) {
   file f = open("/f");
-  std::error_code ec;
+  error_code ec;
   f.allocate(0, 5 * page_size, ec);
   EXPECT_EQ(ec, std::errc::no_space_on_device);
   EXPECT_EQ(disk.used(), 0u);
@@ -210,7 +210,7 @@ TEST_F(space, images_count_their_own) {
   // … and have the same capacity.
   sim::disk image = disk.power_loss(everything_survives);
   faulty_env other(io.get_executor(), image);
-  std::error_code ec;
+  error_code ec;
   file g = other.open("/g", open_mode::create, ec);
   EXPECT_FALSE(write(g, 0, "x"));
   EXPECT_EQ(write(g, page_size, "x"), std::errc::no_space_on_device);
@@ -230,7 +230,7 @@ using direct_access = disk_test;
 TEST_F(direct_access, replace_is_seen_by_open_files_and_is_durable) {
   file f = durable_file("/f", "old content");
   ASSERT_FALSE(write(f, 0, "pending"));
-  std::error_code ec;
+  error_code ec;
   const auto mapped = f.map(0, 3, ec);
   disk.replace("/f", as_bytes("new"));
   EXPECT_EQ(read(f, 0, 100), "new");
@@ -286,7 +286,7 @@ TEST_F(direct_access, the_fingerprint_is_of_names_and_bytes) {
 TEST(disk_history, is_kept_only_when_asked_for_and_operations_are_counted_without_it) {
   sim::disk disk;
   auto& operations = *sim::detail::disk_access::state_of(disk);
-  std::error_code ec;
+  error_code ec;
   operations.create_directory("/d", ec);
   EXPECT_EQ(disk.operations(), 1u);
   EXPECT_EQ(disk.operations(op_kind::create_directory), 1u);

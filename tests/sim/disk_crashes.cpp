@@ -12,7 +12,7 @@ using crashes = disk_test;
 
 TEST_F(crashes, from_the_crash_on_every_operation_fails_and_nothing_changes) {
   file f = durable_file("/f", "content");
-  std::error_code ec;
+  error_code ec;
   const auto mapped = f.map(0, 7, ec);
   disk.crash_at(1);
   ASSERT_FALSE(write(f, 0, "C"));
@@ -103,7 +103,7 @@ TEST_F(crashes, the_next_program_can_make_durable_what_the_last_one_wrote) {
   }
   sim::disk image = disk.process_crash();
   faulty_env next(io.get_executor(), image);
-  std::error_code ec;
+  error_code ec;
   file f = next.open("/f", open_mode::read_write, ec);
   EXPECT_FALSE(run(io, f.datasync(sync_on::caller)));
   EXPECT_FALSE(run(io, next.sync_directory("/", sync_on::caller)));
@@ -121,7 +121,7 @@ TEST_F(crashes, a_page_marked_clean_stays_so_across_a_process_crash) {
   }
   sim::disk image = disk.process_crash();
   faulty_env next(io.get_executor(), image);
-  std::error_code ec;
+  error_code ec;
   file f = next.open("/f", open_mode::read_write, ec);
   EXPECT_FALSE(run(io, f.datasync(sync_on::caller)));
   EXPECT_EQ(text(image, "/f"), "new");
@@ -129,7 +129,7 @@ TEST_F(crashes, a_page_marked_clean_stays_so_across_a_process_crash) {
 }
 
 TEST_F(crashes, locks_end_with_the_program_and_faults_with_the_image) {
-  std::error_code ec;
+  error_code ec;
   const auto lock = env.lock("/lock", ec);
   ASSERT_FALSE(ec);
   disk.fail_operation(0);
@@ -209,13 +209,13 @@ TEST_F(crash_in_place, ends_a_crash_and_keeps_the_counts_and_the_other_faults) {
   EXPECT_FALSE(disk.crashed());
   EXPECT_EQ(disk.operations(), 2u);
   EXPECT_FALSE(create_directory("/e"));
-  std::error_code ec;
+  error_code ec;
   (void)env.open("/f", open_mode::create, ec);
   EXPECT_EQ(ec, std::errc::io_error);
 }
 
 TEST_F(crash_in_place, ends_locks_also_those_that_are_released_later) {
-  std::error_code ec;
+  error_code ec;
   std::optional<faulty_env::file_lock> old = env.lock("/lock", ec);
   disk.settle();
   disk.crash_process();
@@ -257,7 +257,7 @@ TEST_F(crash_in_place, files_that_are_still_held_neither_keep_nor_free_space) {
 
 TEST_F(crash_in_place, a_mapping_from_before_the_crash_stays_valid) {
   file f = durable_file("/f", "content");
-  std::error_code ec;
+  error_code ec;
   const auto mapped = f.map(0, 7, ec);
   f = file();
   ASSERT_FALSE(remove("/f"));
@@ -318,7 +318,7 @@ TEST_F(enumeration, keeps_to_its_budget) {
 // The smallest program with a promise: it acks each record after its sync.
 awaitable<int> append_records(faulty_env& env, bool with_directory_sync) {
   int acked = 0;
-  std::error_code ec;
+  error_code ec;
   env.create_directory("/log", ec);
   if (ec) co_return acked;
   ec = co_await env.sync_directory("/", sync_on::disk_thread);

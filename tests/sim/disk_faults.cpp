@@ -68,7 +68,7 @@ TEST_F(faults, a_failing_write_may_be_short) {
 TEST_F(faults, every_kind_of_operation_can_fail_and_then_changes_nothing) {
   file f = durable_file("/f", "content");
   disk.make_directory("/empty");
-  std::error_code ec;
+  error_code ec;
   std::array<std::byte, 4> into{};
   const std::map<op_kind, std::function<void()>> calls = {
       {op_kind::open, [&] { (void)env.open("/f", open_mode::read, ec); }},
@@ -105,7 +105,7 @@ TEST_F(faults, every_kind_of_operation_can_fail_and_then_changes_nothing) {
 TEST_F(faults, opening_with_truncate_fails_as_a_whole_when_its_truncation_does) {
   durable_file("/f", "content");
   disk.inject({.kinds = {op_kind::truncate}});
-  std::error_code ec;
+  error_code ec;
   EXPECT_FALSE(env.open("/f", open_mode::truncate, ec).is_open());
   EXPECT_EQ(ec, std::errc::io_error);
   EXPECT_EQ(cached("/f"), "content");
@@ -126,7 +126,7 @@ std::size_t differing_bits(const std::string& a, const std::string& b) {
 TEST_F(bit_rot, silently_flips_one_durable_bit) {
   const std::string content = page_of('a') + page_of('b');
   file f = durable_file("/f", content);
-  std::error_code ec;
+  error_code ec;
   const auto mapped = f.map(0, content.size(), ec);
   sim::random_stream random(7);
   const auto offset = disk.rot("/f", random);
@@ -249,7 +249,7 @@ TEST_F(bad_device, a_read_may_fail_once) {
   file f = durable_file("/f", "content");
   disk.inject({.kinds = {op_kind::pread}, .path_contains = "/f"});
   std::array<std::byte, 7> into{};
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(f.pread(0, into, ec), 0u);
   EXPECT_EQ(ec, std::errc::io_error);
   EXPECT_EQ(read(f, 0, 7), "content");

@@ -8,7 +8,7 @@
 #include "support/run.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <algorithm>
 #include <array>
@@ -39,44 +39,44 @@ struct disk_test : testing::Test {
   faulty_env env{io.get_executor(), disk};
 
   file open(const std::string& path, open_mode mode = open_mode::create) {
-    std::error_code ec;
+    error_code ec;
     file opened = env.open(path, mode, ec);
-    if (ec) throw std::system_error(ec, "open " + path);
+    if (ec) throw system_error(ec, "open " + path);
     return opened;
   }
-  static std::error_code write(file& to, std::uint64_t offset, std::string_view text) {
+  static error_code write(file& to, std::uint64_t offset, std::string_view text) {
     const std::array<bytes_view, 1> gather = {as_bytes(text)};
-    std::error_code ec;
+    error_code ec;
     to.pwrite(offset, gather, ec);
     return ec;
   }
-  static std::error_code truncate(file& to, std::uint64_t length) {
-    std::error_code ec;
+  static error_code truncate(file& to, std::uint64_t length) {
+    error_code ec;
     to.truncate(length, ec);
     return ec;
   }
-  std::error_code sync(file& of) { return run(io, of.datasync(sync_on::caller)); }
-  std::error_code sync_directory(const std::string& path = "/") {
+  error_code sync(file& of) { return run(io, of.datasync(sync_on::caller)); }
+  error_code sync_directory(const std::string& path = "/") {
     return run(io, env.sync_directory(path, sync_on::caller));
   }
-  std::error_code create_directory(const std::string& path) {
-    std::error_code ec;
+  error_code create_directory(const std::string& path) {
+    error_code ec;
     env.create_directory(path, ec);
     return ec;
   }
-  std::error_code rename(const std::string& from, const std::string& to) {
-    std::error_code ec;
+  error_code rename(const std::string& from, const std::string& to) {
+    error_code ec;
     env.rename(from, to, ec);
     return ec;
   }
-  std::error_code remove(const std::string& path) {
-    std::error_code ec;
+  error_code remove(const std::string& path) {
+    error_code ec;
     env.remove(path, ec);
     return ec;
   }
   std::optional<std::string> read(file& from, std::uint64_t offset, std::size_t count) {
     std::string text(count, '?');
-    std::error_code ec;
+    error_code ec;
     text.resize(from.pread(offset, {reinterpret_cast<std::byte*>(text.data()), count}, ec));
     return ec ? std::nullopt : std::optional(text);
   }

@@ -107,7 +107,7 @@ TEST_F(power_loss, may_keep_bytes_and_not_the_size_and_then_they_are_gone) {
   // Bytes beyond the size do not come back when the file grows again.
   sim::disk grown = image.process_crash();
   faulty_env other(io.get_executor(), grown);
-  std::error_code ec;
+  error_code ec;
   file again = other.open("/f", open_mode::read_write, ec);
   ASSERT_FALSE(truncate(again, 6));
   EXPECT_EQ(text(grown, "/f"), "old" + std::string(3, '\0'));
@@ -326,7 +326,7 @@ TEST_F(names, may_be_written_in_any_form) {
   ASSERT_FALSE(write(f, 0, "content"));
   EXPECT_EQ(cached("/d/f"), "content");
   EXPECT_EQ(cached("d//f"), "content");
-  std::error_code ec;
+  error_code ec;
   EXPECT_EQ(env.list("/d/", ec), std::vector<std::string>{"f"});
   for (const char* root : {"", ".", "/", "./"}) EXPECT_FALSE(sync_directory(root));
   EXPECT_FALSE(create_directory("/"));

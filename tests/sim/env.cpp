@@ -26,9 +26,9 @@ TEST(sim_env, time_jumps_to_the_next_timer) {
 }
 
 awaitable<void> serves(env& on, std::uint64_t& heard) {
-  std::error_code ec;
+  error_code ec;
   env::acceptor from = on.listen(address("0.0.0.0", 7000), ec);
-  if (ec) throw std::system_error(ec);
+  if (ec) throw system_error(ec);
   for (;;) {
     env::stream stream = co_await from.accept();
     channel_options options;
@@ -41,7 +41,7 @@ awaitable<void> serves(env& on, std::uint64_t& heard) {
         heard += frame.payload.size();
         co_await channel.send(1, 0, frame.payload);
       }
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
     }
   }
 }
@@ -60,7 +60,7 @@ awaitable<void> asks(env& on, std::uint64_t& answered, std::vector<std::string>&
         const frame_view frame = co_await channel.receive();
         answered += frame.payload.size();
       }
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       failures.push_back(error.what());
     }
     env::timer timer(on);

@@ -19,7 +19,7 @@ awaitable<void> waits(env& on, duration how_long) {
 
 // Acknowledges a count before syncing it, which a power loss exposes.
 awaitable<void> careless(env& on, std::uint64_t& promised) {
-  std::error_code ec;
+  error_code ec;
   env::file file = on.open("/count", open_mode::create, ec);
   std::uint64_t count = 0;
   (void)file.pread(0, std::as_writable_bytes(std::span(&count, 1)), ec);
@@ -98,7 +98,7 @@ TEST(sim_explore, what_a_program_throws_is_a_failure) {
 }
 
 TEST(sim_explore, a_program_that_throws_a_system_error_is_started_again) {
-  const auto why = std::make_exception_ptr(std::system_error(std::make_error_code(std::errc::io_error)));
+  const auto why = std::make_exception_ptr(system_error(generic_error(std::errc::io_error)));
   EXPECT_EQ(run_seed(program_ends_by(why), run_options()).failure, std::nullopt);
 }
 
@@ -250,8 +250,7 @@ TEST(sim_explore, any_exception_fails_the_scenario) {
   };
   EXPECT_EQ(failure_of([](simulation&) {}), "none");
   EXPECT_EQ(failure_of([](simulation&) { throw requirement_failed("not so"); }), "not so");
-  EXPECT_THAT(failure_of([](simulation&) { throw std::system_error(asio::error::eof, "reading"); }),
-              HasSubstr("reading: "));
+  EXPECT_THAT(failure_of([](simulation&) { throw system_error(asio::error::eof, "reading"); }), HasSubstr("reading: "));
   EXPECT_EQ(failure_of([](simulation&) { throw 7; }), "an exception that is not a std::exception");
 }
 
@@ -292,7 +291,7 @@ TEST(sim_explore, an_explanation_names_the_failure_its_time_and_its_faults) {
 TEST(sim_explore, an_explanation_can_leave_the_messages_out) {
   const auto talks = [](simulation& run) {
     run.add("server", [](env& on) -> awaitable<void> {
-      std::error_code ec;
+      error_code ec;
       env::acceptor listening = on.listen(address("server", 80), ec);
       env::stream peer = co_await listening.accept();
       std::array<std::byte, 16> bytes;
@@ -300,7 +299,7 @@ TEST(sim_explore, an_explanation_can_leave_the_messages_out) {
     });
     run.add("client", [](env& on) -> awaitable<void> {
       env::stream peer = co_await on.connect(address("server", 80), std::chrono::seconds(1));
-      std::error_code ec;
+      error_code ec;
       const bytes_view hello = as_bytes("hello");
       (void)peer.write_now({&hello, 1}, ec);
       co_await waits(on, 100ms);

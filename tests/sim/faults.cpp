@@ -24,7 +24,7 @@ std::vector<std::byte> page(std::size_t number) {
 
 // Keeps rewriting the first pages of an existing file, and leaves the others alone.
 awaitable<void> writes(env& on) {
-  std::error_code ec;
+  error_code ec;
   env::file file = on.open("/file", open_mode::read_write, ec);
   env::timer timer(on);
   for (std::size_t i = 0;; ++i) {

@@ -1,7 +1,7 @@
 #include "lockstep/sim/guard.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/steady_timer.hpp>
+#include LOCKSTEP_ASIO(asio/steady_timer.hpp)
 
 #include <array>
 #include <atomic>

@@ -15,7 +15,7 @@ TEST_F(network_test, bytes_arrive_in_order_and_once) {
   while (sent.size() < 20'000) {
     std::string next;
     for (std::uint64_t i = random.below(300); i != 0; --i) next += static_cast<char>(random());
-    std::error_code ec;
+    error_code ec;
     const std::size_t taken = client.write(next, ec);
     sent += next.substr(0, taken);
     in.run_for(std::chrono::microseconds(random.below(3000)));
@@ -131,7 +131,7 @@ TEST_F(network_test, dropped_acks_keep_the_send_buffer_full) {
   in.net().options.buffer_bytes = 1000;
   connect();
   in.net().block(b, a);
-  std::error_code ec;
+  error_code ec;
   ASSERT_EQ(client.write(std::string(5000, 'x'), ec), 1000u);
   in.run_for(1s);
   EXPECT_EQ(server.got.size(), 1000u);
@@ -236,7 +236,7 @@ TEST_F(network_test, bytes_in_flight_to_a_crashed_process_are_answered_by_a_rese
 
 TEST_F(network_test, an_ended_side_still_reads) {
   connect();
-  std::error_code ec;
+  error_code ec;
   client.stream->shutdown_send(ec);
   ASSERT_TRUE(within(1s, server.ended, asio::error::eof));
   ASSERT_FALSE(server.write("still here"));
@@ -343,7 +343,7 @@ TEST_F(network_test, a_slow_reader_stops_its_writer) {
   in.net().options.buffer_bytes = 1000;
   connect();
   server.reads = false;
-  std::error_code ec;
+  error_code ec;
   std::size_t taken = 0;
   for (int i = 0; i < 100; ++i) {
     taken += client.write(std::string(100, 'x'), ec);
@@ -361,7 +361,7 @@ TEST_F(network_test, a_slow_reader_stops_its_writer) {
 TEST_F(network_test, reads_and_writes_may_take_parts) {
   connect();
   in.net().options.partial = 1;
-  std::error_code ec;
+  error_code ec;
   bool partial = false;
   for (int i = 0; i < 20; ++i) partial |= client.write(std::string(100, 'x'), ec) != 100;
   EXPECT_TRUE(partial);

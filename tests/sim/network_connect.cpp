@@ -85,7 +85,7 @@ TEST_F(network_test, a_client_that_connected_to_an_ending_server_is_reset) {
 }
 
 awaitable<void> listens_later(env& on, side& self, duration after) {
-  std::error_code ec;
+  error_code ec;
   env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
   co_await sleep(on, after);
   for (;;) {
@@ -191,23 +191,23 @@ TEST_F(network_test, an_attempt_to_connect_outlives_its_process) {
   EXPECT_EQ(in.net().open_connections(), 0u);
 }
 
-awaitable<void> reads_once(env::stream& from, std::optional<std::error_code>& ended, std::string& got) {
+awaitable<void> reads_once(env::stream& from, std::optional<error_code>& ended, std::string& got) {
   std::vector<char> room(100);
-  std::error_code ec;
+  error_code ec;
   const std::size_t bytes = co_await from.async_read_some(asio::buffer(room), asio::redirect_error(use_awaitable, ec));
   got.append(room.data(), bytes);
   ended = ec;
 }
 
-awaitable<void> moves_and_destroys(env& on, std::optional<std::error_code>& first,
-                                   std::optional<std::error_code>& second, std::string& got) {
+awaitable<void> moves_and_destroys(env& on, std::optional<error_code>& first, std::optional<error_code>& second,
+                                   std::string& got) {
   env::stream opened = co_await on.connect(server_at, 5s);
   asio::co_spawn(on.get_executor(), reads_once(opened, first, got), asio::detached);
   co_await sleep(on, 10ms);
   std::optional<env::stream> moved(std::move(opened));
   const std::string text = "hello";
   const bytes_view view = as_bytes(text);
-  std::error_code ec;
+  error_code ec;
   (void)moved->write_now({&view, 1}, ec);
   co_await sleep(on, 100ms);
   asio::co_spawn(on.get_executor(), reads_once(*moved, second, got), asio::detached);
@@ -217,7 +217,7 @@ awaitable<void> moves_and_destroys(env& on, std::optional<std::error_code>& firs
 }
 
 awaitable<void> answers(env& on) {
-  std::error_code ec;
+  error_code ec;
   env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
   env::stream accepted = co_await acceptor.accept();
   std::vector<char> room(100);
@@ -228,7 +228,7 @@ awaitable<void> answers(env& on) {
 }
 
 TEST_F(network_test, a_read_goes_on_when_its_stream_moves_and_ends_when_it_is_destroyed) {
-  std::optional<std::error_code> first, second;
+  std::optional<error_code> first, second;
   std::string got;
   b.start(answers);
   a.start([&](env& on) { return moves_and_destroys(on, first, second, got); });
@@ -242,13 +242,13 @@ awaitable<void> accepts_into(env::acceptor& from, side& self) {
   try {
     env::stream accepted = co_await from.accept();
     ++self.accepted;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     self.failed = error.code();
   }
 }
 
 awaitable<void> drops_acceptor(env& on, side& self, duration after) {
-  std::error_code ec;
+  error_code ec;
   std::optional<env::acceptor> acceptor(on.listen(address("0.0.0.0", server_at.port), ec));
   asio::co_spawn(on.get_executor(), accepts_into(*acceptor, self), asio::detached);
   co_await sleep(on, after);

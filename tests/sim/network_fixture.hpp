@@ -23,17 +23,17 @@ struct side {
   bool reads = true;
   std::size_t most_at_once = 4096;
   std::string got;
-  std::optional<std::error_code> ended;  ///< reading
+  std::optional<error_code> ended;  ///< reading
   duration ended_at{0};
-  std::optional<std::error_code> failed;  ///< connecting
+  std::optional<error_code> failed;  ///< connecting
   std::size_t accepted = 0;
 
-  std::size_t write(const std::string& text, std::error_code& ec) {
+  std::size_t write(const std::string& text, error_code& ec) {
     const bytes_view view = as_bytes(text);
     return stream->write_now({&view, 1}, ec);
   }
-  std::error_code write(const std::string& text) {
-    std::error_code ec;
+  error_code write(const std::string& text) {
+    error_code ec;
     const std::size_t taken = write(text, ec);
     EXPECT_EQ(taken, ec ? 0u : text.size());
     return ec;
@@ -60,7 +60,7 @@ inline awaitable<void> read_all(env& on, env::stream stream, side& self) {
       co_await sleep(on, 1ms);
       continue;
     }
-    std::error_code ec;
+    error_code ec;
     const std::size_t bytes = co_await stream.async_read_some(asio::buffer(room.data(), self.most_at_once),
                                                               asio::redirect_error(use_awaitable, ec));
     self.got.append(room.data(), bytes);
@@ -73,16 +73,16 @@ inline awaitable<void> read_all(env& on, env::stream stream, side& self) {
 }
 
 inline awaitable<void> listens(env& on, side& self) {
-  std::error_code ec;
+  error_code ec;
   env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
-  if (ec) throw std::system_error(ec);
+  if (ec) throw system_error(ec);
   env::stream accepted = co_await acceptor.accept();
   ++self.accepted;
   co_await read_all(on, std::move(accepted), self);
 }
 
 inline awaitable<void> only_listens(env& on) {
-  std::error_code ec;
+  error_code ec;
   const env::acceptor acceptor = on.listen(address("0.0.0.0", server_at.port), ec);
   co_await sleep(on, 24h);
 }
@@ -92,7 +92,7 @@ inline awaitable<void> connects(env& on, side& self, duration timeout) {
   try {
     env::stream opened = co_await on.connect(server_at, timeout);
     connected.emplace(std::move(opened));
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     self.failed = error.code();
   }
   if (connected) co_await read_all(on, std::move(*connected), self);
@@ -133,7 +133,7 @@ struct network_test : testing::Test {
     server = side();
     start_server();
   }
-  bool within(duration limit, const std::optional<std::error_code>& of, std::error_code expected) {
+  bool within(duration limit, const std::optional<error_code>& of, error_code expected) {
     return in.run_until([&] { return of.has_value(); }, limit) && *of == expected;
   }
 };

@@ -1,7 +1,7 @@
 #include "lockstep/sim/simulation.hpp"
 
-#include <asio/read.hpp>
-#include <asio/write.hpp>
+#include LOCKSTEP_ASIO(asio/read.hpp)
+#include LOCKSTEP_ASIO(asio/write.hpp)
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -24,7 +24,7 @@ awaitable<void> counts(env& on, std::uint64_t& count) {
 }
 
 awaitable<void> syncs_once(env& on, sync_on where, duration& ended) {
-  std::error_code ec;
+  error_code ec;
   env::file file = on.open("/file", open_mode::create, ec);
   env::timer timer(on);
   timer.expires_after(50ms);
@@ -93,7 +93,7 @@ TEST(simulation, a_process_that_dies_in_a_sync_is_gone) {
 }
 
 awaitable<void> syncs_often(env& on, std::uint64_t& times) {
-  std::error_code ec;
+  error_code ec;
   env::file file = on.open("/file", open_mode::create, ec);
   env::timer timer(on);
   for (;;) {
@@ -105,7 +105,7 @@ awaitable<void> syncs_often(env& on, std::uint64_t& times) {
 }
 
 awaitable<void> hears(env& on, std::vector<std::uint64_t>& heard) {
-  std::error_code ec;
+  error_code ec;
   env::acceptor from = on.listen(address("0.0.0.0", 80), ec);
   env::stream stream = co_await from.accept();
   for (;;) {

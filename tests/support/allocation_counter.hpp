@@ -2,16 +2,16 @@
 // allocation/counter.cpp replaces the C library's allocator (Asio and operator new both come down to it).
 #pragma once
 
-#include <asio/co_spawn.hpp>
-#include <asio/io_context.hpp>
+#include "lockstep/async/asio_compat.hpp"
+
+#include LOCKSTEP_ASIO(asio/co_spawn.hpp)
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <algorithm>
 #include <cstddef>
 #include <exception>
 #include <limits>
 #include <utility>
-
-#include "lockstep/async/asio_compat.hpp"
 
 namespace lockstep::test {
 

@@ -15,14 +15,13 @@
 #include "lockstep/env/real.hpp"
 #include "lockstep/sim/detail/disk_handles.hpp"
 
-#include <asio/executor_work_guard.hpp>
-#include <asio/prefer.hpp>
+#include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
+#include LOCKSTEP_ASIO(asio/prefer.hpp)
 
 #include <memory>
 #include <optional>
 #include <span>
 #include <string>
-#include <system_error>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -37,8 +36,7 @@ class sync_job : public std::enable_shared_from_this<sync_job> {
  public:
   using state = faulty_disk::state;
 
-  sync_job(std::shared_ptr<state> disk, const asio::any_io_executor& executor, const void* owner,
-           std::error_code* result)
+  sync_job(std::shared_ptr<state> disk, const asio::any_io_executor& executor, const void* owner, error_code* result)
       : disk_(std::move(disk)),
         executor_(asio::prefer(executor, asio::execution::outstanding_work.tracked)),
         owner_(owner),
@@ -59,7 +57,7 @@ class sync_job : public std::enable_shared_from_this<sync_job> {
   // `begin` starts the sync, or returns the error of the preceding write.
   template <class Begin>
   void run(Begin& begin) {
-    if (const std::error_code ec = begin(sync_)) return resume(ec);
+    if (const error_code ec = begin(sync_)) return resume(ec);
     const auto end = [self = shared_from_this()] { asio::post(self->executor_, [self] { self->end(); }); };
     if (disk_->holding) {
       disk_->held.push_back({owner_, end});
@@ -70,7 +68,7 @@ class sync_job : public std::enable_shared_from_this<sync_job> {
 
   void end() { resume(disk_->end_sync(sync_)); }
 
-  void resume(std::error_code result) {
+  void resume(error_code result) {
     *result_ = result;
     waiting_ = false;
     handler_.finish(true);
@@ -79,17 +77,17 @@ class sync_job : public std::enable_shared_from_this<sync_job> {
   std::shared_ptr<state> disk_;
   asio::any_io_executor executor_;
   const void* owner_;
-  std::error_code* result_;  // in the coroutine's frame, valid while waiting_
+  error_code* result_;  // in the coroutine's frame, valid while waiting_
   bool waiting_ = false;
   lockstep::detail::held_handler handler_;
   state::sync sync_;
 };
 
-/// Runs `begin`, of signature std::error_code(state::sync&), and the sync that it begins, here or by posts.
+/// Runs `begin`, of signature error_code(state::sync&), and the sync that it begins, here or by posts.
 template <class Begin>
-awaitable<std::error_code> run_sync(std::shared_ptr<faulty_disk::state> disk, asio::any_io_executor executor,
-                                    const void* owner, sync_on where, Begin begin) {
-  std::error_code result;
+awaitable<error_code> run_sync(std::shared_ptr<faulty_disk::state> disk, asio::any_io_executor executor,
+                               const void* owner, sync_on where, Begin begin) {
+  error_code result;
   if (where == sync_on::caller) {
     faulty_disk::state::sync sync;
     result = begin(sync);
@@ -150,20 +148,20 @@ class faulty_env {
   std::uint64_t random() noexcept { return real_.random(); }
 
   awaitable<stream> connect(const address& where, duration timeout) { return real_.connect(where, timeout); }
-  acceptor listen(const address& where, std::error_code& ec) { return real_.listen(where, ec); }
+  acceptor listen(const address& where, error_code& ec) { return real_.listen(where, ec); }
 
-  file open(const std::string& path, open_mode mode, std::error_code& ec);
-  void rename(const std::string& from, const std::string& to, std::error_code& ec) { disk_->rename(from, to, ec); }
-  void remove(const std::string& path, std::error_code& ec) { disk_->remove(path, ec); }
-  void create_directory(const std::string& path, std::error_code& ec) { disk_->create_directory(path, ec); }
-  std::vector<std::string> list(const std::string& path, std::error_code& ec) { return disk_->list(path, ec); }
-  awaitable<std::error_code> sync_directory(const std::string& path, sync_on where) {
+  file open(const std::string& path, open_mode mode, error_code& ec);
+  void rename(const std::string& from, const std::string& to, error_code& ec) { disk_->rename(from, to, ec); }
+  void remove(const std::string& path, error_code& ec) { disk_->remove(path, ec); }
+  void create_directory(const std::string& path, error_code& ec) { disk_->create_directory(path, ec); }
+  std::vector<std::string> list(const std::string& path, error_code& ec) { return disk_->list(path, ec); }
+  awaitable<error_code> sync_directory(const std::string& path, sync_on where) {
     return detail::run_sync(disk_, get_executor(), this, where, [disk = disk_, path](disk_state::sync& sync) {
       sync = disk->begin_sync_directory(path);
-      return std::error_code();
+      return error_code();
     });
   }
-  file_lock lock(const std::string& path, std::error_code& ec);
+  file_lock lock(const std::string& path, error_code& ec);
 
   // --- for tests
 
@@ -193,7 +191,7 @@ class faulty_env::timer {
   explicit timer(faulty_env& of) : env_(of), timer_(of.real_) {}
   void expires_at(time_point when) { timer_.expires_at(when - env_.skipped_); }
   void expires_after(duration after) { timer_.expires_after(after); }
-  awaitable<std::error_code> wait() { return timer_.wait(); }
+  awaitable<error_code> wait() { return timer_.wait(); }
   void cancel() { timer_.cancel(); }
 
  private:
@@ -207,39 +205,37 @@ class faulty_env::file {
 
   [[nodiscard]] bool is_open() const noexcept { return file_ != nullptr; }
 
-  std::size_t pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const {
+  std::size_t pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const {
     return disk_->pread(*file_->node, path_, offset, into, ec);
   }
-  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec) {
+  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec) {
     ec = disk_->pwrite(*file_->node, path_, offset, from, writable_);
   }
-  awaitable<std::error_code> datasync(sync_on where) {
+  awaitable<error_code> datasync(sync_on where) {
     return detail::run_sync(disk_, executor_, owner_, where,
                             [disk = disk_, file = file_, path = path_](disk_state::sync& sync) {
                               sync = disk->begin_datasync(file->node, path);
-                              return std::error_code();
+                              return error_code();
                             });
   }
-  awaitable<std::error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where) {
+  awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where) {
     return detail::run_sync(
         disk_, executor_, owner_, where,
         [disk = disk_, file = file_, path = path_, offset, from, writable = writable_](disk_state::sync& sync) {
-          const std::error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
+          const error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
           if (!ec) sync = disk->begin_datasync(file->node, path);
           return ec;
         });
   }
-  void truncate(std::uint64_t length, std::error_code& ec) {
-    disk_->truncate(*file_->node, path_, length, ec, writable_);
-  }
-  void allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+  void truncate(std::uint64_t length, error_code& ec) { disk_->truncate(*file_->node, path_, length, ec, writable_); }
+  void allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {
     disk_->allocate(*file_->node, path_, offset, length, ec, writable_);
   }
-  [[nodiscard]] std::uint64_t size(std::error_code& ec) const {
-    ec = disk_->is_crashed ? crashed_error() : std::error_code();
+  [[nodiscard]] std::uint64_t size(error_code& ec) const {
+    ec = disk_->is_crashed ? crashed_error() : error_code();
     return ec ? 0 : file_->node->size;
   }
-  [[nodiscard]] faulty_env::mapping map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const {
+  [[nodiscard]] faulty_env::mapping map(std::uint64_t offset, std::uint64_t length, error_code& ec) const {
     const bytes_view bytes = disk_->map(*file_->node, path_, offset, length, ec);
     return ec ? faulty_env::mapping() : faulty_env::mapping(file_, bytes);
   }
@@ -257,7 +253,7 @@ class faulty_env::file {
   bool writable_ = false;
 };
 
-inline faulty_env::file faulty_env::open(const std::string& path, open_mode mode, std::error_code& ec) {
+inline faulty_env::file faulty_env::open(const std::string& path, open_mode mode, error_code& ec) {
   file result;
   result.file_ = disk_->open(path, mode, ec);
   result.disk_ = disk_;
@@ -268,7 +264,7 @@ inline faulty_env::file faulty_env::open(const std::string& path, open_mode mode
   return result;
 }
 
-inline faulty_env::file_lock faulty_env::lock(const std::string& path, std::error_code& ec) {
+inline faulty_env::file_lock faulty_env::lock(const std::string& path, error_code& ec) {
   return file_lock(disk_, path, pid_, ec);
 }
 

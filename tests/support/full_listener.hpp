@@ -5,7 +5,6 @@
 
 #include <sys/socket.h>
 
-#include <system_error>
 #include <vector>
 
 namespace lockstep::test {
@@ -17,7 +16,7 @@ class full_listener {
       : fd_(::socket(at.protocol().family(), SOCK_STREAM, 0)) {
     if (::bind(fd_.get(), static_cast<const sockaddr*>(at.data()), static_cast<socklen_t>(at.size())) != 0 ||
         ::listen(fd_.get(), 0) != 0) {
-      throw std::system_error(errno, std::system_category(), "full_listener");
+      throw system_error(os_error(errno), "full_listener");
     }
     sockaddr_storage bound{};
     socklen_t size = sizeof bound;

@@ -30,8 +30,8 @@ class manual_time_env : public real::env {
     void expires_after(duration after) { expires_at(clock_->now + after); }
     void cancel() { waiting_.notify_all(asio::error::operation_aborted); }
 
-    awaitable<std::error_code> wait() {
-      if (when_ <= clock_->now) co_return std::error_code();
+    awaitable<error_code> wait() {
+      if (when_ <= clock_->now) co_return error_code();
       co_return co_await waiting_.wait();
     }
 

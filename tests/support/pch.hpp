@@ -24,14 +24,13 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <thread>
 #include <tuple>
 #include <utility>
 #include <variant>
 #include <vector>
 
-#include <asio.hpp>
+#include LOCKSTEP_ASIO(asio.hpp)
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -82,9 +82,9 @@ class sim_member {
     if (options_.membership) membership.emplace(env, *options_.membership, mesh, *elector);
     server_options serving;
     serving.channel = mesh.hello();
-    std::error_code ec;
+    error_code ec;
     server.emplace(env, env.listen(address("0.0.0.0", port), ec), serving);
-    if (ec) throw std::system_error(ec, "cannot listen");
+    if (ec) throw system_error(ec, "cannot listen");
     server->on(options_.mesh.purpose, [this](basic_channel<sim::env>& from) { return mesh.serve(from); });
   }
 

@@ -5,14 +5,13 @@
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/raft/state_machine.hpp"
 
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <algorithm>
 #include <cstddef>
 #include <cstring>
 #include <exception>
 #include <functional>
-#include <system_error>
 #include <utility>
 
 namespace lockstep::test {
@@ -69,11 +68,11 @@ byte_buffer snapshot_of(Machine& machine, std::function<void()> meanwhile = {}) 
 
 /// @return the code of the system_error that it ends by, if it does.
 template <raft::state_machine Machine>
-std::error_code restore(Machine& machine, bytes_view snapshot, std::size_t piece = 4096) {
+error_code restore(Machine& machine, bytes_view snapshot, std::size_t piece = 4096) {
   memory_source source(snapshot, piece);
   try {
     run_in_memory(machine.restore(source));
-  } catch (const std::system_error& refused) {
+  } catch (const system_error& refused) {
     return refused.code();
   }
   return {};

@@ -6,13 +6,12 @@
 #include <gtest/gtest.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <cerrno>
 #include <span>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -32,7 +31,7 @@ inline constexpr int small_buffer = 4096;
 inline std::pair<int, int> connected_sockets(int buffer_bytes = 0) {
   int fds[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds) != 0) {
-    throw std::system_error(errno, std::system_category(), "socketpair");
+    throw system_error(os_error(errno), "socketpair");
   }
   for (const int fd : fds) {
     if (buffer_bytes != 0) ::setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &buffer_bytes, sizeof buffer_bytes);
@@ -132,14 +131,14 @@ class observed_stream {
   auto async_write_some(const Buffers& buffers, Token&& token) {
     return over_.async_write_some(buffers, std::forward<Token>(token));
   }
-  std::size_t write_now(std::span<const bytes_view> gather, std::error_code& ec) {
+  std::size_t write_now(std::span<const bytes_view> gather, error_code& ec) {
     observed_writes::write noted;
     for (const bytes_view piece : gather) noted.pieces.push_back(piece.data());
     noted.bytes = over_.write_now(gather, ec);
     notes_->writes.push_back(noted);
     return noted.bytes;
   }
-  void shutdown_send(std::error_code& ec) { over_.shutdown_send(ec); }
+  void shutdown_send(error_code& ec) { over_.shutdown_send(ec); }
   void close() { over_.close(); }
   [[nodiscard]] std::string remote_address() const { return over_.remote_address(); }
 

@@ -6,7 +6,6 @@
 #include <cerrno>
 #include <filesystem>
 #include <string>
-#include <system_error>
 
 namespace lockstep::test {
 
@@ -14,12 +13,12 @@ namespace lockstep::test {
 class temporary_directory {
  public:
   temporary_directory() : path_((std::filesystem::temp_directory_path() / "lockstep-XXXXXX").string()) {
-    if (!::mkdtemp(path_.data())) throw std::system_error(errno, std::system_category(), "mkdtemp " + path_);
+    if (!::mkdtemp(path_.data())) throw system_error(os_error(errno), "mkdtemp " + path_);
   }
   temporary_directory(const temporary_directory&) = delete;
   temporary_directory& operator=(const temporary_directory&) = delete;
   ~temporary_directory() {
-    std::error_code ignored;
+    error_code ignored;
     std::filesystem::remove_all(path_, ignored);
   }
 

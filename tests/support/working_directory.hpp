@@ -11,7 +11,7 @@ class working_directory {
   working_directory(const working_directory&) = delete;
   working_directory& operator=(const working_directory&) = delete;
   ~working_directory() {
-    std::error_code ignored;
+    error_code ignored;
     std::filesystem::current_path(before_, ignored);
   }
 

@@ -91,7 +91,7 @@ class machine {
       bytes.resize(bytes.size() - piece_bytes + count);
       if (!ended) ended = read_pairs(bytes);
     }
-    if (!ended || !bytes.empty()) throw std::system_error(errc::malformed);
+    if (!ended || !bytes.empty()) throw system_error(errc::malformed);
   }
 
  private:
@@ -127,7 +127,7 @@ class machine {
     while ((pair = take_pair(from))) {
       unread = from.left();
       if (pair->key.empty()) break;
-      if (!items_.empty() && pair->key <= items_.rbegin()->first) throw std::system_error(errc::malformed);
+      if (!items_.empty() && pair->key <= items_.rbegin()->first) throw system_error(errc::malformed);
       items_.emplace_hint(items_.end(), pair->key, item{std::string(pair->value), pair->revision});
     }
     bytes.consume(bytes.size() - unread);

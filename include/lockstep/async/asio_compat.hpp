@@ -12,7 +12,7 @@
 //   `co_await`: `const options with{.a = text};`, then `co_await f(with);`.
 #pragma once
 
-#include "lockstep/base/language.hpp"
+#include "lockstep/base/asio_flavor.hpp"
 
 // Must precede Asio, which chooses its allocator by a standard library macro. All units of a program must agree.
 #include <version>
@@ -20,44 +20,44 @@
 // Must precede Asio too: older versions use it without including it, which fails with libc++ in C++23.
 #include <exception>
 
-#include <asio/version.hpp>
-static_assert(ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or newer");
+#include LOCKSTEP_ASIO(asio/version.hpp)
+#define LOCKSTEP_DETAIL_ASIO_VERSION LOCKSTEP_DETAIL_ASIO(VERSION)
+static_assert(LOCKSTEP_DETAIL_ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or newer");
 
-#include <asio/any_io_executor.hpp>
-#ifndef ASIO_HAS_CO_AWAIT
+#include LOCKSTEP_ASIO(asio/any_io_executor.hpp)
+#if !LOCKSTEP_DETAIL_ASIO(HAS_CO_AWAIT)
 #error "Asio finds no coroutines: clang with Asio 1.22 needs -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1"
 #include <the error above>
 #endif
-#include <asio/associated_cancellation_slot.hpp>
-#include <asio/async_result.hpp>
-#include <asio/awaitable.hpp>
-#include <asio/bind_cancellation_slot.hpp>
-#include <asio/buffer.hpp>
-#include <asio/cancellation_signal.hpp>
-#include <asio/co_spawn.hpp>
-#include <asio/detached.hpp>
-#include <asio/error.hpp>
-#include <asio/execution_context.hpp>
-#include <asio/post.hpp>
-#include <asio/redirect_error.hpp>
-#include <asio/this_coro.hpp>
-#include <asio/use_awaitable.hpp>
+#include LOCKSTEP_ASIO(asio/associated_cancellation_slot.hpp)
+#include LOCKSTEP_ASIO(asio/async_result.hpp)
+#include LOCKSTEP_ASIO(asio/awaitable.hpp)
+#include LOCKSTEP_ASIO(asio/bind_cancellation_slot.hpp)
+#include LOCKSTEP_ASIO(asio/buffer.hpp)
+#include LOCKSTEP_ASIO(asio/cancellation_signal.hpp)
+#include LOCKSTEP_ASIO(asio/co_spawn.hpp)
+#include LOCKSTEP_ASIO(asio/detached.hpp)
+#include LOCKSTEP_ASIO(asio/error.hpp)
+#include LOCKSTEP_ASIO(asio/execution_context.hpp)
+#include LOCKSTEP_ASIO(asio/post.hpp)
+#include LOCKSTEP_ASIO(asio/redirect_error.hpp)
+#include LOCKSTEP_ASIO(asio/this_coro.hpp)
+#include LOCKSTEP_ASIO(asio/use_awaitable.hpp)
 
-#if ASIO_VERSION >= 102300
-#include <asio/as_tuple.hpp>
+#if LOCKSTEP_DETAIL_ASIO_VERSION >= 102300
+#include LOCKSTEP_ASIO(asio/as_tuple.hpp)
 #else
-#include <asio/experimental/as_tuple.hpp>
+#include LOCKSTEP_ASIO(asio/experimental/as_tuple.hpp)
 #endif
 
-#if ASIO_VERSION < 103700 && defined(ASIO_HAS_STD_COROUTINE) && !defined(ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING)
+#if LOCKSTEP_DETAIL_ASIO_VERSION < 103700 && LOCKSTEP_DETAIL_ASIO(HAS_STD_COROUTINE) && \
+    !defined(LOCKSTEP_DETAIL_NO_FRAME_RECYCLING)
 #define LOCKSTEP_DETAIL_KNOWS_ASIO_FRAMES 1  // recycled_frames.hpp extends Asio's private promise type
 #endif
 
-#if ASIO_VERSION >= 102600 && ASIO_VERSION < 103002
+#if LOCKSTEP_DETAIL_ASIO_VERSION > 102201 && LOCKSTEP_DETAIL_ASIO_VERSION < 103002
 #define LOCKSTEP_DETAIL_ASIO_LOSES_CANCELLED_SPAWNS 1  // detail/spawn.hpp works around it
 #endif
-
-#include <system_error>
 
 #if defined(__GNUC__) && !defined(__clang__) && __GNUC__ < 13
 // At -O2, g++ 12 wrongly warns about every coroutine frame that Asio allocates. The warning stays off for the whole
@@ -71,13 +71,13 @@ using asio::awaitable;
 using asio::use_awaitable;
 namespace this_coro = asio::this_coro;
 
-#if ASIO_VERSION >= 102300
+#if LOCKSTEP_DETAIL_ASIO_VERSION >= 102300
 using asio::as_tuple;
 #else
 using asio::experimental::as_tuple;
 #endif
 
 /// Returns whether `ec` is Asio's error for a cancelled operation.
-inline bool is_cancelled(const std::error_code& ec) noexcept { return ec == asio::error::operation_aborted; }
+inline bool is_cancelled(const error_code& ec) noexcept { return ec == asio::error::operation_aborted; }
 
 }  // namespace lockstep

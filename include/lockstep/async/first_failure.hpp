@@ -9,7 +9,6 @@
 #include "lockstep/async/asio_compat.hpp"
 
 #include <exception>
-#include <system_error>
 #include <utility>
 
 namespace lockstep {
@@ -27,10 +26,10 @@ class first_failure {
   }
 
   /// As rethrow(), but returns a system_error with the code `expected`. Returns null if all steps succeeded.
-  [[nodiscard]] std::exception_ptr rethrow_unless(const std::error_code& expected) const {
+  [[nodiscard]] std::exception_ptr rethrow_unless(const error_code& expected) const {
     try {
       rethrow();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != expected) throw;
     }
     return kept_;

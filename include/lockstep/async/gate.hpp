@@ -1,7 +1,7 @@
 // [building material] gate: knows which coroutines are inside an object, whether the object is closing, and when it may
 // be destroyed.
 //
-//   awaitable<std::error_code> store::get() {
+//   awaitable<error_code> store::get() {
 //     if (gate_.is_closed()) co_return errc::closed;
 //     const gate::holder inside(gate_);
 //     ...
@@ -81,7 +81,7 @@ class gate {
 
   /// Like join(), but returns operation_aborted when cancelled. If each coroutine awaits this before it enters, the
   /// gate acts as a lock.
-  awaitable<std::error_code> wait_until_empty();
+  awaitable<error_code> wait_until_empty();
 
   /// Detaches all holders, as the destructor does. An owner calls this if its other members destroy waiting coroutines
   /// before the gate is destroyed.

@@ -4,7 +4,7 @@
 
 #include "lockstep/async/asio_compat.hpp"
 
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <functional>
 #include <memory>

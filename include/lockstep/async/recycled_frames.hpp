@@ -79,7 +79,7 @@ struct recycled_frame : asio::detail::awaitable_frame<T, asio::any_io_executor> 
 
 template <class T, class First, class... Others>
 requires lockstep::recycles_frames<std::remove_cvref_t<First>>
-struct std::coroutine_traits<asio::awaitable<T, asio::any_io_executor>, First, Others...> {
+struct std::coroutine_traits<lockstep::awaitable<T>, First, Others...> {
   using promise_type = lockstep::detail::recycled_frame<T>;
 };
 

@@ -18,7 +18,7 @@ awaitable<T> uncancellable(awaitable<T> work) {
 
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
 extern template awaitable<void> uncancellable(awaitable<void>);
-extern template awaitable<std::error_code> uncancellable(awaitable<std::error_code>);
+extern template awaitable<error_code> uncancellable(awaitable<error_code>);
 #endif
 
 }  // namespace lockstep

@@ -14,7 +14,6 @@
 #include <cstdint>
 #include <exception>
 #include <optional>
-#include <system_error>
 #include <type_traits>
 #include <utility>
 
@@ -33,7 +32,7 @@ class wait_list : detail::wait_registry::member {
    public:
     place() = default;
     /// The result that wait() would return. Valid after the wait.
-    [[nodiscard]] const std::error_code& result() const noexcept { return result_; }
+    [[nodiscard]] const error_code& result() const noexcept { return result_; }
 
    private:
     friend class wait_list;
@@ -41,7 +40,7 @@ class wait_list : detail::wait_registry::member {
     place* previous_ = nullptr;
     place* next_ = nullptr;
     std::uint64_t number_ = 0;
-    std::error_code result_{};
+    error_code result_{};
     asio::cancellation_slot slot_{};
   };
 
@@ -55,32 +54,32 @@ class wait_list : detail::wait_registry::member {
 
   /// Suspends until notified.
   /// @return the code given to notify, or operation_aborted if cancelled. A cancelled wait leaves the list.
-  awaitable<std::error_code> wait();
+  awaitable<error_code> wait();
 
   /// Suspends until `holds()` is true, which is tested now and after each notification.
   /// @return no error; or the error that ended a wait(), and then the condition may not hold.
   template <class Condition>
-  awaitable<std::error_code> wait_until(Condition holds) {
+  awaitable<error_code> wait_until(Condition holds) {
     static_assert(std::is_trivially_copyable_v<Condition>, "g++ 12 would destroy the captures twice: use references");
     while (!holds()) {
       place self;
       co_await wait_at(self);
       if (self.result()) co_return self.result();
     }
-    co_return std::error_code();
+    co_return error_code();
   }
 
   /// Like wait(), but saves a coroutine frame on hot paths. `at` must stay valid until the wait ends.
   awaitable<void> wait_at(place& at);
 
   /// Like wait(), but ignores cancellation. Joins use it.
-  awaitable<std::error_code> wait_uncancellable();
+  awaitable<error_code> wait_uncancellable();
 
   /// The cheapest wait: a single coroutine frame holds both `how` and the place.
   /// @param how  is moved into the frame. It provides:
   ///   - `std::uint64_t number`, which notify_up_to() compares;
-  ///   - `std::optional<std::error_code> begin()`, called when the wait begins. A result ends the wait at once;
-  ///   - `std::exception_ptr end(std::error_code)`, called on resumption with the code given to notify, or with
+  ///   - `std::optional<error_code> begin()`, called when the wait begins. A result ends the wait at once;
+  ///   - `std::exception_ptr end(error_code)`, called on resumption with the code given to notify, or with
   ///     operation_aborted. It returns the exception for wait_as() to throw, or null.
   template <class How>
   awaitable<void> wait_as(How how) {
@@ -88,14 +87,14 @@ class wait_list : detail::wait_registry::member {
   }
 
   /// Resumes the longest waiting coroutine, if any. @return whether there was one.
-  bool notify_one(std::error_code result = {}) {
+  bool notify_one(error_code result = {}) {
     if (empty()) return false;
     resume_alone(waiting_.head, result);
     return true;
   }
 
   /// Resumes every coroutine that waits now.
-  void notify_all(std::error_code result = {}) {
+  void notify_all(error_code result = {}) {
     if (!empty()) resume(std::move(waiting_), result);
   }
 
@@ -179,7 +178,7 @@ class wait_list : detail::wait_registry::member {
       at.number_ = how.number;
       const asio::cancellation_slot slot = asio::get_associated_cancellation_slot(handler);
       self->begin(at, slot, resumption<How, std::decay_t<Handler>>{this, std::forward<Handler>(handler)});
-      if (const std::optional<std::error_code> ended = how.begin()) self->resume_alone(&at, *ended);
+      if (const std::optional<error_code> ended = how.begin()) self->resume_alone(&at, *ended);
     }
   };
 
@@ -216,14 +215,14 @@ class wait_list : detail::wait_registry::member {
   // May destroy this list, if a waiting coroutine's frame contains it.
   void destroy_waiting();
 
-  void resume_alone(place* woken, std::error_code result) {
+  void resume_alone(place* woken, error_code result) {
     waiting_.unlink(woken);
     list one;
     one.push_back(woken);
     resume(std::move(one), result);
   }
 
-  void resume(list&& woken, std::error_code result);
+  void resume(list&& woken, error_code result);
 
   asio::any_io_executor executor_;
   list waiting_;

@@ -1,13 +1,13 @@
 // [building material] The `lockstep` error category. Expected outcomes are returned as these codes; the rest is thrown
-// as std::system_error.
+// as system_error, which is std::system_error with standalone Asio.
 #pragma once
 
-#include "lockstep/base/language.hpp"
+#include "lockstep/base/asio_flavor.hpp"
 
 #include <cerrno>
+#include <concepts>
 #include <stdexcept>
 #include <string>
-#include <system_error>
 
 namespace lockstep {
 
@@ -52,7 +52,7 @@ enum class errc {
 };
 
 namespace detail {
-class category final : public std::error_category {
+class category final : public error_category {
  public:
   const char* name() const noexcept override { return "lockstep"; }
   std::string message(int value) const override {
@@ -93,16 +93,16 @@ class category final : public std::error_category {
 };
 }  // namespace detail
 
-inline const std::error_category& lockstep_category() noexcept {
+inline const error_category& lockstep_category() noexcept {
   static const detail::category instance;
   return instance;
 }
 
 namespace detail {
 /// A system_error whose text is not followed by the code's own message.
-class worded_error : public std::system_error {
+class worded_error : public system_error {
  public:
-  worded_error(std::error_code code, const std::string& text) : system_error(code), text_(text) {}
+  worded_error(error_code code, const std::string& text) : system_error(code), text_(text) {}
   [[nodiscard]] const char* what() const noexcept override { return text_.what(); }
 
  private:
@@ -110,13 +110,13 @@ class worded_error : public std::system_error {
 };
 }  // namespace detail
 
-inline std::error_code make_error_code(errc value) noexcept { return {static_cast<int>(value), lockstep_category()}; }
+inline error_code make_error_code(errc value) noexcept { return {static_cast<int>(value), lockstep_category()}; }
 
 /// Returns whether `error` indicates a full disk or an exhausted quota (for which std::errc has no name). Unlike other
 /// disk errors, these may clear without a restart.
-inline bool is_disk_full(const std::error_code& error) noexcept {
-  return error == std::errc::no_space_on_device || error == std::error_code(EDQUOT, std::system_category()) ||
-         error == std::error_code(EDQUOT, std::generic_category());
+inline bool is_disk_full(const error_code& error) noexcept {
+  return error == std::errc::no_space_on_device || error == os_error(EDQUOT) ||
+         error == generic_error(static_cast<std::errc>(EDQUOT));
 }
 
 }  // namespace lockstep
@@ -127,11 +127,17 @@ struct std::is_error_code_enum<lockstep::errc> : std::true_type {};
 namespace lockstep {
 
 /// A code that names a cause is also equal to the broader code that earlier releases returned for it.
-inline bool operator==(const std::error_code& found, errc wanted) noexcept {
+inline bool operator==(const error_code& found, errc wanted) noexcept {
   if (found.category() != lockstep_category()) return false;
   const auto cause = static_cast<errc>(found.value());
   return cause == wanted || (cause == errc::change_pending && wanted == errc::overloaded) ||
          (cause == errc::witness && wanted == errc::wrong_node);
+}
+
+/// The same for a std::error_code, where error_code is another type.
+template <std::same_as<std::error_code> Code>
+bool operator==(const Code& found, errc wanted) noexcept {
+  return error_code(found) == wanted;
 }
 
 }  // namespace lockstep

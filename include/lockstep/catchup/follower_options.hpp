@@ -76,7 +76,7 @@ class follower_events {
   /// Discard an earlier snapshot that did not end.
   virtual awaitable<void> snapshot_begin(position upto, std::uint64_t size) {
     (void)upto, (void)size;
-    throw std::system_error(errc::snapshot_required, "this follower takes no snapshots");
+    throw system_error(errc::snapshot_required, "this follower takes no snapshots");
     co_return;
   }
   virtual awaitable<void> snapshot_chunk(bytes_view bytes) {

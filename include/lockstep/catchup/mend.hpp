@@ -99,7 +99,7 @@ class log_mender {
     if (options_.serves_at) listen();
     tasks_.spawn(mend(damage));
     co_await tasks_.join_passing_cancellation();
-    if (!is_open_) throw std::system_error(asio::error::operation_aborted);
+    if (!is_open_) throw system_error(asio::error::operation_aborted);
     co_return repairs_;
   }
 
@@ -113,7 +113,7 @@ class log_mender {
   // Without its port this node can still be repaired itself.
   void listen() {
     if (options_.free_port) options_.free_port();
-    std::error_code ec;
+    error_code ec;
     typename Env::acceptor acceptor = env_.listen(*options_.serves_at, ec);
     if (ec) return;
     server_options serving;
@@ -226,7 +226,7 @@ class log_mender {
   }
 
   awaitable<void> move_away() {
-    std::error_code ec;
+    error_code ec;
     const std::vector<std::string> present = env_.list(options_.directory, ec);
     const auto has = [&](const std::string& name) { return std::count(present.begin(), present.end(), name) != 0; };
     int number = 1;
@@ -240,7 +240,7 @@ class log_mender {
       if (!ec) ec = co_await env_.sync_directory(kept, sync_on::disk_thread);
       if (!ec) ec = co_await env_.sync_directory(options_.directory, sync_on::disk_thread);
     }
-    if (ec) throw std::system_error(ec, "cannot move the damaged files to " + kept);
+    if (ec) throw system_error(ec, "cannot move the damaged files to " + kept);
     ++repairs_;
     warn("the damaged files are moved to " + kept + ", and this node starts empty. Check the disk");
   }

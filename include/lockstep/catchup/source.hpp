@@ -30,7 +30,6 @@
 #include <exception>
 #include <list>
 #include <memory>
-#include <system_error>
 #include <utility>
 
 namespace lockstep {
@@ -73,7 +72,7 @@ awaitable<void> basic_source<Env>::serve(basic_channel<Env>& connection) {
   detail::source_session<Env> serving(parts_, followers_, connection);
   try {
     co_await serving.run();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() == asio::error::eof) co_return;
     serving.report_failure(error.code());
     throw;

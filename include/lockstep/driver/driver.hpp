@@ -23,7 +23,7 @@
 #include "lockstep/base/time.hpp"
 #include "lockstep/env/alarm.hpp"
 
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <cassert>
 #include <deque>
@@ -131,15 +131,15 @@ class driver {
   [[nodiscard]] wait_list& stepped() noexcept { return stepped_; }
   /// Waits until `holds()` after a step. @return no error; closed: the driver has stopped; operation_aborted.
   template <class Condition>
-  awaitable<std::error_code> wait_until(Condition holds) {
+  awaitable<error_code> wait_until(Condition holds) {
     static_assert(std::is_trivially_copyable_v<Condition>, "g++ 12 would destroy the captures twice: use references");
     while (!stopped() && !holds()) {
-      const std::error_code ec = co_await stepped_.wait();
+      const error_code ec = co_await stepped_.wait();
       if (ec) co_return ec;
     }
-    co_return stopped() ? errc::closed : std::error_code();
+    co_return stopped() ? errc::closed : error_code();
   }
-  awaitable<std::error_code> wait_until_ready() {
+  awaitable<error_code> wait_until_ready() {
     return wait_until([this] { return !busy(); });
   }
 
@@ -235,7 +235,7 @@ template <class Env, class Effects>
 awaitable<void> driver<Env, Effects>::supervise(awaitable<void> task) {
   try {
     if (!stopped()) co_await std::move(task);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (!stopped() || !is_cancelled(error.code())) fail(std::current_exception());
   } catch (...) {
     fail(std::current_exception());
@@ -304,7 +304,7 @@ awaitable<void> report_durable_records(Driver& to, Log& log, Input persisted) {
 template <class Driver, class Log>
 awaitable<void> stop_on_log_failure(Driver& to, Log& log) {
   (void)co_await log.failed();
-  if (!to.stopped() && log.failure()) throw std::system_error(errc::log_failed, log.failure_text());
+  if (!to.stopped() && log.failure()) throw system_error(errc::log_failed, log.failure_text());
 }
 
 }  // namespace lockstep::detail

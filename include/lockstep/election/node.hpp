@@ -102,7 +102,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
 
   /// Waits until the leadership differs from `known`, and stores it there. @return no error; closed.
   /// Cancellation: operation_aborted is returned.
-  awaitable<std::error_code> changed(leadership& known);
+  awaitable<error_code> changed(leadership& known);
 
   /// Stops taking part; the others notice when the connections end. Idempotent. Cancellation: not honoured.
   awaitable<void> close();
@@ -232,7 +232,7 @@ auto basic_elector<Env>::open(Env& env, elector_options options, mesh_type& mesh
 template <environment Env>
 void basic_elector<Env>::on_frame(node_id from, const frame_view& frame) {
   const std::optional<message> received = decode_message(frame.payload, from, mesh_.id());
-  if (!received) throw std::system_error(errc::malformed, "an election message of node " + std::to_string(from));
+  if (!received) throw system_error(errc::malformed, "an election message of node " + std::to_string(from));
   if (received->type == message_type::heartbeat)
     detector_.beat(from, clock());
   else
@@ -285,7 +285,7 @@ awaitable<void> basic_elector<Env>::persist(const effects& decided) {
 
 template <environment Env>
 void basic_elector<Env>::perform(const effects& decided) {
-  if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
+  if (!decided.broken.empty()) throw system_error(errc::diverged, decided.broken);
   for (const message& each : decided.send) send(each);
   assert(core_->broken_rule().empty());
   watch_leader();
@@ -327,16 +327,16 @@ awaitable<void> basic_elector<Env>::run() {
   driver_.resume();
   co_await driver_.run();
   const asio::cancellation_state caller = co_await this_coro::cancellation_state;
-  if (caller.cancelled() != asio::cancellation_type::none) throw std::system_error(asio::error::operation_aborted);
+  if (caller.cancelled() != asio::cancellation_type::none) throw system_error(asio::error::operation_aborted);
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_elector<Env>::changed(leadership& known) {
+awaitable<error_code> basic_elector<Env>::changed(leadership& known) {
   const auto has_changed = [&] { return known != now_ || driver_.stopped(); };
-  const std::error_code ec = co_await leadership_changed_.wait_until(has_changed);
+  const error_code ec = co_await leadership_changed_.wait_until(has_changed);
   if (ec) co_return ec;
   known = now_;
-  co_return driver_.stopped() ? errc::closed : std::error_code();
+  co_return driver_.stopped() ? errc::closed : error_code();
 }
 
 template <environment Env>

@@ -2,18 +2,18 @@
 // lockstep/tls.hpp implements it.
 #pragma once
 
+#include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/base/ids.hpp"
 
-#include <asio/basic_stream_socket.hpp>
-#include <asio/buffer.hpp>
-#include <asio/generic/stream_protocol.hpp>
+#include LOCKSTEP_ASIO(asio/basic_stream_socket.hpp)
+#include LOCKSTEP_ASIO(asio/buffer.hpp)
+#include LOCKSTEP_ASIO(asio/generic/stream_protocol.hpp)
 
 #include <chrono>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <vector>
 
 namespace lockstep::real {
@@ -26,7 +26,7 @@ using generic_socket = asio::basic_stream_socket<asio::generic::stream_protocol>
 /// complete on the socket's executor and keep the object alive until then.
 class encrypted_socket {
  public:
-  using completion = std::function<void(std::error_code, std::size_t)>;
+  using completion = std::function<void(error_code, std::size_t)>;
 
   virtual ~encrypted_socket() = default;
   /// Completes when both sides are authenticated.
@@ -38,7 +38,7 @@ class encrypted_socket {
   enum class operation : std::uint8_t { handshake, read, write };
   /// Ends that pending operation with operation_aborted. The default ends the others too.
   virtual void cancel(operation /*which*/) {
-    std::error_code ignored;
+    error_code ignored;
     socket().cancel(ignored);
   }
 

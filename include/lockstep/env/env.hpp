@@ -15,7 +15,6 @@
 #include <cstdint>
 #include <span>
 #include <string>
-#include <system_error>
 #include <vector>
 
 namespace lockstep {
@@ -51,16 +50,16 @@ enum class sync_on { disk_thread, caller };
 template <class F>
 concept environment_file = std::movable<F> && std::default_initializable<F> &&
     requires(F file, const F constant, std::uint64_t offset, std::uint64_t length, mutable_bytes into,
-             std::span<const bytes_view> from, std::error_code& ec, sync_on where) {
+             std::span<const bytes_view> from, error_code& ec, sync_on where) {
   { constant.is_open() } -> std::same_as<bool>;
   // Reads until `into` is full or the file ends. @return bytes read.
   { constant.pread(offset, into, ec) } -> std::same_as<std::size_t>;
   // Writes all of the buffers in order, or fails; after a failure any part may have been written.
   {file.pwrite(offset, from, ec)};
   // Makes the file's bytes (and its size) durable. Not cancellable.
-  { file.datasync(where) } -> std::same_as<awaitable<std::error_code>>;
+  { file.datasync(where) } -> std::same_as<awaitable<error_code>>;
   // Runs pwrite and datasync as one job. The buffers must stay valid until it completes. Not cancellable.
-  { file.pwrite_datasync(offset, from, where) } -> std::same_as<awaitable<std::error_code>>;
+  { file.pwrite_datasync(offset, from, where) } -> std::same_as<awaitable<error_code>>;
   {file.truncate(length, ec)};
   // Reserves space, so that later writes to it cannot fail on a full disk. Reports errc::not_supported if the file
   // system cannot do that. Does not change the file's size.
@@ -73,8 +72,7 @@ concept environment_file = std::movable<F> && std::default_initializable<F> &&
 
 /// A connected stream: Asio's AsyncReadStream and AsyncWriteStream, plus non-blocking writes and shutdown.
 template <class S>
-concept environment_stream = std::movable<S> &&
-    requires(S stream, std::span<const bytes_view> gather, std::error_code& ec) {
+concept environment_stream = std::movable<S> && requires(S stream, std::span<const bytes_view> gather, error_code& ec) {
   {stream.get_executor()};
   { stream.async_read_some(asio::mutable_buffer(), use_awaitable) } -> std::same_as<awaitable<std::size_t>>;
   { stream.async_write_some(asio::const_buffer(), use_awaitable) } -> std::same_as<awaitable<std::size_t>>;
@@ -102,7 +100,7 @@ concept environment_timer = requires(T timer, time_point when, duration after) {
   {timer.expires_at(when)};
   {timer.expires_after(after)};
   // @return no error if it expired; operation_aborted if it was cancelled or set again meanwhile.
-  { timer.wait() } -> std::same_as<awaitable<std::error_code>>;
+  { timer.wait() } -> std::same_as<awaitable<error_code>>;
   {timer.cancel()};
 };
 
@@ -116,7 +114,7 @@ concept environment = environment_file<typename E::file> && environment_stream<t
     environment_acceptor<typename E::acceptor> && environment_timer<typename E::timer> &&
     std::constructible_from<typename E::timer, E&> &&
     requires(E env, const address& where, const std::string& path, duration timeout, open_mode mode,
-             sync_on where_to_run, std::error_code& ec) {
+             sync_on where_to_run, error_code& ec) {
   typename E::mapping;
   typename E::file_lock;
   { env.get_executor() } -> std::convertible_to<asio::any_io_executor>;
@@ -137,7 +135,7 @@ concept environment = environment_file<typename E::file> && environment_stream<t
   // Names (not paths) of the entries, in no particular order.
   { env.list(path, ec) } -> std::same_as<std::vector<std::string>>;
   // Makes the directory's entries durable. Not cancellable.
-  { env.sync_directory(path, where_to_run) } -> std::same_as<awaitable<std::error_code>>;
+  { env.sync_directory(path, where_to_run) } -> std::same_as<awaitable<error_code>>;
   // Takes an exclusive lock until the result is destroyed or the process ends, and writes the pid into the file. If the
   // lock is taken, reports errc::log_locked, and `holder_pid()` identifies the holder.
   { env.lock(path, ec) } -> std::same_as<typename E::file_lock>;

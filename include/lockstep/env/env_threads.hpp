@@ -4,8 +4,8 @@
 
 #include "lockstep/env/real.hpp"
 
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <cstddef>
 #include <list>

@@ -4,9 +4,9 @@
 
 #include "lockstep/async/asio_compat.hpp"
 
-#include <asio/io_context.hpp>
-#include <asio/ip/tcp.hpp>
-#include <asio/steady_timer.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/ip/tcp.hpp)
+#include LOCKSTEP_ASIO(asio/steady_timer.hpp)
 
 #include <algorithm>
 #include <csignal>
@@ -16,7 +16,6 @@
 #include <mutex>
 #include <new>
 #include <string>
-#include <system_error>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -34,7 +33,7 @@ class name_lookups {
     const std::string host;
     const std::uint16_t port;
     bool done = false;  ///< once true, `error` and `found` are final
-    std::error_code error;
+    error_code error;
     std::vector<asio::ip::tcp::endpoint> found;
 
    private:
@@ -64,7 +63,7 @@ class name_lookups {
   };
 
   struct result {
-    std::error_code error;
+    error_code error;
     std::vector<asio::ip::tcp::endpoint> found;
   };
 

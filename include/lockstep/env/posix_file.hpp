@@ -12,9 +12,9 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
-#include <asio/prefer.hpp>
+#include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/prefer.hpp)
 
 #include <algorithm>
 #include <array>
@@ -31,10 +31,10 @@ namespace lockstep::real {
 
 namespace detail {
 
-inline std::error_code last_error() noexcept { return {errno, std::system_category()}; }
+inline error_code last_error() noexcept { return os_error(errno); }
 
 /// Makes the entries of the directory `path` durable. Blocks.
-std::error_code sync_directory(const std::string& path);
+error_code sync_directory(const std::string& path);
 
 }  // namespace detail
 
@@ -57,7 +57,7 @@ class mapping {
   }
   ~mapping() { unmap(); }
 
-  static mapping of(int fd, std::uint64_t offset, std::uint64_t length, std::error_code& ec);
+  static mapping of(int fd, std::uint64_t offset, std::uint64_t length, error_code& ec);
 
   /// Valid until this mapping is destroyed or assigned to.
   [[nodiscard]] bytes_view bytes() const noexcept { return bytes_; }
@@ -80,27 +80,27 @@ class file {
   file() = default;
 
   static file open(const std::string& path, open_mode mode, const asio::any_io_executor& executor, disk_threads& disk,
-                   std::error_code& ec);
+                   error_code& ec);
 
   [[nodiscard]] bool is_open() const noexcept { return fd_.is_open(); }
 
-  std::size_t pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const;
+  std::size_t pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const;
 
-  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec) {
+  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec) {
     ec = write_all(fd_.get(), offset, from);
   }
 
-  awaitable<std::error_code> datasync(sync_on where);
-  awaitable<std::error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where);
+  awaitable<error_code> datasync(sync_on where);
+  awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where);
 
-  void truncate(std::uint64_t length, std::error_code& ec) {
-    ec = ::ftruncate(fd_.get(), static_cast<off_t>(length)) == 0 ? std::error_code() : detail::last_error();
+  void truncate(std::uint64_t length, error_code& ec) {
+    ec = ::ftruncate(fd_.get(), static_cast<off_t>(length)) == 0 ? error_code() : detail::last_error();
   }
 
-  void allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec);
-  [[nodiscard]] std::uint64_t size(std::error_code& ec) const;
+  void allocate(std::uint64_t offset, std::uint64_t length, error_code& ec);
+  [[nodiscard]] std::uint64_t size(error_code& ec) const;
 
-  [[nodiscard]] real::mapping map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const {
+  [[nodiscard]] real::mapping map(std::uint64_t offset, std::uint64_t length, error_code& ec) const {
     return real::mapping::of(fd_.get(), offset, length, ec);
   }
 
@@ -114,7 +114,7 @@ class file {
  private:
   struct write_and_sync;
 
-  static std::error_code write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from);
+  static error_code write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from);
 
   detail::descriptor fd_;
   asio::any_io_executor executor_;
@@ -137,7 +137,7 @@ class file_lock {
   }
   ~file_lock() { release(); }
 
-  static file_lock acquire(const std::string& path, std::error_code& ec);
+  static file_lock acquire(const std::string& path, error_code& ec);
 
   [[nodiscard]] bool held() const noexcept { return fd_.is_open(); }
   /// Returns the pid of the holder, which is another process if acquire() was refused; 0 if unknown.

@@ -15,9 +15,9 @@
 #include "lockstep/env/space_reclaimer.hpp"
 
 #include <sys/random.h>
-#include <asio/ip/tcp.hpp>
-#include <asio/local/stream_protocol.hpp>
-#include <asio/steady_timer.hpp>
+#include LOCKSTEP_ASIO(asio/ip/tcp.hpp)
+#include LOCKSTEP_ASIO(asio/local/stream_protocol.hpp)
+#include LOCKSTEP_ASIO(asio/steady_timer.hpp)
 
 #include <algorithm>
 #include <atomic>
@@ -66,36 +66,39 @@ class env {
   /// With encryption, it also completes the TLS handshake.
   awaitable<stream> connect(address where, duration timeout);
 
-  acceptor listen(const address& where, std::error_code& ec);
+  acceptor listen(const address& where, error_code& ec);
 
   /// Returns env_options::encryption; null if connections are unencrypted.
   [[nodiscard]] const std::shared_ptr<encryption>& encrypted_by() const noexcept { return encryption_; }
 
-  file open(const std::string& path, open_mode mode, std::error_code& ec) {
+  file open(const std::string& path, open_mode mode, error_code& ec) {
     return file::open(path, mode, executor_, disk_, ec);
   }
 
   /// These two return before the space of a large removed or replaced file is free; see env/space_reclaimer.hpp.
-  void rename(const std::string& from, const std::string& to, std::error_code& ec);
-  void remove(const std::string& path, std::error_code& ec);
+  void rename(const std::string& from, const std::string& to, error_code& ec);
+  void remove(const std::string& path, error_code& ec) { remove_file(path, content::on_disk, ec); }
   /// Like remove(), for a file that was not synced: freeing its space does not write its content to the disk.
-  void discard(const std::string& path, std::error_code& ec);
+  void discard(const std::string& path, error_code& ec) { remove_file(path, content::unsynced, ec); }
 
   /// Returns `path` unchanged if the working directory no longer exists.
   [[nodiscard]] std::string absolute(const std::string& path) const;
   /// The space that this process may still use on the file system of `path`; empty after an error.
   [[nodiscard]] static std::optional<std::uint64_t> free_space(const std::string& path) noexcept;
-  void create_directory(const std::string& path, std::error_code& ec);
-  std::vector<std::string> list(const std::string& path, std::error_code& ec);
-  awaitable<std::error_code> sync_directory(const std::string& path, sync_on where);
+  void create_directory(const std::string& path, error_code& ec);
+  std::vector<std::string> list(const std::string& path, error_code& ec);
+  awaitable<error_code> sync_directory(const std::string& path, sync_on where);
 
-  file_lock lock(const std::string& path, std::error_code& ec) { return file_lock::acquire(path, ec); }
+  file_lock lock(const std::string& path, error_code& ec) { return file_lock::acquire(path, ec); }
 
   [[nodiscard]] static bool descriptors_left(std::size_t count) noexcept { return real::descriptors_left(count); }
   [[nodiscard]] static std::size_t descriptor_limit() noexcept { return real::descriptor_limit(); }
 
  private:
+  using content = detail::space_reclaimer::content;
+
   void check_thread() const noexcept;
+  void remove_file(const std::string& path, content is, error_code& ec);
 
   static inline thread_local const char thread_mark = 0;
 
@@ -115,7 +118,7 @@ class timer {
   void expires_at(time_point when);
   void expires_after(duration after);
   void cancel();
-  awaitable<std::error_code> wait();
+  awaitable<error_code> wait();
 
  private:
   asio::steady_timer timer_;

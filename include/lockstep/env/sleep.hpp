@@ -11,8 +11,8 @@ template <environment Env>
 awaitable<void> sleep_for(Env& env, duration time) {
   typename Env::timer timer(env);
   timer.expires_at(saturating_add(env.now(), time));
-  const std::error_code cancelled = co_await timer.wait();
-  if (cancelled) throw std::system_error(cancelled);
+  const error_code cancelled = co_await timer.wait();
+  if (cancelled) throw system_error(cancelled);
 }
 
 }  // namespace lockstep

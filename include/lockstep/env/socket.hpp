@@ -14,14 +14,14 @@
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
-#include <asio/associated_cancellation_slot.hpp>
-#include <asio/associated_executor.hpp>
-#include <asio/basic_socket_acceptor.hpp>
-#include <asio/basic_stream_socket.hpp>
-#include <asio/dispatch.hpp>
-#include <asio/generic/stream_protocol.hpp>
-#include <asio/ip/tcp.hpp>
-#include <asio/local/stream_protocol.hpp>
+#include LOCKSTEP_ASIO(asio/associated_cancellation_slot.hpp)
+#include LOCKSTEP_ASIO(asio/associated_executor.hpp)
+#include LOCKSTEP_ASIO(asio/basic_socket_acceptor.hpp)
+#include LOCKSTEP_ASIO(asio/basic_stream_socket.hpp)
+#include LOCKSTEP_ASIO(asio/dispatch.hpp)
+#include LOCKSTEP_ASIO(asio/generic/stream_protocol.hpp)
+#include LOCKSTEP_ASIO(asio/ip/tcp.hpp)
+#include LOCKSTEP_ASIO(asio/local/stream_protocol.hpp)
 
 #include <algorithm>
 #include <array>
@@ -66,7 +66,7 @@ encrypted_socket::completion complete_later(const std::shared_ptr<encrypted_sock
       if (const auto still_there = of.lock()) still_there->cancel(which);
     });
   }
-  return [kept, slot, on = over->socket().get_executor()](std::error_code ec, std::size_t count) mutable {
+  return [kept, slot, on = over->socket().get_executor()](error_code ec, std::size_t count) mutable {
     if (slot.is_connected()) slot.clear();
     asio::dispatch(asio::get_associated_executor(*kept, on), [kept, ec, count] { std::move (*kept)(ec, count); });
   };
@@ -97,7 +97,7 @@ class stream {
           detail::complete_later(self->encrypted_, encrypted_socket::operation::write, std::move(handler)));
     }
   };
-  using signature = void(std::error_code, std::size_t);
+  using signature = void(error_code, std::size_t);
 
  public:
   using executor_type = asio::any_io_executor;
@@ -137,14 +137,14 @@ class stream {
   }
 
   /// An encrypted stream always reports would_block.
-  std::size_t write_now(std::span<const bytes_view> gather, std::error_code& ec);
+  std::size_t write_now(std::span<const bytes_view> gather, error_code& ec);
 
   /// Opens a file for send_file_now(). The result is closed if that fails, or if the stream is encrypted.
   [[nodiscard]] detail::descriptor open_to_send(const char* path) const noexcept;
   /// Like write_now(), for `count` bytes of a file. It raises no SIGPIPE.
-  std::size_t send_file_now(int file, std::uint64_t offset, std::size_t count, std::error_code& ec);
+  std::size_t send_file_now(int file, std::uint64_t offset, std::size_t count, error_code& ec);
 
-  void shutdown_send(std::error_code& ec);
+  void shutdown_send(error_code& ec);
   void close();
   [[nodiscard]] std::string remote_address() const;
 
@@ -173,7 +173,7 @@ class acceptor {
     return *this;
   }
   ~acceptor();
-  static acceptor listen(const asio::any_io_executor& executor, const address& where, std::error_code& ec);
+  static acceptor listen(const asio::any_io_executor& executor, const address& where, error_code& ec);
 
   /// Encrypts the connections that are accepted from now on.
   void encrypt(std::shared_ptr<encryption> by) { encryption_ = std::move(by); }

@@ -9,7 +9,6 @@
 
 #include <list>
 #include <memory>
-#include <system_error>
 
 namespace lockstep {
 
@@ -23,7 +22,7 @@ class timed_waits {
   timed_waits(const timed_waits&) = delete;
 
   /// @return no error if notified; timed_out at `deadline`; operation_aborted if cancelled.
-  awaitable<std::error_code> wait(time_point deadline);
+  awaitable<error_code> wait(time_point deadline);
 
   void notify_all() {
     for (typename Env::timer* const each : *waiting_) each->cancel();
@@ -67,7 +66,7 @@ class single_flight {
 
   [[nodiscard]] bool is_under_way() const noexcept { return !working_.empty(); }
   /// Waits until the current work succeeds or fails. Returns the same codes as timed_waits::wait().
-  awaitable<std::error_code> wait(time_point deadline) { return ended_.wait(deadline); }
+  awaitable<error_code> wait(time_point deadline) { return ended_.wait(deadline); }
 
   /// Marks the work as under way for its lifetime. Only one turn may exist at a time.
   class turn {
@@ -91,14 +90,14 @@ class single_flight {
 // --- implementation
 
 template <environment Env>
-awaitable<std::error_code> timed_waits<Env>::wait(time_point deadline) {
+awaitable<error_code> timed_waits<Env>::wait(time_point deadline) {
   typename Env::timer timer(env_);
   timer.expires_at(deadline);
   const place self(waiting_, timer);
-  const std::error_code ended = co_await timer.wait();
+  const error_code ended = co_await timer.wait();
   const auto caller = co_await this_coro::cancellation_state;
   if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
-  co_return ended ? std::error_code() : make_error_code(errc::timed_out);
+  co_return ended ? error_code() : make_error_code(errc::timed_out);
 }
 
 }  // namespace lockstep

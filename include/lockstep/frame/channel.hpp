@@ -38,7 +38,7 @@ namespace lockstep {
 /// A connection that carries frames. See above, and channel_options.
 ///
 /// The two directions end separately: this side can still send after the peer has shut down its sending.
-/// Operations throw std::system_error with a text that names the peer. The codes, besides the stream's own, are:
+/// Operations throw system_error with a text that names the peer. The codes, besides the stream's own, are:
 /// - closed: close() or abort() was called on this side.
 /// - frame_too_large: an outgoing frame or an incoming header exceeds max_frame_bytes. Nothing was allocated for it,
 ///   and the text has both sizes.
@@ -249,7 +249,7 @@ awaitable<void> close_gracefully(State& self) {
     if (is_cancelled(waiter.result())) co_return;
   }
   if (self.closed()) co_return;
-  std::error_code ignored;
+  error_code ignored;
   shutdown_send(self.stream, ignored);
   while (!self.receiving_ended()) {
     self.decoder.discard();
@@ -331,7 +331,7 @@ awaitable<bool> basic_channel<Env, Stream>::send_until(time_point deadline, std:
 
   typename state::waiting_frame frame(*state_);
   frame.set({kind, flags, id}, parts, bytes);
-  std::error_code failure;
+  error_code failure;
   if (frame.self->submit(frame, deadline)) {
     detail::parked waiter;
     co_await waiter.wait(frame.self->executor, frame.sender);
@@ -384,7 +384,7 @@ awaitable<frame_view> basic_channel<Env, Stream>::receive() {
     detail::parked waiter;
     co_await waiter.wait(state_->executor, state_->receiver);
     // An error means cancellation or a failed channel, which may already be destroyed.
-    if (waiter.result()) throw std::system_error(waiter.result(), "receive");
+    if (waiter.result()) throw system_error(waiter.result(), "receive");
   }
 }
 
@@ -406,7 +406,7 @@ awaitable<std::span<const frame_view>> basic_channel<Env, Stream>::receive_batch
     state_->start_read();
     detail::parked waiter;
     co_await waiter.wait(state_->executor, state_->receiver);
-    if (waiter.result()) throw std::system_error(waiter.result(), "receive");
+    if (waiter.result()) throw system_error(waiter.result(), "receive");
   }
 }
 

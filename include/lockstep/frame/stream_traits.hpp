@@ -5,25 +5,25 @@
 // async_write_some and lowest_layer(); the channel does without the rest.
 #pragma once
 
+#include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/base/bytes.hpp"
 
 #include <concepts>
 #include <span>
 #include <string>
-#include <system_error>
 #include <type_traits>
 
 namespace lockstep {
 
 /// A stream with a non-blocking gather write, which sends a batch of frames in one system call.
 template <class S>
-concept writes_now = requires(S& stream, std::span<const bytes_view> gather, std::error_code& ec) {
+concept writes_now = requires(S& stream, std::span<const bytes_view> gather, error_code& ec) {
   { stream.write_now(gather, ec) } -> std::same_as<std::size_t>;
 };
 
 /// A stream that can also send from a file, so that the process does not copy the bytes.
 template <class S>
-concept sends_files = writes_now<S> && requires(S& stream, const char* path, std::error_code& ec) {
+concept sends_files = writes_now<S> && requires(S& stream, const char* path, error_code& ec) {
   {
     stream.send_file_now(stream.open_to_send(path).get(), std::uint64_t{}, std::size_t{}, ec)
     } -> std::same_as<std::size_t>;
@@ -40,7 +40,7 @@ bool can_write_now(const S& stream) {
 
 /// Shuts down sending. If the stream cannot do that, its peer sees end of file only at close().
 template <class S>
-void shutdown_send(S& stream, std::error_code& ec) {
+void shutdown_send(S& stream, error_code& ec) {
   if constexpr (requires { stream.shutdown_send(ec); }) {
     stream.shutdown_send(ec);
   } else if constexpr (requires { stream.lowest_layer().shutdown(S::lowest_layer_type::shutdown_send, ec); }) {
@@ -51,7 +51,7 @@ void shutdown_send(S& stream, std::error_code& ec) {
 /// Closes both directions. Pending operations complete with an error.
 template <class S>
 void close_stream(S& stream) {
-  std::error_code ignored;
+  error_code ignored;
   if constexpr (requires { stream.lowest_layer().close(ignored); } && !writes_now<S>) {
     (void)stream.lowest_layer().close(ignored);
   } else {

@@ -157,12 +157,12 @@ class basic_append_log {
   [[nodiscard]] const std::string& directory() const noexcept { return directory_.path(); }
   [[nodiscard]] const log_options& options() const noexcept { return options_; }
   /// The error that failed the log, if any. After directory_lost, the next open() will not find the records.
-  [[nodiscard]] const std::error_code& failure() const noexcept { return flusher_.failure(); }
+  [[nodiscard]] const error_code& failure() const noexcept { return flusher_.failure(); }
   /// The failure in human-readable form: "/var/lib/me/log (No space left on device)".
   [[nodiscard]] std::string failure_text() const { return flusher_.failure_text(); }
   /// Waits until the log fails. Without this, a program notices a failure only when it writes.
   /// @return failure(), closed or operation_aborted.
-  awaitable<std::error_code> failed();
+  awaitable<error_code> failed();
 
   /// Returns the position at `index`, or nothing if `index` is before base() or after last().
   [[nodiscard]] std::optional<position> position_at(index_t index);
@@ -187,7 +187,7 @@ class basic_append_log {
 
   /// Waits until record `index` is visible, or until truncate_suffix() or reset() removes records.
   /// @return no error, closed, log_failed or operation_aborted.
-  awaitable<std::error_code> readable(index_t index, visibility seen);
+  awaitable<error_code> readable(index_t index, visibility seen);
 
   /// Increases whenever truncate_suffix() or reset() removes records.
   [[nodiscard]] std::uint64_t rewinds() const noexcept { return rewinds_; }
@@ -233,15 +233,15 @@ class basic_append_log {
     ack_wait(basic_append_log& of, index_t index) noexcept : log(&of), number(index) {}
     ack_wait(ack_wait&& other) noexcept : log(other.log), number(other.number) {}
 
-    std::optional<std::error_code> begin() {
+    std::optional<error_code> begin() {
       inside.emplace(log->waiters_.inside);
-      if (log->acked().index >= number) return std::error_code();
+      if (log->acked().index >= number) return error_code();
       if (log->failure() || log->flusher_.is_closed()) return errc::closed;
       if (number > log->last().index) return errc::out_of_range;
       return std::nullopt;
     }
-    std::exception_ptr end(std::error_code ec) const { return ec ? to_exception(ec) : nullptr; }
-    std::exception_ptr to_exception(std::error_code ec) const;
+    std::exception_ptr end(error_code ec) const { return ec ? to_exception(ec) : nullptr; }
+    std::exception_ptr to_exception(error_code ec) const;
   };
 
   template <std::size_t Parts>
@@ -259,8 +259,8 @@ class basic_append_log {
   void take_buffer(bytes_view& records, buffer_donor& holder);
   awaitable<void> wait_for_ack_and_rewind(index_t index);
 
-  [[noreturn]] void throw_error(std::error_code ec, const char* action) const;
-  [[noreturn]] void reject_append(std::error_code ec) const { throw_error(ec, "cannot append to"); }
+  [[noreturn]] void throw_error(error_code ec, const char* action) const;
+  [[noreturn]] void reject_append(error_code ec) const { throw_error(ec, "cannot append to"); }
 
   // detail/reading.hpp
   [[nodiscard]] const position& last_visible(visibility seen) const noexcept {
@@ -272,14 +272,14 @@ class basic_append_log {
   static record_batch advance(read_place& place, bytes_view bytes, const record_walk& walk);
 
   // detail/truncation.hpp
-  awaitable<std::error_code> remove_after(index_t keep);
-  awaitable<std::error_code> remove_before(index_t first_kept);
-  awaitable<std::error_code> remove_all(position start);
-  awaitable<std::error_code> start_empty(position start);
-  void throw_if_disk_full(std::error_code ec, const char* action) const;
+  awaitable<error_code> remove_after(index_t keep);
+  awaitable<error_code> remove_before(index_t first_kept);
+  awaitable<error_code> remove_all(position start);
+  awaitable<error_code> start_empty(position start);
+  void throw_if_disk_full(error_code ec, const char* action) const;
 
   // detail/opening.hpp
-  awaitable<std::error_code> recover(const log_directory& found, const recovery_report& report);
+  awaitable<error_code> recover(const log_directory& found, const recovery_report& report);
 
   Env& env_;
   const log_options options_;
@@ -322,7 +322,7 @@ detail::tail_chunk& basic_append_log<Env>::check_and_reserve(std::size_t bytes) 
   }
   auto& file = segments_.newest_file();
   if (end > file.reserved) {
-    if (const std::error_code ec = segments_.reserve(file, end)) reject_append(ec);
+    if (const error_code ec = segments_.reserve(file, end)) reject_append(ec);
   }
   if (detail::tail_chunk* const chunk = staging_.chunk_with_room(bytes)) {
     const std::uint64_t unsynced = std::min(staging_.unsynced_bytes(), options_.max_unsynced_bytes);
@@ -336,7 +336,7 @@ detail::tail_chunk& basic_append_log<Env>::check_and_reserve(std::size_t bytes) 
 
 template <environment Env>
 detail::tail_chunk& basic_append_log<Env>::room_in_next_segment(std::size_t bytes) {
-  std::error_code ec;
+  error_code ec;
   auto file = segments_.open_next(last().index + 1, ec);
   if (ec && segments_.directory_is_lost()) {
     flusher_.fail(ec);
@@ -394,21 +394,21 @@ void basic_append_log<Env>::take_buffer(bytes_view& records, buffer_donor& holde
 }
 
 template <environment Env>
-void basic_append_log<Env>::throw_error(std::error_code ec, const char* action) const {
-  throw std::system_error(ec, action + (" log " + directory()));
+void basic_append_log<Env>::throw_error(error_code ec, const char* action) const {
+  throw system_error(ec, action + (" log " + directory()));
 }
 
 // --- waiting for the disk
 
 template <environment Env>
-std::exception_ptr basic_append_log<Env>::ack_wait::to_exception(std::error_code ec) const {
+std::exception_ptr basic_append_log<Env>::ack_wait::to_exception(error_code ec) const {
   try {
     // The log may have been destroyed after it notified this coroutine.
     if (!inside->owner_is_gone()) {
       if (ec == errc::out_of_range) log->throw_error(ec, "waiting beyond the end of");
       if (!is_cancelled(ec)) log->flusher_.throw_unless_running();
     }
-    throw std::system_error(ec);
+    throw system_error(ec);
   } catch (...) {
     return std::current_exception();
   }
@@ -419,8 +419,8 @@ awaitable<void> basic_append_log<Env>::wait_for_ack_and_rewind(index_t index) {
   const gate::holder inside(waiters_.inside);
   if (acked().index < index) co_await waiters_.index_acked.wait_as(ack_wait(*this, index));
   if (rewinding_.empty() || failure()) co_return;
-  const std::error_code ec = co_await rewinding_.wait_until_empty();
-  if (ec) throw std::system_error(ec);
+  const error_code ec = co_await rewinding_.wait_until_empty();
+  if (ec) throw system_error(ec);
 }
 
 template <environment Env>

@@ -55,19 +55,19 @@ awaitable<record_batch> basic_cursor<Env>::next(std::size_t max_bytes) {
   for (;;) {
     record_batch batch = try_next(max_bytes);
     if (!batch.empty()) co_return batch;
-    const std::error_code ec = co_await log_->readable(place_.next, seen_);
-    if (ec) throw std::system_error(ec, log_->failure_text());
+    const error_code ec = co_await log_->readable(place_.next, seen_);
+    if (ec) throw system_error(ec, log_->failure_text());
   }
 }
 
 template <environment Env>
 void basic_cursor<Env>::follow_rewind() {
   if (place_.chain != 0) {
-    if (place_.next - 1 < log_->base().index) throw std::system_error(errc::compacted, log_->directory());
+    if (place_.next - 1 < log_->base().index) throw system_error(errc::compacted, log_->directory());
     const std::optional<position> last = log_->position_at(place_.next - 1);
-    if (!last || last->chain != place_.chain) throw std::system_error(errc::diverged, log_->directory());
+    if (!last || last->chain != place_.chain) throw system_error(errc::diverged, log_->directory());
   } else if (place_.next > log_->last().index + 1) {
-    throw std::system_error(errc::diverged, log_->directory());
+    throw system_error(errc::diverged, log_->directory());
   }
   typename basic_append_log<Env>::read_place fresh;
   fresh.next = place_.next;

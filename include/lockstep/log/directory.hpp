@@ -64,9 +64,9 @@ struct log_directory {
   /// @throws system_error naming the file that can't be read.
   template <environment Env>
   static log_directory read(Env& env, const std::string& path) {
-    std::error_code ec;
+    error_code ec;
     const std::vector<std::string> names = env.list(path, ec);
-    if (ec) throw std::system_error(ec, "cannot list log directory " + path);
+    if (ec) throw system_error(ec, "cannot list log directory " + path);
     log_directory found;
     for (const std::string& name : names) {
       if (name.ends_with(file_paths::temporary_suffix)) found.leftovers.push_back(name);
@@ -82,7 +82,7 @@ struct log_directory {
       std::size_t got = 0;
       if (!ec) got = file.pread(0, page, ec);
       if (!ec) segment.file_bytes = file.size(ec);
-      if (ec) throw std::system_error(ec, "cannot read " + file_paths::join(path, name));
+      if (ec) throw system_error(ec, "cannot read " + file_paths::join(path, name));
       segment.header = segment_header::decode({page.data(), got});
       found.segments.push_back(std::move(segment));
     }
@@ -100,12 +100,12 @@ struct log_directory {
   void scan(Env& env, const std::string& path, std::size_t i, Visit&& visit) {
     segment_image& segment = segments[i];
     if (!segment.header) return;
-    std::error_code ec;
+    error_code ec;
     const std::string name = file_paths::join(path, segment.file);
     const auto file = env.open(name, open_mode::read, ec);
-    if (ec) throw std::system_error(ec, "cannot open " + name);
+    if (ec) throw system_error(ec, "cannot open " + name);
     const auto mapped = file.map(0, segment.file_bytes, ec);
-    if (ec) throw std::system_error(ec, "cannot map " + name);
+    if (ec) throw system_error(ec, "cannot map " + name);
     segment.scan = scan_segment(mapped.bytes(), *segment.header, std::forward<Visit>(visit));
   }
 
@@ -121,13 +121,13 @@ struct log_directory {
  private:
   template <environment Env>
   static std::optional<position> read_position(Env& env, const std::string& path) {
-    std::error_code ec;
+    error_code ec;
     const auto file = env.open(path, open_mode::read, ec);
     if (ec == std::errc::no_such_file_or_directory) return std::nullopt;
     std::array<std::byte, log_format::watermark_bytes> bytes;
     std::size_t got = 0;
     if (!ec) got = file.pread(0, bytes, ec);
-    if (ec) throw std::system_error(ec, "cannot read " + path);
+    if (ec) throw system_error(ec, "cannot read " + path);
     return log_codec::decode_watermark({bytes.data(), got});
   }
 };

@@ -21,7 +21,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -63,7 +62,7 @@ class basic_file_cursor {
 
   [[nodiscard]] std::string path(std::string_view name) const { return file_paths::join(directory_, name); }
   [[noreturn]] void fail(errc why, const std::string& what) const {
-    throw std::system_error(why, "log " + directory_ + ": " + what);
+    throw system_error(why, "log " + directory_ + ": " + what);
   }
   void read_watermark();
   void locate();
@@ -99,7 +98,7 @@ awaitable<record_batch> basic_file_cursor<Env>::next(std::size_t max_bytes) {
     record_batch batch = try_next(max_bytes);
     if (!batch.empty()) co_return batch;
     timer.expires_after(pause);
-    if (const std::error_code ec = co_await timer.wait()) throw std::system_error(ec, "file_cursor");
+    if (const error_code ec = co_await timer.wait()) throw system_error(ec, "file_cursor");
     pause = std::min(2 * pause, options_.longest_pause);
   }
 }
@@ -127,11 +126,11 @@ record_batch basic_file_cursor<Env>::try_next(std::size_t max_bytes) {
 /// The watermark is written in place, so a read may be torn. The next poll then reads it again.
 template <environment Env>
 void basic_file_cursor<Env>::read_watermark() {
-  std::error_code ec;
+  error_code ec;
   const file watermark = env_.open(path(log_files::watermark), open_mode::read, ec);
   std::array<std::byte, log_format::watermark_bytes> bytes;
   const std::size_t count = ec ? 0 : watermark.pread(0, bytes, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + path(log_files::watermark));
+  if (ec) throw system_error(ec, "cannot read " + path(log_files::watermark));
   const std::optional<position> found = log_codec::decode_watermark({bytes.data(), count});
   if (!found) return;
   durable_ = found->index;
@@ -162,12 +161,12 @@ void basic_file_cursor<Env>::locate() {
 template <environment Env>
 bool basic_file_cursor<Env>::open_segment(index_t first) {
   const std::string name = path(log_files::segment_name(first));
-  std::error_code ec;
+  error_code ec;
   file opened = env_.open(name, open_mode::read, ec);
   if (ec == std::errc::no_such_file_or_directory) return false;
   std::array<std::byte, log_format::segment_header_used> page;
   const std::size_t count = ec ? 0 : opened.pread(0, page, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + name);
+  if (ec) throw system_error(ec, "cannot read " + name);
   const std::optional<segment_header> header = segment_header::decode({page.data(), count});
   if (!header || header->base.index + 1 != first) return false;  // being written
   segment_ = std::move(opened);
@@ -199,7 +198,7 @@ template <environment Env>
 record_batch basic_file_cursor<Env>::read(std::size_t max_bytes, index_t end) {
   if (!segment_.is_open() || before_.index + 1 != next_) return {};
   const auto bytes = std::make_shared<std::vector<std::byte>>(std::max<std::size_t>(max_bytes, 4096));
-  std::error_code ec;
+  error_code ec;
   std::size_t count = segment_.pread(offset_, *bytes, ec);
   // A record that is larger than the buffer is read alone.
   const bool has_header = !ec && count >= log_format::record_header_bytes;
@@ -208,7 +207,7 @@ record_batch basic_file_cursor<Env>::read(std::size_t max_bytes, index_t end) {
     bytes->resize(header->total_bytes());
     count = segment_.pread(offset_, *bytes, ec);
   }
-  if (ec) throw std::system_error(ec, "cannot read the log " + directory_);
+  if (ec) throw system_error(ec, "cannot read the log " + directory_);
   const index_t first = next_;
   std::size_t used = 0;
   for (record found; next_ < end && used < count;) {

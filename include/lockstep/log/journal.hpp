@@ -64,14 +64,14 @@ class basic_journal final : public shared_sync {
   /// @throws system_error: the file system's error. The next open() then restores the logs.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
-  awaitable<std::error_code> make_durable(const std::string& path, std::uint64_t offset,
-                                          std::span<const bytes_view> written) override {
+  awaitable<error_code> make_durable(const std::string& path, std::uint64_t offset,
+                                     std::span<const bytes_view> written) override {
     return run_on(env_.get_executor(), copy_or_sync(path, offset, written));
   }
-  awaitable<std::error_code> release(const std::string& directory) override {
+  awaitable<error_code> release(const std::string& directory) override {
     return run_on(env_.get_executor(), sync_and_void(directory));
   }
-  awaitable<std::error_code> seal(const std::string& directory) override {
+  awaitable<error_code> seal(const std::string& directory) override {
     return run_on(env_.get_executor(), keep_or_sync(directory));
   }
   awaitable<bool> covers(const std::string& path) override { return run_on(env_.get_executor(), is_unsynced(path)); }
@@ -120,24 +120,24 @@ class basic_journal final : public shared_sync {
         checkpoints_(env.get_executor()) {}
 
   [[nodiscard]] std::string_view relative(const std::string& path) const noexcept;
-  awaitable<std::error_code> copy_or_sync(const std::string& path, std::uint64_t offset,
-                                          std::span<const bytes_view> written);
+  awaitable<error_code> copy_or_sync(const std::string& path, std::uint64_t offset,
+                                     std::span<const bytes_view> written);
   index_t try_copy(std::string_view path, std::uint64_t offset, std::span<const bytes_view> written);
-  awaitable<std::error_code> sync_and_void(const std::string& directory);
-  awaitable<std::error_code> keep_or_sync(const std::string& directory);
+  awaitable<error_code> sync_and_void(const std::string& directory);
+  awaitable<error_code> keep_or_sync(const std::string& directory);
   [[nodiscard]] segment_ptr find(const std::string& path) const;
   awaitable<bool> is_unsynced(const std::string& path);
   awaitable<void> drop(const std::string& path);
-  std::error_code hold_open(segment& file);
-  awaitable<std::error_code> sync(segment_ptr file);
-  awaitable<std::error_code> sync_each(std::vector<segment_ptr> files);
+  error_code hold_open(segment& file);
+  awaitable<error_code> sync(segment_ptr file);
+  awaitable<error_code> sync_each(std::vector<segment_ptr> files);
   [[nodiscard]] std::vector<segment_ptr> needing(index_t last_copy) const;
   [[nodiscard]] std::uint64_t stretch_bytes() const noexcept {
     return std::min(options_.log.segment_bytes, options_.checkpoint_bytes);
   }
   void wake_checkpoints();
   awaitable<void> run_checkpoints();
-  [[nodiscard]] std::error_code failure() const noexcept { return failure_ ? failure_ : log_->failure(); }
+  [[nodiscard]] error_code failure() const noexcept { return failure_ ? failure_ : log_->failure(); }
   awaitable<void> close_parts();
 
   Env& env_;
@@ -148,7 +148,7 @@ class basic_journal final : public shared_sync {
   std::deque<stretch> stretches_;
   std::uint64_t copied_bytes_ = 0;  // since the last stretch
   bool is_closing_ = false;
-  std::error_code failure_;
+  error_code failure_;
   byte_buffer head_;               // reused by try_copy()
   std::vector<bytes_view> parts_;  // likewise
   wait_list sync_ended_;

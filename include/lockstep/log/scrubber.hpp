@@ -20,7 +20,7 @@
 #include "lockstep/log/scrub_options.hpp"
 #include "lockstep/log/verified_records.hpp"
 
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <set>
 
@@ -115,8 +115,8 @@ template <environment Env>
 awaitable<bool> basic_scrubber<Env>::repair(index_t index) {
   suspect(index);
   while (suspected_.contains(index)) {
-    const std::error_code ended = co_await changed_.wait(time_point::max());
-    if (is_cancelled(ended)) throw std::system_error(ended);
+    const error_code ended = co_await changed_.wait(time_point::max());
+    if (is_cancelled(ended)) throw system_error(ended);
   }
   co_return detail::is_intact(log_, index);
 }
@@ -126,8 +126,8 @@ template <environment Env>
 awaitable<void> basic_scrubber<Env>::rest(duration how_long) {
   for (const time_point until = saturating_add(env_.now(), how_long); env_.now() < until;) {
     if (suspected_.empty() || env_.now() < next_check_) {
-      const std::error_code ended = co_await changed_.wait(suspected_.empty() ? until : std::min(until, next_check_));
-      if (is_cancelled(ended)) throw std::system_error(ended);
+      const error_code ended = co_await changed_.wait(suspected_.empty() ? until : std::min(until, next_check_));
+      if (is_cancelled(ended)) throw system_error(ended);
       continue;
     }
     const index_t index = *suspected_.begin();
@@ -142,7 +142,7 @@ template <environment Env>
 awaitable<void> basic_scrubber<Env>::tolerate(awaitable<void> step) {
   try {
     co_await std::move(step);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (is_cancelled(error.code())) throw;
     // A lack of memory, descriptors or space is no damage.
     if (error.code() == std::errc::io_error) warn(std::string(error.what()) + ". Check the disk");

@@ -8,7 +8,6 @@
 #include <cstdint>
 #include <span>
 #include <string>
-#include <system_error>
 
 namespace lockstep {
 
@@ -18,15 +17,15 @@ class shared_sync {
  public:
   /// Makes `written` durable, which the caller has just written at `offset` of the file `path`. Until seal() or
   /// release(), the caller writes to no other segment, and does not sync, rename or rewrite this one.
-  virtual awaitable<std::error_code> make_durable(const std::string& path, std::uint64_t offset,
-                                                  std::span<const bytes_view> written) = 0;
+  virtual awaitable<error_code> make_durable(const std::string& path, std::uint64_t offset,
+                                             std::span<const bytes_view> written) = 0;
   /// Makes the log in `directory` durable by itself, and voids the journal's copies of its bytes.
-  virtual awaitable<std::error_code> release(const std::string& directory) = 0;
+  virtual awaitable<error_code> release(const std::string& directory) = 0;
 
   // --- optional: these let a segment end its life without ever being synced
 
   /// The log in `directory` will not write to its segment again. It may remove it, but rewrite it only after release().
-  virtual awaitable<std::error_code> seal(const std::string& directory) { return release(directory); }
+  virtual awaitable<error_code> seal(const std::string& directory) { return release(directory); }
   /// Whether some bytes of the sealed segment `path` are durable only in the journal.
   virtual awaitable<bool> covers(const std::string& /*path*/) { co_return false; }
   /// The segment `path` is durably removed.

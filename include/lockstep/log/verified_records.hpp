@@ -7,7 +7,6 @@
 
 #include <optional>
 #include <string>
-#include <system_error>
 
 namespace lockstep::detail {
 
@@ -23,7 +22,7 @@ class record_verifier {
   void verify(const record& next, const std::string& directory) {
     record found;
     if (next.index <= last_old_ && log_codec::decode_record(rest_, before_, found) != log_codec::record_verdict::ok) {
-      throw std::system_error(errc::corrupt, directory + ": record " + std::to_string(next.index));
+      throw system_error(errc::corrupt, directory + ": record " + std::to_string(next.index));
     }
     skip(next);
   }
@@ -50,7 +49,7 @@ bool is_intact(Log& log, index_t index) {
     place.next = index;
     record found;
     return log_codec::decode_record(log.read(place, 1).bytes(), *before, found) == log_codec::record_verdict::ok;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::corrupt) throw;
     return false;
   }

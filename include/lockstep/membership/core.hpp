@@ -39,7 +39,6 @@
 #include <set>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <tuple>
 #include <utility>
 #include <variant>
@@ -159,7 +158,7 @@ class core {
   const effects& leave(instant now);
   /// Removes a node that is permanently gone. Sets `ec` to not_leader, or to wrong_node if `id` is this node or
   /// unknown.
-  const effects& remove(node_id id, instant now, std::error_code& ec);
+  const effects& remove(node_id id, instant now, error_code& ec);
 
   // --- accessors
 

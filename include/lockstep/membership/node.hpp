@@ -9,7 +9,7 @@
 //   ... a server that serves the mesh ...
 //   group.spawn(elector->run());
 //   group.spawn(node.run());
-//   const std::error_code refused = co_await node.joined();
+//   const error_code refused = co_await node.joined();
 //   co_await node.leave();                                   // for good; a node that only stops stays a member
 //
 // With the majority gate the voters stay those of elector_options, because a list that changes without consensus cannot
@@ -28,7 +28,6 @@
 #include <map>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -80,14 +79,14 @@ class basic_node : lockstep::detail::core_host<effects> {
 
   /// Waits until this node is a member. @return no error; closed: it will not be, and run() throws the reason.
   /// Cancellation: operation_aborted is returned.
-  awaitable<std::error_code> joined();
+  awaitable<error_code> joined();
 
   /// Leaves for good, and waits until the others confirm it or core_options::leave_rounds have passed.
   /// Cancellation: stops the waiting only.
   awaitable<void> leave();
 
   /// On the leader: removes a member for good and frees its id. @return no error; not_leader; wrong_node; closed.
-  std::error_code remove(node_id id);
+  error_code remove(node_id id);
 
   /// Stops taking part; this node stays a member. Idempotent. Cancellation: not honoured.
   awaitable<void> close();
@@ -159,7 +158,7 @@ core_options basic_node<Env>::filled_in(Env& env, const node_options& options, c
 template <environment Env>
 void basic_node<Env>::on_frame(const frame_view& frame) {
   const std::optional<message> received = decode_message(frame.payload);
-  if (!received) throw std::system_error(errc::malformed, "a membership message");
+  if (!received) throw system_error(errc::malformed, "a membership message");
   if (driver_.stopped()) return;
   if (options_.on_received) options_.on_received(*received);
   driver_.step([&]() -> const effects& { return core_.receive(*received, driver_.now()); });
@@ -214,10 +213,10 @@ void basic_node<Env>::publish_members() {
 
 template <environment Env>
 void basic_node<Env>::fail_refused(errc why, std::string text) {
-  const std::error_code error = why;
+  const error_code error = why;
   const std::string ending = ": " + error.message();  // system_error adds it
   if (text.ends_with(ending)) text.resize(text.size() - ending.size());
-  driver_.fail(std::make_exception_ptr(std::system_error(error, text)));
+  driver_.fail(std::make_exception_ptr(system_error(error, text)));
 }
 
 template <environment Env>
@@ -230,13 +229,13 @@ template <environment Env>
 awaitable<void> basic_node<Env>::follow_election() {
   for (election::leadership known; !driver_.stopped();) {
     driver_.step([&]() -> const effects& { return core_.lead_by(known.leader, known.epoch, driver_.now()); });
-    const std::error_code closed = co_await elector_.changed(known);
+    const error_code closed = co_await elector_.changed(known);
     if (closed) co_return;
   }
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node<Env>::joined() {
+awaitable<error_code> basic_node<Env>::joined() {
   return driver_.wait_until([this] { return core_.state() != membership::state::joining; });
 }
 
@@ -249,9 +248,9 @@ awaitable<void> basic_node<Env>::leave() {
 }
 
 template <environment Env>
-std::error_code basic_node<Env>::remove(node_id id) {
+error_code basic_node<Env>::remove(node_id id) {
   if (driver_.stopped()) return errc::closed;
-  std::error_code ec;
+  error_code ec;
   driver_.step([&]() -> const effects& { return core_.remove(id, driver_.now(), ec); });
   return ec;
 }

@@ -36,10 +36,10 @@ class lane {
   awaitable<std::unique_ptr<any_channel>> open(node_id machine, std::uint32_t key) {
     while (!ports_.contains(machine)) {
       if (const auto gone = refused_.find(machine); gone != refused_.end() && gone->second.insert(key).second) {
-        throw std::system_error(asio::error::connection_refused, "node " + std::to_string(machine));
+        throw system_error(asio::error::connection_refused, "node " + std::to_string(machine));
       }
-      const std::error_code cancelled = co_await connected_.wait();
-      if (cancelled) throw std::system_error(cancelled);
+      const error_code cancelled = co_await connected_.wait();
+      if (cancelled) throw system_error(cancelled);
     }
     const std::shared_ptr<port>& to = ports_.at(machine);
     std::uint32_t stream = 0;
@@ -82,7 +82,7 @@ class lane {
     }
   }
 
-  void drop(node_id machine, std::error_code why) {
+  void drop(node_id machine, error_code why) {
     const auto gone = ports_.extract(machine);
     while (gone && !gone.mapped()->open.empty()) gone.mapped()->open.begin()->second->end(why);
   }

@@ -93,7 +93,7 @@ class basic_multiplexer {
   awaitable<void> write(connection& to);
   awaitable<void> read(connection& from);
   awaitable<void> watch(connection& open);
-  void tell_lanes(wire_event::what is, const connection& about, std::error_code error = {});
+  void tell_lanes(wire_event::what is, const connection& about, error_code error = {});
   awaitable<void> close_parts();
 
   Env& env_;
@@ -150,7 +150,7 @@ awaitable<void> basic_multiplexer<Env>::dial(node_id id) {
       basic_channel<Env> over(env_, std::move(stream), std::move(dialling));
       (void)co_await over.handshake();
       if (other.where) co_await run_connection(over);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       other.trouble = error.what();
     }
     if (connections_.is_closed()) break;
@@ -180,7 +180,7 @@ channel_options basic_multiplexer<Env>::hello() const {
 template <environment Env>
 awaitable<void> basic_multiplexer<Env>::serve(basic_channel<Env>& from) {
   if (from.peer().node == 0 || from.peer().node > options_.channel.node) {
-    throw std::system_error(errc::wrong_node, "only a machine with a lower id may open this connection");
+    throw system_error(errc::wrong_node, "only a machine with a lower id may open this connection");
   }
   co_await run_connection(from);
 }
@@ -189,7 +189,7 @@ awaitable<void> basic_multiplexer<Env>::serve(basic_channel<Env>& from) {
 
 template <environment Env>
 awaitable<void> basic_multiplexer<Env>::run_connection(basic_channel<Env>& over) {
-  if (connections_.is_closed()) throw std::system_error(errc::closed);
+  if (connections_.is_closed()) throw system_error(errc::closed);
   const gate::holder inside(connections_);
   machine& other = machines_[over.peer().node];
   if (const auto earlier = other.current.lock()) earlier->channel.abort();  // the peer dials one at a time
@@ -198,21 +198,21 @@ awaitable<void> basic_multiplexer<Env>::run_connection(basic_channel<Env>& over)
   other.current = here;
   other.trouble.clear();
   tell_lanes(wire_event::what::connected, *here);
-  std::system_error ended(errc::closed);
+  system_error ended(errc::closed);
   try {
     task_group tasks(env_.get_executor());
     tasks.spawn(read(*here));
     tasks.spawn(write(*here));
     tasks.spawn(watch(*here));
     co_await tasks.join_passing_cancellation();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     ended = error;
   }
   queue->close();
   tell_lanes(wire_event::what::lost, *here, ended.code());
   if (other.current.lock() == here) other.trouble = ended.what();
   if (!connections_.is_closed() && ended.code() != errc::idle_timeout) dialling_.spawn(probe(queue));
-  throw std::system_error(ended);
+  throw system_error(ended);
 }
 
 // A port that refuses connections shows that the process has ended, and so its groups need not wait for a timeout.
@@ -221,11 +221,11 @@ awaitable<void> basic_multiplexer<Env>::probe(std::shared_ptr<wire> lost) {
   const machine& other = machines_[lost->peer.node];
   typename Env::timer pause(env_);
   pause.expires_after(options_.reconnect_least);
-  const std::error_code cancelled = co_await pause.wait();
+  const error_code cancelled = co_await pause.wait();
   if (cancelled || !other.where || !other.current.expired()) co_return;
   try {
     (void)co_await env_.connect(*other.where, options_.connect_timeout);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != asio::error::connection_refused || !other.current.expired()) co_return;
     for (const inbox& each : lanes_) each->push({wire_event::what::refused, lost, {}, error.code()});
   }
@@ -236,8 +236,8 @@ awaitable<void> basic_multiplexer<Env>::write(connection& to) {
   for (byte_buffer taken;;) {
     if (to.queue->take(taken)) tell_lanes(wire_event::what::has_room, to);
     if (taken.empty()) {
-      const std::error_code cancelled = co_await to.has_output.wait();
-      if (cancelled) throw std::system_error(cancelled);
+      const error_code cancelled = co_await to.has_output.wait();
+      if (cancelled) throw system_error(cancelled);
       for (int turn = 0; turn < gathering_turns; ++turn) co_await asio::post(env_.get_executor(), use_awaitable);
     }
     for (bytes_view rest = taken.view(); !rest.empty();) {
@@ -263,7 +263,7 @@ awaitable<void> basic_multiplexer<Env>::read(connection& from) {
         by_lane[lane_of(next->header.key, lanes_.size())].append(next->encoded);
       }
       if (frame.kind != segments_kind || !rest.empty()) {
-        throw std::system_error(errc::malformed, "from node " + std::to_string(from.queue->peer.node));
+        throw system_error(errc::malformed, "from node " + std::to_string(from.queue->peer.node));
       }
     }
     for (std::size_t i = 0; i < lanes_.size(); ++i) {
@@ -282,15 +282,15 @@ awaitable<void> basic_multiplexer<Env>::watch(connection& open) {
     const std::uint64_t before = open.channel.signs_of_life();
     (void)open.channel.try_send(segments_kind, 0, bytes_view());
     timer.expires_after(options_.silence_limit / checks);
-    const std::error_code cancelled = co_await timer.wait();
-    if (cancelled) throw std::system_error(cancelled);
+    const error_code cancelled = co_await timer.wait();
+    if (cancelled) throw system_error(cancelled);
     silent = open.channel.signs_of_life() == before ? silent + 1 : 0;
   }
-  throw std::system_error(errc::idle_timeout, "peer at " + open.queue->peer.address);
+  throw system_error(errc::idle_timeout, "peer at " + open.queue->peer.address);
 }
 
 template <environment Env>
-void basic_multiplexer<Env>::tell_lanes(wire_event::what is, const connection& about, std::error_code error) {
+void basic_multiplexer<Env>::tell_lanes(wire_event::what is, const connection& about, error_code error) {
   for (const inbox& each : lanes_) each->push({is, about.queue, {}, error});
 }
 

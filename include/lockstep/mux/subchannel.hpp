@@ -95,7 +95,7 @@ class subchannel final : public any_channel {
   }
   void on_segment(const segment& in);
   /// Makes pending and later operations fail with `why`. Only the first call has an effect.
-  void end(std::error_code why) noexcept;
+  void end(error_code why) noexcept;
 
  private:
   static bool is_large(std::size_t bytes) noexcept { return bytes > wire::small_segment_bytes; }
@@ -108,14 +108,14 @@ class subchannel final : public any_channel {
     return true;
   }
   awaitable<void> send_frame(segment_header header, bytes_view payload, std::span<const bytes_view> parts);
-  void throw_if_ended(std::error_code cancelled = {}) const {
-    if (cancelled || ended_) throw std::system_error(cancelled ? cancelled : ended_, "peer at " + peer().address);
+  void throw_if_ended(error_code cancelled = {}) const {
+    if (cancelled || ended_) throw system_error(cancelled ? cancelled : ended_, "peer at " + peer().address);
   }
 
   const std::shared_ptr<port> port_;
   const std::uint32_t key_;
   const std::uint32_t stream_;
-  std::error_code ended_;
+  error_code ended_;
 
   std::size_t uncredited_ = 0;  // bytes sent for which the peer has given no credit yet
   const std::shared_ptr<sender_queue> senders_;
@@ -143,16 +143,16 @@ inline awaitable<void> subchannel::send_frame(segment_header header, bytes_view 
   throw_if_ended();
   const std::size_t bytes = segment_bytes(parts);
   if (bytes > port_->over->max_segment_bytes) {
-    throw std::system_error(errc::frame_too_large, std::to_string(bytes) + " bytes for peer at " + peer().address);
+    throw system_error(errc::frame_too_large, std::to_string(bytes) + " bytes for peer at " + peer().address);
   }
   const sender_queue::place here(senders_);
   while (!here.is_first() || uncredited_ >= window_bytes) {
-    const std::error_code cancelled = co_await senders_->changed.wait();
+    const error_code cancelled = co_await senders_->changed.wait();
     throw_if_ended(cancelled);
   }
   const sender_queue::place on_wire(port_->senders);
   while ((is_large(bytes) && !on_wire.is_first()) || !try_append(header, parts)) {
-    const std::error_code cancelled = co_await port_->senders->changed.wait();
+    const error_code cancelled = co_await port_->senders->changed.wait();
     throw_if_ended(cancelled);
   }
 }
@@ -196,7 +196,7 @@ inline void subchannel::on_segment(const segment& in) {
   }
 }
 
-inline void subchannel::end(std::error_code why) noexcept {
+inline void subchannel::end(error_code why) noexcept {
   if (ended_) return;
   ended_ = why;
   port_->open.erase({key_, stream_});

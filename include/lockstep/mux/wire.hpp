@@ -8,7 +8,6 @@
 
 #include <memory>
 #include <mutex>
-#include <system_error>
 #include <utility>
 
 namespace lockstep::mux {
@@ -74,8 +73,8 @@ struct wire_event {
 
   what is = what::connected;
   std::shared_ptr<wire> on;
-  byte_buffer segments;   ///< received: whole, valid segments
-  std::error_code error;  ///< lost: why
+  byte_buffer segments;  ///< received: whole, valid segments
+  error_code error;      ///< lost: why
 };
 
 }  // namespace lockstep::mux

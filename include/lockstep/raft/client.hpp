@@ -236,7 +236,7 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
       answer.outcome_unknown = true;
       break;
     case refused_session: answer.error = errc::overloaded; break;
-    case refused_request: answer.error = std::make_error_code(std::errc::invalid_argument); break;
+    case refused_request: answer.error = generic_error(std::errc::invalid_argument); break;
     default: answer.error = errc::remote_failure;
   }
   return answer;
@@ -257,8 +257,8 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
 template <environment Env>
 awaitable<bool> client_route<Env>::find_leader(time_point deadline) {
   if (search_.is_under_way()) {
-    const std::error_code ended = co_await search_.wait(deadline);
-    if (is_cancelled(ended)) throw std::system_error(ended, "raft client");
+    const error_code ended = co_await search_.wait(deadline);
+    if (is_cancelled(ended)) throw system_error(ended, "raft client");
     co_return true;
   }
   const typename single_flight<Env>::turn mine(search_);
@@ -283,7 +283,7 @@ awaitable<void> client_route<Env>::locate_leader() {
   // Back off: the reported leader may be not ready yet, or already deposed.
   typename Env::timer pause(this->env());
   pause.expires_after(pause_.next(this->env().random()));
-  if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled, "raft client");
+  if (const error_code cancelled = co_await pause.wait()) throw system_error(cancelled, "raft client");
 }
 
 }  // namespace detail
@@ -366,7 +366,7 @@ awaitable<group_view> basic_client<Env>::group(duration limit) {
   const rpc_status status = co_await self->route.rpc().call(find_leader_method, {}, result, limit, rpc_repeat::always);
   status.throw_if_failed();
   std::optional<group_view> seen = read_value<group_view>(result.view());
-  if (!seen) throw std::system_error(errc::malformed, "cannot decode a member's view of its group");
+  if (!seen) throw system_error(errc::malformed, "cannot decode a member's view of its group");
   co_return std::move(*seen);
 }
 

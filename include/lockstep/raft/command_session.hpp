@@ -154,8 +154,8 @@ template <environment Env>
 awaitable<group_answer> basic_command_session<Env>::ensure_session(time_point deadline) {
   group_answer ready;
   while (session_ == 0 && opening_.is_under_way()) {
-    const std::error_code ended = co_await opening_.wait(deadline);
-    if (is_cancelled(ended)) throw std::system_error(ended, "raft session");
+    const error_code ended = co_await opening_.wait(deadline);
+    if (is_cancelled(ended)) throw system_error(ended, "raft session");
     if (!ended) continue;
     ready.error = errc::not_leader;
     co_return ready;
@@ -268,7 +268,7 @@ awaitable<void> basic_command_session<Env>::keep_alive() {
       continue;
     }
     timer.expires_at(session_ == 0 ? saturating_add(now, pause) : due);
-    if (const std::error_code cancelled = co_await timer.wait()) throw std::system_error(cancelled, "raft session");
+    if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "raft session");
   }
 }
 
@@ -277,8 +277,8 @@ awaitable<void> basic_command_session<Env>::lost(session_id watched) {
   while (session_ == watched && watched != 0) {
     const time_point due = saturating_add(confirmed_, expiry());
     if (env_.now() >= due) co_return forget(watched);
-    const std::error_code ended = co_await ended_.wait(due);
-    if (is_cancelled(ended)) throw std::system_error(ended, "raft session");
+    const error_code ended = co_await ended_.wait(due);
+    if (is_cancelled(ended)) throw system_error(ended, "raft session");
   }
 }
 

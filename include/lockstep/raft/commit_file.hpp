@@ -28,7 +28,6 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 
 namespace lockstep::raft {
@@ -81,12 +80,12 @@ class basic_commit_file {
  public:
   /// Opens or creates the file. @throws system_error: the file system's error.
   basic_commit_file(Env& env, std::string path) : path_(std::move(path)) {
-    std::error_code ec;
+    error_code ec;
     file_ = env.open(path_, open_mode::create, ec);
     std::array<std::byte, commit_format::bytes> found;
     std::size_t got = 0;
     if (!ec) got = file_.pread(0, found, ec);
-    if (ec) throw std::system_error(ec, "cannot open " + path_);
+    if (ec) throw system_error(ec, "cannot open " + path_);
     last_ = commit_format::decode(bytes_view(found).first(got));
     if (got != found.size()) note(last_.at, last_.log_time);  // allocate the space now, at startup
   }
@@ -100,14 +99,14 @@ class basic_commit_file {
     const commit_format::noted next{at, log_time};
     const auto encoded = commit_format::encode(next);
     const bytes_view whole(encoded);
-    std::error_code ec;
+    error_code ec;
     file_.pwrite(0, {&whole, 1}, ec);
-    if (ec && !is_disk_full(ec)) throw std::system_error(ec, "cannot write " + path_);
+    if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot write " + path_);
     last_ = next;
   }
 
   /// Makes the noted position durable. @return the file system's error.
-  awaitable<std::error_code> sync(sync_on where = sync_on::disk_thread) { return file_.datasync(where); }
+  awaitable<error_code> sync(sync_on where = sync_on::disk_thread) { return file_.datasync(where); }
 
  private:
   std::string path_;

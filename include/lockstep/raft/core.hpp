@@ -37,7 +37,6 @@
 #include <optional>
 #include <span>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -66,7 +65,7 @@ class core {
 
   /// Appends a record to the leader's log. Sets `ec` to not_leader, or to overloaded if too many bytes are uncommitted
   /// or a leadership transfer is in progress.
-  const effects& propose(record_kind kind, bytes_view payload, std::error_code& ec);
+  const effects& propose(record_kind kind, bytes_view payload, error_code& ec);
   /// Appends a data record for each command, up to the first that propose() would refuse.
   const effects& propose_many(std::span<const bytes_view> commands);
   /// Proposes a membership change.
@@ -74,17 +73,17 @@ class core {
   /// @param ec  as for propose(). Also overloaded if the previous change is uncommitted, and wrong_node if the leader
   ///   would become a witness: it may have the only copy of some records.
   /// @param why  set if the change itself is invalid; the call then has no effect.
-  const effects& change_members(const change_list& changes, std::error_code& ec, change_error& why);
+  const effects& change_members(const change_list& changes, error_code& ec, change_error& why);
   /// Leaves a joint configuration that does not end automatically.
-  const effects& leave_joint(std::error_code& ec, change_error& why);
+  const effects& leave_joint(error_code& ec, change_error& why);
 
   /// Requests a read index. The answer appears in effects.reads, now or later, under `id`, which must be unique among
   /// this node's pending reads. A follower asks its leader. Sets `ec` to not_leader if no leader is known.
-  const effects& read(std::uint64_t id, instant now, std::error_code& ec);
+  const effects& read(std::uint64_t id, instant now, error_code& ec);
 
   /// Transfers leadership to `to` as soon as it has caught up, or gives up after an election timeout. Sets `ec` to
   /// not_leader, or to wrong_node if `to` is not a voter that can lead.
-  const effects& transfer(node_id to, instant now, std::error_code& ec);
+  const effects& transfer(node_id to, instant now, error_code& ec);
 
   /// Steps down because the log failed to append the records of the last effects.
   const effects& resign(std::string why);
@@ -241,7 +240,7 @@ class core {
   [[nodiscard]] bool hears_quorum();
 
   // --- detail/core/replication.hpp
-  [[nodiscard]] std::error_code why_refused(bytes_view proposed) const;
+  [[nodiscard]] error_code why_refused(bytes_view proposed) const;
   void append_as_leader(record_kind kind, bytes_view payload);
   void on_append(const message& in);
   void append_records(const message& in);
@@ -277,7 +276,7 @@ class core {
   void refuse_reads();
 
   // --- detail/core/members.hpp
-  bool may_change_members(std::error_code& ec, change_error& why);
+  bool may_change_members(error_code& ec, change_error& why);
   [[nodiscard]] bool must_delay_change() const;
   void append_configuration(configuration config);
   void update_peers();

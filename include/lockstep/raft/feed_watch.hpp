@@ -15,7 +15,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <utility>
 
 namespace lockstep::raft {
@@ -72,9 +71,9 @@ awaitable<std::shared_ptr<const change_batch>> basic_feed_watch<Env>::next_batch
   for (;;) {
     std::shared_ptr<const change_batch> found = reader_.read();
     if (found) co_return found;
-    const std::error_code ended = co_await readable_.wait(deadline);
+    const error_code ended = co_await readable_.wait(deadline);
     if (ended == errc::timed_out) co_return nullptr;
-    if (ended) throw std::system_error(ended, "watch");
+    if (ended) throw system_error(ended, "watch");
   }
 }
 

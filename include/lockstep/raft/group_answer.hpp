@@ -13,7 +13,7 @@ enum class call_effect : std::uint8_t { not_applied, applied, unknown };
 /// A failed request to a group. Its text also says what effect() does.
 class call_error : public lockstep::detail::worded_error {
  public:
-  call_error(std::error_code code, const std::string& text, call_effect effect)
+  call_error(error_code code, const std::string& text, call_effect effect)
       : worded_error(code, with_effect(text, effect)), effect_(effect) {}
 
   [[nodiscard]] call_effect effect() const noexcept { return effect_; }
@@ -41,7 +41,7 @@ class call_error : public lockstep::detail::worded_error {
 ///   invalid_argument  false             the request is invalid; the text gives the reason
 ///   others            false             the leader rejected it, or its disk failed: nothing was changed
 struct group_answer {
-  std::error_code error;
+  error_code error;
   bool outcome_unknown = false;
   std::string text;    ///< details of `error`, if any
   position at;         ///< the position of the request's record

@@ -89,7 +89,7 @@ class basic_host_base {
 
   basic_host_base(Env& env, host_options options, typename hosted::factory make);
   awaitable<void> start(std::vector<Env*> threads);
-  awaitable<std::error_code> with_hosted(group_number group, typename detail::host_thread<Env>::work use);
+  awaitable<error_code> with_hosted(group_number group, typename detail::host_thread<Env>::work use);
 
  private:
   [[nodiscard]] detail::host_thread<Env>& thread_of(group_number group) const {
@@ -141,7 +141,7 @@ class basic_host : public basic_host_base<Env> {
   /// Runs `use` on the group's thread, for reads, changes of members and all other calls of a node. It must not close
   /// the node, or keep the references. Closing the group waits for it. Its exception is passed on.
   /// @return no error; closed if the group is not running here.
-  awaitable<std::error_code> with(group_number group, const std::function<awaitable<void>(node_type&, Machine&)>& use) {
+  awaitable<error_code> with(group_number group, const std::function<awaitable<void>(node_type&, Machine&)>& use) {
     return this->with_hosted(group, [use](typename basic_host::hosted& found) {
       auto& its = static_cast<node_and_machine&>(found);
       return use(*its.node, *its.machine);

@@ -101,7 +101,7 @@ class basic_member_base : basic_leader_route<Env> {
   /// Waits until the local state machine has applied everything that the group had committed before the call. A local
   /// read is then linearizable.
   /// @return no error; not_leader if no leader answered in time; closed.
-  awaitable<std::error_code> read_barrier(duration limit);
+  awaitable<error_code> read_barrier(duration limit);
 
   /// Starts `work()` each time this node has become the leader and has applied all earlier records, and cancels it when
   /// that ends. A deposed leader notices late, so for a moment two nodes may run it. Call this before run().

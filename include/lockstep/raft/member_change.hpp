@@ -2,11 +2,11 @@
 // basic_node::apply_change().
 #pragma once
 
+#include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/raft/confchange.hpp"
 #include "lockstep/raft/group_id.hpp"
 
 #include <string>
-#include <system_error>
 
 namespace lockstep::raft {
 
@@ -16,7 +16,7 @@ struct change_outcome {
   /// - No error: the change is committed.
   /// - invalid_argument: it is refused. not_leader, overloaded, closed: it was not made, and may be tried again.
   /// - timed_out: the outcome is unknown.
-  std::error_code error;
+  error_code error;
   change_error why = change_error::none;  ///< the rule that has refused it; none also for a wrong node at the address
   std::string text;                       ///< the human-readable reason for a refusal
 

@@ -11,7 +11,7 @@
 //   });
 //   member->serve_on(server);                                                           // made with member->hello()
 //   group.spawn(member->run());
-//   const std::error_code failed = co_await member->ask_leader(request, reply, 2s);     // on any member
+//   const error_code failed = co_await member->ask_leader(request, reply, 2s);     // on any member
 // @endcode
 //
 // The mesh connects node_options::members. A program that changes the members also calls mesh().set_members().
@@ -77,12 +77,12 @@ class basic_mesh_member {
   /// @param request  must stay valid until this completes.
   /// @return no error; not_leader or not_connected: it was not sent; timed_out or closed: the outcome is unknown.
   /// Cancellation: as mesh_calls::ask(); on the leader, as the handler.
-  awaitable<std::error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit) {
+  awaitable<error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit) {
     const node_id leader = node_->core().leader();
     if (leader == 0) co_return errc::not_leader;
     if (leader != node_->core().id()) co_return co_await calls_.ask(leader, request, reply, limit);
     co_await handler_(request, reply, limit);
-    co_return std::error_code();
+    co_return error_code();
   }
 
   [[nodiscard]] node_type& node() noexcept { return *node_; }

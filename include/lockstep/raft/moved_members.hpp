@@ -21,7 +21,6 @@
 #include <map>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <vector>
 
 namespace lockstep::raft {
@@ -37,7 +36,7 @@ inline constexpr std::uint64_t magic = 0x31564f4d'4b434f4c;  // "LOCKMOV1"
 template <environment Env>
 awaitable<void> move_members(Env& env, std::string directory, std::map<node_id, std::string> members) {
   const auto refuse = [](const std::string& why) {
-    throw std::system_error(std::make_error_code(std::errc::invalid_argument), why);
+    throw system_error(generic_error(std::errc::invalid_argument), why);
   };
   change_list list;
   for (const auto& [id, where] : members) {
@@ -46,7 +45,7 @@ awaitable<void> move_members(Env& env, std::string directory, std::map<node_id, 
     }
     list.changes.push_back({change_type::add_voter, id, where});
   }
-  std::error_code ec;
+  error_code ec;
   (void)env.open(file_paths::join(directory, hard_state_format::file_name), open_mode::read, ec);
   if (ec) refuse(directory + " is not a node directory");
   const auto lock = lock_node_directory(env, directory);
@@ -57,7 +56,7 @@ awaitable<void> move_members(Env& env, std::string directory, std::map<node_id, 
   store_le(bytes.extend(sizeof check), check);
   const std::string path = file_paths::join(directory, moved_format::file_name);
   ec = co_await replace_file(env, path, bytes.view());
-  if (ec) throw std::system_error(ec, "cannot write " + path);
+  if (ec) throw system_error(ec, "cannot write " + path);
 }
 
 /// Returns the addresses from move_members() that the group has not committed yet; empty if there is no file.
@@ -66,12 +65,12 @@ template <environment Env>
 std::map<node_id, std::string> read_moved_members(Env& env, const std::string& directory) {
   const std::string path = file_paths::join(directory, moved_format::file_name);
   std::map<node_id, std::string> members;
-  std::error_code ec;
+  error_code ec;
   const auto file = env.open(path, open_mode::read, ec);
   if (ec == std::errc::no_such_file_or_directory) return members;
   std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
   if (!ec) bytes.resize(file.pread(0, bytes, ec));
-  if (ec) throw std::system_error(ec, "cannot read " + path);
+  if (ec) throw system_error(ec, "cannot read " + path);
   constexpr std::size_t word = sizeof(std::uint64_t);
   std::optional<change_list> list;
   if (bytes.size() > 2 * word && load_le<std::uint64_t>(bytes.data()) == moved_format::magic) {
@@ -80,7 +79,7 @@ std::map<node_id, std::string> read_moved_members(Env& env, const std::string& d
       list = decode_changes(checked.subspan(word));
     }
   }
-  if (!list) throw std::system_error(errc::corrupt, path + " is damaged: write it again, or remove it");
+  if (!list) throw system_error(errc::corrupt, path + " is damaged: write it again, or remove it");
   for (const change& each : list->changes) members[each.node] = each.address;
   return members;
 }

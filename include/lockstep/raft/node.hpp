@@ -114,14 +114,14 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
   /// state machine is then linearizable. A follower asks its leader.
   /// @return no error; not_leader (there is no leader, or it was deposed), timed_out, closed, witness.
-  awaitable<std::error_code> read_barrier(duration limit);
+  awaitable<error_code> read_barrier(duration limit);
 
   /// Waits until this node has applied the record at `index`. @return no error; timed_out, closed.
-  awaitable<std::error_code> applied(index_t index, duration limit);
+  awaitable<error_code> applied(index_t index, duration limit);
 
   /// Takes a snapshot of the applied state, even if none is due, and compacts the log that it covers.
   /// @return no error once the snapshot is durable; timed_out (it is still taken), closed.
-  awaitable<std::error_code> snapshot(duration limit);
+  awaitable<error_code> snapshot(duration limit);
   /// Opens a snapshot with the whole applied state, also of a state on disk. Takes one if necessary.
   /// @param time_ns  is set to a log time that no record in it exceeds.
   /// @throws system_error: closed, no_space_on_device, corrupt.
@@ -131,16 +131,16 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// periods of node_options::checks, plus the time to hash it.
   /// @return no error: they are equal; diverged (see status()), timed_out (a member is down or has another version),
   ///   closed, witness, wrong_node (the checks are off).
-  awaitable<std::error_code> check_state(duration limit);
+  awaitable<error_code> check_state(duration limit);
 
   // --- leadership
 
   /// Starts to transfer leadership to `to`. @return no error if the transfer has started; not_leader, wrong_node.
-  awaitable<std::error_code> transfer(node_id to);
+  awaitable<error_code> transfer(node_id to);
   /// Transfers leadership to the most up-to-date voter, and waits until this node no longer leads. Call it before a
   /// shutdown, to spare the group an election timeout. Completes at once if this node is not the leader.
   /// @return no error; timed_out (this node still leads), closed.
-  awaitable<std::error_code> hand_over(duration limit);
+  awaitable<error_code> hand_over(duration limit);
 
   // --- membership
 
@@ -156,27 +156,27 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// happens.
   /// @return no error; timed_out: the outcome is unknown. After these errors the change was not made: wrong_node (see
   ///   core::change_members()), change_pending, overloaded (the log has no room), not_leader, closed.
-  awaitable<std::error_code> change_members(change_list changes, duration limit, change_error& why);
+  awaitable<error_code> change_members(change_list changes, duration limit, change_error& why);
   /// Adds a learner: a member that follows the log and has no vote. This call and the next four wait and report as
   /// change_members() does. A change that is already in effect is committed again.
-  awaitable<std::error_code> add(node_id id, std::string address, duration limit, change_error& why);
+  awaitable<error_code> add(node_id id, std::string address, duration limit, change_error& why);
   /// Makes a learner a voter. Unlike change_members(), it first waits until the learner has every record that was
   /// committed before the call. A lagging voter would only enlarge the quorum (dissertation, 4.2.1).
-  awaitable<std::error_code> promote(node_id id, duration limit, change_error& why);
+  awaitable<error_code> promote(node_id id, duration limit, change_error& why);
   /// Removes a member. Unlike change_members(), it refuses if this node cannot reach a majority of the voters that
   /// would remain: change_error::no_majority_left.
-  awaitable<std::error_code> remove(node_id id, duration limit, change_error& why);
+  awaitable<error_code> remove(node_id id, duration limit, change_error& why);
   /// Changes the address at which the others connect to a member, which may be this node. Its role stays the same.
-  awaitable<std::error_code> change_address(node_id id, std::string address, duration limit, change_error& why);
+  awaitable<error_code> change_address(node_id id, std::string address, duration limit, change_error& why);
   /// Leaves a joint configuration that is not left automatically.
-  awaitable<std::error_code> leave_joint(duration limit, change_error& why);
+  awaitable<error_code> leave_joint(duration limit, change_error& why);
 
   // --- state
 
   /// Waits until the node's state may have changed: its role, leader, commit index, applied index or connections.
   /// Completes at `until` at the latest. Call it in a loop that tests a condition.
   /// @return no error; closed.
-  awaitable<std::error_code> changed(time_point until);
+  awaitable<error_code> changed(time_point until);
 
   [[nodiscard]] node_status status() const;
   [[nodiscard]] const core_type& core() const noexcept { return node_.core(); }
@@ -213,8 +213,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<void> release() override;
 
   // node/replication.hpp
-  [[nodiscard]] std::error_code check_room(bytes_view command) const;
-  [[nodiscard]] std::error_code step_proposal(bytes_view command);
+  [[nodiscard]] error_code check_room(bytes_view command) const;
+  [[nodiscard]] error_code step_proposal(bytes_view command);
   [[nodiscard]] std::size_t step_proposals(std::span<const bytes_view> commands);
   void perform(const effects& decided) override;
   void append(const effects& decided, detail::step_result& result);
@@ -234,10 +234,10 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   [[nodiscard]] node_id successor(std::size_t attempt) const;
 
   // node/membership.hpp
-  using change_input = std::function<const effects&(std::error_code& refused)>;
-  awaitable<std::error_code> change_one(change wanted, duration limit, change_error& why);
-  awaitable<std::error_code> reconfigure(change_input input, duration limit, const change_error& why);
-  awaitable<std::error_code> wait_for_configuration(index_t index, time_point until);
+  using change_input = std::function<const effects&(error_code& refused)>;
+  awaitable<error_code> change_one(change wanted, duration limit, change_error& why);
+  awaitable<error_code> reconfigure(change_input input, duration limit, const change_error& why);
+  awaitable<error_code> wait_for_configuration(index_t index, time_point until);
   [[nodiscard]] bool keeps_majority(const change_list& changes) const;
   [[nodiscard]] bool is_lagging(node_id learner, index_t wanted) const;
   [[nodiscard]] change_list unpublished_moves() const;

@@ -8,7 +8,6 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
-#include <system_error>
 #include <vector>
 
 namespace lockstep::raft {
@@ -18,7 +17,7 @@ struct outcome {
   /// - No error: the command was applied.
   /// - not_leader, overloaded, record_too_large, closed, or a disk error: it was not applied, and never will be.
   /// - timed_out: the outcome is unknown.
-  std::error_code error;
+  error_code error;
   node_id leader = 0;  ///< the leader, as far as this node knows; 0: unknown
   position at;         ///< the position of the command's record, if it was applied
   byte_buffer result;  ///< the result of apply(), if it was applied
@@ -75,8 +74,8 @@ struct node_status {
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:
 /// its next open() starts empty, and keeps the damaged files. See raft/heal.hpp. Code: corrupt.
-struct refill_begun : std::system_error {
-  explicit refill_begun(const std::system_error& damage) : system_error(damage) {}
+struct refill_begun : system_error {
+  explicit refill_begun(const system_error& damage) : system_error(damage) {}
 };
 
 }  // namespace lockstep::raft

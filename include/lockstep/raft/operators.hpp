@@ -52,7 +52,7 @@ awaitable<void> answer_operator_as_leader(basic_node_base<Env>& node, const oper
     if (asked.method == change_method) done = co_await execute_change(node, as_bytes(asked.arguments), limit);
     if (asked.method == transfer_method) done = co_await execute_transfer(node, as_bytes(asked.arguments));
     reply_with(done, out);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::closed) throw;
     out.fail(refused_unknown, "this node is stopping");
   }
@@ -80,7 +80,7 @@ awaitable<void> answer_operator(basic_node_base<Env>& node, const operator_reque
 /// A backup has every acknowledged command. If this throws, the client tries another member.
 template <environment Env>
 awaitable<void> catch_up_for_backup(basic_node_base<Env>& node) {
-  const std::error_code late = co_await node.read_barrier(default_call_limit);
+  const error_code late = co_await node.read_barrier(default_call_limit);
   if (late) throw rpc_error(refused_not_leader, "this node has no leader");
 }
 

@@ -77,19 +77,19 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
 namespace detail {
 
 [[noreturn]] inline void refuse_recovery(const std::string& why) {
-  throw std::system_error(std::make_error_code(std::errc::invalid_argument), why);
+  throw system_error(generic_error(std::errc::invalid_argument), why);
 }
 
 /// Removes the files of an interrupted attempt.
 template <environment Env>
 void remove_files(Env& env, const std::string& directory) {
-  std::error_code ec;
+  error_code ec;
   for (const std::string& name : env.list(directory, ec)) {
     const std::string path = file_paths::join(directory, name);
     env.remove(path, ec);
-    if (ec) throw std::system_error(ec, "cannot remove " + path);
+    if (ec) throw system_error(ec, "cannot remove " + path);
   }
-  if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot list " + directory);
+  if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot list " + directory);
 }
 
 template <environment Env>
@@ -141,7 +141,7 @@ awaitable<void> close_after_failure(std::unique_ptr<basic_append_log<Env>>& log)
   if (!log) co_return;
   try {
     co_await log->close();
-  } catch (const std::system_error&) {  // the caller reports the first failure
+  } catch (const system_error&) {  // the caller reports the first failure
   }
 }
 
@@ -160,9 +160,9 @@ inline configuration founding_members(const recovery_options& options) {
 
 template <environment Env>
 bool has_entry(Env& env, const std::string& directory, std::string_view name) {
-  std::error_code ec;
+  error_code ec;
   const std::vector<std::string> names = env.list(directory, ec);
-  if (ec) throw std::system_error(ec, "cannot open node directory " + directory);
+  if (ec) throw system_error(ec, "cannot open node directory " + directory);
   return std::find(names.begin(), names.end(), name) != names.end();
 }
 
@@ -204,8 +204,8 @@ awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generatio
   const basic_commit_file<Env> noted(env, from.path(commit_format::file_name));
   basic_commit_file<Env> committed(env, to.path(commit_format::file_name));
   committed.note(to.log->last(), noted.log_time());
-  const std::error_code ec = co_await committed.sync();
-  if (ec) throw std::system_error(ec, "cannot sync " + to.path(commit_format::file_name));
+  const error_code ec = co_await committed.sync();
+  if (ec) throw system_error(ec, "cannot sync " + to.path(commit_format::file_name));
 }
 
 /// Fills `next` from `old`, closes their logs, and makes `next` the directory's generation.
@@ -237,7 +237,7 @@ awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generatio
 template <environment Env>
 awaitable<void> open_log(Env& env, generation_files<Env>& of, const log_options& options) {
   auto opened = co_await basic_append_log<Env>::open(env, of.path("log"), options);
-  if (!opened.log) throw std::system_error(errc::corrupt, of.path("log") + ": " + opened.report.reason);
+  if (!opened.log) throw system_error(errc::corrupt, of.path("log") + ": " + opened.report.reason);
   of.log = std::move(opened.log);
 }
 

@@ -29,7 +29,6 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
-#include <system_error>
 
 namespace lockstep::raft {
 
@@ -58,16 +57,16 @@ inline std::string path_in_generation(const std::string& directory, std::string_
 template <environment Env>
 refill_state read_refill(Env& env, const std::string& directory) {
   const std::string path = file_paths::join(directory, refill_format::file_name);
-  std::error_code ec;
+  error_code ec;
   const auto file = env.open(path, open_mode::read, ec);
   if (ec == std::errc::no_such_file_or_directory) return {};
   std::array<std::byte, refill_format::bytes> words;
   std::size_t got = 0;
   if (!ec) got = file.pread(0, words, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + path);
+  if (ec) throw system_error(ec, "cannot read " + path);
   const bool good = got == words.size() && load_le<std::uint64_t>(words.data()) == refill_format::magic &&
                     load_le<std::uint64_t>(words.data() + 24) == xxh3_64({words.data(), 24});
-  if (!good) throw std::system_error(errc::corrupt, path + " is damaged; nothing was changed");
+  if (!good) throw system_error(errc::corrupt, path + " is damaged; nothing was changed");
   const auto index = load_le<index_t>(words.data() + 16);
   return {load_le<std::uint64_t>(words.data() + 8), index & (refill_format::may_mend_bit - 1),
           (index & refill_format::needs_leader_bit) != 0, (index & refill_format::may_mend_bit) != 0};
@@ -83,8 +82,8 @@ awaitable<void> write_refill(Env& env, std::string directory, refill_state state
                                   (state.may_mend ? refill_format::may_mend_bit : 0));
   store_le(words.data() + 24, xxh3_64({words.data(), 24}));
   const std::string path = file_paths::join(directory, refill_format::file_name);
-  const std::error_code ec = co_await replace_file(env, path, bytes_view(words));
-  if (ec) throw std::system_error(ec, "cannot write " + path);
+  const error_code ec = co_await replace_file(env, path, bytes_view(words));
+  if (ec) throw system_error(ec, "cannot write " + path);
 }
 
 }  // namespace lockstep::raft

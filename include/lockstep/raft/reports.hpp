@@ -30,7 +30,7 @@ struct check_options {
 };
 
 /// The state machine cannot apply a committed record: it threw, or the record is of a later version of the program. The
-/// node has stopped before that record, and tries it again at each start. A std::system_error of the machine keeps its
+/// node has stopped before that record, and tries it again at each start. A system_error of the machine keeps its
 /// code instead.
 struct apply_failed : std::runtime_error {
   apply_failed(index_t at, const std::string& why) : runtime_error(why), index(at) {}

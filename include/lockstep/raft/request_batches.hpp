@@ -66,7 +66,7 @@ class request_batches {
     void enter_alone() { (void)of_.enter(*this, most_bytes + 1); }
     /// Call it until it returns false. @throws system_error: the caller was cancelled; the other requests go on.
     bool must_wait() {
-      if (place_.result()) throw std::system_error(place_.result(), "a request in a batch");
+      if (place_.result()) throw system_error(place_.result(), "a request in a batch");
       if (!batch_ && !is_answered_) of_.go_alone(*this);
       return batch_ != nullptr;
     }

@@ -103,7 +103,7 @@ class typed_watch {
     next.index = raw.index;
     if (raw.change) {
       next.change = read_known_fields<Change>(as_bytes(raw.change->body), own_);
-      if (!next.change) throw std::system_error(errc::malformed, "cannot decode a change of a service's state");
+      if (!next.change) throw system_error(errc::malformed, "cannot decode a change of a service's state");
     }
     co_return next;
   }

@@ -75,12 +75,12 @@ awaitable<void> announce_address(Env& env, Member& member, std::string where) {
       try {
         const group_answer done = co_await member.change(moved, std::chrono::seconds(5));
         if (done.ok()) accepted_in = term;
-      } catch (const std::system_error& error) {
+      } catch (const system_error& error) {
         if (error.code() != errc::closed) throw;
       }
       next = env.now() + std::chrono::seconds(1);
     }
-    const std::error_code closed = co_await node.changed(env.now() + std::chrono::seconds(1));
+    const error_code closed = co_await node.changed(env.now() + std::chrono::seconds(1));
     if (closed) co_return;
   }
 }
@@ -148,7 +148,7 @@ class service_member {
   /// A linearizable read of the local state. @throws call_error: not_leader, closed; and what the state throws.
   template <class Request>
   awaitable<detail::read_answer<state_type, Request>> read(Request wanted, duration limit = duration::max()) {
-    const std::error_code late = co_await member_->read_barrier(limit);
+    const error_code late = co_await member_->read_barrier(limit);
     if (late) throw call_error(late, late.message(), call_effect::not_applied);
     co_return state().read(wanted);
   }
@@ -162,7 +162,7 @@ class service_member {
   /// See raft::metrics_text().
   [[nodiscard]] std::string metrics_text() const { return member_->metrics_text(); }
   /// Compares the whole states of all members; see basic_node::check_state().
-  awaitable<std::error_code> check_state(duration limit) { return member_->node().check_state(limit); }
+  awaitable<error_code> check_state(duration limit) { return member_->node().check_state(limit); }
 
   /// The underlying member, for own rpc methods, membership changes, local watches, and its node().
   [[nodiscard]] untyped_member& untyped() noexcept { return *member_; }

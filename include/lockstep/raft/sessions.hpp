@@ -31,7 +31,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
-#include <system_error>
 #include <utility>
 #include <variant>
 
@@ -102,7 +101,7 @@ class sessions {
   /// Decodes a table, and lets a service check its shape against the one in there.
   session_table load_table(bytes_view bytes) {
     std::optional<session_table> table = session_table::decode(bytes);
-    if (!table) throw std::system_error(errc::malformed, "cannot decode the table of sessions");
+    if (!table) throw system_error(errc::malformed, "cannot decode the table of sessions");
     if constexpr (detail::service_machine<Machine>) machine_.agree(table->agreed());
     return std::move(*table);
   }

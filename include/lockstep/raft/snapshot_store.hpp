@@ -52,7 +52,6 @@
 #include <span>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -132,7 +131,7 @@ class basic_snapshot_store {
 
   [[nodiscard]] const std::string& directory() const noexcept { return shared_->directory; }
   /// The error of the failed sync, if there was one.
-  [[nodiscard]] const std::error_code& failure() const noexcept { return shared_->failure; }
+  [[nodiscard]] const error_code& failure() const noexcept { return shared_->failure; }
 
  private:
   using file = typename Env::file;
@@ -152,7 +151,7 @@ class basic_snapshot_store {
     std::string directory;
     snapshot_options options;
     std::vector<entry> entries;  // sorted by index
-    std::error_code failure;
+    error_code failure;
     bool writing = false;
     bool receiving = false;
 
@@ -162,8 +161,8 @@ class basic_snapshot_store {
     }
     void throw_if_failed() const;
     void remove_quietly(const std::string& name) noexcept;
-    awaitable<std::error_code> sync(file_ptr of);
-    awaitable<std::error_code> sync_directory();
+    awaitable<error_code> sync(file_ptr of);
+    awaitable<error_code> sync_directory();
     awaitable<void> publish(file_ptr of, std::string from, snapshot_info info);
   };
 
@@ -204,7 +203,7 @@ class basic_snapshot_store<Env>::file_parts {
   [[nodiscard]] snapshot_info info(std::uint64_t checksum) const {
     return {{header_.at, where_.file_bytes, checksum}, header_.config, where_.state_bytes(), header_.group};
   }
-  [[nodiscard]] std::system_error corrupt(const std::string& why) const {
+  [[nodiscard]] system_error corrupt(const std::string& why) const {
     return {make_error_code(errc::corrupt), path_ + ": " + why + "; nothing was changed"};
   }
 

@@ -27,7 +27,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <type_traits>
 
 namespace lockstep::raft {
@@ -72,7 +71,7 @@ class snapshot_source {
 inline awaitable<void> read_whole(snapshot_source& from, mutable_bytes into) {
   while (!into.empty()) {
     const std::size_t count = co_await from.read(into);
-    if (count == 0) throw std::system_error(errc::truncated);
+    if (count == 0) throw system_error(errc::truncated);
     into = into.subspan(count);
   }
 }

@@ -15,8 +15,8 @@
 #include "lockstep/env/real.hpp"
 #include "lockstep/raft/service.hpp"
 
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <atomic>
 #include <concepts>
@@ -24,7 +24,6 @@
 #include <future>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <thread>
 #include <type_traits>
 #include <utility>
@@ -178,7 +177,7 @@ class thread_client {
   }
 
   void throw_if_closing() const {
-    if (calls_.cancelled()) throw std::system_error(errc::closed, "the client is being destroyed; nothing was sent");
+    if (calls_.cancelled()) throw system_error(errc::closed, "the client is being destroyed; nothing was sent");
   }
 
   awaitable<void> close() {

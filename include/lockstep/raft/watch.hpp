@@ -24,7 +24,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -110,7 +109,7 @@ std::optional<watched<published_change>> basic_watch<Env>::take() {
     event.change->body = from.text();
   }
   if (!from.good() || kind > watch_item::progress)
-    throw std::system_error(errc::malformed, "cannot decode an item of a watch");
+    throw system_error(errc::malformed, "cannot decode an item of a watch");
   asked_.after = event.index;
   item_ = from.rest();
   return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
@@ -119,7 +118,7 @@ std::optional<watched<published_change>> basic_watch<Env>::take() {
 template <environment Env>
 awaitable<void> basic_watch<Env>::open() {
   const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await rpc_->connection(time_point::max());
-  if (!peer) throw std::system_error(errc::closed, rpc_->why_down());
+  if (!peer) throw system_error(errc::closed, rpc_->why_down());
   where_ = rpc_->where();
   co_await learn_members(*peer);
   byte_buffer arguments;
@@ -146,15 +145,15 @@ awaitable<void> basic_watch<Env>::fail_over() {
   items_.reset();
   const bool is_final = ended.remote_code() == refused_request || ended.remote_code() == refused_malformed;
   if (ended.code() == errc::remote_failure && is_final) {
-    throw std::system_error(std::make_error_code(std::errc::invalid_argument), ended.text());
+    throw system_error(generic_error(std::errc::invalid_argument), ended.text());
   }
   if (ended.code() == errc::unknown_method && ++unsupported_ >= members_) {
-    throw std::system_error(ended.code(), "the group's members serve no watches");
+    throw system_error(ended.code(), "the group's members serve no watches");
   }
   if (ended.code() != errc::closed && rpc_->where() == where_) rpc_->go_on();
   typename Env::timer timer(env_);
   timer.expires_after(pause_.next(env_.random()));
-  if (const std::error_code cancelled = co_await timer.wait()) throw std::system_error(cancelled, "watch");
+  if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "watch");
 }
 
 }  // namespace lockstep::raft

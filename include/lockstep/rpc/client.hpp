@@ -314,8 +314,8 @@ awaitable<std::shared_ptr<basic_rpc_peer<Env>>> basic_rpc_client<Env>::find_peer
     const bool gives_up = !self->options.waits_for_server && self->failures - failures_before >= self->servers.size();
     const bool is_closed = self->outgoing.report().state == link_state::closed;
     if (gives_up || is_closed || self->env.now() >= deadline) co_return nullptr;
-    const std::error_code ended = co_await self->link_changed.wait(deadline);
-    if (is_cancelled(ended)) throw std::system_error(ended, "rpc_client");
+    const error_code ended = co_await self->link_changed.wait(deadline);
+    if (is_cancelled(ended)) throw system_error(ended, "rpc_client");
   }
 }
 
@@ -356,7 +356,7 @@ awaitable<rpc_status> basic_rpc_client<Env>::call(std::uint32_t method, bytes_vi
     if (ended.code() != errc::overloaded) continue;
     typename Env::timer pause(self->env);
     pause.expires_at(std::min(deadline, saturating_add(self->env.now(), busy.next(self->env.random()))));
-    if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled, "rpc_client");
+    if (const error_code cancelled = co_await pause.wait()) throw system_error(cancelled, "rpc_client");
   }
 }
 

@@ -3,7 +3,7 @@
 // @code
 //   lockstep::uplink to_leader(env, where, options, [](lockstep::channel& up) { return follow(up); });
 //   group.spawn(to_leader.run());
-//   const std::error_code down = co_await to_leader.wait_until_up(env.now() + 3s);
+//   const error_code down = co_await to_leader.wait_until_up(env.now() + 3s);
 //   if (down) log(to_leader.report().text);  // why it is down
 // @endcode
 //
@@ -45,7 +45,7 @@ struct link_report {
   link_state state = link_state::waiting;
   time_point since{};  ///< when the link entered this state
   address where;
-  std::error_code error;      ///< the last failure, which is kept while the link is up; none before the first
+  error_code error;           ///< the last failure, which is kept while the link is up; none before the first
   std::string text;           ///< human-readable: "cannot connect to 127.0.0.1:7879: Connection refused"
   unsigned failures = 0;      ///< failed attempts and ended sessions since the last stable session
   time_point next_attempt{};  ///< while waiting
@@ -89,7 +89,7 @@ class basic_link {
   /// closing. Always yields to other coroutines, even if the link is already up.
   /// @return no error if the link is up; timed_out at `deadline`; closed if it is closed. report() gives the reason.
   /// Cancellation: operation_aborted is returned.
-  awaitable<std::error_code> wait_until_up(time_point deadline);
+  awaitable<error_code> wait_until_up(time_point deadline);
 
   /// Returns the condition that wait_until_up() waits for.
   [[nodiscard]] bool is_up() const noexcept {
@@ -121,7 +121,7 @@ class basic_link {
   awaitable<void> keep_connected();
   awaitable<void> connect_once();
   void change(link_state to);
-  void fail(std::error_code error, std::string text);
+  void fail(error_code error, std::string text);
   awaitable<void> close_parts();
 
   Env& env_;
@@ -237,7 +237,7 @@ awaitable<void> basic_link<Env>::connect_once() {
     }
     co_await over.close();
     fail(errc::closed, "session with " + where.to_string() + " ended");
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     fail(error.code(), error.what());
   } catch (const std::exception& error) {
     fail(errc::remote_failure, error.what());
@@ -254,7 +254,7 @@ void basic_link<Env>::change(link_state to) {
 }
 
 template <class Env>
-void basic_link<Env>::fail(std::error_code error, std::string text) {
+void basic_link<Env>::fail(error_code error, std::string text) {
   const bool lasted = report_.state == link_state::up && env_.now() - report_.since >= options_.stable_after;
   if (lasted) {
     backoff_.reset();
@@ -266,17 +266,17 @@ void basic_link<Env>::fail(std::error_code error, std::string text) {
 }
 
 template <class Env>
-awaitable<std::error_code> basic_link<Env>::wait_until_up(time_point deadline) {
+awaitable<error_code> basic_link<Env>::wait_until_up(time_point deadline) {
   // Yield first, so that a caller that retries in a loop does not starve the connection's coroutines.
   co_await asio::post(env_.get_executor(), use_awaitable);
   const auto caller = co_await this_coro::cancellation_state;
   if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
   for (;;) {
-    if (is_up()) co_return std::error_code();
+    if (is_up()) co_return error_code();
     if (report_.state == link_state::closed) co_return errc::closed;
     if (env_.now() >= deadline) co_return errc::timed_out;
     deadlines_.at(deadline);
-    const std::error_code woken = co_await state_changed_.wait();
+    const error_code woken = co_await state_changed_.wait();
     if (is_cancelled(woken)) co_return woken;
   }
 }

@@ -82,8 +82,8 @@ struct mesh_event {
   what is = what::connected;
   node_id node = 0;  ///< 0 if the address does not belong to a member
   address where;
-  std::error_code error;  ///< wrong_cluster, wrong_node (also for a duplicate of this node's id), or a system error
-  std::string text;       ///< "Failed to connect to node 3 at 127.0.0.1:5003: Connection refused"
+  error_code error;  ///< wrong_cluster, wrong_node (also for a duplicate of this node's id), or a system error
+  std::string text;  ///< "Failed to connect to node 3 at 127.0.0.1:5003: Connection refused"
 };
 
 /// The status of one member, for display.
@@ -141,8 +141,8 @@ class basic_mesh {
   /// Sends a frame, and waits while the queue is full. `parts` and their bytes must stay valid until completion.
   /// @return no error if the connection took the frame; otherwise not_connected, or the connection's error.
   /// Cancellation: the frame is withdrawn, or sent whole.
-  awaitable<std::error_code> send(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
-                                  std::uint8_t flags = frame_flag::none);
+  awaitable<error_code> send(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
+                             std::uint8_t flags = frame_flag::none);
 
   /// Receives the frames of an accepted connection until it ends. Use it as a server's session.
   awaitable<void> serve(channel_type& from);
@@ -196,15 +196,15 @@ class basic_mesh {
   awaitable<void> keep_connected(route& to);
   awaitable<void> connect(route& to, std::string& refused);
   void connected(route& to, channel_type& over);
-  void lost(route& to, std::error_code error);
-  void failed(route& to, std::error_code error, const std::string& refused);
+  void lost(route& to, error_code error);
+  void failed(route& to, error_code error, const std::string& refused);
   void drop_unused_routes();
   [[nodiscard]] static std::string name_of(const route& to);
   awaitable<void> receive_from(node_id from, channel_type& over);
   awaitable<void> wait_for_earlier(const session& self);
   static awaitable<void> close_channel(channel_type closing);
   [[nodiscard]] std::optional<refusal> admit(const peer_info& peer) const;
-  void notify(mesh_event::what is, const route& about, std::error_code error, std::string text) const;
+  void notify(mesh_event::what is, const route& about, error_code error, std::string text) const;
   awaitable<void> close_parts();
 
   Env& env_;

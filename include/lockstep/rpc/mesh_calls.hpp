@@ -3,7 +3,7 @@
 //   lockstep::mesh_calls calls(env, mesh, 20, 21);   // the kinds of the frames with questions and with answers
 //   calls.serve([&](node_id from, bytes_view question, byte_buffer& answer) -> awaitable<void> { … });
 //   lockstep::byte_buffer answer;
-//   const std::error_code failed = co_await calls.ask(3, question, answer, 2s);
+//   const error_code failed = co_await calls.ask(3, question, answer, 2s);
 //
 // Use it for short requests between nodes, which handle them concurrently. Clients and streams use rpc/client.hpp.
 //
@@ -43,7 +43,7 @@ class basic_mesh_calls {
   /// Sends a copy of `question`, and appends the reply to `answer`.
   /// @return no error; not_connected if it was not sent; timed_out; or closed if the connection broke or after close().
   /// Cancellation: operation_aborted.
-  awaitable<std::error_code> ask(node_id whom, bytes_view question, byte_buffer& answer, duration limit);
+  awaitable<error_code> ask(node_id whom, bytes_view question, byte_buffer& answer, duration limit);
 
   /// Fails this node's pending requests with `closed`, and waits for the running handlers. Idempotent.
   /// Cancellation: not honoured.
@@ -96,8 +96,8 @@ basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::ui
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view question, byte_buffer& answer,
-                                                      duration limit) {
+awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view question, byte_buffer& answer,
+                                                 duration limit) {
   if (callers_.is_closed()) co_return errc::closed;
   struct entry {
     entry(basic_mesh_calls& in, waiting& one) : of(in), inside(in.callers_), id(++in.last_) {
@@ -113,10 +113,10 @@ awaitable<std::error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view q
   };
   waiting self(env_, whom, answer);
   const entry listed(*this, self);
-  if (!mesh_.post(whom, question_kind_, listed.id, question)) co_return std::make_error_code(std::errc::not_connected);
+  if (!mesh_.post(whom, question_kind_, listed.id, question)) co_return generic_error(std::errc::not_connected);
   self.until.expires_after(limit);
   (void)co_await self.until.wait();
-  if (self.is_answered) co_return std::error_code();
+  if (self.is_answered) co_return error_code();
   if (self.is_lost) co_return errc::closed;
   const auto caller = co_await this_coro::cancellation_state;
   if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;

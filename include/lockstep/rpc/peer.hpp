@@ -237,12 +237,12 @@ awaitable<void> basic_rpc_peer<Env, Stream>::run() {
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
   std::exception_ptr failure;
-  std::error_code code;
+  error_code code;
   {
     const detail::running_peer<state> mark(*self);
     try {
       co_await self->read();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       code = error.code();
       failure = std::current_exception();
     } catch (...) {
@@ -269,7 +269,7 @@ awaitable<rpc_status> basic_rpc_peer<Env, Stream>::send_request(state& self, std
     const bool sent = co_await self.channel.send_until(deadline, static_cast<std::uint8_t>(rpc_kind::request), id,
                                                        parts, frame_flag::none, &begun);
     co_return sent ? rpc_status() : rpc_status(errc::timed_out);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (is_cancelled(error.code()) && !self.ended()) throw;
     // An oversized incoming frame fails the channel with the same code.
     const bool too_large = prefix.size() + message.arguments.size() > self.channel.options().max_frame_bytes;
@@ -318,7 +318,7 @@ awaitable<rpc_status> basic_rpc_peer<Env, Stream>::call(std::uint32_t method, by
     co_await waiter.wait(self->executor, call.waiter);
     if (is_cancelled(waiter.result())) {
       self->abandon(call);
-      throw std::system_error(waiter.result(), "call");
+      throw system_error(waiter.result(), "call");
     }
   }
   co_return std::move(call.status);
@@ -380,7 +380,7 @@ awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duratio
     const shorter_deadline limit(*state_, of, patience);
     detail::parked waiter;
     co_await waiter.wait(state_->executor, of.waiter);
-    if (waiter.result()) throw std::system_error(waiter.result(), "next item");
+    if (waiter.result()) throw system_error(waiter.result(), "next item");
   }
 }
 
@@ -391,7 +391,7 @@ awaitable<void> basic_rpc_peer<Env, Stream>::close() {
   co_await this_coro::throw_if_cancelled(false);
   self->begin_closing();
   while (!self->drained()) {
-    const std::error_code woken = co_await self->work_ended.wait();
+    const error_code woken = co_await self->work_ended.wait();
     if (is_cancelled(woken)) {
       self->channel.abort();
       break;

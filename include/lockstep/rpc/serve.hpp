@@ -35,7 +35,7 @@ struct served_member {
 
   std::function<void(basic_server<Env>&)> serve_on;
   std::function<awaitable<void>()> run;
-  std::function<awaitable<std::error_code>(duration)> hand_over;  // empty if its leaders cannot
+  std::function<awaitable<error_code>(duration)> hand_over;  // empty if its leaders cannot
   std::function<awaitable<void>()> close;
 };
 

@@ -40,11 +40,11 @@ enum class server_event_kind : std::uint8_t {
 
 /// An event on a server's connections, for logs and metrics.
 struct server_event {
-  server_event(server_event_kind what, const peer_info& identity, std::error_code why, std::string words)
+  server_event(server_event_kind what, const peer_info& identity, error_code why, std::string words)
       : kind(what), peer(identity), error(why), text(std::move(words)) {}
   server_event_kind kind;
   const peer_info& peer;  ///< valid during the callback only; empty for accept_failed
-  std::error_code error;
+  error_code error;
   std::string text;  ///< a human-readable description of the error
 };
 
@@ -157,7 +157,7 @@ class basic_server {
   static constexpr std::size_t spare_connections = 16;
 
   awaitable<void> accept_all();
-  awaitable<void> accept_one(std::optional<typename Env::stream>& accepted, std::error_code& failed);
+  awaitable<void> accept_one(std::optional<typename Env::stream>& accepted, error_code& failed);
   awaitable<void> serve(typename Env::stream stream);
   awaitable<void> run_session(connection& in);
   static awaitable<void> close_channel(channel_type closing);
@@ -169,7 +169,7 @@ class basic_server {
   [[nodiscard]] std::optional<refusal> check_capacity(const std::string& purpose, const service_entry& wanted) const;
   [[nodiscard]] std::size_t spare_descriptors() const;
   [[nodiscard]] bool descriptors_left(std::size_t count) const;
-  void notify(server_event_kind kind, const peer_info& peer, std::error_code error = {}, std::string text = {}) const;
+  void notify(server_event_kind kind, const peer_info& peer, error_code error = {}, std::string text = {}) const;
   awaitable<void> close_parts();
 
   Env& env_;
@@ -230,9 +230,9 @@ basic_server<Env>::basic_server(Env& env, typename Env::acceptor acceptor, serve
 
 template <class Env>
 typename Env::acceptor basic_server<Env>::listen(Env& env, const address& where) {
-  std::error_code ec;
+  error_code ec;
   typename Env::acceptor result = env.listen(where, ec);
-  if (ec) throw std::system_error(ec, "cannot listen on " + where.to_string());
+  if (ec) throw system_error(ec, "cannot listen on " + where.to_string());
   return result;
 }
 
@@ -296,7 +296,7 @@ awaitable<void> basic_server<Env>::accept_all() {
       continue;
     }
     std::optional<typename Env::stream> accepted;
-    std::error_code failed;
+    error_code failed;
     co_await accept_one(accepted, failed);
     if (gate_.is_closed()) co_return;
     if (accepted) {
@@ -312,11 +312,11 @@ awaitable<void> basic_server<Env>::accept_all() {
 }
 
 template <class Env>
-awaitable<void> basic_server<Env>::accept_one(std::optional<typename Env::stream>& accepted, std::error_code& failed) {
+awaitable<void> basic_server<Env>::accept_one(std::optional<typename Env::stream>& accepted, error_code& failed) {
   try {
     typename Env::stream next = co_await acceptor_.accept();
     accepted.emplace(std::move(next));
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     failed = error.code();
   }
 }
@@ -329,7 +329,7 @@ awaitable<void> basic_server<Env>::serve(typename Env::stream stream) {
   if (!others_.empty()) accepting.identify = [this](const peer_info& peer) { return identify(peer); };
   channel_type over(env_, std::move(stream), std::move(accepting));
   connection here(*this, over, service);
-  std::error_code error;
+  error_code error;
   std::string text;
   try {
     (void)co_await over.handshake();
@@ -338,7 +338,7 @@ awaitable<void> basic_server<Env>::serve(typename Env::stream stream) {
     notify(server_event_kind::opened, over.peer());
     co_await run_session(here);
     co_await over.close();
-  } catch (const std::system_error& thrown) {
+  } catch (const system_error& thrown) {
     error = thrown.code();
     text = thrown.what();
   } catch (const std::exception& thrown) {
@@ -469,7 +469,7 @@ bool basic_server<Env>::descriptors_left(std::size_t count) const {
 }
 
 template <class Env>
-void basic_server<Env>::notify(server_event_kind kind, const peer_info& peer, std::error_code error,
+void basic_server<Env>::notify(server_event_kind kind, const peer_info& peer, error_code error,
                                std::string text) const {
   if (options_.on_event) options_.on_event(server_event(kind, peer, error, std::move(text)));
 }

@@ -6,7 +6,6 @@
 #include <cstdint>
 #include <stdexcept>
 #include <string>
-#include <system_error>
 #include <utility>
 
 namespace lockstep {
@@ -29,12 +28,12 @@ namespace lockstep {
 class rpc_status {
  public:
   rpc_status() {}
-  explicit rpc_status(std::error_code with, bool unknown = false) : code_(with), outcome_unknown_(unknown) {}
-  rpc_status(std::error_code with, std::uint32_t remote_code, std::string text)
+  explicit rpc_status(error_code with, bool unknown = false) : code_(with), outcome_unknown_(unknown) {}
+  rpc_status(error_code with, std::uint32_t remote_code, std::string text)
       : code_(with), remote_code_(remote_code), text_(std::move(text)) {}
 
   [[nodiscard]] bool ok() const noexcept { return !code_; }
-  [[nodiscard]] const std::error_code& code() const noexcept { return code_; }
+  [[nodiscard]] const error_code& code() const noexcept { return code_; }
   /// False means that the call certainly has not taken effect, unless code() is remote_failure.
   [[nodiscard]] bool outcome_unknown() const noexcept { return outcome_unknown_; }
   /// Marks the outcome as unknown, because an earlier attempt of the same call may have taken effect.
@@ -54,11 +53,11 @@ class rpc_status {
 
   /// @throws system_error unless ok().
   void throw_if_failed() const {
-    if (!ok()) throw std::system_error(code_, message());
+    if (!ok()) throw system_error(code_, message());
   }
 
  private:
-  std::error_code code_;
+  error_code code_;
   std::uint32_t remote_code_ = 0;
   bool outcome_unknown_ = false;
   std::string text_;

@@ -63,7 +63,6 @@
 #include <limits>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -183,11 +182,11 @@ class core {
   /// @param wall_ns  the wall clock, for log time.
   /// @param ec       stale_epoch if the epoch is old, already used, or another leader's; closed if the core has
   ///   retired.
-  const effects& lead(epoch_t epoch, instant now, std::uint64_t wall_ns, std::error_code& ec);
+  const effects& lead(epoch_t epoch, instant now, std::uint64_t wall_ns, error_code& ec);
   /// Reports that another node was elected. The call is optional if that leader's messages arrive first. If `leader` is
   /// 0, there is no leader, and this node steps down. Sets `ec` as lead() does, or to wrong_node if `leader` is this
   /// node or not a member.
-  const effects& follow(node_id leader, epoch_t epoch, instant now, std::error_code& ec);
+  const effects& follow(node_id leader, epoch_t epoch, instant now, error_code& ec);
 
   /// Submits a message. The answer appears in effects.answers, now or later. It may never appear, because messages to
   /// and from the leader can be lost.

@@ -160,7 +160,7 @@ class basic_member : program, order_route {
   }
   void answered(const answer& of) override { to_.answered(of); }
   void led_by(node_id leader, epoch_t epoch) override { to_.led_by(leader, epoch); }
-  void refused_leader(node_id leader, epoch_t epoch, const std::error_code& why) override {
+  void refused_leader(node_id leader, epoch_t epoch, const error_code& why) override {
     to_.refused_leader(leader, epoch, why);
   }
   void lost_records(const std::string& why) override { to_.lost_records(why); }
@@ -242,11 +242,11 @@ awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, 
 
 template <environment Env>
 awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
-  std::error_code ec;
+  error_code ec;
   env_.create_directory(options_.directory, ec);
   const std::string parent = file_paths::parent(options_.directory);
   if (!ec) ec = co_await env_.sync_directory(parent, sync_on::disk_thread);  // D2
-  if (ec) throw std::system_error(ec, "cannot make " + options_.directory);
+  if (ec) throw system_error(ec, "cannot make " + options_.directory);
   node_options ordering = options_.ordering;
   ordering.core.id = options_.id;
   ordering.core.quorum_acks = options_.quorum_acks;
@@ -383,8 +383,8 @@ awaitable<void> basic_member<Env>::elect() {
     if (options_.on_missing && missing_ != before && !missing_.empty()) options_.on_missing(missing_, left);
     // Polls, because must_wait() and hears_leader_ change without a notification.
     const time_point next = saturating_add(env_.now(), options_.heartbeat_interval);
-    const std::error_code ended = co_await gathering_.wait(left == duration(0) ? next : std::min(until, next));
-    if (is_cancelled(ended)) throw std::system_error(ended, "sequencer member");
+    const error_code ended = co_await gathering_.wait(left == duration(0) ? next : std::min(until, next));
+    if (is_cancelled(ended)) throw system_error(ended, "sequencer member");
   }
   missing_.clear();
   if (gate_.is_closed()) co_return;
@@ -397,10 +397,10 @@ awaitable<void> basic_member<Env>::elect() {
 template <environment Env>
 awaitable<void> basic_member<Env>::follow_election() {
   for (election::leadership known;;) {
-    const std::error_code closed = co_await elector_->changed(known);
+    const error_code closed = co_await elector_->changed(known);
     if (closed) co_return;
     to_.elected(known);
-    std::error_code refused;
+    error_code refused;
     if (known.role == election::role::leader) {
       refused = ordering_->lead(known.epoch);
     } else {
@@ -414,7 +414,7 @@ awaitable<void> basic_member<Env>::follow_election() {
 template <environment Env>
 awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
   if (entry_head_bytes + payload.size() > options_.ordering.log.max_payload_bytes) {
-    throw std::system_error(errc::record_too_large, "a message");
+    throw system_error(errc::record_too_large, "a message");
   }
   const time_point deadline = saturating_add(env_.now(), limit);
   const auto mine = std::make_shared<waiting_call>(env_);
@@ -426,7 +426,7 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
     mine->done.notify_all();
   });
   while (!mine->is_done) {
-    const std::error_code ended = co_await mine->done.wait(deadline);
+    const error_code ended = co_await mine->done.wait(deadline);
     if (!ended || mine->is_done) continue;
     if (submitter_.withdraw(number)) mine->result.status = submit_status::not_leader;
     break;

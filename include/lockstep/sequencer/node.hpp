@@ -51,7 +51,6 @@
 #include <array>
 #include <memory>
 #include <optional>
-#include <system_error>
 #include <vector>
 
 /// "LOCKQST1"; the words are epoch, leader, accepted epoch. Bit 63 of the last one is `lost`.
@@ -124,10 +123,10 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// a restart.
   /// @return no error: the node takes over, now or when it has caught up, and calls program::led_by() or
   ///   program::refused_leader(); stale_epoch: it knows a later epoch or another leader, and nothing happens; closed.
-  std::error_code lead(epoch_t epoch);
+  error_code lead(epoch_t epoch);
   /// Follows another node. @param leader  0: there is none; if this node led, it takes no more messages in that epoch.
   /// @return as lead(); wrong_node: `leader` is this node, or is no member.
-  std::error_code follow(node_id leader, epoch_t epoch);
+  error_code follow(node_id leader, epoch_t epoch);
 
   // --- messages
 
@@ -212,8 +211,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   void deliver_and_answer(const effects& decided);
 
   // Changes of leader: detail/node_steps.hpp.
-  std::error_code on_election(leader_epoch next);
-  std::error_code step_leader(leader_epoch next);
+  error_code on_election(leader_epoch next);
+  error_code step_leader(leader_epoch next);
   void step_pending_leader();
   void resubmit();
   void retry_submissions();

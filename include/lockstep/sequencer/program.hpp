@@ -1,11 +1,11 @@
 // [building material] program: the calls that a sequencer node makes to the application around it.
 #pragma once
 
+#include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/sequencer/entry.hpp"
 #include "lockstep/sequencer/message.hpp"
 
 #include <string>
-#include <system_error>
 
 namespace lockstep::sequencer {
 
@@ -48,7 +48,7 @@ class program {
   /// The leader has changed (0: none). If it is this node, its takeover is complete and it now numbers messages.
   virtual void led_by(node_id leader, epoch_t epoch) { (void)leader, (void)epoch; }
   /// A lead() or follow() that had to wait is refused now. `why` is the code that the call would have returned.
-  virtual void refused_leader(node_id leader, epoch_t epoch, const std::error_code& why) {
+  virtual void refused_leader(node_id leader, epoch_t epoch, const error_code& why) {
     (void)leader, (void)epoch, (void)why;
   }
   /// Another node has sent damaged records; its disk may be failing. This node drops them and requests them again.

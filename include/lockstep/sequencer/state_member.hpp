@@ -65,7 +65,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     const time_point deadline = saturating_add(env_.now(), limit);
     const auto claim = machine_.claim_results();
     const outcome said = co_await member_->say(command, limit);
-    std::error_code late;
+    error_code late;
     while (said.ordered() && at().index < said.index && !late && !closing_.has_begun())
       late = co_await applied_.wait(deadline);
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
@@ -102,9 +102,9 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
       return snapshot > (is_certain ? self.at().index : 0) ? repair::save_and_truncate : repair::stop;
     }
     awaitable<void> diverged(position common, index_t, index_t, std::string saved_to) override {
-      std::error_code ignored;
+      error_code ignored;
       if (!saved_to.empty()) self.env_.remove(saved_to, ignored);
-      if (common.index != 0) throw std::system_error(errc::diverged, "after record " + std::to_string(common.index));
+      if (common.index != 0) throw system_error(errc::diverged, "after record " + std::to_string(common.index));
       co_return;
     }
     awaitable<void> snapshot_begin(position last, std::uint64_t size) override {
@@ -174,7 +174,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     field_reader parts(from.rest());
     field_reader senders(as_bytes(parts.text()));
     restored_ = sender_table::decode(senders, options_.ordering.core.senders);
-    if (!restored_) throw std::system_error(errc::corrupt);
+    if (!restored_) throw system_error(errc::corrupt);
     snapshot_reader rest(parts.rest());
     co_await machine_.restore(rest, upto);
   }

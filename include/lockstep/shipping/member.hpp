@@ -75,7 +75,7 @@ class basic_member final : basic_program<Env> {
   awaitable<raft::group_answer> apply(bytes_view command, duration limit);
   /// Waits until this member has applied the command at `at`, so that a read here sees it.
   /// @return no error; diverged: the command was lost with its leader; timed_out, closed.
-  awaitable<std::error_code> applied(position at, duration limit) {
+  awaitable<error_code> applied(position at, duration limit) {
     return node_.store().wait_applied(at, saturating_add(env_.now(), limit));
   }
   /// Makes this member the leader. If the old one answers, it hands over, and then follows.

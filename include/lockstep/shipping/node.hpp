@@ -70,7 +70,7 @@ class basic_node {
   [[nodiscard]] std::string leader_address() const;
   [[nodiscard]] std::string why_fenced() const;
   /// Why the last write failed, for as long as the next one would fail too.
-  [[nodiscard]] std::optional<std::system_error> write_failure();
+  [[nodiscard]] std::optional<system_error> write_failure();
   /// Why clients should use another node. Empty: this one is ready.
   [[nodiscard]] std::string not_ready();
   [[nodiscard]] std::uint64_t repairs() {
@@ -100,13 +100,13 @@ class basic_node {
   [[nodiscard]] error not_leader() const;
   void require_writable() const;
   awaitable<void> acknowledged(position at, std::size_t bytes);
-  std::string note_write_failure(const std::system_error& why, std::size_t bytes);
+  std::string note_write_failure(const system_error& why, std::size_t bytes);
 
   // detail/node_succession.hpp
   [[nodiscard]] standing own_standing() const;
   [[nodiscard]] epoch_t next_epoch() const;
   awaitable<void> look_for_rival(std::string name, std::string where);
-  awaitable<std::error_code> store_successor();
+  awaitable<error_code> store_successor();
   awaitable<void> fence(claim& successor, handed_over& made);
   awaitable<void> succeed(bool forces, std::shared_ptr<promotion> result);
   awaitable<std::string> fetch_all_writes(bool forces);
@@ -142,7 +142,7 @@ class basic_node {
   handed_over succession_;      // to this node; from then on it tells other candidates that it leads
   std::set<std::pair<epoch_t, std::string>> deposed_;
 
-  std::optional<std::system_error> write_failure_;
+  std::optional<system_error> write_failure_;
   time_point write_failed_at_{};
   std::size_t refused_bytes_ = 0;
   timed_waits<Env> role_changed_;

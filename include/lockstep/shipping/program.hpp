@@ -65,7 +65,7 @@ class state : public snapshotted_state {
 /// Why a follower has no connection to one address.
 struct failure {
   address leader;
-  std::error_code code;  ///< none: a refusal
+  error_code code;  ///< none: a refusal
   std::string text;
 };
 
@@ -94,11 +94,11 @@ class basic_program : public follower_events {
 
   /// No address has served this follower.
   virtual duration cannot_follow(const std::vector<failure>& tried) = 0;
-  virtual duration cannot_apply(const std::system_error& why) {
+  virtual duration cannot_apply(const system_error& why) {
     report({about::own_trouble, true, std::string("cannot apply records: ") + why.what()});
     return std::chrono::seconds(1);
   }
-  virtual duration cannot_snapshot(const std::system_error& why) {
+  virtual duration cannot_snapshot(const system_error& why) {
     report({about::snapshot, true, std::string("no snapshot was taken, so the log grows: ") + why.what()});
     return std::chrono::seconds(10);
   }

@@ -48,7 +48,7 @@ class basic_store {
   [[nodiscard]] bool is_readable() { return snapshots_.is_in_step() && state_.at().index >= rebuilt_at(); }
   /// Waits until the state is readable and has the record `wanted`; see holds().
   /// @return no error; diverged if it never will; timed_out, closed, operation_aborted.
-  awaitable<std::error_code> wait_applied(position wanted, time_point deadline = time_point::max());
+  awaitable<error_code> wait_applied(position wanted, time_point deadline = time_point::max());
   /// Waits for applied records, for notify(), or for the deadline. Cancellation: throws operation_aborted.
   awaitable<void> wait_for_change(time_point deadline = time_point::max());
   void notify() { changed_.notify_all(); }
@@ -96,14 +96,14 @@ template <environment Env>
 awaitable<void> basic_store<Env>::open() {
   snapshots_.drop_unfinished();
   const std::string directory = file_paths::join(options_.directory, "log");
-  std::error_code missing;
+  error_code missing;
   (void)env_.list(directory, missing);
   if (missing == std::errc::no_such_file_or_directory && map_file(env_, options_.directory + "/snapshot")) {
-    throw std::system_error(errc::corrupt, directory + " is missing");
+    throw system_error(errc::corrupt, directory + " is missing");
   }
   auto opened = co_await log_type::open(env_, directory, options_.log);
   recovery_ = opened.report;
-  if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + recovery_.reason);
+  if (!opened.log) throw system_error(errc::corrupt, directory + ": " + recovery_.reason);
   log_ = std::move(opened.log);
   co_await snapshots_.open(*log_, false);
   last_old_ = log_->last().index;
@@ -181,7 +181,7 @@ awaitable<void> basic_store<Env>::keep_applying() {
     try {
       co_await catch_up();
       trouble_.clear();
-    } catch (const std::system_error& why) {
+    } catch (const system_error& why) {
       if (!is_disk_full(why.code())) throw;
       trouble_ = why.what();
       pause = program_.cannot_apply(why);
@@ -189,8 +189,8 @@ awaitable<void> basic_store<Env>::keep_applying() {
     if (!trouble_.empty()) co_await sleep_for(env_, pause);
     if (!trouble_.empty()) continue;
     notify();  // the log's reset may have put the state in step
-    const std::error_code ended = co_await log_->readable(applicable().index + 1, applies_);
-    if (ended) throw std::system_error(ended, log_->failure_text());
+    const error_code ended = co_await log_->readable(applicable().index + 1, applies_);
+    if (ended) throw system_error(ended, log_->failure_text());
   }
 }
 
@@ -203,21 +203,21 @@ awaitable<void> basic_store<Env>::settle() {
 
 template <environment Env>
 awaitable<void> basic_store<Env>::wait_for_change(time_point deadline) {
-  const std::error_code ended = co_await changed_.wait(deadline);
-  if (is_cancelled(ended)) throw std::system_error(ended);
+  const error_code ended = co_await changed_.wait(deadline);
+  if (is_cancelled(ended)) throw system_error(ended);
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_store<Env>::wait_applied(position wanted, time_point deadline) {
+awaitable<error_code> basic_store<Env>::wait_applied(position wanted, time_point deadline) {
   while (!is_closed_) {
     if (is_readable()) {
       const position at = state_.at();
       const bool is_known = wanted.index != 0 && wanted.index >= log_->base().index && wanted.index <= at.index;
       const held found = holds(wanted, log_->base(), at, is_known ? log_->position_at(wanted.index) : std::nullopt);
       if (found == held::never) co_return errc::diverged;
-      if (found == held::yes) co_return std::error_code();
+      if (found == held::yes) co_return error_code();
     }
-    const std::error_code ended = co_await changed_.wait(deadline);
+    const error_code ended = co_await changed_.wait(deadline);
     if (ended) co_return ended;
   }
   co_return errc::closed;
@@ -233,10 +233,10 @@ template <environment Env>
 awaitable<std::string> basic_store<Env>::set_aside() {
   const std::string to =
       options_.directory + "/set-aside-" + std::to_string(state_.at().epoch) + "-" + std::to_string(state_.at().index);
-  std::error_code ec;
+  error_code ec;
   env_.create_directory(to, ec);
   if (!ec) env_.create_directory(to + "/log", ec);
-  if (ec) throw std::system_error(ec, "cannot make " + to);
+  if (ec) throw system_error(ec, "cannot make " + to);
   co_await snapshots_.copy_state_to(to);
   co_await sync_names(env_, options_.directory);
   co_return to;

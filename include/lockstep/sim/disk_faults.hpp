@@ -1,13 +1,14 @@
 // [building material] The operations, faults and power cuts of a simulated disk. See sim/disk.hpp.
 #pragma once
 
+#include "lockstep/base/asio_flavor.hpp"
+
 #include <array>
 #include <cerrno>
 #include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <system_error>
 #include <vector>
 
 namespace lockstep::sim {
@@ -49,7 +50,7 @@ struct op {
   std::string to;  ///< of a rename
   std::uint64_t offset = 0;
   std::uint64_t length = 0;
-  std::error_code error;  ///< how it ended
+  error_code error;  ///< how it ended
 
   /// "12 pwrite /log/1.seg [4096, +100): No space left on device"
   [[nodiscard]] std::string description() const {
@@ -64,11 +65,11 @@ struct op {
 };
 
 /// An errno value as the real files report it.
-inline std::error_code disk_error(int number) { return {number, std::system_category()}; }
+inline error_code disk_error(int number) { return os_error(number); }
 
 namespace detail {
 
-class crash_category final : public std::error_category {
+class crash_category final : public error_category {
  public:
   const char* name() const noexcept override { return "lockstep.sim.disk"; }
   std::string message(int) const override { return "simulated crash"; }
@@ -77,7 +78,7 @@ class crash_category final : public std::error_category {
 }  // namespace detail
 
 /// The error of every operation after a crash. No real file reports it.
-inline std::error_code crashed_error() {
+inline error_code crashed_error() {
   static const detail::crash_category category;
   return {1, category};
 }
@@ -95,7 +96,7 @@ struct fault {
   std::uint64_t nth = 0;            ///< which of the matching operations from now on; 0 is the next
   std::vector<op_kind> kinds = {};  ///< empty: all
   std::string path_contains = {};   ///< empty: any path
-  std::error_code error = disk_error(EIO);
+  error_code error = disk_error(EIO);
   times how_often = times::once;
   std::uint64_t short_write = 0;  ///< bytes that a failing pwrite still puts into the cache
   /// Models a bad sector: matches only a pread, pwrite, allocate or map whose range contains this byte.

@@ -44,15 +44,15 @@ class env {
   std::uint64_t random() noexcept { return random_(); }
 
   awaitable<stream> connect(address where, duration timeout);
-  acceptor listen(const address& where, std::error_code& ec);
+  acceptor listen(const address& where, error_code& ec);
 
-  file open(const std::string& path, open_mode mode, std::error_code& ec);
-  void rename(const std::string& from, const std::string& to, std::error_code& ec);
-  void remove(const std::string& path, std::error_code& ec);
-  void create_directory(const std::string& path, std::error_code& ec);
-  std::vector<std::string> list(const std::string& path, std::error_code& ec);
-  awaitable<std::error_code> sync_directory(std::string path, sync_on where);
-  file_lock lock(const std::string& path, std::error_code& ec);
+  file open(const std::string& path, open_mode mode, error_code& ec);
+  void rename(const std::string& from, const std::string& to, error_code& ec);
+  void remove(const std::string& path, error_code& ec);
+  void create_directory(const std::string& path, error_code& ec);
+  std::vector<std::string> list(const std::string& path, error_code& ec);
+  awaitable<error_code> sync_directory(std::string path, sync_on where);
+  file_lock lock(const std::string& path, error_code& ec);
 
   /// See node::descriptor_limit.
   [[nodiscard]] bool descriptors_left(std::size_t count) const;
@@ -72,8 +72,8 @@ class env {
   struct connecting;
 
   // Returns true and sets `ec` if the program has crashed.
-  [[nodiscard]] bool dead(std::error_code& ec) const {
-    ec = process_.dead() ? crashed_error() : std::error_code();
+  [[nodiscard]] bool dead(error_code& ec) const {
+    ec = process_.dead() ? crashed_error() : error_code();
     return process_.dead();
   }
 
@@ -82,7 +82,7 @@ class env {
   [[nodiscard]] duration world_time(time_point local) const noexcept;
 
   template <class Begin>
-  awaitable<std::error_code> run_sync(sync_on where, Begin begin);
+  awaitable<error_code> run_sync(sync_on where, Begin begin);
 
   process& process_;
   node& on_;
@@ -106,7 +106,7 @@ class env::timer {
   void expires_at(time_point when);
   void expires_after(duration after) { expires_at(saturating_add(env_.now(), after)); }
   void cancel();
-  awaitable<std::error_code> wait();
+  awaitable<error_code> wait();
 
  private:
   env& env_;
@@ -122,14 +122,14 @@ class env::file {
 
   [[nodiscard]] bool is_open() const noexcept { return file_ != nullptr; }
 
-  std::size_t pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const;
-  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec);
-  awaitable<std::error_code> datasync(sync_on where);
-  awaitable<std::error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where);
-  void truncate(std::uint64_t length, std::error_code& ec);
-  void allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec);
-  [[nodiscard]] std::uint64_t size(std::error_code& ec) const { return env_->dead(ec) ? 0 : file_->node->size; }
-  [[nodiscard]] env::mapping map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const;
+  std::size_t pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const;
+  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec);
+  awaitable<error_code> datasync(sync_on where);
+  awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where);
+  void truncate(std::uint64_t length, error_code& ec);
+  void allocate(std::uint64_t offset, std::uint64_t length, error_code& ec);
+  [[nodiscard]] std::uint64_t size(error_code& ec) const { return env_->dead(ec) ? 0 : file_->node->size; }
+  [[nodiscard]] env::mapping map(std::uint64_t offset, std::uint64_t length, error_code& ec) const;
   [[nodiscard]] bool is_at(const std::string& path, bytes_view beginning = {}) const;
 
  private:

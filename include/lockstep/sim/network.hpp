@@ -122,7 +122,7 @@ class network {
   [[nodiscard]] damage drawn_damage(const machine& from, const machine& to, std::uint64_t count);
   [[nodiscard]] machine* resolve(const machine& from, const std::string& host);
   [[nodiscard]] detail::listener* listening(const machine& at, const address& where);
-  void listen(detail::listener& added, std::error_code& ec);
+  void listen(detail::listener& added, error_code& ec);
   void unlisten(detail::listener& gone);
   std::uint16_t free_port(const machine& at);
 
@@ -171,7 +171,7 @@ class stream {
   template <class Buffers, class Token>
   auto async_read_some(const Buffers& buffers, Token&& token) {
     const auto& into = *asio::buffer_sequence_begin(buffers);
-    return asio::async_initiate<Token, void(std::error_code, std::size_t)>(
+    return asio::async_initiate<Token, void(error_code, std::size_t)>(
         start_io{this, detail::io_kind::read, static_cast<std::byte*>(asio::mutable_buffer(into).data()),
                  asio::mutable_buffer(into).size()},
         token);
@@ -180,14 +180,14 @@ class stream {
   template <class Buffers, class Token>
   auto async_write_some(const Buffers& buffers, Token&& token) {
     const asio::const_buffer from(*asio::buffer_sequence_begin(buffers));
-    return asio::async_initiate<Token, void(std::error_code, std::size_t)>(
+    return asio::async_initiate<Token, void(error_code, std::size_t)>(
         start_io{this, detail::io_kind::write, const_cast<std::byte*>(static_cast<const std::byte*>(from.data())),
                  from.size()},
         token);
   }
 
-  std::size_t write_now(std::span<const bytes_view> gather, std::error_code& ec);
-  void shutdown_send(std::error_code& ec) { on_->end_sending(side_, ec); }
+  std::size_t write_now(std::span<const bytes_view> gather, error_code& ec);
+  void shutdown_send(error_code& ec) { on_->end_sending(side_, ec); }
   void close();
   [[nodiscard]] std::string remote_address() const { return on_->at(1 - side_).local.to_string(); }
 
@@ -205,7 +205,7 @@ class stream {
       const unsigned side = self->side_;
       asio::cancellation_slot slot = asio::get_associated_cancellation_slot(handler);
       auto parked = std::make_unique<kept>(std::decay_t<Handler>(std::forward<Handler>(handler)), self->executor_);
-      std::error_code ec;
+      error_code ec;
       const std::size_t done =
           kind == detail::io_kind::read ? on.read(side, {data, size}, ec) : on.write(side, {data, size}, ec);
       if (ec != asio::error::would_block) return parked->complete(ec, done);
@@ -228,7 +228,7 @@ class stream {
 class acceptor {
  public:
   acceptor() = default;
-  acceptor(network& on, process& owner, machine& at, const address& where, std::error_code& ec);
+  acceptor(network& on, process& owner, machine& at, const address& where, error_code& ec);
   acceptor(acceptor&&) noexcept = default;
   acceptor& operator=(acceptor&& other) noexcept;
   ~acceptor() { close(); }

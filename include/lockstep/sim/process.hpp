@@ -4,8 +4,8 @@
 
 #include "lockstep/sim/world.hpp"
 
-#include <asio/execution.hpp>
-#include <asio/execution_context.hpp>
+#include LOCKSTEP_ASIO(asio/execution.hpp)
+#include LOCKSTEP_ASIO(asio/execution_context.hpp)
 
 #include <cstdint>
 #include <memory>

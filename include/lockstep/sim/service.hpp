@@ -124,7 +124,7 @@ class service_group {
   static awaitable<void> compare_on_request(raft::basic_node_base<env>& node, shared& all) {
     constexpr duration limit = std::chrono::seconds(5);
     for (;;) {
-      std::error_code failed = co_await node.changed(time_point::max());
+      error_code failed = co_await node.changed(time_point::max());
       if (failed) co_return;
       if (!all.wants_comparison) continue;
       failed = co_await node.read_barrier(limit);

@@ -6,7 +6,7 @@
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/raft/state_machine.hpp"
 
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <algorithm>
 #include <functional>
@@ -87,7 +87,7 @@ class basic_new_file final : public snapshot_writer {
   /// @throws system_error.
   basic_new_file(Env& env, std::string temporary, std::size_t piece_bytes = 1 << 20)
       : snapshot_writer(piece_bytes), env_(env), path_(std::move(temporary)) {
-    std::error_code ec;
+    error_code ec;
     file_ = env.open(path_, open_mode::truncate, ec);
     check(ec);
   }
@@ -95,13 +95,13 @@ class basic_new_file final : public snapshot_writer {
   awaitable<void> flush() override {
     const bytes_view piece = pending().view();
     hash_.add(piece);
-    const std::error_code ec = co_await file_.pwrite_datasync(size_, {&piece, 1}, sync_on::disk_thread);
+    const error_code ec = co_await file_.pwrite_datasync(size_, {&piece, 1}, sync_on::disk_thread);
     size_ += piece.size();
     pending().clear();
     check(ec);
   }
   void reserve(std::uint64_t bytes) override {
-    std::error_code ec;
+    error_code ec;
     file_.allocate(0, bytes, ec);
     if (is_disk_full(ec)) check(ec);  // without reservations, the writes notice a full disk
   }
@@ -114,20 +114,20 @@ class basic_new_file final : public snapshot_writer {
 
   /// Call it after flush(). The name is durable once its directory is synced. @throws system_error.
   void rename(const std::string& to) {
-    std::error_code ec;
+    error_code ec;
     env_.rename(path_, to, ec);
     check(ec);
   }
   void remove() {
-    std::error_code ignored;
+    error_code ignored;
     file_ = typename Env::file();
     env_.remove(path_, ignored);
   }
 
  private:
-  void check(const std::error_code& ec) {
+  void check(const error_code& ec) {
     if (ec) remove();
-    if (ec) throw std::system_error(ec, "cannot write " + path_);
+    if (ec) throw system_error(ec, "cannot write " + path_);
   }
 
   Env& env_;
@@ -140,21 +140,21 @@ class basic_new_file final : public snapshot_writer {
 /// Maps a whole file. @return null if it is missing. @throws system_error.
 template <environment Env>
 std::shared_ptr<const typename Env::mapping> map_file(Env& env, const std::string& path) {
-  std::error_code ec;
+  error_code ec;
   const typename Env::file from = env.open(path, open_mode::read, ec);
   if (ec == std::errc::no_such_file_or_directory) return nullptr;
   const std::uint64_t size = ec ? 0 : from.size(ec);
   const auto mapped = std::make_shared<typename Env::mapping>();
   if (!ec && size != 0) *mapped = from.map(0, size, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + path);
+  if (ec) throw system_error(ec, "cannot read " + path);
   return mapped;
 }
 
 /// Makes the names in `directory` durable (D2). @throws system_error.
 template <environment Env>
 awaitable<void> sync_names(Env& env, std::string directory) {
-  const std::error_code ec = co_await env.sync_directory(directory, sync_on::disk_thread);
-  if (ec) throw std::system_error(ec, "cannot sync " + directory);
+  const error_code ec = co_await env.sync_directory(directory, sync_on::disk_thread);
+  if (ec) throw system_error(ec, "cannot sync " + directory);
 }
 
 }  // namespace lockstep

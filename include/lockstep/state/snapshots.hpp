@@ -119,7 +119,7 @@ class basic_snapshots final : public snapshot_provider {
   /// Index 0: there is no snapshot.
   [[nodiscard]] const position& at() const noexcept { return at_; }
   /// Why the last snapshot was not written. The log grows meanwhile.
-  [[nodiscard]] const std::optional<std::system_error>& failure() const noexcept { return failure_; }
+  [[nodiscard]] const std::optional<system_error>& failure() const noexcept { return failure_; }
   /// Whether the directory's content is unknown after an error. The node must then stop.
   [[nodiscard]] bool has_failed() const noexcept { return has_failed_; }
   [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_; }
@@ -167,7 +167,7 @@ class basic_snapshots final : public snapshot_provider {
   std::optional<std::uint64_t> in_step_at_;  // the log's rewinds() when the state was last found in step
   std::uint64_t grown_ = 0;                  // applied bytes since the snapshot
   std::uint64_t unseen_ = 0;                 // and since run() has last looked
-  std::optional<std::system_error> failure_;
+  std::optional<system_error> failure_;
   bool has_failed_ = false;
   std::uint64_t repairs_ = 0;
   timed_waits<Env> due_;

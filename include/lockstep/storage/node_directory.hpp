@@ -8,7 +8,6 @@
 
 #include <cstdint>
 #include <string>
-#include <system_error>
 
 namespace lockstep::node_storage {
 
@@ -30,15 +29,14 @@ struct node_identity {
 /// @throws system_error: log_locked, whose text names the holder's pid, or the file system's error.
 template <environment Env>
 typename Env::file_lock lock_node_directory(Env& env, const std::string& directory) {
-  std::error_code ec;
+  error_code ec;
   env.create_directory(directory, ec);
-  if (ec) throw std::system_error(ec, "cannot make node directory " + directory);
+  if (ec) throw system_error(ec, "cannot make node directory " + directory);
   auto lock = env.lock(file_paths::join(directory, file_paths::lock), ec);
   if (ec == errc::log_locked) {
-    throw std::system_error(ec,
-                            "node directory " + directory + " is locked by pid " + std::to_string(lock.holder_pid()));
+    throw system_error(ec, "node directory " + directory + " is locked by pid " + std::to_string(lock.holder_pid()));
   }
-  if (ec) throw std::system_error(ec, "cannot lock node directory " + directory);
+  if (ec) throw system_error(ec, "cannot lock node directory " + directory);
   return lock;
 }
 

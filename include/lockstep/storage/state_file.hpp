@@ -28,7 +28,6 @@
 #include <span>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -63,7 +62,7 @@ class basic_state_file {
   /// Whether open() created the file.
   [[nodiscard]] bool is_new() const noexcept { return is_new_; }
   /// The error of the failed write, if there was one.
-  [[nodiscard]] const std::error_code& failure() const noexcept { return failure_; }
+  [[nodiscard]] const error_code& failure() const noexcept { return failure_; }
 
   /// Stores `group` in the identity. Errors and cancellation are those of write().
   awaitable<void> keep_group(std::uint32_t group);
@@ -96,14 +95,14 @@ class basic_state_file {
   };
 
   [[nodiscard]] std::string path() const { return file_paths::join(directory_, state_format::file_name); }
-  [[nodiscard]] std::system_error corrupt(const std::string& why) const {
+  [[nodiscard]] system_error corrupt(const std::string& why) const {
     return {make_error_code(errc::corrupt), path() + ": " + why + "; nothing was changed"};
   }
 
   awaitable<void> create(Env& env, const std::vector<std::string>& names);
   void read();
   void check_identity(const node_identity& found) const;
-  awaitable<std::error_code> write_slot(std::uint64_t sequence, State state);
+  awaitable<error_code> write_slot(std::uint64_t sequence, State state);
 
   const std::string directory_;
   node_identity identity_;
@@ -112,7 +111,7 @@ class basic_state_file {
   State state_;
   std::uint64_t sequence_ = 0;
   bool is_new_ = false;
-  std::error_code failure_;
+  error_code failure_;
 };
 
 // --- implementation
@@ -123,21 +122,21 @@ auto basic_state_file<Env, State>::open(Env& env, std::string directory, node_id
   assert(identity.node != 0 && identity.cluster.size() <= max_cluster_bytes);
   directory = absolute_path(env, std::move(directory));
   auto result = std::make_unique<basic_state_file>(passkey(), directory, std::move(identity), where);
-  std::error_code ec;
+  error_code ec;
   const std::vector<std::string> names = env.list(directory, ec);
   if (ec == std::errc::no_such_file_or_directory) env.create_directory(directory, ec);
-  if (ec) throw std::system_error(ec, "cannot open node directory " + directory);
+  if (ec) throw system_error(ec, "cannot open node directory " + directory);
   const bool exists = std::find(names.begin(), names.end(), state_format::file_name) != names.end();
   result->is_new_ = !exists;
   if (!exists) co_await result->create(env, names);
 
   result->shared_->file = env.open(result->path(), open_mode::read_write, ec);
-  if (ec) throw std::system_error(ec, "cannot open " + result->path());
+  if (ec) throw system_error(ec, "cannot open " + result->path());
   result->read();
   // F2. After a failed sync, the content and the file's name may exist in the page cache only.
   ec = co_await result->write_slot(result->sequence_, result->state_);
   if (!ec) ec = co_await env.sync_directory(directory, where);
-  if (ec) throw std::system_error(ec, "cannot sync " + result->path());
+  if (ec) throw system_error(ec, "cannot sync " + result->path());
   co_return result;
 }
 
@@ -149,19 +148,19 @@ awaitable<void> basic_state_file<Env, State>::create(Env& env, const std::vector
     throw corrupt("it is missing, and the directory has " + std::string(other) + " already");
   }
   // D2. Also needed for an existing directory: its creator may have crashed before this sync.
-  std::error_code ec = co_await env.sync_directory(file_paths::parent(directory_), where_);
+  error_code ec = co_await env.sync_directory(file_paths::parent(directory_), where_);
   const std::string temporary = path() + std::string(file_paths::temporary_suffix);
   if (!ec) shared_->file = env.open(temporary, open_mode::truncate, ec);
   for (std::uint64_t sequence = 0; sequence < state_format::slots && !ec; ++sequence) {
     ec = co_await write_slot(sequence, State());
   }
   if (!ec) env.rename(temporary, path(), ec);  // open() syncs the directory
-  if (ec) throw std::system_error(ec, "cannot create " + path());
+  if (ec) throw system_error(ec, "cannot create " + path());
 }
 
 template <environment Env, class State>
 void basic_state_file<Env, State>::read() {
-  std::error_code ec;
+  error_code ec;
   const std::uint64_t size = shared_->file.size(ec);
   if (!ec && size != state_format::slots * state_format::slot_bytes) {
     throw corrupt("it is " + std::to_string(size) + " bytes long");
@@ -174,7 +173,7 @@ void basic_state_file<Env, State>::read() {
     if (!found) throw corrupt("slot " + std::to_string(number) + " is damaged, or of another version");
     if (!newest || newest->sequence < found->sequence) newest = std::move(found);
   }
-  if (ec) throw std::system_error(ec, "cannot read " + path());
+  if (ec) throw system_error(ec, "cannot read " + path());
   check_identity(newest->identity);
   identity_ = std::move(newest->identity);
   state_ = newest->state;
@@ -187,12 +186,12 @@ void basic_state_file<Env, State>::check_identity(const node_identity& found) co
   const auto named = [](const node_identity& of) {
     return "node " + std::to_string(of.node) + " of cluster " + of.cluster;
   };
-  throw std::system_error(found.cluster == identity_.cluster ? errc::wrong_node : errc::wrong_cluster,
-                          directory_ + " belongs to " + named(found) + ", not to " + named(identity_));
+  throw system_error(found.cluster == identity_.cluster ? errc::wrong_node : errc::wrong_cluster,
+                     directory_ + " belongs to " + named(found) + ", not to " + named(identity_));
 }
 
 template <environment Env, class State>
-awaitable<std::error_code> basic_state_file<Env, State>::write_slot(std::uint64_t sequence, State state) {
+awaitable<error_code> basic_state_file<Env, State>::write_slot(std::uint64_t sequence, State state) {
   const in_flight writing(shared_);
   state_format::encode_slot(shared_->page, sequence, state, identity_);
   const bytes_view page(shared_->page);
@@ -203,11 +202,11 @@ awaitable<std::error_code> basic_state_file<Env, State>::write_slot(std::uint64_
 
 template <environment Env, class State>
 awaitable<void> basic_state_file<Env, State>::write(State next) {
-  if (failure_) throw std::system_error(errc::log_failed, path() + " (" + failure_.message() + ")");
+  if (failure_) throw system_error(errc::log_failed, path() + " (" + failure_.message() + ")");
   assert(state_layout<State>::may_follow(next, state_));
-  const std::error_code ec = co_await write_slot(sequence_ + 1, next);
+  const error_code ec = co_await write_slot(sequence_ + 1, next);
   if (!is_disk_full(ec)) failure_ = ec;  // F1; a retry rewrites the whole slot
-  if (ec) throw std::system_error(ec, "cannot write " + path());
+  if (ec) throw system_error(ec, "cannot write " + path());
   ++sequence_;
   state_ = next;
 }

@@ -177,7 +177,7 @@ class machine {
   }
 
   void step(input in, const packet* arrived) {
-    std::error_code refused;
+    error_code refused;
     switch (in.what) {
       case happening::receive: return receive(*arrived);
       case happening::sync: log_.sync(log_.last().index); return perform(core_->persisted(now_));

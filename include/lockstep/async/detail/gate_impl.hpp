@@ -13,6 +13,6 @@ LOCKSTEP_DECL awaitable<void> gate::join() {
   co_await this_coro::throw_if_cancelled(throws);
 }
 
-LOCKSTEP_DECL awaitable<std::error_code> gate::wait_until_empty() { return emptied_.wait_until(is_empty{this}); }
+LOCKSTEP_DECL awaitable<error_code> gate::wait_until_empty() { return emptied_.wait_until(is_empty{this}); }
 
 }  // namespace lockstep

@@ -7,7 +7,6 @@
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/async/detail/held_handler.hpp"
 
-#include <system_error>
 #include <utility>
 
 namespace lockstep::detail {
@@ -26,16 +25,16 @@ class parked : held_handler {
   /// Like wait(), but ignores cancellation. Joins use it.
   awaitable<void> wait_uncancellable(parked*& named_by);
 
-  [[nodiscard]] const std::error_code& result() const noexcept { return result_; }
+  [[nodiscard]] const error_code& result() const noexcept { return result_; }
 
   /// Runs the coroutine inside this call, until it suspends or ends.
-  void resume_now(std::error_code result) {
+  void resume_now(error_code result) {
     leave(result);
     finish_left(true);
   }
 
   /// Runs the coroutine from a handler posted to `executor`.
-  void resume_later(const asio::any_io_executor& executor, std::error_code result);
+  void resume_later(const asio::any_io_executor& executor, error_code result);
 
   /// Woken coroutines that one posted handler resumes in order.
   class batch {
@@ -51,7 +50,7 @@ class parked : held_handler {
 
     [[nodiscard]] bool empty() const noexcept { return first_ == nullptr; }
 
-    void add(parked* woken, std::error_code result) noexcept {
+    void add(parked* woken, error_code result) noexcept {
       woken->leave(result);
       (last_ ? last_->next_ : first_) = woken;
       last_ = woken;
@@ -101,7 +100,7 @@ class parked : held_handler {
     }
   };
 
-  void leave(std::error_code result) noexcept {
+  void leave(error_code result) noexcept {
     result_ = result;
     *std::exchange(named_by_, nullptr) = nullptr;
   }
@@ -113,7 +112,7 @@ class parked : held_handler {
 
   parked** named_by_ = nullptr;
   parked* next_ = nullptr;
-  std::error_code result_{};
+  error_code result_{};
   asio::cancellation_slot slot_{};
 };
 

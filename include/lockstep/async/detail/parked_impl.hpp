@@ -15,7 +15,7 @@ LOCKSTEP_DECL awaitable<void> parked::wait_uncancellable(parked*& named_by) {
   return initiate_wait<void()>(start{this, nullptr, &named_by});
 }
 
-LOCKSTEP_DECL void parked::resume_later(const asio::any_io_executor& executor, std::error_code result) {
+LOCKSTEP_DECL void parked::resume_later(const asio::any_io_executor& executor, error_code result) {
   leave(result);
   post(executor, batch(this));
 }

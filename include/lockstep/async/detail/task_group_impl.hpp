@@ -40,7 +40,7 @@ struct task_group::finished {
     if (!group.cancelled) return false;
     try {
       std::rethrow_exception(failure);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       return is_cancelled(error.code());
     } catch (...) {
       return false;

@@ -10,7 +10,7 @@ LOCKSTEP_DECL wait_list::wait_list(asio::any_io_executor executor)
     : member(executor, [](member* self) { static_cast<wait_list*>(self)->destroy_waiting(); }),
       executor_(std::move(executor)) {}
 
-LOCKSTEP_DECL awaitable<std::error_code> wait_list::wait() {
+LOCKSTEP_DECL awaitable<error_code> wait_list::wait() {
   place self;
   co_await wait_at(self);
   co_return self.result();
@@ -20,7 +20,7 @@ LOCKSTEP_DECL awaitable<void> wait_list::wait_at(place& at) {
   return detail::initiate_wait<void()>(start_waiting{this, &at, true});
 }
 
-LOCKSTEP_DECL awaitable<std::error_code> wait_list::wait_uncancellable() {
+LOCKSTEP_DECL awaitable<error_code> wait_list::wait_uncancellable() {
   place self;
   co_await detail::initiate_wait<void()>(start_waiting{this, &self, false});
   co_return self.result();
@@ -31,7 +31,7 @@ LOCKSTEP_DECL void wait_list::destroy_waiting() {
   for (place* each = dying.nodes.head; each; each = each->next_) each->list_ = nullptr;
 }
 
-LOCKSTEP_DECL void wait_list::resume(list&& woken, std::error_code result) {
+LOCKSTEP_DECL void wait_list::resume(list&& woken, error_code result) {
   for (place* each = woken.head; each; each = each->next_) {
     each->list_ = nullptr;
     each->result_ = result;

@@ -6,8 +6,8 @@
 
 #include "lockstep/async/asio_compat.hpp"
 
-#include <asio/execution/context.hpp>
-#include <asio/query.hpp>
+#include LOCKSTEP_ASIO(asio/execution/context.hpp)
+#include LOCKSTEP_ASIO(asio/query.hpp)
 
 #include <mutex>
 #include <utility>

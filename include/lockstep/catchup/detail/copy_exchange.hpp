@@ -60,10 +60,10 @@ class connected_copy final : public log_copy {
       bool waits = co_await channel_.send_until(until, static_cast<std::uint8_t>(catchup::message::copy_request), 0,
                                                 std::span<const bytes_view>(parts));
       while (waits && !records_) {
-        const std::error_code ended = co_await answered_.wait(until);
+        const error_code ended = co_await answered_.wait(until);
         waits = !ended;
       }
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       // The session reports the end of its connection.
     }
     byte_buffer records;
@@ -95,7 +95,7 @@ void offer_copy(std::shared_ptr<connected_copy<Env>>& copy, Env& env, const basi
 
 template <environment Env>
 void pass_copy(const std::shared_ptr<connected_copy<Env>>& to, bytes_view payload) {
-  if (!to) throw std::system_error(errc::malformed, "a copy that was not requested");
+  if (!to) throw system_error(errc::malformed, "a copy that was not requested");
   to->on_copy(payload);
 }
 

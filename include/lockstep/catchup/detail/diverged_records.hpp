@@ -12,15 +12,14 @@ namespace lockstep::detail {
 
 /// Writes the records after `kept` to `to` as one segment, and syncs it.
 template <environment Env>
-awaitable<std::error_code> write_as_segment(Env& env, basic_append_log<Env>& log, position kept,
-                                            typename Env::file& to) {
+awaitable<error_code> write_as_segment(Env& env, basic_append_log<Env>& log, position kept, typename Env::file& to) {
   segment_header header;
   header.base = kept;
   header.created_ns = static_cast<std::uint64_t>(env.wall_now().time_since_epoch().count());
   std::array<std::byte, log_format::segment_header_bytes> page;
   header.encode(page);
   const bytes_view head(page);
-  std::error_code ec;
+  error_code ec;
   to.pwrite(0, {&head, 1}, ec);
   std::uint64_t offset = page.size();
   typename basic_append_log<Env>::read_place place;
@@ -41,8 +40,8 @@ awaitable<std::string> save_diverged_records(Env& env, basic_append_log<Env>& lo
   const std::string path = file_paths::join(log.directory(), "diverged-" + std::to_string(kept.index + 1) + "-" +
                                                                  std::to_string(log.last().chain) + ".records");
   const auto write = [&](typename Env::file& to) { return write_as_segment(env, log, kept, to); };
-  const std::error_code ec = co_await replace_file_with(env, path, write);
-  if (ec) throw std::system_error(ec, "cannot save diverged records to " + path);
+  const error_code ec = co_await replace_file_with(env, path, write);
+  if (ec) throw system_error(ec, "cannot save diverged records to " + path);
   co_return path;
 }
 

@@ -109,7 +109,7 @@ class follower_session {
         case catchup::message::copy_request: on_copy_request(frame.payload); break;
         case catchup::message::copy: pass_copy(copy_, frame.payload); break;
         case catchup::message::failed: throw_source_error(frame.payload);
-        default: throw std::system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
+        default: throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
     }
   }
@@ -133,12 +133,12 @@ class follower_session {
 
   // The source continues after the records that it has sent. If it is idle, no record would reveal that they are gone.
   void check_not_rewound() const {
-    if (log_.rewinds() != subscribed_rewinds_) throw std::system_error(errc::log_rewound, log_.directory());
+    if (log_.rewinds() != subscribed_rewinds_) throw system_error(errc::log_rewound, log_.directory());
   }
 
   void on_accepted(const frame_view& frame) {
     const auto message = decode_catchup<catchup::position_message>(frame.payload, "accepted", is_subscribing());
-    if (message.position != log_.last()) throw std::system_error(errc::malformed, "accepted another position");
+    if (message.position != log_.last()) throw system_error(errc::malformed, "accepted another position");
     if (frame.id == catchup::supplies_id) offer_copy(copy_, env_, channel_, options_.scrubber);
     enter(phase::accepted);
   }
@@ -151,27 +151,26 @@ class follower_session {
   void reject_stale_source(epoch_t source_epoch) const {
     if (source_epoch >= log_.last().epoch) return;
     if (events_.follows_older_source()) return;
-    throw std::system_error(errc::stale_epoch,
-                            "the source is at epoch " + std::to_string(source_epoch) + ", this log at " +
-                                std::to_string(log_.last().epoch) +
-                                ": the source was replaced by a later one, or restored from an "
-                                "older copy (to follow it anyway, begin with an empty directory here)");
+    throw system_error(errc::stale_epoch, "the source is at epoch " + std::to_string(source_epoch) + ", this log at " +
+                                              std::to_string(log_.last().epoch) +
+                                              ": the source was replaced by a later one, or restored from an "
+                                              "older copy (to follow it anyway, begin with an empty directory here)");
   }
 
   [[noreturn]] static void throw_source_error(bytes_view payload) {
     const auto message = decode_catchup<catchup::failed_message>(payload, "failure");
     const auto code = static_cast<errc>(message.code);
-    if (code == errc::snapshot_required) throw std::system_error(code, "the source has no snapshot");
+    if (code == errc::snapshot_required) throw system_error(code, "the source has no snapshot");
     std::string why = message.code == 0 ? "an error" : make_error_code(code).message();
     if (message.at != 0) why += ", at record " + std::to_string(message.at);
-    throw std::system_error(errc::remote_failure, "the source failed: " + why);
+    throw system_error(errc::remote_failure, "the source failed: " + why);
   }
 
   // --- following
 
   void check_requested(bytes_view records) const {
     if (phase_ != phase::following || records.empty() || (pulls() && fetch_ != fetch_state::pending)) {
-      throw std::system_error(errc::malformed, "records that were not requested");
+      throw system_error(errc::malformed, "records that were not requested");
     }
   }
 
@@ -180,7 +179,7 @@ class follower_session {
     try {
       const log_codec::record_verdict verdict = log_.append_encoded(records, channel_.read_buffer());
       if (verdict != log_codec::record_verdict::ok) reject_record(verdict);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::overloaded) throw;
     }
     records_staged_.notify_all();
@@ -191,7 +190,7 @@ class follower_session {
     using log_codec::record_verdict;
     const bool damaged = verdict == record_verdict::bad_chain || verdict == record_verdict::bad_header ||
                          verdict == record_verdict::bad_padding;
-    throw std::system_error(
+    throw system_error(
         damaged ? errc::corrupt : errc::malformed,
         "record " + std::to_string(log_.last().index + 1) + " from the source: " + log_codec::explain(verdict));
   }
@@ -200,8 +199,8 @@ class follower_session {
   awaitable<void> acknowledge() {
     for (;;) {
       while (!ack_is_due() && log_.acked().index >= log_.last().index) {
-        const std::error_code ec = co_await records_staged_.wait();
-        if (ec) throw std::system_error(ec);
+        const error_code ec = co_await records_staged_.wait();
+        if (ec) throw system_error(ec);
       }
       co_await log_.durable(log_.last().index);
       if (!ack_is_due()) continue;  // the next subscription carries the position
@@ -228,7 +227,7 @@ class follower_session {
     if (!pulls()) return;
     if (first) return end_fetch(fetch_state::due);
     if (message.last.index > log_.last().index) return;  // records follow
-    if (fetch_ != fetch_state::pending) throw std::system_error(errc::malformed, "an answer without a fetch");
+    if (fetch_ != fetch_state::pending) throw system_error(errc::malformed, "an answer without a fetch");
     end_fetch(fetch_state::found_nothing);
   }
 
@@ -246,8 +245,8 @@ class follower_session {
     typename Env::timer timer(env_);
     for (;;) {
       while (!may_fetch()) {
-        const std::error_code ec = co_await fetch_answered_.wait();
-        if (ec) throw std::system_error(ec);
+        const error_code ec = co_await fetch_answered_.wait();
+        if (ec) throw system_error(ec);
       }
       if (fetch_ == fetch_state::found_nothing && options_.long_poll.count() == 0) {
         timer.expires_after(options_.poll_interval);
@@ -282,7 +281,7 @@ class follower_session {
     const auto message = decode_catchup<catchup::probe_message>(payload, "probe", is_subscribing());
     if (compacted_since_subscribing(message.index)) return subscribe();
     const std::optional<position> own = log_.position_at(message.index);
-    if (!own) throw std::system_error(errc::malformed, "probe for an index that this log does not hold");
+    if (!own) throw system_error(errc::malformed, "probe for an index that this log does not hold");
     return send_catchup(channel_, catchup::message::probe_reply, catchup::position_message{*own});
   }
 
@@ -295,7 +294,7 @@ class follower_session {
       co_await uncancellable(log_.reset(common));
     } else if (!compacted_since_subscribing(common.index)) {
       if (common.index >= log_.last().index || log_.position_at(common.index) != common) {
-        throw std::system_error(errc::malformed, "diverged");
+        throw system_error(errc::malformed, "diverged");
       }
       co_await give_up_records(common, common);
       co_await uncancellable(log_.truncate_suffix(common.index));
@@ -312,9 +311,9 @@ class follower_session {
     if (chosen != repair::stop && unrelated) chosen = events_.nothing_common(first_lost, last_lost, source_last);
     if (chosen == repair::stop) {
       co_await events_.diverged(common, first_lost, last_lost, std::string());
-      throw std::system_error(errc::diverged, "records " + std::to_string(first_lost) + " to " +
-                                                  std::to_string(last_lost) + " are not the source's" +
-                                                  (unrelated ? ", and nothing else is common" : ""));
+      throw system_error(errc::diverged, "records " + std::to_string(first_lost) + " to " + std::to_string(last_lost) +
+                                             " are not the source's" +
+                                             (unrelated ? ", and nothing else is common" : ""));
     }
     std::string saved;
     if (first_lost <= last_lost) saved = co_await save_diverged_records(env_, log_, kept);
@@ -328,7 +327,7 @@ class follower_session {
         decode_catchup<catchup::snapshot_message>(payload, "snapshot", phase_ != phase::receiving_snapshot);
     reject_stale_source(message.source_epoch);
     if (!is_plausible(message)) {
-      throw std::system_error(errc::malformed, "snapshot up to record " + std::to_string(message.upto.index));
+      throw system_error(errc::malformed, "snapshot up to record " + std::to_string(message.upto.index));
     }
     enter(phase::receiving_snapshot);
     if (message.differs_from != 0) co_await give_up_records(log_.base(), position{}, message.upto.index);
@@ -346,7 +345,7 @@ class follower_session {
 
   awaitable<void> on_snapshot_chunk(bytes_view chunk) {
     if (phase_ != phase::receiving_snapshot || chunk.empty() || chunk.size() > snapshot_bytes_left_) {
-      throw std::system_error(errc::malformed, "snapshot chunk");
+      throw system_error(errc::malformed, "snapshot chunk");
     }
     snapshot_bytes_left_ -= chunk.size();
     return events_.snapshot_chunk(chunk);
@@ -356,7 +355,7 @@ class follower_session {
     const auto message =
         decode_catchup<catchup::position_message>(payload, "snapshot end", phase_ == phase::receiving_snapshot);
     if (message.position != snapshot_upto_ || snapshot_bytes_left_ != 0) {
-      throw std::system_error(errc::malformed, "snapshot cut short");
+      throw system_error(errc::malformed, "snapshot cut short");
     }
     co_await events_.snapshot_end();
     co_await uncancellable(log_.reset(snapshot_upto_));

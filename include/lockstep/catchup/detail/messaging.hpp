@@ -16,7 +16,7 @@ awaitable<void> send_catchup(basic_channel<Env>& to, catchup::message kind, Mess
 template <class Message>
 Message decode_catchup(bytes_view payload, const char* name, bool expected = true) {
   const std::optional<Message> decoded = Message::decode(payload);
-  if (!expected || !decoded) throw std::system_error(errc::malformed, name);
+  if (!expected || !decoded) throw system_error(errc::malformed, name);
   return *decoded;
 }
 

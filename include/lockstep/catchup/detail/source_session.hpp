@@ -62,7 +62,7 @@ class source_session {
   }
 
   /// Sends the error to the follower, if that is possible without waiting.
-  void report_failure(std::error_code why) {
+  void report_failure(error_code why) {
     if (is_cancelled(why)) return;
     catchup::failed_message message;
     message.code = why.category() == lockstep_category() ? static_cast<std::uint64_t>(why.value()) : 0;
@@ -130,7 +130,7 @@ class source_session {
         case catchup::message::probe_reply: co_await on_probe_reply(frame.payload); break;
         case catchup::message::copy_request: on_copy_request(frame.payload); break;
         case catchup::message::copy: pass_copy(copy_, frame.payload); break;
-        default: throw std::system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
+        default: throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
     }
   }
@@ -140,7 +140,7 @@ class source_session {
     const position durable = decode_catchup<catchup::position_message>(payload, "ack", reader_.has_value()).position;
     const bool possible = durable.index >= status_->acked.index && durable.index < reader_->next_index();
     const bool ours = durable.index != shippable().index || durable == shippable() || rewinds_ != log_.rewinds();
-    if (!possible || !ours) throw std::system_error(errc::malformed, "ack of record " + std::to_string(durable.index));
+    if (!possible || !ours) throw system_error(errc::malformed, "ack of record " + std::to_string(durable.index));
     note_acked(durable);
   }
 
@@ -204,7 +204,7 @@ class source_session {
     const position theirs =
         decode_catchup<catchup::position_message>(payload, "probe reply", phase_ == phase::searching).position;
     const auto expected = search_->next_probe();
-    if (!expected || theirs.index != *expected) throw std::system_error(errc::malformed, "probe reply");
+    if (!expected || theirs.index != *expected) throw system_error(errc::malformed, "probe reply");
     if (*expected < log_.base().index) return answer();  // compacted since the probe: restart the search
     return compare(theirs);
   }
@@ -272,7 +272,7 @@ class source_session {
     const bool covers = image && image->upto.index >= needed && image->upto.index <= shippable().index;
     // The damage may hide the snapshot's own record.
     if (!covers || (is_intact(log_, image->upto.index) && shippable_at(image->upto.index) != image->upto)) {
-      throw std::system_error(errc::corrupt, log_.directory() + ": record " + std::to_string(reading_));
+      throw system_error(errc::corrupt, log_.directory() + ": record " + std::to_string(reading_));
     }
     co_await send_image(*image);
   }
@@ -291,15 +291,15 @@ class source_session {
       }
       const bool pulling = subscription_.mode == catchup::mode::pull;
       if (phase_ != phase::shipping || (pulling && !fetch_)) {
-        const std::error_code ec = co_await may_ship_.wait();
-        if (ec) throw std::system_error(ec);
+        const error_code ec = co_await may_ship_.wait();
+        if (ec) throw system_error(ec);
         continue;
       }
       const record_batch batch = next_batch();
       if (phase_ != phase::shipping) continue;  // the follower's next record was compacted
       if (batch.empty()) {
-        const std::error_code ec = co_await log_.readable(reader_->next_index(), options_.ship);
-        if (ec) throw std::system_error(ec, log_.directory());
+        const error_code ec = co_await log_.readable(reader_->next_index(), options_.ship);
+        if (ec) throw system_error(ec, log_.directory());
         continue;
       }
       place_in_file place = is_large(batch.bytes().size()) ? reader_->place_of(batch) : place_in_file();
@@ -337,13 +337,13 @@ class source_session {
       if (fetch_ && options_.max_fetch_records != 0) most = bytes_of_next(options_.max_fetch_records, most);
       record_batch batch = reader_->try_next(most);
       if (batch.bytes().size() > limit) {
-        throw std::system_error(errc::frame_too_large, "record " + std::to_string(batch.first()) + " takes " +
-                                                           std::to_string(batch.bytes().size()) +
-                                                           " bytes, and frames to follower " + status_->address +
-                                                           " at most " + std::to_string(limit));
+        throw system_error(errc::frame_too_large, "record " + std::to_string(batch.first()) + " takes " +
+                                                      std::to_string(batch.bytes().size()) +
+                                                      " bytes, and frames to follower " + status_->address +
+                                                      " at most " + std::to_string(limit));
       }
       return batch;
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::compacted) throw;
       enter(phase::sending_snapshot);
       return {};
@@ -356,7 +356,7 @@ class source_session {
     const index_t last = reader_->next_index() - 1;
     const bool unread = last == subscription_.have.index && last >= log_.base().index;
     if (unread && log_.position_at(last) != subscription_.have) {
-      throw std::system_error(errc::diverged, "record " + std::to_string(last) + " was truncated at the source");
+      throw system_error(errc::diverged, "record " + std::to_string(last) + " was truncated at the source");
     }
   }
 
@@ -400,7 +400,7 @@ class source_session {
       co_await send_diverged(position{});
       co_return;
     }
-    if (!image) throw std::system_error(errc::snapshot_required, missing_snapshot_text());
+    if (!image) throw system_error(errc::snapshot_required, missing_snapshot_text());
     co_await send_image(*image);
   }
 

@@ -25,7 +25,7 @@ namespace lockstep {
 
 #ifdef LOCKSTEP_SEPARATE_COMPILATION
 template awaitable<void> uncancellable(awaitable<void>);
-template awaitable<std::error_code> uncancellable(awaitable<std::error_code>);
+template awaitable<error_code> uncancellable(awaitable<error_code>);
 template class detail::alarm<real::env>;
 template class timed_waits<real::env>;
 #endif

@@ -5,8 +5,8 @@
 #include "lockstep/async/detail/held_handler.hpp"
 #include "lockstep/env/disk_threads.hpp"
 
-#include <asio/io_context.hpp>
-#include <asio/prefer.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/prefer.hpp)
 
 #include <cassert>
 #include <cstddef>
@@ -38,7 +38,7 @@ class disk_call : disk_threads::job, lockstep::detail::held_handler {
     on_.submit(this);
   }
 
-  [[nodiscard]] std::error_code result() const noexcept { return result_; }
+  [[nodiscard]] error_code result() const noexcept { return result_; }
 
  private:
   using tracked_io_executor = std::decay_t<decltype(asio::prefer(std::declval<asio::io_context::executor_type>(),
@@ -86,14 +86,13 @@ class disk_call : disk_threads::job, lockstep::detail::held_handler {
   asio::any_io_executor executor_;
   disk_threads& on_;
   Call call_;
-  std::error_code result_;
+  error_code result_;
   alignas(std::max_align_t) std::byte queued_[96];
 };
 
-/// Runs `call` (of signature std::error_code()) on a disk thread and resumes on `executor`. Not cancellable.
+/// Runs `call` (of signature error_code()) on a disk thread and resumes on `executor`. Not cancellable.
 template <class Call>
-awaitable<std::error_code> run_on_disk_thread(const asio::any_io_executor& executor, disk_threads& on,
-                                              const Call& call) {
+awaitable<error_code> run_on_disk_thread(const asio::any_io_executor& executor, disk_threads& on, const Call& call) {
   disk_call<Call> running(executor, on, call);
   disk_call<Call>* const at = &running;
   auto start = [at](auto&& handler) { at->start(std::forward<decltype(handler)>(handler)); };

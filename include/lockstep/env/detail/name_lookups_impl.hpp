@@ -38,8 +38,8 @@ LOCKSTEP_DECL void name_lookups::start(const std::shared_ptr<lookup>& added) {
   try {
     std::thread(work, state_).detach();
     ++state_->threads;
-  } catch (const std::system_error& error) {
-    if (state_->threads != 0) return;  // an existing thread will take it
+  } catch (const std::system_error& error) {  // of std::thread
+    if (state_->threads != 0) return;         // an existing thread will take it
     state_->pending.pop_back();
     post_result(state_, added, {error.code(), {}});
   }
@@ -71,8 +71,8 @@ LOCKSTEP_DECL name_lookups::result name_lookups::look_up(const std::string& host
       answer.found.push_back(each.endpoint());
     }
   } catch (const std::bad_alloc&) {
-    answer.error = std::make_error_code(std::errc::not_enough_memory);
-  } catch (const std::system_error& error) {
+    answer.error = generic_error(std::errc::not_enough_memory);
+  } catch (const system_error& error) {
     answer.error = error.code();
   }
   return answer;

@@ -16,7 +16,7 @@ namespace detail {
 
 // Some file systems (VirtualBox's shared folders, squashfs) cannot sync a directory and return EINVAL. That counts as
 // success, since they offer nothing better. A directory that can be entered but not read (mode 0711) needs sync(2).
-LOCKSTEP_DECL std::error_code sync_directory(const std::string& path) {
+LOCKSTEP_DECL error_code sync_directory(const std::string& path) {
   const descriptor directory = descriptor::open(path.c_str(), O_RDONLY | O_DIRECTORY);
   if (!directory.is_open() && errno == EACCES && ::access(path.c_str(), X_OK) == 0) {
     ::sync();
@@ -36,7 +36,7 @@ inline bool is_at(int fd, const std::string& path) noexcept {
 
 struct directory_sync {
   const std::string& path;
-  std::error_code operator()() const { return sync_directory(path); }
+  error_code operator()() const { return sync_directory(path); }
 };
 
 inline int open_flags(open_mode mode) noexcept {
@@ -75,7 +75,7 @@ LOCKSTEP_DECL void mapping::unload(bytes_view part) const noexcept {
   (void)::madvise(base + offset - before, before + part.size(), MADV_DONTNEED);
 }
 
-LOCKSTEP_DECL mapping mapping::of(int fd, std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+LOCKSTEP_DECL mapping mapping::of(int fd, std::uint64_t offset, std::uint64_t length, error_code& ec) {
   mapping result;
   ec.clear();
   if (length == 0) return result;
@@ -93,17 +93,17 @@ LOCKSTEP_DECL mapping mapping::of(int fd, std::uint64_t offset, std::uint64_t le
 }
 
 LOCKSTEP_DECL file file::open(const std::string& path, open_mode mode, const asio::any_io_executor& executor,
-                              disk_threads& disk, std::error_code& ec) {
+                              disk_threads& disk, error_code& ec) {
   file result;
   result.fd_ = detail::descriptor::open(path.c_str(), detail::open_flags(mode), 0644);
-  ec = result.is_open() ? std::error_code() : detail::last_error();
+  ec = result.is_open() ? error_code() : detail::last_error();
   if (!ec && mode != open_mode::read && mode != open_mode::read_write) detail::overwrite_in_place(result.fd_.get());
   result.executor_ = executor;
   result.disk_ = &disk;
   return result;
 }
 
-LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const {
+LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const {
   ec.clear();
   std::size_t done = 0;
   while (done < into.size()) {
@@ -121,40 +121,40 @@ struct file::write_and_sync {
   std::uint64_t offset;
   std::span<const bytes_view> from;
 
-  std::error_code operator()() const {
-    if (const std::error_code ec = write_all(fd, offset, from)) return ec;
-    return ::fdatasync(fd) == 0 ? std::error_code() : detail::last_error();
+  error_code operator()() const {
+    if (const error_code ec = write_all(fd, offset, from)) return ec;
+    return ::fdatasync(fd) == 0 ? error_code() : detail::last_error();
   }
 };
 
-LOCKSTEP_DECL awaitable<std::error_code> file::datasync(sync_on where) { return pwrite_datasync(0, {}, where); }
+LOCKSTEP_DECL awaitable<error_code> file::datasync(sync_on where) { return pwrite_datasync(0, {}, where); }
 
-LOCKSTEP_DECL awaitable<std::error_code> file::pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from,
-                                                               sync_on where) {
+LOCKSTEP_DECL awaitable<error_code> file::pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from,
+                                                          sync_on where) {
   const write_and_sync job{fd_.get(), offset, from};
   if (where == sync_on::caller) co_return job();
   co_return co_await detail::run_on_disk_thread(executor_, *disk_, job);
 }
 
-LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {
 #ifdef FALLOC_FL_KEEP_SIZE
   // A profiler's signals can interrupt every attempt. The call then counts as not supported.
   for (int tries = 0; tries < 10; ++tries) {
     const int rc = ::fallocate(fd_.get(), FALLOC_FL_KEEP_SIZE, static_cast<off_t>(offset), static_cast<off_t>(length));
-    ec = rc == 0 ? std::error_code() : detail::last_error();
+    ec = rc == 0 ? error_code() : detail::last_error();
     if (ec != std::errc::interrupted) break;
   }
   if (ec == std::errc::operation_not_supported || ec == std::errc::function_not_supported ||
       ec == std::errc::interrupted) {
-    ec = std::make_error_code(std::errc::not_supported);
+    ec = generic_error(std::errc::not_supported);
   }
 #else
   (void)offset, (void)length;
-  ec = std::make_error_code(std::errc::not_supported);
+  ec = generic_error(std::errc::not_supported);
 #endif
 }
 
-LOCKSTEP_DECL std::uint64_t file::size(std::error_code& ec) const {
+LOCKSTEP_DECL std::uint64_t file::size(error_code& ec) const {
   struct stat status {};
   if (::fstat(fd_.get(), &status) != 0) {
     ec = detail::last_error();
@@ -166,7 +166,7 @@ LOCKSTEP_DECL std::uint64_t file::size(std::error_code& ec) const {
 
 LOCKSTEP_DECL bool file::is_at(const std::string& path, bytes_view beginning) const {
   std::array<std::byte, 16> there;
-  std::error_code ec;
+  error_code ec;
   assert(beginning.size() <= there.size());
   const std::size_t got = pread(0, mutable_bytes(there).first(beginning.size()), ec);
   return detail::is_at(fd_.get(), path) && (ec || equal(beginning, bytes_view(there).first(got)));
@@ -178,7 +178,7 @@ LOCKSTEP_DECL std::optional<std::uint64_t> file::free_space() const noexcept {
   return std::uint64_t{status.f_bavail} * status.f_frsize;
 }
 
-LOCKSTEP_DECL std::error_code file::write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from) {
+LOCKSTEP_DECL error_code file::write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from) {
   constexpr std::size_t most = 64;
   std::size_t skip = 0;  // bytes of from.front() that are written already
   while (!from.empty()) {
@@ -202,15 +202,15 @@ LOCKSTEP_DECL std::error_code file::write_all(int fd, std::uint64_t offset, std:
       skip -= from.front().size();
       from = from.subspan(1);
     }
-    if (wrote == 0 && !from.empty()) return std::make_error_code(std::errc::io_error);
+    if (wrote == 0 && !from.empty()) return generic_error(std::errc::io_error);
   }
   return {};
 }
 
-LOCKSTEP_DECL file_lock file_lock::acquire(const std::string& path, std::error_code& ec) {
+LOCKSTEP_DECL file_lock file_lock::acquire(const std::string& path, error_code& ec) {
   file_lock result;
   detail::descriptor fd = detail::descriptor::open(path.c_str(), O_RDWR | O_CREAT, 0644);
-  ec = fd.is_open() ? std::error_code() : detail::last_error();
+  ec = fd.is_open() ? error_code() : detail::last_error();
   if (ec) return result;
   if (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
     ec = errno == EWOULDBLOCK ? make_error_code(errc::log_locked) : detail::last_error();

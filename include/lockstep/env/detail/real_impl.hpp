@@ -7,9 +7,9 @@
 #include "lockstep/env/detail/socket_impl.hpp"
 #include "lockstep/env/real.hpp"
 
-#include <asio/io_context.hpp>
-#include <asio/post.hpp>
-#include <asio/thread_pool.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
+#include LOCKSTEP_ASIO(asio/post.hpp)
+#include LOCKSTEP_ASIO(asio/thread_pool.hpp)
 
 #include <cstdlib>
 #include <memory>
@@ -30,7 +30,7 @@ LOCKSTEP_DECL env::env(asio::any_io_executor executor, env_options options)
       random_state_(options.seed),
       encryption_(std::move(options.encryption)) {
   if (random_state_ == 0 && ::getrandom(&random_state_, sizeof random_state_, 0) != sizeof random_state_) {
-    throw std::system_error(errno, std::system_category(), "getrandom");
+    throw system_error(os_error(errno), "getrandom");
   }
 }
 
@@ -61,28 +61,22 @@ LOCKSTEP_DECL void env::check_thread() const noexcept {
   std::abort();
 }
 
-LOCKSTEP_DECL acceptor env::listen(const address& where, std::error_code& ec) {
+LOCKSTEP_DECL acceptor env::listen(const address& where, error_code& ec) {
   acceptor listening = acceptor::listen(executor_, where, ec);
   if (encryption_) listening.encrypt(encryption_);
   return listening;
 }
 
-LOCKSTEP_DECL void env::rename(const std::string& from, const std::string& to, std::error_code& ec) {
+LOCKSTEP_DECL void env::rename(const std::string& from, const std::string& to, error_code& ec) {
   detail::descriptor replaced = reclaimer_.hold(to);
-  ec = std::rename(from.c_str(), to.c_str()) == 0 ? std::error_code() : detail::last_error();
+  ec = std::rename(from.c_str(), to.c_str()) == 0 ? error_code() : detail::last_error();
   reclaimer_.reclaim(std::move(replaced), to);
 }
 
-LOCKSTEP_DECL void env::remove(const std::string& path, std::error_code& ec) {
+LOCKSTEP_DECL void env::remove_file(const std::string& path, content is, error_code& ec) {
   detail::descriptor removed = reclaimer_.hold(path);
-  ec = std::remove(path.c_str()) == 0 ? std::error_code() : detail::last_error();
-  reclaimer_.reclaim(std::move(removed), path);
-}
-
-LOCKSTEP_DECL void env::discard(const std::string& path, std::error_code& ec) {
-  detail::descriptor removed = reclaimer_.hold(path);
-  ec = std::remove(path.c_str()) == 0 ? std::error_code() : detail::last_error();
-  reclaimer_.reclaim(std::move(removed), path, detail::space_reclaimer::content::unsynced);
+  ec = std::remove(path.c_str()) == 0 ? error_code() : detail::last_error();
+  reclaimer_.reclaim(std::move(removed), path, is);
 }
 
 // These three do without <filesystem>, which would cost each header-only file half a second.
@@ -100,13 +94,13 @@ LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {
   return file_paths::join(std::string_view(working.get()) == "/" ? "" : working.get(), path);
 }
 
-LOCKSTEP_DECL void env::create_directory(const std::string& path, std::error_code& ec) {
-  ec = ::mkdir(path.c_str(), 0777) == 0 ? std::error_code() : std::error_code(errno, std::generic_category());
+LOCKSTEP_DECL void env::create_directory(const std::string& path, error_code& ec) {
+  ec = ::mkdir(path.c_str(), 0777) == 0 ? error_code() : generic_error(static_cast<std::errc>(errno));
   struct stat found {};
   if (ec == std::errc::file_exists && ::stat(path.c_str(), &found) == 0 && S_ISDIR(found.st_mode)) ec.clear();
 }
 
-LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, std::error_code& ec) {
+LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, error_code& ec) {
   std::vector<std::string> names;
   const std::unique_ptr<DIR, int (*)(DIR*)> directory(::opendir(path.c_str()), ::closedir);
   while (directory) {
@@ -116,14 +110,14 @@ LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, std::e
     const std::string_view name = entry->d_name;
     if (name != "." && name != "..") names.emplace_back(name);
   }
-  ec = errno == 0 ? std::error_code() : std::error_code(errno, std::generic_category());
+  ec = errno == 0 ? error_code() : generic_error(static_cast<std::errc>(errno));
   return names;
 }
 
-LOCKSTEP_DECL awaitable<std::error_code> env::sync_directory(const std::string& path, sync_on where) {
+LOCKSTEP_DECL awaitable<error_code> env::sync_directory(const std::string& path, sync_on where) {
   const detail::directory_sync sync{path};
   const auto began = detail::space_reclaimer::clock::now();
-  std::error_code ec;
+  error_code ec;
   if (where == sync_on::caller) {
     ec = sync();
   } else {
@@ -141,8 +135,8 @@ LOCKSTEP_DECL void timer::expires_after(duration after) { timer_.expires_after(a
 
 LOCKSTEP_DECL void timer::cancel() { timer_.cancel(); }
 
-LOCKSTEP_DECL awaitable<std::error_code> timer::wait() {
-  std::error_code ec;
+LOCKSTEP_DECL awaitable<error_code> timer::wait() {
+  error_code ec;
   co_await timer_.async_wait(asio::redirect_error(use_awaitable, ec));
   co_return ec;
 }
@@ -168,17 +162,17 @@ struct connecting {
   static void expire_at(const std::shared_ptr<connecting>& attempt, time_point when) {
     attempt->expired = false;
     attempt->limit.expires_at(when);
-    attempt->limit.async_wait([attempt, step = ++attempt->step](std::error_code ec) {
+    attempt->limit.async_wait([attempt, step = ++attempt->step](error_code ec) {
       if (ec || step != attempt->step) return;
       attempt->expired = true;
       attempt->progress.cancel();
-      std::error_code ignored;
+      error_code ignored;
       (attempt->encrypted ? attempt->encrypted->socket() : attempt->socket).close(ignored);
     });
   }
 
-  static awaitable<std::error_code> connect(std::shared_ptr<connecting> attempt, stream_endpoint to, time_point until) {
-    std::error_code ec;
+  static awaitable<error_code> connect(std::shared_ptr<connecting> attempt, stream_endpoint to, time_point until) {
+    error_code ec;
     attempt->socket.close(ec);
     attempt->socket.open(to.protocol(), ec);
     if (ec) co_return ec;
@@ -188,7 +182,7 @@ struct connecting {
     if (attempt->expired) co_return errc::timed_out;
     if (ec || to.protocol().family() != AF_UNIX) co_return ec;
     // If the listener's queue is full, Asio before 1.22.2 reports this error, but later versions report success.
-    std::error_code not_connected;
+    error_code not_connected;
     (void)attempt->socket.remote_endpoint(not_connected);
     if (not_connected) ec = asio::error::no_buffer_space;
     co_return ec;
@@ -218,7 +212,7 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeou
   const detail::stop_on_exit stop(attempt);
   const time_point deadline = saturating_add(now(), timeout);
 
-  std::error_code ec;
+  error_code ec;
   std::vector<detail::stream_endpoint> candidates;
   if (where.is_unix()) {
     const auto endpoint = detail::unix_endpoint(where.path, ec);
@@ -240,7 +234,7 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeou
     ec = co_await detail::connecting::connect(attempt, candidates[candidates.size() - left], until);
     if (!ec || is_cancelled(ec) || now() >= deadline) break;
   }
-  if (ec) throw std::system_error(ec, "cannot connect to " + where.to_string());
+  if (ec) throw system_error(ec, "cannot connect to " + where.to_string());
   stream connected(std::move(attempt->socket));
   if (!encryption_) co_return std::move(connected);
   connected.encrypt(*encryption_, encryption::side::client);
@@ -250,10 +244,10 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeou
   std::exception_ptr failure;
   try {
     co_await connected.shake_hands();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     failure = std::current_exception();
   }
-  if (attempt->expired) throw std::system_error(errc::timed_out, "cannot connect to " + where.to_string());
+  if (attempt->expired) throw system_error(errc::timed_out, "cannot connect to " + where.to_string());
   if (failure) std::rethrow_exception(failure);
   co_return std::move(connected);
 }

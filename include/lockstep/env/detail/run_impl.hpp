@@ -32,7 +32,7 @@ LOCKSTEP_DECL int report_end(const std::exception_ptr& failure, cancellation_is 
   std::string text = "unknown exception";
   try {
     std::rethrow_exception(failure);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (cancellation == cancellation_is::expected && is_cancelled(error.code())) return 0;
     text = error.what();
   } catch (const std::exception& error) {
@@ -86,7 +86,7 @@ LOCKSTEP_DECL int run_cancellable(real::env_options options, const plain_work& w
   asio::cancellation_signal stop;
   asio::signal_set signals(loop.io, SIGINT, SIGTERM);
   cancellation_is cancellation = cancellation_is::failure;
-  signals.async_wait([&](const std::error_code& error, int) {
+  signals.async_wait([&](const error_code& error, int) {
     if (error) return;
     cancellation = cancellation_is::expected;
     signals.clear();  // restores the default actions

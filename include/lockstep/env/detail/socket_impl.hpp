@@ -14,7 +14,7 @@ namespace lockstep::real {
 namespace detail {
 
 /// @return an empty endpoint and `ec` name_too_long for a path that does not fit into a socket's address.
-inline asio::generic::stream_protocol::endpoint unix_endpoint(const std::string& path, std::error_code& ec) {
+inline asio::generic::stream_protocol::endpoint unix_endpoint(const std::string& path, error_code& ec) {
   if (path.size() >= sizeof(sockaddr_un::sun_path)) {
     ec = asio::error::name_too_long;
     return {};
@@ -54,7 +54,7 @@ LOCKSTEP_DECL stream::stream(detail::generic_socket socket) : socket_(std::move(
   const int on = 1;
   const bool is_tcp = ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0;
   if (is_tcp) detail::watch_for_vanished_host(socket_.native_handle());
-  std::error_code ignored;
+  error_code ignored;
   socket_.native_non_blocking(true, ignored);
 }
 
@@ -62,7 +62,7 @@ LOCKSTEP_DECL void stream::encrypt(encryption& by, encryption::side as) {
   encrypted_ = by.begin(std::move(socket_), as);
 }
 
-LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, std::error_code& ec) {
+LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, error_code& ec) {
   if (encrypted_) {
     ec = asio::error::would_block;
     return 0;
@@ -99,8 +99,7 @@ LOCKSTEP_DECL detail::descriptor stream::open_to_send(const char* path) const no
 }
 
 // sendfile() has no MSG_NOSIGNAL. So this blocks the signal, and takes it if the call may have raised it.
-LOCKSTEP_DECL std::size_t stream::send_file_now(int file, std::uint64_t offset, std::size_t count,
-                                                std::error_code& ec) {
+LOCKSTEP_DECL std::size_t stream::send_file_now(int file, std::uint64_t offset, std::size_t count, error_code& ec) {
 #ifdef __linux__
   sigset_t broken_pipe, before;
   ::sigemptyset(&broken_pipe);
@@ -120,17 +119,17 @@ LOCKSTEP_DECL std::size_t stream::send_file_now(int file, std::uint64_t offset, 
 #endif
 }
 
-LOCKSTEP_DECL void stream::shutdown_send(std::error_code& ec) {
+LOCKSTEP_DECL void stream::shutdown_send(error_code& ec) {
   lowest_layer().shutdown(asio::socket_base::shutdown_send, ec);
 }
 
 LOCKSTEP_DECL void stream::close() {
-  std::error_code ignored;
+  error_code ignored;
   lowest_layer().close(ignored);
 }
 
 LOCKSTEP_DECL std::string stream::remote_address() const {
-  std::error_code ec;
+  error_code ec;
   const auto endpoint = (encrypted_ ? encrypted_->socket() : socket_).remote_endpoint(ec);
   if (ec) return "disconnected";
   const address remote = detail::to_address(endpoint);
@@ -141,11 +140,11 @@ LOCKSTEP_DECL awaitable<void> stream::shake_hands() {
   if (!encrypted_) co_return;
   const std::shared_ptr<encrypted_socket> with = encrypted_;
   const std::string peer = remote_address();
-  std::error_code ec;
+  error_code ec;
   auto token = asio::redirect_error(use_awaitable, ec);
   const detail::start_handshake begin{with};
-  (void)co_await asio::async_initiate<decltype(token), void(std::error_code, std::size_t)>(begin, token);
-  if (ec) throw std::system_error(ec, "no encrypted connection to " + peer);
+  (void)co_await asio::async_initiate<decltype(token), void(error_code, std::size_t)>(begin, token);
+  if (ec) throw system_error(ec, "no encrypted connection to " + peer);
 }
 
 LOCKSTEP_DECL acceptor::acceptor(acceptor&& other) noexcept
@@ -155,8 +154,7 @@ LOCKSTEP_DECL acceptor::acceptor(acceptor&& other) noexcept
 
 LOCKSTEP_DECL acceptor::~acceptor() { close(); }
 
-LOCKSTEP_DECL acceptor acceptor::listen(const asio::any_io_executor& executor, const address& where,
-                                        std::error_code& ec) {
+LOCKSTEP_DECL acceptor acceptor::listen(const asio::any_io_executor& executor, const address& where, error_code& ec) {
   acceptor result(executor);
   asio::generic::stream_protocol::endpoint endpoint;
   if (where.is_unix()) {
@@ -186,13 +184,13 @@ LOCKSTEP_DECL awaitable<stream> acceptor::accept() {
 }
 
 LOCKSTEP_DECL address acceptor::local_address() const {
-  std::error_code ec;
+  error_code ec;
   const auto endpoint = socket_.local_endpoint(ec);
   return ec ? address() : detail::to_address(endpoint);
 }
 
 LOCKSTEP_DECL void acceptor::close() {
-  std::error_code ignored;
+  error_code ignored;
   socket_.close(ignored);
   if (!unix_path_.empty()) ::unlink(std::exchange(unix_path_, {}).c_str());
 }
@@ -205,7 +203,7 @@ LOCKSTEP_DECL void acceptor::remove_stale(const asio::any_io_executor& executor,
   struct stat status {};
   if (::lstat(path.c_str(), &status) != 0 || !S_ISSOCK(status.st_mode)) return;
   detail::generic_socket probe(executor);
-  std::error_code ec;
+  error_code ec;
   probe.open(endpoint.protocol(), ec);
   if (!ec) detail::close_on_exec(probe.native_handle());
   if (!ec) probe.non_blocking(true, ec);

@@ -12,7 +12,6 @@
 
 #include <algorithm>
 #include <csignal>
-#include <system_error>
 
 namespace lockstep::real::detail {
 
@@ -52,8 +51,8 @@ LOCKSTEP_DECL void space_reclaimer::reclaim(descriptor held, const std::string& 
   const std::lock_guard lock(mutex_);
   try {
     if (!thread_.joinable()) thread_ = std::thread([this] { work(); });
-  } catch (const std::system_error&) {
-    return;  // without a thread, closing `held` frees the file
+  } catch (const std::system_error&) {  // of std::thread
+    return;                             // without a thread, closing `held` frees the file
   }
   files_.push_back({std::move(held), file_paths::parent(path), clock::now(), is});
   wake_.notify_one();

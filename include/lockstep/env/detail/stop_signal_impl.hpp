@@ -16,7 +16,7 @@ struct stop_signal::waiting {
 
 LOCKSTEP_DECL stop_signal::stop_signal(const asio::any_io_executor& executor)
     : closing_(executor), waiting_(std::make_shared<waiting>(executor, *this)) {
-  waiting_->signals.async_wait([here = waiting_](const std::error_code& error, int signal_number) {
+  waiting_->signals.async_wait([here = waiting_](const error_code& error, int signal_number) {
     if (error || !here->of) return;
     here->signals.clear();
     here->had_first = true;
@@ -29,7 +29,7 @@ LOCKSTEP_DECL stop_signal::stop_signal(const asio::any_io_executor& executor)
 
 LOCKSTEP_DECL stop_signal::~stop_signal() {
   waiting_->of = nullptr;
-  std::error_code ignored;
+  error_code ignored;
   waiting_->signals.clear(ignored);
   waiting_->signals.cancel(ignored);
   if (!waiting_->had_first) return;

@@ -7,7 +7,7 @@
 namespace lockstep::detail {
 
 template <class Env, class Stream>
-inline void channel_state<Env, Stream>::set_limit(time_point when, std::error_code ec, std::string text) {
+inline void channel_state<Env, Stream>::set_limit(time_point when, error_code ec, std::string text) {
   limit_.deadline = when;
   limit_.error = ec;
   limit_.text = std::move(text);

@@ -108,11 +108,11 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   }
 
   /// Resumes a waiting receive with `result`.
-  void release_receiver(std::error_code result) {
+  void release_receiver(error_code result) {
     if (receiver) receiver->resume_later(executor, result);
   }
 
-  [[nodiscard]] std::error_code reason_for_receiver() const noexcept {
+  [[nodiscard]] error_code reason_for_receiver() const noexcept {
     if (errors_.closed) return errors_.closed;
     if (closing) return errc::closed;
     const bool inside_a_message = errors_.receive == asio::error::eof && !decoder.unread().empty();
@@ -141,23 +141,23 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     const std::shared_ptr<channel_state> self;
     parked* sender = nullptr;
     time_point deadline = never;  ///< when the sender is resumed with timed_out
-    std::error_code result{};
+    error_code result{};
   };
 
   /// Returns the error that prevents a frame of this size from ever being sent, if any.
-  [[nodiscard]] std::error_code reason_for_sender(std::size_t payload_bytes) const noexcept {
+  [[nodiscard]] error_code reason_for_sender(std::size_t payload_bytes) const noexcept {
     if (errors_.send) return errors_.send;
     if (closing) return errc::closed;
-    return payload_bytes > options.max_frame_bytes ? make_error_code(errc::frame_too_large) : std::error_code();
+    return payload_bytes > options.max_frame_bytes ? make_error_code(errc::frame_too_large) : error_code();
   }
 
   /// Copies the frame to the queue when it is small and need not wait. @pre !reason_for_sender()
   bool try_copy(const frame_header& header, std::span<const bytes_view> parts, std::size_t payload_bytes,
                 std::size_t longest);
 
-  [[noreturn]] void throw_sender_error(std::error_code ec, std::size_t payload_bytes) const {
+  [[noreturn]] void throw_sender_error(error_code ec, std::size_t payload_bytes) const {
     if (ec == errors_.closed || ec != errc::frame_too_large) throw_error(ec);
-    throw std::system_error(ec, describe_too_large("for", payload_bytes));
+    throw system_error(ec, describe_too_large("for", payload_bytes));
   }
 
   /// Appends `frame` to the queue and writes as much as possible. @return whether its sender must wait.
@@ -174,7 +174,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   // --- closing
 
   /// Closes the stream. Pending and later operations fail with `ec`. Only the first call has an effect.
-  void fail(std::error_code ec, std::string text = {}) {
+  void fail(error_code ec, std::string text = {}) {
     if (errors_.closed) return;
     errors_.closed = ec;
     errors_.text = std::move(text);
@@ -187,22 +187,21 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     ended.notify_all();
   }
 
-  [[nodiscard]] const std::error_code& closed() const noexcept { return errors_.closed; }
+  [[nodiscard]] const error_code& closed() const noexcept { return errors_.closed; }
   [[nodiscard]] bool busy() const noexcept { return reading_ || writing_; }
   [[nodiscard]] std::uint64_t signs_of_life() const noexcept {
     return liveness_.reads.count + liveness_.resumed_writes;
   }
   awaitable<void> join_alarm() { return alarm_.join(); }
 
-  [[noreturn]] void throw_error(std::error_code ec) const {
-    throw std::system_error(ec,
-                            ec == errors_.closed && !errors_.text.empty() ? errors_.text : "peer at " + peer.address);
+  [[noreturn]] void throw_error(error_code ec) const {
+    throw system_error(ec, ec == errors_.closed && !errors_.text.empty() ? errors_.text : "peer at " + peer.address);
   }
 
   // --- deadlines
 
   /// Makes the channel fail with `ec` at `when`, unless lift_limit() is called first.
-  void set_limit(time_point when, std::error_code ec, std::string text = {});
+  void set_limit(time_point when, error_code ec, std::string text = {});
   void lift_limit() noexcept { limit_.deadline = never; }
 
   /// Starts the idle timeout and the keepalives.
@@ -212,7 +211,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   // --- pending operations
 
   // A completion handler that keeps the state alive and calls `finish`. If it is dropped uncalled, the channel fails.
-  template <void (channel_state::*finish)(std::error_code, std::size_t), operation_memory channel_state::*memory>
+  template <void (channel_state::*finish)(error_code, std::size_t), operation_memory channel_state::*memory>
   class operation {
    public:
     using allocator_type = operation_allocator<void>;
@@ -226,7 +225,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
       ((*self_).*finish)(asio::error::operation_aborted, 0);
     }
 
-    void operator()(std::error_code ec, std::size_t bytes) {
+    void operator()(error_code ec, std::size_t bytes) {
       const std::shared_ptr<channel_state> self = std::move(self_);
       ((*self).*finish)(ec, bytes);
     }
@@ -238,7 +237,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     std::shared_ptr<channel_state> self_;
   };
 
-  void finish_read(std::error_code ec, std::size_t bytes) {
+  void finish_read(error_code ec, std::size_t bytes) {
     reading_ = false;
     coalescing_.wrote_this_turn = false;
     if (ec) {
@@ -251,15 +250,15 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
       const corked scope(*this);  // coalesces the receiver's sends until it suspends
       const arrival arrived = sink ? pump() : arrival::frame;
       if (receiver && arrived != arrival::nothing) {
-        receiver->resume_now(arrived == arrival::failure ? reason_for_receiver() : std::error_code());
+        receiver->resume_now(arrived == arrival::failure ? reason_for_receiver() : error_code());
       }
     }
     notify_ended();
   }
 
-  void finish_write(std::error_code ec, std::size_t bytes);
+  void finish_write(error_code ec, std::size_t bytes);
   void write_and_collect(parked::batch& woken);
-  std::size_t write_now(std::size_t& offered, std::error_code& ec) requires writes_now<Stream>;
+  std::size_t write_now(std::size_t& offered, error_code& ec) requires writes_now<Stream>;
   void start_write();
 
   void notify_ended() {
@@ -286,13 +285,13 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
 
   // --- helpers
 
-  static void wake(send_queue::reference& sent, std::error_code result, parked::batch& woken) noexcept {
+  static void wake(send_queue::reference& sent, error_code result, parked::batch& woken) noexcept {
     auto& frame = static_cast<waiting_frame&>(sent);
     frame.result = result;
     if (frame.sender) woken.add(frame.sender, result);
   }
 
-  void end_sending(std::error_code ec, parked::batch& woken);
+  void end_sending(error_code ec, parked::batch& woken);
 
   void resume_later(parked::batch&& woken) {
     if (!woken.empty()) parked::post(executor, std::move(woken));
@@ -333,7 +332,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   // The deadline of the handshake or of close(), and the error that the channel then fails with.
   struct time_limit {
     time_point deadline = never;
-    std::error_code error;
+    error_code error;
     std::string text;
   };
 
@@ -354,10 +353,10 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   };
 
   struct end_reasons {
-    std::error_code closed;   // why this side closed the stream
-    std::string text;         // describes `closed`
-    std::error_code receive;  // how the peer's bytes ended; earlier frames are still delivered
-    std::error_code send;
+    error_code closed;   // why this side closed the stream
+    std::string text;    // describes `closed`
+    error_code receive;  // how the peer's bytes ended; earlier frames are still delivered
+    error_code send;
   };
 
   bool reading_ = false;

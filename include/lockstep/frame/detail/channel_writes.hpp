@@ -42,7 +42,7 @@ inline void channel_state<Env, Stream>::write() {
 }
 
 template <class Env, class Stream>
-inline void channel_state<Env, Stream>::finish_write(std::error_code ec, std::size_t bytes) {
+inline void channel_state<Env, Stream>::finish_write(error_code ec, std::size_t bytes) {
   writing_ = false;
   coalescing_.wrote_this_turn = false;
   parked::batch woken;
@@ -68,7 +68,7 @@ inline void channel_state<Env, Stream>::write_and_collect(parked::batch& woken) 
     ++liveness_.writes.count;
     if constexpr (writes_now<Stream>) {
       std::size_t total = 0;
-      std::error_code ec;
+      error_code ec;
       const std::size_t taken = write_now(total, ec);
       if (ec && ec != asio::error::would_block) {
         end_sending(ec, woken);
@@ -85,7 +85,7 @@ inline void channel_state<Env, Stream>::write_and_collect(parked::batch& woken) 
 // Offers the stream the first bytes of the queue. @return how many it has taken.
 template <class Env, class Stream>
 inline std::size_t channel_state<Env, Stream>::write_now(std::size_t& offered,
-                                                         std::error_code& ec) requires writes_now<Stream> {
+                                                         error_code& ec) requires writes_now<Stream> {
   if constexpr (sends_files<Stream>) {
     if (send_queue::reference* const next = queue_.next_from_file()) {
       offered = next->bytes;
@@ -134,7 +134,7 @@ inline void channel_state<Env, Stream>::end_turn() {
 }
 
 template <class Env, class Stream>
-inline void channel_state<Env, Stream>::end_sending(std::error_code ec, parked::batch& woken) {
+inline void channel_state<Env, Stream>::end_sending(error_code ec, parked::batch& woken) {
   if (!errors_.send) errors_.send = ec;
   queue_.clear([&](send_queue::reference& unsent) { wake(unsent, errors_.send, woken); });
 }

@@ -13,9 +13,9 @@ namespace lockstep::detail {
 
 /// A failed handshake, with a text that names the peer. If `reason_for_peer` is empty, no refusal is sent.
 struct handshake_error {
-  handshake_error(std::error_code what, std::string for_us, std::string for_peer = {})
+  handshake_error(error_code what, std::string for_us, std::string for_peer = {})
       : code(what), text(std::move(for_us)), reason_for_peer(std::move(for_peer)) {}
-  std::error_code code;
+  error_code code;
   std::string text;
   std::string reason_for_peer;
 };
@@ -128,7 +128,7 @@ awaitable<void> refuse(State& self, const channel_identity& ours, const handshak
     send_hello(self, ours, hello::step_t::refusal, is_ours ? static_cast<errc>(why.code.value()) : errc::remote_failure,
                why.reason_for_peer);
   }
-  std::error_code ignored;
+  error_code ignored;
   shutdown_send(self.stream, ignored);
   while (!self.receiving_ended()) {
     self.decoder.discard();

@@ -4,7 +4,6 @@
 #include "lockstep/log/verify.hpp"
 
 #include <algorithm>
-#include <system_error>
 
 namespace lockstep {
 
@@ -100,7 +99,7 @@ log_comparison compare_logs(Env& env, const std::string& first, const std::strin
     try {
       if (detail::compare(a, b, result)) return result;
       found_damage = true;  // or a writer changed the files; verify_log() will decide
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() == errc::corrupt) {
         found_damage = true;
       } else if (error.code() != std::errc::no_such_file_or_directory) {
@@ -108,8 +107,8 @@ log_comparison compare_logs(Env& env, const std::string& first, const std::strin
       }
     }
   }
-  throw std::system_error(std::make_error_code(std::errc::resource_unavailable_try_again),
-                          "log directories " + first + " and " + second + " change faster than they can be compared");
+  throw system_error(generic_error(std::errc::resource_unavailable_try_again),
+                     "log directories " + first + " and " + second + " change faster than they can be compared");
 }
 
 }  // namespace lockstep

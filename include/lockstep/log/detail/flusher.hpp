@@ -21,7 +21,7 @@ struct log_waiters {
   explicit log_waiters(const asio::any_io_executor& executor)
       : index_acked(executor), more_staged(executor), more_acked(executor), stopped(executor), inside(executor) {}
 
-  void notify_readers(std::error_code ec = {}) {
+  void notify_readers(error_code ec = {}) {
     more_staged.notify_all(ec);
     more_acked.notify_all(ec);
   }
@@ -73,12 +73,12 @@ class log_flusher {
 
   /// Runs `change` as a task of the log, when no other task changes files. If `change` returns an error, the log fails
   /// and the error is thrown. If it throws, the log continues. A cancelled caller stops waiting, but `change` goes on.
-  awaitable<void> run_exclusive(awaitable<std::error_code> change);
+  awaitable<void> run_exclusive(awaitable<error_code> change);
 
   // --- only inside run_exclusive(), or before start()
 
   /// Makes all staged records durable, whatever the policy.
-  awaitable<std::error_code> flush_and_sync();
+  awaitable<error_code> flush_and_sync();
   /// Hides the records after `last` from readers. `still_synced` becomes synced().
   void rewind_to(const position& last, const position& still_synced);
   /// Continues after `last`, which is durable and ends the active segment.
@@ -87,8 +87,8 @@ class log_flusher {
   // --- failure
 
   /// F1: after a failed write or sync the disk's content is unknown, and a retry would prove nothing.
-  void fail(std::error_code ec);
-  [[nodiscard]] const std::error_code& failure() const noexcept { return failure_; }
+  void fail(error_code ec);
+  [[nodiscard]] const error_code& failure() const noexcept { return failure_; }
   [[nodiscard]] std::string failure_text() const {
     return failure_ ? directory_.path() + " (" + failure_.message() + ")" : directory_.path();
   }
@@ -111,19 +111,19 @@ class log_flusher {
   awaitable<void> sync_periodically();
   awaitable<void> sync_full_segments();
   awaitable<void> check_periodically();
-  awaitable<void> run_change(awaitable<std::error_code> change, std::shared_ptr<task_result> result);
+  awaitable<void> run_change(awaitable<error_code> change, std::shared_ptr<task_result> result);
   awaitable<void> final_flush();
 
   // The caller holds files_.
-  awaitable<std::error_code> flush();
-  awaitable<std::error_code> roll_over(hot_tail::chunk_ptr first);
-  awaitable<std::error_code> sync_active();
+  awaitable<error_code> flush();
+  awaitable<error_code> roll_over(hot_tail::chunk_ptr first);
+  awaitable<error_code> sync_active();
 
   [[nodiscard]] bool uses_journal() const noexcept { return options_.journal && options_.sync == sync_policy::always; }
   void acknowledge(std::uint64_t bytes);
   void mark_synced(const position& upto);
   void notify_stopped();
-  [[noreturn]] void fail_and_throw(std::error_code ec);
+  [[noreturn]] void fail_and_throw(error_code ec);
 
   Env& env_;
   const log_options& options_;
@@ -135,7 +135,7 @@ class log_flusher {
   position synced_;
   std::uint64_t dirty_bytes_ = 0;           // sync_policy::interval: written but not yet synced
   std::deque<full_segment> full_segments_;  // sync_policy::never: not yet synced
-  std::error_code failure_;
+  error_code failure_;
 
   task_group tasks_;
   wait_list has_work_;
@@ -156,7 +156,7 @@ awaitable<void> log_flusher<Env>::run() {
     {
       if (!files_.empty()) co_await files_.join();
       const gate::holder exclusive(files_);
-      const std::error_code ec = co_await flush();
+      const error_code ec = co_await flush();
       if (ec) fail(ec);
     }
     // The callers that were just acknowledged may append again first, which makes the next group larger.
@@ -166,9 +166,9 @@ awaitable<void> log_flusher<Env>::run() {
 
 // Writes the records that are staged now, as one group for each segment.
 template <environment Env>
-awaitable<std::error_code> log_flusher<Env>::flush() {
+awaitable<error_code> log_flusher<Env>::flush() {
   if (failure_) co_return failure_;
-  std::error_code ec;
+  error_code ec;
   const index_t upto = staging_.last().index;
   while (staging_.written().index < upto) {
     if (staging_.first_unwritten()->opens_segment) ec = co_await roll_over(staging_.first_unwritten());
@@ -225,7 +225,7 @@ void log_flusher<Env>::write_early(tail_chunk& full) {
   const bool is_next = staging_.written().index == full.before.index || full.written != 0;
   const bytes_view bytes = full.unwritten();
   if (!is_next || full.opens_segment || bytes.empty()) return;
-  std::error_code ec;
+  error_code ec;
   segments_.active()->pwrite(full.offset + full.written, {&bytes, 1}, ec);
   if (!ec) ec = segments_.check_in_place();
   if (ec) {
@@ -240,8 +240,8 @@ void log_flusher<Env>::write_early(tail_chunk& full) {
 
 // Activates the segment that begins with the chunk `first`. All earlier records are written.
 template <environment Env>
-awaitable<std::error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first) {
-  std::error_code ec;
+awaitable<error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first) {
+  error_code ec;
   if (uses_journal()) ec = co_await options_.journal->seal(directory_.path());
   if (options_.sync == sync_policy::interval) ec = co_await sync_active();
   if (ec) co_return ec;
@@ -265,12 +265,12 @@ awaitable<std::error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first
 // --- syncing later
 
 template <environment Env>
-awaitable<std::error_code> log_flusher<Env>::sync_active() {
+awaitable<error_code> log_flusher<Env>::sync_active() {
   const position upto = staging_.written();
-  if (synced_.index == upto.index) co_return std::error_code();
+  if (synced_.index == upto.index) co_return error_code();
   const std::shared_ptr<file> target = segments_.active();
   const std::uint64_t bytes = std::exchange(dirty_bytes_, 0);
-  const std::error_code ec = co_await target->datasync(options_.sync_where);
+  const error_code ec = co_await target->datasync(options_.sync_where);
   if (ec) co_return ec;
   staging_.release(bytes);
   mark_synced(upto);
@@ -285,7 +285,7 @@ awaitable<void> log_flusher<Env>::sync_periodically() {
     co_await files_.join();
     if (!is_running()) co_return;
     const gate::holder exclusive(files_);
-    const std::error_code ec = co_await sync_active();
+    const error_code ec = co_await sync_active();
     if (ec) fail(ec);
   }
 }
@@ -295,7 +295,7 @@ template <environment Env>
 awaitable<void> log_flusher<Env>::sync_full_segments() {
   while (!full_segments_.empty() && !failure_) {
     const full_segment oldest = full_segments_.front();
-    std::error_code ec = co_await oldest.opened->datasync(sync_on::disk_thread);
+    error_code ec = co_await oldest.opened->datasync(sync_on::disk_thread);
     if (!ec) ec = co_await env_.sync_directory(directory_.path(), sync_on::disk_thread);
     if (ec) {
       fail(ec);
@@ -308,8 +308,8 @@ awaitable<void> log_flusher<Env>::sync_full_segments() {
 }
 
 template <environment Env>
-awaitable<std::error_code> log_flusher<Env>::flush_and_sync() {
-  std::error_code ec = co_await flush();
+awaitable<error_code> log_flusher<Env>::flush_and_sync() {
+  error_code ec = co_await flush();
   if (!ec && uses_journal()) ec = co_await options_.journal->release(directory_.path());
   if (!ec && options_.sync == sync_policy::never) {
     while (!full_segments_.empty() && !failure_) (void)co_await full_segment_synced_.wait_uncancellable();
@@ -323,23 +323,23 @@ awaitable<std::error_code> log_flusher<Env>::flush_and_sync() {
 // --- other changes of files
 
 template <environment Env>
-awaitable<void> log_flusher<Env>::run_exclusive(awaitable<std::error_code> change) {
+awaitable<void> log_flusher<Env>::run_exclusive(awaitable<error_code> change) {
   throw_unless_running();
   const gate::holder inside(waiters_.inside);
   const auto result = std::make_shared<task_result>();
   tasks_.spawn(run_change(std::move(change), result));
   const auto has_ended = [&result] { return result->has_value(); };
-  const std::error_code ec = co_await task_ended_.wait_until(has_ended);
-  if (ec) throw std::system_error(ec);
+  const error_code ec = co_await task_ended_.wait_until(has_ended);
+  if (ec) throw system_error(ec);
   if (**result) std::rethrow_exception(**result);
 }
 
 template <environment Env>
-awaitable<void> log_flusher<Env>::run_change(awaitable<std::error_code> change, std::shared_ptr<task_result> result) {
+awaitable<void> log_flusher<Env>::run_change(awaitable<error_code> change, std::shared_ptr<task_result> result) {
   try {
     co_await files_.join();
     const gate::holder exclusive(files_);
-    const std::error_code ec = co_await std::move(change);
+    const error_code ec = co_await std::move(change);
     if (ec) fail_and_throw(ec);
     result->emplace();
   } catch (...) {
@@ -374,13 +374,13 @@ awaitable<void> log_flusher<Env>::check_periodically() {
     (void)co_await check_timer_.wait();
     co_await files_.join();
     if (!is_running()) co_return;
-    if (const std::error_code ec = segments_.check_in_place()) fail(ec);
+    if (const error_code ec = segments_.check_in_place()) fail(ec);
     if (options_.shrinks_when_idle && staging_.last() == before) staging_.free_memory();
   }
 }
 
 template <environment Env>
-void log_flusher<Env>::fail(std::error_code ec) {
+void log_flusher<Env>::fail(error_code ec) {
   if (failure_) return;
   failure_ = segments_.directory_is_lost() ? make_error_code(errc::directory_lost) : ec;
   waiters_.index_acked.notify_all(errc::log_failed);
@@ -389,15 +389,15 @@ void log_flusher<Env>::fail(std::error_code ec) {
 }
 
 template <environment Env>
-void log_flusher<Env>::fail_and_throw(std::error_code ec) {
+void log_flusher<Env>::fail_and_throw(error_code ec) {
   fail(ec);
-  throw std::system_error(failure_ == errc::directory_lost ? failure_ : ec, directory_.path());
+  throw system_error(failure_ == errc::directory_lost ? failure_ : ec, directory_.path());
 }
 
 template <environment Env>
 void log_flusher<Env>::throw_unless_running() const {
-  if (failure_) throw std::system_error(errc::log_failed, failure_text());
-  if (waiters_.inside.is_closed()) throw std::system_error(errc::closed, directory_.path());
+  if (failure_) throw system_error(errc::log_failed, failure_text());
+  if (waiters_.inside.is_closed()) throw system_error(errc::closed, directory_.path());
 }
 
 // --- starting and closing
@@ -426,7 +426,7 @@ awaitable<void> log_flusher<Env>::final_flush() {
   co_await files_.join();
   const gate::holder exclusive(files_);
   if (failure_ && staging_.acked().index == staging_.last().index) co_return;
-  const std::error_code ec = co_await flush_and_sync();
+  const error_code ec = co_await flush_and_sync();
   if (ec) fail_and_throw(ec);
 }
 

@@ -12,17 +12,17 @@ auto basic_journal<Env>::open(Env& env, std::string root, journal_options option
     -> awaitable<std::unique_ptr<basic_journal>> {
   root = absolute_path(env, std::move(root));
   while (root.size() > 1 && root.ends_with('/')) root.pop_back();
-  std::error_code ec;
+  error_code ec;
   env.create_directory(root, ec);
   const std::string parent = file_paths::parent(root);
   if (!ec) ec = co_await env.sync_directory(parent, sync_on::disk_thread);  // D2
-  if (ec) throw std::system_error(ec, "cannot make directory " + root);
+  if (ec) throw system_error(ec, "cannot make directory " + root);
 
   options.log.sync = sync_policy::always;
   options.log.journal = nullptr;
   const std::string directory = file_paths::join(root, "journal");
   auto opened = co_await basic_append_log<Env>::open(env, directory, options.log);
-  if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + opened.report.reason);
+  if (!opened.log) throw system_error(errc::corrupt, directory + ": " + opened.report.reason);
   std::unique_ptr<basic_journal> made(new basic_journal(env, root, options));
   made->log_ = std::move(opened.log);
   basic_append_log<Env>& log = *made->log_;
@@ -46,7 +46,7 @@ awaitable<void> basic_journal<Env>::close_parts() {
   if (!failure() && log_->last() != log_->base()) co_await steps.of(log_->reset(log_->last()));
   co_await steps.of(log_->close());
   steps.rethrow();
-  if (failure_) throw std::system_error(failure_, "cannot sync the logs in " + root_);
+  if (failure_) throw system_error(failure_, "cannot sync the logs in " + root_);
 }
 
 // --- a log's writes
@@ -59,8 +59,8 @@ std::string_view basic_journal<Env>::relative(const std::string& path) const noe
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_journal<Env>::copy_or_sync(const std::string& path, std::uint64_t offset,
-                                                            std::span<const bytes_view> written) {
+awaitable<error_code> basic_journal<Env>::copy_or_sync(const std::string& path, std::uint64_t offset,
+                                                       std::span<const bytes_view> written) {
   if (failure()) co_return failure();
   const std::string_view name = relative(path);
   auto known = logs_.find(detail::directory_of(name));
@@ -86,10 +86,10 @@ awaitable<std::error_code> basic_journal<Env>::copy_or_sync(const std::string& p
   }
   try {
     co_await log_->durable(copy);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     co_return failure() ? failure() : error.code();
   }
-  co_return std::error_code();
+  co_return error_code();
 }
 
 // Returns 0 if the journal or its disk has no room for the write.
@@ -106,7 +106,7 @@ index_t basic_journal<Env>::try_copy(std::string_view path, std::uint64_t offset
     const position added = log_->append(0, parts_, detail::journal_copy);
     copied_bytes_ += bytes;
     return added.index;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (is_disk_full(error.code())) {
       for (stretch& each : stretches_) each.due = env_.now();
       wake_checkpoints();
@@ -116,13 +116,13 @@ index_t basic_journal<Env>::try_copy(std::string_view path, std::uint64_t offset
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_journal<Env>::sync_and_void(const std::string& directory) {
+awaitable<error_code> basic_journal<Env>::sync_and_void(const std::string& directory) {
   const std::string_view name = relative(directory);
-  if (name.empty()) co_return std::make_error_code(std::errc::invalid_argument);
+  if (name.empty()) co_return generic_error(std::errc::invalid_argument);
   const auto known = logs_.find(name);
   if (known == logs_.end()) co_return failure();
   const index_t last_copy = known->second.last_copy;
-  const std::error_code ec = co_await sync_each(known->second.segments);
+  const error_code ec = co_await sync_each(known->second.segments);
   if (ec) co_return ec;
   try {
     if (last_copy != 0) {
@@ -130,19 +130,19 @@ awaitable<std::error_code> basic_journal<Env>::sync_and_void(const std::string& 
       const position voided = log_->append(0, as_bytes(name), detail::journal_release);
       co_await log_->durable(voided.index);
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     co_return failure() ? failure() : error.code();
   }
   logs_.erase(std::string(name));
   wake_checkpoints();
-  co_return std::error_code();
+  co_return error_code();
 }
 
 // --- sealed segments
 
 // The copies of a sealed segment need no release: its bytes never change, and its name returns only after one.
 template <environment Env>
-awaitable<std::error_code> basic_journal<Env>::keep_or_sync(const std::string& directory) {
+awaitable<error_code> basic_journal<Env>::keep_or_sync(const std::string& directory) {
   const auto known = logs_.find(relative(directory));
   if (known == logs_.end() || known->second.segments.empty()) co_return failure();
   std::vector<segment_ptr>& files = known->second.segments;
@@ -184,8 +184,8 @@ awaitable<void> basic_journal<Env>::drop(const std::string& path) {
 // --- syncing the segments
 
 template <environment Env>
-std::error_code basic_journal<Env>::hold_open(segment& file) {
-  std::error_code ec;
+error_code basic_journal<Env>::hold_open(segment& file) {
+  error_code ec;
   if (!file.opened) file.opened.emplace(env_.open(file.path, open_mode::read_write, ec));
   if (ec) file.opened.reset();
   return ec;
@@ -193,11 +193,11 @@ std::error_code basic_journal<Env>::hold_open(segment& file) {
 
 // F1: only one of two concurrent syncs might report a lost write, so a file has one sync at a time.
 template <environment Env>
-awaitable<std::error_code> basic_journal<Env>::sync(segment_ptr file) {
+awaitable<error_code> basic_journal<Env>::sync(segment_ptr file) {
   while (file->syncing) (void)co_await sync_ended_.wait_uncancellable();
   if (failure() || std::exchange(file->dirty_bytes, 0) == 0) co_return failure();
   const index_t covered = log_->last().index;
-  std::error_code ec = hold_open(*file);
+  error_code ec = hold_open(*file);
   file->syncing = true;
   if (!ec) ec = co_await file->opened->datasync(options_.log.sync_where);
   file->syncing = false;
@@ -210,7 +210,7 @@ awaitable<std::error_code> basic_journal<Env>::sync(segment_ptr file) {
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_journal<Env>::sync_each(std::vector<segment_ptr> files) {
+awaitable<error_code> basic_journal<Env>::sync_each(std::vector<segment_ptr> files) {
   for (const segment_ptr& each : files) (void)co_await sync(each);
   co_return failure();
 }
@@ -249,12 +249,12 @@ awaitable<void> basic_journal<Env>::run_checkpoints() {
       (void)co_await checkpoint_timer_.wait();
       continue;
     }
-    const std::error_code ec = co_await sync_each(std::move(files));
+    const error_code ec = co_await sync_each(std::move(files));
     if (ec) co_return;
     stretches_.pop_front();
     try {
       (void)co_await log_->compact_prefix(oldest.last + 1);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       failure_ = error.code();
     }
   }

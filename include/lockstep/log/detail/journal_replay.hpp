@@ -55,22 +55,22 @@ awaitable<void> replay_journal(Env& env, const std::string& root, basic_append_l
     const auto offset = from.number<std::uint64_t>();
     const bytes_view bytes = from.rest();
     if (each.kind != journal_copy || !from.good()) {
-      throw std::system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log.directory() +
-                                                   " is unreadable, perhaps from another version");
+      throw system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log.directory() +
+                                              " is unreadable, perhaps from another version");
     }
     const auto voided = released.find(directory_of(name));
     if (voided != released.end() && voided->second > each.index) return;
-    std::error_code ec;
+    error_code ec;
     const auto [file, is_new] = files.try_emplace(file_paths::join(root, name));
     if (is_new) file->second = env.open(file->first, open_mode::read_write, ec);
     if (file->second.is_open()) file->second.pwrite(offset, {&bytes, 1}, ec);
-    if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot restore " + file->first);
+    if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot restore " + file->first);
   });
 
   for (auto& [path, file] : files) {
     if (!file.is_open()) continue;
-    const std::error_code ec = co_await file.datasync(sync_on::disk_thread);
-    if (ec) throw std::system_error(ec, "cannot restore " + path);
+    const error_code ec = co_await file.datasync(sync_on::disk_thread);
+    if (ec) throw system_error(ec, "cannot restore " + path);
   }
 }
 

@@ -52,39 +52,37 @@ class locked_directory {
 
   // --- files
 
-  awaitable<std::error_code> sync() { return env_.sync_directory(path_, options_.sync_where); }
+  awaitable<error_code> sync() { return env_.sync_directory(path_, options_.sync_where); }
   /// Writes and syncs `name`.tmp (D1). On a full disk it removes that file and retries without the recycled files.
   /// @param opened  if not null, receives the open file.
-  awaitable<std::error_code> write_temporary(std::string name, std::span<const bytes_view> content,
-                                             std::shared_ptr<file>* opened = nullptr);
+  awaitable<error_code> write_temporary(std::string name, std::span<const bytes_view> content,
+                                        std::shared_ptr<file>* opened = nullptr);
   /// Durably renames `name`.tmp to `name`.
-  awaitable<std::error_code> publish(std::string_view name) {
+  awaitable<error_code> publish(std::string_view name) {
     return publish_file(env_, temporary_path(name), path(name), options_.sync_where);
   }
-  awaitable<std::error_code> remove_and_sync(std::string name);
+  awaitable<error_code> remove_and_sync(std::string name);
   /// The same for a file whose content need not reach the disk.
-  awaitable<std::error_code> discard_and_sync(std::string name);
+  awaitable<error_code> discard_and_sync(std::string name);
   /// Removes all segments and all temporary and recycled files. Does not sync.
-  std::error_code remove_segments();
+  error_code remove_segments();
 
   // --- watermark
 
-  void open_watermark(std::error_code& ec) {
-    watermark_ = env_.open(path(log_files::watermark), open_mode::create, ec);
-  }
+  void open_watermark(error_code& ec) { watermark_ = env_.open(path(log_files::watermark), open_mode::create, ec); }
   /// Does not sync and ignores errors: the watermark is a lower bound, so an older one is still true.
   void write_watermark(const position& synced);
   /// Writes and syncs the watermark. Reads `synced` when it is awaited.
-  awaitable<std::error_code> store_watermark(const position& synced);
+  awaitable<error_code> store_watermark(const position& synced);
 
   // --- recycled files
 
   void adopt_recycled(const std::vector<std::string>& names) { recycled_ = names; }
   [[nodiscard]] bool can_recycle() const noexcept { return recycled_.size() < options_.recycled_segments; }
   /// Takes a segment out of the log and keeps its file for reuse.
-  awaitable<std::error_code> recycle(index_t first_index);
+  awaitable<error_code> recycle(index_t first_index);
   /// Renames a recycled file to `to`. Returns false if there is none, or on an error.
-  bool reuse_recycled(const std::string& to, std::error_code& ec);
+  bool reuse_recycled(const std::string& to, error_code& ec);
 
  private:
   [[nodiscard]] std::string temporary_path(std::string_view name) const {
@@ -105,26 +103,26 @@ class locked_directory {
 
 template <environment Env>
 void locked_directory<Env>::lock() {
-  std::error_code ec;
+  error_code ec;
   (void)env_.list(path_, ec);
   if (ec == std::errc::no_such_file_or_directory) env_.create_directory(path_, ec);
-  if (ec) throw std::system_error(ec, "cannot open log directory " + path_);
+  if (ec) throw system_error(ec, "cannot open log directory " + path_);
   lock_ = env_.lock(lock_path_, ec);
   if (ec == errc::log_locked) {
-    throw std::system_error(ec, "log directory " + path_ + " is locked by pid " + std::to_string(lock_.holder_pid()));
+    throw system_error(ec, "log directory " + path_ + " is locked by pid " + std::to_string(lock_.holder_pid()));
   }
-  if (ec) throw std::system_error(ec, "cannot lock log directory " + path_);
+  if (ec) throw system_error(ec, "cannot lock log directory " + path_);
 }
 
 // --- files
 
 template <environment Env>
-awaitable<std::error_code> locked_directory<Env>::write_temporary(std::string name, std::span<const bytes_view> content,
-                                                                  std::shared_ptr<file>* opened) {
+awaitable<error_code> locked_directory<Env>::write_temporary(std::string name, std::span<const bytes_view> content,
+                                                             std::shared_ptr<file>* opened) {
   const std::string temporary = temporary_path(name);
   std::uint64_t bytes = 0;
   for (const bytes_view part : content) bytes += part.size();
-  std::error_code ec;
+  error_code ec;
   do {
     auto target = std::make_shared<file>(env_.open(temporary, open_mode::truncate, ec));
     if (!ec) target->allocate(0, bytes, ec);
@@ -132,7 +130,7 @@ awaitable<std::error_code> locked_directory<Env>::write_temporary(std::string na
     if (!ec) ec = co_await target->pwrite_datasync(0, content, options_.sync_where);
     if (!ec && opened) *opened = std::move(target);
     target.reset();
-    std::error_code ignored;
+    error_code ignored;
     if (is_disk_full(ec)) env_.remove(temporary, ignored);
   } while (is_disk_full(ec) && remove_recycled());
   if (is_disk_full(ec)) describe_shortage(name, bytes);
@@ -155,17 +153,17 @@ void locked_directory<Env>::describe_shortage(const std::string& name, std::uint
 }
 
 template <environment Env>
-awaitable<std::error_code> locked_directory<Env>::remove_and_sync(std::string name) {
-  std::error_code ec;
+awaitable<error_code> locked_directory<Env>::remove_and_sync(std::string name) {
+  error_code ec;
   env_.remove(path(name), ec);
   if (ec) co_return ec;
   co_return co_await sync();
 }
 
 template <environment Env>
-awaitable<std::error_code> locked_directory<Env>::discard_and_sync(std::string name) {
-  if constexpr (requires(std::error_code & ec) { env_.discard(name, ec); }) {
-    std::error_code ec;
+awaitable<error_code> locked_directory<Env>::discard_and_sync(std::string name) {
+  if constexpr (requires(error_code & ec) { env_.discard(name, ec); }) {
+    error_code ec;
     env_.discard(path(name), ec);
     if (!ec) ec = co_await sync();
     co_return ec;
@@ -175,9 +173,9 @@ awaitable<std::error_code> locked_directory<Env>::discard_and_sync(std::string n
 }
 
 template <environment Env>
-std::error_code locked_directory<Env>::remove_segments() {
+error_code locked_directory<Env>::remove_segments() {
   recycled_.clear();
-  std::error_code ec;
+  error_code ec;
   const std::vector<std::string> names = env_.list(path_, ec);
   for (const std::string& name : names) {
     // Recycled files go too: their indexes need not be lower than the new ones (P2).
@@ -194,12 +192,12 @@ template <environment Env>
 void locked_directory<Env>::write_watermark(const position& synced) {
   const auto bytes = encoded_watermark(synced);
   const bytes_view view(bytes);
-  std::error_code ignored;
+  error_code ignored;
   watermark_.pwrite(0, {&view, 1}, ignored);
 }
 
 template <environment Env>
-awaitable<std::error_code> locked_directory<Env>::store_watermark(const position& synced) {
+awaitable<error_code> locked_directory<Env>::store_watermark(const position& synced) {
   const auto bytes = encoded_watermark(synced);
   const bytes_view view(bytes);
   co_return co_await watermark_.pwrite_datasync(0, std::span(&view, 1), options_.sync_where);
@@ -208,9 +206,9 @@ awaitable<std::error_code> locked_directory<Env>::store_watermark(const position
 // --- recycled files
 
 template <environment Env>
-awaitable<std::error_code> locked_directory<Env>::recycle(index_t first_index) {
+awaitable<error_code> locked_directory<Env>::recycle(index_t first_index) {
   std::string kept = log_files::numbered(first_index, log_files::recycled_suffix);
-  std::error_code ec;
+  error_code ec;
   env_.rename(path(log_files::segment_name(first_index)), path(kept), ec);
   if (!ec) ec = co_await sync();
   if (!ec) recycled_.push_back(std::move(kept));
@@ -218,7 +216,7 @@ awaitable<std::error_code> locked_directory<Env>::recycle(index_t first_index) {
 }
 
 template <environment Env>
-bool locked_directory<Env>::reuse_recycled(const std::string& to, std::error_code& ec) {
+bool locked_directory<Env>::reuse_recycled(const std::string& to, error_code& ec) {
   if (recycled_.empty()) return false;
   const std::string old = std::move(recycled_.back());
   recycled_.pop_back();
@@ -230,7 +228,7 @@ bool locked_directory<Env>::reuse_recycled(const std::string& to, std::error_cod
 template <environment Env>
 bool locked_directory<Env>::remove_recycled() {
   const std::vector<std::string> names = std::exchange(recycled_, {});
-  std::error_code ignored;
+  error_code ignored;
   for (const std::string& name : names) env_.remove(path(name), ignored);
   return !names.empty();
 }

@@ -4,7 +4,6 @@
 #include "lockstep/log/verify.hpp"
 
 #include <algorithm>
-#include <system_error>
 
 namespace lockstep {
 
@@ -19,11 +18,11 @@ std::size_t basic_log_reader<Env>::segment_of(index_t index) const noexcept {
 template <environment Env>
 typename Env::mapping basic_log_reader<Env>::map(const segment_image& segment) {
   const std::string name = file_paths::join(path_, segment.file);
-  std::error_code ec;
+  error_code ec;
   const auto file = env_.open(name, open_mode::read, ec);
   typename Env::mapping mapped;
   if (!ec) mapped = file.map(0, file.size(ec), ec);
-  if (ec) throw std::system_error(ec, "cannot read " + name);
+  if (ec) throw system_error(ec, "cannot read " + name);
   return mapped;
 }
 
@@ -46,7 +45,7 @@ std::optional<position> basic_log_reader<Env>::position_at(index_t index) {
                           ? log_codec::decode_header(mapped->bytes().data() + at)
                           : std::nullopt;
   if (!header || header->index != index) {
-    throw std::system_error(errc::corrupt, "record " + std::to_string(index) + " in " + segment.file);
+    throw system_error(errc::corrupt, "record " + std::to_string(index) + " in " + segment.file);
   }
   return position{header->epoch(), index, header->chain};
 }

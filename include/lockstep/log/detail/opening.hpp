@@ -28,7 +28,7 @@ auto basic_append_log<Env>::open(Env& env, std::string directory, log_options op
   auto log = std::make_unique<basic_append_log>(passkey(), env, directory, options);
   log->directory_.lock();
   if (options.journal) {  // it may hold writes of an earlier log in this directory, which has failed
-    const std::error_code kept = co_await options.journal->release(directory);
+    const error_code kept = co_await options.journal->release(directory);
     if (kept) log->throw_error(kept, "cannot recover");
   }
 
@@ -45,7 +45,7 @@ auto basic_append_log<Env>::open(Env& env, std::string directory, log_options op
   }
   if (result.report.verdict == log_verdict::corrupt) co_return result;
 
-  const std::error_code ec = co_await log->recover(found, result.report);
+  const error_code ec = co_await log->recover(found, result.report);
   log->throw_if_disk_full(ec, "cannot recover");
   if (ec) log->throw_error(ec, "cannot recover");
   log->flusher_.start();
@@ -55,8 +55,8 @@ auto basic_append_log<Env>::open(Env& env, std::string directory, log_options op
 
 // Makes the files end with report.last_good, durably.
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::recover(const log_directory& found, const recovery_report& report) {
-  std::error_code ec;
+awaitable<error_code> basic_append_log<Env>::recover(const log_directory& found, const recovery_report& report) {
+  error_code ec;
   // D2. The directory may exist already, if the process that created it crashed before this sync.
   if (found.segments.empty()) ec = co_await env_.sync_directory(file_paths::parent(directory()), options_.sync_where);
   if (!ec) directory_.open_watermark(ec);
@@ -73,10 +73,10 @@ awaitable<std::error_code> basic_append_log<Env>::recover(const log_directory& f
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::failed() {
+awaitable<error_code> basic_append_log<Env>::failed() {
   const gate::holder inside(waiters_.inside);
   const auto has_stopped = [this] { return !flusher_.is_running(); };
-  const std::error_code ec = co_await waiters_.stopped.wait_until(has_stopped);
+  const error_code ec = co_await waiters_.stopped.wait_until(has_stopped);
   if (ec) co_return ec;
   co_return failure() ? failure() : make_error_code(errc::closed);
 }

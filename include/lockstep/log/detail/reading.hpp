@@ -60,8 +60,8 @@ record_batch basic_append_log<Env>::read_segment(read_place& place, std::size_t 
   }
   place.reader.reset();
   place.source.reset();
-  throw std::system_error(errc::corrupt,
-                          "record " + std::to_string(place.next) + " in " + segments_.path_of(segment.header));
+  throw system_error(errc::corrupt,
+                     "record " + std::to_string(place.next) + " in " + segments_.path_of(segment.header));
 }
 
 // Returns the records that `walk` covered at the front of `bytes`, and moves `place` past them.
@@ -75,17 +75,17 @@ record_batch basic_append_log<Env>::advance(read_place& place, bytes_view bytes,
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::readable(index_t index, visibility seen) {
+awaitable<error_code> basic_append_log<Env>::readable(index_t index, visibility seen) {
   const gate::holder inside(waiters_.inside);
   const std::uint64_t rewinds_before = rewinds_;
   wait_list& grown = seen == visibility::durable ? waiters_.more_acked : waiters_.more_staged;
   while (rewinds_ == rewinds_before && index > last_visible(seen).index) {
     if (waiters_.inside.is_closed()) co_return errc::closed;
     if (failure()) co_return errc::log_failed;
-    const std::error_code ec = co_await grown.wait();
+    const error_code ec = co_await grown.wait();
     if (is_cancelled(ec)) co_return ec;
   }
-  co_return std::error_code();
+  co_return error_code();
 }
 
 template <environment Env>

@@ -25,7 +25,7 @@ awaitable<record_patch> fetch_patch_from(log_copy& source, const segment_files<E
   for (bool has_more = true; has_more && at.before.index < last;) {
     const byte_buffer fetched = co_await source.records_after(at.before);
     const asio::cancellation_state caller = co_await this_coro::cancellation_state;
-    if (caller.cancelled() != asio::cancellation_type::none) throw std::system_error(asio::error::operation_aborted);
+    if (caller.cancelled() != asio::cancellation_type::none) throw system_error(asio::error::operation_aborted);
     bytes_view rest = fetched.view();
     record next;
     while (at.before.index < last && log_codec::decode_record(rest, at.before, next) == log_codec::record_verdict::ok) {

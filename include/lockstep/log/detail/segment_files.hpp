@@ -77,7 +77,7 @@ class segment_files {
     try {
       std::optional<file_place> at = before.index < last ? locate(before) : std::nullopt;
       return at ? read(*at, last, max_bytes) : byte_buffer();
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       return byte_buffer();  // that node asks another one
     }
   }
@@ -117,11 +117,11 @@ class segment_files {
   /// Writes the bytes that the file has had there, so a crash can do no further harm. It writes before it suspends.
   awaitable<void> overwrite(const file_place& at, bytes_view records, sync_on where) {
     const std::string path = path_of(at.segment);
-    std::error_code ec;
+    error_code ec;
     auto file = env_.open(path, open_mode::read_write, ec);
     if (!ec) file.pwrite(at.offset, {&records, 1}, ec);
     if (!ec) ec = co_await file.datasync(where);
-    if (ec) throw std::system_error(ec, "cannot repair " + path);
+    if (ec) throw system_error(ec, "cannot repair " + path);
   }
 
   [[nodiscard]] bool exists(index_t segment) const { return open(segment).is_open(); }
@@ -140,7 +140,7 @@ class segment_files {
 
   /// The last record that is known to have been synced; {} if the watermark is damaged or missing.
   [[nodiscard]] position watermark() const {
-    std::error_code ec;
+    error_code ec;
     const auto file = env_.open(file_paths::join(directory_, log_files::watermark), open_mode::read, ec);
     std::array<std::byte, log_format::watermark_bytes> bytes{};
     if (!ec) (void)file.pread(0, bytes, ec);
@@ -150,19 +150,19 @@ class segment_files {
  private:
   // The segment that may hold `index`, and the next one; 0: none.
   [[nodiscard]] std::pair<index_t, index_t> segments_around(index_t index) const {
-    std::error_code ec;
+    error_code ec;
     std::pair<index_t, index_t> found;
     for (const std::string& name : env_.list(directory_, ec)) {
       const index_t first = log_files::parse_segment_name(name);
       if (first <= index) found.first = std::max(found.first, first);
       if (first > index && (found.second == 0 || first < found.second)) found.second = first;
     }
-    if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot list " + directory_);
+    if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot list " + directory_);
     return found;
   }
 
   [[nodiscard]] typename Env::file open(index_t segment) const {
-    std::error_code ec;
+    error_code ec;
     auto file = env_.open(path_of(segment), open_mode::read, ec);
     if (ec != std::errc::no_such_file_or_directory) check(ec, segment);
     return file;
@@ -170,7 +170,7 @@ class segment_files {
 
   [[nodiscard]] std::optional<typename Env::mapping> map(index_t segment) const {
     const auto file = open(segment);
-    std::error_code ec;
+    error_code ec;
     const std::uint64_t size = file.is_open() ? file.size(ec) : 0;
     std::optional<typename Env::mapping> mapped;
     if (size != 0) mapped.emplace(file.map(0, size, ec));
@@ -180,7 +180,7 @@ class segment_files {
 
   [[nodiscard]] byte_buffer load(const file_place& at, std::size_t most) const {
     const auto file = open(at.segment);
-    std::error_code ec;
+    error_code ec;
     const std::uint64_t size = file.is_open() ? file.size(ec) : 0;
     const auto count = static_cast<std::size_t>(std::min<std::uint64_t>(most, size - std::min(size, at.offset)));
     byte_buffer bytes;
@@ -189,8 +189,8 @@ class segment_files {
     return bytes;
   }
 
-  void check(const std::error_code& ec, index_t segment) const {
-    if (ec) throw std::system_error(ec, "cannot read " + path_of(segment));
+  void check(const error_code& ec, index_t segment) const {
+    if (ec) throw system_error(ec, "cannot read " + path_of(segment));
   }
 
   Env& env_;

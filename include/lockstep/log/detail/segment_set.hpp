@@ -73,11 +73,11 @@ class segment_set {
   /// The file that the next staged record will be written to.
   [[nodiscard]] writable_file& newest_file() noexcept { return prepared_.empty() ? active_ : prepared_.back(); }
   /// Allocates at least `bytes` of the file, so that a full disk fails an append instead of a write (P4).
-  std::error_code reserve(writable_file& target, std::uint64_t bytes);
+  error_code reserve(writable_file& target, std::uint64_t bytes);
   /// Opens a recycled or new file, under a temporary name, for the segment that begins with `first_index`.
-  writable_file open_next(index_t first_index, std::error_code& ec);
+  writable_file open_next(index_t first_index, error_code& ec);
   /// Reserves `bytes` of `next` and makes it the newest file. Removes it on an error.
-  std::error_code prepare(writable_file next, std::uint64_t bytes);
+  error_code prepare(writable_file next, std::uint64_t bytes);
   /// May add zeros to the buffers of a write to [from, to) of the active file. Returns where the write then ends.
   std::uint64_t pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers);
   /// Notes a successful write to the active file.
@@ -89,26 +89,25 @@ class segment_set {
   // --- rolling over to the oldest prepared file, in this order
 
   [[nodiscard]] segment_header next_header(const position& base) const;
-  awaitable<std::error_code> publish_next(const segment_header& header);
+  awaitable<error_code> publish_next(const segment_header& header);
   void activate_next(const segment_header& header);
 
   // --- rewriting and removing
 
   /// Writes a segment with just `records` under its temporary name, and adapts `header` to the new file.
   /// Readers that have mapped the file that it will replace are not affected.
-  awaitable<std::error_code> write_replacement(segment_header& header, bytes_view records,
-                                               std::shared_ptr<file>& opened);
+  awaitable<error_code> write_replacement(segment_header& header, bytes_view records, std::shared_ptr<file>& opened);
   /// Removes the segments after `number`, and replaces that one by the file from write_replacement().
-  awaitable<std::error_code> replace_from(std::size_t number, segment_header header, std::uint64_t bytes,
-                                          std::shared_ptr<file> opened);
-  awaitable<std::error_code> remove_oldest();
+  awaitable<error_code> replace_from(std::size_t number, segment_header header, std::uint64_t bytes,
+                                     std::shared_ptr<file> opened);
+  awaitable<error_code> remove_oldest();
   /// Replaces all segments by an empty one that follows `start`. The set looks like that before the first suspension.
-  awaitable<std::error_code> reset(position start);
+  awaitable<error_code> reset(position start);
 
   // --- opening and closing
 
   /// Adopts the segments of a directory that is not corrupt, without a torn tail, and makes them durable.
-  awaitable<std::error_code> recover(const log_directory& found, const recovery_report& report);
+  awaitable<error_code> recover(const log_directory& found, const recovery_report& report);
   void release() {
     active_.opened.reset();
     prepared_.clear();
@@ -121,7 +120,7 @@ class segment_set {
   [[nodiscard]] bool directory_is_lost() const { return checks_enabled_ && !directory_.is_in_place(); }
   /// Returns errc::directory_lost if the directory or the active file is gone. Trusts a check younger than `max_age`.
   /// No other coroutine may be changing files.
-  [[nodiscard]] std::error_code check_in_place(duration max_age = std::chrono::milliseconds(10));
+  [[nodiscard]] error_code check_in_place(duration max_age = std::chrono::milliseconds(10));
 
  private:
   using header_bytes = std::array<std::byte, log_format::segment_header_bytes>;
@@ -141,8 +140,8 @@ class segment_set {
   [[nodiscard]] bool is_in_place() const;
   [[nodiscard]] bool can_reopen(const log_directory& found, const recovery_report& report) const;
   void activate(std::shared_ptr<file> opened, const segment_header& header, std::uint64_t bytes);
-  awaitable<std::error_code> rewrite(segment_header header, bytes_view records);
-  awaitable<std::error_code> reopen(const segment_image& image);
+  awaitable<error_code> rewrite(segment_header header, bytes_view records);
+  awaitable<error_code> reopen(const segment_image& image);
 
   Env& env_;
   locked_directory<Env>& directory_;
@@ -168,14 +167,14 @@ auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
   segment& wanted = segments_[number];
   std::shared_ptr<reader> mapped = wanted.mapped.lock();
   if (mapped && mapped->bytes().size() >= wanted.end) return mapped;
-  std::error_code ec;
+  error_code ec;
   const bool is_active = number + 1 == segments_.size();
   std::string name = path_of(wanted.header);
   const file opened = env_.open(name, open_mode::read, ec);
   typename Env::mapping bytes;
   // The active file is mapped as far as it may grow, but read only as far as it was written.
   if (!ec) bytes = opened.map(0, is_active ? std::max(wanted.end, options_.segment_bytes) : wanted.end, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + name);
+  if (ec) throw system_error(ec, "cannot read " + name);
   mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base, std::move(name));
   wanted.mapped = mapped;
   return mapped;
@@ -184,8 +183,8 @@ auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
 // --- appending
 
 template <environment Env>
-std::error_code segment_set<Env>::reserve(writable_file& target, std::uint64_t bytes) {
-  std::error_code ec;
+error_code segment_set<Env>::reserve(writable_file& target, std::uint64_t bytes) {
+  error_code ec;
   std::uint64_t upto = std::max(bytes, std::min(target.reserved + options_.reserve_bytes, options_.segment_bytes));
   target.opened->allocate(target.reserved, upto - target.reserved, ec);
   if (is_disk_full(ec) && upto != bytes) {
@@ -209,7 +208,7 @@ std::error_code segment_set<Env>::reserve(writable_file& target, std::uint64_t b
 }
 
 template <environment Env>
-auto segment_set<Env>::open_next(index_t first_index, std::error_code& ec) -> writable_file {
+auto segment_set<Env>::open_next(index_t first_index, error_code& ec) -> writable_file {
   writable_file next;
   next.path = directory_.path(log_files::numbered(first_index, file_paths::temporary_suffix));
   next.recycled = directory_.reuse_recycled(next.path, ec);
@@ -220,10 +219,10 @@ auto segment_set<Env>::open_next(index_t first_index, std::error_code& ec) -> wr
 }
 
 template <environment Env>
-std::error_code segment_set<Env>::prepare(writable_file next, std::uint64_t bytes) {
-  std::error_code ec;
+error_code segment_set<Env>::prepare(writable_file next, std::uint64_t bytes) {
+  error_code ec;
   if (bytes > next.reserved) ec = reserve(next, bytes);
-  if (std::error_code ignored; ec) {
+  if (error_code ignored; ec) {
     env_.remove(next.path, ignored);
   } else {
     prepared_.push_back(std::move(next));
@@ -271,10 +270,10 @@ segment_header segment_set<Env>::next_header(const position& base) const {
 // D1: the header is synced before the file gets its name. The file stays in prepared_, because appends may reserve more
 // of it meanwhile.
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::publish_next(const segment_header& header) {
+awaitable<error_code> segment_set<Env>::publish_next(const segment_header& header) {
   const std::shared_ptr<file> opened = prepared_.front().opened;
   const bytes_view page = encoded(header);
-  std::error_code ec;
+  error_code ec;
   if (syncs()) {
     ec = co_await opened->pwrite_datasync(0, std::span(&page, 1), options_.sync_where);
   } else {
@@ -307,20 +306,20 @@ void segment_set<Env>::activate(std::shared_ptr<file> opened, const segment_head
 // --- rewriting and removing
 
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::write_replacement(segment_header& header, bytes_view records,
-                                                               std::shared_ptr<file>& opened) {
+awaitable<error_code> segment_set<Env>::write_replacement(segment_header& header, bytes_view records,
+                                                          std::shared_ptr<file>& opened) {
   header.flags &= ~log_format::recycled;
   header.in_flight_limit = in_flight_limit();
   const std::array<bytes_view, 2> content{encoded(header), records};
-  const std::error_code ec = co_await directory_.write_temporary(name_of(header), content, &opened);
+  const error_code ec = co_await directory_.write_temporary(name_of(header), content, &opened);
   header_page_.reset();
   co_return ec;
 }
 
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::replace_from(std::size_t number, segment_header header,
-                                                          std::uint64_t bytes, std::shared_ptr<file> opened) {
-  std::error_code ec;
+awaitable<error_code> segment_set<Env>::replace_from(std::size_t number, segment_header header, std::uint64_t bytes,
+                                                     std::shared_ptr<file> opened) {
+  error_code ec;
   while (segments_.size() > number + 1) {
     ec = co_await directory_.remove_and_sync(name_of(back().header));
     if (ec) co_return ec;
@@ -335,22 +334,22 @@ awaitable<std::error_code> segment_set<Env>::replace_from(std::size_t number, se
 
 // Adds a segment with just `records`, in a new file.
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::rewrite(segment_header header, bytes_view records) {
+awaitable<error_code> segment_set<Env>::rewrite(segment_header header, bytes_view records) {
   std::shared_ptr<file> opened;
-  std::error_code ec = co_await write_replacement(header, records, opened);
+  error_code ec = co_await write_replacement(header, records, opened);
   if (!ec) ec = co_await directory_.publish(name_of(header));
   if (!ec) activate(std::move(opened), header, log_format::segment_header_bytes + records.size());
   co_return ec;
 }
 
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::remove_oldest() {
+awaitable<error_code> segment_set<Env>::remove_oldest() {
   const std::string path = path_of(front().header);
   bool is_unsynced = false;
   if (options_.journal) is_unsynced = co_await options_.journal->covers(path);
   const segment oldest = std::move(segments_.front());
   segments_.pop_front();  // first, so that a reader gets errc::compacted instead of a missing file
-  std::error_code ec;
+  error_code ec;
   if (is_unsynced) {  // recycling would write its dead records to the disk
     ec = co_await directory_.discard_and_sync(name_of(oldest.header));
     if (!ec) co_await options_.journal->forget(path);
@@ -363,11 +362,11 @@ awaitable<std::error_code> segment_set<Env>::remove_oldest() {
 }
 
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::reset(position start) {
+awaitable<error_code> segment_set<Env>::reset(position start) {
   const segment_header header = new_header(start);
   segments_.clear();
   segments_.emplace_back(header, log_format::segment_header_bytes);  // a placeholder until the file exists
-  std::error_code ec = directory_.remove_segments();
+  error_code ec = directory_.remove_segments();
   if (!ec) ec = co_await directory_.sync();
   if (!ec) ec = co_await rewrite(header, bytes_view());
   if (!ec) segments_.pop_front();
@@ -379,8 +378,8 @@ awaitable<std::error_code> segment_set<Env>::reset(position start) {
 // F2: after a failed sync, the page cache may hold records that the disk does not. So the unsealed segments are
 // rewritten and synced before anything is acknowledged on top of them.
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::recover(const log_directory& found, const recovery_report& report) {
-  std::error_code ec;
+awaitable<error_code> segment_set<Env>::recover(const log_directory& found, const recovery_report& report) {
+  error_code ec;
   directory_.adopt_recycled(found.recycled);
   for (const std::string& name : found.leftovers) {
     env_.remove(directory_.path(name), ec);
@@ -424,8 +423,8 @@ bool segment_set<Env>::can_reopen(const log_directory& found, const recovery_rep
 
 // Continues in the last segment's file. It keeps its prewritten zeros, whose space the next appends reserve again.
 template <environment Env>
-awaitable<std::error_code> segment_set<Env>::reopen(const segment_image& image) {
-  std::error_code ec;
+awaitable<error_code> segment_set<Env>::reopen(const segment_image& image) {
+  error_code ec;
   auto opened = std::make_shared<file>(env_.open(directory_.path(image.file), open_mode::read_write, ec));
   // Nothing is left to sync, unless these files were copied a moment ago.
   if (!ec) ec = co_await opened->datasync(options_.sync_where);
@@ -447,7 +446,7 @@ bool segment_set<Env>::is_in_place() const {
 }
 
 template <environment Env>
-std::error_code segment_set<Env>::check_in_place(duration max_age) {
+error_code segment_set<Env>::check_in_place(duration max_age) {
   if (!checks_enabled_) return {};
   const time_point now = env_.now();
   if (now < saturating_add(last_check_, max_age)) return {};

@@ -14,11 +14,11 @@ awaitable<void> basic_append_log<Env>::truncate_suffix(index_t keep) {
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::remove_after(index_t keep) {
+awaitable<error_code> basic_append_log<Env>::remove_after(index_t keep) {
   const gate::holder rejecting_appends(rewinding_);
   staging_.close_room();
   // After this sync no durable() waits for a record that is removed, and the watermark may name any record.
-  std::error_code ec = co_await flusher_.flush_and_sync();
+  error_code ec = co_await flusher_.flush_and_sync();
   if (ec || keep >= last().index) co_return ec;
   if (keep < base().index) throw_error(errc::compacted, "truncating before the start of");
 
@@ -28,7 +28,7 @@ awaitable<std::error_code> basic_append_log<Env>::remove_after(index_t keep) {
   const auto mapped = segments_.map(number);
   segment_header header = segments_[number].header;
   const std::uint64_t end = keep == header.base.index ? begin : mapped->offset_of(keep + 1, segments_[number].end);
-  if (end == 0) throw std::system_error(errc::corrupt, segments_.path_of(header));
+  if (end == 0) throw system_error(errc::corrupt, segments_.path_of(header));
 
   // The shortened segment is written first, because it may not fit on the disk.
   std::shared_ptr<typename Env::file> shortened;
@@ -47,8 +47,8 @@ awaitable<std::error_code> basic_append_log<Env>::remove_after(index_t keep) {
 
 // Rejects a change that has not begun. The log does not fail.
 template <environment Env>
-void basic_append_log<Env>::throw_if_disk_full(std::error_code ec, const char* action) const {
-  if (is_disk_full(ec)) throw std::system_error(ec, action + (" log " + directory()) + directory_.shortage());
+void basic_append_log<Env>::throw_if_disk_full(error_code ec, const char* action) const {
+  if (is_disk_full(ec)) throw system_error(ec, action + (" log " + directory()) + directory_.shortage());
 }
 
 // --- compaction
@@ -71,10 +71,10 @@ awaitable<index_t> basic_append_log<Env>::compact_prefix(index_t first_kept) {
 
 // D3: the oldest segment goes first, and each removal is durable before the next, so that a crash leaves no gap.
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::remove_before(index_t first_kept) {
+awaitable<error_code> basic_append_log<Env>::remove_before(index_t first_kept) {
   // The new first segment needs a durable header. Under sync_policy::never it is synced with its first record.
   const index_t synced_with_header = options_.sync == sync_policy::never ? 1 : 0;
-  std::error_code ec;
+  error_code ec;
   while (!ec && segments_.size() > 1) {
     const index_t last_removed = segments_[1].header.base.index;
     if (last_removed >= first_kept) break;
@@ -111,10 +111,10 @@ awaitable<void> basic_append_log<Env>::reset(position start) {
 
 // The intent is durable before any segment is removed, so that open() can finish a reset that a crash interrupts.
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::remove_all(position start) {
+awaitable<error_code> basic_append_log<Env>::remove_all(position start) {
   const gate::holder rejecting_appends(rewinding_);
   staging_.close_room();
-  std::error_code ec = co_await flusher_.flush_and_sync();
+  error_code ec = co_await flusher_.flush_and_sync();
   if (ec) co_return ec;
   const std::string intent(log_files::reset_intent);
   const auto bytes = detail::encoded_watermark(start);
@@ -128,9 +128,9 @@ awaitable<std::error_code> basic_append_log<Env>::remove_all(position start) {
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_append_log<Env>::start_empty(position start) {
+awaitable<error_code> basic_append_log<Env>::start_empty(position start) {
   const position nothing_synced;
-  std::error_code ec = co_await directory_.store_watermark(nothing_synced);
+  error_code ec = co_await directory_.store_watermark(nothing_synced);
   if (ec) co_return ec;
   ++rewinds_;
   flusher_.rewind_to(start, nothing_synced);

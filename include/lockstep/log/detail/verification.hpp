@@ -7,7 +7,6 @@
 #include <array>
 #include <exception>
 #include <mutex>
-#include <system_error>
 #include <thread>
 
 namespace lockstep {
@@ -97,8 +96,8 @@ class log_verification {
       before = std::move(now);
       if (vanished_) before.report = recovery_report();
     }
-    throw std::system_error(std::make_error_code(std::errc::resource_unavailable_try_again),
-                            "log directory " + path_ + " changes faster than it can be read");
+    throw system_error(generic_error(std::errc::resource_unavailable_try_again),
+                       "log directory " + path_ + " changes faster than it can be read");
   }
 
  private:
@@ -162,12 +161,12 @@ class log_verification {
 
   position read_watermark() {
     for (int tries = 0; tries < 3; ++tries) {  // it may be read half written
-      std::error_code ec;
+      error_code ec;
       const auto file = env_.open(file_paths::join(path_, log_files::watermark), open_mode::read, ec);
       std::array<std::byte, log_format::watermark_bytes> bytes;
       const std::size_t got = ec ? 0 : file.pread(0, bytes, ec);
       if (ec == std::errc::no_such_file_or_directory || ec == std::errc::not_a_directory) break;
-      if (ec) throw std::system_error(ec, "cannot read " + file_paths::join(path_, log_files::watermark));
+      if (ec) throw system_error(ec, "cannot read " + file_paths::join(path_, log_files::watermark));
       if (const auto found = log_codec::decode_watermark({bytes.data(), got})) return *found;
     }
     return {};
@@ -232,7 +231,7 @@ class log_verification {
   typename Env::mapping map_now(segment_image& segment) {
     const std::string name = file_paths::join(path_, segment.file);
     typename Env::mapping mapped;
-    std::error_code ec;
+    error_code ec;
     const auto file = env_.open(name, open_mode::read, ec);
     if (ec == std::errc::no_such_file_or_directory) {
       vanished_ = true;
@@ -241,7 +240,7 @@ class log_verification {
     }
     if (!ec) segment.file_bytes = file.size(ec);
     if (!ec) mapped = file.map(0, segment.file_bytes, ec);
-    if (ec) throw std::system_error(ec, "cannot read " + name);
+    if (ec) throw system_error(ec, "cannot read " + name);
     const bytes_view page = mapped.bytes();
     segment.header = segment_header::decode(page.first(std::min(page.size(), log_format::segment_header_used)));
     return mapped;
@@ -292,7 +291,7 @@ class log_verification {
   }
 
   std::optional<position> read_first(const segment_image& segment) {
-    std::error_code ec;
+    error_code ec;
     const auto file = env_.open(file_paths::join(path_, segment.file), open_mode::read, ec);
     std::array<std::byte, log_format::record_header_bytes> bytes;
     if (!ec && file.pread(log_format::segment_header_bytes, bytes, ec) != bytes.size()) return std::nullopt;

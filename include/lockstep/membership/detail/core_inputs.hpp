@@ -89,7 +89,7 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::leave(instant now) {
   return effects_;
 }
 
-LOCKSTEP_SEQUENCER_DECL const effects& core::remove(node_id id, instant now, std::error_code& ec) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::remove(node_id id, instant now, error_code& ec) {
   begin(now);
   ec = {};
   if (!leads() || is_over()) {

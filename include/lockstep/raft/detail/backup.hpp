@@ -39,7 +39,7 @@ struct backup_head {
     head.id.checksum = from.number<std::uint64_t>();
     head.group = from.number<group_id>();
     head.log_time = from.number<std::uint64_t>();
-    if (!from.good()) throw std::system_error(errc::malformed, "cannot decode the head of a backup");
+    if (!from.good()) throw system_error(errc::malformed, "cannot decode the head of a backup");
     return head;
   }
 };
@@ -56,7 +56,7 @@ class backup_taker {
     co_await open_directory();
     for (backoff pause(std::chrono::milliseconds(10), std::chrono::milliseconds(500));;) {
       const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_.connection(deadline);
-      if (!member) throw std::system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
+      if (!member) throw system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
       const address asked = rpc_.where();
       basic_rpc_stream<Env> items = co_await member->open_stream(method, arguments);
       const std::optional<snapshot_info> whole = co_await receive(items);
@@ -65,13 +65,13 @@ class backup_taker {
         co_return *whole;
       }
       if (items.status().code() == errc::remote_failure && items.status().remote_code() == refused_request) {
-        throw std::system_error(std::make_error_code(std::errc::invalid_argument), items.status().text());
+        throw system_error(generic_error(std::errc::invalid_argument), items.status().text());
       }
       typename Env::timer timer(env_);
       timer.expires_at(std::min(deadline, env_.now() + pause.next(env_.random())));
-      if (const std::error_code cancelled = co_await timer.wait()) throw std::system_error(cancelled, "backup");
+      if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "backup");
       if (env_.now() >= deadline) {
-        throw std::system_error(errc::timed_out, "no member has sent a backup: " + items.status().message());
+        throw system_error(errc::timed_out, "no member has sent a backup: " + items.status().message());
       }
       if (rpc_.where() == asked) rpc_.go_on();
     }
@@ -79,20 +79,20 @@ class backup_taker {
 
  private:
   [[noreturn]] void refuse(const std::string& content) const {
-    throw std::system_error(std::make_error_code(std::errc::invalid_argument),
-                            directory_ + " holds " + content + "; nothing was changed");
+    throw system_error(generic_error(std::errc::invalid_argument),
+                       directory_ + " holds " + content + "; nothing was changed");
   }
 
   awaitable<void> open_directory() {
     lock_ = lock_node_directory(env_, directory_);
-    std::error_code ec;
+    error_code ec;
     const std::vector<std::string> names = env_.list(directory_, ec);
     if (std::find(names.begin(), names.end(), hard_state_format::file_name) != names.end()) refuse("a node");
     has_log_ = std::find(names.begin(), names.end(), "log") != names.end();
     if (!ec) time_.emplace(env_, file_paths::join(directory_, commit_format::file_name));
     if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
     if (!ec) ec = co_await env_.sync_directory(file_paths::parent(directory_), sync_on::disk_thread);
-    if (ec) throw std::system_error(ec, "cannot open " + directory_);
+    if (ec) throw system_error(ec, "cannot open " + directory_);
     store_ = co_await basic_snapshot_store<Env>::open(env_, file_paths::join(directory_, "snapshots"));
   }
 
@@ -121,15 +121,15 @@ class backup_taker {
 
   awaitable<void> note(const backup_head& head) {
     time_->note(head.id.at, head.log_time);
-    const std::error_code ec = co_await time_->sync();
-    if (ec) throw std::system_error(ec, "cannot sync " + file_paths::join(directory_, commit_format::file_name));
+    const error_code ec = co_await time_->sync();
+    if (ec) throw system_error(ec, "cannot sync " + file_paths::join(directory_, commit_format::file_name));
   }
 
   // Committed records never change, so a later backup extends the log of an earlier one.
   awaitable<std::optional<snapshot_info>> receive_log(basic_rpc_stream<Env>& items, const backup_head& head) {
     const std::string path = file_paths::join(directory_, "log");
     const auto opened = co_await basic_append_log<Env>::open(env_, path);
-    if (!opened.log) throw std::system_error(errc::corrupt, path + ": " + opened.report.reason);
+    if (!opened.log) throw system_error(errc::corrupt, path + ": " + opened.report.reason);
     position received = opened.log->base();
     first_failure steps;
     co_await steps.of(extend(*opened.log, items, head.id.at, received));

@@ -9,7 +9,6 @@
 #include <cstdint>
 #include <deque>
 #include <list>
-#include <system_error>
 #include <utility>
 
 namespace lockstep::raft::detail {
@@ -48,8 +47,8 @@ class command_window {
     if (const std::uint64_t at_once = try_enter(); at_once != 0) co_return at_once;
     waiting self(*this);
     self.woken.expires_at(deadline);
-    const std::error_code ended = co_await self.woken.wait();
-    if (self.value == 0 && ended) throw std::system_error(ended);
+    const error_code ended = co_await self.woken.wait();
+    if (self.value == 0 && ended) throw system_error(ended);
     co_return std::exchange(self.value, 0);
   }
 

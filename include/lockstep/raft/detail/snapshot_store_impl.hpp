@@ -12,9 +12,9 @@ template <environment Env>
 bool basic_snapshot_store<Env>::file_parts::load(std::uint64_t begin, std::uint64_t end) {
   skipped_ = 0;
   buffer_.resize(static_cast<std::size_t>(end - begin));
-  std::error_code ec;
+  error_code ec;
   const std::size_t got = file_->pread(begin, {buffer_.data(), buffer_.size()}, ec);
-  if (ec) throw std::system_error(ec, "cannot read " + path_);
+  if (ec) throw system_error(ec, "cannot read " + path_);
   return got == buffer_.size();
 }
 
@@ -65,9 +65,9 @@ template <environment Env>
 auto basic_snapshot_store<Env>::examine(file_parts& parts, index_t index) -> entry {
   entry found;
   found.index = index;
-  std::error_code ec;
+  error_code ec;
   const std::uint64_t size = parts.handle()->size(ec);
-  if (ec) throw std::system_error(ec, "cannot read " + parts.path());
+  if (ec) throw system_error(ec, "cannot read " + parts.path());
   const auto trailer = parts.load_trailer(size);
   if (!trailer) {
     found.damage = "its trailer is damaged";
@@ -87,28 +87,28 @@ auto basic_snapshot_store<Env>::examine(file_parts& parts, index_t index) -> ent
 
 template <environment Env>
 void basic_snapshot_store<Env>::shared::throw_if_failed() const {
-  if (!env) throw std::system_error(errc::closed, directory);
-  if (failure) throw std::system_error(errc::log_failed, directory + " (" + failure.message() + ")");
+  if (!env) throw system_error(errc::closed, directory);
+  if (failure) throw system_error(errc::log_failed, directory + " (" + failure.message() + ")");
 }
 
 template <environment Env>
 void basic_snapshot_store<Env>::shared::remove_quietly(const std::string& name) noexcept {
-  std::error_code ignored;
+  error_code ignored;
   if (env) env->remove(name, ignored);
 }
 
 // F1. Some file systems report a full disk only at the sync (NFS, quotas). That fails this file, but not the store.
 template <environment Env>
-awaitable<std::error_code> basic_snapshot_store<Env>::shared::sync(file_ptr of) {
-  const std::error_code ec = co_await of->datasync(options.sync_where);
+awaitable<error_code> basic_snapshot_store<Env>::shared::sync(file_ptr of) {
+  const error_code ec = co_await of->datasync(options.sync_where);
   if (ec && !is_disk_full(ec)) failure = ec;
   co_return ec;
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_snapshot_store<Env>::shared::sync_directory() {
+awaitable<error_code> basic_snapshot_store<Env>::shared::sync_directory() {
   if (!env) co_return errc::closed;
-  const std::error_code ec = co_await env->sync_directory(directory, options.sync_where);
+  const error_code ec = co_await env->sync_directory(directory, options.sync_where);
   if (ec) failure = ec;
   co_return ec;
 }
@@ -120,12 +120,12 @@ awaitable<void> basic_snapshot_store<Env>::shared::publish(file_ptr of, std::str
   // Cancellation must not separate the rename from the directory's sync.
   const bool throws = co_await this_coro::throw_if_cancelled();
   co_await this_coro::throw_if_cancelled(false);
-  std::error_code ec = co_await sync(of);
+  error_code ec = co_await sync(of);
   if (!ec && !env) ec = errc::closed;
   if (!ec) env->rename(from, path(index, suffix), ec);
   if (!ec) ec = co_await sync_directory();
   co_await this_coro::throw_if_cancelled(throws);
-  if (ec) throw std::system_error(ec, "cannot make a snapshot of " + from);
+  if (ec) throw system_error(ec, "cannot make a snapshot of " + from);
   const auto next =
       std::find_if(entries.begin(), entries.end(), [&](const entry& each) { return each.index >= index; });
   entry added;
@@ -147,16 +147,16 @@ auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_o
   directory = absolute_path(env, std::move(directory));
   auto store = std::make_unique<basic_snapshot_store>(passkey(), env, directory, options);
   std::vector<entry>& entries = store->shared_->entries;
-  std::error_code ec;
+  error_code ec;
   const std::vector<std::string> names = env.list(directory, ec);
   if (ec == std::errc::no_such_file_or_directory) env.create_directory(directory, ec);
-  if (ec) throw std::system_error(ec, "cannot open snapshot directory " + directory);
+  if (ec) throw system_error(ec, "cannot open snapshot directory " + directory);
   for (const std::string& name : names) {
     const index_t index = parse_name(name, suffix);
     if (index == 0) continue;
     const std::string path = file_paths::join(directory, name);
     const auto opened = std::make_shared<file>(env.open(path, open_mode::read, ec));
-    if (ec) throw std::system_error(ec, "cannot open " + path);
+    if (ec) throw system_error(ec, "cannot open " + path);
     file_parts parts(opened, path);
     entries.push_back(examine(parts, index));
   }
@@ -170,13 +170,13 @@ auto basic_snapshot_store<Env>::open(Env& env, std::string directory, snapshot_o
     const bool outdated = part != 0 && part <= newest;
     if (!outdated && parse_name(name, file_paths::temporary_suffix) == 0) continue;
     env.remove(file_paths::join(directory, name), ec);
-    if (ec) throw std::system_error(ec, "cannot remove " + file_paths::join(directory, name));
+    if (ec) throw system_error(ec, "cannot remove " + file_paths::join(directory, name));
   }
   // D2. Also needed for an existing directory: its creator may have crashed before this sync.
   if (entries.empty()) ec = co_await env.sync_directory(file_paths::parent(directory), options.sync_where);
   // F2. A name may be in the cache only.
   if (!ec) ec = co_await env.sync_directory(directory, options.sync_where);
-  if (ec) throw std::system_error(ec, "cannot sync " + directory);
+  if (ec) throw system_error(ec, "cannot sync " + directory);
   co_return store;
 }
 
@@ -188,8 +188,8 @@ std::optional<snapshot_info> basic_snapshot_store<Env>::newest_before(index_t in
   if (next == entries.begin()) return std::nullopt;
   const entry& found = *std::prev(next);
   if (!found.good) {
-    throw std::system_error(errc::corrupt,
-                            shared_->path(found.index, suffix) + ": " + found.damage + "; nothing was changed");
+    throw system_error(errc::corrupt,
+                       shared_->path(found.index, suffix) + ": " + found.damage + "; nothing was changed");
   }
   return found.good;
 }
@@ -205,9 +205,9 @@ auto basic_snapshot_store<Env>::begin(position at, configuration config, group_i
 template <environment Env>
 auto basic_snapshot_store<Env>::read(index_t index) const -> std::unique_ptr<reader> {
   const std::string path = shared_->path(index, suffix);
-  std::error_code ec;
+  error_code ec;
   const auto opened = std::make_shared<file>(shared_->env->open(path, open_mode::read, ec));
-  if (ec) throw std::system_error(ec, "cannot open " + path);
+  if (ec) throw system_error(ec, "cannot open " + path);
   file_parts parts(opened, path);
   entry found = examine(parts, index);
   if (!found.good) throw parts.corrupt(found.damage);
@@ -218,18 +218,18 @@ template <environment Env>
 auto basic_snapshot_store<Env>::receive(snapshot_id id) -> awaitable<std::unique_ptr<receiver>> {
   shared_->throw_if_failed();
   if (id.at.index == 0 || id.bytes < snapshot_format::header_bytes(0) + snapshot_format::trailer_bytes) {
-    throw std::system_error(errc::malformed, "a snapshot of " + std::to_string(id.bytes) + " bytes at index " +
-                                                 std::to_string(id.at.index));
+    throw system_error(errc::malformed,
+                       "a snapshot of " + std::to_string(id.bytes) + " bytes at index " + std::to_string(id.at.index));
   }
   auto result = std::make_unique<receiver>(passkey(), shared_, id);
-  std::error_code ec;
+  error_code ec;
   for (const std::string& name : shared_->env->list(directory(), ec)) {
     const index_t index = parse_name(name, part_suffix);
     if (index == 0 || index == id.at.index) continue;
     shared_->env->remove(shared_->path(name), ec);
-    if (ec) throw std::system_error(ec, "cannot remove " + shared_->path(name));
+    if (ec) throw system_error(ec, "cannot remove " + shared_->path(name));
   }
-  if (ec) throw std::system_error(ec, "cannot list " + directory());
+  if (ec) throw system_error(ec, "cannot list " + directory());
   result->begin();
   co_await result->resume();
   co_return result;
@@ -248,12 +248,12 @@ awaitable<void> basic_snapshot_store<Env>::remove_older(std::size_t keep) {
   if (keep != 0 || oldest_kept == entries.begin()) co_return;
   for (const index_t end = oldest_kept->index; entries.front().index != end; entries.erase(entries.begin())) {
     const std::string path = shared_->path(entries.front().index, suffix);
-    std::error_code ec;
+    error_code ec;
     shared_->env->remove(path, ec);
-    if (ec) throw std::system_error(ec, "cannot remove " + path);
+    if (ec) throw system_error(ec, "cannot remove " + path);
   }
-  const std::error_code ec = co_await shared_->sync_directory();
-  if (ec) throw std::system_error(ec, "cannot sync " + directory());
+  const error_code ec = co_await shared_->sync_directory();
+  if (ec) throw system_error(ec, "cannot sync " + directory());
 }
 
 }  // namespace lockstep::raft

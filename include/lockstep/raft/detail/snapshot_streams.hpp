@@ -19,11 +19,11 @@ basic_snapshot_store<Env>::writer::writer(passkey, std::shared_ptr<shared> of, p
 
 template <environment Env>
 void basic_snapshot_store<Env>::writer::begin() {
-  std::error_code ec;
+  error_code ec;
   file_ = std::make_shared<file>(of_->env->open(path_, open_mode::truncate, ec));
   if (ec) {
     file_.reset();
-    throw std::system_error(ec, "cannot create " + path_);
+    throw system_error(ec, "cannot create " + path_);
   }
   byte_buffer encoded;
   header_.encode(encoded);
@@ -50,10 +50,10 @@ awaitable<void> basic_snapshot_store<Env>::writer::write(bytes_view state) {
     state = state.subspan(taken);
   }
   if (end_ - synced_ < of_->options.sync_bytes) co_return;
-  const std::error_code ec = co_await of_->sync(file_);
+  const error_code ec = co_await of_->sync(file_);
   if (ec) {
     abandon();
-    throw std::system_error(ec, "cannot sync " + path_);
+    throw system_error(ec, "cannot sync " + path_);
   }
   synced_ = end_;
 }
@@ -89,11 +89,11 @@ void basic_snapshot_store<Env>::writer::put_block(bytes_view state) {
 
 template <environment Env>
 void basic_snapshot_store<Env>::writer::put(std::span<const bytes_view> parts) {
-  std::error_code ec;
+  error_code ec;
   file_->pwrite(end_, parts, ec);
   if (ec) {
     abandon();
-    throw std::system_error(ec, "cannot write " + path_);
+    throw system_error(ec, "cannot write " + path_);
   }
   for (const bytes_view part : parts) end_ += part.size();
 }
@@ -101,7 +101,7 @@ void basic_snapshot_store<Env>::writer::put(std::span<const bytes_view> parts) {
 template <environment Env>
 void basic_snapshot_store<Env>::writer::throw_if_closed() const {
   of_->throw_if_failed();
-  if (!file_) throw std::system_error(errc::closed, path_);
+  if (!file_) throw system_error(errc::closed, path_);
 }
 
 template <environment Env>
@@ -174,19 +174,19 @@ basic_snapshot_store<Env>::receiver::receiver(passkey, std::shared_ptr<shared> o
 // Opens the partial file, or allocates a new one. The trailer is written first, because it identifies the snapshot.
 template <environment Env>
 void basic_snapshot_store<Env>::receiver::begin() {
-  std::error_code ec;
+  error_code ec;
   const auto opened = std::make_shared<file>(of_->env->open(path_, open_mode::create, ec));
-  if (ec) throw std::system_error(ec, "cannot open " + path_);
+  if (ec) throw system_error(ec, "cannot open " + path_);
   parts_.emplace(opened, path_);
   try {
     const std::uint64_t size = opened->size(ec);
-    if (ec) throw std::system_error(ec, "cannot read " + path_);
+    if (ec) throw system_error(ec, "cannot read " + path_);
     const auto trailer = size == id_.bytes ? parts_->load_trailer(size) : std::nullopt;
     if (!trailer || trailer->checksum != id_.checksum) {
       opened->truncate(0, ec);
       if (!ec) opened->allocate(0, id_.bytes, ec);
       if (ec == std::errc::not_supported) ec.clear();  // P3
-      if (ec) throw std::system_error(ec, "cannot reserve " + path_);
+      if (ec) throw system_error(ec, "cannot reserve " + path_);
     }
     put(trailer_begin(), trailer_);
   } catch (...) {
@@ -253,9 +253,9 @@ template <environment Env>
 awaitable<void> basic_snapshot_store<Env>::receiver::write(std::uint64_t offset, bytes_view bytes) {
   throw_if_closed();
   if (offset != offset_ || bytes.size() > id_.bytes - offset_) {
-    throw std::system_error(errc::malformed, path_ + ": " + std::to_string(bytes.size()) + " bytes at " +
-                                                 std::to_string(offset) + ", but expected offset " +
-                                                 std::to_string(offset_) + " of " + std::to_string(id_.bytes));
+    throw system_error(errc::malformed, path_ + ": " + std::to_string(bytes.size()) + " bytes at " +
+                                            std::to_string(offset) + ", but expected offset " +
+                                            std::to_string(offset_) + " of " + std::to_string(id_.bytes));
   }
   const std::uint64_t before_trailer = trailer_begin() - std::min(offset, trailer_begin());
   const bytes_view parts = bytes.first(std::min<std::uint64_t>(bytes.size(), before_trailer));
@@ -275,14 +275,14 @@ awaitable<void> basic_snapshot_store<Env>::receiver::write(std::uint64_t offset,
   }
   if (!good) {
     offset_ = verified_;
-    throw std::system_error(errc::corrupt, path_ + ": the data after offset " + std::to_string(verified_) +
-                                               " does not belong to the snapshot that was offered");
+    throw system_error(errc::corrupt, path_ + ": the data after offset " + std::to_string(verified_) +
+                                          " does not belong to the snapshot that was offered");
   }
   if (offset_ - std::min(synced_, offset_) < of_->options.sync_bytes) co_return;
   const file_ptr written = parts_->handle();
-  const std::error_code ec = co_await of_->sync(written);
+  const error_code ec = co_await of_->sync(written);
   if (is_disk_full(ec)) abandon();
-  if (ec) throw std::system_error(ec, "cannot sync " + path_);
+  if (ec) throw system_error(ec, "cannot sync " + path_);
   synced_ = offset_;
 }
 
@@ -294,7 +294,7 @@ awaitable<snapshot_info> basic_snapshot_store<Env>::receiver::finish() {
   const file_ptr written = parts_->handle();
   try {
     co_await of_->publish(written, path_, info);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (is_disk_full(error.code())) abandon();
     throw;
   }
@@ -304,15 +304,15 @@ awaitable<snapshot_info> basic_snapshot_store<Env>::receiver::finish() {
 
 template <environment Env>
 void basic_snapshot_store<Env>::receiver::put(std::uint64_t offset, bytes_view bytes) {
-  std::error_code ec;
+  error_code ec;
   parts_->handle()->pwrite(offset, {&bytes, 1}, ec);
-  if (ec) throw std::system_error(ec, "cannot write " + path_);
+  if (ec) throw system_error(ec, "cannot write " + path_);
 }
 
 template <environment Env>
 void basic_snapshot_store<Env>::receiver::throw_if_closed() const {
   of_->throw_if_failed();
-  if (!parts_) throw std::system_error(errc::closed, path_);
+  if (!parts_) throw system_error(errc::closed, path_);
 }
 
 template <environment Env>

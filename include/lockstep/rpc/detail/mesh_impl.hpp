@@ -90,11 +90,11 @@ awaitable<void> basic_mesh<Env>::keep_connected(route& to) {
   typename Env::timer pause(env_);
   while (to.member != 0 || !to.waiting.empty()) {
     const time_point begun = env_.now();
-    std::error_code error;
+    error_code error;
     std::string refused;
     try {
       co_await connect(to, refused);
-    } catch (const std::system_error& thrown) {
+    } catch (const system_error& thrown) {
       error = thrown.code();
     }
     const bool was_connected = std::exchange(to.over, nullptr) != nullptr;
@@ -124,7 +124,7 @@ awaitable<void> basic_mesh<Env>::connect(route& to, std::string& refused) {
   channel_type over(env_, std::move(stream), std::move(dialling));
   try {
     (void)co_await over.handshake();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     refused = error.what();
     // A list of addresses may name this node too.
     to.is_own = over.peer().features == options_.life && over.peer().node == options_.id;
@@ -134,7 +134,7 @@ awaitable<void> basic_mesh<Env>::connect(route& to, std::string& refused) {
   while (!gate_.is_closed()) {
     try {
       (void)co_await over.receive();
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       if (!gate_.is_closed()) throw;
     }
   }
@@ -144,7 +144,7 @@ awaitable<void> basic_mesh<Env>::connect(route& to, std::string& refused) {
 template <environment Env>
 void basic_mesh<Env>::connected(route& to, channel_type& over) {
   const node_id there = over.peer().node;
-  if (to.member != 0 && to.member != there) throw std::system_error(errc::wrong_node);  // the members just changed
+  if (to.member != 0 && to.member != there) throw system_error(errc::wrong_node);  // the members just changed
   to.over = &over;
   to.reached = there;
   to.trouble.clear();
@@ -155,14 +155,14 @@ void basic_mesh<Env>::connected(route& to, channel_type& over) {
 }
 
 template <environment Env>
-void basic_mesh<Env>::lost(route& to, std::error_code error) {
+void basic_mesh<Env>::lost(route& to, error_code error) {
   if (to.member == 0) return;
   to.trouble = "Lost the connection to " + name_of(to) + ": " + error.message();
   notify(mesh_event::what::lost, to, error, to.trouble);
 }
 
 template <environment Env>
-void basic_mesh<Env>::failed(route& to, std::error_code error, const std::string& refused) {
+void basic_mesh<Env>::failed(route& to, error_code error, const std::string& refused) {
   if (to.member == 0) to.waiting.clear();
   if (to.is_own) return;
   std::string text = "Failed to connect to " + name_of(to) + ": " + (refused.empty() ? error.message() : refused);
@@ -177,7 +177,7 @@ std::string basic_mesh<Env>::name_of(const route& to) {
 }
 
 template <environment Env>
-void basic_mesh<Env>::notify(mesh_event::what is, const route& about, std::error_code error, std::string text) const {
+void basic_mesh<Env>::notify(mesh_event::what is, const route& about, error_code error, std::string text) const {
   mesh_event event;
   event.is = is;
   event.node = about.member;
@@ -221,14 +221,14 @@ void basic_mesh<Env>::post(const address& to, std::uint8_t kind, std::uint64_t i
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, std::uint64_t id,
-                                                 std::span<const bytes_view> parts, std::uint8_t flags) {
+awaitable<error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, std::uint64_t id,
+                                            std::span<const bytes_view> parts, std::uint8_t flags) {
   const route* const over = find(to);
-  if (!over || !over->over) co_return std::make_error_code(std::errc::not_connected);
-  std::error_code ended;
+  if (!over || !over->over) co_return generic_error(std::errc::not_connected);
+  error_code ended;
   try {
     co_await over->over->send(kind, id, parts, flags);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (is_cancelled(error.code())) throw;
     ended = error.code();
   }
@@ -240,8 +240,8 @@ awaitable<std::error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, 
 template <environment Env>
 awaitable<void> basic_mesh<Env>::serve(channel_type& from) {
   const node_id id = from.peer().node;
-  if (id == 0) throw std::system_error(errc::wrong_node, "only nodes connect for this");
-  if (gate_.is_closed()) throw std::system_error(errc::closed);
+  if (id == 0) throw system_error(errc::wrong_node, "only nodes connect for this");
+  if (gate_.is_closed()) throw system_error(errc::closed);
   const gate::holder inside(gate_);
   if (const route* const back = find(id); back && back->pause) back->pause->cancel();  // the node is up: dial it now
   const auto self = sessions_.insert(sessions_.end(), session{id, &from});
@@ -265,7 +265,7 @@ awaitable<void> basic_mesh<Env>::wait_for_earlier(const session& self) {
                                       [&self](const session& each) { return each.from == self.from; });
     if (&*earlier == &self) co_return;
     earlier->over->abort();
-    if (const std::error_code ec = co_await session_ended_.wait()) throw std::system_error(ec);
+    if (const error_code ec = co_await session_ended_.wait()) throw system_error(ec);
   }
 }
 
@@ -276,8 +276,8 @@ awaitable<void> basic_mesh<Env>::receive_from(node_id from, channel_type& over) 
     for (const frame_view& each : frames) {
       const auto found = handlers_.find(each.kind);
       if (found == handlers_.end()) {
-        throw std::system_error(errc::malformed, "node " + std::to_string(from) + " sent a frame of the unknown kind " +
-                                                     std::to_string(each.kind));
+        throw system_error(errc::malformed, "node " + std::to_string(from) + " sent a frame of the unknown kind " +
+                                                std::to_string(each.kind));
       }
       co_await found->second(from, each);
     }

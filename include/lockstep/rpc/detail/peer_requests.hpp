@@ -63,7 +63,7 @@ inline awaitable<void> peer_state<Env, Stream>::answer(worker& me) {
   try {
     co_await channel.send(static_cast<std::uint8_t>(encoded.kind), me.id, encoded.parts);
     co_return;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::frame_too_large) co_return;  // the reader reports this error
   }
   const std::size_t size = me.reply.body().size();

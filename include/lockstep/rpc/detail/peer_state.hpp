@@ -129,7 +129,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     std::exception_ptr failure;
     auto use = [this, &failure](const frame_view& frame) {
       try {
-        if (!handle(frame)) throw std::system_error(errc::malformed, "peer at " + channel.peer().address);
+        if (!handle(frame)) throw system_error(errc::malformed, "peer at " + channel.peer().address);
       } catch (...) {
         failure = std::current_exception();
       }
@@ -274,7 +274,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
       while (credit <= 0) {
         parked waiter;
         co_await waiter.wait(of.executor, waiting_for_credit);
-        if (waiter.result()) throw std::system_error(waiter.result(), "write item");
+        if (waiter.result()) throw system_error(waiter.result(), "write item");
       }
       credit -= static_cast<std::int64_t>(item.size() + rpc_item_overhead);
       co_await of.channel.send(static_cast<std::uint8_t>(rpc_kind::item), id, item);

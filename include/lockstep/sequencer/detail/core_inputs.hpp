@@ -41,7 +41,7 @@ bool core<Log>::refuses(epoch_t epoch, node_id leader) const {
 }
 
 template <core_log Log>
-const effects& core<Log>::lead(epoch_t epoch, instant now, std::uint64_t wall_ns, std::error_code& ec) {
+const effects& core<Log>::lead(epoch_t epoch, instant now, std::uint64_t wall_ns, error_code& ec) {
   begin(now);
   // A node never leads an epoch twice: a restart may have lost records of that epoch that other nodes still have.
   const bool has_led = epoch == hard_.epoch && (hard_.accepted == epoch || as_taking_over());
@@ -61,7 +61,7 @@ const effects& core<Log>::lead(epoch_t epoch, instant now, std::uint64_t wall_ns
 }
 
 template <core_log Log>
-const effects& core<Log>::follow(node_id leader, epoch_t epoch, instant now, std::error_code& ec) {
+const effects& core<Log>::follow(node_id leader, epoch_t epoch, instant now, error_code& ec) {
   begin(now);
   ec = {};
   if (role() == role::retired) {

@@ -25,7 +25,7 @@ class until_caught_up : public follower_events {
     basic_follower<Env> follower(env, log, *this, options);
     try {
       co_await follower.run(over_);
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       if (!is_done_) throw;
     }
   }
@@ -103,7 +103,7 @@ awaitable<bool> log_transfer<Env>::catch_up(node_id from) {
   try {
     is_related = co_await copy_log_of(from);
     waits_.reset();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (caller.cancelled() != asio::cancellation_type::none || log_.failure()) throw;
     trouble = error.what();
   }

@@ -62,13 +62,13 @@ awaitable<void> checkpoint_file<Env>::write(index_t delivered, const sender_tabl
   field_writer(bytes).number(checkpoint_format::magic).at(*at);
   senders.encode(bytes);
   field_writer(bytes).number(xxh3_64(bytes.view()));
-  const std::error_code ec = co_await replace_file(env_, path_, bytes.view());
+  const error_code ec = co_await replace_file(env_, path_, bytes.view());
   if (is_disk_full(ec)) {
     not_before_ = env_.now() + std::chrono::seconds(10);
     trouble_ = "cannot write " + path_ + ": " + ec.message();
     co_return;
   }
-  if (ec) throw std::system_error(ec, "cannot write " + path_);
+  if (ec) throw system_error(ec, "cannot write " + path_);
   trouble_.clear();
   index_ = delivered;
 }
@@ -77,12 +77,12 @@ template <environment Env>
 stored_state checkpoint_file<Env>::read() {
   index_ = 0;
   stored_state found;
-  std::error_code ec;
+  error_code ec;
   const auto file = env_.open(path_, open_mode::read, ec);
   if (ec == std::errc::no_such_file_or_directory) return found;
   std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
   if (!ec) bytes.resize(file.pread(0, bytes, ec));
-  if (ec) throw std::system_error(ec, "cannot read " + path_);
+  if (ec) throw system_error(ec, "cannot read " + path_);
   if (bytes.size() < sizeof(std::uint64_t)) return found;
   const bytes_view content = bytes_view(bytes).first(bytes.size() - sizeof(std::uint64_t));
   if (load_le<std::uint64_t>(content.data() + content.size()) != xxh3_64(content)) return found;

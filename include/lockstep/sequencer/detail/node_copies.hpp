@@ -19,7 +19,7 @@ inline channel_options catch_up_hello(const node_options& options) {
 template <environment Env>
 awaitable<std::unique_ptr<basic_channel<Env>>> dial_member(Env& env, const node_options& options, node_id id) {
   const std::optional<address> where = address::parse(options.members.at(id));
-  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(id));
+  if (!where) throw system_error(errc::malformed, "the address of node " + std::to_string(id));
   channel_options hello = catch_up_hello(options);
   hello.expected_node = id;
   return dial_channel(env, *where, std::move(hello), options.connect_timeout);

@@ -49,7 +49,7 @@ auto basic_node<Env>::open(Env& env, node_options options, program& around, deta
   options.core.members = {};
   for (const auto& [id, where] : options.members) options.core.members.insert(id);
   if (!options.core.members.contains(options.core.id)) {
-    throw std::system_error(errc::wrong_node, "node " + std::to_string(options.core.id) + " is no member");
+    throw system_error(errc::wrong_node, "node " + std::to_string(options.core.id) + " is no member");
   }
   node_storage::node_identity identity;
   identity.cluster = options.cluster;
@@ -80,7 +80,7 @@ awaitable<std::exception_ptr> basic_node<Env>::try_open(Env& env, const node_opt
   const log_options limits = detail::log_options_of(options);
   auto recovered = co_await log_type::open(env, directory, limits);
   if (!recovered.log) {
-    co_return std::make_exception_ptr(std::system_error(errc::corrupt, directory + ": " + recovered.report.reason));
+    co_return std::make_exception_ptr(system_error(errc::corrupt, directory + ": " + recovered.report.reason));
   }
   opened.log = std::move(recovered.log);
 
@@ -106,8 +106,7 @@ awaitable<void> basic_node<Env>::note_loss(const node_options& options, state_fi
 template <environment Env>
 awaitable<void> basic_node<Env>::restore() {
   if (log_->base().index != 0 && !state_) {
-    throw std::system_error(errc::corrupt,
-                            log_->directory() + " begins after record " + std::to_string(log_->base().index));
+    throw system_error(errc::corrupt, log_->directory() + " begins after record " + std::to_string(log_->base().index));
   }
   stored_state stored = checkpoint_.read();
   // In other modes a delivered message may be rolled back, or be lost with the power.
@@ -143,8 +142,8 @@ awaitable<void> basic_node<Env>::start_core(stored_state stored) {
     for (const record each : batch) {
       records.verify(each, log_->directory());
       if (!core_->replay(each)) {
-        throw std::system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log_->directory() +
-                                                     " is no message; another version may have written it");
+        throw system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log_->directory() +
+                                                " is no message; another version may have written it");
       }
       before = each.position();
     }
@@ -195,7 +194,7 @@ awaitable<void> basic_node<Env>::deliver_old(index_t end) {
   for (;;) {
     try {
       co_return deliverer_.deliver_up_to(end);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       const bool is_damaged =
           error.code() == errc::corrupt && !lockstep::detail::is_intact(*log_, delivered().index + 1);
       if (!is_damaged || options_.members.size() == 1 || env_.now() >= until) throw;
@@ -217,7 +216,7 @@ awaitable<void> basic_node<Env>::write_checkpoints() {
 
 template <environment Env>
 awaitable<void> basic_node<Env>::serve(channel_type& from) {
-  if (driver_.stopped()) throw std::system_error(errc::closed);
+  if (driver_.stopped()) throw system_error(errc::closed);
   co_await transfer_.serve(from, driver_.callers());
 }
 

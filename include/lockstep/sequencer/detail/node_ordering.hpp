@@ -34,8 +34,8 @@ awaitable<outcome> basic_node<Env>::submit(submission of, duration limit) {
 template <environment Env>
 bool basic_node<Env>::try_submit(const submission& of) {
   const std::size_t bytes = entry_head_bytes + of.payload.size();
-  if (bytes > options_.log.max_payload_bytes) throw std::system_error(errc::record_too_large, "a message");
-  if (of.n == 0) throw std::system_error(errc::malformed, "a sender's messages are numbered from 1");
+  if (bytes > options_.log.max_payload_bytes) throw system_error(errc::record_too_large, "a message");
+  if (of.n == 0) throw system_error(errc::malformed, "a sender's messages are numbered from 1");
   if (!driver_.ready() || !log_->has_room_for(log_format::record_bytes(bytes))) return false;
   driver_.step([&]() -> const effects& { return core_->submit(of, driver_.now()); });
   return true;
@@ -47,7 +47,7 @@ template <environment Env>
 awaitable<void> basic_node<Env>::hear(node_id from, const frame_view& frame) {
   const std::optional<message> decoded = decode_message(frame.payload);
   if (!decoded || decoded->from != from || decoded->to != options_.core.id) {
-    throw std::system_error(errc::malformed, "from node " + std::to_string(from));
+    throw system_error(errc::malformed, "from node " + std::to_string(from));
   }
   receive(*decoded);
   co_return;
@@ -93,7 +93,7 @@ void basic_node<Env>::step_message(const message& of) {
 
 template <environment Env>
 void basic_node<Env>::perform(const effects& decided) {
-  if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
+  if (!decided.broken.empty()) throw system_error(errc::diverged, decided.broken);
   if (!must_persist(decided)) append(decided, decided.append);  // otherwise persist() has appended them
   if (core_->role() == role::retired || log_lacks_records_) return driver_.exclusively(replace_core(decided));
   outbox_.send(decided);
@@ -166,7 +166,7 @@ void detail::outbox<Env>::queue_order(const message& of) {
 
 template <environment Env>
 awaitable<void> detail::outbox<Env>::run() {
-  for (std::error_code cancelled; !cancelled;) {
+  for (error_code cancelled; !cancelled;) {
     anything_queued_ = false;
     for (auto& [id, to] : queues_) {
       if (!flush(to)) anything_queued_ = true;
@@ -200,7 +200,7 @@ bool detail::outbox<Env>::send_records(member_queue& to, message& of) {
     }
     try {
       made.records = log_.read(to.place, options_.max_batch_bytes, visibility::staged).up_to(of.index);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() != errc::corrupt && error.code() != errc::compacted) throw;
       if (error.code() == errc::corrupt) scrubber_.suspect(of.at.index + 1);
       of.index = of.at.index;  // the member fetches the rest
@@ -241,7 +241,7 @@ void detail::deliverer<Env>::deliver_up_to(index_t end) {
       place_.next = last_.index + 1;
     }
     const record_batch batch = log_.read(place_, std::size_t{64} << 10);
-    if (batch.empty()) throw std::system_error(errc::corrupt, "message " + std::to_string(end) + " is not durable");
+    if (batch.empty()) throw system_error(errc::corrupt, "message " + std::to_string(end) + " is not durable");
     auto records = verifier(batch, last_);
     for (const record each : batch) {
       if (each.index > end) break;

@@ -11,12 +11,12 @@ namespace lockstep::sequencer {
 // --- results of the election
 
 template <environment Env>
-std::error_code basic_node<Env>::lead(epoch_t epoch) {
+error_code basic_node<Env>::lead(epoch_t epoch) {
   return on_election({options_.core.id, epoch});
 }
 
 template <environment Env>
-std::error_code basic_node<Env>::follow(node_id leader, epoch_t epoch) {
+error_code basic_node<Env>::follow(node_id leader, epoch_t epoch) {
   const bool is_other = leader != options_.core.id && options_.core.members.contains(leader);
   if (leader != 0 && !is_other) return errc::wrong_node;
   return on_election({leader, epoch});
@@ -24,7 +24,7 @@ std::error_code basic_node<Env>::follow(node_id leader, epoch_t epoch) {
 
 // While the driver is busy, only the latest result is kept.
 template <environment Env>
-std::error_code basic_node<Env>::on_election(leader_epoch next) {
+error_code basic_node<Env>::on_election(leader_epoch next) {
   if (driver_.stopped()) return errc::closed;
   if (driver_.ready()) return step_leader(next);
   if (const std::optional<leader_epoch>& last = leaders_.pending ? leaders_.pending : leaders_.elected) {
@@ -38,12 +38,12 @@ std::error_code basic_node<Env>::on_election(leader_epoch next) {
 template <environment Env>
 void basic_node<Env>::step_pending_leader() {
   const leader_epoch next = *std::exchange(leaders_.pending, std::nullopt);
-  if (const std::error_code refused = step_leader(next)) program_.refused_leader(next.leader, next.epoch, refused);
+  if (const error_code refused = step_leader(next)) program_.refused_leader(next.leader, next.epoch, refused);
 }
 
 template <environment Env>
-std::error_code basic_node<Env>::step_leader(leader_epoch next) {
-  std::error_code refused;
+error_code basic_node<Env>::step_leader(leader_epoch next) {
+  error_code refused;
   driver_.step([&]() -> const effects& {
     const auto wall = static_cast<std::uint64_t>(env_.wall_now().time_since_epoch().count());
     const effects& decided = next.leader == options_.core.id

@@ -33,7 +33,7 @@ class followers {
     std::string why;
     try {
       co_await source.serve(to);
-    } catch (const std::system_error& failed) {
+    } catch (const system_error& failed) {
       why = std::string(": ") + failed.what();
     }
     if (mine->awaits_snapshot) store_.snapshots().suspect();
@@ -117,7 +117,7 @@ class followers {
   }
 
   awaitable<void> wait_for_finishing(index_t last, duration silence, time_point end) {
-    for (std::error_code late;;) {
+    for (error_code late;;) {
       std::erase_if(finishing_, [last](const auto& each) { return each.second >= last; });
       if (late || finishing_.empty()) co_return;
       const time_point deadline = std::min(saturating_add(env_.now(), silence), end);

@@ -73,10 +73,9 @@ class following final : follower_events {
     shared_.reset();
     try {
       co_await follow(leader);
-    } catch (const std::system_error& why) {
-      const std::error_code own = store_.log().failure();
-      if (own && why.code() != own && why.code() != errc::log_failed)
-        throw std::system_error(own, store_.log().directory());
+    } catch (const system_error& why) {
+      const error_code own = store_.log().failure();
+      if (own && why.code() != own && why.code() != errc::log_failed) throw system_error(own, store_.log().directory());
       if (store_.has_failed()) throw;
       now.code = why.code();
       now.text = why.code() == asio::error::eof ? "it has closed the connection" : why.what();
@@ -126,7 +125,7 @@ class following final : follower_events {
       program_.changed();
       try {
         co_await copy_.run(*channel_);
-      } catch (const std::system_error&) {
+      } catch (const system_error&) {
         if (!shared_) throw;
       }
     }

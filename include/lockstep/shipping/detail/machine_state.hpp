@@ -50,7 +50,7 @@ class machine_state final : public state {
   awaitable<void> restore(snapshot_reader& from, position upto) override {
     field_reader parts(from.rest());
     const std::optional<head> found = read_value<head>(as_bytes(parts.text()));
-    if (!found) throw std::system_error(errc::corrupt);
+    if (!found) throw system_error(errc::corrupt);
     snapshot_reader rest(parts.rest());
     co_await machine_.restore(rest, upto);
     head_ = *found;

@@ -20,7 +20,7 @@ template <class T, class Env>
 awaitable<T> receive_greeting(basic_channel<Env>& from) {
   const frame_view frame = co_await from.receive();
   std::optional<T> got = frame.kind == greeting_frame ? read_value<T>(frame.payload) : std::nullopt;
-  if (!got) throw std::system_error(errc::malformed, "the greeting");
+  if (!got) throw system_error(errc::malformed, "the greeting");
   co_return std::move(*got);
 }
 }  // namespace detail

@@ -38,7 +38,7 @@ template <environment Env>
 awaitable<void> basic_node<Env>::take_role() {
   if (const auto stored = map_file(env_, options_.directory + "/successor")) {
     const std::optional<claim> found = read_value<claim>(stored->bytes());
-    if (!found) throw std::system_error(errc::corrupt, options_.directory + "/successor");
+    if (!found) throw system_error(errc::corrupt, options_.directory + "/successor");
     successor_ = *found;
     co_await sync_names(env_, options_.directory);  // the last process may have died right after the rename
   }
@@ -106,7 +106,7 @@ awaitable<void> basic_node<Env>::play_role() {
     if (is_promoted_) {
       co_await store_.settle();
       if (latest().database == 0 && is_succeeding_) {
-        throw std::system_error(errc::diverged, "promoted while it gave up its copy; start it again as a follower");
+        throw system_error(errc::diverged, "promoted while it gave up its copy; start it again as a follower");
       }
       co_await begin_epoch(std::max(next_epoch(), succession_.epoch));
     } else {
@@ -155,7 +155,7 @@ awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload)
     while (!log().has_room_for(log_format::record_bytes(bytes))) co_await log().make_room();
     require_writable();
     at = log().append(latest().epoch, payload);
-  } catch (const std::system_error& why) {
+  } catch (const system_error& why) {
     throw error(fault::unavailable, note_write_failure(why, bytes));
   }
   co_await acknowledged(at, bytes);
@@ -176,7 +176,7 @@ awaitable<void> basic_node<Env>::commit_many(std::span<const bytes_view> payload
 
 /// Call it in the handler of `why`. @return the text for the caller.
 template <environment Env>
-std::string basic_node<Env>::note_write_failure(const std::system_error& why, std::size_t bytes) {
+std::string basic_node<Env>::note_write_failure(const system_error& why, std::size_t bytes) {
   if (is_cancelled(why.code())) throw;
   write_failure_ = why;
   write_failed_at_ = env_.now();
@@ -188,13 +188,13 @@ template <environment Env>
 awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes) {
   try {
     co_await log().durable(at.index);
-  } catch (const std::system_error& why) {
+  } catch (const system_error& why) {
     throw error(fault::outcome_unknown, note_write_failure(why, bytes) + "; outcome unknown");
   }
   write_failure_.reset();
   try {
     while (state_.at().index < at.index && store_.apply_some()) continue;
-  } catch (const std::system_error& why) {  // keep_applying() meets it too
+  } catch (const system_error& why) {  // keep_applying() meets it too
     throw error(fault::outcome_unknown, std::string("cannot write: ") + why.what() + "; outcome unknown");
   }
   bool is_acknowledged = is_leader_ && state_.at().index >= at.index;
@@ -243,7 +243,7 @@ std::string basic_node<Env>::why_fenced() const {
 
 // The failure must pass by itself, because a load balancer sends an unready node no write that could clear it.
 template <environment Env>
-std::optional<std::system_error> basic_node<Env>::write_failure() {
+std::optional<system_error> basic_node<Env>::write_failure() {
   if (!write_failure_) return std::nullopt;
   if (!is_disk_full(write_failure_->code())) {
     return env_.now() - write_failed_at_ < std::chrono::seconds(30) ? write_failure_ : std::nullopt;
@@ -253,7 +253,7 @@ std::optional<std::system_error> basic_node<Env>::write_failure() {
     probe.reserve(refused_bytes_ + 2 * log_format::segment_header_bytes);
     probe.remove();
     return std::nullopt;
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     return write_failure_;
   }
 }

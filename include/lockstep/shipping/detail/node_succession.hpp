@@ -199,14 +199,14 @@ awaitable<void> basic_node<Env>::fence(claim& successor, handed_over& made) {
   program_.changed();
   program_.report({about::leader, false,
                    "handing over to " + successor.leader + ", which leads in epoch " + std::to_string(made.epoch)});
-  const std::error_code ec = co_await store_successor();
+  const error_code ec = co_await store_successor();
   if (ec) throw error(fault::refused, options_.name + " cannot store that it is fenced: " + ec.message());
   co_await log().durable(made.last.index);
   (void)co_await followers_.acknowledge(made.last.index);  // otherwise the clients of those writes are told
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node<Env>::store_successor() {
+awaitable<error_code> basic_node<Env>::store_successor() {
   byte_buffer bytes;
   write_value(bytes, successor_);
   co_return co_await replace_file(env_, options_.directory + "/successor", bytes.view());
@@ -236,7 +236,7 @@ awaitable<standing> basic_node<Env>::meet(standing other) {
   if (own.leads) {
     program_.split_brain(why_fenced());
     program_.changed();
-    const std::error_code ec = co_await store_successor();
+    const error_code ec = co_await store_successor();
     if (ec) program_.report({about::own_trouble, true, "cannot store that this node is fenced: " + ec.message()});
   }
   if (is_leader_ && other.leads && !std::exchange(successor_leads_, true)) note_change();

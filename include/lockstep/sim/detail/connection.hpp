@@ -4,8 +4,8 @@
 #include "lockstep/async/wait_list.hpp"
 #include "lockstep/sim/process.hpp"
 
-#include <asio/associated_allocator.hpp>
-#include <asio/associated_executor.hpp>
+#include LOCKSTEP_ASIO(asio/associated_allocator.hpp)
+#include LOCKSTEP_ASIO(asio/associated_executor.hpp)
 
 #include <algorithm>
 #include <cassert>
@@ -29,7 +29,7 @@ struct parked_io {
   parked_io() = default;
   parked_io(const parked_io&) = delete;
   virtual ~parked_io() = default;
-  virtual void complete(std::error_code ec, std::size_t bytes) = 0;
+  virtual void complete(error_code ec, std::size_t bytes) = 0;
 };
 
 template <class Handler>
@@ -38,7 +38,7 @@ struct parked_handler final : parked_io {
   asio::any_io_executor fallback;
   parked_handler(Handler&& of, asio::any_io_executor executor)
       : handler(std::move(of)), fallback(std::move(executor)) {}
-  void complete(std::error_code ec, std::size_t bytes) override {
+  void complete(error_code ec, std::size_t bytes) override {
     const auto executor = asio::get_associated_executor(handler, fallback);
     asio::post(executor, [taken = std::move(handler), ec, bytes]() mutable { std::move(taken)(ec, bytes); });
   }
@@ -50,7 +50,7 @@ struct pending_io {
   std::size_t size = 0;
   std::uint64_t serial = 0;
 
-  void complete(std::error_code ec, std::size_t bytes);
+  void complete(error_code ec, std::size_t bytes);
 };
 
 class connection;
@@ -75,7 +75,7 @@ class connection : public std::enable_shared_from_this<connection> {
     process* owner = nullptr;  // null until accepted, and when closed
     address local;
     bool open = true;
-    std::error_code broken;  // if set, every operation fails with it
+    error_code broken;  // if set, every operation fails with it
     pending_io reading;
     pending_io writing;
   };
@@ -93,9 +93,9 @@ class connection : public std::enable_shared_from_this<connection> {
   /// Resets a connection that will never be accepted.
   void refuse();
   [[nodiscard]] bool between(const machine& a, const machine& b) const noexcept;
-  std::size_t write(unsigned side, bytes_view from, std::error_code& ec);
-  std::size_t read(unsigned side, mutable_bytes into, std::error_code& ec);
-  void end_sending(unsigned side, std::error_code& ec);
+  std::size_t write(unsigned side, bytes_view from, error_code& ec);
+  std::size_t read(unsigned side, mutable_bytes into, error_code& ec);
+  void end_sending(unsigned side, error_code& ec);
   void close(unsigned side);
 
   /// Drops the bytes that `gone` has not sent yet.
@@ -164,7 +164,7 @@ class connection : public std::enable_shared_from_this<connection> {
 
   // Completes the handshake at the server. Returns false if the backlog is full.
   bool establish();
-  [[nodiscard]] bool check(unsigned side, std::error_code& ec);
+  [[nodiscard]] bool check(unsigned side, error_code& ec);
   void transmit(unsigned side);
 
   // A slow path sends in small pieces, so that a change of bandwidth takes effect soon.
@@ -193,10 +193,10 @@ class connection : public std::enable_shared_from_this<connection> {
 
   // The reset is lost, so the peer retransmits the bytes that caused it.
   void lose_reset(unsigned side);
-  void break_end(unsigned side, std::error_code why);
+  void break_end(unsigned side, error_code why);
   void wake_reader(unsigned side);
   void wake_writer(unsigned side);
-  static void complete(pending_io& which, std::error_code ec);
+  static void complete(pending_io& which, error_code ec);
 
   network& net_;
   const std::weak_ptr<listener> listener_;

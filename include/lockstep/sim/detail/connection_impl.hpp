@@ -30,7 +30,7 @@ LOCKSTEP_SIM_DECL bool connection::between(const machine& a, const machine& b) c
   return (ends_[0].at == &a && ends_[1].at == &b) || (ends_[0].at == &b && ends_[1].at == &a);
 }
 
-LOCKSTEP_SIM_DECL std::size_t connection::write(unsigned side, bytes_view from, std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::size_t connection::write(unsigned side, bytes_view from, error_code& ec) {
   direction& out = directions_[side];
   if (!check(side, ec)) return 0;
   if (out.ended) return ec = asio::error::broken_pipe, 0;
@@ -48,7 +48,7 @@ LOCKSTEP_SIM_DECL std::size_t connection::write(unsigned side, bytes_view from, 
   return taken;
 }
 
-LOCKSTEP_SIM_DECL std::size_t connection::read(unsigned side, mutable_bytes into, std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::size_t connection::read(unsigned side, mutable_bytes into, error_code& ec) {
   direction& in = directions_[1 - side];
   ec.clear();
   if (!ends_[side].open) return ec = asio::error::bad_descriptor, 0;
@@ -70,7 +70,7 @@ LOCKSTEP_SIM_DECL std::size_t connection::read(unsigned side, mutable_bytes into
   return 0;
 }
 
-LOCKSTEP_SIM_DECL void connection::end_sending(unsigned side, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void connection::end_sending(unsigned side, error_code& ec) {
   if (!check(side, ec)) return;
   directions_[side].ended = true;
   transmit(side);
@@ -180,7 +180,7 @@ LOCKSTEP_SIM_DECL bool connection::establish() {
   return true;
 }
 
-LOCKSTEP_SIM_DECL bool connection::check(unsigned side, std::error_code& ec) {
+LOCKSTEP_SIM_DECL bool connection::check(unsigned side, error_code& ec) {
   ec.clear();
   if (!ends_[side].open) ec = asio::error::bad_descriptor;
   if (!ec) ec = ends_[side].broken;
@@ -357,7 +357,7 @@ LOCKSTEP_SIM_DECL void connection::lose_reset(unsigned side) {
   if (other.transmitted != other.delivered || other.end_transmitted != other.end_delivered) hold_up(1 - side);
 }
 
-LOCKSTEP_SIM_DECL void connection::break_end(unsigned side, std::error_code why) {
+LOCKSTEP_SIM_DECL void connection::break_end(unsigned side, error_code why) {
   const auto keeps = shared_from_this();
   end& broken = ends_[side];
   if (broken.broken) return;
@@ -376,7 +376,7 @@ LOCKSTEP_SIM_DECL void connection::break_end(unsigned side, std::error_code why)
 LOCKSTEP_SIM_DECL void connection::wake_reader(unsigned side) {
   pending_io& reading = ends_[side].reading;
   if (!reading.handler) return;
-  std::error_code ec;
+  error_code ec;
   const std::size_t got = read(side, {reading.data, reading.size}, ec);
   if (ec != asio::error::would_block) reading.complete(ec, got);
 }
@@ -384,16 +384,16 @@ LOCKSTEP_SIM_DECL void connection::wake_reader(unsigned side) {
 LOCKSTEP_SIM_DECL void connection::wake_writer(unsigned side) {
   pending_io& writing = ends_[side].writing;
   if (!writing.handler) return;
-  std::error_code ec;
+  error_code ec;
   const std::size_t took = write(side, {writing.data, writing.size}, ec);
   if (ec != asio::error::would_block) writing.complete(ec, took);
 }
 
-LOCKSTEP_SIM_DECL void connection::complete(pending_io& which, std::error_code ec) {
+LOCKSTEP_SIM_DECL void connection::complete(pending_io& which, error_code ec) {
   if (which.handler) which.complete(ec, 0);
 }
 
-LOCKSTEP_SIM_DECL void pending_io::complete(std::error_code ec, std::size_t bytes) {
+LOCKSTEP_SIM_DECL void pending_io::complete(error_code ec, std::size_t bytes) {
   std::exchange(handler, nullptr)->complete(ec, bytes);
 }
 

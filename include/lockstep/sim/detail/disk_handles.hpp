@@ -33,7 +33,7 @@ class disk_lock {
  public:
   disk_lock() = default;
   /// Tries to take the lock. On failure it sets `ec` and holder_pid().
-  disk_lock(std::shared_ptr<disk_state> disk, const std::string& path, long pid, std::error_code& ec)
+  disk_lock(std::shared_ptr<disk_state> disk, const std::string& path, long pid, error_code& ec)
       : disk_(std::move(disk)), file_(disk_->lock(path, pid, holder_pid_, ec)) {}
   disk_lock(disk_lock&& other) noexcept
       : holder_pid_(std::exchange(other.holder_pid_, 0)),

@@ -24,7 +24,6 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -67,7 +66,7 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
 
   /// A sync that has begun and has not ended.
   struct sync {
-    std::error_code error;  ///< decided at its beginning
+    error_code error;  ///< decided at its beginning
     std::uint64_t up_to = 0;
     std::shared_ptr<inode> file;
     std::shared_ptr<directory> folder;
@@ -101,14 +100,14 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
   // --- bookkeeping
 
   struct verdict {
-    std::error_code error;
+    error_code error;
     std::uint64_t short_write = 0;
     std::uint64_t number = 0;
   };
 
   verdict begin(op_kind kind, const std::string& path, std::uint64_t offset = 0, std::uint64_t length = 0,
                 std::string_view to = {});
-  std::error_code end(const verdict& begun, std::error_code error);
+  error_code end(const verdict& begun, error_code error);
 
   // --- names
 
@@ -118,44 +117,44 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
     [[nodiscard]] directory::cached_entry* entry() const;
   };
 
-  std::shared_ptr<directory> find_directory(std::span<const std::string_view> parts, std::error_code& ec) const;
-  std::optional<place> find_place(const std::string& path, std::error_code& ec) const;
+  std::shared_ptr<directory> find_directory(std::span<const std::string_view> parts, error_code& ec) const;
+  std::optional<place> find_place(const std::string& path, error_code& ec) const;
   std::shared_ptr<live_file> find_file(const std::string& path) const;
 
   /// Whether `path` still names `file`, and the file starts with `beginning`. Always true after a crash. Does not count
   /// as an operation.
   [[nodiscard]] bool is_at(const live_file& file, const std::string& path, bytes_view beginning = {}) const;
   std::shared_ptr<live_file> create_file(const place& where);
-  std::shared_ptr<live_file> open(const std::string& path, open_mode mode, std::error_code& ec);
-  void rename(const std::string& from, const std::string& to, std::error_code& ec);
-  void remove(const std::string& path, std::error_code& ec);
+  std::shared_ptr<live_file> open(const std::string& path, open_mode mode, error_code& ec);
+  void rename(const std::string& from, const std::string& to, error_code& ec);
+  void remove(const std::string& path, error_code& ec);
 
   /// Removes a file or a directory tree, as another process would. Open files stay open.
   void lose(const std::string& path);
-  void create_directory(const std::string& path, std::error_code& ec);
-  std::vector<std::string> list(const std::string& path, std::error_code& ec);
+  void create_directory(const std::string& path, error_code& ec);
+  std::vector<std::string> list(const std::string& path, error_code& ec);
 
   // --- bytes
 
-  std::error_code pwrite(inode& file, const std::string& path, std::uint64_t offset, std::span<const bytes_view> from,
-                         bool writable);
+  error_code pwrite(inode& file, const std::string& path, std::uint64_t offset, std::span<const bytes_view> from,
+                    bool writable);
   std::size_t pread(const inode& file, const std::string& path, std::uint64_t offset, mutable_bytes into,
-                    std::error_code& ec);
-  void truncate(inode& file, const std::string& path, std::uint64_t length, std::error_code& ec, bool writable = true);
-  void allocate(inode& file, const std::string& path, std::uint64_t offset, std::uint64_t length, std::error_code& ec,
+                    error_code& ec);
+  void truncate(inode& file, const std::string& path, std::uint64_t length, error_code& ec, bool writable = true);
+  void allocate(inode& file, const std::string& path, std::uint64_t offset, std::uint64_t length, error_code& ec,
                 bool writable);
-  bytes_view map(inode& file, const std::string& path, std::uint64_t offset, std::uint64_t length, std::error_code& ec);
+  bytes_view map(inode& file, const std::string& path, std::uint64_t offset, std::uint64_t length, error_code& ec);
 
   // --- syncs
 
   sync begin_datasync(const std::shared_ptr<inode>& file, const std::string& path);
   sync begin_sync_directory(const std::string& path);
-  std::error_code end_sync(const sync& ending);
+  error_code end_sync(const sync& ending);
 
   // --- locks
 
   /// Returns the locked file. On failure returns null and sets `ec`; `holder` is then the holder's pid, or 0.
-  std::shared_ptr<live_file> lock(const std::string& path, long pid, long& holder, std::error_code& ec);
+  std::shared_ptr<live_file> lock(const std::string& path, long pid, long& holder, error_code& ec);
 
   /// Does nothing if a crash has already released the lock.
   void unlock(const live_file& locked) noexcept;
@@ -211,9 +210,9 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
   std::uint64_t reserve(inode& file, std::uint64_t offset, std::uint64_t count);
 
   // Puts the first `count` bytes of `from` into the cache, as far as there is space.
-  std::error_code store(inode& file, std::uint64_t offset, std::span<const bytes_view> from, std::uint64_t count);
-  std::error_code store_misdirected(inode& meant, std::uint64_t offset, std::span<const bytes_view> from,
-                                    std::uint64_t count, const elsewhere& where);
+  error_code store(inode& file, std::uint64_t offset, std::span<const bytes_view> from, std::uint64_t count);
+  error_code store_misdirected(inode& meant, std::uint64_t offset, std::span<const bytes_view> from,
+                               std::uint64_t count, const elsewhere& where);
   void make_names_durable(const std::shared_ptr<directory>& folder, std::uint64_t up_to);
 
   // --- crashes

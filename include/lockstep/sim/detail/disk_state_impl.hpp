@@ -18,7 +18,7 @@ LOCKSTEP_SIM_DECL disk_state::verdict disk_state::begin(op_kind kind, const std:
   return result;
 }
 
-LOCKSTEP_SIM_DECL std::error_code disk_state::end(const verdict& begun, std::error_code error) {
+LOCKSTEP_SIM_DECL error_code disk_state::end(const verdict& begun, error_code error) {
   if (error && !history.empty()) {
     const std::uint64_t at = begun.number - history.front().number;
     if (at < history.size()) history[static_cast<std::size_t>(at)].error = error;
@@ -27,7 +27,7 @@ LOCKSTEP_SIM_DECL std::error_code disk_state::end(const verdict& begun, std::err
 }
 
 LOCKSTEP_SIM_DECL std::shared_ptr<directory> disk_state::find_directory(std::span<const std::string_view> parts,
-                                                                        std::error_code& ec) const {
+                                                                        error_code& ec) const {
   const std::shared_ptr<directory>* at = &root;
   for (const std::string_view each : parts) {
     const auto found = (*at)->cached.find(each);
@@ -39,7 +39,7 @@ LOCKSTEP_SIM_DECL std::shared_ptr<directory> disk_state::find_directory(std::spa
 }
 
 LOCKSTEP_SIM_DECL std::optional<disk_state::place> disk_state::find_place(const std::string& path,
-                                                                          std::error_code& ec) const {
+                                                                          error_code& ec) const {
   const std::vector<std::string_view> parts = parts_of(path);
   if (parts.empty()) return ec = disk_error(EISDIR), std::nullopt;
   auto parent = find_directory(std::span(parts).first(parts.size() - 1), ec);
@@ -48,7 +48,7 @@ LOCKSTEP_SIM_DECL std::optional<disk_state::place> disk_state::find_place(const 
 }
 
 LOCKSTEP_SIM_DECL std::shared_ptr<live_file> disk_state::find_file(const std::string& path) const {
-  std::error_code ec;
+  error_code ec;
   const auto where = find_place(path, ec);
   const auto* const entry = where ? where->entry() : nullptr;
   return entry ? entry->file : nullptr;
@@ -69,8 +69,7 @@ LOCKSTEP_SIM_DECL std::shared_ptr<live_file> disk_state::create_file(const place
   return file;
 }
 
-LOCKSTEP_SIM_DECL std::shared_ptr<live_file> disk_state::open(const std::string& path, open_mode mode,
-                                                              std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::shared_ptr<live_file> disk_state::open(const std::string& path, open_mode mode, error_code& ec) {
   ec.clear();
   const auto where = find_place(path, ec);
   const auto* const entry = where ? where->entry() : nullptr;
@@ -89,7 +88,7 @@ LOCKSTEP_SIM_DECL std::shared_ptr<live_file> disk_state::open(const std::string&
   return ec ? nullptr : file;
 }
 
-LOCKSTEP_SIM_DECL void disk_state::rename(const std::string& from, const std::string& to, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void disk_state::rename(const std::string& from, const std::string& to, error_code& ec) {
   const verdict begun = begin(op_kind::rename, from, 0, 0, to);
   ec = begun.error;
   const auto source = ec ? std::nullopt : find_place(from, ec);
@@ -116,7 +115,7 @@ LOCKSTEP_SIM_DECL void disk_state::rename(const std::string& from, const std::st
                           {moved.file ? moved.file->node : nullptr, moved.folder}});
 }
 
-LOCKSTEP_SIM_DECL void disk_state::remove(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void disk_state::remove(const std::string& path, error_code& ec) {
   const verdict begun = begin(op_kind::remove, path);
   ec = begun.error;
   const auto where = ec ? std::nullopt : find_place(path, ec);
@@ -130,7 +129,7 @@ LOCKSTEP_SIM_DECL void disk_state::remove(const std::string& path, std::error_co
 }
 
 LOCKSTEP_SIM_DECL void disk_state::lose(const std::string& path) {
-  std::error_code ec;
+  error_code ec;
   const auto where = find_place(path, ec);
   if (!where || !where->entry()) throw std::logic_error("disk: there is no " + path);
   const std::string name(where->name);
@@ -138,7 +137,7 @@ LOCKSTEP_SIM_DECL void disk_state::lose(const std::string& path) {
   name_changes.push_back({++sequence, where->parent, nullptr, name, {}, {}});
 }
 
-LOCKSTEP_SIM_DECL void disk_state::create_directory(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void disk_state::create_directory(const std::string& path, error_code& ec) {
   const verdict begun = begin(op_kind::create_directory, path);
   ec = begun.error;
   if (!ec && parts_of(path).empty()) return;
@@ -152,7 +151,7 @@ LOCKSTEP_SIM_DECL void disk_state::create_directory(const std::string& path, std
   name_changes.push_back({++sequence, nullptr, where->parent, {}, name, {nullptr, made}});
 }
 
-LOCKSTEP_SIM_DECL std::vector<std::string> disk_state::list(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::vector<std::string> disk_state::list(const std::string& path, error_code& ec) {
   const verdict begun = begin(op_kind::list, path);
   ec = begun.error;
   const auto listed = ec ? nullptr : find_directory(parts_of(path), ec);
@@ -163,8 +162,8 @@ LOCKSTEP_SIM_DECL std::vector<std::string> disk_state::list(const std::string& p
   return names;
 }
 
-LOCKSTEP_SIM_DECL std::error_code disk_state::pwrite(inode& file, const std::string& path, std::uint64_t offset,
-                                                     std::span<const bytes_view> from, bool writable) {
+LOCKSTEP_SIM_DECL error_code disk_state::pwrite(inode& file, const std::string& path, std::uint64_t offset,
+                                                std::span<const bytes_view> from, bool writable) {
   std::uint64_t total = 0;
   for (const bytes_view each : from) total += each.size();
   const verdict begun = begin(op_kind::pwrite, path, offset, total);
@@ -179,7 +178,7 @@ LOCKSTEP_SIM_DECL std::error_code disk_state::pwrite(inode& file, const std::str
 }
 
 LOCKSTEP_SIM_DECL std::size_t disk_state::pread(const inode& file, const std::string& path, std::uint64_t offset,
-                                                mutable_bytes into, std::error_code& ec) {
+                                                mutable_bytes into, error_code& ec) {
   ec = begin(op_kind::pread, path, offset, into.size()).error;
   if (ec || offset >= file.size) return 0;
   const auto count = static_cast<std::size_t>(std::min<std::uint64_t>(into.size(), file.size - offset));
@@ -187,8 +186,8 @@ LOCKSTEP_SIM_DECL std::size_t disk_state::pread(const inode& file, const std::st
   return count;
 }
 
-LOCKSTEP_SIM_DECL void disk_state::truncate(inode& file, const std::string& path, std::uint64_t length,
-                                            std::error_code& ec, bool writable) {
+LOCKSTEP_SIM_DECL void disk_state::truncate(inode& file, const std::string& path, std::uint64_t length, error_code& ec,
+                                            bool writable) {
   const verdict begun = begin(op_kind::truncate, path, 0, length);
   ec = begun.error;
   if (!ec && !writable) ec = disk_error(EINVAL);
@@ -198,7 +197,7 @@ LOCKSTEP_SIM_DECL void disk_state::truncate(inode& file, const std::string& path
 }
 
 LOCKSTEP_SIM_DECL void disk_state::allocate(inode& file, const std::string& path, std::uint64_t offset,
-                                            std::uint64_t length, std::error_code& ec, bool writable) {
+                                            std::uint64_t length, error_code& ec, bool writable) {
   const verdict begun = begin(op_kind::allocate, path, offset, length);
   ec = begun.error;
   if (!ec && !writable) ec = disk_error(EBADF);
@@ -213,7 +212,7 @@ LOCKSTEP_SIM_DECL void disk_state::allocate(inode& file, const std::string& path
 }
 
 LOCKSTEP_SIM_DECL bytes_view disk_state::map(inode& file, const std::string& path, std::uint64_t offset,
-                                             std::uint64_t length, std::error_code& ec) {
+                                             std::uint64_t length, error_code& ec) {
   const verdict begun = begin(op_kind::map, path, offset, length);
   ec = begun.error;
   if (!ec && !is_within_largest(offset, length)) ec = disk_error(ENOMEM);
@@ -230,12 +229,12 @@ LOCKSTEP_SIM_DECL disk_state::sync disk_state::begin_datasync(const std::shared_
 
 LOCKSTEP_SIM_DECL disk_state::sync disk_state::begin_sync_directory(const std::string& path) {
   const verdict begun = begin(op_kind::sync_directory, path);
-  std::error_code ec = begun.error;
+  error_code ec = begun.error;
   auto folder = ec ? nullptr : find_directory(parts_of(path), ec);
   return {end(begun, ec), sequence, nullptr, std::move(folder), incarnation};
 }
 
-LOCKSTEP_SIM_DECL std::error_code disk_state::end_sync(const sync& ending) {
+LOCKSTEP_SIM_DECL error_code disk_state::end_sync(const sync& ending) {
   if (ending.incarnation != incarnation) return crashed_error();
   if (ending.file) --ending.file->syncs_in_flight;
   if (is_crashed) return crashed_error();
@@ -249,7 +248,7 @@ LOCKSTEP_SIM_DECL std::error_code disk_state::end_sync(const sync& ending) {
 }
 
 LOCKSTEP_SIM_DECL std::shared_ptr<live_file> disk_state::lock(const std::string& path, long pid, long& holder,
-                                                              std::error_code& ec) {
+                                                              error_code& ec) {
   const verdict begun = begin(op_kind::lock, path);
   holder = 0;
   ec = begun.error;
@@ -394,18 +393,18 @@ LOCKSTEP_SIM_DECL std::uint64_t disk_state::reserve(inode& file, std::uint64_t o
   return count;
 }
 
-LOCKSTEP_SIM_DECL std::error_code disk_state::store(inode& file, std::uint64_t offset, std::span<const bytes_view> from,
-                                                    std::uint64_t count) {
+LOCKSTEP_SIM_DECL error_code disk_state::store(inode& file, std::uint64_t offset, std::span<const bytes_view> from,
+                                               std::uint64_t count) {
   if (!is_within_largest(offset, count)) return disk_error(EFBIG);
   if (count == 0) return {};
   const std::uint64_t fitting = reserve(file, offset, count);
   if (fitting != 0) file.write(++sequence, offset, from, fitting);
-  return fitting == count ? std::error_code() : disk_error(ENOSPC);
+  return fitting == count ? error_code() : disk_error(ENOSPC);
 }
 
-LOCKSTEP_SIM_DECL std::error_code disk_state::store_misdirected(inode& meant, std::uint64_t offset,
-                                                                std::span<const bytes_view> from, std::uint64_t count,
-                                                                const elsewhere& where) {
+LOCKSTEP_SIM_DECL error_code disk_state::store_misdirected(inode& meant, std::uint64_t offset,
+                                                           std::span<const bytes_view> from, std::uint64_t count,
+                                                           const elsewhere& where) {
   if (!is_within_largest(offset, count)) return disk_error(EFBIG);
   const std::uint64_t fitting = reserve(meant, offset, count);
   meant.grow(++sequence, offset + fitting);
@@ -416,7 +415,7 @@ LOCKSTEP_SIM_DECL std::error_code disk_state::store_misdirected(inode& meant, st
     if (hit_file) hit_file->alter(at, each.size(), [each](std::byte& byte, std::size_t i) { byte = each[i]; });
     at += each.size();
   }
-  return fitting == count ? std::error_code() : disk_error(ENOSPC);
+  return fitting == count ? error_code() : disk_error(ENOSPC);
 }
 
 LOCKSTEP_SIM_DECL void disk_state::make_names_durable(const std::shared_ptr<directory>& folder, std::uint64_t up_to) {

@@ -60,7 +60,7 @@ LOCKSTEP_SIM_DECL void env::timer::cancel() {
   waiting_.notify_all(asio::error::operation_aborted);
 }
 
-LOCKSTEP_SIM_DECL awaitable<std::error_code> env::timer::wait() {
+LOCKSTEP_SIM_DECL awaitable<error_code> env::timer::wait() {
   if (!scheduled_) {
     scheduled_ =
         env_.process_.in().schedule(env_.world_time(when_).count(), &env_.process_, detail::event_kind::timer, [this] {
@@ -80,7 +80,7 @@ struct env::sync_job {
   const machine& on;
   process& owner;
   disk_state::sync sync;
-  std::error_code* result = nullptr;  // in the coroutine's frame, valid while waiting
+  error_code* result = nullptr;  // in the coroutine's frame, valid while waiting
   bool waiting = false;
   bool begun = false;
   bool blocks = false;  // the process is blocked until the sync ends
@@ -94,7 +94,7 @@ struct env::sync_job {
     if (waiting) handler.finish(false);
   }
 
-  void resume(std::error_code ec) {
+  void resume(error_code ec) {
     *result = ec;
     waiting = false;
     if (blocks) owner.blocked_until = nullptr;
@@ -104,9 +104,9 @@ struct env::sync_job {
 };
 
 template <class Begin>
-awaitable<std::error_code> env::run_sync(sync_on where, Begin begin) {
+awaitable<error_code> env::run_sync(sync_on where, Begin begin) {
   if (process_.dead()) co_return crashed_error();
-  std::error_code result;
+  error_code result;
   const node::sync_times times = on_.next_sync();
   auto job = std::make_shared<sync_job>(disk_, on_, process_);
   job->result = &result;
@@ -119,7 +119,7 @@ awaitable<std::error_code> env::run_sync(sync_on where, Begin begin) {
     const detail::event* const beginning = process_.in().schedule(
         times.begin.count(), &process_, detail::event_kind::disk,
         [end = times.end.count(), kept = std::exchange(job, nullptr), begins = std::move(begin)]() mutable {
-          if (const std::error_code ec = begins(kept->sync)) return kept->resume(ec);
+          if (const error_code ec = begins(kept->sync)) return kept->resume(ec);
           kept->begun = true;
           process& owner = kept->owner;
           const bool blocked = kept->blocks;
@@ -136,11 +136,11 @@ awaitable<std::error_code> env::run_sync(sync_on where, Begin begin) {
   co_return result;
 }
 
-LOCKSTEP_SIM_DECL env::file env::open(const std::string& path, open_mode mode, std::error_code& ec) {
+LOCKSTEP_SIM_DECL env::file env::open(const std::string& path, open_mode mode, error_code& ec) {
   file result;
   if (dead(ec)) return result;
   if (!descriptors_left(1)) {
-    ec = std::make_error_code(std::errc::too_many_files_open);
+    ec = generic_error(std::errc::too_many_files_open);
     return result;
   }
   result.file_ = disk_->open(path, mode, ec);
@@ -151,78 +151,77 @@ LOCKSTEP_SIM_DECL env::file env::open(const std::string& path, open_mode mode, s
   return result;
 }
 
-LOCKSTEP_SIM_DECL void env::rename(const std::string& from, const std::string& to, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::rename(const std::string& from, const std::string& to, error_code& ec) {
   if (!dead(ec)) disk_->rename(from, to, ec);
 }
 
-LOCKSTEP_SIM_DECL void env::remove(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::remove(const std::string& path, error_code& ec) {
   if (!dead(ec)) disk_->remove(path, ec);
 }
 
-LOCKSTEP_SIM_DECL void env::create_directory(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::create_directory(const std::string& path, error_code& ec) {
   if (!dead(ec)) disk_->create_directory(path, ec);
 }
 
-LOCKSTEP_SIM_DECL std::vector<std::string> env::list(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::vector<std::string> env::list(const std::string& path, error_code& ec) {
   if (dead(ec)) return {};
   return disk_->list(path, ec);
 }
 
-LOCKSTEP_SIM_DECL awaitable<std::error_code> env::sync_directory(std::string path, sync_on where) {
+LOCKSTEP_SIM_DECL awaitable<error_code> env::sync_directory(std::string path, sync_on where) {
   return run_sync(where, [disk = disk_, named = std::move(path)](disk_state::sync& sync) {
     sync = disk->begin_sync_directory(named);
-    return std::error_code();
+    return error_code();
   });
 }
 
-LOCKSTEP_SIM_DECL env::file_lock env::lock(const std::string& path, std::error_code& ec) {
+LOCKSTEP_SIM_DECL env::file_lock env::lock(const std::string& path, error_code& ec) {
   if (dead(ec)) return {};
   return file_lock(disk_, path, on_.next_pid(), ec);
 }
 
-LOCKSTEP_SIM_DECL std::size_t env::file::pread(std::uint64_t offset, mutable_bytes into, std::error_code& ec) const {
+LOCKSTEP_SIM_DECL std::size_t env::file::pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const {
   if (env_->dead(ec)) return 0;
   return env_->disk_->pread(*file_->node, path_, offset, into, ec);
 }
 
-LOCKSTEP_SIM_DECL void env::file::pwrite(std::uint64_t offset, std::span<const bytes_view> from, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::file::pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec) {
   if (!env_->dead(ec)) ec = env_->disk_->pwrite(*file_->node, path_, offset, from, writable_);
 }
 
-LOCKSTEP_SIM_DECL awaitable<std::error_code> env::file::datasync(sync_on where) {
+LOCKSTEP_SIM_DECL awaitable<error_code> env::file::datasync(sync_on where) {
   return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_](disk_state::sync& sync) {
     sync = disk->begin_datasync(file->node, path);
-    return std::error_code();
+    return error_code();
   });
 }
 
-LOCKSTEP_SIM_DECL awaitable<std::error_code> env::file::pwrite_datasync(std::uint64_t offset,
-                                                                        std::span<const bytes_view> from,
-                                                                        sync_on where) {
+LOCKSTEP_SIM_DECL awaitable<error_code> env::file::pwrite_datasync(std::uint64_t offset,
+                                                                   std::span<const bytes_view> from, sync_on where) {
   return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_, offset, from,
                                 writable = writable_](disk_state::sync& sync) {
-    const std::error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
+    const error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
     if (!ec) sync = disk->begin_datasync(file->node, path);
     return ec;
   });
 }
 
-LOCKSTEP_SIM_DECL void env::file::truncate(std::uint64_t length, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::file::truncate(std::uint64_t length, error_code& ec) {
   if (!env_->dead(ec)) env_->disk_->truncate(*file_->node, path_, length, ec, writable_);
 }
 
-LOCKSTEP_SIM_DECL void env::file::allocate(std::uint64_t offset, std::uint64_t length, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void env::file::allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {
   if (!env_->dead(ec)) env_->disk_->allocate(*file_->node, path_, offset, length, ec, writable_);
 }
 
-LOCKSTEP_SIM_DECL env::mapping env::file::map(std::uint64_t offset, std::uint64_t length, std::error_code& ec) const {
+LOCKSTEP_SIM_DECL env::mapping env::file::map(std::uint64_t offset, std::uint64_t length, error_code& ec) const {
   if (env_->dead(ec)) return {};
   const bytes_view bytes = env_->disk_->map(*file_->node, path_, offset, length, ec);
   return ec ? env::mapping() : env::mapping(file_, bytes);
 }
 
 LOCKSTEP_SIM_DECL bool env::file::is_at(const std::string& path, bytes_view beginning) const {
-  std::error_code ec;
+  error_code ec;
   return env_->dead(ec) || env_->disk_->is_at(*file_, path, beginning);
 }
 
@@ -238,13 +237,13 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
   wait_list done;
   detail::event* expiry = nullptr;
   bool over = false;
-  std::error_code failure;
+  error_code failure;
   std::shared_ptr<detail::connection> made;
 
   connecting(network& on, process& of, machine& client, machine* server, address asked)
       : net(on), owner(of), from(client), to(server), where(std::move(asked)), done(of.get_executor()) {}
 
-  void end(std::error_code ec) {
+  void end(error_code ec) {
     if (std::exchange(over, true)) return;
     failure = ec;
     done.notify_all();
@@ -296,7 +295,7 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
     }
     if (connection) connection->answered();
     made = std::move(connection);
-    end(made ? std::error_code() : asio::error::connection_refused);
+    end(made ? error_code() : asio::error::connection_refused);
   }
 };
 
@@ -312,20 +311,20 @@ LOCKSTEP_SIM_DECL awaitable<env::stream> env::connect(address where, duration ti
     }
   };
   machine* const to = where.is_unix() ? &on_ : on_.in().net().resolve(on_, where.host);
-  if (!to) throw std::system_error(asio::error::host_not_found, "cannot connect to " + where.to_string());
+  if (!to) throw system_error(asio::error::host_not_found, "cannot connect to " + where.to_string());
   if (!descriptors_left(1)) {
-    throw std::system_error(asio::error::no_descriptors, "cannot connect to " + where.to_string());
+    throw system_error(asio::error::no_descriptors, "cannot connect to " + where.to_string());
   }
   const attempt_in_frame attempt(std::make_shared<connecting>(on_.in().net(), process_, on_, to, where));
   attempt.of->begin(timeout);
-  std::error_code ec;
+  error_code ec;
   while (!ec && !attempt.of->over) ec = co_await attempt.of->done.wait();
   if (!ec) ec = attempt.of->failure;
-  if (ec) throw std::system_error(ec, "cannot connect to " + where.to_string());
+  if (ec) throw system_error(ec, "cannot connect to " + where.to_string());
   co_return stream(std::exchange(attempt.of->made, nullptr), 0, executor_);
 }
 
-LOCKSTEP_SIM_DECL env::acceptor env::listen(const address& where, std::error_code& ec) {
+LOCKSTEP_SIM_DECL env::acceptor env::listen(const address& where, error_code& ec) {
   if (dead(ec)) return {};
   return acceptor(on_.in().net(), process_, on_, where, ec);
 }

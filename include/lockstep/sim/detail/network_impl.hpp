@@ -97,10 +97,10 @@ LOCKSTEP_SIM_DECL detail::listener* network::listening(const machine& at, const 
   return nullptr;
 }
 
-LOCKSTEP_SIM_DECL void network::listen(detail::listener& added, std::error_code& ec) {
+LOCKSTEP_SIM_DECL void network::listen(detail::listener& added, error_code& ec) {
   ec.clear();
   if (!added.where.is_unix() && resolve(*added.at, added.where.host) != added.at) {
-    ec = std::error_code(EADDRNOTAVAIL, asio::error::get_system_category());
+    ec = error_code(EADDRNOTAVAIL, asio::error::get_system_category());
     return;
   }
   if (!added.where.is_unix() && added.where.port == 0) added.where.port = free_port(*added.at);
@@ -147,7 +147,7 @@ LOCKSTEP_SIM_DECL void network::lose_power(const machine& gone) {
   for (const auto& each : connections_) each->lose_power(gone);
 }
 
-LOCKSTEP_SIM_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, std::error_code& ec) {
+LOCKSTEP_SIM_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, error_code& ec) {
   ec.clear();
   std::size_t total = 0;
   for (const bytes_view piece : gather) {
@@ -163,8 +163,7 @@ LOCKSTEP_SIM_DECL void stream::close() {
   if (on_) on_->close(side_);
 }
 
-LOCKSTEP_SIM_DECL acceptor::acceptor(network& on, process& owner, machine& at, const address& where,
-                                     std::error_code& ec)
+LOCKSTEP_SIM_DECL acceptor::acceptor(network& on, process& owner, machine& at, const address& where, error_code& ec)
     : on_(&on), listener_(std::make_shared<detail::listener>(owner, at, where)) {
   on.listen(*listener_, ec);
   if (ec) listener_ = nullptr;
@@ -175,11 +174,11 @@ LOCKSTEP_SIM_DECL awaitable<stream> acceptor::accept() {
   detail::listener& on = *kept;
   const network& net = *on_;
   while (on.backlog.empty()) {
-    if (!on.open) throw std::system_error(asio::error::operation_aborted);
-    const std::error_code ec = co_await on.arrived.wait();
-    if (ec) throw std::system_error(ec);
+    if (!on.open) throw system_error(asio::error::operation_aborted);
+    const error_code ec = co_await on.arrived.wait();
+    if (ec) throw system_error(ec);
   }
-  if (!net.descriptors_left(*on.owner, 1)) throw std::system_error(asio::error::no_descriptors);
+  if (!net.descriptors_left(*on.owner, 1)) throw system_error(asio::error::no_descriptors);
   const std::shared_ptr<detail::connection> taken = std::move(on.backlog.front());
   on.backlog.pop_front();
   taken->accepted_by(*on.owner);

@@ -91,7 +91,7 @@ LOCKSTEP_SIM_DECL void simulation::forgive_system_errors(node& ended) {
   if (!ended.failure()) return;
   try {
     std::rethrow_exception(ended.failure());
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
   }
 }
 

@@ -138,7 +138,7 @@ class checked_machine {
   struct counting_sink final : raft::snapshot_sink {
     counting_sink(byte_buffer* copy, std::uint64_t most) : to(copy), left(most) {}
     awaitable<void> write(bytes_view bytes) override {
-      if (bytes.size() > left) throw std::system_error(errc::record_too_large);
+      if (bytes.size() > left) throw system_error(errc::record_too_large);
       const bool ends_turn = (left - bytes.size()) >> 16 != left >> 16;
       left -= bytes.size();
       hash.add(bytes);

@@ -6,7 +6,7 @@
 namespace lockstep {
 
 namespace detail {
-inline bool is_damage(const std::system_error& error) {
+inline bool is_damage(const system_error& error) {
   return error.code() == errc::corrupt || error.code() == errc::truncated;
 }
 template <class Mapping>
@@ -25,7 +25,7 @@ awaitable<std::optional<position>> basic_snapshots<Env>::inspect(mapped file, bo
   position found;
   try {
     found = co_await read_position(from, whole);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (!detail::is_damage(error)) throw;
   }
   if (found.index == 0) co_return std::nullopt;
@@ -59,7 +59,7 @@ awaitable<void> basic_snapshots<Env>::open(basic_append_log<Env>& log, bool repl
   in_step_at_.reset();
   is_damaged_ = false;
   const mapped file = map_file(env_, path_);
-  if (!file && log.base().index != 0) throw std::system_error(errc::corrupt, path_ + " is missing");
+  if (!file && log.base().index != 0) throw system_error(errc::corrupt, path_ + " is missing");
   if (!file) co_return;
   co_await sync_names(env_, directory_);  // the last process may have died right after the rename
   std::optional<position> found = co_await inspect(file, false);
@@ -77,7 +77,7 @@ awaitable<void> basic_snapshots<Env>::open(basic_append_log<Env>& log, bool repl
 template <environment Env>
 void basic_snapshots<Env>::pass_over() {
   if (log_->base().index != 0 || log_->last().index == 0) {
-    throw std::system_error(errc::corrupt, path_ + " is damaged, or the log does not continue it");
+    throw system_error(errc::corrupt, path_ + " is damaged, or the log does not continue it");
   }
   at_ = {};
   is_damaged_ = true;
@@ -103,11 +103,11 @@ awaitable<void> basic_snapshots<Env>::reload() {
     const bool is_own = options_.read_own_format != nullptr;  // restore() verifies that
     const std::optional<position> found = co_await inspect(file, !is_own);
     try {
-      if (found != at_) throw std::system_error(errc::corrupt);
+      if (found != at_) throw system_error(errc::corrupt);
       const bytes_view all = file->bytes();
       snapshot_reader from(is_own ? all : all.subspan(head_bytes, all.size() - head_bytes - check_bytes));
       co_await state_.restore(from, at_);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (!detail::is_damage(error)) throw;
       pass_over();
     }
@@ -192,8 +192,8 @@ awaitable<void> basic_snapshots<Env>::run(std::function<index_t()> needed_after,
       if (is_due()) co_await take();
       co_await compact(needed_after());
       if (!is_wanted_) failure_.reset();
-    } catch (const std::system_error& error) {
-      std::error_code ignored;
+    } catch (const system_error& error) {
+      error_code ignored;
       env_.remove(path_ + ".tmp", ignored);
       if (is_cancelled(error.code()) || log_->failure()) throw;
       failure_ = error;
@@ -266,7 +266,7 @@ awaitable<void> basic_snapshots<Env>::install(position upto) {
   co_await received_->flush();
   const mapped file = map_file(env_, path_ + ".arriving");
   const std::optional<position> found = co_await inspect(file, true);
-  if (found != upto) throw std::system_error(errc::corrupt, "the snapshot that was received");
+  if (found != upto) throw system_error(errc::corrupt, "the snapshot that was received");
   co_await wait_for_lock();
   const gate::holder locked(lock_);
   first_failure failure;
@@ -298,9 +298,9 @@ awaitable<void> basic_snapshots<Env>::drop_after(index_t keep) {
     failure.rethrow();
     bytes_ = 0;
     is_damaged_ = false;
-    std::error_code ec;
+    error_code ec;
     env_.remove(path_, ec);
-    if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot remove " + path_);
+    if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot remove " + path_);
     co_await sync_names(env_, directory_);
     has_failed_ = false;
   }
@@ -309,14 +309,14 @@ awaitable<void> basic_snapshots<Env>::drop_after(index_t keep) {
 
 template <environment Env>
 void basic_snapshots<Env>::drop_unfinished() {
-  std::error_code ignored;
+  error_code ignored;
   for (const char* const suffix : {".tmp", ".arriving"}) env_.remove(path_ + suffix, ignored);
 }
 
 template <environment Env>
 awaitable<void> basic_snapshots<Env>::wait_for_lock() {
-  const std::error_code cancelled = co_await lock_.wait_until_empty();
-  if (cancelled) throw std::system_error(cancelled);
+  const error_code cancelled = co_await lock_.wait_until_empty();
+  if (cancelled) throw system_error(cancelled);
 }
 
 }  // namespace lockstep

@@ -5,31 +5,30 @@
 #include "lockstep/env/encryption.hpp"
 #include "lockstep/tls/detail/x509.hpp"
 
-#include <asio/bind_cancellation_slot.hpp>
-#include <asio/cancellation_signal.hpp>
-#include <asio/post.hpp>
-#include <asio/ssl/context.hpp>
-#include <asio/ssl/error.hpp>
-#include <asio/ssl/stream.hpp>
+#include LOCKSTEP_ASIO(asio/bind_cancellation_slot.hpp)
+#include LOCKSTEP_ASIO(asio/cancellation_signal.hpp)
+#include LOCKSTEP_ASIO(asio/post.hpp)
+#include LOCKSTEP_ASIO(asio/ssl/context.hpp)
+#include LOCKSTEP_ASIO(asio/ssl/error.hpp)
+#include LOCKSTEP_ASIO(asio/ssl/stream.hpp)
 
 #include <algorithm>
 #include <functional>
 #include <memory>
 #include <string>
-#include <system_error>
 #include <utility>
 #include <vector>
 
 namespace lockstep::tls::detail {
 
 /// The error category of OpenSSL's reasons to refuse a certificate (X509_V_ERR_…).
-class refused_certificate final : public std::error_category {
+class refused_certificate final : public error_category {
  public:
   [[nodiscard]] const char* name() const noexcept override { return "certificate"; }
   [[nodiscard]] std::string message(int reason) const override {
     return std::string("its certificate is refused: ") + ::X509_verify_cert_error_string(reason);
   }
-  static std::error_code because_of(long reason) noexcept {
+  static error_code because_of(long reason) noexcept {
     static const refused_certificate all;
     return {static_cast<int>(reason), all};
   }
@@ -46,12 +45,12 @@ class connection final : public real::encrypted_socket, public std::enable_share
         stream_(std::move(over), *context_) {}
 
   void shake_hands(completion done) override {
-    when_ready(operation::handshake, [this, done](std::error_code failed) { complete(done, failed); });
+    when_ready(operation::handshake, [this, done](error_code failed) { complete(done, failed); });
   }
   void read_some(asio::mutable_buffer into, completion done) override {
-    when_ready(operation::read, [this, into, done = std::move(done)](std::error_code failed) {
+    when_ready(operation::read, [this, into, done = std::move(done)](error_code failed) {
       if (failed) return complete(done, failed);
-      auto then = [self = shared_from_this(), done](std::error_code ec, std::size_t count) {
+      auto then = [self = shared_from_this(), done](error_code ec, std::size_t count) {
         // Report eof as a plain socket does. The frame layer detects truncated data.
         done(ec == asio::ssl::error::stream_truncated ? asio::error::eof : ec, count);
       };
@@ -60,9 +59,9 @@ class connection final : public real::encrypted_socket, public std::enable_share
     });
   }
   void write_some(asio::const_buffer from, completion done) override {
-    when_ready(operation::write, [this, from, done = std::move(done)](std::error_code failed) {
+    when_ready(operation::write, [this, from, done = std::move(done)](error_code failed) {
       if (failed) return complete(done, failed);
-      auto then = [self = shared_from_this(), done](std::error_code ec, std::size_t count) { done(ec, count); };
+      auto then = [self = shared_from_this(), done](error_code ec, std::size_t count) { done(ec, count); };
       stream_.async_write_some(asio::const_buffer(from),
                                asio::bind_cancellation_slot(stop_write_.slot(), std::move(then)));
     });
@@ -100,10 +99,10 @@ class connection final : public real::encrypted_socket, public std::enable_share
 
  private:
   using certificate = std::unique_ptr<X509, void (*)(X509*)>;
-  using waiter = std::function<void(std::error_code)>;
+  using waiter = std::function<void(error_code)>;
 
   // Posts the completion, so that it never runs inside the initiating call.
-  void complete(const completion& done, std::error_code ec) {
+  void complete(const completion& done, error_code ec) {
     asio::post(stream_.get_executor(), [done, ec] { done(ec, 0); });
   }
 
@@ -117,7 +116,7 @@ class connection final : public real::encrypted_socket, public std::enable_share
     if (state_ == state::ready) return then(failure_);
     waiting_.emplace_back(which, std::move(then));
     if (std::exchange(state_, state::shaking_hands) == state::shaking_hands) return;
-    stream_.async_handshake(side_, [self = shared_from_this()](std::error_code ec) {
+    stream_.async_handshake(side_, [self = shared_from_this()](error_code ec) {
       // Prefer the verification result: OpenSSL's first error is often a low-level arithmetic one.
       const long refused = ::SSL_get_verify_result(self->stream_.native_handle());
       if (ec && refused != X509_V_OK) ec = refused_certificate::because_of(refused);
@@ -135,7 +134,7 @@ class connection final : public real::encrypted_socket, public std::enable_share
   asio::cancellation_signal stop_write_;
   asio::ssl::stream<socket_type> stream_;
   state state_ = state::fresh;
-  std::error_code failure_;  // the handshake's error
+  error_code failure_;  // the handshake's error
   std::vector<std::pair<operation, waiter>> waiting_;
 };
 

@@ -12,7 +12,7 @@ namespace lockstep::raft {
 // --- the leader
 
 template <core_log Log>
-const effects& core<Log>::change_members(const change_list& changes, std::error_code& ec, change_error& why) {
+const effects& core<Log>::change_members(const change_list& changes, error_code& ec, change_error& why) {
   begin(now_);
   if (!may_change_members(ec, why)) return done();
   change_result changed = apply(members(), changes);
@@ -25,7 +25,7 @@ const effects& core<Log>::change_members(const change_list& changes, std::error_
 }
 
 template <core_log Log>
-const effects& core<Log>::leave_joint(std::error_code& ec, change_error& why) {
+const effects& core<Log>::leave_joint(error_code& ec, change_error& why) {
   begin(now_);
   if (!may_change_members(ec, why)) return done();
   change_result changed = raft::leave_joint(members());
@@ -35,7 +35,7 @@ const effects& core<Log>::leave_joint(std::error_code& ec, change_error& why) {
 }
 
 template <core_log Log>
-bool core<Log>::may_change_members(std::error_code& ec, change_error& why) {
+bool core<Log>::may_change_members(error_code& ec, change_error& why) {
   ec.clear();
   why = change_error::none;
   if (!as_leader())

@@ -83,7 +83,7 @@ void core<Log>::confirm_rounds() {
 // --- reads
 
 template <core_log Log>
-const effects& core<Log>::read(std::uint64_t id, instant now, std::error_code& ec) {
+const effects& core<Log>::read(std::uint64_t id, instant now, error_code& ec) {
   begin(now);
   ec.clear();
   wake();

@@ -11,7 +11,7 @@ namespace lockstep::raft {
 // --- the leader appends
 
 template <core_log Log>
-const effects& core<Log>::propose(record_kind kind, bytes_view payload, std::error_code& ec) {
+const effects& core<Log>::propose(record_kind kind, bytes_view payload, error_code& ec) {
   begin(now_);
   ec = why_refused(payload);
   if (!ec) append_as_leader(kind, payload);
@@ -29,7 +29,7 @@ const effects& core<Log>::propose_many(std::span<const bytes_view> commands) {
 }
 
 template <core_log Log>
-std::error_code core<Log>::why_refused(bytes_view proposed) const {
+error_code core<Log>::why_refused(bytes_view proposed) const {
   const leading* const lead = as_leader();
   if (!lead) return errc::not_leader;
   const bool is_full =

@@ -6,7 +6,7 @@
 namespace lockstep::raft {
 
 template <core_log Log>
-const effects& core<Log>::transfer(node_id to, instant now, std::error_code& ec) {
+const effects& core<Log>::transfer(node_id to, instant now, error_code& ec) {
   begin(now);
   ec.clear();
   wake();

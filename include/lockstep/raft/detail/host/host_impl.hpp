@@ -25,8 +25,8 @@ template <environment Env>
 awaitable<void> basic_host_base<Env>::start(std::vector<Env*> threads) {
   constexpr std::size_t longest_name = max_cluster_bytes - std::string_view("/4294967295").size();
   if (options_.id == 0 || options_.cluster.size() > longest_name) {
-    throw std::system_error(
-        std::make_error_code(std::errc::invalid_argument),
+    throw system_error(
+        generic_error(std::errc::invalid_argument),
         "a host needs an id other than 0, and a cluster name of at most " + std::to_string(longest_name) + " bytes");
   }
   journal_ = co_await basic_journal<Env>::open(env_, options_.directory, options_.journal);
@@ -79,7 +79,7 @@ awaitable<void> basic_host_base<Env>::run() {
 template <environment Env>
 awaitable<void> basic_host_base<Env>::add(group_number group, std::vector<node_id> founders) {
   const gate::holder inside(callers_);
-  if (callers_.is_closed()) throw std::system_error(errc::closed, "group " + std::to_string(group));
+  if (callers_.is_closed()) throw system_error(errc::closed, "group " + std::to_string(group));
   detail::host_thread<Env>& on = thread_of(group);
   co_await run_on(on.executor(), on.add(group, std::move(founders)));
 }
@@ -99,8 +99,8 @@ awaitable<outcome> basic_host_base<Env>::propose(group_number group, bytes_view 
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_host_base<Env>::with_hosted(group_number group,
-                                                             typename detail::host_thread<Env>::work use) {
+awaitable<error_code> basic_host_base<Env>::with_hosted(group_number group,
+                                                        typename detail::host_thread<Env>::work use) {
   const gate::holder inside(callers_);
   detail::host_thread<Env>& on = thread_of(group);
   co_return co_await run_on(on.executor(), on.with(group, use));

@@ -20,7 +20,7 @@ class known_groups {
 
   /// Never fails: a full disk must not keep a group from opening.
   void add(group_number number) {
-    std::error_code ignored;
+    error_code ignored;
     if (contains(number)) return;
     env_.create_directory(directory_, ignored);
     (void)env_.open(path_of(number), open_mode::create, ignored);
@@ -29,18 +29,18 @@ class known_groups {
   /// @throws system_error: the file system's error.
   awaitable<void> remove(group_number number) {
     if (!contains(number)) co_return;
-    std::error_code ec;
+    error_code ec;
     env_.remove(path_of(number), ec);
     if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
-    if (ec) throw std::system_error(ec, "cannot remove " + path_of(number));
+    if (ec) throw system_error(ec, "cannot remove " + path_of(number));
   }
 
   /// If the group is known and its folder is missing or empty, makes a folder that waits for a refill.
   /// @throws refill_begun in that case; corrupt if this machine is the only founder; the file system's error.
   awaitable<void> check(group_number number, node_options of) {
     if (!contains(number) || !is_lost(of.directory)) co_return;
-    const std::system_error loss(errc::corrupt, of.directory + " is gone, and " + path_of(number) + " lists it");
-    if (of.members.size() == 1) throw std::system_error(loss);
+    const system_error loss(errc::corrupt, of.directory + " is gone, and " + path_of(number) + " lists it");
+    if (of.members.size() == 1) throw system_error(loss);
     node_identity identity;
     identity.cluster = of.cluster;
     identity.node = of.core.id;
@@ -57,13 +57,13 @@ class known_groups {
     return file_paths::join(directory_, std::to_string(number));
   }
   [[nodiscard]] bool contains(group_number number) const {
-    std::error_code ec;
+    error_code ec;
     (void)env_.open(path_of(number), open_mode::read, ec);
     return !ec;
   }
   // A known group has had a log. A hard state without one is what a crash inside check() leaves.
   [[nodiscard]] bool is_lost(const std::string& folder) const {
-    std::error_code ec;
+    error_code ec;
     for (const std::string& name : env_.list(folder, ec)) {
       if (name.starts_with("log") || name.starts_with("snapshots") || name == refill_format::file_name) return false;
     }

@@ -62,7 +62,7 @@ class host_leaders {
     typename Env::timer timer(env_);
     while (!unsettled_.empty()) {
       timer.expires_after(options_.group.core.election_timeout);
-      const std::error_code cancelled = co_await timer.wait();
+      const error_code cancelled = co_await timer.wait();
       if (cancelled) co_return;
       int transfers = 0;
       for (auto next = unsettled_.begin(); next != unsettled_.end();) {

@@ -19,7 +19,7 @@ void basic_host_base<Env>::serve_operators(rpc_service& on, operator_options opt
 
 template <environment Env>
 awaitable<void> basic_host_base<Env>::operate(group_number group, const typename detail::host_thread<Env>::work& use) {
-  const std::error_code absent = co_await with_hosted(group, use);
+  const error_code absent = co_await with_hosted(group, use);
   if (absent) throw rpc_error(refused_not_leader, "group " + std::to_string(group) + " does not run on this machine");
 }
 

@@ -45,7 +45,7 @@ class host_thread {
   // See basic_host for these.
   awaitable<void> add(group_number number, std::vector<node_id> founders);
   awaitable<void> remove(group_number number);
-  awaitable<std::error_code> with(group_number number, const work& use);
+  awaitable<error_code> with(group_number number, const work& use);
   awaitable<outcome> propose(group_number number, bytes_view command, duration limit);
   awaitable<void> add_status(host_status& sum);
   awaitable<void> close();
@@ -111,11 +111,11 @@ host_thread<Env>::host_thread(Env& env, const host_options& options, const typen
 
 template <environment Env>
 awaitable<void> host_thread<Env>::add(group_number number, std::vector<node_id> founders) {
-  if (closed_) throw std::system_error(errc::closed, "group " + std::to_string(number));
+  if (closed_) throw system_error(errc::closed, "group " + std::to_string(number));
   const auto added = groups_.try_emplace(number, executor(), std::move(founders));
   if (!added.second) {
-    throw std::system_error(std::make_error_code(std::errc::invalid_argument),
-                            "group " + std::to_string(number) + " is on this host already");
+    throw system_error(generic_error(std::errc::invalid_argument),
+                       "group " + std::to_string(number) + " is on this host already");
   }
   try {
     co_await open(number, added.first->second);
@@ -196,12 +196,12 @@ template <environment Env>
 void host_thread<Env>::report(group_number number, const std::exception_ptr& failure) {
   try {
     std::rethrow_exception(failure);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     std::string text = error.what();
     if (const std::string code = ": " + error.code().message(); text.ends_with(code))
       text.resize(text.size() - code.size());
     failures_->push(
-        std::make_exception_ptr(std::system_error(error.code(), "group " + std::to_string(number) + ": " + text)));
+        std::make_exception_ptr(system_error(error.code(), "group " + std::to_string(number) + ": " + text)));
   } catch (...) {
     failures_->push(failure);
   }
@@ -229,7 +229,7 @@ awaitable<void> host_thread<Env>::serve(basic_node_base<Env>& node, [[maybe_unus
                                         std::unique_ptr<any_channel> from) {
   try {
     co_await node.serve_opened(*from);
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The other member opens a new subchannel.
   }
 }
@@ -243,12 +243,12 @@ auto host_thread<Env>::find_open(group_number number) -> group* {
 }
 
 template <environment Env>
-awaitable<std::error_code> host_thread<Env>::with(group_number number, const work& use) {
+awaitable<error_code> host_thread<Env>::with(group_number number, const work& use) {
   group* const found = find_open(number);
   if (!found) co_return errc::closed;
   const gate::holder inside(found->users);
   co_await use(*found->node);
-  co_return std::error_code();
+  co_return error_code();
 }
 
 template <environment Env>

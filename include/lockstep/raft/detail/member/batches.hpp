@@ -57,7 +57,7 @@ awaitable<call_effect> basic_member_base<Env>::execute_batch(bytes_view argument
   if (requests->method == propose_method) {
     taken = co_await node_->propose_many(all.first(count_admitted(all)), result.bytes(), limit);
   } else if (requests->method == read_method && machine_.read && !node_->is_stalled()) {
-    const std::error_code late = co_await node_->read_barrier(limit);
+    const error_code late = co_await node_->read_barrier(limit);
     if (!late) taken = read_many(all, result);
   } else if (requests->method == stale_read_method && machine_.read) {
     taken = read_many(all, result);

@@ -96,7 +96,7 @@ awaitable<void> basic_member_base<Env>::follow_node(task_group& tasks) {
     if (leader != before || may_have_moved) follow_leader(before, leader);
     time_point next = leading_.look(tasks);
     if (watcher_.is_wanted()) next = std::min(next, report_events(leader != before));
-    const std::error_code closed = co_await node_->changed(next);
+    const error_code closed = co_await node_->changed(next);
     if (closed) co_return;
   }
 }
@@ -122,7 +122,7 @@ template <environment Env>
 awaitable<void> basic_member_base<Env>::run_while_leading(const std::function<awaitable<void>()>& work) {
   for (;;) {
     while (!leading_.is_established() || !leading_.is_ready()) {
-      const std::error_code closed = co_await node_->changed(time_point::max());
+      const error_code closed = co_await node_->changed(time_point::max());
       if (closed) co_return;
     }
     const term_t term = node_->core().term();
@@ -131,7 +131,7 @@ awaitable<void> basic_member_base<Env>::run_while_leading(const std::function<aw
     working.spawn(work());
     try {
       co_await working.join_passing_cancellation();
-    } catch (const std::system_error&) {
+    } catch (const system_error&) {
       if (leading_.is_established() && node_->core().term() == term) throw;
     }
     if (leading_.has_stopped()) co_return;
@@ -154,7 +154,7 @@ awaitable<group_answer> basic_member_base<Env>::apply(bytes_view command, durati
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   // A closed node still reports its last leader.
-  if (closing_.has_begun()) throw std::system_error(errc::closed, "this node is stopping");
+  if (closing_.has_begun()) throw system_error(errc::closed, "this node is stopping");
   const node_id leader = node_->core().leader();
   return leader == id() ? execute(method, arguments, limit) : forward(leader, method, arguments, limit);
 }
@@ -182,13 +182,13 @@ awaitable<bool> basic_member_base<Env>::find_leader(time_point deadline) {
     // Pause: the known leader may be not ready yet, deposed or overloaded.
     typename Env::timer pause(this->env());
     pause.expires_at(std::min(deadline, saturating_add(this->env().now(), std::chrono::milliseconds(20))));
-    if (const std::error_code cancelled = co_await pause.wait()) throw std::system_error(cancelled, "raft member");
+    if (const error_code cancelled = co_await pause.wait()) throw system_error(cancelled, "raft member");
     co_return true;
   }
   while (node_->core().leader() == 0 && this->env().now() < deadline) {
     if (node_->status().removed) co_return false;
-    const std::error_code closed = co_await node_->changed(deadline);
-    if (closed) throw std::system_error(closed, "this node is stopping");
+    const error_code closed = co_await node_->changed(deadline);
+    if (closed) throw system_error(closed, "this node is stopping");
   }
   co_return true;
 }
@@ -221,7 +221,7 @@ awaitable<group_answer> basic_member_base<Env>::wait_until_ready(duration limit)
   while (!leading_.is_ready()) {
     if (node_->core().leader() != id() || this->env().now() >= deadline)
       co_return detail::answer_of_node(errc::not_leader);
-    const std::error_code closed = co_await node_->changed(deadline);
+    const error_code closed = co_await node_->changed(deadline);
     if (closed) co_return detail::answer_of_node(closed);
   }
   co_return group_answer();
@@ -233,7 +233,7 @@ awaitable<group_answer> basic_member_base<Env>::execute_other(std::uint32_t meth
   if (method == change_method) co_return co_await detail::execute_change(*node_, arguments, limit);
   if (method == transfer_method) co_return co_await detail::execute_transfer(*node_, arguments);
   if (method == snapshot_method) {
-    const std::error_code late = co_await node_->snapshot(limit);
+    const error_code late = co_await node_->snapshot(limit);
     group_answer answer = detail::answer_of_node(late);
     answer.at.index = node_->snapshot_index();
     co_return answer;
@@ -244,11 +244,11 @@ awaitable<group_answer> basic_member_base<Env>::execute_other(std::uint32_t meth
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_member_base<Env>::read_barrier(duration limit) {
+awaitable<error_code> basic_member_base<Env>::read_barrier(duration limit) {
   const time_point deadline = saturating_add(this->env().now(), limit);
   for (;;) {
     const duration left = std::max<duration>(deadline - this->env().now(), std::chrono::milliseconds(1));
-    const std::error_code refused = co_await node_->read_barrier(left);
+    const error_code refused = co_await node_->read_barrier(left);
     if (!refused || refused == errc::closed || refused == errc::wrong_node) co_return refused;
     if (this->env().now() >= deadline || node_->status().removed) co_return errc::not_leader;
     const bool retries = co_await find_leader(deadline);
@@ -336,7 +336,7 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
     }
     done = co_await execute(method, in.arguments, limit);
     detail::reply_with(done, out);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::closed) throw;
     out.fail(refused_unknown, "this node is stopping");
   }
@@ -352,7 +352,7 @@ awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_r
   place.enter(in.arguments);
   while (place.must_wait()) co_await place.wait();
   if (place.is_answered()) co_return detail::reply_with(done, out);
-  const std::error_code late = co_await node_->read_barrier(deadline - this->env().now());
+  const error_code late = co_await node_->read_barrier(deadline - this->env().now());
   if (late) {
     out.fail(refused_not_leader, "this node has no leader");
     co_return;
@@ -415,7 +415,7 @@ basic_feed_watch<Env> basic_member_base<Env>::watch_feed(std::string topic) {
 template <environment Env>
 awaitable<void> basic_member_base<Env>::catch_up() {
   const time_point asked = this->env().now();
-  const std::error_code late = co_await read_barrier(detail::default_call_limit);
+  const error_code late = co_await read_barrier(detail::default_call_limit);
   if (late) throw rpc_error(refused_not_leader, "this node has no leader");
   caught_up_at_ = asked;
 }

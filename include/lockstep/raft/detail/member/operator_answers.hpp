@@ -24,8 +24,8 @@ inline duration limit_of(const rpc_request& in, time_point now) {
 }
 
 /// @throws system_error: closed.
-inline group_answer answer_of_node(const std::error_code& error) {
-  if (error == errc::closed) throw std::system_error(error, "this node is stopping");
+inline group_answer answer_of_node(const error_code& error) {
+  if (error == errc::closed) throw system_error(error, "this node is stopping");
   group_answer answer;
   answer.error = error == errc::overloaded ? make_error_code(errc::not_leader) : error;
   answer.outcome_unknown = error == errc::timed_out;
@@ -68,7 +68,7 @@ inline member_view member_view_of(node_id id, const node_status& now) {
 
 template <environment Env>
 awaitable<void> answer_check_state(basic_node_base<Env>& node, duration limit, rpc_reply& out) {
-  const std::error_code error = co_await node.check_state(limit);
+  const error_code error = co_await node.check_state(limit);
   const node_status now = node.status();
   if (error == errc::diverged) co_return out.fail(refused_diverged, now.divergence);
   if (error == errc::wrong_node) co_return out.fail(refused_request, "this node does not compare states");
@@ -98,11 +98,11 @@ awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view 
   field_reader from(arguments);
   const auto to = from.number<std::uint64_t>();
   if (!from.complete()) co_return answer_of_node(errc::malformed);
-  std::error_code error;
+  error_code error;
   if (to != node.core().id()) error = co_await node.transfer(to);
   group_answer answer = answer_of_node(error);
   if (error == errc::wrong_node) {
-    answer.error = std::make_error_code(std::errc::invalid_argument);
+    answer.error = generic_error(std::errc::invalid_argument);
     answer.text = "node " + std::to_string(to) + " is not a voter that could lead";
   }
   co_return answer;

@@ -80,8 +80,8 @@ class node_applier {
   // For wait_list::wait_as(). A cancelled caller throws at its next co_await.
   struct numbered_wait {
     std::uint64_t number;
-    std::optional<std::error_code> begin() { return std::nullopt; }
-    std::exception_ptr end(std::error_code) { return nullptr; }
+    std::optional<error_code> begin() { return std::nullopt; }
+    std::exception_ptr end(error_code) { return nullptr; }
   };
 
   class hashing_sink;
@@ -154,7 +154,7 @@ void node_applier<Env>::fail_at(index_t index) {
   const std::string place = "cannot apply record " + std::to_string(index) + ": ";
   try {
     throw;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     throw lockstep::detail::worded_error(error.code(), place + error.what());
   } catch (const std::exception& error) {
     throw apply_failed(index, place + error.what());

@@ -22,7 +22,7 @@ class waiting_callers {
     deadlines_.at(until);
     return for_index_.wait_as(std::move(numbered));
   }
-  awaitable<std::error_code> wait_for_read(time_point until) {
+  awaitable<error_code> wait_for_read(time_point until) {
     deadlines_.at(until);
     return for_read_.wait();
   }

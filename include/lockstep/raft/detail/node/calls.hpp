@@ -12,50 +12,50 @@ namespace lockstep::raft {
 // --- reads and snapshots
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::read_barrier(duration limit) {
+awaitable<error_code> basic_node_base<Env>::read_barrier(duration limit) {
   if (node_.options().witness) co_return errc::witness;
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   if (node_.driver().busy()) co_await node_.wait_while_busy(until);
   if (!node_.driver().ready()) co_return node_.expired(until);
   detail::pending_reads::read pending(applier_.reads(), inside);
-  std::error_code refused;
+  error_code refused;
   node_.driver().step([&]() -> const effects& { return node_.core_for_step().read(pending.id, node_.now(), refused); });
   if (refused) co_return refused;
   for (;;) {
-    if (const std::error_code ec = node_.expired(until)) co_return ec;
+    if (const error_code ec = node_.expired(until)) co_return ec;
     if (!pending.index) {
       (void)co_await node_.callers().wait_for_read(until);
       continue;
     }
     if (*pending.index == 0) co_return errc::not_leader;
-    if (applier_.has_applied(*pending.index)) co_return std::error_code();
+    if (applier_.has_applied(*pending.index)) co_return error_code();
     co_await applier_.wait_for(*pending.index, until);
   }
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::applied(index_t index, duration limit) {
+awaitable<error_code> basic_node_base<Env>::applied(index_t index, duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   while (!applier_.has_applied(index)) {
-    if (const std::error_code ec = node_.expired(until)) co_return ec;
+    if (const error_code ec = node_.expired(until)) co_return ec;
     co_await applier_.wait_for(index, until);
   }
-  co_return node_.stopped() ? errc::closed : std::error_code();
+  co_return node_.stopped() ? errc::closed : error_code();
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::snapshot(duration limit) {
+awaitable<error_code> basic_node_base<Env>::snapshot(duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
   snapshots_.request(wanted);
   while (snapshot_index() < wanted) {
-    if (const std::error_code ec = node_.expired(until)) co_return ec;
+    if (const error_code ec = node_.expired(until)) co_return ec;
     (void)co_await node_.wait_for_change(until);
   }
-  co_return node_.stopped() ? errc::closed : std::error_code();
+  co_return node_.stopped() ? errc::closed : error_code();
 }
 
 template <environment Env>
@@ -65,11 +65,11 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
   const index_t wanted = applied();
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
     if (snapshots_.lacks_space()) {
-      throw std::system_error(std::make_error_code(std::errc::no_space_on_device), "cannot take a snapshot");
+      throw system_error(generic_error(std::errc::no_space_on_device), "cannot take a snapshot");
     }
     (void)co_await node_.wait_for_change();
   }
-  if (node_.stopped()) throw std::system_error(errc::closed, "this node is stopping");
+  if (node_.stopped()) throw system_error(errc::closed, "this node is stopping");
   time_ns = node_.clock().last_ns();
   auto file = node_.storage().snapshots().read(snapshot_index());
   snapshots_.release_whole();
@@ -77,7 +77,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::check_state(duration limit) {
+awaitable<error_code> basic_node_base<Env>::check_state(duration limit) {
   if (!node_.compares()) co_return node_.options().witness ? errc::witness : errc::wrong_node;
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
@@ -91,34 +91,34 @@ awaitable<std::error_code> basic_node_base<Env>::check_state(duration limit) {
   node_.checks().stop_asking();
   node_.notify_changed();
   if (differs()) co_return errc::diverged;
-  co_return node_.checks().equal_at() >= wanted ? std::error_code() : node_.expired(until);
+  co_return node_.checks().equal_at() >= wanted ? error_code() : node_.expired(until);
 }
 
 // --- leadership
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::transfer(node_id to) {
+awaitable<error_code> basic_node_base<Env>::transfer(node_id to) {
   const gate::holder inside(node_.driver().callers());
   co_await node_.wait_while_busy();
   if (node_.stopped()) co_return errc::closed;
-  std::error_code refused;
+  error_code refused;
   node_.driver().step([&]() -> const effects& { return node_.core_for_step().transfer(to, node_.now(), refused); });
   co_return refused;
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::hand_over(duration limit) {
+awaitable<error_code> basic_node_base<Env>::hand_over(duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   for (std::size_t attempt = 0; node_.leads(); ++attempt) {
-    if (const std::error_code ec = node_.expired(until)) co_return ec;
+    if (const error_code ec = node_.expired(until)) co_return ec;
     const node_id next = successor(attempt);
     if (next == 0) co_return errc::timed_out;
     (void)co_await transfer(next);
     const time_point retry_at = std::min(until, node_.deadline_after(node_.options().core.election_timeout));
     while (node_.leads() && !node_.expired(retry_at)) (void)co_await node_.wait_for_change(retry_at);
   }
-  co_return node_.stopped() ? errc::closed : std::error_code();
+  co_return node_.stopped() ? errc::closed : error_code();
 }
 
 // Cycles through the connected voters that can lead, the most up-to-date first. Returns 0 if there is none.
@@ -137,11 +137,11 @@ node_id basic_node_base<Env>::successor(std::size_t attempt) const {
 // --- state
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::changed(time_point until) {
+awaitable<error_code> basic_node_base<Env>::changed(time_point until) {
   if (node_.stopped()) co_return errc::closed;
   const gate::holder inside(node_.driver().callers());
   (void)co_await node_.wait_for_change(until);
-  co_return node_.stopped() ? errc::closed : std::error_code();
+  co_return node_.stopped() ? errc::closed : error_code();
 }
 
 template <environment Env>

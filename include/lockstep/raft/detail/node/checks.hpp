@@ -3,7 +3,7 @@
 
 #include "lockstep/raft/detail/node/applier.hpp"
 
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 namespace lockstep::raft::detail {
 
@@ -15,7 +15,7 @@ class node_applier<Env>::hashing_sink final : public snapshot_sink {
   awaitable<void> write(bytes_view bytes) override {
     constexpr std::uint64_t bytes_per_turn = 64 << 10;
     count += bytes.size();
-    if (count > most_bytes_) throw std::system_error(errc::record_too_large);
+    if (count > most_bytes_) throw system_error(errc::record_too_large);
     hash.add(bytes);
     if (count - yielded_at_ < bytes_per_turn) co_return;
     yielded_at_ = count;

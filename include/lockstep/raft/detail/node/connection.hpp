@@ -104,8 +104,8 @@ template <environment Env>
 awaitable<void> node_connection<Env>::send_queued() {
   for (;;) {
     while (queue_.empty()) {
-      const std::error_code ec = co_await message_queued_.wait();
-      if (ec) throw std::system_error(ec);
+      const error_code ec = co_await message_queued_.wait();
+      if (ec) throw system_error(ec);
     }
     if (must_announce_group()) co_await announce_group();
     const message& next = queue_.front();
@@ -141,7 +141,7 @@ void node_connection<Env>::announce_removal(index_t index) {
 
 template <environment Env>
 void node_connection<Env>::refuse(errc cause, const std::string& why) {
-  refused_ = std::make_exception_ptr(std::system_error(cause, why));
+  refused_ = std::make_exception_ptr(system_error(cause, why));
   group_notice notice = new_notice();
   notice.code = static_cast<std::uint64_t>(cause);
   const encoded_words words = notice.encode();

@@ -41,13 +41,13 @@ struct node_log_view {
 
 /// Reports to the source of an input how its effects went. These faults concern that caller or connection only.
 struct step_result {
-  buffer_donor* read_buffer = nullptr;            ///< set by the source: the holder of the message's records
-  bool performed = false;                         ///< false: the effects wait for the disk, or the node has stopped
-  std::optional<std::system_error> append_error;  ///< the log rejected a record, for example because the disk is full
-  std::optional<std::system_error> read_error;    ///< the core could not read the log, and dropped the message
-  bool bad_records = false;                       ///< the received records failed verification
-  bool offer_accepted = false;                    ///< see effects
-  std::string refused;                            ///< see effects
+  buffer_donor* read_buffer = nullptr;       ///< set by the source: the holder of the message's records
+  bool performed = false;                    ///< false: the effects wait for the disk, or the node has stopped
+  std::optional<system_error> append_error;  ///< the log rejected a record, for example because the disk is full
+  std::optional<system_error> read_error;    ///< the core could not read the log, and dropped the message
+  bool bad_records = false;                  ///< the received records failed verification
+  bool offer_accepted = false;               ///< see effects
+  std::string refused;                       ///< see effects
 };
 
 template <environment Env>
@@ -122,7 +122,7 @@ class node_context {
   // --- waiting
 
   /// Waits for the next step, for notify_changed(), or for `until`. It may return earlier.
-  awaitable<std::error_code> wait_for_change(time_point until = time_point::max()) {
+  awaitable<error_code> wait_for_change(time_point until = time_point::max()) {
     callers_.deadlines().at(until);
     return driver_.stepped().wait();
   }
@@ -133,14 +133,14 @@ class node_context {
 
   [[nodiscard]] time_point deadline_after(duration limit) const { return saturating_add(env_.now(), limit); }
   /// Returns why a call must stop waiting: closed or timed_out. No error: it may go on.
-  [[nodiscard]] std::error_code expired(time_point until) const {
+  [[nodiscard]] error_code expired(time_point until) const {
     if (stopped()) return errc::closed;
-    return env_.now() < until ? std::error_code() : errc::timed_out;
+    return env_.now() < until ? error_code() : errc::timed_out;
   }
 
   // --- full disks
 
-  void note_if_disk_full(const std::system_error& error) {
+  void note_if_disk_full(const system_error& error) {
     if (is_disk_full(error.code())) health_.on_disk_full(error.what());
   }
   /// Repeats `write` until the disk has room.
@@ -214,7 +214,7 @@ awaitable<void> node_context<Env>::wait_while_busy(time_point until) {
 template <environment Env>
 awaitable<void> node_context<Env>::wait_until_performed(const step_result& result) {
   while (!result.performed) {
-    if (stopped()) throw std::system_error(errc::closed);
+    if (stopped()) throw system_error(errc::closed);
     (void)co_await driver_.stepped().wait_uncancellable();
   }
 }
@@ -234,7 +234,7 @@ awaitable<void> node_context<Env>::retry_while_disk_full(const std::function<awa
       co_await write();
       if (is_retry) health_.on_written();
       co_return;
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (!is_disk_full(error.code()) || stopped()) throw;
       health_.on_disk_full(error.what());
     }
@@ -252,7 +252,7 @@ awaitable<void> node_context<Env>::store_group() {
   health_.begin_write(env_.now());
   try {
     co_await uncancellable(storage_.hard().keep_group(core_->group()));
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (!is_disk_full(error.code())) throw;
   }
   health_.end_write();

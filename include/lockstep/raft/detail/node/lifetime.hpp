@@ -35,10 +35,10 @@ awaitable<void> basic_node_base<Env>::open_directory() {
   }
   try {
     if (files.has_log()) co_await files.log().close();
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The failure to open is the better report.
   }
-  const std::optional<std::system_error> damage = detail::as_damage(failure);
+  const std::optional<system_error> damage = detail::as_damage(failure);
   if (!damage) std::rethrow_exception(failure);
   const detail::salvaged_state found = files.salvage();
   if (!files.can_rebuild(found)) std::rethrow_exception(failure);
@@ -81,12 +81,12 @@ awaitable<void> basic_node_base<Env>::run() {
   if (node_.storage().may_mend()) driver.spawn(repair_.mend());
   if (node_.options().scrub_pause > duration(0)) driver.spawn(repair_.scrub());
 
-  std::optional<std::system_error> damage;
+  std::optional<system_error> damage;
   detail::salvaged_state found;
   try {
     co_await driver.run();
     co_return;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     found.last = log().last().index;
     if (!core().members().voters.incoming.empty()) found.members = core().members();
     if (error.code() != errc::corrupt || !node_.storage().can_rebuild(found)) throw;

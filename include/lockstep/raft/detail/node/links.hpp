@@ -225,7 +225,7 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
       if (yields_to(peer) && !peer.connections.empty()) continue;
       connected_at = env.now();
       co_await run_connection(peer, *over, opened_by::this_node);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (std::exchange(peer.trouble, error.what()) != error.what()) node_.notify_changed();
       if (error.code() == errc::corrupt) node_.driver().fail(std::current_exception());  // the data to send is damaged
       if (error.code() == errc::idle_timeout) peer.abort_connections();  // the inbound ones may be dead too
@@ -246,7 +246,7 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& p
   std::exception_ptr failure;
   try {
     co_return co_await connect_at(peer.id, peer.where);
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     failure = std::current_exception();
   }
   // Members that have moved need a leader to change their addresses, and each other to elect one.
@@ -256,7 +256,7 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& p
     if (is_elsewhere && node_.core().leader() == 0 && !node_.stopped()) {
       co_return co_await connect_at(peer.id, listed->second);
     }
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The group's address is the one to report.
   }
   std::rethrow_exception(failure);
@@ -265,7 +265,7 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect(const remote& p
 template <environment Env>
 awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, std::string at) {
   const std::optional<address> where = address::parse(at);
-  if (!where) throw std::system_error(errc::malformed, "the address of node " + std::to_string(id));
+  if (!where) throw system_error(errc::malformed, "the address of node " + std::to_string(id));
   auto stream = co_await node_.env().connect(*where, node_.options().connect_timeout);
   basic_channel<Env> over(node_.env(), std::move(stream), hello_to(id));
   (void)co_await over.handshake();
@@ -289,7 +289,7 @@ auto node_links<Env>::identify(std::string at, duration limit) -> awaitable<iden
     found.id = over.peer().node;
     const frame_view frame = co_await over.receive();
     if (const auto notice = group_notice::decode(frame)) found.group = notice->group;
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (is_cancelled(error.code())) throw;
     if (error.code() == errc::wrong_cluster) found.foreign = error.what();
   }
@@ -354,7 +354,7 @@ std::optional<refusal> node_links<Env>::admit(const peer_info& peer) const {
 // Another incarnation may have connected during the handshake, and node_options::connect has no handshake.
 template <environment Env>
 void node_links<Env>::require_admitted(const peer_info& peer) const {
-  if (const auto refused = admit(peer)) throw std::system_error(refused->cause, refused->reason);
+  if (const auto refused = admit(peer)) throw system_error(refused->cause, refused->reason);
 }
 
 // --- open connections
@@ -374,8 +374,8 @@ awaitable<void> node_links<Env>::serve(any_channel& from) {
     co_await from.send(group_notice::kind, words.view());
     co_return;
   }
-  if (from.peer().node == 0) throw std::system_error(errc::wrong_node, "only members may open a Raft connection");
-  if (node_.stopped()) throw std::system_error(errc::closed);
+  if (from.peer().node == 0) throw system_error(errc::wrong_node, "only members may open a Raft connection");
+  if (node_.stopped()) throw system_error(errc::closed);
   require_admitted(from.peer());
   remote& peer = remote_of(from.peer().node);
   if (peer.reconnect) peer.reconnect->cancel();  // the peer is up, so dial it now
@@ -400,7 +400,7 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
     tasks.spawn(via->send_queued());
     tasks.spawn(ship(peer, *via));
     co_await tasks.join_passing_cancellation();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     node_.note_if_disk_full(error);  // a received snapshot may not fit; the leader keeps retrying
     failure = std::current_exception();
   } catch (...) {

@@ -9,19 +9,18 @@
 namespace lockstep::raft {
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::reconfigure(change_input input, duration limit,
-                                                             const change_error& why) {
+awaitable<error_code> basic_node_base<Env>::reconfigure(change_input input, duration limit, const change_error& why) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   co_await node_.wait_while_busy(until);
   if (node_.driver().busy() && !node_.stopped()) co_return errc::overloaded;
-  std::error_code refused;
+  error_code refused;
   detail::step_result result;
   node_.step(result, [&]() -> const effects& { return input(refused); });
   assert(result.performed || node_.stopped());
   if (!result.performed) co_return errc::closed;
   if (refused || why != change_error::none) co_return refused;
-  if (result.append_error && log().failure()) throw std::system_error(*result.append_error);
+  if (result.append_error && log().failure()) throw system_error(*result.append_error);
   if (result.append_error) co_return errc::overloaded;
   co_return co_await wait_for_configuration(core().members_index(), until);
 }
@@ -29,10 +28,10 @@ awaitable<std::error_code> basic_node_base<Env>::reconfigure(change_input input,
 // Waits until the configuration that this leader has just appended is committed. A deposed leader may never learn the
 // outcome, and returns timed_out.
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::wait_for_configuration(index_t index, time_point until) {
+awaitable<error_code> basic_node_base<Env>::wait_for_configuration(index_t index, time_point until) {
   const term_t term = core().term();
   for (;;) {
-    if (const std::error_code ec = node_.expired(until)) co_return ec;
+    if (const error_code ec = node_.expired(until)) co_return ec;
     const bool is_committed = core().commit() >= index;
     if (index > log().base().index) {
       const std::optional<position> found = log().position_at(index);
@@ -40,7 +39,7 @@ awaitable<std::error_code> basic_node_base<Env>::wait_for_configuration(index_t 
       if (!found || found->epoch != term) co_return is_committed ? errc::not_leader : errc::timed_out;
     }
     if (is_committed && core().members_index() == index) {
-      co_return core().members().auto_leave ? errc::timed_out : std::error_code();
+      co_return core().members().auto_leave ? errc::timed_out : error_code();
     }
     if (!node_.leads() || core().term() != term) co_return errc::timed_out;
     if (is_committed) {
@@ -52,17 +51,16 @@ awaitable<std::error_code> basic_node_base<Env>::wait_for_configuration(index_t 
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::change_members(change_list changes, duration limit,
-                                                                change_error& why) {
-  auto input = [this, &why, list = std::move(changes)](std::error_code& refused) -> const effects& {
+awaitable<error_code> basic_node_base<Env>::change_members(change_list changes, duration limit, change_error& why) {
+  auto input = [this, &why, list = std::move(changes)](error_code& refused) -> const effects& {
     return node_.core_for_step().change_members(list, refused, why);
   };
   return reconfigure(std::move(input), limit, why);
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::leave_joint(duration limit, change_error& why) {
-  const auto input = [this, &why](std::error_code& refused) -> const effects& {
+awaitable<error_code> basic_node_base<Env>::leave_joint(duration limit, change_error& why) {
+  const auto input = [this, &why](error_code& refused) -> const effects& {
     return node_.core_for_step().leave_joint(refused, why);
   };
   return reconfigure(input, limit, why);
@@ -122,7 +120,7 @@ awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, dura
   }
   limit = until - node_.env().now();
   if (!done.text.empty()) {
-    done.error = std::make_error_code(std::errc::invalid_argument);
+    done.error = generic_error(std::errc::invalid_argument);
   } else if (!wanted.address.empty() && core().members().is_member(wanted.node)) {
     done.error = co_await change_address(wanted.node, wanted.address, limit, done.why);
   } else if (wanted.type == change_type::add_learner) {
@@ -132,20 +130,20 @@ awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, dura
   } else if (wanted.type == change_type::remove) {
     done.error = co_await remove(wanted.node, limit, done.why);
   } else {
-    done.error = std::make_error_code(std::errc::invalid_argument);
+    done.error = generic_error(std::errc::invalid_argument);
     done.text = "a witness is added by change_members()";
   }
   if (done.error == errc::change_pending) done.text = done.error.message();
   if (done.why != change_error::none) {
-    done.error = std::make_error_code(std::errc::invalid_argument);
+    done.error = generic_error(std::errc::invalid_argument);
     done.text = describe(done.why);
   }
   co_return done;
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::change_one(change wanted, duration limit, change_error& why) {
-  auto input = [this, &why, one = std::move(wanted)](std::error_code& refused) -> const effects& {
+awaitable<error_code> basic_node_base<Env>::change_one(change wanted, duration limit, change_error& why) {
+  auto input = [this, &why, one = std::move(wanted)](error_code& refused) -> const effects& {
     why = node_.leads() ? check_change(one) : change_error::none;
     if (why != change_error::none) return detail::no_effects();
     change_list list;
@@ -156,25 +154,24 @@ awaitable<std::error_code> basic_node_base<Env>::change_one(change wanted, durat
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::add(node_id id, std::string address, duration limit,
-                                                     change_error& why) {
+awaitable<error_code> basic_node_base<Env>::add(node_id id, std::string address, duration limit, change_error& why) {
   return change_one({change_type::add_learner, id, std::move(address)}, limit, why);
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::remove(node_id id, duration limit, change_error& why) {
+awaitable<error_code> basic_node_base<Env>::remove(node_id id, duration limit, change_error& why) {
   return change_one({change_type::remove, id, ""}, limit, why);
 }
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::promote(node_id id, duration limit, change_error& why) {
+awaitable<error_code> basic_node_base<Env>::promote(node_id id, duration limit, change_error& why) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = core().commit();
   while (!node_.stopped() && is_lagging(id, wanted)) {
     if (node_.env().now() >= until) {
       why = change_error::not_caught_up;
-      co_return std::error_code();
+      co_return error_code();
     }
     (void)co_await node_.wait_for_change(until);
   }
@@ -193,9 +190,9 @@ bool basic_node_base<Env>::is_lagging(node_id learner, index_t wanted) const {
 // --- addresses
 
 template <environment Env>
-awaitable<std::error_code> basic_node_base<Env>::change_address(node_id id, std::string address, duration limit,
-                                                                change_error& why) {
-  auto input = [this, &why, id, where = std::move(address)](std::error_code& refused) -> const effects& {
+awaitable<error_code> basic_node_base<Env>::change_address(node_id id, std::string address, duration limit,
+                                                           change_error& why) {
+  auto input = [this, &why, id, where = std::move(address)](error_code& refused) -> const effects& {
     why = node_.leads() && !core().members().is_member(id) ? change_error::not_a_member : change_error::none;
     if (why != change_error::none) return detail::no_effects();
     change_list list;
@@ -255,7 +252,7 @@ template <environment Env>
 awaitable<void> basic_node_base<Env>::follow_listed_moves() {
   for (typename Env::timer pause(node_.env());;) {
     pause.expires_after(3 * node_.options().core.election_timeout);
-    if (const std::error_code cancelled = co_await pause.wait()) co_return;
+    if (const error_code cancelled = co_await pause.wait()) co_return;
     const std::map<node_id, std::string> listed = listed_elsewhere();
     if (node_.stopped() || listed.empty()) co_return;
     const index_t examined = core().members_index();

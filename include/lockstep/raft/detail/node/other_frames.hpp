@@ -9,12 +9,12 @@ namespace lockstep::raft::detail {
 // An exception ends the connection, and the leader sends the records again on the next one.
 template <environment Env>
 void node_links<Env>::after_message(remote& peer, connection& via, const message& in, const step_result& result) {
-  if (result.read_error) throw std::system_error(*result.read_error);
+  if (result.read_error) throw system_error(*result.read_error);
   if (!result.refused.empty()) refuse(peer, via, errc::diverged, result.refused);
   if (in.type == message_type::append) {
-    if (result.append_error) throw std::system_error(*result.append_error);
+    if (result.append_error) throw system_error(*result.append_error);
     removed_at_ = 0;
-    if (result.bad_records) throw std::system_error(errc::bad_checksum, "records of node " + std::to_string(peer.id));
+    if (result.bad_records) throw system_error(errc::bad_checksum, "records of node " + std::to_string(peer.id));
   }
 }
 
@@ -29,7 +29,7 @@ template <environment Env>
 awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via, const frame_view& frame) {
   if (frame.kind == static_cast<std::uint8_t>(snapshot_frame::chunk)) {
     const std::optional<snapshot_chunk> chunk = snapshot_chunk::decode(frame);
-    if (!chunk) throw std::system_error(errc::malformed, "snapshot chunk");
+    if (!chunk) throw system_error(errc::malformed, "snapshot chunk");
     co_await recipient_.on_chunk(*chunk, via.channel());
     co_return;
   }
@@ -37,13 +37,13 @@ awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via
 
   const std::optional<snapshot_offer> offer = decode_snapshot_offer(frame);
   if (!offer || offer->announced.from != peer.id || offer->announced.to != node_.id()) {
-    throw std::system_error(errc::malformed, "snapshot offer");
+    throw system_error(errc::malformed, "snapshot offer");
   }
   co_await node_.wait_while_busy();
   step_result result;
   node_.receive(result, offer->announced);
   co_await node_.wait_until_performed(result);
-  if (result.read_error) throw std::system_error(*result.read_error);
+  if (result.read_error) throw system_error(*result.read_error);
   if (!result.refused.empty()) {
     refuse(peer, via, errc::diverged, result.refused);
   } else if (result.offer_accepted) {
@@ -58,10 +58,10 @@ template <environment Env>
 void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame_view& frame) {
   const std::string sender = "node " + std::to_string(peer.id);
   const auto notice = group_notice::decode(frame);
-  if (!notice) throw std::system_error(errc::malformed, "from " + sender);
+  if (!notice) throw system_error(errc::malformed, "from " + sender);
   if (notice->code != 0) {
     last_refusal_ = sender + " has refused this node: " + std::string(notice->why);
-    throw std::system_error(static_cast<errc>(notice->code), last_refusal_);
+    throw system_error(static_cast<errc>(notice->code), last_refusal_);
   }
   if (notice->removed != 0) {
     removed_at_ = notice->removed;
@@ -71,7 +71,7 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
   if (via.refused()) return;
   if (!via.is_foreign()) {
     const bool is_sound = notice->why.empty() || node_.checks().take_report(peer.id, as_bytes(notice->why));
-    if (!is_sound) throw std::system_error(errc::malformed, "the report of " + sender);
+    if (!is_sound) throw system_error(errc::malformed, "the report of " + sender);
     return node_.notify_changed();
   }
   refuse(peer, via, errc::wrong_cluster,
@@ -91,7 +91,7 @@ bool node_links<Env>::is_intact(const record_batch& records, const position& bef
       verifier.verify(each, node_.log().directory());
       ++next;
     }
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     const bool has_stand_in =
         next <= node_.storage().commits().last().index && node_.options().snapshot_after_bytes != 0;
     if (!has_stand_in) node_.driver().fail(std::current_exception());

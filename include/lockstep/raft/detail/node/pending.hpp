@@ -35,7 +35,7 @@ class pending_proposals {
 
     proposal(pending_proposals& list, const gate::holder& inside, const position& last, std::size_t count) noexcept;
     void unlink() noexcept;
-    void fail(std::error_code error) noexcept;
+    void fail(error_code error) noexcept;
 
     pending_proposals* list_;
     const gate::holder& inside_;
@@ -50,7 +50,7 @@ class pending_proposals {
   /// Completes the proposals up to the record that was just applied.
   void complete(const position& applied, bytes_view result);
 
-  void fail_after(index_t index, std::error_code error) noexcept;
+  void fail_after(index_t index, error_code error) noexcept;
 
  private:
   proposal* first_ = nullptr;

@@ -27,7 +27,7 @@ LOCKSTEP_DECL pending_proposals::proposal::proposal(pending_proposals& list, con
   results_ = &results;
 }
 
-LOCKSTEP_DECL void pending_proposals::proposal::fail(std::error_code error) noexcept {
+LOCKSTEP_DECL void pending_proposals::proposal::fail(error_code error) noexcept {
   if (result_) result_->error = error;
   unlink();
 }
@@ -55,7 +55,7 @@ LOCKSTEP_DECL void pending_proposals::complete(const position& applied, bytes_vi
   }
 }
 
-LOCKSTEP_DECL void pending_proposals::fail_after(index_t index, std::error_code error) noexcept {
+LOCKSTEP_DECL void pending_proposals::fail_after(index_t index, error_code error) noexcept {
   while (last_ && last_->index() > index) last_->fail(error);
 }
 

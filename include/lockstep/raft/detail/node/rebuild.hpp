@@ -21,10 +21,10 @@
 namespace lockstep::raft::detail {
 
 /// Returns the error if `failure` reports corruption.
-inline std::optional<std::system_error> as_damage(const std::exception_ptr& failure) {
+inline std::optional<system_error> as_damage(const std::exception_ptr& failure) {
   try {
     std::rethrow_exception(failure);
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     return error.code() == errc::corrupt ? std::optional(error) : std::nullopt;
   } catch (...) {
     return std::nullopt;
@@ -65,7 +65,7 @@ inline void salvage_segment(bytes_view bytes, index_t first, salvaged_state& fou
 /// Scans the files of a log without opening it.
 template <environment Env>
 void salvage_log(Env& env, const std::string& directory, salvaged_state& found) {
-  std::error_code ec;
+  error_code ec;
   for (const std::string& name : env.list(directory, ec)) {
     const std::string path = file_paths::join(directory, name);
     const index_t first = log_files::parse_segment_name(name);
@@ -73,14 +73,14 @@ void salvage_log(Env& env, const std::string& directory, salvaged_state& found) 
     const auto file = env.open(path, open_mode::read, ec);
     std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
     if (!ec) bytes.resize(file.pread(0, bytes, ec));
-    if (ec) throw std::system_error(ec, "cannot read " + path);
+    if (ec) throw system_error(ec, "cannot read " + path);
     if (first == 0) {
       found.last = std::max(found.last, log_codec::decode_watermark(bytes).value_or(position()).index);
     } else {
       salvage_segment(bytes, first, found);
     }
   }
-  if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot list " + directory);
+  if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot list " + directory);
 }
 
 }  // namespace lockstep::raft::detail

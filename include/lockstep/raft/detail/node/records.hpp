@@ -36,7 +36,7 @@ awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before, std
 template <environment Env>
 void node_links<Env>::on_records_frame(remote& peer, const frame_view& frame) {
   const std::optional<records_frame> in = records_frame::decode(frame);
-  if (!in) throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
+  if (!in) throw system_error(errc::malformed, "from node " + std::to_string(peer.id));
   if (records_frame::is_request(frame.kind)) {
     peer.wants_after = in->before;
     peer.wants_by = frame.kind;

@@ -68,7 +68,7 @@ class node_repair {
   awaitable<void> scrub_snapshot(basic_scrubber<Env>& paced_by);
 
   awaitable<void> yield() {
-    if (node_.stopped()) throw std::system_error(asio::error::operation_aborted);
+    if (node_.stopped()) throw system_error(asio::error::operation_aborted);
     return asio::post(node_.env().get_executor(), use_awaitable);
   }
 
@@ -95,7 +95,7 @@ awaitable<void> node_repair<Env>::mend() {
         if (!old.begin && node_.expired(leader_due)) co_await fetch_snapshot(old, each);
       }
       is_whole = co_await complete(old);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (is_cancelled(error.code())) throw;  // any other failure concerns only the old files
     }
     if (is_whole) {
@@ -131,7 +131,7 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
       }
       if (!is_usable(*old.store, *old.snapshot)) old.snapshot.reset();
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::corrupt) throw;
     old.snapshot.reset();
   }
@@ -198,7 +198,7 @@ awaitable<bool> node_repair<Env>::complete(old_generation& old) {
 template <environment Env>
 awaitable<void> node_repair<Env>::take_over(old_generation& old) {
   const auto is_idle = [this] { return applier_.machine_lock().empty() && !node_.driver().busy(); };
-  const std::error_code closed = co_await node_.driver().wait_until(is_idle);
+  const error_code closed = co_await node_.driver().wait_until(is_idle);
   if (closed) co_return;
   const gate::holder locked(applier_.machine_lock());
   node_.driver().pause();
@@ -240,7 +240,7 @@ awaitable<void> node_repair<Env>::copy(old_generation& old) {
                            piece_bytes);
     }
     bytes_view records = patched != old.patches.end() ? patched->second.records.view() : own.view();
-    if (records.empty()) throw std::system_error(errc::corrupt, old.files.path_of(at.segment) + " has changed");
+    if (records.empty()) throw system_error(errc::corrupt, old.files.path_of(at.segment) + " has changed");
     while (!records.empty()) {
       bytes_view one = records.first(log_codec::decode_header(records.data())->total_bytes());
       records = records.subspan(one.size());
@@ -288,7 +288,7 @@ awaitable<void> node_repair<Env>::scrub_snapshot(basic_scrubber<Env>& paced_by) 
       while (offset < end) offset += reader->chunk(offset).size();
       co_await paced_by.pace();
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::corrupt && error.code() != std::errc::no_such_file_or_directory) throw;
     if (snapshots_.newest_index() != index) co_return;
     snapshots_.renew();

@@ -14,7 +14,7 @@
 #include "lockstep/base/invariants.hpp"
 #include "lockstep/raft/node.hpp"
 
-#include <asio/post.hpp>
+#include LOCKSTEP_ASIO(asio/post.hpp)
 
 #include <array>
 #include <cassert>
@@ -75,7 +75,7 @@ std::size_t basic_node_base<Env>::step_proposals(std::span<const bytes_view> com
 }
 
 template <environment Env>
-std::error_code basic_node_base<Env>::check_room(bytes_view command) const {
+error_code basic_node_base<Env>::check_room(bytes_view command) const {
   const std::size_t bytes = detail::timestamp_bytes + command.size();
   if (bytes > node_.options().log.max_payload_bytes) return errc::record_too_large;
   if (!node_.log().has_room_for(log_format::record_bytes(bytes))) return errc::overloaded;
@@ -84,8 +84,8 @@ std::error_code basic_node_base<Env>::check_room(bytes_view command) const {
 
 // On success, the command is the last record of the log.
 template <environment Env>
-std::error_code basic_node_base<Env>::step_proposal(bytes_view command) {
-  std::error_code refused;
+error_code basic_node_base<Env>::step_proposal(bytes_view command) {
+  error_code refused;
   detail::step_result result;
   node_.step(result, [&]() -> const effects& { return node_.core_for_step().propose(data_record, command, refused); });
   assert(result.performed || node_.stopped());
@@ -113,8 +113,7 @@ void basic_node_base<Env>::perform(const effects& decided) {
   for (const message& each : decided.send) links_.send(each);
   if (!decided.append.empty()) adopt(decided.append, result);
   if (checks_invariants && !result.bad_records) {
-    if (const std::string broken = core().broken_rule(); !broken.empty())
-      throw std::system_error(errc::diverged, broken);
+    if (const std::string broken = core().broken_rule(); !broken.empty()) throw system_error(errc::diverged, broken);
   }
 }
 
@@ -141,7 +140,7 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
       }
     }
     node_.health().on_written();
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     result.append_error = error;
   }
 }
@@ -281,7 +280,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     }
     std::optional<message> in = decode_message(frame);
     if (!in || in->from != peer.id || in->to != node_.id()) {
-      throw std::system_error(errc::malformed, "from node " + std::to_string(peer.id));
+      throw system_error(errc::malformed, "from node " + std::to_string(peer.id));
     }
     if (in->type == message_type::append) {
       node_.health().on_commit(in->commit, node_.core().applicable(), *peer.last_message);
@@ -305,7 +304,7 @@ void node_context<Env>::receive(step_result& result, const message& in) {
   step(result, [&]() -> const effects& {
     try {
       return core_->receive(in, now());
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       if (error.code() == errc::corrupt) throw;
       result.read_error = error;
       return core_->disconnected(in.from, now());  // also persists a term that the message has begun
@@ -325,7 +324,7 @@ inline bool is_backed_by(const hard_state& durable, const message& out) noexcept
 template <environment Env>
 void node_links<Env>::send(const message& out) {
   if (!is_backed_by(node_.storage().hard().state(), out)) {
-    throw std::system_error(errc::diverged, "the term or vote of an outgoing message is not durable");
+    throw system_error(errc::diverged, "the term or vote of an outgoing message is not durable");
   }
   const auto found = remotes_.find(out.to);
   if (found != remotes_.end() && !found->second.connections.empty()) found->second.connections.front().send(out);

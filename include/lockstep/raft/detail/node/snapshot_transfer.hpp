@@ -85,7 +85,7 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
   }
   const std::optional<snapshot_info> newest = node_.storage().snapshots().newest();
   if (!newest) {
-    const std::system_error gap(errc::corrupt, "no snapshot covers the records before the log");
+    const system_error gap(errc::corrupt, "no snapshot covers the records before the log");
     co_return node_.driver().fail(std::make_exception_ptr(gap));
   }
   const auto reader = node_.storage().snapshots().read(newest->id.at.index);
@@ -165,7 +165,7 @@ class snapshot_recipient<Env>::write_lock {
     if (held_.owner_is_gone()) return;
     const basic_snapshot_store<Env>& store = node_.storage().snapshots();
     if (!store.failure()) return;
-    node_.driver().fail(std::make_exception_ptr(std::system_error(store.failure(), store.directory())));
+    node_.driver().fail(std::make_exception_ptr(system_error(store.failure(), store.directory())));
   }
 
  private:
@@ -207,7 +207,7 @@ awaitable<void> snapshot_recipient<Env>::on_chunk(const snapshot_chunk& chunk, a
     const write_lock locked(*this);
     try {
       co_await partial_->write(chunk.offset, chunk.bytes);
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       const bool can_resume = is_cancelled(error.code()) || error.code() == errc::malformed;
       if (!can_resume) partial_.reset();
       throw;

@@ -139,7 +139,7 @@ awaitable<void> node_snapshots<Env>::run() {
     }
     try {
       co_await take();
-    } catch (const std::system_error& error) {
+    } catch (const system_error& error) {
       // A full disk only postpones the snapshot and the compaction until the next snapshot is due.
       if (!is_disk_full(error.code()) || store().failure() || node_.log().failure()) throw;
       lacks_space_until_ = node_.env().now() + std::chrono::seconds(1);
@@ -211,9 +211,9 @@ awaitable<void> node_snapshots<Env>::load(const std::optional<snapshot_info>& ne
   newest_index_ = newest->id.at.index;
   has_whole_state_ = !holds_placeholder(store(), *newest);
   if (!has_resumed && !has_whole_state_) {
-    throw std::system_error(errc::corrupt, "the state machine no longer has the state that it stored at record " +
-                                               std::to_string(newest_index_) + ", and " + store().directory() +
-                                               " has no copy of it");
+    throw system_error(errc::corrupt, "the state machine no longer has the state that it stored at record " +
+                                          std::to_string(newest_index_) + ", and " + store().directory() +
+                                          " has no copy of it");
   }
   if (!has_resumed) co_await restore(newest_index_);
   release_whole();
@@ -231,7 +231,7 @@ awaitable<void> node_snapshots<Env>::restore(index_t index) {
     co_await applier_.restore(from, reader->info());
   } catch (const apply_failed& error) {
     throw apply_failed(index, explain(error));
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::malformed && error.code() != errc::truncated) throw;
     throw lockstep::detail::worded_error(error.code(), explain(error));
   }
@@ -246,14 +246,13 @@ awaitable<void> node_snapshots<Env>::restore(index_t index) {
 template <environment Env>
 awaitable<void> node_snapshots<Env>::install(std::unique_ptr<typename store_type::receiver> received) {
   if (const group_id group = received->group(); node_.is_other_group(group)) {
-    throw std::system_error(
-        errc::wrong_cluster,
-        "a snapshot of group " + name_of(group) + " was sent to this node of group " + name_of(node_.core().group()));
+    throw system_error(errc::wrong_cluster, "a snapshot of group " + name_of(group) +
+                                                " was sent to this node of group " + name_of(node_.core().group()));
   }
   const snapshot_info info = co_await received->finish();
   const auto is_idle = [this] { return machine_lock_.empty() && !node_.driver().busy(); };
-  const std::error_code closed = co_await node_.driver().wait_until(is_idle);
-  if (closed) throw std::system_error(closed);
+  const error_code closed = co_await node_.driver().wait_until(is_idle);
+  if (closed) throw system_error(closed);
   if (!node_.core_for_step().needs_snapshot(info.id.at)) co_return;
   try {
     co_await replace_state(info);

@@ -10,23 +10,23 @@ namespace lockstep::raft {
 
 template <environment Env>
 void basic_node_base<Env>::stop_if_broken(const effects& decided) {
-  if (!decided.broken.empty()) throw std::system_error(errc::diverged, decided.broken);
+  if (!decided.broken.empty()) throw system_error(errc::diverged, decided.broken);
   if (decided.lost == 0) return;
   node_.storage().note_lost(decided.lost);
-  throw std::system_error(errc::corrupt, "the log ends at record " + std::to_string(log().last().index) +
-                                             ", and this node has told its leader that it had record " +
-                                             std::to_string(decided.lost));
+  throw system_error(errc::corrupt, "the log ends at record " + std::to_string(log().last().index) +
+                                        ", and this node has told its leader that it had record " +
+                                        std::to_string(decided.lost));
 }
 
 // A failed log stops the node. After a temporary error, such as a full disk, a follower drops the connection, and a
 // leader resigns because another node may have room.
 template <environment Env>
 void basic_node_base<Env>::on_append_error(const effects& decided, const detail::step_result& result) {
-  const std::system_error& error = *result.append_error;
+  const system_error& error = *result.append_error;
   const bool must_resign = !decided.append_own.empty();
   node_.note_if_disk_full(error);
   if (!decided.append.empty()) adopt(decided.append, result);  // the records before the error are in the log
-  if (log().failure() || error.code() == errc::corrupt) throw std::system_error(error);
+  if (log().failure() || error.code() == errc::corrupt) throw system_error(error);
   if (!must_resign) return;
   node_.driver().post_first([this, why = std::string(error.what())] {
     node_.driver().step([&]() -> const effects& { return node_.core_for_step().resign(why); });
@@ -46,7 +46,7 @@ void basic_node_base<Env>::adopt(const record_batch& records, const detail::step
     } else if (each.kind == config_record && each.index > core().members_index()) {
       auto config = decode_configuration(each.payload);
       // This is not damage, because the chain is intact. The leader may run another version.
-      if (!config) throw std::system_error(errc::malformed, "the leader has sent an unreadable configuration");
+      if (!config) throw system_error(errc::malformed, "the leader has sent an unreadable configuration");
       detail::check_witness_option(node_.options(), *config);
       (void)node_.core_for_step().adopt(each.index, std::move(*config));
     }
@@ -103,7 +103,7 @@ void basic_node_base<Env>::hand_over_if_slow() {
   if (!(is_slow || is_stalled) || node_.env().now() < next_hand_over_) return;
   next_hand_over_ = node_.deadline_after(node_.health().patience());
   node_.driver().post([this] {
-    std::error_code ignored;
+    error_code ignored;
     node_.driver().step(
         [&]() -> const effects& { return node_.core_for_step().transfer(successor(0), node_.now(), ignored); });
   });

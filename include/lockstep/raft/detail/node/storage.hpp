@@ -29,7 +29,7 @@ inline void check_witness_option(const node_options& options, const configuratio
   if (!config.voters.contains(id) || config.witnesses.contains(id) == options.witness) return;
   const std::string fault = options.witness ? " is a full voter of its group, and was started as a witness"
                                             : " is a witness of its group, and was not started as one";
-  throw std::system_error(errc::wrong_node, "node " + std::to_string(id) + fault);
+  throw system_error(errc::wrong_node, "node " + std::to_string(id) + fault);
 }
 
 template <environment Env>
@@ -149,7 +149,7 @@ awaitable<void> node_storage<Env>::open_data() {
   snapshots_ = co_await basic_snapshot_store<Env>::open(env_, path_of("snapshots"), options_.snapshots);
   check_log_exists();
   auto opened = co_await log_type::open(env_, path_of("log"), options_.log);
-  if (!opened.log) throw std::system_error(errc::corrupt, path_of("log") + ": " + opened.report.reason);
+  if (!opened.log) throw system_error(errc::corrupt, path_of("log") + ": " + opened.report.reason);
   log_ = std::move(opened.log);
   last_at_open_ = log_->last().index;
 }
@@ -158,13 +158,13 @@ awaitable<void> node_storage<Env>::open_data() {
 template <environment Env>
 void node_storage<Env>::check_log_exists() const {
   if (hard_->state().term == 0 || is_rebuilding()) return;
-  std::error_code ec;
+  error_code ec;
   for (const std::string& name : env_.list(path_of("log"), ec)) {
     if (log_files::parse_segment_name(name) != 0 || name == log_files::reset_intent) return;
   }
-  if (ec && ec != std::errc::no_such_file_or_directory) throw std::system_error(ec, "cannot list " + path_of("log"));
-  throw std::system_error(errc::corrupt, path_of("log") + " has no records, and this node has been in term " +
-                                             std::to_string(hard_->state().term));
+  if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot list " + path_of("log"));
+  throw system_error(errc::corrupt, path_of("log") + " has no records, and this node has been in term " +
+                                        std::to_string(hard_->state().term));
 }
 
 // A node applies only durable records. Without a sync for each, a power loss may take them all the same.
@@ -172,8 +172,8 @@ template <environment Env>
 void node_storage<Env>::check_log_has_applied() const {
   const index_t applied = commits_->last().index;
   if (applied <= log_->last().index || options_.log.sync != sync_policy::always) return;
-  throw std::system_error(errc::corrupt, log_->directory() + " ends at record " + std::to_string(log_->last().index) +
-                                             ", and this node has applied record " + std::to_string(applied));
+  throw system_error(errc::corrupt, log_->directory() + " ends at record " + std::to_string(log_->last().index) +
+                                        ", and this node has applied record " + std::to_string(applied));
 }
 
 template <environment Env>
@@ -187,7 +187,7 @@ awaitable<void> node_storage<Env>::prepare_log(const std::optional<snapshot_info
     if (!matches && at.index > log_->base().index) co_await log_->reset(at);
   }
   if (log_->base().index > (newest ? newest->id.at.index : 0)) {
-    throw std::system_error(errc::corrupt, log_->directory() + ": no snapshot covers the records before the log");
+    throw system_error(errc::corrupt, log_->directory() + ": no snapshot covers the records before the log");
   }
   check_log_has_applied();
   // A rebuilt node gets its configuration from the group, whose members may have changed.
@@ -253,8 +253,8 @@ void node_storage<Env>::scan_log(stored_state& stored, log_clock<Env>& clock) {
       if (each.kind != config_record) continue;
       auto config = decode_configuration(each.payload);
       if (!config) {
-        throw std::system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log_->directory() +
-                                                     " is an unreadable configuration, perhaps from another version");
+        throw system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log_->directory() +
+                                                " is an unreadable configuration, perhaps from another version");
       }
       stored.configurations.push_back({each.index, std::move(*config)});
     }
@@ -284,9 +284,9 @@ void node_storage<Env>::check_founders(const configuration& members) const {
   }
   if (members == configuration() || count <= given.size() / 2 || are_founders(given)) return;
   members.for_each_member([&](node_id id) { known += (known.empty() ? "" : ", ") + std::to_string(id); });
-  throw std::system_error(std::make_error_code(std::errc::invalid_argument),
-                          options_.directory + ": its group has the members " + known + ", and " + unknown +
-                              " would found another one; start new nodes without members, then add them to the group");
+  throw system_error(generic_error(std::errc::invalid_argument),
+                     options_.directory + ": its group has the members " + known + ", and " + unknown +
+                         " would found another one; start new nodes without members, then add them to the group");
 }
 
 // The options may still list the real founders after all of them were replaced.
@@ -305,10 +305,10 @@ bool node_storage<Env>::are_founders(const id_set& given) const {
 template <environment Env>
 awaitable<void> node_storage<Env>::forget_moves() {
   const std::string path = file_paths::join(options_.directory, moved_format::file_name);
-  std::error_code ec;
+  error_code ec;
   env_.remove(path, ec);
   if (!ec) ec = co_await env_.sync_directory(options_.directory, sync_on::disk_thread);
-  if (ec) throw std::system_error(ec, "cannot remove " + path);
+  if (ec) throw system_error(ec, "cannot remove " + path);
   moves_.clear();
 }
 
@@ -322,7 +322,7 @@ salvaged_state node_storage<Env>::salvage() const {
       found.last = found.members_index = newest->id.at.index;
       found.members = newest->config;
     }
-  } catch (const std::system_error& error) {
+  } catch (const system_error& error) {
     if (error.code() != errc::corrupt) throw;
   }
   salvage_log(env_, path_of("log"), found);
@@ -384,7 +384,7 @@ byte_buffer node_storage<Env>::intact_snapshot_piece(index_t index, std::uint64_
     const bytes_view bytes = reader->chunk(offset);
     field_writer(piece).at(id.at).number(id.bytes).number(id.checksum);
     piece.append(bytes);
-  } catch (const std::system_error&) {
+  } catch (const system_error&) {
     // The caller asks another member.
   }
   return piece;

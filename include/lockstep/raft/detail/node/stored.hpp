@@ -48,8 +48,7 @@ bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
   stored_group_ = from.number<group_id>();
   const auto state_bytes = from.number<std::uint64_t>();
   std::optional<configuration> members = decode_configuration(from.rest());
-  if (!is_mark || !members)
-    throw std::system_error(errc::malformed, "stored() has not returned what commit() was given");
+  if (!is_mark || !members) throw system_error(errc::malformed, "stored() has not returned what commit() was given");
   if (newest && at.index < newest->id.at.index) return false;
   applied_ = at;
   committed_ = at.index;
@@ -60,7 +59,7 @@ bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
   return true;
 }
 
-inline std::system_error foreign_state(const std::string& directory, index_t index) {
+inline system_error foreign_state(const std::string& directory, index_t index) {
   return {errc::diverged, "the state machine has stored its state at record " + std::to_string(index) +
                               ", which is not in the history of " + directory +
                               ": the two belong to different nodes, or one was removed or restored alone"};

@@ -90,8 +90,8 @@ template <environment Env>
 awaitable<group_answer> service_calls<Env>::fetch(std::uint32_t method, time_point deadline) {
   group_answer answer;
   while (!is_known_ && fetching_.is_under_way() && method == shape_method) {
-    const std::error_code ended = co_await fetching_.wait(deadline);
-    if (is_cancelled(ended)) throw std::system_error(ended, "raft client");
+    const error_code ended = co_await fetching_.wait(deadline);
+    if (is_cancelled(ended)) throw system_error(ended, "raft client");
     if (!ended) continue;
     answer.error = errc::not_leader;
     co_return answer;

@@ -172,7 +172,7 @@ class snapshot_values {
     co_return false;
   }
 
-  static std::system_error undecodable() {
+  static system_error undecodable() {
     return {errc::malformed,
             "cannot decode the service's state; a program with other fields in it may have written it"};
   }
