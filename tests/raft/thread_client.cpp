@@ -5,9 +5,9 @@
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/strand.hpp>
-#include <asio/thread_pool.hpp>
-#include <asio/use_future.hpp>
+#include LOCKSTEP_ASIO(asio/strand.hpp)
+#include LOCKSTEP_ASIO(asio/thread_pool.hpp)
+#include LOCKSTEP_ASIO(asio/use_future.hpp)
 
 #include <algorithm>
 #include <functional>
@@ -54,7 +54,7 @@ T awaited(std::future<T> later) {
 
 // A shared_future outlives the exception's use. ThreadSanitizer does not see the exception's own reference count.
 template <class T>
-std::error_code failure_of(std::future<T> later) {
+error_code failure_of(std::future<T> later) {
   const std::shared_future<T> kept = later.share();
   if (kept.wait_for(lockstep::test::patience) != std::future_status::ready) throw std::runtime_error("no answer");
   return lockstep::test::error_of([&] { (void)kept.get(); });
@@ -79,8 +79,8 @@ class raft_thread_client : public testing::Test {
 
   lockstep::test::temporary_directory directory;
   const cluster of{"accounts", {{1, "unix:" + directory.file("1.socket")}}};
-  asio::cancellation_signal stop;
   asio::thread_pool pool{4};
+  asio::cancellation_signal stop;  // it holds the strand, which must not outlive the pool
   asio::any_io_executor strand = asio::make_strand(pool);
   real::env env{strand};
   std::future<void> serving;
@@ -162,8 +162,8 @@ TEST_F(raft_thread_client, its_destructor_ends_the_session) {
 
 TEST_F(raft_thread_client, its_destructor_fails_every_unfinished_call_and_watch) {
   std::vector<std::future<std::int64_t>> calls(100);
-  std::error_code watching;
-  std::vector<std::error_code> retries;
+  error_code watching;
+  std::vector<error_code> retries;
   {
     std::function<void(std::future<std::int64_t>)> retry;
     plain_client client(of);  // no member runs

@@ -2,10 +2,10 @@
 // with a name and not a stuck build.
 #pragma once
 
-#include "lockstep/async/asio_compat.hpp"
+#include "lockstep/async/detail/spawn.hpp"
 
 #include <gtest/gtest.h>
-#include <asio/io_context.hpp>
+#include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <chrono>
 #include <cstdio>
@@ -70,12 +70,12 @@ class started {
     if constexpr (!std::is_void_v<T>) return std::move(*state_->value);
   }
 
-  /// The code of the std::system_error that it ended by; no error when it ended by its value.
-  [[nodiscard]] std::error_code error() const {
+  /// The code of the system_error that it ended by; no error when it ended by its value.
+  [[nodiscard]] error_code error() const {
     if (!failed()) return {};
     try {
       std::rethrow_exception(state_->failure);
-    } catch (const std::system_error& thrown) {
+    } catch (const system_error& thrown) {
       return thrown.code();
     }
   }
@@ -114,8 +114,8 @@ template <class T>
 started<T> start(asio::any_io_executor executor, awaitable<T> task) {
   started<T> result;
   auto slot = result.state_->stop.slot();
-  asio::co_spawn(executor, started<T>::record(std::move(task), result.state_),
-                 asio::bind_cancellation_slot(slot, [state = result.state_](std::exception_ptr) {}));
+  lockstep::detail::spawn_cancellable(executor, started<T>::record(std::move(task), result.state_), slot,
+                                      [state = result.state_](std::exception_ptr) {});
   return result;
 }
 
@@ -141,12 +141,12 @@ T run(asio::io_context& io, awaitable<T> task, std::chrono::nanoseconds limit = 
   throw std::runtime_error(what);
 }
 
-/// The code of the std::system_error that `call` throws; no error when it throws none.
+/// The code of the system_error that `call` throws; no error when it throws none.
 template <class Call>
-std::error_code error_of(Call call) {
+error_code error_of(Call call) {
   try {
     call();
-  } catch (const std::system_error& thrown) {
+  } catch (const system_error& thrown) {
     return thrown.code();
   }
   return {};

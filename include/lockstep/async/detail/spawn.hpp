@@ -11,6 +11,18 @@
 
 namespace lockstep::detail {
 
+/// Replaces asio::bind_cancellation_slot(). With that, Asio 1.24 dispatches each cancellation to the executor, where it
+/// may arrive after its signal was destroyed.
+template <class Handler>
+struct handler_with_slot {
+  using cancellation_slot_type = asio::cancellation_slot;
+  [[nodiscard]] cancellation_slot_type get_cancellation_slot() const noexcept { return slot; }
+  void operator()(std::exception_ptr failure) { handler(std::move(failure)); }
+
+  asio::cancellation_slot slot;
+  Handler handler;
+};
+
 #ifdef LOCKSTEP_DETAIL_ASIO_LOSES_CANCELLED_SPAWNS
 
 /// Holds a cancellation back until the coroutine has begun. It lives in the caller's cancellation slot.
@@ -52,11 +64,11 @@ void spawn_cancellable(const Executor& executor, awaitable<void> work, asio::can
   if (stop.is_connected()) {
     auto& relay = stop.emplace<cancellation_relay>();
     asio::co_spawn(executor, end_without_throwing_in_asio(std::move(work), relay),
-                   asio::bind_cancellation_slot(relay.signal.slot(), std::move(on_end)));
+                   handler_with_slot<Handler>{relay.signal.slot(), std::move(on_end)});
     return;
   }
 #endif
-  asio::co_spawn(executor, std::move(work), asio::bind_cancellation_slot(stop, std::move(on_end)));
+  asio::co_spawn(executor, std::move(work), handler_with_slot<Handler>{stop, std::move(on_end)});
 }
 
 }  // namespace lockstep::detail
