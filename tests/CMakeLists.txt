@@ -59,8 +59,8 @@ function(lockstep_add_tests program kind part)
   else()
     set(properties TIMEOUT 300)
   endif()
-  if(LOCKSTEP_SANITIZE AND kind STREQUAL "unit")
-    # A program with sanitizers takes long to start, compared with most tests: many tests share a process.
+  if((LOCKSTEP_SANITIZE OR CMAKE_CROSSCOMPILING) AND kind STREQUAL "unit")
+    # A program with sanitizers or under an emulator takes long to start: many tests share a process.
     foreach(shard IN ITEMS 0 1)
       add_test(NAME ${program}.shard_${shard} COMMAND ${program} --gtest_brief=1)
       set_tests_properties(
@@ -101,7 +101,8 @@ foreach(block IN ITEMS election membership sequencer state traces)
 endforeach()
 
 file(GLOB blocks CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
-list(REMOVE_ITEM blocks support allocation deploy docs e2e fuzz headers histories mutants operations package released scenarios)
+list(REMOVE_ITEM blocks support allocation clients deploy docs e2e fuzz headers histories mutants operations package
+     portability released scenarios)
 foreach(block IN LISTS blocks)
   lockstep_find_tests(sources ${block})
   if(NOT sources)
@@ -141,6 +142,7 @@ set(libraries_of_chat chat chat_client)
 set(libraries_of_cityhall lockstep_compiled_blocks)
 set(libraries_of_kit lockstep_examples_common lockstep_examples_load monitoring)
 set(libraries_of_live_files live_files)
+set(libraries_of_lockstep_ctl lockstep_ctl_json)
 set(libraries_of_prkdb prkdb_simulated)
 set(libraries_of_raft_replication raft_replication)
 set(e2e_libraries_of_chat chat chat_client)
@@ -201,6 +203,9 @@ if(TARGET prkdb)
                                                   ENVIRONMENT "PRKDB_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
   endforeach()
 endif()
+
+# Debian's Python, which has its python3-yaml and python3-xxhash.
+find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
 
 add_subdirectory(docs)
 add_subdirectory(scenarios)

@@ -133,7 +133,17 @@ std::string unescape(std::string_view text) {
 }
 
 std::string json_text(const nlohmann::ordered_json& of, int indent) {
-  return of.dump(indent, ' ', false, nlohmann::ordered_json::error_handler_t::replace);
+  const std::string text = of.dump(indent, ' ', false, nlohmann::ordered_json::error_handler_t::replace);
+  std::string safe;  // JSON itself escapes only the controls below U+0020
+  for (std::size_t at = 0; at < text.size(); ++at) {
+    const bool is_c1 = text[at] == '\xc2' && static_cast<unsigned char>(text[at + 1]) < 0xa0;
+    if (is_c1 || text[at] == '\x7f') {
+      append_hex(safe += "\\u00", text[is_c1 ? ++at : at]);
+    } else {
+      safe += text[at];
+    }
+  }
+  return safe;
 }
 
 nlohmann::ordered_json json_bytes(std::string_view bytes) {

@@ -42,7 +42,7 @@ inline std::string shown(std::string_view bytes, bool raw) { return raw ? std::s
 /// `bytes` for JSON: a string when it is valid UTF-8, else {"hex": "00ff…"}.
 nlohmann::ordered_json json_bytes(std::string_view bytes);
 
-/// JSON as text. Bytes that are not UTF-8 are replaced.
+/// JSON as text, without control characters in its strings. Bytes that are not UTF-8 are replaced.
 std::string json_text(const nlohmann::ordered_json& of, int indent = -1);
 
 /// A value in a table: a string escaped and without quotes, null as "-", a boolean as "yes" or "no".

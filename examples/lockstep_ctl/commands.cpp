@@ -20,15 +20,7 @@ using examples::exit_code;
 using examples::exit_error;
 using json = nlohmann::ordered_json;
 
-namespace {
-
-[[noreturn]] void refuse(const std::string& why) {
-  throw exit_error(exit_code::negative, escape(why) + "; nothing was changed");
-}
-
-void require_member(const raft::group_view& group, node_id id) {
-  if (!group.members.contains(id)) refuse(fmt::format("node {} is not a member", id));
-}
+void refuse(const std::string& why) { throw exit_error(exit_code::negative, why + "; nothing was changed"); }
 
 void require_ok(const raft::group_answer& answer) {
   if (answer.ok()) return;
@@ -36,10 +28,16 @@ void require_ok(const raft::group_answer& answer) {
   const exit_code code = answer.outcome_unknown             ? exit_code::outcome_unknown
                          : answer.error == errc::not_leader ? exit_code::unreachable
                                                             : exit_code::failure;
-  throw exit_error(code, escape(answer.message()));
+  throw exit_error(code, answer.message());
 }
 
 void print_json(const json& of) { examples::write_out(examples::json_text(of, 2) + "\n"); }
+
+namespace {
+
+void require_member(const raft::group_view& group, node_id id) {
+  if (!group.members.contains(id)) refuse(fmt::format("node {} is not a member", id));
+}
 
 }  // namespace
 
@@ -118,7 +116,7 @@ awaitable<void> commands::verify() {
   const reply got = co_await route_.call(leader, raft::check_state_method, {}, left());
   if (!got.status.ok()) {
     const bool is_negative = got.is_refused(raft::refused_diverged) || got.is_refused(raft::refused_request);
-    throw exit_error(is_negative ? exit_code::negative : exit_code::unreachable, escape(got.trouble));
+    throw exit_error(is_negative ? exit_code::negative : exit_code::unreachable, got.trouble);
   }
   const index_t equal_at = field_reader(got.result.view()).at().index;
   print_done(fmt::format("all members have the same state after record {}", equal_at));

@@ -20,7 +20,18 @@ struct arguments : group_access {
   address at;
   std::string backup;
   std::string data_dir;
+
+  std::string request;
+  std::string value = "{}";  ///< JSON, or "-" for standard input
+  bool is_stale = false;
+  std::string topic;
+  std::optional<index_t> after;
 };
+
+[[noreturn]] void refuse(const std::string& why);
+/// @throws exit_error with the code for that failure.
+void require_ok(const raft::group_answer& answer);
+void print_json(const nlohmann::ordered_json& of);
 
 class commands {
  public:

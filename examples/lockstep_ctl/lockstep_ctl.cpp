@@ -1,9 +1,12 @@
 // lockstep-ctl: operates any Raft group: of raft::members, or of nodes that serve raft/operators.hpp.
 #include "lockstep_ctl/commands.hpp"
+#include "lockstep_ctl/service_commands.hpp"
 
 #include "kit/cli.hpp"
 #include "kit/converse.hpp"
 #include "kit/encryption.hpp"
+
+#include <lockstep/async/first_failure.hpp>
 
 #include <limits>
 
@@ -21,8 +24,18 @@ awaitable<void> carry_out(real::env& env, const ctl::arguments& given, command w
   } catch (const std::system_error& error) {
     if (error.code() != std::errc::invalid_argument) throw;
     const std::string_view text = error.what();  // the library's refusal of a backup or of a directory
-    throw exit_error(exit_code::negative, escape(text.substr(0, text.rfind(": " + error.code().message()))));
+    throw exit_error(exit_code::negative, std::string(text.substr(0, text.rfind(": " + error.code().message()))));
   }
+}
+
+using service_command = awaitable<void> (ctl::service_commands::*)();
+
+awaitable<void> carry_out(real::env& env, const ctl::arguments& given, service_command which) {
+  ctl::service_commands all(env, given);
+  first_failure failure;
+  co_await failure.of((all.*which)());
+  co_await failure.of(all.close());
+  failure.rethrow();
 }
 
 address parse_member_address(std::string_view text) {
@@ -57,6 +70,7 @@ class command_line {
     add("verify", "", "Compare the states of all members. Exits with 1 if they differ.", &ctl::commands::verify);
     add_member_commands();
     add_backup_commands();
+    add_service_commands();
   }
 
   int run(int argc, char** argv) { return program_.run(argc, argv); }
@@ -94,7 +108,29 @@ class command_line {
     add_path(hosted, "DIR", given_.data_dir, "The host's directory, which must lack this group")->required();
   }
 
-  CLI::App& add(const std::string& name, const std::string& sample, std::string description, command which) {
+  void add_service_commands() {
+    add("shape", "", "Print a service's requests and their types.", &ctl::service_commands::shape);
+    add_request(add("apply", R"( deposit '{"who": "ann", "amount": 5}')",
+                    "Apply a service's request once, and print its answer. Exits with 1 if it is rejected.",
+                    &ctl::service_commands::apply));
+    CLI::App& read = add("read", R"( balance '{"who": "ann"}')", "Print a service's answer to a query.",
+                         &ctl::service_commands::read);
+    add_request(read);
+    add_flag(read, "--stale", given_.is_stale, "Ask any member, even without a quorum");
+    CLI::App& watch = add("watch", " ann", "Print a service's changes, one a line, until interrupted.",
+                          &ctl::service_commands::watch);
+    add_option(watch, "TOPIC", given_.topic, "Only the changes of this topic")->type_name("TEXT");
+    const auto parse = [](std::string_view text) { return parse_number(text, 0, std::numeric_limits<index_t>::max()); };
+    add_parsed(watch, "--after", given_.after, parse, "INDEX", "Continue after this record");
+  }
+
+  void add_request(CLI::App& to) {
+    add_option(to, "REQUEST", given_.request, "Its name or number")->type_name("NAME")->required();
+    add_option(to, "VALUE", given_.value, "Its fields; - reads them from standard input")->type_name("JSON");
+  }
+
+  template <class Command>
+  CLI::App& add(const std::string& name, const std::string& sample, std::string description, Command which) {
     const auto action = [this, which] {
       if (given_.cluster.empty()) throw usage_error("--cluster is required");
       run_client([&](real::env& env) { return carry_out(env, given_, which); });

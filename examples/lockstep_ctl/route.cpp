@@ -3,7 +3,6 @@
 #include <lockstep/env/sleep.hpp>
 
 #include "kit/exit_codes.hpp"
-#include "kit/output.hpp"
 
 #include <algorithm>
 
@@ -62,7 +61,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
   for (const address& each : at) {
     const reply got = co_await ask_for_group(each, std::min(limit, member_limit));
     if (got.is_refused(raft::refused_request)) {
-      throw examples::exit_error(examples::exit_code::negative, examples::escape(got.trouble));
+      throw examples::exit_error(examples::exit_code::negative, got.trouble);
     }
     std::optional<raft::group_view> seen = read_value<raft::group_view>(got.result.view());
     const bool has_group = got.status.ok() && seen && !seen->members.empty();
@@ -76,7 +75,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
 awaitable<raft::group_view> route::find_group(duration limit) {
   if (given_.endpoints.empty()) throw examples::usage_error("--endpoints is required");
   const std::string troubles = co_await look_for_group(given_.endpoints, limit);
-  if (seen_.members.empty()) throw examples::exit_error(examples::exit_code::unreachable, examples::escape(troubles));
+  if (seen_.members.empty()) throw examples::exit_error(examples::exit_code::unreachable, troubles);
   co_return seen_;
 }
 

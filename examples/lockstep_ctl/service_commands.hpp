@@ -1,0 +1,46 @@
+// The commands of lockstep-ctl that call a raft::service with JSON, by the types that its members announce.
+#pragma once
+
+#include <lockstep/raft/client.hpp>
+#include <lockstep/raft/detail/service/service_shape.hpp>
+
+#include <functional>
+#include <string>
+
+#include "lockstep_ctl/commands.hpp"
+
+namespace lockstep::ctl {
+
+/// Each prints its result, or throws exit_error.
+class service_commands {
+ public:
+  /// @param given  must outlive this.
+  service_commands(real::env& env, const arguments& given);
+
+  awaitable<void> shape();
+  awaitable<void> apply() { return call(raft::detail::service_part::apply); }
+  awaitable<void> read() { return call(raft::detail::service_part::read); }
+  awaitable<void> watch();
+
+  /// Ends the session, of which a group allows only so many.
+  awaitable<void> close() { return client_.close(); }
+
+ private:
+  using part_finder = std::function<const raft::detail::shape*()>;
+
+  [[nodiscard]] duration left() const;
+  [[nodiscard]] const raft::detail::shape* type_of(raft::detail::service_part is) const;
+  awaitable<void> fetch_types(std::uint32_t method);
+  awaitable<void> call(raft::detail::service_part use);
+  awaitable<raft::group_answer> send(raft::detail::service_part use, std::string request);
+  awaitable<nlohmann::ordered_json> decode(bytes_view bytes, const part_finder& type);
+  awaitable<void> report_rejection(bytes_view result);
+
+  real::env& env_;
+  const arguments& given_;
+  raft::client client_;
+  time_point deadline_;
+  raft::detail::service_shape types_;
+};
+
+}  // namespace lockstep::ctl
