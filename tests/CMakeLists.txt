@@ -207,6 +207,7 @@ endif()
 # Debian's Python, which has its python3-yaml and python3-xxhash.
 find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
 
+add_subdirectory(clients)
 add_subdirectory(docs)
 add_subdirectory(scenarios)
 add_subdirectory(headers)

@@ -1,0 +1,47 @@
+"""The types that a group announces. They change when the service is upgraded."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable
+from typing import Any
+
+from . import values
+from .errors import Error, Refused
+from .route import ANY_SHAPE, ATTEMPT_SECONDS, Route
+from .shapes import Service, Shape
+
+
+class Announced:
+    """Remembers the last announcement. Thread-safe."""
+
+    def __init__(self, route: Route) -> None:
+        self._route = route
+        self.last: Service | None = None
+
+    def fetch(self, method: int, deadline: float) -> Service:
+        text = self._route.ask(method, b"", deadline).result
+        if not text:
+            raise Refused("the group runs no service, so it announces no types")
+        try:
+            self.last = found = Service(text.decode())
+        except ValueError as error:
+            raise Refused(f"the group's types need a later version of this client: {error}") from None
+        return found
+
+    def decode(self, service: Service, part: Callable[[Service], Shape | None], data: bytes) -> Any:
+        """Asks for the types again if `data` has more than `service` describes. Raises ValueError."""
+        with contextlib.suppress(ValueError):
+            value, has_more = self._decode(part(service), data)
+            if not has_more:
+                return value
+        with contextlib.suppress(Error):
+            service = self.fetch(ANY_SHAPE, time.monotonic() + ATTEMPT_SECONDS)
+        return self._decode(part(service), data)[0]
+
+    @staticmethod
+    def _decode(shape: Shape | None, data: bytes) -> tuple[Any, bool]:
+        if shape is None:
+            raise ValueError("the service announces no type for it")
+        return values.decode(shape, data)

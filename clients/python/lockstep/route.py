@@ -1,0 +1,194 @@
+"""Takes a call to a member that answers it, and retries (docs/formats.md, "A client of a service")."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import ssl
+import threading
+import time
+from dataclasses import dataclass
+
+from . import values
+from .connection import HANDLER, INTERRUPTED, UNKNOWN_METHOD, Connection, Failure, NotAdmitted, parse_address
+from .errors import AnswerLost, Error, OutcomeUnknown, Refused, Unavailable
+from .shapes import parse_shape
+from .wire import Malformed
+
+PROPOSE, FIND_LEADER, READ, WATCH = 3, 100, 101, 102
+SHAPE, ANY_SHAPE, STALE_READ = 0x4C530001, 0x4C530002, 0x4C530003
+
+NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
+
+ATTEMPT_SECONDS = 2.0
+
+_GROUP_VIEW = parse_shape("{leader:u64,term:u64,members:map<u64,string>}")
+
+
+class NotInShape(Refused):
+    """The members cannot decode the request. The client's shape may be outdated."""
+
+
+@dataclass(frozen=True)
+class Answer:
+    index: int
+    result: bytes
+    was_doubtful: bool  # an earlier attempt may have taken effect
+
+
+class Attempts:
+    """Collects why the attempts of one call have failed, and pauses between them."""
+
+    def __init__(self, given: list[str]) -> None:
+        self._given = given
+        self._troubles: dict[str, Exception] = {}
+        self._pause = 0.0
+
+    def failed(self, address: str, why: Exception) -> None:
+        """Raises Refused if no member can be expected to admit this client."""
+        if address not in self._troubles or not isinstance(why, TimeoutError):  # the last attempt is cut short
+            self._troubles[address] = why
+        if all(isinstance(self._troubles.get(each), NotAdmitted) for each in {*self._given, *self._troubles}):
+            raise Refused(str(self)) from None
+
+    def pause(self, deadline: float) -> bool:
+        """Returns whether there is time for another attempt."""
+        time.sleep(max(0.0, min(self._pause * random.uniform(0.5, 1), deadline - time.monotonic())))
+        self._pause = min(max(2 * self._pause, 0.01), 0.2)
+        return time.monotonic() < deadline
+
+    def __str__(self) -> str:
+        return "; ".join(f"{where}: {why}" for where, why in self._troubles.items())
+
+
+class Route:
+    """Thread-safe. Each call that overlaps others has its own connection."""
+
+    def __init__(self, cluster: bytes, given: list[str], tls: ssl.SSLContext | None) -> None:
+        self.given = given
+        self.is_closed = False
+        self._cluster = cluster
+        self._tls = tls
+        self._lock = threading.Lock()
+        self._known = list(given)
+        self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
+        self._current = given[0]
+        self._idle: list[Connection] = []
+
+    def close(self) -> None:
+        with self._lock:
+            self.is_closed = True
+            while self._idle:
+                self._idle.pop().close()
+
+    def known(self) -> list[str]:
+        return self._known
+
+    def connect(self, address: str, deadline: float) -> Connection:
+        return Connection(address, self._cluster, self._tls, min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+
+    def ask(self, method: int, arguments: bytes, deadline: float, has_effect: bool = False) -> Answer:
+        """The request must be safe to repeat. Only one that `has_effect` raises OutcomeUnknown or AnswerLost."""
+        attempts = Attempts(self.given)
+        is_doubtful = False
+        limit = ATTEMPT_SECONDS
+        try:
+            while not self.is_closed:
+                address, leader, connection = self._current, None, None
+                try:
+                    connection = self._borrow(address, deadline)
+                    reply = connection.call(method, arguments, min(deadline, time.monotonic() + limit))
+                    if len(reply) < 24:
+                        raise Malformed("an answer has no position")
+                    self._give_back(connection)
+                    connection = None
+                    return Answer(int.from_bytes(reply[8:16], "little"), reply[24:], is_doubtful)
+                except Failure as failure:
+                    is_doubtful |= self._judge(failure, method, has_effect)
+                    attempts.failed(address, failure)
+                    with contextlib.suppress(OSError, Malformed, Failure):
+                        assert connection
+                        leader = self.learn_members(connection, deadline)
+                except (OSError, Malformed, NotAdmitted) as error:
+                    is_doubtful |= connection is not None
+                    if connection and isinstance(error, TimeoutError):
+                        limit = min(2 * limit, 30)  # the request may be large, or the service slow
+                    attempts.failed(address, error)
+                finally:
+                    if connection:
+                        connection.close()
+                self._leave(address, leader)
+                if not attempts.pause(deadline):
+                    raise Unavailable(f"no member has answered in time ({attempts})")
+            raise Refused("the client is closed")
+        except (Refused, Unavailable) as error:
+            if is_doubtful and has_effect:
+                raise OutcomeUnknown(f"{error}; outcome unknown") from None
+            raise
+
+    def learn_members(self, connection: Connection, deadline: float) -> str | None:
+        """Returns the leader's address, if that member knows one."""
+        reply = connection.call(FIND_LEADER, b"", min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        try:
+            view = values.decode(_GROUP_VIEW, reply)[0]
+            members: dict[int, str] = {node: at for node, at in dict(view["members"]).items() if _is_address(at)}
+        except (ValueError, KeyError):
+            raise Malformed("its view of the group is malformed") from None
+        self._known = list(dict.fromkeys([*self.given, *members.values()]))
+        return members.get(view["leader"])
+
+    @staticmethod
+    def _judge(failure: Failure, method: int, has_effect: bool) -> bool:
+        """Raises unless the call is worth repeating. Returns whether it may have taken effect."""
+        if failure.cause == UNKNOWN_METHOD and method >= SHAPE:
+            raise Refused("the members announce no types: they run no service, or lockstep 0.2 or older") from None
+        if failure.cause != HANDLER:
+            return failure.cause == INTERRUPTED
+        if failure.code in (NOT_LEADER, BUSY, UNKNOWN):
+            return failure.code == UNKNOWN
+        kind: type[Error] = NotInShape if failure.code == NOT_IN_SHAPE else Refused
+        if has_effect and str(failure).startswith("result exceeds the size limit"):
+            raise AnswerLost(f"the command was applied, but its {failure}") from None
+        raise kind(str(failure)) from None
+
+    def _borrow(self, address: str, deadline: float) -> Connection:
+        with self._lock:
+            while self._idle:
+                connection = self._idle.pop()
+                if connection.address == address and connection.is_reusable():
+                    return connection
+                connection.close()
+        connection = self.connect(address, deadline)
+        try:
+            self.learn_members(connection, deadline)  # while this one still answers
+        except Failure:
+            pass
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _give_back(self, connection: Connection) -> None:
+        with self._lock:
+            if self.is_closed:
+                connection.close()
+            else:
+                self._idle.append(connection)
+
+    def _leave(self, address: str, leader: str | None) -> None:
+        with self._lock:
+            if self._current != address:
+                return  # another call has moved on already
+            if leader is None:
+                self._turn += 1
+                known = self._known
+                leader = known[self._turn % len(known)]
+            self._current = leader
+
+
+def _is_address(text: str) -> bool:
+    try:
+        parse_address(text)
+    except ValueError:
+        return False
+    return text.isprintable()

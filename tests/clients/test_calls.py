@@ -1,0 +1,146 @@
+"""The Python client calls a real service."""
+
+import re
+import signal
+import sys
+
+from group import FIRST_SAMPLE, SOURCE, GroupCase, Proxy, main, until
+import lockstep
+
+
+class Calls(GroupCase):
+    def python(self, script: str) -> str:
+        self.environment["PYTHONPATH"] = str(SOURCE / "clients/python")
+        done = self.attempt(sys.executable, "-B", "-Wd", "-Wignore:This process", "-c", script)
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        return str(done.stdout)
+
+    def test_the_five_lines_of_the_tutorial(self) -> None:
+        (script,) = re.findall(r"```python\n(.*?)```", (SOURCE / "docs/tutorial.md").read_text(), re.S)
+        self.assertLessEqual(len(script.splitlines()), 5)
+        self.assertIn(script, (SOURCE / "clients/python/README.md").read_text())
+        for node in "12":
+            self.spawn(f"locks-{node}", "lock_service", node)
+        self.assertEqual(self.python(script), "{'done': True, 'token': 1}\n")
+
+    def test_cpp_has_the_shapes_and_values_of_the_vectors(self) -> None:
+        self.found(1)
+        self.check_vectors()
+
+    def test_answers_rejections_and_refusals(self) -> None:
+        self.found()
+        client = self.client([self.addresses[self.leader() % 3]])  # it learns the leader from a follower
+        self.assertEqual(client.apply("add", who="ann", amount=5), {"now": 5, "memo": "none"})
+        with self.assertRaisesRegex(lockstep.Rejected, r"^b\\x1b has too little$") as rejected:
+            client.apply("add", {"who": "b\x1b", "amount": -3})
+        self.assertEqual(rejected.exception.reason, {"amount": 3})
+        self.assertRaisesRegex(ValueError, "add has no field 'amont'", client.apply, "add", who="ann", amont=1)
+        self.assertRaisesRegex(lockstep.Refused, "bytes, of", client.apply, "add", who="a" * (16 << 20))
+        self.assertRaisesRegex(lockstep.Refused, "cannot decode", client.read, FIRST_SAMPLE + 8, value=[1, 1])
+        self.assertEqual(len(client.apply("fill", bytes=1 << 20)), 1 << 20)
+        self.assertRaises(lockstep.AnswerLost, client.apply, "fill", bytes=17 << 20)
+        self.assertEqual([client.read("get", who=each) for each in ("ann", "fills")], [5, 2])
+        self.assertIsNone(client.apply(3, "ann"))  # a request that is no struct
+        self.assertEqual(client.read("get", who="ann"), 0)
+        client.close()
+        self.assertRaisesRegex(lockstep.Refused, "closed", client.read, "get", who="ann")
+
+    def test_a_command_whose_answer_is_lost_is_applied_once(self) -> None:
+        # The member announces a relative path, so this process reaches it only by the addresses that it is given.
+        self.spawn("node-1", "sample_service", "new", "1", "unix:1.socket")
+        proxy = Proxy(self, self.root / "1.socket")
+        client = self.client([proxy.address])
+        client.apply("add", who="ann", amount=1)
+        proxy.loses_answer = True
+        self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
+        self.assertFalse(proxy.loses_answer)
+        proxy.loses_answer = True
+        self.assertRaises(lockstep.AnswerLost, client.apply, "fill", bytes=5000)
+        self.assertEqual(client.read("get", who="fills"), 1)
+
+        proxy.loses_answer = proxy.is_closed_afterwards = True
+        client.timeout = 3
+        self.assertRaises(lockstep.OutcomeUnknown, client.apply, "add", who="ann", amount=1)
+        client.timeout = 0.2
+        self.assertRaisesRegex(lockstep.Unavailable, "refused", client.apply, "add", who="ann", amount=1)
+        self.assertEqual(self.client([f"unix:{self.root}/1.socket"]).read("get", who="ann"), 3)
+
+    def test_a_session_lasts_until_its_client_ends_or_is_cut_off(self) -> None:
+        self.found(1)
+        observer, idle = self.client(), self.client(session_expiry=3)
+        idle.apply("add", who="ann", amount=1)
+        kept = idle.session
+        opening = f"import lockstep, os\nit = lockstep.Client('sample', {self.addresses}, session_expiry=%d)\n"
+        opening += "it.apply('add', who='bob', amount=1)\nprint(it.session, flush=True)\n"
+        exited = int(self.python(opening % 3600))
+        self.assertIn(exited, observer.read("ended_sessions"))
+        crashed = int(self.python(opening % 4 + "os._exit(0)"))
+        until(lambda: crashed in observer.read("ended_sessions"))
+        self.assertEqual((idle.session, kept in observer.read("ended_sessions")), (kept, False))
+
+        self.members[1].send_signal(signal.SIGSTOP)
+        until(lambda: idle.session == 0)
+        self.members[1].send_signal(signal.SIGCONT)
+        self.assertEqual(idle.apply("add", who="ann", amount=1)["now"], 2)
+        self.assertGreater(idle.session, kept)
+
+    def test_a_forked_process_has_its_own_session(self) -> None:
+        self.found(1)
+        script = f"""
+import lockstep, os, sys
+it = lockstep.Client('sample', {self.addresses})
+it.apply('add', who='ann', amount=1)
+before = it.session
+if os.fork() == 0:
+    it.apply('add', who='ann', amount=10)
+    sys.exit()
+os.wait()
+print(it.apply('add', who='ann', amount=100)['now'], it.session == before)
+"""
+        self.assertEqual(self.python(script), "111 True\n")
+
+    def test_a_watch_continues_after_a_read_and_has_a_topic(self) -> None:
+        self.found(1)
+        client = self.client()
+        everything = client.watch()
+        self.assertIsInstance(next(everything), lockstep.Gap)
+        client.apply("add", who="ann", amount=1)
+        seen = client.read_at("get", who="ann")
+        memo = "m" * 100_000  # together more than the stream's credit
+        for who in ["bob", "ann"] * 5:
+            client.apply("add", who=who, amount=1, memo=memo)
+        with client.watch("ann", after=seen.index) as watch:
+            self.assertEqual([next(watch).value for _ in range(5)], [{"now": now, "memo": memo} for now in range(2, 7)])
+            self.assertIsNone(watch.poll(0.1))
+        self.assertEqual([next(everything).topic for _ in range(11)], ["ann"] + ["bob", "ann"] * 5)
+        client.close()
+        self.assertEqual(list(everything), [])
+
+    def test_another_cluster_refuses_at_once(self) -> None:
+        self.found(1)
+        self.leader()
+        with lockstep.Client("other", self.addresses, timeout=1000) as client:
+            self.assertRaisesRegex(lockstep.Refused, "cluster 'sample'", client.shape)
+            self.assertRaisesRegex(lockstep.Refused, "cluster 'sample'", next, client.watch())
+
+    def test_tls(self) -> None:
+        self.found(tls=True)
+        self.make_certificates("other")
+        client = self.client(tls=self.tls("ann"))
+        watch = client.watch(after=0)
+        self.assertEqual(client.apply("add", who="ann", amount=1, memo="m" * 100_000)["now"], 1)
+        self.assertEqual(next(each for each in watch if isinstance(each, lockstep.Change)).value["now"], 1)
+        self.assertRaisesRegex(lockstep.Refused, "alert", self.client(tls=self.tls("other/ann")).shape)
+        self.assertRaisesRegex(lockstep.Refused, "verify failed", self.client(tls=self.tls("ann", "other/ca")).shape)
+        self.assertRaises(lockstep.Error, self.client(timeout=0.5).shape)
+
+    def test_a_server_with_the_certificate_of_a_client_is_refused(self) -> None:
+        self.found(0, tls=True)
+        self.addresses = [f"unix:{self.root}/1.socket"]
+        self.spawn("node-1", "sample_service", "new", "1", *self.addresses, *self.tls_flags("ann"))
+        client = self.client(tls=self.tls("ann"))
+        self.assertRaisesRegex(lockstep.Refused, "does not name node-1", client.shape)
+
+
+if __name__ == "__main__":
+    main()
