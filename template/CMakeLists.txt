@@ -1,0 +1,27 @@
+cmake_minimum_required(VERSION 3.24)
+project(my_service LANGUAGES CXX)
+
+# An installed lockstep is used if there is one. Otherwise it is fetched from here.
+set(LOCKSTEP_URL "" CACHE STRING "The git repository of lockstep")
+set(LOCKSTEP_COMMIT "main" CACHE STRING "Its commit or tag")
+
+find_package(lockstep 0.3 QUIET COMPONENTS compiled)
+if(NOT lockstep_FOUND)
+  if(NOT LOCKSTEP_URL)
+    message(FATAL_ERROR "lockstep 0.3 was not found: set CMAKE_PREFIX_PATH to its prefix, or LOCKSTEP_URL to a clone")
+  endif()
+  include(FetchContent)
+  FetchContent_Declare(lockstep GIT_REPOSITORY "${LOCKSTEP_URL}" GIT_TAG "${LOCKSTEP_COMMIT}")
+  FetchContent_MakeAvailable(lockstep)
+endif()
+
+add_executable(service main.cpp)
+target_link_libraries(service PRIVATE lockstep::compiled)
+
+add_executable(simulated simulated.cpp)
+target_link_libraries(simulated PRIVATE lockstep::compiled_sim_raft)
+
+enable_testing()
+add_test(NAME simulated COMMAND simulated)
+add_test(NAME shape COMMAND sh -c "\"$1\" shape | diff -u shape.txt -" - $<TARGET_FILE:service>
+         WORKING_DIRECTORY "${PROJECT_SOURCE_DIR}")

@@ -1,0 +1,42 @@
+// Named counters, replicated by Raft. Replace the requests and the state with your own.
+#pragma once
+
+#include <lockstep/raft/service.hpp>
+
+#include <cstdint>
+#include <limits>
+#include <map>
+#include <string>
+
+namespace app {
+
+namespace raft = lockstep::raft;
+
+struct add {
+  std::string name;
+  std::uint64_t amount;
+};
+struct get {
+  std::string name;
+};
+
+struct counters {
+  std::map<std::string, std::uint64_t> all;  // also the snapshot
+
+  // Runs once on every member, in log order. It must depend only on the state, the request and the context.
+  std::uint64_t apply(const add& wanted, const raft::context&) {
+    std::uint64_t& count = all[wanted.name];
+    if (wanted.amount > std::numeric_limits<std::uint64_t>::max() - count) throw raft::rejected("it would overflow");
+    return count += wanted.amount;
+  }
+
+  std::uint64_t read(const get& wanted) const {
+    const auto found = all.find(wanted.name);
+    return found == all.end() ? 0 : found->second;
+  }
+};
+
+// Add new requests, and new fields, at the end.
+using service = raft::service<counters, add, get>;
+
+}  // namespace app
