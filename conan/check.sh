@@ -30,7 +30,7 @@ CONF
     >>"$CONAN_HOME/profiles/default"
   # The stand-ins claim the versions that ConanCenter's recipe pins.
   local reference
-  for reference in $(sed -n 's/^ *_\(asio\|xxhash\) = "\(.*\)"$/\2/p' conan/release_recipe.py) openssl/3.0.0; do
+  for reference in $(sed -n 's/^ *_\(asio\|boost\|xxhash\) = "\(.*\)"$/\2/p' conan/release_recipe.py) openssl/3.0.0; do
     conan export conan/stand_in --name "${reference%/*}" --version "${reference#*/}"
   done
 }
@@ -59,6 +59,11 @@ check_checkout_recipe() {
 
   build_consumer "$build" -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake"
   check_pkg_config "$build" lockstep "$build"
+
+  step "with Boost.Asio"
+  install_package "$scratch/boost" -o 'lockstep/*:with_boost_asio=True' --build=missing
+  build_consumer "$scratch/boost" -DCMAKE_TOOLCHAIN_FILE="$scratch/boost/conan_toolchain.cmake" -DBOOST=ON
+  check_pkg_config "$scratch/boost" lockstep "$scratch/boost"
 
   step "with the system's Asio and xxHash"
   printf 'include(default)\n[platform_requires]\nasio/1.22.1\nxxhash/0.8.1\n' >"$CONAN_HOME/profiles/platform"

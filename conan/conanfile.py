@@ -19,6 +19,7 @@ class LockstepCheckoutConan(release_recipe.LockstepConan):
     homepage: Any = None
 
     _asio = "asio/[>=1.22.1 <2]"
+    _boost = "boost/[>=1.81 <2]"
     _xxhash = "xxhash/[>=0.8.0 <1]"
 
     def set_version(self) -> None:
@@ -41,6 +42,6 @@ class LockstepCheckoutConan(release_recipe.LockstepConan):
 
     def package_info(self) -> None:
         super().package_info()
-        if self.settings.compiler == "clang":
+        if self.settings.compiler == "clang" and not self.options.with_boost_asio:
             # Asio 1.22 does not see that clang on libstdc++ has coroutines.
             self.cpp_info.components["lockstep"].defines = ["ASIO_HAS_CO_AWAIT=1", "ASIO_HAS_STD_COROUTINE=1"]

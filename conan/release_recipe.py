@@ -19,18 +19,19 @@ class LockstepConan(ConanFile):
     topics = ("networking", "replication", "consensus", "log", "coroutines", "asio", "header-only")
     package_type = "header-library"
     settings: Any = ("os", "arch", "compiler", "build_type")
-    options: Any = {"with_tls": [True, False]}
-    default_options = {"with_tls": False}
+    options: Any = {"with_tls": [True, False], "with_boost_asio": [True, False]}
+    default_options = {"with_tls": False, "with_boost_asio": False}
     no_copy_source = True
 
     _asio = "asio/1.38.2"
+    _boost = "boost/1.88.0"
     _xxhash = "xxhash/0.8.3"
 
     def layout(self) -> None:
         basic_layout(self, src_folder="src")
 
     def requirements(self) -> None:
-        self.requires(self._asio, transitive_headers=True)
+        self.requires(self._boost if self.options.with_boost_asio else self._asio, transitive_headers=True)
         self.requires(self._xxhash, transitive_headers=True)
         if self.options.with_tls:
             self.requires("openssl/[>=1.1 <4]", transitive_headers=True, transitive_libs=True)
@@ -67,7 +68,9 @@ class LockstepConan(ConanFile):
         self.cpp_info.set_property("cmake_build_modules", [os.path.join("lib", "cmake", "lockstepCompiled.cmake")])
         self.cpp_info.set_property("cmake_components", ["compiled", "tls"] if self.options.with_tls else ["compiled"])
 
-        core = self._component("lockstep", "lockstep", ["asio::asio", "xxhash::xxhash"])
+        core = self._component("lockstep", "lockstep", ["asio::asio", "boost::headers", "xxhash::xxhash"])
+        if self.options.with_boost_asio:
+            core.defines = ["LOCKSTEP_USE_BOOST_ASIO"]
         core.system_libs = ["pthread"]
         if self.options.with_tls:
             self._component("tls", "lockstep-tls", ["lockstep", "openssl::ssl", "openssl::crypto"])
@@ -76,7 +79,7 @@ class LockstepConan(ConanFile):
         component = self.cpp_info.components[name]
         component.set_property("cmake_target_name", f"lockstep::{name}")
         component.set_property("pkg_config_name", pkg_config_name)
-        # A package that the profile lists in [platform_requires] is no dependency, and must not be named.
+        # Only dependencies may be named, and a package in the profile's [platform_requires] is none.
         component.requires = [each for each in requires if "::" not in each or each.split("::")[0] in self.dependencies]
         component.bindirs = []
         component.libdirs = []

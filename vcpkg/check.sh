@@ -79,6 +79,12 @@ check_checkout_port() {
   expect_refusal "lockstep_FOUND to FALSE" configure_consumer "$scratch/plain" -DTLS=ON
   check_pkg_config "$installed/share/pkgconfig" lockstep "$installed"
   vcpkg remove lockstep
+
+  step "the feature boost-asio"
+  install_strictly lockstep::lockstep "lockstep[boost-asio]" --overlay-ports=vcpkg/ports
+  build_consumer "$scratch/boost" "$toolchain" -DBOOST=ON
+  grep -q -e -DLOCKSTEP_USE_BOOST_ASIO "$installed/share/pkgconfig/lockstep.pc" || fail "lockstep.pc does not choose Boost"
+  vcpkg remove lockstep
 }
 
 check_generated_port() {

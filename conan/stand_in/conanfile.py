@@ -1,4 +1,4 @@
-"""For tests without a network: the system's asio, xxhash or openssl, with the components of ConanCenter's recipe.
+"""For tests without a network: the system's asio, boost, xxhash or openssl, with the components of ConanCenter's recipe.
 
 Each package defines STAND_IN_<name>. That proves to a consumer that it got the package, although the same headers are
 on its default path.
@@ -14,6 +14,8 @@ class StandInConan(ConanFile):
         parts = [self.cpp_info]
         if self.name == "xxhash":
             parts = [self.cpp_info.components["libxxhash"]]
+        elif self.name == "boost":
+            parts = [self.cpp_info.components["headers"]]
         elif self.name == "openssl":
             parts = [self.cpp_info.components["ssl"], self.cpp_info.components["crypto"]]
             parts[0].system_libs = ["ssl"]

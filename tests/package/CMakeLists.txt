@@ -1,12 +1,13 @@
 # Another project uses lockstep, in every way it can. Label: package.
 
 set(work "${CMAKE_CURRENT_BINARY_DIR}/work")
-foreach(way IN ITEMS install find_package pkg_config add_subdirectory fetch_content prkdb)
+foreach(way IN ITEMS install find_package pkg_config add_subdirectory fetch_content prkdb template template_fetched python)
   add_test(NAME package.${way} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/check.sh" ${way} "${work}")
   list(APPEND package_tests package.${way})
 endforeach()
 set_tests_properties(package.install PROPERTIES FIXTURES_SETUP lockstep_moved_prefix)
-set_tests_properties(package.find_package package.pkg_config package.prkdb PROPERTIES FIXTURES_REQUIRED lockstep_moved_prefix)
+set_tests_properties(package.find_package package.pkg_config package.prkdb package.template
+                     PROPERTIES FIXTURES_REQUIRED lockstep_moved_prefix)
 
 add_test(NAME package.versions COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/versions.sh")
 add_test(NAME package.conan COMMAND "${BASH_PROGRAM}" "${PROJECT_SOURCE_DIR}/conan/check.sh")
@@ -20,8 +21,6 @@ endforeach()
 set_tests_properties(package.debian.bootstrap PROPERTIES FIXTURES_SETUP lockstep_debian_root)
 set_tests_properties(package.debian.clean_root package.debian.image PROPERTIES FIXTURES_REQUIRED lockstep_debian_root)
 
-# Debian's Python, which has its python3-yaml.
-find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
 add_test(NAME package.registries COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${PROJECT_SOURCE_DIR}/scripts/registries/tests/generate_test.py")
 list(APPEND package_tests package.registries package.versions package.conan package.vcpkg package.static_chat)
 

@@ -7,6 +7,9 @@
 #   check.sh add_subdirectory WORK  from a source tree, also through FetchContent's OVERRIDE_FIND_PACKAGE
 #   check.sh fetch_content WORK     from a git URL, with the README's lines
 #   check.sh prkdb WORK             PrkDB's example from WORK/moved, with its README's lines
+#   check.sh template WORK          a new project against WORK/moved, on Boost.Asio
+#   check.sh template_fetched WORK  a new project that fetches lockstep, with the commands of its README
+#   check.sh python WORK            installs the Python client from its path, and from a git URL
 #
 # CXX chooses the compiler (default c++).
 set -euo pipefail
@@ -74,7 +77,7 @@ check_requested_versions() {
   cat >"$project/CMakeLists.txt" <<'PROJECT'
 cmake_minimum_required(VERSION 3.24)
 project(versions LANGUAGES CXX)
-foreach(version IN ITEMS 0.1 0.1.0 0.2 0.99 1.0)
+foreach(version IN ITEMS 0.1 0.1.0 0.2 0.3 0.99 1.0)
   find_package(lockstep ${version} QUIET CONFIG)
   if(lockstep_FOUND)
     list(APPEND satisfied ${version})
@@ -83,7 +86,7 @@ endforeach()
 message(STATUS "satisfied: ${satisfied}")
 PROJECT
   cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved" >"$project/log"
-  grep -x -e '-- satisfied: 0.1;0.1.0;0.2' "$project/log" || fail "wrong requests are $(grep satisfied "$project/log")"
+  grep -x -e '-- satisfied: 0.1;0.1.0;0.2;0.3' "$project/log" || fail "wrong requests are $(grep satisfied "$project/log")"
 }
 
 # find_package(lockstep COMPONENTS tls) brings OpenSSL.
@@ -142,18 +145,68 @@ check_add_subdirectory() {
   done
 }
 
-check_fetch_content() {
-  local repository=$work/repository
+# Sets `repository` to a new one with the library and these other files.
+new_repository() { # NAME [PATH...]
+  repository=$work/$1
+  shift
   rm -rf "$repository"
   copy_library "$repository"
+  tar -C "$source" -c LICENSE "$@" | tar -C "$repository" -x
   git -C "$repository" init --quiet --initial-branch=main
   git -C "$repository" add .
   git -C "$repository" -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit --quiet -m test
+}
+
+check_fetch_content() {
+  new_repository repository
   new_consumer fetch_content
   grep '^include(FetchContent)\|^FetchContent_' "$source/README.md" |
     sed "s|GIT_REPOSITORY [^ ]*|GIT_REPOSITORY \"file://$repository\"|" >"$project/from_readme.cmake"
   build_consumer lock_service
   "$project/replicates.sh" "$project/build/lock_service"
+}
+
+check_template() {
+  local project="$work/my shop"
+  rm -rf "$project"
+  "$source/dev" new "$project"
+  if "$source/dev" new "$project"; then fail "an existing project was overwritten"; fi
+  cd "$project"
+  cmake -B build -DCMAKE_PREFIX_PATH="$work/moved" -DLOCKSTEP_USE_BOOST_ASIO=ON -DCMAKE_CXX_FLAGS="-Wall -Wextra -Werror"
+  [ ! -e build/_deps ] || fail "the installed lockstep was not used"
+  cmake --build build --parallel 1
+  nm -C build/service | grep -c boost::asio || fail "the project does not use Boost.Asio"
+  ctest --test-dir build --output-on-failure
+  sed -i s/amount/step/ shape.txt
+  if ctest --test-dir build --tests-regex shape; then fail "a changed shape passes"; fi
+}
+
+check_template_fetched() {
+  new_repository "a clone & more" dev scripts/new_project.sh template
+  rm -rf "$work/counters"
+  cd "$work"
+  "$repository/dev" new counters
+  cd counters
+  echo 'set(CMAKE_DISABLE_FIND_PACKAGE_lockstep ON)' >"$work/fetching.cmake"
+  # shellcheck disable=SC2016 # these backquotes are a page's
+  sed -n '/^```sh$/,/^```$/{/^```/!p}' README.md >commands
+  # shellcheck disable=SC2016
+  CMAKE_TOOLCHAIN_FILE=$work/fetching.cmake bash -ec 'trap "kill \$(jobs -p); wait" EXIT; . ./commands' | tee printed
+  grep -q '100% tests passed' printed || fail "the project's tests fail"
+  [ "$(tail -n 1 printed)" = 5 ] || fail "the service does not count"
+}
+
+check_python() {
+  new_repository python_repository clients
+  local from venv=$work/venv
+  for from in "$repository/clients/python" "git+file://$repository#subdirectory=clients/python"; do
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" --disable-pip-version-check download --quiet --retries 1 --dest "$venv" xxhash || skip "no PyPI"
+    "$venv/bin/pip" --disable-pip-version-check install --quiet "$from"
+    "$venv/bin/pip" show lockstep-client | grep -x 'Requires: xxhash' || fail "xxhash is not the one dependency"
+    "$venv/bin/python" -I -c 'import importlib.resources as it, lockstep
+assert it.files("lockstep").joinpath("py.typed").is_file() and lockstep.Client("locks", "unix:1.socket").session == 0'
+  done
 }
 
 check_prkdb() {
@@ -197,10 +250,11 @@ check_pkg_config() {
 }
 
 case $#:${1:-} in
-  2:install | 2:find_package | 2:pkg_config | 2:add_subdirectory | 2:fetch_content | 2:prkdb)
+  2:install | 2:find_package | 2:pkg_config | 2:add_subdirectory | 2:fetch_content | 2:prkdb | 2:template | \
+    2:template_fetched | 2:python)
     mkdir -p "$2"
     work=$(cd "$2" && pwd)
     "check_$1"
     ;;
-  *) fail "usage: $0 install|find_package|pkg_config|add_subdirectory|fetch_content|prkdb WORK" ;;
+  *) fail "usage: $0 install|find_package|pkg_config|add_subdirectory|fetch_content|prkdb|template|template_fetched|python WORK" ;;
 esac

@@ -16,6 +16,8 @@ same() {  # PLACE VALUE
   fi
 }
 same vcpkg/ports/lockstep/vcpkg.json "$(sed -n 's/^ *"version": "\(.*\)",$/\1/p' vcpkg/ports/lockstep/vcpkg.json)"
+same clients/python/pyproject.toml "$(sed -n 's/^version = "\(.*\)"$/\1/p' clients/python/pyproject.toml)"
+same template/CMakeLists.txt "$(sed -n 's/^find_package(lockstep \([0-9.]*\) .*/\1/p' template/CMakeLists.txt).${version##*.}"
 same CHANGELOG.md "$(sed -n 's/^## \[\([0-9.]*\)\].*/\1/p' CHANGELOG.md | head -n 1)"
 same docs/versions.md "$(sed -n 's/^This is lockstep \([0-9.]*\)\. .*/\1/p' docs/versions.md)"
 same debian/changelog "$(sed -n '1s/^lockstep (\(.*\)).*/\1/p' debian/changelog)"

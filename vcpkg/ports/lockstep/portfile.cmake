@@ -8,9 +8,12 @@ endif()
 
 set(VCPKG_BUILD_TYPE release) # header-only
 
+vcpkg_check_features(OUT_FEATURE_OPTIONS FEATURE_OPTIONS FEATURES boost-asio LOCKSTEP_USE_BOOST_ASIO)
+
 vcpkg_cmake_configure(
     SOURCE_PATH "${SOURCE_PATH}"
     OPTIONS
+        ${FEATURE_OPTIONS}
         -DLOCKSTEP_BUILD_TESTS=OFF
         -DLOCKSTEP_BUILD_EXAMPLES=OFF
         -DLOCKSTEP_BUILD_BENCHMARKS=OFF

@@ -9,6 +9,7 @@ foreach(too_new IN ITEMS 0.999 999)
   endif()
 endforeach()
 
+option(BOOST "The package is for Boost.Asio")
 option(TLS "Also use the component tls")
 option(FULL "With TLS, also build lockstep::compiled and compile lockstep/tls.hpp, which takes minutes")
 
@@ -29,7 +30,7 @@ function(add_program name)
 endfunction()
 
 add_program(mutants lockstep::lockstep)
-target_compile_definitions(mutants PRIVATE LOCKSTEP_MUTANTS)
+target_compile_definitions(mutants PRIVATE LOCKSTEP_MUTANTS $<$<BOOL:${BOOST}>:WANTS_BOOST>)
 
 # Checks what the compiled libraries pass on, without building them.
 add_program(compiled_settings "")
