@@ -106,7 +106,10 @@ int main(int argc, char** argv) {
     raft::cluster cluster("sample", {});
     for (node_id id = 1; id + 1 < given.size(); ++id) cluster.members[id] = given[id + 1];
     const node_id id = given.number(1);
-    return given[0] == "old" ? old_release::service::member(env, cluster, id)
-                             : new_release::service::member(env, cluster, id);
+    raft::member_options with;
+    with.max_response_bytes = 2 << 20;  // a stalled machine may make any call retry
+    const auto member =
+        given[0] == "old" ? old_release::service::member<real::env> : new_release::service::member<real::env>;
+    return member(env, cluster, id, {}, raft::node_options(), with);
   });
 }

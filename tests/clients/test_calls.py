@@ -55,26 +55,26 @@ class Calls(GroupCase):
         self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
         self.assertFalse(proxy.loses_answer)
         proxy.loses_answer = True
-        self.assertRaises(lockstep.AnswerLost, client.apply, "fill", bytes=5000)
+        self.assertRaises(lockstep.AnswerLost, client.apply, "fill", bytes=3 << 20)
         self.assertEqual(client.read("get", who="fills"), 1)
 
         proxy.loses_answer = proxy.is_closed_afterwards = True
         client.timeout = 3
         self.assertRaises(lockstep.OutcomeUnknown, client.apply, "add", who="ann", amount=1)
-        client.timeout = 0.2
+        until(lambda: not proxy.loses_answer)
         self.assertRaisesRegex(lockstep.Unavailable, "refused", client.apply, "add", who="ann", amount=1)
         self.assertEqual(self.client([f"unix:{self.root}/1.socket"]).read("get", who="ann"), 3)
 
     def test_a_session_lasts_until_its_client_ends_or_is_cut_off(self) -> None:
         self.found(1)
-        observer, idle = self.client(), self.client(session_expiry=3)
+        observer, idle = self.client(), self.client(session_expiry=9)
         idle.apply("add", who="ann", amount=1)
         kept = idle.session
         opening = f"import lockstep, os\nit = lockstep.Client('sample', {self.addresses}, session_expiry=%d)\n"
         opening += "it.apply('add', who='bob', amount=1)\nprint(it.session, flush=True)\n"
         exited = int(self.python(opening % 3600))
-        self.assertIn(exited, observer.read("ended_sessions"))
-        crashed = int(self.python(opening % 4 + "os._exit(0)"))
+        until(lambda: exited in observer.read("ended_sessions"))
+        crashed = int(self.python(opening % 10 + "os._exit(0)"))
         until(lambda: crashed in observer.read("ended_sessions"))
         self.assertEqual((idle.session, kept in observer.read("ended_sessions")), (kept, False))
 

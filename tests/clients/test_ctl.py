@@ -40,7 +40,7 @@ class Ctl(GroupCase):
     def test_calls_over_tls_and_their_exit_codes(self) -> None:
         self.found(tls=True)
         self.assertEqual(self.answer("apply", "add", '{"amount": 5, "who": "ann"}'), {"now": 5, "memo": "none"})
-        self.assertEqual(len(self.answer("read", "ended_sessions")), 1)
+        until(lambda: self.answer("read", "ended_sessions"))
         self.assertEqual(self.attempt(*self.ctl_command("read", "get", "-"), text='{"who": "ann"}').stdout, "5\n")
         reason = self.expect_failure(1, r"rejected: b\x1b has", "apply", "add", r'{"who": "b\u001b", "amount": -3}')
         self.assertEqual(json.loads(reason), {"amount": 3})

@@ -9,6 +9,9 @@ import lockstep
 
 
 class Failover(GroupCase):
+    def wait_until_ready(self) -> None:
+        until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
+
     def test_each_command_is_applied_once_and_watched_once_while_leaders_are_killed(self) -> None:
         self.found()
         client = self.client()
@@ -67,6 +70,7 @@ class Failover(GroupCase):
 
     def test_without_a_quorum_only_stale_reads_are_answered(self) -> None:
         self.found()
+        self.wait_until_ready()
         self.client().apply("add", who="ann", amount=1)
         until(lambda: self.client(self.addresses[:1]).read_stale("get", who="ann").answer == 1)
         self.kill(2)
@@ -76,6 +80,7 @@ class Failover(GroupCase):
 
     def test_a_client_learns_the_types_of_an_upgraded_service(self) -> None:
         self.found(release="old")
+        until(lambda: "agreed on the types" in (self.root / "node-1.log").read_text())
         client, unaware = self.client(), self.client()
         watch = self.client().watch()
         next(watch)
@@ -86,7 +91,7 @@ class Failover(GroupCase):
             self.assertRaisesRegex(ValueError, "no field 'memo'", client.apply, "add", who="ann", amount=1, memo="x")
             self.kill(node)
             self.start(node)
-            until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
+            self.wait_until_ready()
         for address in self.addresses:
             until(lambda: "memo" in self.client([address]).shape())
         self.assertEqual(client.apply("add", who="ann", amount=1, memo="x"), {"now": 3, "memo": "x"})
