@@ -61,6 +61,7 @@ check_checkout_recipe() {
   check_pkg_config "$build" lockstep "$build"
 
   step "with Boost.Asio"
+  use_boost_headers
   install_package "$scratch/boost" -o 'lockstep/*:with_boost_asio=True' --build=missing
   build_consumer "$scratch/boost" -DCMAKE_TOOLCHAIN_FILE="$scratch/boost/conan_toolchain.cmake" -DBOOST=ON
   check_pkg_config "$scratch/boost" lockstep "$scratch/boost"

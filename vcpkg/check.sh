@@ -81,6 +81,7 @@ check_checkout_port() {
   vcpkg remove lockstep
 
   step "the feature boost-asio"
+  use_boost_headers
   install_strictly lockstep::lockstep "lockstep[boost-asio]" --overlay-ports=vcpkg/ports
   build_consumer "$scratch/boost" "$toolchain" -DBOOST=ON
   grep -q -e -DLOCKSTEP_USE_BOOST_ASIO "$installed/share/pkgconfig/lockstep.pc" || fail "lockstep.pc does not choose Boost"

@@ -110,8 +110,9 @@ check_flavor() {
 }
 
 use_boost() { # COMPILER
-  use_compiler "$1" -std=c++20
-  "${compile[@]}" -E -x c++ - <<<'#include <boost/asio/version.hpp>' >/dev/null 2>&1 || skip "Boost is not installed"
+  local boost
+  boost=$("$here/../support/boost_headers.sh") || skip "cannot get Boost"
+  use_compiler "$1" -std=c++20 -isystem "$boost"
 }
 
 check_boost() {

@@ -167,12 +167,14 @@ check_fetch_content() {
 }
 
 check_template() {
-  local project="$work/my shop"
+  local project="$work/my shop" boost
+  boost=$("$source/tests/support/boost_headers.sh") || skip "cannot get Boost"
   rm -rf "$project"
   "$source/dev" new "$project"
   if "$source/dev" new "$project"; then fail "an existing project was overwritten"; fi
   cd "$project"
-  cmake -B build -DCMAKE_PREFIX_PATH="$work/moved" -DLOCKSTEP_USE_BOOST_ASIO=ON -DCMAKE_CXX_FLAGS="-Wall -Wextra -Werror"
+  cmake -B build -DCMAKE_PREFIX_PATH="$work/moved" -DLOCKSTEP_USE_BOOST_ASIO=ON -DBoost_INCLUDE_DIR="$boost" \
+    -DCMAKE_CXX_FLAGS="-Wall -Wextra -Werror"
   [ ! -e build/_deps ] || fail "the installed lockstep was not used"
   cmake --build build --parallel 1
   nm -C build/service | grep -c boost::asio || fail "the project does not use Boost.Asio"

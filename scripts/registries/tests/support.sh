@@ -50,6 +50,12 @@ check_pkg_config() { # DIRECTORY MODULE INCLUDE_PREFIX
   grep -q "$3.*/lockstep/base/checksum.hpp" "$scratch/included" || fail "$2.pc does not lead to the package's headers"
 }
 
+# The stand-in for Boost has no headers.
+use_boost_headers() {
+  CPLUS_INCLUDE_PATH=$("$source/tests/support/boost_headers.sh") || skip "cannot get Boost"
+  export CPLUS_INCLUDE_PATH
+}
+
 edit_header() { echo '// edited after the first installation' >>include/lockstep/base/bytes.hpp; }
 
 expect_edited_header() { # INCLUDE_DIRECTORY
