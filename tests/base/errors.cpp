@@ -75,8 +75,9 @@ TEST(errors, a_thrown_code_names_the_failure) {
     throw system_error(errc::log_locked, "data directory /tmp/x");
   } catch (const system_error& error) {
     EXPECT_EQ(error.code(), errc::log_locked);
-    const std::string text = error.what();  // Boost adds the code in brackets
-    EXPECT_EQ(text.substr(0, text.find(" [")), "data directory /tmp/x: log directory is locked by another process");
+    std::string text = error.what();
+    if (!std::is_same_v<system_error, std::system_error>) text.resize(text.find(" ["));  // Boost adds the code
+    EXPECT_EQ(text, "data directory /tmp/x: log directory is locked by another process");
   }
 }
 
