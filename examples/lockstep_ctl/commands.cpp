@@ -43,7 +43,7 @@ void require_member(const raft::group_view& group, node_id id) {
 
 // --- asking
 
-duration commands::left() const { return std::max<duration>(deadline_ - env_.now(), 1ms); }
+duration time_left(const real::env& env, time_point deadline) { return std::max<duration>(deadline - env.now(), 1ms); }
 
 // Without an answer the id is 0, and not_ready has the reason.
 awaitable<raft::member_view> commands::look_at(address at) {

@@ -28,6 +28,8 @@ struct arguments : group_access {
   std::optional<index_t> after;
 };
 
+/// At least 1 ms, so that a call is still tried.
+duration time_left(const real::env& env, time_point deadline);
 [[noreturn]] void refuse(const std::string& why);
 /// @throws exit_error with the code for that failure.
 void require_ok(const raft::group_answer& answer);
@@ -52,7 +54,7 @@ class commands {
   awaitable<void> restore_hosted();
 
  private:
-  [[nodiscard]] duration left() const;
+  [[nodiscard]] duration left() const { return time_left(env_, deadline_); }
   awaitable<raft::group_view> find_group() { return route_.find_group(left()); }
   awaitable<raft::member_view> look_at(address at);
   awaitable<void> check_newcomer();

@@ -131,12 +131,14 @@ class command_line {
 
   template <class Command>
   CLI::App& add(const std::string& name, const std::string& sample, std::string description, Command which) {
-    const auto action = [this, which] {
+    const bool needs_endpoints = !name.starts_with("restore");
+    const auto action = [this, which, needs_endpoints] {
       if (given_.cluster.empty()) throw usage_error("--cluster is required");
+      if (needs_endpoints && given_.endpoints.empty()) throw usage_error("--endpoints is required");
       run_client([&](real::env& env) { return carry_out(env, given_, which); });
       return exit_code::ok;
     };
-    const std::string endpoints = name.starts_with("restore") ? "" : "--endpoints db1:7101 ";
+    const std::string endpoints = needs_endpoints ? "--endpoints db1:7101 " : "";
     return program_.add_command(program_.root(), name, std::move(description),
                                 {{"for the group bank", "lockstep-ctl --cluster bank " + endpoints + name + sample}},
                                 action);

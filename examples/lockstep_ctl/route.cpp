@@ -73,7 +73,6 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
 }
 
 awaitable<raft::group_view> route::find_group(duration limit) {
-  if (given_.endpoints.empty()) throw examples::usage_error("--endpoints is required");
   const std::string troubles = co_await look_for_group(given_.endpoints, limit);
   if (seen_.members.empty()) throw examples::exit_error(examples::exit_code::unreachable, troubles);
   co_return seen_;

@@ -1,7 +1,5 @@
 #include "lockstep_ctl/service_commands.hpp"
 
-#include "lockstep_ctl/json_values.hpp"
-
 #include <fmt/format.h>
 
 #include <iostream>
@@ -18,7 +16,6 @@ using raft::detail::service_verdict;
 namespace {
 
 raft::client_options client_options_of(const arguments& given) {
-  if (given.endpoints.empty()) throw examples::usage_error("--endpoints is required");
   if (given.group) throw examples::usage_error("the groups of a host are no services: leave out --group");
   raft::client_options options;
   options.cluster = given.cluster;
@@ -70,10 +67,6 @@ service_commands::service_commands(real::env& env, const arguments& given)
       client_(env, client_options_of(given)),
       deadline_(saturating_add(env.now(), given.timeout)) {}
 
-duration service_commands::left() const {
-  return std::max<duration>(deadline_ - env_.now(), std::chrono::milliseconds(1));
-}
-
 awaitable<void> service_commands::fetch_types(std::uint32_t method) {
   if (types_.parts.empty()) {  // the client would retry a wrong name or address until its time is over
     route first_contact(env_, given_);
@@ -103,6 +96,15 @@ awaitable<void> service_commands::shape() {
 
 // --- calls
 
+std::string service_commands::encode(service_part use, const nlohmann::ordered_json& value, element_order order) const {
+  try {
+    const part_shape& request = find_request(types_, use, given_.request);
+    return static_cast<char>(request.number) + bytes_of(value, request.value, given_.request, order);
+  } catch (const std::invalid_argument& error) {
+    throw examples::usage_error(error.what());
+  }
+}
+
 awaitable<raft::group_answer> service_commands::send(service_part use, std::string request) {
   awaitable<raft::group_answer> sent = use == service_part::apply ? client_.apply(as_bytes(request), left())
                                        : given_.is_stale          ? client_.read_stale(as_bytes(request), left())
@@ -114,19 +116,13 @@ awaitable<void> service_commands::call(service_part use) {
   const nlohmann::ordered_json value = parse_value(given_.value);
   deadline_ = saturating_add(env_.now(), given_.timeout);  // the input may have been slow
   co_await fetch_types(given_.is_stale ? raft::any_shape_method : raft::shape_method);
-  std::uint8_t number = 0;
-  std::string sorted;
-  std::string as_given;  // for a set or map with an order of its own
-  try {
-    const part_shape& request = find_request(types_, use, given_.request);
-    number = request.number;
-    sorted = static_cast<char>(number) + bytes_of(value, request.value, given_.request, element_order::sorted);
-    as_given = static_cast<char>(number) + bytes_of(value, request.value, given_.request, element_order::as_given);
-  } catch (const std::invalid_argument& error) {
-    throw examples::usage_error(error.what());
-  }
+  const std::string sorted = encode(use, value, element_order::sorted);
+  const auto number = static_cast<std::uint8_t>(sorted.front());
   raft::group_answer answer = co_await send(use, sorted);
-  if (is_undecodable(answer) && as_given != sorted) answer = co_await send(use, as_given);
+  if (is_undecodable(answer)) {  // a set or map may have an order of its own
+    const std::string as_given = encode(use, value, element_order::as_given);
+    if (as_given != sorted) answer = co_await send(use, as_given);
+  }
   if (is_undecodable(answer)) refuse(answer.ok() ? "a member cannot decode the request" : answer.text);
   require_ok(answer);
   if (has_verdict(answer, service_verdict::rejected)) co_await report_rejection(answer.result.view());

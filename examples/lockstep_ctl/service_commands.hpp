@@ -8,6 +8,7 @@
 #include <string>
 
 #include "lockstep_ctl/commands.hpp"
+#include "lockstep_ctl/json_values.hpp"
 
 namespace lockstep::ctl {
 
@@ -28,8 +29,10 @@ class service_commands {
  private:
   using part_finder = std::function<const raft::detail::shape*()>;
 
-  [[nodiscard]] duration left() const;
+  [[nodiscard]] duration left() const { return time_left(env_, deadline_); }
   [[nodiscard]] const raft::detail::shape* type_of(raft::detail::service_part is) const;
+  [[nodiscard]] std::string encode(raft::detail::service_part use, const nlohmann::ordered_json& value,
+                                   element_order order) const;
   awaitable<void> fetch_types(std::uint32_t method);
   awaitable<void> call(raft::detail::service_part use);
   awaitable<raft::group_answer> send(raft::detail::service_part use, std::string request);
