@@ -20,7 +20,7 @@ from .shapes import Request, Service
 from .watch import Watch
 from .wire import MAX_PAYLOAD_BYTES
 
-_ANSWERED, _REJECTED = b"\0", b"\2"
+_ANSWERED, _UNKNOWN_REQUEST, _REJECTED = b"\0", b"\1", b"\2"
 _MAX_REQUEST_BYTES = MAX_PAYLOAD_BYTES - 12 - 25  # the prefixes of a call and of a command
 _NO_VALUE: Any = object()
 
@@ -156,11 +156,13 @@ def _send(parts: _Parts, method: int, data: bytes, deadline: float) -> Reading:
     if len(data) > _MAX_REQUEST_BYTES:
         raise Refused(f"the request has {len(data)} bytes, of {_MAX_REQUEST_BYTES} allowed")
     if method == PROPOSE:
-        return Reading(parts.session.apply(data, deadline), 0)
-    answer = parts.route.ask(method, data, deadline)
-    if answer.result[:1] not in (_ANSWERED, _REJECTED):
+        result, index = parts.session.apply(data, deadline), 0
+    else:
+        answer = parts.route.ask(method, data, deadline)
+        result, index = answer.result, answer.index
+    if result[:1] == _UNKNOWN_REQUEST:  # a leader of 0.2 also answers a command so
         raise NotInShape("a member cannot decode the request")
-    return Reading(answer.result, answer.index)
+    return Reading(result, index)
 
 
 def _answer_of(parts: _Parts, service: Service, request: Request, got: Reading) -> Reading:
@@ -171,6 +173,8 @@ def _answer_of(parts: _Parts, service: Service, request: Request, got: Reading) 
             has_reason = result[1:2] != b"\0"
             reason = parts.announced.decode(service, lambda it: it.rejection, result[6:end]) if has_reason else None
             raise Rejected(printable(result[end:]), reason)
+        if result[:1] != _ANSWERED:
+            raise ValueError("its first byte is unknown")
         answer = parts.announced.decode(service, lambda it: it.find(request.use, request.number).answer, result[1:])
     except ValueError as error:
         if request.use == "apply":
