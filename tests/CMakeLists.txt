@@ -196,6 +196,9 @@ endif()
 
 if(TARGET prkdb)
   file(GLOB prkdb_scripts CONFIGURE_DEPENDS ../examples/prkdb/tests/e2e/test_*.py)
+  if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")  # unoptimized, its 300 MB of JSON take longer than any other test
+    list(FILTER prkdb_scripts EXCLUDE REGEX "/test_memory\\.py$")
+  endif()
   foreach(script IN LISTS prkdb_scripts)
     get_filename_component(name ${script} NAME_WE)
     add_test(NAME prkdb.${name} COMMAND python3 -B ${script} -v)

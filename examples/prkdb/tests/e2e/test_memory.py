@@ -4,11 +4,10 @@ import re
 import unittest
 from pathlib import Path
 
-from nodes import BIN, Test
+from nodes import Test
 
 
 class Memory(Test):
-    @unittest.skipIf(b"__asan_init" in (BIN / "prkdb").read_bytes(), "AddressSanitizer keeps freed memory")
     def test_rocksdb_holds_more_than_the_process_has_in_memory(self):
         leader = self.leader("--storage", "rocksdb", "--sync", "never", "--retain", "16M")
         for key in range(1200):
