@@ -65,8 +65,13 @@ TEST(raft_replication, an_append_that_only_passes_on_a_commit_is_not_answered_bu
   c.receive(append(c, 1, 2, last + 1, last, last - 2));
   EXPECT_TRUE(c.take(message_type::append_response, 2, 1)) << "it has no news, so it is a probe";
   c.lose_connection(1, 2);
-  c.receive(append(c, 1, 2, last + 1, last, last));
+  c.receive(append(c, 1, 2, last + 1, last, last - 1));
   EXPECT_TRUE(c.take(message_type::append_response, 2, 1));
+  c.wake(2);
+  ASSERT_EQ(c[2].role(), role::pre_candidate);
+  c.lose_connection(1, 2);
+  c.receive(append(c, 1, 2, last + 1, last, last));
+  EXPECT_TRUE(c.take(message_type::append_response, 2, 1)) << "also if the node had given its leader up";
 }
 
 TEST(raft_replication, a_commit_may_wait_unless_a_read_at_that_follower_needs_it) {

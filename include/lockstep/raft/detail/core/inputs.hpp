@@ -104,11 +104,11 @@ const effects& core<Log>::disconnected(node_id other, instant now) {
     target->progress.become_probe();
     target->commit_sent = 0;
   }
+  if (leader() == other || leader() == 0) acknowledged_ = 0;  // so that a leader's probe is answered
   if (leading* const lead = as_leader()) {
     wake();
     std::erase_if(lead->reads, [other](const pending_read& each) { return each.from == other; });
   } else if (leader() == other) {
-    acknowledged_ = 0;  // so that the leader's probe is answered
     refuse_reads();
     if (is_quiet()) reset_election_deadline();
     std::get<following>(state_).quiet = false;
