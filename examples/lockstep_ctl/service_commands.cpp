@@ -125,7 +125,8 @@ awaitable<void> service_commands::call(service_part use) {
   }
   if (is_undecodable(answer)) refuse(answer.ok() ? "a member cannot decode the request" : answer.text);
   require_ok(answer);
-  if (has_verdict(answer, service_verdict::rejected)) co_await report_rejection(answer.result.view());
+  const std::optional<raft::detail::rejection_view> rejection = raft::detail::read_rejection(answer.result.view());
+  if (rejection) co_await report_rejection(*rejection);
   if (!has_verdict(answer, service_verdict::answered)) throw exit_error(exit_code::failure, "the answer is malformed");
 
   const part_finder type = [&]() -> const raft::detail::shape* {
@@ -155,16 +156,13 @@ awaitable<nlohmann::ordered_json> service_commands::decode(bytes_view bytes, con
   }
 }
 
-awaitable<void> service_commands::report_rejection(bytes_view result) {
-  field_reader from(result.subspan(1));
-  const bool has_reason = from.number<std::uint8_t>() != 0;
-  const bytes_view reason = as_bytes(from.text());
-  if (has_reason) {
+awaitable<void> service_commands::report_rejection(const raft::detail::rejection_view& it) {
+  if (it.has_reason) {
     const part_finder type = [this] { return type_of(service_part::rejection); };
-    const nlohmann::ordered_json found = co_await decode(reason, type);
+    const nlohmann::ordered_json found = co_await decode(it.reason, type);
     print_json(found);
   }
-  throw exit_error(exit_code::negative, "rejected: " + std::string(as_text(from.rest())));
+  throw exit_error(exit_code::negative, "rejected: " + std::string(it.text));
 }
 
 // --- watches

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <lockstep/raft/client.hpp>
+#include <lockstep/raft/detail/service/calls.hpp>
 #include <lockstep/raft/detail/service/service_shape.hpp>
 
 #include <functional>
@@ -37,7 +38,7 @@ class service_commands {
   awaitable<void> call(raft::detail::service_part use);
   awaitable<raft::group_answer> send(raft::detail::service_part use, std::string request);
   awaitable<nlohmann::ordered_json> decode(bytes_view bytes, const part_finder& type);
-  awaitable<void> report_rejection(bytes_view result);
+  awaitable<void> report_rejection(const raft::detail::rejection_view& it);
 
   real::env& env_;
   const arguments& given_;

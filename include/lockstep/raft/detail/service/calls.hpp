@@ -219,18 +219,33 @@ std::optional<T> read_known_fields(bytes_view bytes, const shape& own) {
   return read_value<T>(known.view());
 }
 
+struct rejection_view {
+  bool has_reason = false;
+  bytes_view reason;
+  std::string_view text;
+};
+
+/// Views into `result`; nullopt unless it is a rejection.
+inline std::optional<rejection_view> read_rejection(bytes_view result) {
+  field_reader from(result);
+  if (from.number<std::uint8_t>() != static_cast<std::uint8_t>(service_verdict::rejected)) return std::nullopt;
+  rejection_view found;
+  found.has_reason = from.number<std::uint8_t>() != 0;
+  found.reason = as_bytes(from.text());
+  found.text = as_text(from.rest());
+  return found;
+}
+
 /// Throws the rejection in a result, if it is one.
 template <class State>
 void throw_if_rejected(bytes_view result, [[maybe_unused]] const service_shape& own) {
-  field_reader from(result);
-  if (from.number<std::uint8_t>() != static_cast<std::uint8_t>(service_verdict::rejected)) return;
-  [[maybe_unused]] const bool has_reason = from.number<std::uint8_t>() != 0;
-  [[maybe_unused]] const bytes_view reason = as_bytes(from.text());
-  const std::string text(as_text(from.rest()));
+  const std::optional<rejection_view> found = read_rejection(result);
+  if (!found) return;
+  const std::string text(found->text);
   if constexpr (requires { typename State::rejection; }) {
     using type = typename State::rejection;
-    std::optional<type> decoded = read_known_fields<type>(reason, own.find(service_part::rejection)->value);
-    if (has_reason && decoded) throw rejected_for<type>(std::move(*decoded), text);
+    std::optional<type> decoded = read_known_fields<type>(found->reason, own.find(service_part::rejection)->value);
+    if (found->has_reason && decoded) throw rejected_for<type>(std::move(*decoded), text);
   }
   throw rejected(text);
 }
