@@ -45,6 +45,7 @@ bool is_utf8(std::string_view bytes) {
 }
 
 bool is_plain(char32_t c) {
+  if (c >= ' ' && c <= '~') return true;
   struct range {
     char32_t first, last;
   };
