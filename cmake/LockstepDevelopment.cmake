@@ -156,12 +156,22 @@ function(lockstep_optimize_for_tests target)
   set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
 endfunction()
 
+# Of an inline function's copies the linker keeps the first. That must be the optimized library's, not the program's:
+# the library would otherwise call unoptimized code, and the long tests take half as long again.
+function(lockstep_link_first library)
+  target_link_options(${library} INTERFACE "$<TARGET_OBJECTS:${library}>")
+endfunction()
+
 # The examples and the tests link these. Benchmarks measure header-only use.
 include("${CMAKE_CURRENT_LIST_DIR}/lockstepCompiled.cmake")
 set(lockstep_simulator_libraries compiled_sim_blocks compiled_sim_raft compiled_sim)
 foreach(library IN LISTS lockstep_simulator_libraries)
   lockstep_optimize_for_tests(lockstep_${library})
+  lockstep_link_first(lockstep_${library})
 endforeach()
-foreach(library IN ITEMS compiled_blocks compiled compiled_sequencer)
-  target_compile_options(lockstep_${library} PRIVATE "$<$<CONFIG:Quick>:-O1>")
-endforeach()
+if(CMAKE_BUILD_TYPE STREQUAL "Quick")
+  foreach(library IN ITEMS compiled_blocks compiled compiled_sequencer)
+    target_compile_options(lockstep_${library} PRIVATE -O1)
+    lockstep_link_first(lockstep_${library})
+  endforeach()
+endif()

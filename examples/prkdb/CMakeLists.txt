@@ -30,6 +30,7 @@ add_library(prkdb_simulated STATIC EXCLUDE_FROM_ALL ${node_sources})
 target_link_libraries(prkdb_simulated PUBLIC prkdb_core lockstep_compiled_sim_raft)
 target_compile_definitions(prkdb_simulated PUBLIC PRKDB_SIMULATED)
 lockstep_optimize_for_tests(prkdb_simulated)
+lockstep_link_first(prkdb_simulated)
 lockstep_join_files(prkdb_simulated)
 
 file(GLOB program_sources CONFIGURE_DEPENDS program/*.cpp)
