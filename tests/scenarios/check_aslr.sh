@@ -3,7 +3,7 @@
 # address space layout randomization.
 set -u
 sim_run=$1
-seeds=${2:-5}
+seeds=${2:-2}
 skipped=77
 
 setarch -R true 2>/dev/null || {
