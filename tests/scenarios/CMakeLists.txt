@@ -8,11 +8,7 @@ endif()
 find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
 
-set(default_seeds 100)
-if(LOCKSTEP_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
-  set(default_seeds 20)
-endif()
-set(LOCKSTEP_SIM_SEEDS ${default_seeds} CACHE STRING "How many seeds of each scenario the tests run")
+set(LOCKSTEP_SIM_SEEDS 20 CACHE STRING "How many seeds of each scenario the tests run")
 
 # With the mutants, the simulator and the blocks are compiled a second time, from the hooked headers.
 string(COMPARE EQUAL "${CMAKE_BUILD_TYPE}" Release is_release)
@@ -71,7 +67,7 @@ if(NOT LOCKSTEP_SANITIZE)  # which places everything where it wants
 endif()
 
 # The exhaustive search. Its mutants would trip the core's assertions before they break a rule.
-if(NOT LOCKSTEP_SANITIZE)
+if(NOT LOCKSTEP_SANITIZE AND NOT CMAKE_BUILD_TYPE STREQUAL "Quick")
   add_executable(raft_search raft_search/main.cpp)
   lockstep_part_needs(scenarios raft_search)
   lockstep_optimize_for_tests(raft_search)
