@@ -88,6 +88,9 @@ class core {
   /// Steps down because the log failed to append the records of the last effects.
   const effects& resign(std::string why);
 
+  /// From now on, behaves as if core_options::must_refill were the greatest index_t.
+  const effects& await_refill(instant now);
+
   /// Reports a config_record that the driver has verified and appended. The configuration takes effect at once.
   const effects& adopt(index_t index, configuration config);
   /// Reports an appended epoch_record that names the group. This input has no effects.
@@ -260,6 +263,7 @@ class core {
   bool agrees_with_commit(const message& in, const position& theirs);
   void refuse_leader(const message& in, std::string why);
   [[nodiscard]] bool chain_differs(const position& theirs) const;
+  [[nodiscard]] bool replaces_founders(const record& theirs) const;
   bool same_history(const position& theirs, bytes_view first_members = {});
 
   // --- detail/core/reads.hpp

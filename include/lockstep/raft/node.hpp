@@ -153,7 +153,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   /// Changes the members, and waits until the change is committed. If it enters a joint configuration that is left
   /// automatically, this also waits until that is left. If the change is invalid, `why` has the reason and nothing
-  /// happens.
+  /// happens. An empty node does not vote. So if the new majority needs such nodes, this first adds them as learners,
+  /// and waits until they have caught up.
   /// @return no error; timed_out: the outcome is unknown. After these errors the change was not made: wrong_node (see
   ///   core::change_members()), change_pending, overloaded (the log has no room), not_leader, closed.
   awaitable<error_code> change_members(change_list changes, duration limit, change_error& why);
@@ -161,7 +162,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// change_members() does. A change that is already in effect is committed again.
   awaitable<error_code> add(node_id id, std::string address, duration limit, change_error& why);
   /// Makes a learner a voter. Unlike change_members(), it first waits until the learner has every record that was
-  /// committed before the call. A lagging voter would only enlarge the quorum (dissertation, 4.2.1).
+  /// committed before the call, and has applied those from before its start. A lagging voter would only enlarge the
+  /// quorum (dissertation, 4.2.1).
   awaitable<error_code> promote(node_id id, duration limit, change_error& why);
   /// Removes a member. Unlike change_members(), it refuses if this node cannot reach a majority of the voters that
   /// would remain: change_error::no_majority_left.
@@ -192,7 +194,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Whether there is a connection to that member.
   [[nodiscard]] bool connected(node_id to) const;
   /// See node_status::removed.
-  [[nodiscard]] bool is_removed() const { return links_.is_removed(); }
+  [[nodiscard]] bool is_removed() const { return admission_.is_removed(); }
   [[nodiscard]] lockstep::vitals vitals() const { return vitals_of(node_.env(), node_.options().directory); }
   /// Whether the disk has not finished a write for a fifth of core_options::disk_stall_timeout.
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
@@ -208,7 +210,6 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   // node/lifetime.hpp
   awaitable<void> open_directory();
   awaitable<void> load();
-  awaitable<void> end_refill();
   void on_stop() override;
   awaitable<void> release() override;
 
@@ -239,6 +240,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<error_code> reconfigure(change_input input, duration limit, const change_error& why);
   awaitable<error_code> wait_for_configuration(index_t index, time_point until);
   [[nodiscard]] bool keeps_majority(const change_list& changes) const;
+  [[nodiscard]] bool needs_unfilled_voters(const change_list& changes) const;
+  awaitable<void> promote_founders();
   [[nodiscard]] bool is_lagging(node_id learner, index_t wanted) const;
   [[nodiscard]] change_list unpublished_moves() const;
   awaitable<void> publish_moves();
@@ -248,6 +251,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   detail::node_context<Env> node_;  // the core, its driver and the files
   detail::node_applier<Env> applier_;
   detail::node_snapshots<Env> snapshots_;
+  detail::node_admission<Env> admission_;
   detail::node_links<Env> links_;
   detail::node_repair<Env> repair_;
   time_point next_hand_over_{};

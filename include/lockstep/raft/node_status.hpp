@@ -70,6 +70,7 @@ struct node_status {
   /// behind its leader, or its certificate has expired. Empty: it is ready.
   std::string not_ready;
   std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and finished refills
+  bool unfilled = false;      ///< it was empty or removed, and does not vote until a leader has filled it
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:

@@ -19,6 +19,7 @@
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/core.hpp"
+#include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/group_id.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/refill_file.hpp"
@@ -44,7 +45,7 @@ struct recovery_options {
   node_id id = 0;         ///< must match the directory
   std::string directory;  ///< the node must be stopped
   /// The new group's voters and their addresses. It is simplest to list only this node, and add the others later. Any
-  /// other voter starts with an empty directory and no members.
+  /// other voter starts with an empty directory. It is a learner until this node has filled a majority.
   std::map<node_id, std::string> members;
   log_options log;  ///< the same as the node uses
   snapshot_options snapshots;
@@ -158,6 +159,15 @@ inline configuration founding_members(const recovery_options& options) {
   return members;
 }
 
+/// Empty nodes do not vote, so the node with the data begins as the only voter, and promotes the others.
+inline configuration with_one_voter(configuration members, node_id voter) {
+  for (const node_id id : std::exchange(members.voters.incoming, {})) {
+    if (id != voter) members.learners.insert(id);
+  }
+  members.voters.incoming.insert(voter);
+  return members;
+}
+
 template <environment Env>
 bool has_entry(Env& env, const std::string& directory, std::string_view name) {
   error_code ec;
@@ -229,8 +239,13 @@ awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generatio
     co_await close_after_failure(old.log);
     std::rethrow_exception(failure);
   }
+  node_markers<Env> markers(env, next.directory);
+  markers.load();
+  if (!members.learners.empty()) co_await markers.set(marker::promoting, "This node promotes the group's learners.");
   co_await write_refill(env, next.directory, {next.number, 0});  // from here on the directory belongs to the new group
   co_await hard.keep_group(made.group);
+  co_await markers.clear(marker::unfilled);
+  co_await markers.clear(marker::removed);
   co_return made;
 }
 
@@ -267,7 +282,7 @@ awaitable<snapshot_info> examine_backup(Env& env, generation_files<Env>& backup)
 
 template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options) {
-  const configuration members = detail::founding_members(options);
+  const configuration members = detail::with_one_voter(detail::founding_members(options), options.id);
   const std::string& directory = options.directory;
   if (!detail::has_entry(env, directory, hard_state_format::file_name)) {
     detail::refuse_recovery(directory + " is not a node directory");
@@ -293,12 +308,14 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
   detail::generation_files<Env> old(backup, 0);
   const snapshot_info newest = co_await detail::examine_backup(env, old);
   group_id group = draw_group(env.random());
-  if (options.members.empty()) {
+  const bool is_on_each_voter = options.members.empty();
+  if (is_on_each_voter) {
     group = draw_group(newest.id.checksum);  // the same on each voter
     options.members = newest.config.addresses;
     std::erase_if(options.members, [&](const auto& each) { return !newest.config.voters.contains(each.first); });
   }
-  const configuration members = detail::founding_members(options);
+  configuration members = detail::founding_members(options);
+  if (!is_on_each_voter) members = detail::with_one_voter(members, options.id);
 
   const auto lock = lock_node_directory(env, directory);
   for (const std::string_view name : {std::string_view("snapshots"), refill_format::file_name}) {

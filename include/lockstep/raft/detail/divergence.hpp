@@ -38,7 +38,7 @@ struct member_report {
   std::string more;                      ///< a letter for each ability
 };
 
-enum class ability : char { supplies_records = 'r', has_full_priority = 'p' };
+enum class ability : char { supplies_records = 'r', has_full_priority = 'p', catches_up = 'c' };
 
 struct divergence {
   enum class whose : std::uint8_t { none, another_node, undecided, this_node };  ///< in rising order of harm
@@ -81,8 +81,10 @@ class divergence_check {
   // --- reports
 
   void announce(std::string what);
-  /// Call it before the first connection.
-  void add_ability(ability own) { own_.more += static_cast<char>(own); }
+  void set_ability(ability own, bool has_it);
+  [[nodiscard]] bool has_own_ability(ability wanted) const {
+    return own_.more.find(static_cast<char>(wanted)) != std::string::npos;
+  }
   /// False unless that node is connected and has reported it.
   [[nodiscard]] bool has_ability(node_id id, ability wanted) const {
     const auto found = others_.find(id);

@@ -91,6 +91,13 @@ LOCKSTEP_DECL void divergence_check::announce(std::string what) {
   note_change();
 }
 
+LOCKSTEP_DECL void divergence_check::set_ability(ability own, bool has_it) {
+  if (has_own_ability(own) == has_it) return;
+  std::erase(own_.more, static_cast<char>(own));
+  if (has_it) own_.more += static_cast<char>(own);
+  note_change();
+}
+
 LOCKSTEP_DECL byte_buffer divergence_check::encode_report() const {
   byte_buffer bytes;
   write_value(bytes, own_);

@@ -212,4 +212,13 @@ const effects& core<Log>::resign(std::string why) {
   return done();
 }
 
+template <core_log Log>
+const effects& core<Log>::await_refill(instant now) {
+  begin(now);
+  must_refill_ = std::numeric_limits<index_t>::max();
+  refill_target_.reset();
+  if (role() != raft::role::follower) become_follower(hard_.term, 0, "it waits for a leader to fill it");
+  return done();
+}
+
 }  // namespace lockstep::raft

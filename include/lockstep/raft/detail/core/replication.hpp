@@ -105,7 +105,7 @@ void core<Log>::append_records(const message& in) {
     const record each = *at;
     if (each.index > last_index_) break;
     if (each.index > commit_) {
-      if (term_at(each.index) != each.epoch) {
+      if (term_at(each.index) != each.epoch || replaces_founders(each)) {
         truncate_after(each.index - 1);
         break;
       }

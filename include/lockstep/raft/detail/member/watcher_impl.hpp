@@ -49,8 +49,9 @@ LOCKSTEP_DECL time_point member_watcher::look_at_leader(const node_status& statu
                                          [](const member_status& each) { return each.connected; });
     report(about::leader, true,
            status.members.empty() ? "no leader: this node waits to be added to a group"
+           : status.unfilled      ? "no leader: " + status.not_ready
                                   : "no leader: this node is connected to " + std::to_string(connected) + " of the " +
-                                        std::to_string(status.members.size()) + " other members");
+                                   std::to_string(status.members.size()) + " other members");
   }
   return time_point::max();
 }

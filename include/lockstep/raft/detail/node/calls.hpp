@@ -162,6 +162,8 @@ node_status basic_node_base<Env>::status() const {
   made.applied = applied();
   made.snapshot = snapshot_index();
   made.refill = node_.storage().rebuild_target();
+  made.removed = is_removed();
+  made.unfilled = node_.markers().waits_for_leader();
   links_.describe(made);
   made.not_ready =
       detail::why_not_ready(made, !node_.leads() && node_.health().lags(core().applicable(), node_.env().now()));

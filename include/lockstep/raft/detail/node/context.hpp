@@ -6,6 +6,7 @@
 #include "lockstep/driver/driver.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/divergence.hpp"
+#include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
@@ -67,6 +68,8 @@ class node_context {
   [[nodiscard]] const lockstep::detail::driver<Env, effects>& driver() const noexcept { return driver_; }
   [[nodiscard]] node_storage<Env>& storage() noexcept { return storage_; }
   [[nodiscard]] const node_storage<Env>& storage() const noexcept { return storage_; }
+  [[nodiscard]] node_markers<Env>& markers() noexcept { return markers_; }
+  [[nodiscard]] const node_markers<Env>& markers() const noexcept { return markers_; }
   [[nodiscard]] log_clock<Env>& clock() noexcept { return clock_; }
   [[nodiscard]] divergence_check& checks() noexcept { return checks_; }
   [[nodiscard]] const divergence_check& checks() const noexcept { return checks_; }
@@ -169,6 +172,7 @@ class node_context {
   const node_options options_;
   lockstep::detail::driver<Env, effects> driver_;
   node_storage<Env> storage_;
+  node_markers<Env> markers_;
   log_clock<Env> clock_;
   std::optional<core_type> core_;  // set by start_core()
   divergence_check checks_;
@@ -185,12 +189,13 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       options_(with_absolute_directory(on, std::move(given))),
       driver_(on, host),
       storage_(on, options_),
+      markers_(on, options_.directory),
       clock_(on, options_.log_time_follows_calendar),
       checks_(options_.core.id, static_cast<std::uint64_t>(check_period().count())),
       health_(options_.core),
       callers_(on, [this] { wake_callers(); }) {
-  checks_.add_ability(ability::supplies_records);
-  if (options_.core.priority >= 100) checks_.add_ability(ability::has_full_priority);
+  checks_.set_ability(ability::supplies_records, true);
+  checks_.set_ability(ability::has_full_priority, options_.core.priority >= 100);
 }
 
 template <environment Env>
@@ -198,7 +203,7 @@ void node_context<Env>::start_core(stored_state stored) {
   core_options settings = options_.core;
   settings.seed = env_.random();
   settings.new_group = draw_group(env_.random());
-  settings.must_refill = storage_.must_refill();
+  settings.must_refill = markers_.waits_for_leader() ? std::numeric_limits<index_t>::max() : storage_.must_refill();
   health_.log_moved(env_.now());
   log_view_.log = &log();
   log_view_.witness = options_.witness;

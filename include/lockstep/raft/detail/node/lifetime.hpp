@@ -12,7 +12,8 @@ basic_node_base<Env>::basic_node_base(Env& env, node_options options, std::uniqu
     : node_(env, std::move(options), *this),
       applier_(node_, std::move(machine)),
       snapshots_(node_, applier_),
-      links_(node_, snapshots_),
+      admission_(node_, applier_),
+      links_(node_, snapshots_, admission_),
       repair_(node_, applier_, snapshots_, links_) {}
 
 template <environment Env>
@@ -26,6 +27,7 @@ template <environment Env>
 awaitable<void> basic_node_base<Env>::open_directory() {
   detail::node_storage<Env>& files = node_.storage();
   co_await files.open_identity();
+  node_.markers().load();
   std::exception_ptr failure;
   try {
     co_await load();
@@ -57,6 +59,7 @@ awaitable<void> basic_node_base<Env>::load() {
   files.check_founders(core().members());
   applier_.check_stored_against_log();
   applier_.apply_up_to(core().applicable());
+  admission_.open();
 }
 
 // --- running
@@ -77,7 +80,8 @@ awaitable<void> basic_node_base<Env>::run() {
   driver.spawn(links_.run());
   driver.spawn(publish_moves());
   if (!listed_elsewhere().empty()) driver.spawn(follow_listed_moves());
-  if (core().must_refill() != 0) driver.spawn(end_refill());
+  admission_.start();
+  if (node_.markers().has(detail::marker::promoting)) driver.spawn(promote_founders());
   if (node_.storage().may_mend()) driver.spawn(repair_.mend());
   if (node_.options().scrub_pause > duration(0)) driver.spawn(repair_.scrub());
 
@@ -94,15 +98,6 @@ awaitable<void> basic_node_base<Env>::run() {
   }
   co_await node_.storage().begin_rebuild(found);
   throw refill_begun(*damage);
-}
-
-template <environment Env>
-awaitable<void> basic_node_base<Env>::end_refill() {
-  while (!node_.stopped() && core().must_refill() != 0) (void)co_await node_.wait_for_change();
-  if (node_.stopped() || !node_.storage().is_rebuilding()) co_return;
-  const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().end_rebuild()); };
-  co_await node_.retry_while_disk_full(write);
-  node_.note_repair("the log is repaired from the leader");
 }
 
 template <environment Env>
@@ -131,6 +126,13 @@ template <environment Env>
 void basic_node_base<Env>::on_stop() {
   node_.callers().deadlines().stop();
   node_.wake_callers();
+  if (!node_.driver().failure() || !admission_.catches_up()) return;
+  try {
+    std::rethrow_exception(node_.driver().failure());
+  } catch (const std::exception& error) {
+    links_.refuse_leader(error.what());  // an operator may be waiting there to promote this node
+  } catch (...) {                        // it has no text
+  }
 }
 
 template <environment Env>

@@ -10,6 +10,7 @@
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/raft/detail/commit_delay.hpp"
+#include "lockstep/raft/detail/node/admission.hpp"
 #include "lockstep/raft/detail/node/connection.hpp"
 #include "lockstep/raft/detail/node/snapshot_transfer.hpp"
 #include "lockstep/raft/member_change.hpp"
@@ -25,9 +26,10 @@ namespace lockstep::raft::detail {
 template <environment Env>
 class node_links {
  public:
-  node_links(node_context<Env>& context, node_snapshots<Env>& snapshots)
+  node_links(node_context<Env>& context, node_snapshots<Env>& snapshots, node_admission<Env>& admission)
       : node_(context),
         snapshots_(snapshots),
+        admission_(admission),
         incarnation_(process_features(context.env().random())),
         recipient_(context, snapshots),
         primary_changed_(context.env().get_executor()),
@@ -48,7 +50,14 @@ class node_links {
   [[nodiscard]] bool connected(node_id id) const;
   /// Fills in the fields that concern other nodes.
   void describe(node_status& status) const;
-  [[nodiscard]] bool is_removed() const;
+  /// Whether that node's last report said so; see node/admission.hpp.
+  [[nodiscard]] bool catches_up(node_id id) const { return remotes_.contains(id) && remotes_.at(id).catches_up; }
+  /// Why that node has ended its last connection, if it has given a reason.
+  [[nodiscard]] std::string refusal_of(node_id id) const {
+    return remotes_.contains(id) ? remotes_.at(id).refusal : "";
+  }
+  /// Tells the leader why this node stops.
+  void refuse_leader(const std::string& why);
   /// Looks at the node at the new address. @return objection_to_newcomer(); nothing if no node answers within `limit`.
   awaitable<std::string> examine(change wanted, duration limit);
   /// Whether that member of this group answers at that address.
@@ -81,7 +90,9 @@ class node_links {
     std::list<connection> connections;             // the primary is first
     std::uint64_t incarnation = 0;                 // identifies its process while a connection is open
     std::optional<time_point> last_message;
-    std::string trouble;                               // see member_status::trouble
+    std::string trouble;  // see member_status::trouble
+    std::string refusal;  // see refusal_of()
+    bool catches_up = false;
     typename basic_append_log<Env>::read_place place;  // the next record to ship
     position shipped;                                  // the record before that
     index_t ever_shipped = 0;                          // the greatest index so far
@@ -152,12 +163,12 @@ class node_links {
 
   node_context<Env>& node_;
   node_snapshots<Env>& snapshots_;
+  node_admission<Env>& admission_;
   const std::uint64_t incarnation_;  // identifies this process; the handshake carries it in `features`
   snapshot_recipient<Env> recipient_;
   std::map<node_id, remote> remotes_;  // never shrinks, so references stay valid
   std::optional<time_point> last_leader_message_;
   std::string last_refusal_;
-  index_t removed_at_ = 0;  // the leader has reported that this configuration excludes this node; 0: none
   std::unique_ptr<pending_fetch> fetching_;
   std::map<node_id, std::string> former_members_;
   bool has_ignored_leader_ = false;
@@ -449,7 +460,6 @@ bool node_links<Env>::connected(node_id id) const {
 template <environment Env>
 void node_links<Env>::describe(node_status& status) const {
   status.refused = last_refusal_;
-  status.removed = is_removed();
   status.damaged = node_.health().damaged();
   if (last_leader_message_ && !node_.leads()) status.leader_silent_for = node_.env().now() - *last_leader_message_;
   node_.core().members().for_each_member([&](node_id id) {
@@ -476,14 +486,6 @@ member_status node_links<Env>::status_of(node_id id, index_t last) const {
     made.lag = last - std::min(last, made.match);
   }
   return made;
-}
-
-template <environment Env>
-bool node_links<Env>::is_removed() const {
-  if (removed_at_ > node_.core().members_index()) return true;
-  const configuration& members = node_.core().members();
-  return members != configuration() && node_.members_are_committed() && node_.core().leader() == 0 &&
-         !members.is_member(node_.id());
 }
 
 }  // namespace lockstep::raft::detail

@@ -50,12 +50,45 @@ awaitable<error_code> basic_node_base<Env>::wait_for_configuration(index_t index
   }
 }
 
+// A configuration whose majority needs a node that waits for a leader could never elect that leader.
+template <environment Env>
+bool basic_node_base<Env>::needs_unfilled_voters(const change_list& changes) const {
+  if (!node_.leads() || !node_.members_are_committed()) return false;  // the core refuses the change
+  const change_result after = raft::apply(core().members(), changes);
+  if (!after || after.config.voters == core().members().voters) return false;
+  const auto is_filled = [this](node_id id) -> std::optional<bool> {
+    const progress* const known = core().progress_of(id);
+    return id == node_.id() || (known && known->match() != 0 && !links_.catches_up(id));
+  };
+  return after.config.voters.vote(is_filled) != vote_result::won;
+}
+
 template <environment Env>
 awaitable<error_code> basic_node_base<Env>::change_members(change_list changes, duration limit, change_error& why) {
-  auto input = [this, &why, list = std::move(changes)](error_code& refused) -> const effects& {
-    return node_.core_for_step().change_members(list, refused, why);
+  const gate::holder inside(node_.driver().callers());
+  const time_point until = node_.deadline_after(limit);
+  why = change_error::none;
+  co_await node_.wait_while_busy(until);
+  while (needs_unfilled_voters(changes)) {
+    if (const error_code ec = node_.expired(until)) co_return ec;
+    change_list learners;
+    for (const change& each : changes.changes) {
+      if (each.type == change_type::remove || each.node == 0 || core().members().is_member(each.node)) continue;
+      learners.changes.push_back({change_type::add_learner, each.node, each.address});
+    }
+    if (learners.changes.empty()) {
+      (void)co_await node_.wait_for_change(until);
+      continue;
+    }
+    auto adding = change_members(std::move(learners), until - node_.env().now(), why);
+    const error_code failed = co_await std::move(adding);
+    if (failed || why != change_error::none) co_return failed;
+  }
+  const change_input input = [&](error_code& refused) -> const effects& {
+    return node_.core_for_step().change_members(changes, refused, why);
   };
-  return reconfigure(std::move(input), limit, why);
+  auto changing = reconfigure(input, until - node_.env().now(), why);
+  co_return co_await std::move(changing);
 }
 
 template <environment Env>
@@ -93,7 +126,7 @@ bool basic_node_base<Env>::keeps_majority(const change_list& changes) const {
   const auto is_reached = [&](node_id id) -> std::optional<bool> {
     const auto peer =
         std::find_if(now.peers.begin(), now.peers.end(), [id](const auto& each) { return each.id == id; });
-    return peer == now.peers.end() || (connected(id) && (peer->heard || now.quiet));
+    return peer == now.peers.end() || (connected(id) && !links_.catches_up(id) && (peer->heard || now.quiet));
   };
   return after.config.voters.vote(is_reached) == vote_result::won;
 }
@@ -137,6 +170,9 @@ awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, dura
   if (done.why != change_error::none) {
     done.error = generic_error(std::errc::invalid_argument);
     done.text = describe(done.why);
+  }
+  if (done.why == change_error::not_caught_up && !connected(wanted.node) && !links_.refusal_of(wanted.node).empty()) {
+    done.text = "node " + std::to_string(wanted.node) + " gets no vote: " + links_.refusal_of(wanted.node);
   }
   co_return done;
 }
@@ -184,7 +220,30 @@ template <environment Env>
 bool basic_node_base<Env>::is_lagging(node_id learner, index_t wanted) const {
   const progress* const known = core().progress_of(learner);
   if (!known || core().members().voters.contains(learner)) return false;
-  return known->match() < wanted || !connected(learner);
+  return known->match() < wanted || !connected(learner) || links_.catches_up(learner);
+}
+
+// recover_group() founds a group with one voter. The others get their votes together, once a majority is filled.
+template <environment Env>
+awaitable<void> basic_node_base<Env>::promote_founders() {
+  const id_set listed = core().members().learners;
+  while (!node_.stopped()) {
+    change_list all;
+    all.how = transition::joint_auto_leave;
+    for (const node_id id : listed) {
+      if (core().members().learners.contains(id)) all.changes.push_back({change_type::add_voter, id, ""});
+    }
+    if (all.changes.empty() && node_.members_are_committed()) {
+      co_await node_.markers().clear(detail::marker::promoting);
+      co_return;
+    }
+    if (!all.changes.empty() && node_.leads() && !needs_unfilled_voters(all)) {
+      change_error why{};
+      auto promoting = change_members(all, node_.options().core.election_timeout, why);
+      (void)co_await std::move(promoting);
+    }
+    (void)co_await node_.wait_for_change();
+  }
 }
 
 // --- addresses

@@ -13,7 +13,6 @@ void node_links<Env>::after_message(remote& peer, connection& via, const message
   if (!result.refused.empty()) refuse(peer, via, errc::diverged, result.refused);
   if (in.type == message_type::append) {
     if (result.append_error) throw system_error(*result.append_error);
-    removed_at_ = 0;
     if (result.bad_records) throw system_error(errc::bad_checksum, "records of node " + std::to_string(peer.id));
   }
 }
@@ -39,6 +38,7 @@ awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via
   if (!offer || offer->announced.from != peer.id || offer->announced.to != node_.id()) {
     throw system_error(errc::malformed, "snapshot offer");
   }
+  admission_.on_message(offer->announced);
   co_await node_.wait_while_busy();
   step_result result;
   node_.receive(result, offer->announced);
@@ -61,17 +61,17 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
   if (!notice) throw system_error(errc::malformed, "from " + sender);
   if (notice->code != 0) {
     last_refusal_ = sender + " has refused this node: " + std::string(notice->why);
+    peer.refusal = notice->why;
     throw system_error(static_cast<errc>(notice->code), last_refusal_);
-  }
-  if (notice->removed != 0) {
-    removed_at_ = notice->removed;
-    node_.notify_changed();
   }
   via.on_notice(*notice);
   if (via.refused()) return;
   if (!via.is_foreign()) {
     const bool is_sound = notice->why.empty() || node_.checks().take_report(peer.id, as_bytes(notice->why));
     if (!is_sound) throw system_error(errc::malformed, "the report of " + sender);
+    peer.catches_up = node_.checks().has_ability(peer.id, ability::catches_up);
+    if (!peer.catches_up) peer.refusal.clear();
+    admission_.on_notice(*notice);
     return node_.notify_changed();
   }
   refuse(peer, via, errc::wrong_cluster,
@@ -125,6 +125,15 @@ void node_links<Env>::refuse(remote& peer, connection& via, errc cause, const st
   peer.trouble = last_refusal_ = why;
   node_.notify_changed();
   via.refuse(cause, why);
+}
+
+template <environment Env>
+void node_links<Env>::refuse_leader(const std::string& why) {
+  const auto leader = remotes_.find(node_.core().leader());
+  if (leader == remotes_.end()) return;
+  for (connection& each : leader->second.connections) {
+    if (!each.refused()) each.refuse(errc::remote_failure, why);
+  }
 }
 
 }  // namespace lockstep::raft::detail

@@ -289,6 +289,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.
     if (!peer.connections.front().is_outbound() && !node_.options().connect) in->quiet = false;
 
+    admission_.on_message(*in);
     if (node_.driver().busy()) co_await node_.wait_while_busy();
     step_result result;
     result.read_buffer = via.channel().read_buffer();

@@ -1,0 +1,73 @@
+// node_markers: facts about a Raft node that its log cannot show. Each is a file in the node's directory, and only its
+// presence counts, so damage cannot change it. Its content is a line for the operator.
+#pragma once
+
+#include "lockstep/env/replace_file.hpp"
+
+#include <algorithm>
+#include <array>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace lockstep::raft::detail {
+
+enum class marker : std::uint8_t {
+  unfilled,   ///< the node was empty when it met a group, and no leader has filled it yet
+  removed,    ///< a leader has reported its removal, and none has filled it since
+  diverged,   ///< its state has differed from that of a majority
+  promoting,  ///< recover_group() was given more voters, which are still learners
+};
+
+template <environment Env>
+class node_markers {
+ public:
+  node_markers(Env& env, const std::string& directory) : env_(env), directory_(directory) {}
+
+  /// Call it once the directory is locked.
+  void load() {
+    error_code ec;
+    const std::vector<std::string> found = env_.list(directory_, ec);
+    if (ec) throw system_error(ec, "cannot list " + directory_);
+    for (std::size_t i = 0; i < names.size(); ++i) {
+      present_[i] = std::find(found.begin(), found.end(), names[i]) != found.end();
+    }
+  }
+
+  [[nodiscard]] bool has(marker which) const noexcept { return present_[place_of(which)]; }
+  [[nodiscard]] bool waits_for_leader() const noexcept { return has(marker::unfilled) || has(marker::removed); }
+  [[nodiscard]] std::string path_of(marker which) const { return file_paths::join(directory_, names[place_of(which)]); }
+
+  awaitable<void> set(marker which, std::string_view line) {
+    const std::string content = std::string(line) + "\n";
+    const std::string path = path_of(which);
+    const error_code ec = co_await replace_file(env_, path, as_bytes(content));
+    if (ec) throw system_error(ec, "cannot write " + path);
+    present_[place_of(which)] = true;
+  }
+
+  awaitable<void> clear(marker which) {
+    if (!has(which)) co_return;
+    error_code ec;
+    env_.remove(path_of(which), ec);
+    if (ec == std::errc::no_such_file_or_directory) ec.clear();
+    if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
+    if (ec) throw system_error(ec, "cannot remove " + path_of(which));
+    present_[place_of(which)] = false;
+  }
+
+  [[nodiscard]] std::string divergence_verdict() const {
+    return "divergence: this node has been in the minority, and must be replaced; see " + path_of(marker::diverged);
+  }
+
+ private:
+  static constexpr std::array<std::string_view, 4> names{"unfilled", "removed", "diverged", "promoting"};
+  static constexpr std::size_t place_of(marker which) noexcept { return static_cast<std::size_t>(which); }
+
+  Env& env_;
+  const std::string& directory_;
+  std::array<bool, names.size()> present_{};
+};
+
+}  // namespace lockstep::raft::detail
