@@ -124,7 +124,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<error_code> snapshot(duration limit);
   /// Opens a snapshot with the whole applied state, also of a state on disk. Takes one if necessary.
   /// @param time_ns  is set to a log time that no record in it exceeds.
-  /// @throws system_error: closed, no_space_on_device, corrupt.
+  /// @throws system_error: closed, no_space_on_device, corrupt, diverged (another member disputes this state).
   awaitable<std::unique_ptr<typename store_type::reader>> open_snapshot(std::uint64_t& time_ns);
 
   /// Compares this node's whole state with those of all other members, however large it is. That takes up to two
@@ -283,6 +283,7 @@ class basic_node : public basic_node_base<Env> {
   /// applies the committed commands to it again. `env` and `machine` must outlive the node.
   /// @throws system_error: wrong_cluster, wrong_node (the directory belongs to another node), invalid_argument (see
   ///   node_options::members), log_locked (the text names the holder's pid), corrupt, or a file system error.
+  /// @throws state_diverged: an earlier incarnation has ended with that.
   /// @throws refill_begun: call open() again with a new state machine. The node then starts empty, and the group
   ///   rebuilds it. Damage to the hard state, or to the disk of the only voter, cannot be repaired that way: the error
   ///   is then a plain `corrupt`, and no file is changed.

@@ -290,6 +290,9 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   const auto lock = lock_node_directory(env, directory);
   const node_identity identity = detail::identity_of(options);
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
+  detail::node_markers<Env> markers(env, directory);
+  markers.load();
+  if (markers.has(detail::marker::diverged)) detail::refuse_recovery(markers.divergence_verdict());
   const refill_state refill = read_refill(env, directory);
 
   detail::generation_files<Env> old(directory, refill.generation);

@@ -47,12 +47,22 @@ class node_markers {
     present_[place_of(which)] = true;
   }
 
+  /// For a node that is about to stop with a more important error. The marker is durable after sync().
+  void set_at_once(marker which, const std::string& line) {
+    const std::array<bytes_view, 2> content{as_bytes(line), as_bytes("\n")};
+    error_code ec;
+    auto file = env_.open(path_of(which), open_mode::create, ec);
+    present_[place_of(which)] = !ec;
+    if (!ec) file.pwrite(0, content, ec);
+  }
+  awaitable<error_code> sync() { return env_.sync_directory(directory_, sync_on::disk_thread); }
+
   awaitable<void> clear(marker which) {
     if (!has(which)) co_return;
     error_code ec;
     env_.remove(path_of(which), ec);
     if (ec == std::errc::no_such_file_or_directory) ec.clear();
-    if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
+    if (!ec) ec = co_await sync();
     if (ec) throw system_error(ec, "cannot remove " + path_of(which));
     present_[place_of(which)] = false;
   }

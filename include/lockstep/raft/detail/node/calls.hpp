@@ -70,6 +70,9 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     (void)co_await node_.wait_for_change();
   }
   if (node_.stopped()) throw system_error(errc::closed, "this node is stopping");
+  if (const detail::divergence& found = node_.checks().found(); found.is >= detail::divergence::whose::undecided) {
+    throw system_error(errc::diverged, found.text);
+  }
   time_ns = node_.clock().last_ns();
   auto file = node_.storage().snapshots().read(snapshot_index());
   snapshots_.release_whole();

@@ -93,6 +93,7 @@ template <environment Env>
 void node_applier<Env>::judge() {
   const divergence& found = node_.checks().judge(node_.core().members());
   const bool is_strict = node_.options().checks.stops_without_majority.value_or(simulated_environment<Env>);
+  if (found.is == divergence::whose::this_node) node_.markers().set_at_once(marker::diverged, found.text);
   if (found.is == divergence::whose::this_node || (is_strict && found.is == divergence::whose::undecided)) {
     throw state_diverged(found.text);
   }

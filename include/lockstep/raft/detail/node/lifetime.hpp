@@ -28,6 +28,7 @@ awaitable<void> basic_node_base<Env>::open_directory() {
   detail::node_storage<Env>& files = node_.storage();
   co_await files.open_identity();
   node_.markers().load();
+  if (node_.markers().has(detail::marker::diverged)) throw state_diverged(node_.markers().divergence_verdict());
   std::exception_ptr failure;
   try {
     co_await load();
@@ -139,6 +140,7 @@ template <environment Env>
 awaitable<void> basic_node_base<Env>::release() {
   co_await links_.close();
   co_await node_.callers().deadlines().join();
+  if (node_.markers().has(detail::marker::diverged)) (void)co_await node_.markers().sync();
   co_await log().close();
 }
 
