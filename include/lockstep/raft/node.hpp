@@ -229,7 +229,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<void> write_and_truncate(const effects& decided);
   void stop_if_broken(const effects& decided);
   void on_append_error(const effects& decided, const detail::step_result& result);
-  void adopt(const record_batch& records, const detail::step_result& result);
+  void adopt(const record_batch& records);
+  void follow_time(const record_batch& records);
 
   // node/calls.hpp
   [[nodiscard]] node_id successor(std::size_t attempt) const;

@@ -35,7 +35,13 @@ struct member_report {
   std::string announcement;
   std::uint64_t wants_states_until = 0;  ///< asks for hashes of the state, whatever its size, up to this period
   std::vector<checkpoint> checkpoints;   ///< ascending
-  std::string more;                      ///< a letter for each ability
+  std::string more;  ///< a letter for each ability, then a clock_reading's numbers, each after a space
+};
+
+/// A member's log time when it sent its report, and the end of its log. See node/clock.hpp.
+struct clock_reading {
+  position last;
+  std::uint64_t time_ns = 0;  ///< 0: there is no reading
 };
 
 enum class ability : char { supplies_records = 'r', has_full_priority = 'p', catches_up = 'c' };
@@ -91,9 +97,10 @@ class divergence_check {
     return found != others_.end() && found->second.more.find(static_cast<char>(wanted)) != std::string::npos;
   }
   [[nodiscard]] std::uint64_t serial() const noexcept { return own_.serial; }
-  [[nodiscard]] byte_buffer encode_report() const;
+  [[nodiscard]] byte_buffer encode_report(const clock_reading& clock = {}) const;
   /// @return false if the bytes are no report.
   bool take_report(node_id from, bytes_view bytes);
+  [[nodiscard]] clock_reading clock_of(node_id id) const;
   void forget(node_id disconnected);
   /// Null unless that node is connected and has announced something.
   [[nodiscard]] const std::string* announcement_of(node_id id) const;

@@ -6,6 +6,7 @@
 #include "lockstep/raft/detail/divergence.hpp"
 
 #include <algorithm>
+#include <charconv>
 
 namespace lockstep::raft::detail {
 
@@ -98,10 +99,26 @@ LOCKSTEP_DECL void divergence_check::set_ability(ability own, bool has_it) {
   note_change();
 }
 
-LOCKSTEP_DECL byte_buffer divergence_check::encode_report() const {
-  byte_buffer bytes;
-  write_value(bytes, own_);
-  return bytes;
+LOCKSTEP_DECL byte_buffer divergence_check::encode_report(const clock_reading& clock) const {
+  member_report report = own_;
+  for (const std::uint64_t each : {clock.last.epoch, clock.last.index, clock.last.chain, clock.time_ns}) {
+    if (clock.time_ns != 0) report.more.append(" ").append(std::to_string(each));
+  }
+  return value_bytes(report);
+}
+
+LOCKSTEP_DECL clock_reading divergence_check::clock_of(node_id id) const {
+  const auto found = others_.find(id);
+  if (found == others_.end()) return {};
+  const std::string& text = found->second.more;
+  clock_reading clock;
+  std::size_t begin = 0;
+  for (std::uint64_t* const each : {&clock.last.epoch, &clock.last.index, &clock.last.chain, &clock.time_ns}) {
+    begin = text.find(' ', begin);
+    if (begin++ == std::string::npos) return {};
+    if (std::from_chars(text.data() + begin, text.data() + text.size(), *each).ec != std::errc()) return {};
+  }
+  return clock;
 }
 
 LOCKSTEP_DECL bool divergence_check::take_report(node_id from, bytes_view bytes) {

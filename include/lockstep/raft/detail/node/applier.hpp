@@ -86,6 +86,7 @@ class node_applier {
 
   class hashing_sink;
 
+  void note_idle_time();
   void apply_batch();
   void unread(const record& next, const record_batch& in) noexcept;
   void apply(const record& next, std::optional<std::uint64_t> time_ns);
@@ -142,6 +143,7 @@ awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot
   members_ = info.config;
   seek(info.id.at.index + 1);
   machine_->on_restored(applied_.index);
+  node_.clock().set(applied_.index, machine_->time_ns());
   state_bytes_ = info.state_bytes;
   has_state_ = true;
   node_.checks().restart();

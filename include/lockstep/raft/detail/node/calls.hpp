@@ -73,7 +73,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
   if (const detail::divergence& found = node_.checks().found(); found.is >= detail::divergence::whose::undecided) {
     throw system_error(errc::diverged, found.text);
   }
-  time_ns = node_.clock().last_ns();
+  time_ns = node_.own_clock().time_ns;
   auto file = node_.storage().snapshots().read(snapshot_index());
   snapshots_.release_whole();
   co_return file;

@@ -39,6 +39,7 @@ class node_connection {
   /// Announces the group if necessary. @return false if the channel has no room.
   bool try_announce_group();
   awaitable<void> announce_group();
+  [[nodiscard]] bool understands_notices() const { return knows_groups(channel_.peer().features); }
   /// Notifies the peer, if the channel has room, that the configuration at `index` excludes it.
   void announce_removal(index_t index);
   /// The last `index` that it has announced.
@@ -62,7 +63,6 @@ class node_connection {
  private:
   static constexpr std::size_t max_queued = 4096;
 
-  [[nodiscard]] bool understands_notices() const { return knows_groups(channel_.peer().features); }
   [[nodiscard]] group_notice new_notice() const {
     group_notice notice;
     notice.group = node_.group();
@@ -71,7 +71,7 @@ class node_connection {
   [[nodiscard]] byte_buffer notice_with_report() const {
     byte_buffer bytes;
     bytes.append(new_notice().encode().view());
-    bytes.append(node_.checks().encode_report().view());
+    bytes.append(node_.checks().encode_report(node_.own_clock()).view());
     return bytes;
   }
 

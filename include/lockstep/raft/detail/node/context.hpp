@@ -103,6 +103,13 @@ class node_context {
   [[nodiscard]] bool log_waits() const noexcept { return log().acked().index < log().last().index; }
   [[nodiscard]] bool is_stalled() const { return health_.is_stalled(log_waits(), env_.now()); }
 
+  /// A witness does not see the times of commands, and a log that is being mended is ahead of the clock.
+  [[nodiscard]] clock_reading own_clock() const {
+    return {log().last(), options_.witness || storage_.may_mend() ? 0 : clock_.read(env_.now())};
+  }
+  /// Stores, without a sync, that the record at `applied` is committed, and the log time.
+  void note_commit(position applied) { storage_.commits().note(applied, clock_.read(env_.now())); }
+
   // --- inputs
 
   /// Waits until step() may be called, or until `until`.

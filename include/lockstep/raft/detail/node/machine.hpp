@@ -22,6 +22,8 @@ class any_machine {
   virtual awaitable<void> restore(snapshot_source& from) = 0;
   virtual awaitable<void> digest(snapshot_sink& to) = 0;
   [[nodiscard]] virtual std::uint64_t format() const = 0;
+  /// The log time of the last command, if the state has it, as that of raft::sessions does. Otherwise 0.
+  [[nodiscard]] virtual std::uint64_t time_ns() const = 0;
 
   // See stored_machine. commit() returns the size of what it has added to the mark.
   virtual std::optional<std::string> stored() = 0;
@@ -46,6 +48,10 @@ class machine_adaptor final : public any_machine {
   awaitable<void> restore(snapshot_source& from) override { return machine_.restore(from); }
   awaitable<void> digest(snapshot_sink& to) override { return digest_of(machine_, to); }
   [[nodiscard]] std::uint64_t format() const override { return format_of(machine_); }
+  [[nodiscard]] std::uint64_t time_ns() const override {
+    if constexpr (requires { machine_.table().time_ns(); }) return machine_.table().time_ns();
+    return 0;
+  }
 
   std::optional<std::string> stored() override {
     if constexpr (stored_machine<Machine>) return machine_.stored();

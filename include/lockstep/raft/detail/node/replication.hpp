@@ -105,13 +105,14 @@ void basic_node_base<Env>::perform(const effects& decided) {
   applier_.release_reads(decided.reads);
   applier_.apply_up_to(decided.apply);
   append(decided, result);
+  if (!decided.append.empty()) follow_time(decided.append);
   result.performed = true;
   result.offer_accepted = decided.offer_accepted;
   if (!decided.refused.empty()) result.refused = decided.refused;
   if (result.append_error) return on_append_error(decided, result);
 
   for (const message& each : decided.send) links_.send(each);
-  if (!decided.append.empty()) adopt(decided.append, result);
+  if (!decided.append.empty()) adopt(decided.append);
   if (checks_invariants && !result.bad_records) {
     if (const std::string broken = core().broken_rule(); !broken.empty()) throw system_error(errc::diverged, broken);
   }
@@ -132,7 +133,7 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
     std::optional<std::array<std::byte, detail::timestamp_bytes>> timestamp;
     for (const own_record& each : decided.append_own) {
       if (each.kind == data_record) {
-        if (!timestamp) timestamp = node_.clock().stamp();
+        if (!timestamp) timestamp = node_.clock().stamp(log().last().index + decided.append_own.size());
         const std::array<bytes_view, 2> payload{bytes_view(*timestamp), each.payload};
         (void)log().append(core().term(), payload, each.kind);
       } else {
@@ -169,7 +170,9 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       tell_if_removed(peer, via);
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
     } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged) {
-      co_await peer.snapshot.send(via.channel(), peer.damaged);
+      // The report has the log time for the snapshot.
+      if (via.understands_notices() && snapshots_.prepare_sending(peer.damaged)) co_await via.announce_group();
+      if (node_.core().progress_of(peer.id)) co_await peer.snapshot.send(via.channel(), peer.damaged);
     } else if (const std::optional<message> out = read_append(peer, plan)) {
       node_.core_for_step().sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
       const encoded_words words = encode_message(*out);
@@ -345,15 +348,24 @@ awaitable<void> node_applier<Env>::run() {
       apply_batch();
       if (is_on_disk_) commit_if_due();
       idle_at_ = node_.deadline_after(node_.check_period());
-      node_.storage().commits().note(applied_, node_.clock().last_ns());
+      node_.note_commit(applied_);
       node_.notify_changed();
       node_.callers().wake_up_to(applied_.index);
       co_await asio::post(node_.env().get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
       check_while_idle();
+      note_idle_time();
       (void)co_await node_.wait_for_change(idle_at_);  // woken by the step that commits a record
     }
   }
+}
+
+// Without this, a restart of the whole group would set log time back to its last command.
+template <environment Env>
+void node_applier<Env>::note_idle_time() {
+  constexpr std::uint64_t period_ns = 1'000'000'000;
+  if (applied_.index != node_.log().last().index || !is_usable()) return;
+  if (node_.own_clock().time_ns >= node_.storage().commits().log_time() + period_ns) node_.note_commit(applied_);
 }
 
 template <environment Env>

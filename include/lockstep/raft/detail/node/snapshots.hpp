@@ -68,6 +68,7 @@ class node_snapshots {
   [[nodiscard]] store_type& store() const noexcept { return node_.storage().snapshots(); }
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
+  awaitable<void> store_time();
   awaitable<void> replace_state(const snapshot_info& info);
 
   node_context<Env>& node_;
@@ -172,6 +173,7 @@ awaitable<void> node_snapshots<Env>::take() {
     // open() takes a log that ends before the snapshot for an interrupted installation. With the watermark synced,
     // a damaged log cannot look like that.
     co_await node_.log().sync_watermark();
+    co_await store_time();
     const snapshot_info written = co_await writer->finish();
     newest_bytes_ = written.state_bytes;
     has_whole_state_ = is_whole;
@@ -181,6 +183,13 @@ awaitable<void> node_snapshots<Env>::take() {
   newest_index_ = at.index;
   co_await store().remove_older(1);
   (void)co_await node_.log().apply_retention(kept, at.index);
+}
+
+// A snapshot's log time is in the commit file.
+template <environment Env>
+awaitable<void> node_snapshots<Env>::store_time() {
+  const error_code ec = co_await node_.storage().commits().sync();
+  if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot sync the commit file of " + node_.options().directory);
 }
 
 // --- restoring and installing
@@ -274,6 +283,9 @@ awaitable<void> node_snapshots<Env>::replace_state(const snapshot_info& info) {
   applier_.abandon_proposals_after(0);
   const std::function<awaitable<void>()> reset_log = [&] { return node_.log().reset(info.id.at); };
   co_await node_.retry_while_disk_full(reset_log);
+  node_.clock().take_offer_of(node_.core().leader());
+  node_.note_commit(info.id.at);
+  co_await store_time();
   // The core must learn of the new log before any other input. resume() runs this step.
   node_.driver().post_first([&] {
     node_.driver().step([&]() -> const effects& {

@@ -25,7 +25,7 @@ void basic_node_base<Env>::on_append_error(const effects& decided, const detail:
   const system_error& error = *result.append_error;
   const bool must_resign = !decided.append_own.empty();
   node_.note_if_disk_full(error);
-  if (!decided.append.empty()) adopt(decided.append, result);  // the records before the error are in the log
+  if (!decided.append.empty()) adopt(decided.append);  // the records before the error are in the log
   if (log().failure() || error.code() == errc::corrupt) throw system_error(error);
   if (!must_resign) return;
   node_.driver().post_first([this, why = std::string(error.what())] {
@@ -33,13 +33,11 @@ void basic_node_base<Env>::on_append_error(const effects& decided, const detail:
   });
 }
 
-// Takes the configurations, the group's id and the log time from a leader's records. The core gets only records that
+// Takes the configurations and the group's id from a leader's records. The core gets only records that
 // the log has verified and accepted. Call it last: core::adopt() is an input, so it clears the current effects.
 template <environment Env>
-void basic_node_base<Env>::adopt(const record_batch& records, const detail::step_result& result) {
-  bytes_view last_command;
+void basic_node_base<Env>::adopt(const record_batch& records) {
   for (const record each : records) {
-    if (each.kind == data_record) last_command = each.payload;
     if (each.kind == data_record || each.index > log().last().index) continue;
     if (each.kind == epoch_record && core().group() == 0) {
       node_.core_for_step().adopt_group(each.index, decode_group(each.payload));
@@ -51,8 +49,17 @@ void basic_node_base<Env>::adopt(const record_batch& records, const detail::step
       (void)node_.core_for_step().adopt(each.index, std::move(*config));
     }
   }
-  const std::optional<std::uint64_t> time_ns = detail::timestamp_of(last_command);
-  if (time_ns && !result.bad_records) node_.clock().follow(*time_ns);
+}
+
+template <environment Env>
+void basic_node_base<Env>::follow_time(const record_batch& records) {
+  std::optional<record> last_command;
+  const index_t accepted = log().last().index;
+  for (const record each : records) {
+    if (each.kind == data_record && each.index <= accepted) last_command = each;
+  }
+  if (last_command) node_.clock().follow(last_command->index, detail::timestamp_of(last_command->payload).value_or(0));
+  node_.clock().take_offers(log());
 }
 
 // --- persisting
@@ -78,6 +85,7 @@ awaitable<void> basic_node_base<Env>::write_and_truncate(const effects& decided)
     applier_.abandon_proposals_after(*decided.truncate);
     const std::function<awaitable<void>()> truncate = [&] { return log().truncate_suffix(*decided.truncate); };
     co_await node_.retry_while_disk_full(truncate);
+    node_.clock().truncate_after(*decided.truncate);
   }
   node_.health().end_write();
 }

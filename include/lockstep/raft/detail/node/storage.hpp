@@ -220,8 +220,8 @@ stored_state node_storage<Env>::recover(const std::optional<snapshot_info>& newe
     stored.configurations.front() = {stored.commit, newest->config};
     stored.group = {stored.commit, newest->group};
   }
-  clock.advance_to(commits_->log_time());
   scan_log(stored, clock);
+  clock.advance(commits_->last().index, commits_->log_time());
   check_witness_option(options_, stored.configurations.back().config);
   recover_commit(stored);
   if (stored.group.id == 0 || stored.group.index > stored.commit) {
@@ -240,16 +240,18 @@ void node_storage<Env>::scan_log(stored_state& stored, log_clock<Env>& clock) {
     const record_batch batch = log_->read(place, std::size_t{1} << 20, visibility::staged);
     if (batch.empty()) return;
     lockstep::detail::record_verifier verifier(batch, before, log_->last().index);
+    index_t last_command = 0;
+    for (const record each : batch) last_command = each.kind == data_record ? each.index : last_command;
     for (const record each : batch) {
       const group_id group = each.kind == epoch_record ? decode_group(each.payload) : 0;
-      if (each.kind == config_record || group != 0) {
+      if (each.kind == config_record || group != 0 || each.index == last_command) {
         verifier.verify(each, log_->directory());
       } else {
         verifier.skip(each);  // the applier verifies it
       }
       before = each.position();
       if (group != 0 && stored.group.id == 0) stored.group = {each.index, group};
-      if (each.kind == data_record) clock.advance_to(timestamp_of(each.payload).value_or(0));
+      if (each.index == last_command) clock.set(each.index, timestamp_of(each.payload).value_or(0));
       if (each.kind != config_record) continue;
       auto config = decode_configuration(each.payload);
       if (!config) {

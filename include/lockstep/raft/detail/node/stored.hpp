@@ -56,6 +56,7 @@ bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
   state_bytes_ = state_bytes;
   has_state_ = is_unconfirmed_ = true;
   machine_->on_restored(at.index);
+  node_.clock().set(at.index, machine_->time_ns());
   return true;
 }
 
