@@ -130,6 +130,9 @@ template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
   node_context<Env>& context = node_.node_;
   context.require_reports(sessions_.table->has_own_limits());
+  // A later release must replay neither an upgrade nor the records before it.
+  const index_t upgrade = sessions_.service ? std::exchange(sessions_.service->unsaved_upgrade, 0) : 0;
+  if (upgrade != 0 && context.options().snapshot_after_bytes != 0) node_.snapshots_.request(upgrade);
   if (is_writing_ || !is_established()) return time_point::max();
   plan_if_changed();
   const time_point now = context.env().now();

@@ -27,6 +27,13 @@ class node_snapshots {
   }
   [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
 
+  /// Whether a follower that needs this record begins with the snapshot, although the log may have the record. That is
+  /// so for a follower without a command: its program may no longer have the code for the records before the snapshot.
+  [[nodiscard]] bool is_start_for(index_t next) const noexcept {
+    constexpr index_t first_command = 3;  // after the founders and the first term's record
+    return next <= first_command && next <= newest_index_ && node_.options().snapshot_after_bytes != 0;
+  }
+
   /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
   bool prepare_sending(index_t index = 0) {
     if (has_whole_state_ && newest_index_ >= index) return true;

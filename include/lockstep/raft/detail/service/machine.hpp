@@ -95,7 +95,7 @@ class typed_machine : public service_rules {
   }
 
   void upgrade(const std::string& text, const entry& by) {
-    [[maybe_unused]] const unsigned before = version();
+    const unsigned before = version();
     if constexpr (has_snapshots<State>) {
       agree(text);
     } else {
@@ -105,6 +105,7 @@ class typed_machine : public service_rules {
       // Each member has filled the new fields since its own restart.
       if (old) reset_new_fields(state_, own().find(service_part::state)->value, *old);
     }
+    if (version() != before) unsaved_upgrade = by.at.index;
     [[maybe_unused]] const context now = context_of(by);
     if constexpr (requires { state_.upgraded(before, now); }) {
       if (version() != before) state_.upgraded(before, now);

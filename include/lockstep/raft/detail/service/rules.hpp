@@ -47,6 +47,7 @@ class service_rules {
   [[nodiscard]] virtual std::optional<std::uint64_t> next_deadline_ns() const = 0;
 
   std::vector<index_t> rejected_records;  ///< see member_options
+  index_t unsaved_upgrade = 0;  ///< the record that has raised the version, until the member asks for a snapshot
 
  protected:
   service_rules(service_shape own, std::vector<std::uint8_t> retired);
