@@ -11,7 +11,7 @@ namespace {
 using testing::HasSubstr;
 
 std::uint64_t events_while_idle(hosts& c) {
-  c.world.run_for(10s);
+  c.world.run_for(11s);  // the members compare their states 10 s after the last record
   const std::uint64_t before = c.world.events();
   c.world.run_for(60s);
   return c.world.events() - before;

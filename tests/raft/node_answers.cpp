@@ -78,7 +78,7 @@ awaitable<void> want_vote(sim::env& on, node_id id, std::optional<bool>& granted
   message request = from_leader(message_type::vote_request);
   request.from = id;
   request.term = 10;
-  request.at = {9, 100, 0};
+  request.at = {0, 1, 0};  // an empty node votes only in the first election
   std::optional<channel_type> over;
   co_await connect_to(on, id, 2, over);
   co_await send(*over, request);

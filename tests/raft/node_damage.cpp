@@ -119,9 +119,22 @@ TEST(raft_node, after_its_data_was_removed_it_gets_everything_from_the_others_be
   ASSERT_TRUE(of.goes_on(20));
   const std::size_t victim = (of.leader() + 1) % 3;
   sim::node& target = *of.world.nodes()[victim];
-  const index_t acknowledged = of.nodes[victim]->log().acked().index;
   target.crash();
   target.storage = sim::disk();
+  is_refilled_before_it_votes(of, victim, 0);
+}
+
+TEST(raft_node, on_an_older_copy_of_its_data_it_is_refilled_once_its_leader_reminds_it) {
+  group of(12, with_small_snapshots());
+  ASSERT_TRUE(of.goes_on(20));
+  const std::size_t victim = (of.leader() + 1) % 3;
+  sim::node& target = *of.world.nodes()[victim];
+  for (const std::string& path : target.storage.files())
+    target.storage.replace("/older" + path, *target.storage.bytes(path));
+  ASSERT_TRUE(of.goes_on(20));
+  const index_t acknowledged = of.nodes[of.leader()]->core().progress_of(victim + 1)->match();
+  target.crash();
+  of.folders[victim] = "/older/data";
   target.start();
   ASSERT_TRUE(of.world.run_until([&] { return !target.running(); }, 10s));
   EXPECT_NE(target.failure_text().find("has told its leader"), std::string::npos) << target.failure_text();

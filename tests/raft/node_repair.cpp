@@ -203,6 +203,7 @@ TEST(raft_repair, running_nodes_repair_their_segments_in_place) {
   for (std::size_t i = 0; i < 3; ++i) {
     sim::node& machine = *of.world.nodes()[i];
     for (const std::string& path : machine.storage.files()) before[i][path] = *machine.storage.bytes(path);
+    before[i].erase("/data/committed");  // it has the time
     damage(machine, 20 + 40 * i, 0, 2000);
     damage(machine, of.nodes[i]->applied() - 2 * i, 24);
   }

@@ -32,7 +32,8 @@ void core<Log>::on_heartbeat(const message& in) {
     return;
   }
   known_commit_ = std::max(known_commit_, in.commit);
-  if (!is_refilling()) matched_ = std::max(matched_, in.commit);  // otherwise an earlier log has acknowledged that
+  if (in.commit <= last_index_)
+    matched_ = std::max(matched_, in.commit);  // otherwise an earlier log has acknowledged that
   follow_commit();
   const bool has_everything = commit_ == in.commit && commit_ == last_index_ && durable_ == last_index_;
   std::get<following>(state_).quiet = in.quiet && has_everything;

@@ -151,6 +151,7 @@ void core<Log>::reject_append(const message& in) {
   response.index = in.at.index;
   if (in.term < hard_.term) return;
   response.lost = is_refilling();
+  if (response.lost && last_term_ == 0) return;  // its own list of founders need not be the leader's first record
   const index_t from = std::min(in.at.index - 1, last_index_);
   const index_t common = last_possible_match(commit_, from, in.at.epoch, [&](index_t index) { return term_at(index); });
   response.at = {term_at(common), common, 0};

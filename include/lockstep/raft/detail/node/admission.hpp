@@ -39,6 +39,9 @@ class node_admission {
   void on_notice(const group_notice& notice);
   void on_message(const message& in);
 
+  /// Whether a rejection may tell the leader to forget what this node has acknowledged. An empty node first waits for a
+  /// heartbeat, which shows whether it has lost a disk: an operator must hear of that.
+  [[nodiscard]] bool may_report_loss() const { return has_heartbeat_ || node_.storage().is_rebuilding(); }
   [[nodiscard]] bool catches_up() const { return node_.checks().has_own_ability(ability::catches_up); }
   /// See node_status::removed.
   [[nodiscard]] bool is_removed() const;
@@ -46,6 +49,7 @@ class node_admission {
  private:
   [[nodiscard]] bool is_empty() const { return node_.core().term() == 0 && !node_.markers().has(marker::unfilled); }
   void wait_if_empty();
+  void warn_of_loss(index_t acknowledged);
   void begin_waiting(marker why);
   awaitable<void> store(marker why);
   awaitable<void> follow_progress();
@@ -55,7 +59,8 @@ class node_admission {
   const node_applier<Env>& applier_;
   std::optional<index_t> must_apply_;  // the commit index of the first append since the node began to catch up
   bool is_removed_ = false;            // until a leader sends records again
-  bool is_following_ = false;          // follow_progress() runs
+  bool has_heartbeat_ = false;
+  bool is_following_ = false;  // follow_progress() runs
 };
 
 template <environment Env>
@@ -72,9 +77,18 @@ template <environment Env>
 void node_admission<Env>::on_message(const message& in) {
   const bool is_of_election = in.type == message_type::vote_request || in.type == message_type::vote_response;
   if (!is_of_election || in.at.epoch != 0) wait_if_empty();
+  if (in.type == message_type::heartbeat && !std::exchange(has_heartbeat_, true)) warn_of_loss(in.commit);
   if (in.type != message_type::append || in.term < node_.core().term()) return;
   is_removed_ = false;
   if (!must_apply_) must_apply_ = in.commit;
+}
+
+template <environment Env>
+void node_admission<Env>::warn_of_loss(index_t acknowledged) {
+  const position last = node_.log().last();
+  if (last.epoch != 0 || acknowledged <= last.index || node_.storage().is_rebuilding()) return;
+  node_.note_repair(node_.options().directory + " was empty, and this node has told its leader that it had record " +
+                    std::to_string(acknowledged) + "; the group refills this node. Check its disk");
 }
 
 template <environment Env>

@@ -331,6 +331,11 @@ void node_links<Env>::send(const message& out) {
   if (!is_backed_by(node_.storage().hard().state(), out)) {
     throw system_error(errc::diverged, "the term or vote of an outgoing message is not durable");
   }
+  if (out.lost && !admission_.may_report_loss()) {
+    message plain = out;
+    plain.lost = false;
+    return send(plain);
+  }
   const auto found = remotes_.find(out.to);
   if (found != remotes_.end() && !found->second.connections.empty()) found->second.connections.front().send(out);
 }
