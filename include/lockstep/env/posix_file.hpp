@@ -38,7 +38,8 @@ error_code sync_directory(const std::string& path);
 
 }  // namespace detail
 
-/// A read-only mapping of a part of a file. A disk read error raises SIGBUS.
+/// A read-only mapping of a part of a file. Touching a page that the disk cannot read, or that the file no longer has,
+/// raises SIGBUS: call load() first.
 class mapping {
  public:
   mapping() = default;
@@ -61,6 +62,9 @@ class mapping {
 
   /// Valid until this mapping is destroyed or assigned to.
   [[nodiscard]] bytes_view bytes() const noexcept { return bytes_; }
+  /// Reads a part of bytes() into memory. Returns its front, up to the first page that would raise SIGBUS. Before
+  /// Linux 5.14 it cannot tell, and returns all of it.
+  [[nodiscard]] bytes_view load(bytes_view part) const noexcept;
   /// Takes a part of bytes() out of the page tables; it stays readable. The destructor takes time for each page that
   /// is still there, so call this while reading a large file once.
   void unload(bytes_view part) const noexcept;

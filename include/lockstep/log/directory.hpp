@@ -8,6 +8,7 @@
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/paths.hpp"
 #include "lockstep/env/env.hpp"
+#include "lockstep/env/unreadable.hpp"
 #include "lockstep/log/recovery.hpp"
 
 #include <algorithm>
@@ -82,7 +83,7 @@ struct log_directory {
       std::size_t got = 0;
       if (!ec) got = file.pread(0, page, ec);
       if (!ec) segment.file_bytes = file.size(ec);
-      if (ec) throw system_error(ec, "cannot read " + file_paths::join(path, name));
+      if (ec) detail::throw_read_error(ec, "cannot read " + file_paths::join(path, name));
       segment.header = segment_header::decode({page.data(), got});
       found.segments.push_back(std::move(segment));
     }
@@ -104,8 +105,8 @@ struct log_directory {
     const std::string name = file_paths::join(path, segment.file);
     const auto file = env.open(name, open_mode::read, ec);
     if (ec) throw system_error(ec, "cannot open " + name);
-    const auto mapped = file.map(0, segment.file_bytes, ec);
-    if (ec) throw system_error(ec, "cannot map " + name);
+    const auto mapped = detail::map_readable(file, segment.file_bytes, ec);
+    if (ec) detail::throw_read_error(ec, "cannot map " + name);
     segment.scan = scan_segment(mapped.bytes(), *segment.header, std::forward<Visit>(visit));
   }
 
@@ -127,7 +128,7 @@ struct log_directory {
     std::array<std::byte, log_format::watermark_bytes> bytes;
     std::size_t got = 0;
     if (!ec) got = file.pread(0, bytes, ec);
-    if (ec) throw system_error(ec, "cannot read " + path);
+    if (ec) detail::throw_read_error(ec, "cannot read " + path);
     return log_codec::decode_watermark({bytes.data(), got});
   }
 };

@@ -9,7 +9,7 @@
 //
 // Limits:
 // - It reads 1.3 MB/s, through the page cache.
-// - A fetched range counts only if the damaged file or the next segment still has its chain.
+// - A fetched range counts only if the damaged file or the next segment still has its chain, or if it ends the log.
 // - After a record that no copy has, it skips the rest of that segment.
 #pragma once
 
@@ -33,7 +33,8 @@ class basic_scrubber final : public log_repairs {
   basic_scrubber(Env& env, basic_append_log<Env>& log, scrub_options options = {})
       : env_(env), log_(log), options_(std::move(options)), files_(env, log.directory()), changed_(env) {}
 
-  /// Runs until it is cancelled, and then throws operation_aborted. A failed read only ends one pass.
+  /// Runs until it is cancelled, and then throws operation_aborted. An unreadable page is damage. After any other error
+  /// it goes on with the next segment.
   awaitable<void> run();
 
   /// Makes run() reread the segment of record `index` now, at full speed.
@@ -66,7 +67,7 @@ class basic_scrubber final : public log_repairs {
   awaitable<void> reread_all();
   awaitable<void> reread_segment(index_t with, speed how);
   awaitable<void> restore_header(segment_header header);
-  awaitable<bool> replace(detail::file_place& at, index_t last, index_t needed);
+  awaitable<bool> replace(detail::file_place& at, index_t last, position known, index_t needed);
 
   [[nodiscard]] bool has_dropped(const detail::file_place& at, std::uint64_t rewinds) const noexcept {
     return log_.rewinds() != rewinds || at.before.index < log_.base().index;
@@ -155,7 +156,7 @@ awaitable<void> basic_scrubber<Env>::reread_all() {
   for (index_t next = log_.first_index(); next <= last;) {
     const std::optional<segment_extent> segment = log_.segment_with(next);
     if (!segment) break;
-    co_await reread_segment(next, speed::bounded);
+    co_await tolerate(reread_segment(next, speed::bounded));
     next = std::max(segment->last + 1, log_.first_index());
   }
   if (options_.after_pass) co_await options_.after_pass();
@@ -166,6 +167,7 @@ awaitable<void> basic_scrubber<Env>::reread_segment(index_t with, speed how) {
   const std::optional<segment_extent> segment = log_.segment_with(with);
   if (!segment) co_return;
   const std::uint64_t rewinds = log_.rewinds();
+  const position known = log_.acked();
   detail::file_place at{segment->header.first_index(), log_format::segment_header_bytes, segment->header.base};
   co_await restore_header(segment->header);
   for (bool is_intact = true; is_intact && at.before.index < segment->last;) {
@@ -174,7 +176,7 @@ awaitable<void> basic_scrubber<Env>::reread_segment(index_t with, speed how) {
     if (has_dropped(at, rewinds)) co_return;
     const index_t first = at.before.index + 1;
     is_intact = !files_.read(at, segment->last, piece_bytes).empty();
-    if (!is_intact) is_intact = co_await replace(at, segment->last, with);
+    if (!is_intact) is_intact = co_await replace(at, segment->last, known, with);
     damaged_.erase(damaged_.lower_bound(first), damaged_.lower_bound(at.before.index + 1));
   }
 }
@@ -192,7 +194,7 @@ awaitable<void> basic_scrubber<Env>::restore_header(segment_header header) {
 
 // Moves `at` past the range if that is repaired.
 template <environment Env>
-awaitable<bool> basic_scrubber<Env>::replace(detail::file_place& at, index_t last, index_t needed) {
+awaitable<bool> basic_scrubber<Env>::replace(detail::file_place& at, index_t last, position known, index_t needed) {
   const std::uint64_t rewinds = log_.rewinds();
   const index_t first = at.before.index + 1;
   log_copies copies;
@@ -201,7 +203,7 @@ awaitable<bool> basic_scrubber<Env>::replace(detail::file_place& at, index_t las
     if (std::shared_ptr<log_copy> connected = each.lock()) copies.push_back(std::move(connected));
   }
   if (!files_.exists(at.segment)) copies.clear();
-  const detail::record_patch found = co_await detail::fetch_patch(copies, files_, at, last);
+  const detail::record_patch found = co_await detail::fetch_patch(copies, files_, at, last, known);
   if (has_dropped(at, rewinds)) co_return false;
   if (found.records.empty()) {
     const bool is_new = damaged_.insert(first).second;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/errors.hpp"
+#include "lockstep/env/unreadable.hpp"
 #include "lockstep/log/batch.hpp"
 #include "lockstep/log/codec.hpp"
 
@@ -50,7 +51,7 @@ bool is_intact(Log& log, index_t index) {
     record found;
     return log_codec::decode_record(log.read(place, 1).bytes(), *before, found) == log_codec::record_verdict::ok;
   } catch (const system_error& error) {
-    if (error.code() != errc::corrupt) throw;
+    if (!needs_other_copy(error)) throw;
     return false;
   }
 }

@@ -67,6 +67,26 @@ inline void overwrite_in_place([[maybe_unused]] int new_file) noexcept {
 
 }  // namespace detail
 
+LOCKSTEP_DECL bytes_view mapping::load(bytes_view part) const noexcept {
+#ifdef __linux__
+  if (part.empty()) return part;
+  constexpr int populate_read = 22;  // MADV_POPULATE_READ, which older C libraries lack
+  static const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
+  auto* const base = static_cast<std::byte*>(base_);
+  const auto fails = [base](std::size_t from, std::size_t count) {
+    return ::madvise(base + from, count, populate_read) != 0 && (errno == EFAULT || errno == EHWPOISON);
+  };
+  const auto begin = static_cast<std::size_t>(part.data() - base);
+  const std::size_t end = begin + part.size();
+  std::size_t at = begin - begin % page;
+  if (!fails(at, end - at)) return part;
+  while (at < end && !fails(at, page)) at += page;
+  return part.first(std::clamp(at, begin, end) - begin);
+#else
+  return part;
+#endif
+}
+
 LOCKSTEP_DECL void mapping::unload(bytes_view part) const noexcept {
   if (part.empty()) return;
   auto* const base = static_cast<std::byte*>(base_);

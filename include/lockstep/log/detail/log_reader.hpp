@@ -41,10 +41,10 @@ std::optional<position> basic_log_reader<Env>::position_at(index_t index) {
   if (!mapped) mapped = std::make_unique<reader>(map(segment), segment.header->base);
   const std::uint64_t end = segment.scan ? segment.scan->good_bytes : segments[number + 1].header->predecessor_bytes;
   const std::uint64_t at = end <= mapped->bytes().size() ? mapped->offset_of(index, end) : 0;
-  const auto header = at != 0 && at + log_format::record_header_bytes <= end
-                          ? log_codec::decode_header(mapped->bytes().data() + at)
-                          : std::nullopt;
-  if (!header || header->index != index) {
+  const bool is_there =
+      at != 0 && mapped->walk_readable(mapped->bytes().subspan(at, end - at), index, index + 1, 1).bytes != 0;
+  const auto header = is_there ? log_codec::decode_header(mapped->bytes().data() + at) : std::nullopt;
+  if (!header) {
     throw system_error(errc::corrupt, "record " + std::to_string(index) + " in " + segment.file);
   }
   return position{header->epoch(), index, header->chain};

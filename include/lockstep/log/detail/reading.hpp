@@ -55,7 +55,7 @@ record_batch basic_append_log<Env>::read_segment(read_place& place, std::size_t 
   if (place.offset != 0) {
     const bytes_view rest = mapped->bytes().subspan(place.offset, segment.end - place.offset);
     const index_t end = std::min(last_visible(seen).index, last_in_segment) + 1;
-    const record_walk walk = walk_records(rest, place.next, end, max_bytes);
+    const record_walk walk = mapped->walk_readable(rest, place.next, end, max_bytes);
     if (walk.bytes != 0) return advance(place, rest, walk);
   }
   place.reader.reset();

@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 namespace lockstep::detail {
 
@@ -24,7 +25,8 @@ struct file_place {
   }
 };
 
-/// A missing file reads as an empty one. All functions throw the file system's other errors.
+/// A missing file reads as an empty one, and an unreadable page as damage. All functions throw the file system's other
+/// errors.
 template <environment Env>
 class segment_files {
  public:
@@ -40,8 +42,8 @@ class segment_files {
     if (first == 0) return std::nullopt;
     file_place at{first, log_format::segment_header_bytes, before};
     if (first == before.index + 1) return at;
-    const auto mapped = map(first);
-    const bytes_view bytes = mapped ? mapped->bytes() : bytes_view();
+    const contents whole = contents_of(first);
+    const bytes_view bytes = whole.bytes();
     while (at.offset + log_format::record_header_bytes <= bytes.size()) {
       const auto header = log_codec::decode_header(bytes.data() + at.offset);
       if (header && header->index == before.index + 1) return at;
@@ -55,7 +57,7 @@ class segment_files {
   /// Returns verified records up to `last`, and moves `at` past them. Only a single record exceeds `max_bytes`.
   /// @return nothing if the first one is damaged or missing.
   [[nodiscard]] byte_buffer read(file_place& at, index_t last, std::size_t max_bytes) const {
-    if (open(at.before.index + 1).is_open()) at = {at.before.index + 1, log_format::segment_header_bytes, at.before};
+    enter_next_segment(at);
     const byte_buffer head = load(at, log_format::record_header_bytes);
     const bool has_header = head.size() == log_format::record_header_bytes;
     const auto header = has_header ? log_codec::decode_header(head.data()) : std::nullopt;
@@ -104,11 +106,12 @@ class segment_files {
   }
 
   /// Whether nothing that may have been a record follows `at`.
-  [[nodiscard]] bool ends_at(const file_place& at) const {
+  [[nodiscard]] bool ends_at(file_place at) const {
+    enter_next_segment(at);
     const auto header = header_of(at.segment);
-    const auto mapped = map(at.segment);
-    if (!mapped || mapped->bytes().size() < at.offset) return false;
-    const bytes_view rest = mapped->bytes().subspan(at.offset);
+    const contents whole = contents_of(at.segment);
+    if (whole.bytes().size() < at.offset || whole.gaps_end > at.offset) return false;
+    const bytes_view rest = whole.bytes().subspan(at.offset);
     const bool is_recycled = header && header->has(log_format::recycled);
     return (is_recycled ? log_codec::end_of_later_records(rest, at.before.index) : log_codec::end_of_nonzero(rest)) ==
            0;
@@ -148,6 +151,18 @@ class segment_files {
   }
 
  private:
+  struct contents {
+    typename Env::mapping mapped;
+    std::vector<std::byte> salvaged;  // instead, if a page is unreadable
+    std::size_t gaps_end = 0;
+
+    [[nodiscard]] bytes_view bytes() const { return salvaged.empty() ? mapped.bytes() : bytes_view(salvaged); }
+  };
+
+  void enter_next_segment(file_place& at) const {
+    if (exists(at.before.index + 1)) at = {at.before.index + 1, log_format::segment_header_bytes, at.before};
+  }
+
   // The segment that may hold `index`, and the next one; 0: none.
   [[nodiscard]] std::pair<index_t, index_t> segments_around(index_t index) const {
     error_code ec;
@@ -168,23 +183,28 @@ class segment_files {
     return file;
   }
 
-  [[nodiscard]] std::optional<typename Env::mapping> map(index_t segment) const {
+  [[nodiscard]] contents contents_of(index_t segment) const {
     const auto file = open(segment);
     error_code ec;
     const std::uint64_t size = file.is_open() ? file.size(ec) : 0;
-    std::optional<typename Env::mapping> mapped;
-    if (size != 0) mapped.emplace(file.map(0, size, ec));
+    contents whole;
+    if (size != 0) whole.mapped = map_readable(file, size, ec);
+    if (size != 0 && ec == std::errc::io_error) {
+      whole.salvaged.resize(static_cast<std::size_t>(size));
+      whole.gaps_end = read_around_damage(file, 0, whole.salvaged, ec).gaps_end;
+    }
     check(ec, segment);
-    return mapped;
+    return whole;
   }
 
+  // Stops before an unreadable page. So a patch covers that whole page, and the kernel need not read it to write it.
   [[nodiscard]] byte_buffer load(const file_place& at, std::size_t most) const {
     const auto file = open(at.segment);
     error_code ec;
     const std::uint64_t size = file.is_open() ? file.size(ec) : 0;
     const auto count = static_cast<std::size_t>(std::min<std::uint64_t>(most, size - std::min(size, at.offset)));
     byte_buffer bytes;
-    if (count != 0 && file.pread(at.offset, {bytes.extend(count), count}, ec) != count) bytes.clear();
+    if (count != 0) bytes.resize(read_around_damage(file, at.offset, {bytes.extend(count), count}, ec).first_gap);
     check(ec, at.segment);
     return bytes;
   }

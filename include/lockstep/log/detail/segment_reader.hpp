@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/env/env.hpp"
+#include "lockstep/env/unreadable.hpp"
 #include "lockstep/log/batch.hpp"
 
 #include <algorithm>
@@ -27,12 +28,25 @@ class segment_reader {
     mark at = *std::prev(after);
     const bytes_view bytes = mapped_.bytes();
     while (at.index < index) {
-      const record_walk walk = walk_records(bytes.subspan(at.offset, end - at.offset), at.index, index, mark_bytes);
+      const record_walk walk = walk_readable(bytes.subspan(at.offset, end - at.offset), at.index, index, mark_bytes);
       if (walk.bytes == 0) return 0;
       at = {walk.next, at.offset + walk.bytes};
       if (at.index > marks_.back().index && at.offset >= marks_.back().offset + mark_bytes) marks_.push_back(at);
     }
     return at.offset;
+  }
+
+  /// Like walk_records(), but stops before a record that the file cannot supply. @param rest  of bytes().
+  [[nodiscard]] record_walk walk_readable(bytes_view rest, index_t first, index_t end, std::size_t max_bytes) const {
+    const auto load = [&](std::size_t most) {
+      return readable_front(mapped_, rest.first(std::min(most, rest.size())));
+    };
+    bytes_view loaded = load(std::max(max_bytes, log_format::record_header_bytes));
+    if (loaded.size() >= log_format::record_header_bytes) {
+      const auto header = log_codec::decode_header(loaded.data());
+      if (header && header->total_bytes() > loaded.size()) loaded = load(header->total_bytes());
+    }
+    return walk_records(loaded, first, end, max_bytes);
   }
 
   [[nodiscard]] bytes_view bytes() const noexcept { return mapped_.bytes(); }

@@ -174,7 +174,7 @@ auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
   typename Env::mapping bytes;
   // The active file is mapped as far as it may grow, but read only as far as it was written.
   if (!ec) bytes = opened.map(0, is_active ? std::max(wanted.end, options_.segment_bytes) : wanted.end, ec);
-  if (ec) throw system_error(ec, "cannot read " + name);
+  if (ec) throw_read_error(ec, "cannot read " + name);
   mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base, std::move(name));
   wanted.mapped = mapped;
   return mapped;
