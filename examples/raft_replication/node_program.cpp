@@ -113,13 +113,20 @@ awaitable<void> found_again(real::env& env, const replica_options& node) {
   with.cluster = node.cluster;
   with.id = node.id;
   with.directory = node.data_dir;
+  with.log.sync = node.sync;
   with.members = {{node.id, node.listen.to_string()}};
   const raft::recovered made = co_await raft::recover_group(env, with);
   std::string text = fmt::format(
-      "OK node {} is the only member of a new group, with all that it had, up to index {}.\n"
+      "OK node {} is the only member of a new group, with {}, up to index {}.\n"
       "Start it as usual, with --peer {}={}. Then start others with --join and empty directories, and ADD them.\n",
-      node.id, made.last, node.id, node.listen.to_string());
-  for (const std::string& old : made.left) text += "No longer needed: " + escape(old) + "\n";
+      node.id, made.lacking == 0 ? "all that it had" : "a part of what it had", made.last, node.id,
+      node.listen.to_string());
+  if (made.lacking == 0) {
+    for (const std::string& old : made.left) text += "No longer needed: " + escape(old) + "\n";
+  } else {
+    text += fmt::format("Its repair was unfinished: records {} to {} are missing. Keep its older log folders.\n",
+                        made.last + 1, made.lacking);
+  }
   write_out(text);
 }
 

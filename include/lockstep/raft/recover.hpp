@@ -12,6 +12,8 @@
 // had is gone even if it was acknowledged, so choose the node with the longest log. The new group has a new id and
 // rejects nodes of the old one. To rejoin, they must start with an empty directory.
 //
+// The snapshot and each record after it are verified first. Damaged or missing files are refused.
+//
 // After a crash the directory belongs entirely to either the old group or the new one. The old files are kept; `left`
 // lists them, so that the operator can delete them.
 #pragma once
@@ -19,12 +21,14 @@
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/core.hpp"
+#include "lockstep/raft/detail/stored_checks.hpp"
 #include "lockstep/raft/group_id.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/log/verified_records.hpp"
 
 #include <algorithm>
 #include <array>
@@ -117,11 +121,14 @@ awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>&
   typename basic_append_log<Env>::read_place place;
   place.next = to.last().index + 1;
   // After a crash between installing a snapshot and resetting the log, the snapshot has everything.
-  const std::optional<position> before = from.position_at(to.last().index);
+  std::optional<position> before = from.position_at(to.last().index);
   if (!before || before->epoch != to.last().epoch) co_return co_await to.sync();
   while (place.next <= from.last().index) {
     const record_batch batch = from.read(place, std::size_t{1} << 20);
+    lockstep::detail::record_verifier verifier(batch, *before, batch.last());
     for (const record each : batch) {
+      verifier.verify(each, from.directory());
+      before = each.position();
       if (each.kind == witness_record) refuse_recovery(from.directory() + " belongs to a witness, which has no data");
       const bool founds = each.kind == config_record && each.index == 1;
       const bool changes = each.kind == config_record && !founds;
@@ -189,14 +196,16 @@ struct generation_files {
 template <environment Env>
 awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generation_files<Env>& to,
                                 const recovery_options& options, const configuration& members, group_id group) {
+  if (!has_entry(env, to.directory, refill_format::file_name)) {  // or a crash would look like the loss of that file
+    const refill_state present = read_refill(env, to.directory);
+    co_await write_refill(env, to.directory, present);
+  }
   for (const std::string_view name : {"snapshots", "log"}) remove_files(env, to.path(name));
   to.snapshots = co_await basic_snapshot_store<Env>::open(env, to.path("snapshots"), options.snapshots);
   log_options log_as = options.log;
   if (const auto newest = from.snapshots->newest()) {
     log_as.start = newest->id.at;
     co_await copy_snapshot(*from.snapshots, *to.snapshots, newest->id.at.index, members, group);
-  } else if (from.log->last().index == 0) {
-    refuse_recovery(from.directory + " has no data of a group");
   }
   auto created = co_await basic_append_log<Env>::open(env, to.path("log"), log_as);
   to.log = std::move(created.log);
@@ -241,7 +250,26 @@ awaitable<void> open_log(Env& env, generation_files<Env>& of, const log_options&
   of.log = std::move(opened.log);
 }
 
-/// Opens the snapshots of a backup. @return the position and the members of its state; a log has no members.
+/// Opens the snapshots of a stopped node, and verifies all that a new group would get from it.
+template <environment Env>
+awaitable<void> examine_survivor(Env& env, generation_files<Env>& old, const recovery_options& options) {
+  old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
+  position last;
+  if (const std::optional<snapshot_info> newest = old.snapshots->newest()) {
+    if (newest->config.witnesses.contains(options.id)) {
+      refuse_recovery(old.directory + " belongs to a witness, which has no data");
+    }
+    verify_snapshot(*old.snapshots, newest->id);
+    last = newest->id.at;
+  }
+  const std::string log = old.path("log");
+  if (last.index != 0 || holds_log(env, log)) last = co_await verify_log_after(env, log, last);
+  check_log_ends(log, last.index, read_commits(env, old.path(commit_format::file_name)).at.index, options.log.sync);
+  if (last.index == 0) refuse_recovery(old.directory + " has no data of a group");
+}
+
+/// Opens the snapshots of a backup, and verifies it. @return the position and the members of its state; a log has no
+/// members.
 template <environment Env>
 awaitable<snapshot_info> examine_backup(Env& env, generation_files<Env>& backup) {
   const std::string& directory = backup.directory;
@@ -250,16 +278,16 @@ awaitable<snapshot_info> examine_backup(Env& env, generation_files<Env>& backup)
     refuse_recovery(incomplete);
   }
   backup.snapshots = co_await basic_snapshot_store<Env>::open(env, backup.path("snapshots"));
-  if (const std::optional<snapshot_info> newest = backup.snapshots->newest()) co_return *newest;
-  if (!has_entry(env, directory, "log")) refuse_recovery(incomplete);
-  const position complete = basic_commit_file<Env>(env, backup.path(commit_format::file_name)).last();
-  const log_options defaults;
-  co_await open_log(env, backup, defaults);
+  if (const std::optional<snapshot_info> newest = backup.snapshots->newest()) {
+    verify_snapshot(*backup.snapshots, newest->id);
+    co_return *newest;
+  }
+  const std::string log = backup.path("log");
+  const position complete = read_commits(env, backup.path(commit_format::file_name)).at;
+  if (complete.index == 0 || !holds_log(env, log)) refuse_recovery(incomplete);
   snapshot_info found;
-  found.id.at = backup.log->last();
-  co_await backup.log->close();
-  backup.log.reset();
-  if (complete.index == 0 || found.id.at.index < complete.index) refuse_recovery(incomplete);
+  found.id.at = co_await verify_log_after(env, log, found.id.at);
+  if (found.id.at.index < complete.index) refuse_recovery(incomplete);
   co_return found;
 }
 
@@ -279,7 +307,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
 
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
-  old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
+  co_await detail::examine_survivor(env, old, options);
   co_await detail::open_log(env, old, options.log);
   recovered made = co_await detail::found_group(env, old, next, *hard, options, members, draw_group(env.random()));
   made.lacking = made.last < refill.index ? refill.index : 0;
@@ -301,8 +329,8 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
   const configuration members = detail::founding_members(options);
 
   const auto lock = lock_node_directory(env, directory);
-  for (const std::string_view name : {std::string_view("snapshots"), refill_format::file_name}) {
-    if (detail::has_entry(env, directory, name)) detail::refuse_recovery(directory + " has data already");
+  if (detail::has_entry(env, directory, "snapshots") || read_refill(env, directory).generation != 0) {
+    detail::refuse_recovery(directory + " has data already");
   }
   const node_identity identity = detail::identity_of(options);
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);

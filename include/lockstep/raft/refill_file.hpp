@@ -9,11 +9,14 @@
 //   | magic | generation | index | check |      u64 each, little-endian
 //   +-------+------------+-------+-------+
 //
-//   generation  1: the folders are log.1 and snapshots.1; without this file they are log and snapshots
+//   generation  1: the folders are log.1 and snapshots.1; 0: they are log and snapshots
 //   index       the last record that the node is known to have had; it does not vote until it has that record again.
 //               With bit 63 it may have had more, and waits for a leader to refill it. With bit 62 the previous
 //               generation may have it all, and no leader has sent anything to this one. 0 once the node is refilled.
 //   check       XXH3-64 of the 24 bytes before it
+//
+// Without this file the generation is 0, unless the directory has the commit file of a later one: then the file was
+// lost. A node creates the commit file first, and a recovery creates it last.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -23,8 +26,11 @@
 #include "lockstep/base/ids.hpp"
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
+#include "lockstep/raft/commit_file.hpp"
 
+#include <algorithm>
 #include <array>
+#include <charconv>
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -45,6 +51,7 @@ struct refill_state {
   index_t index = 0;
   bool needs_leader = false;
   bool may_mend = false;
+  bool is_lost = false;  ///< the file is missing, so it is unknown whether `generation` was ever filled
 };
 
 /// The path of a node's file or folder `name` in that generation.
@@ -53,13 +60,38 @@ inline std::string path_in_generation(const std::string& directory, std::string_
   return generation == 0 ? path : path + "." + std::to_string(generation);
 }
 
+namespace detail {
+
+/// The highest generation that has a file or folder `name`, or 0.
+template <environment Env>
+std::uint64_t last_generation_with(Env& env, const std::string& directory, std::string_view name) {
+  const std::string prefix = std::string(name) + ".";
+  std::uint64_t last = 0;
+  error_code ec;
+  for (const std::string& each : env.list(directory, ec)) {
+    if (!each.starts_with(prefix)) continue;
+    std::uint64_t number = 0;
+    const char* const end = each.data() + each.size();
+    if (std::from_chars(each.data() + prefix.size(), end, number).ptr == end) last = std::max(last, number);
+  }
+  if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot list " + directory);
+  return last;
+}
+
+}  // namespace detail
+
 /// @throws system_error: corrupt, or the file system's error.
 template <environment Env>
 refill_state read_refill(Env& env, const std::string& directory) {
   const std::string path = file_paths::join(directory, refill_format::file_name);
   error_code ec;
   const auto file = env.open(path, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) return {};
+  if (ec == std::errc::no_such_file_or_directory) {
+    refill_state found;
+    found.generation = detail::last_generation_with(env, directory, commit_format::file_name);
+    found.needs_leader = found.is_lost = found.generation != 0;
+    return found;
+  }
   std::array<std::byte, refill_format::bytes> words;
   std::size_t got = 0;
   if (!ec) got = file.pread(0, words, ec);

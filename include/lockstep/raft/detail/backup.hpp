@@ -4,6 +4,7 @@
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/base/fields.hpp"
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/log/detail/record_patch.hpp"
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
@@ -145,6 +146,7 @@ class backup_taker {
 
   awaitable<void> extend(basic_append_log<Env>& log, basic_rpc_stream<Env>& items, position end, position& received) {
     if (log.last().index > end.index) refuse(foreign_backup);
+    co_await lockstep::detail::verify_records(env_, log.directory(), log.base(), log.last().index);
     while (received.index < end.index) {
       const std::optional<bytes_view> item = co_await items.next();
       if (!item) co_return;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/detail/sort_compactly.hpp"
+#include "lockstep/env/unreadable.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
 namespace lockstep::raft {
@@ -13,7 +14,8 @@ bool basic_snapshot_store<Env>::file_parts::load(std::uint64_t begin, std::uint6
   skipped_ = 0;
   buffer_.resize(static_cast<std::size_t>(end - begin));
   error_code ec;
-  const std::size_t got = file_->pread(begin, {buffer_.data(), buffer_.size()}, ec);
+  const std::size_t got =
+      lockstep::detail::read_around_damage(*file_, begin, {buffer_.data(), buffer_.size()}, ec).first_gap;
   if (ec) throw system_error(ec, "cannot read " + path_);
   return got == buffer_.size();
 }

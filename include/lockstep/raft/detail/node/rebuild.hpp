@@ -20,10 +20,12 @@
 
 namespace lockstep::raft::detail {
 
-/// Returns the error if `failure` reports corruption.
+/// Returns the error if `failure` reports corrupt or unreadable data. Its code is corrupt.
 inline std::optional<system_error> as_damage(const std::exception_ptr& failure) {
   try {
     std::rethrow_exception(failure);
+  } catch (const unreadable_file& error) {
+    return system_error(errc::corrupt, error.what());
   } catch (const system_error& error) {
     return error.code() == errc::corrupt ? std::optional(error) : std::nullopt;
   } catch (...) {
@@ -72,7 +74,7 @@ void salvage_log(Env& env, const std::string& directory, salvaged_state& found) 
     if (first == 0 && name != log_files::watermark) continue;
     const auto file = env.open(path, open_mode::read, ec);
     std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
-    if (!ec) bytes.resize(file.pread(0, bytes, ec));
+    if (!ec) (void)lockstep::detail::read_around_damage(file, 0, bytes, ec);
     if (ec) throw system_error(ec, "cannot read " + path);
     if (first == 0) {
       found.last = std::max(found.last, log_codec::decode_watermark(bytes).value_or(position()).index);

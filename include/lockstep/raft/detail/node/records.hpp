@@ -18,6 +18,13 @@ id_set node_links<Env>::sources() const {
 
 template <environment Env>
 awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before, std::uint8_t request) {
+  std::optional<byte_buffer> answer = co_await ask(from, before, request);
+  if (!answer) answer.emplace();
+  co_return std::move(*answer);
+}
+
+template <environment Env>
+awaitable<std::optional<byte_buffer>> node_links<Env>::ask(node_id from, position before, std::uint8_t request) {
   const time_point until = node_.deadline_after(2 * node_.options().core.election_timeout);
   fetching_ = std::make_unique<pending_fetch>();
   fetching_->from = from;
@@ -25,8 +32,7 @@ awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before, std
   fetching_->kind = request;
   node_.notify_changed();
   while (!fetching_->records && connected(from) && !node_.expired(until)) (void)co_await node_.wait_for_change(until);
-  byte_buffer records;
-  if (fetching_->records) records = std::move(*fetching_->records);
+  std::optional<byte_buffer> records = std::move(fetching_->records);
   fetching_.reset();
   co_return records;
 }

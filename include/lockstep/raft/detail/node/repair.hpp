@@ -44,8 +44,12 @@ class node_repair {
     files_type files;
     std::unique_ptr<basic_snapshot_store<Env>> store;
     std::optional<snapshot_info> snapshot;
-    std::optional<file_place> begin;  // after the snapshot; empty: this generation is of no use
+    std::optional<file_place> begin;   // after the snapshot; empty: this generation is of no use
+    std::optional<file_place> replay;  // record 1, as the last resort if the snapshot is lost
     file_place checked;
+    id_set members;
+    position known;                    // the last record that the watermark or the commit file names
+    bool has_lost_end = false;         // only `known` tells where the log ended
     std::map<index_t, patch> patches;  // by the index before them
     std::set<std::uint64_t> useless;   // the checksums of fetched placeholders
   };
@@ -57,11 +61,20 @@ class node_repair {
   }
 
   awaitable<void> survey(old_generation& old);
+  awaitable<void> replace_snapshot(old_generation& old, bool is_last_resort);
   awaitable<void> fetch_snapshot(old_generation& old, node_id from);
   [[nodiscard]] bool is_usable(basic_snapshot_store<Env>& in, const snapshot_info& snapshot) const {
     return applier_.applied().index >= snapshot.id.at.index || !holds_placeholder(in, snapshot);
   }
   awaitable<bool> complete(old_generation& old);
+  awaitable<bool> extend(old_generation& old);
+  awaitable<std::optional<patch>> fetch_rest(node_id from, file_place at);
+  [[nodiscard]] bool reaches_all(const old_generation& old) const {
+    const id_set sources = links_.sources();
+    return !old.members.empty() && std::all_of(old.members.begin(), old.members.end(), [&](node_id each) {
+      return each == node_.id() || sources.contains(each);
+    });
+  }
   awaitable<void> take_over(old_generation& old);
   awaitable<void> copy(old_generation& old);
 
@@ -84,17 +97,22 @@ template <environment Env>
 awaitable<void> node_repair<Env>::mend() {
   old_generation old(node_.env(), node_.storage().former_path("log"));
   const time_point leader_due = node_.deadline_after(node_.options().core.election_timeout);
+  const time_point members_due = node_.deadline_after(10 * node_.options().core.election_timeout);
   for (bool is_surveyed = false;;) {
     const bool has_alternative = links_.has_ignored_leader();
+    const bool is_leader_late = node_.env().now() >= leader_due;
     bool is_whole = false;
     try {
       if (!is_surveyed) co_await survey(old);
       is_surveyed = true;
-      const id_set sources = links_.sources();
-      for (const node_id each : sources) {
-        if (!old.begin && node_.expired(leader_due)) co_await fetch_snapshot(old, each);
+      const bool is_last_resort = is_leader_late && (reaches_all(old) || node_.expired(members_due));
+      if (!old.begin && (is_leader_late || old.replay)) co_await replace_snapshot(old, is_last_resort);
+      bool has_all = co_await complete(old);
+      if (has_all && old.has_lost_end) {
+        has_all = false;
+        if (is_leader_late) has_all = co_await extend(old);
       }
-      is_whole = co_await complete(old);
+      is_whole = has_all;
     } catch (const system_error& error) {
       if (is_cancelled(error.code())) throw;  // any other failure concerns only the old files
     }
@@ -102,25 +120,30 @@ awaitable<void> node_repair<Env>::mend() {
       co_await uncancellable(take_over(old));
       break;
     }
-    if (has_alternative) {
+    const bool awaits_snapshot = old.replay && !old.begin && !is_leader_late;  // its owner may connect after the leader
+    if (has_alternative && !awaits_snapshot) {
       const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().stop_mending()); };
       co_await node_.retry_while_disk_full(write);
       break;
     }
     const time_point until = node_.deadline_after(node_.options().core.heartbeat_interval);
-    while (!links_.has_ignored_leader() && !node_.expired(until)) (void)co_await node_.wait_for_change(until);
+    while (links_.has_ignored_leader() == has_alternative && !node_.expired(until)) {
+      (void)co_await node_.wait_for_change(until);
+    }
     if (node_.stopped()) co_return;
   }
   links_.end_mending();
 }
 
-// Finds the members, and where the records after the snapshot begin. Without a usable snapshot that is record 1.
+// Finds the members, and where the records after the snapshot begin.
 template <environment Env>
 awaitable<void> node_repair<Env>::survey(old_generation& old) {
   salvaged_state found;
   old.store = co_await basic_snapshot_store<Env>::open(node_.env(), node_.storage().former_path("snapshots"));
+  bool had_snapshot = true;
   try {
     old.snapshot = old.store->newest();
+    had_snapshot = old.snapshot.has_value();
     if (old.snapshot) {
       found.members = old.snapshot->config;
       found.members_index = old.snapshot->id.at.index;
@@ -138,17 +161,34 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
   salvage_log(node_.env(), node_.storage().former_path("log"), found);
   links_.begin_mending(found.members ? found.members->addresses : node_.options().members);
   old.begin = old.files.locate(old.snapshot ? old.snapshot->id.at : position());
+  if (had_snapshot && !old.snapshot) old.replay = std::exchange(old.begin, std::nullopt);
   old.checked = old.begin.value_or(file_place());
+  if (found.members) found.members->voters.for_each([&](node_id id) { old.members.insert(id); });
+  const position applied = read_commits(node_.env(), node_.storage().former_path(commit_format::file_name)).at;
+  old.known = old.files.watermark();
+  if (applied.index > old.known.index) old.known = applied;
+}
+
+// The program may no longer have the code for the records that the lost snapshot covered.
+template <environment Env>
+awaitable<void> node_repair<Env>::replace_snapshot(old_generation& old, bool is_last_resort) {
+  const id_set sources = links_.sources();
+  for (const node_id each : sources) {
+    if (!old.begin) co_await fetch_snapshot(old, each);
+  }
+  if (old.begin || !old.replay || !is_last_resort || links_.has_ignored_leader()) co_return;
+  old.begin = old.replay;
+  old.checked = *old.replay;
 }
 
 // A snapshot has only committed records, so any member's will do if the old log reaches it. A leader would send its
-// own.
+// own in place of compacted records.
 template <environment Env>
 awaitable<void> node_repair<Env>::fetch_snapshot(old_generation& old, node_id from) {
   std::unique_ptr<basic_snapshot_store<Env>> store;
   std::unique_ptr<typename basic_snapshot_store<Env>::receiver> to;
   for (snapshot_id wanted; !to || !to->complete();) {
-    if (links_.has_ignored_leader()) co_return;
+    if (links_.has_ignored_leader() && !old.replay) co_return;
     const position place{0, wanted.at.index, to ? to->offset() : 0};
     const byte_buffer piece = co_await links_.fetch(from, place, records_frame::piece_request);
     field_reader fields(piece.view());
@@ -176,7 +216,7 @@ awaitable<void> node_repair<Env>::fetch_snapshot(old_generation& old, node_id fr
   old.checked = old.begin.value_or(file_place());
 }
 
-// Returns whether the old files and the patches have every record that this node may have had.
+// Returns whether the old files and the patches have every record that this node may have had, up to a lost end.
 template <environment Env>
 awaitable<bool> node_repair<Env>::complete(old_generation& old) {
   if (!old.begin) co_return false;
@@ -185,13 +225,60 @@ awaitable<bool> node_repair<Env>::complete(old_generation& old) {
     co_await yield();
     if (!old.files.read(old.checked, last, piece_bytes).empty()) continue;
     const log_copies sources = copies();
-    patch found = co_await lockstep::detail::fetch_patch(sources, old.files, old.checked, last);
+    patch found = co_await lockstep::detail::fetch_patch(sources, old.files, old.checked, last, old.known);
     if (found.records.empty()) co_return false;
     const index_t before = old.checked.before.index;
     old.checked = found.end;
+    old.has_lost_end = !found.has_left_trace && found.end.before.index == last;
     old.patches[before] = std::move(found);
   }
-  co_return old.files.ends_at(old.checked);
+  co_return old.has_lost_end || old.files.ends_at(old.checked);
+}
+
+// After a power loss the watermark may be old, so the node may have acknowledged more. If such a record is committed,
+// another voter has it. So the node asks them all, and takes the most up-to-date continuation (paper 5.4.1).
+template <environment Env>
+awaitable<bool> node_repair<Env>::extend(old_generation& old) {
+  if (!reaches_all(old)) co_return false;
+  const auto rank = [](const patch& of) { return std::pair(of.end.before.epoch, of.end.before.index); };
+  patch best;
+  best.end = old.checked;
+  for (const node_id each : old.members) {
+    if (each == node_.id()) continue;
+    std::optional<patch> rest = co_await fetch_rest(each, old.checked);
+    if (!rest) co_return false;
+    if (rank(*rest) > rank(best)) best = std::move(*rest);
+  }
+  const index_t before = std::exchange(old.checked, best.end).before.index;
+  if (!best.records.empty()) old.patches[before] = std::move(best);
+  co_return true;
+}
+
+// Returns a member's records after `at`, up to this node's term; nothing if that member may have had more.
+template <environment Env>
+auto node_repair<Env>::fetch_rest(node_id from, file_place at) -> awaitable<std::optional<patch>> {
+  const term_t term = node_.storage().hard().state().term;
+  patch rest;
+  for (bool has_more = true; has_more;) {
+    const std::optional<byte_buffer> fetched = co_await links_.ask(from, at.before, records_frame::request);
+    if (!fetched || links_.has_ignored_leader()) co_return std::nullopt;
+    const std::uint64_t begin = at.offset;
+    record next;
+    while (log_codec::decode_record(fetched->view().subspan(at.offset - begin), at.before, next) ==
+               log_codec::record_verdict::ok &&
+           next.epoch <= term) {
+      if (next.kind == config_record) co_return std::nullopt;  // there may be other voters to ask
+      at.pass(next);
+    }
+    rest.records.append(fetched->view().first(at.offset - begin));
+    has_more = at.offset != begin;
+  }
+  const position newest;
+  const std::optional<byte_buffer> snapshot = co_await links_.ask(from, newest, records_frame::piece_request);
+  if (!snapshot || (!snapshot->empty() && field_reader(snapshot->view()).at().index > at.before.index))
+    co_return std::nullopt;
+  rest.end = at;
+  co_return rest;
 }
 
 // A crash before end_rebuild() leaves a prefix of the old log, and the next incarnation begins again.
@@ -250,8 +337,8 @@ awaitable<void> node_repair<Env>::copy(old_generation& old) {
     co_await yield();
   }
   co_await log.sync();
-  const basic_commit_file<Env> noted(node_.env(), node_.storage().former_path(commit_format::file_name));
-  if (noted.last().index <= log.last().index) node_.storage().commits().note(noted.last(), noted.log_time());
+  const commit_format::noted noted = read_commits(node_.env(), node_.storage().former_path(commit_format::file_name));
+  if (noted.at.index <= log.last().index) node_.storage().commits().note(noted.at, noted.log_time);
 }
 
 // --- scrubbing

@@ -8,6 +8,7 @@
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/detail/node/clock.hpp"
 #include "lockstep/raft/detail/node/rebuild.hpp"
+#include "lockstep/raft/detail/stored_checks.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/moved_members.hpp"
 #include "lockstep/raft/node_options.hpp"
@@ -110,7 +111,6 @@ class node_storage {
     return path_in_generation(options_.directory, name, rebuild_.generation);
   }
   void check_log_exists() const;
-  void check_log_has_applied() const;
   void append_founders();
   void scan_log(stored_state& stored, log_clock<Env>& clock);
   void recover_commit(stored_state& stored);
@@ -147,6 +147,10 @@ template <environment Env>
 awaitable<void> node_storage<Env>::open_data() {
   commits_.emplace(env_, path_of(commit_format::file_name));
   snapshots_ = co_await basic_snapshot_store<Env>::open(env_, path_of("snapshots"), options_.snapshots);
+  if (rebuild_.is_lost) {
+    throw system_error(errc::corrupt, file_paths::join(options_.directory, refill_format::file_name) +
+                                          " is missing, so " + path_of("log") + " may lack records");
+  }
   check_log_exists();
   auto opened = co_await log_type::open(env_, path_of("log"), options_.log);
   if (!opened.log) throw system_error(errc::corrupt, path_of("log") + ": " + opened.report.reason);
@@ -157,23 +161,9 @@ awaitable<void> node_storage<Env>::open_data() {
 // A node creates its log before it enters its first term. Opening would make a new one, and destroy this evidence.
 template <environment Env>
 void node_storage<Env>::check_log_exists() const {
-  if (hard_->state().term == 0 || is_rebuilding()) return;
-  error_code ec;
-  for (const std::string& name : env_.list(path_of("log"), ec)) {
-    if (log_files::parse_segment_name(name) != 0 || name == log_files::reset_intent) return;
-  }
-  if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot list " + path_of("log"));
+  if (hard_->state().term == 0 || is_rebuilding() || holds_log(env_, path_of("log"))) return;
   throw system_error(errc::corrupt, path_of("log") + " has no records, and this node has been in term " +
                                         std::to_string(hard_->state().term));
-}
-
-// A node applies only durable records. Without a sync for each, a power loss may take them all the same.
-template <environment Env>
-void node_storage<Env>::check_log_has_applied() const {
-  const index_t applied = commits_->last().index;
-  if (applied <= log_->last().index || options_.log.sync != sync_policy::always) return;
-  throw system_error(errc::corrupt, log_->directory() + " ends at record " + std::to_string(log_->last().index) +
-                                        ", and this node has applied record " + std::to_string(applied));
 }
 
 template <environment Env>
@@ -186,10 +176,8 @@ awaitable<void> node_storage<Env>::prepare_log(const std::optional<snapshot_info
     const bool matches = own && own->epoch == at.epoch && (own->chain == at.chain || options_.witness);
     if (!matches && at.index > log_->base().index) co_await log_->reset(at);
   }
-  if (log_->base().index > (newest ? newest->id.at.index : 0)) {
-    throw system_error(errc::corrupt, log_->directory() + ": no snapshot covers the records before the log");
-  }
-  check_log_has_applied();
+  check_log_begins(log_->directory(), log_->base().index, newest ? newest->id.at.index : 0);
+  check_log_ends(log_->directory(), log_->last().index, commits_->last().index, options_.log.sync);
   // A rebuilt node gets its configuration from the group, whose members may have changed.
   if (log_->last().index == 0 && !options_.members.empty() && rebuild_.generation == 0) {
     append_founders();
@@ -341,7 +329,12 @@ bool node_storage<Env>::can_rebuild(const salvaged_state& found) const {
 template <environment Env>
 awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
   const bool may_mend = !is_rebuilding() && lost_ == 0 && !options_.witness;
-  const refill_state next{rebuild_.generation + 1, std::max({rebuild_.index, found.last, lost_}), true, may_mend};
+  // An interrupted recovery leaves folders with the records of another group. A mend reads only the previous
+  // generation.
+  const std::uint64_t used = std::max({rebuild_.generation, last_generation_with(env_, options_.directory, "log"),
+                                       last_generation_with(env_, options_.directory, "snapshots")});
+  const refill_state next{used + 1, std::max({rebuild_.index, found.last, lost_}), true,
+                          may_mend && used == rebuild_.generation};
   co_await write_refill(env_, options_.directory, next);
 }
 
