@@ -12,6 +12,7 @@ from harness import HOST, PORTS, Case, until
 class System(ABC):
     founders: tuple[int, ...] = (1, 2, 3)
     cluster = ""  # for lockstep-ctl
+    raft_folder = ""  # within data(); {} is the node
     writer = 0  # where a client must choose a node; by default the first that runs
 
     def __init__(self, case: Case, *flags: str) -> None:
@@ -106,6 +107,11 @@ class System(ABC):
         endpoints = ["--endpoints", self.nodes()] if self.running else []
         return self.case.attempt("lockstep-ctl", "--cluster", self.cluster, *endpoints, *words)
 
+    def recover(self, node: int) -> None:
+        """Founds the group anew from the directory of a stopped node."""
+        folder = self.data(node) / self.raft_folder.format(node)
+        self.case.follow("recover-group", cluster=self.cluster, id=node, raft=folder)
+
     def obeys(self, *words: str) -> bool:
         return self.ctl(*words).returncode == 0
 
@@ -134,6 +140,7 @@ class CityHall(System):
 
 class Chat(System):
     cluster = "chat"
+    raft_folder = "node_{}/raft"
     leader_timeout_ms = 800
     patience = "2s"
 
@@ -199,6 +206,7 @@ class Prkdb(System):
 
 class PrkdbCluster(Prkdb):
     cluster = "prkdb"
+    raft_folder = "raft"
     founders = (1, 2, 3)
 
     def role(self, node: int) -> list[str]:

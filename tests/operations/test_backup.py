@@ -3,7 +3,7 @@
 import re
 
 import page
-from harness import Case, main, shell
+from harness import Case, main, shell, until
 from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
 
 
@@ -28,13 +28,24 @@ class Backup(Case):
         system.start()
         self.check(system)
 
-    def restore_group_from_one_node(self, system: System) -> None:
+    def unpack_for_one_node(self, system: System) -> None:
         self.begin(system)
         system.stop(1)  # the lowest id, which wins no bully election
         self.follow("archive", data=system.data(1), backup="backup")
         system.lose()
         self.output("rm", "-r", str(system.data(1)))
         self.follow("unpack", data=system.data(1), backup="backup")
+
+    def restore_raft_group(self, system: System, *group: str) -> None:
+        self.unpack_for_one_node(system)
+        system.recover(1)
+        system.start(1)
+        system.start(2, 3)
+        self.check(system)
+        until(lambda: system.obeys(*group, "transfer", "3"))
+
+    def restore_group_from_one_node(self, system: System) -> None:
+        self.unpack_for_one_node(system)
         system.start(1, 2)
         system.await_leaders()
         system.start(3)
@@ -61,16 +72,16 @@ class Backup(Case):
         self.restore_group_from_one_node(Chat(self, "--majority-gate", "--quorum-acks"))
 
     def test_chat_on_raft(self) -> None:
-        self.restore_group_from_one_node(Chat(self, "--election", "raft"))
+        self.restore_raft_group(Chat(self, "--election", "raft"))
 
     def test_sharded_kv(self) -> None:
-        self.restore_group_from_one_node(Sharded(self))
+        self.restore_raft_group(Sharded(self), "--group", "1")
 
     def test_prkdb(self) -> None:
         self.restore_leader_from_copy(Prkdb(self))
 
     def test_prkdb_cluster(self) -> None:
-        self.restore_group_from_one_node(PrkdbCluster(self))
+        self.restore_raft_group(PrkdbCluster(self))
 
     def test_prkdb_export(self) -> None:
         old, new = PrkdbCluster(self), Prkdb(self)

@@ -74,6 +74,7 @@ class Replace(Case):
         system.stop(4)  # its directory stands for the backup
         system.lose(2)
         system.joining.add(2)
+        system.recover(4)
         system.start(4, 2)
         system.put("restored")
         system.expect("before")

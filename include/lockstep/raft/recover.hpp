@@ -22,6 +22,7 @@
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/markers.hpp"
+#include "lockstep/raft/detail/node/rebuild.hpp"
 #include "lockstep/raft/detail/stored_checks.hpp"
 #include "lockstep/raft/group_id.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
@@ -50,6 +51,7 @@ struct recovery_options {
   std::string directory;  ///< the node must be stopped
   /// The new group's voters and their addresses. It is simplest to list only this node, and add the others later. Any
   /// other voter starts with an empty directory. It is a learner until this node has filled a majority.
+  /// Empty: the voters stay, apart from witnesses.
   std::map<node_id, std::string> members;
   log_options log;  ///< the same as the node uses
   snapshot_options snapshots;
@@ -175,6 +177,14 @@ inline configuration with_one_voter(configuration members, node_id voter) {
   return members;
 }
 
+inline std::map<node_id, std::string> full_voters_of(const configuration& members) {
+  std::map<node_id, std::string> voters;
+  for (const node_id id : members.voters.incoming) {
+    if (!members.witnesses.contains(id)) voters[id] = members.addresses.contains(id) ? members.addresses.at(id) : "";
+  }
+  return voters;
+}
+
 template <environment Env>
 bool has_entry(Env& env, const std::string& directory, std::string_view name) {
   error_code ec;
@@ -283,6 +293,17 @@ awaitable<void> examine_survivor(Env& env, generation_files<Env>& old, const rec
   if (last.index == 0) refuse_recovery(old.directory + " has no data of a group");
 }
 
+template <environment Env>
+configuration last_members(Env& env, const generation_files<Env>& of) {
+  salvaged_state found;
+  if (const std::optional<snapshot_info> newest = of.snapshots->newest()) {
+    found.members = newest->config;
+    found.members_index = newest->id.at.index;
+  }
+  salvage_log(env, of.path("log"), found);
+  return found.members.value_or(configuration());
+}
+
 /// Opens the snapshots of a backup, and verifies it. @return the position and the members of its state; a log has no
 /// members.
 template <environment Env>
@@ -310,7 +331,6 @@ awaitable<snapshot_info> examine_backup(Env& env, generation_files<Env>& backup)
 
 template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options) {
-  const configuration members = detail::with_one_voter(detail::founding_members(options), options.id);
   const std::string& directory = options.directory;
   if (!detail::has_entry(env, directory, hard_state_format::file_name)) {
     detail::refuse_recovery(directory + " is not a node directory");
@@ -326,6 +346,8 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
   co_await detail::examine_survivor(env, old, options);
+  if (options.members.empty()) options.members = detail::full_voters_of(detail::last_members(env, old));
+  const configuration members = detail::with_one_voter(detail::founding_members(options), options.id);
   co_await detail::open_log(env, old, options.log);
   recovered made = co_await detail::found_group(env, old, next, *hard, options, members, draw_group(env.random()));
   made.lacking = made.last < refill.index ? refill.index : 0;
