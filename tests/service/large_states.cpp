@@ -272,6 +272,23 @@ TEST_F(service_on_disk, a_group_can_be_recovered_from_one_member) {
   EXPECT_EQ(add_times(1), 201) << "its new snapshots have the new members";
 }
 
+TEST_F(service_on_disk, a_restored_node_refuses_the_state_of_the_old_group) {
+  (void)add_times(10);
+  auto client = client_of<stored_service>(at(1));
+  (void)get(client.untyped().back_up("/backup", 10s));
+  (void)add_times(10);
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  recovery_options alone;
+  alone.cluster = "bank";
+  alone.id = 1;
+  alone.directory = directory;
+  alone.members = {{1, "visitor:7101"}};
+  (void)get(restore_group(visitor(), "/backup", alone));
+  on_disk state(disks[1]);
+  auto opening = stored_service::open(visitor(), cluster("bank", alone.members), 1, state, directory);
+  EXPECT_EQ(failure_of<system_error>(std::move(opening)).code(), errc::diverged);
+}
+
 TEST_F(service_on_disk, a_backup_has_the_whole_state_and_leaves_no_copy_on_the_member) {
   (void)add_times(100);
   auto client = client_of<stored_service>(at(1));

@@ -22,6 +22,7 @@
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"
 #include "lockstep/env/env.hpp"
+#include "lockstep/env/unreadable.hpp"
 
 #include <array>
 #include <cstddef>
@@ -85,7 +86,7 @@ class basic_commit_file {
     std::array<std::byte, commit_format::bytes> found;
     std::size_t got = 0;
     if (!ec) got = file_.pread(0, found, ec);
-    if (ec) throw system_error(ec, "cannot open " + path_);
+    if (ec) lockstep::detail::throw_read_error(ec, "cannot open " + path_);
     last_ = commit_format::decode(bytes_view(found).first(got));
     if (got != found.size()) note(last_.at, last_.log_time);  // allocate the space now, at startup
   }

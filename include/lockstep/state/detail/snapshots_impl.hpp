@@ -1,6 +1,7 @@
 // The function bodies of lockstep/state/snapshots.hpp.
 #pragma once
 
+#include "lockstep/env/unreadable.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 namespace lockstep {
@@ -13,6 +14,13 @@ template <class Mapping>
 void unload([[maybe_unused]] const Mapping& file, [[maybe_unused]] bytes_view piece) {
   if constexpr (requires { file.unload(piece); }) file.unload(piece);
 }
+/// Loads all that a snapshot_reader may take from `next` on before it pauses again, and a checksum after that.
+template <class Mapping>
+void load_ahead(const Mapping& file, const std::byte* next) {
+  const bytes_view rest = file.bytes().subspan(static_cast<std::size_t>(next - file.bytes().data()));
+  const bytes_view ahead = rest.first(std::min(rest.size(), 2 * snapshot_reader::piece_bytes + sizeof(std::uint64_t)));
+  if (readable_front(file, ahead).size() != ahead.size()) throw system_error(errc::corrupt, "unreadable snapshot");
+}
 }  // namespace detail
 
 // --- reading the file
@@ -24,6 +32,7 @@ awaitable<std::optional<position>> basic_snapshots<Env>::inspect(mapped file, bo
   snapshot_reader from(file->bytes(), [&](bytes_view piece) { return rest_after(*file, piece, pause); });
   position found;
   try {
+    detail::load_ahead(*file, file->bytes().data());
     found = co_await read_position(from, whole);
   } catch (const system_error& error) {
     if (!detail::is_damage(error)) throw;
@@ -50,6 +59,7 @@ template <environment Env>
 awaitable<void> basic_snapshots<Env>::rest_after(const typename Env::mapping& file, bytes_view piece, duration pause) {
   detail::unload(file, piece);
   if (pause != duration(0)) co_await sleep_for(env_, pause);
+  detail::load_ahead(file, piece.data() + piece.size());
 }
 
 template <environment Env>

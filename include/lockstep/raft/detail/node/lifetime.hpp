@@ -91,11 +91,11 @@ awaitable<void> basic_node_base<Env>::run() {
   try {
     co_await driver.run();
     co_return;
-  } catch (const system_error& error) {
+  } catch (const system_error&) {
     found.last = log().last().index;
     if (!core().members().voters.incoming.empty()) found.members = core().members();
-    if (error.code() != errc::corrupt || !node_.storage().can_rebuild(found)) throw;
-    damage = error;
+    damage = detail::as_damage(std::current_exception());
+    if (!damage || !node_.storage().can_rebuild(found)) throw;
   }
   co_await node_.storage().begin_rebuild(found);
   throw refill_begun(*damage);

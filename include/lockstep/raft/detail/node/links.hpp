@@ -69,6 +69,8 @@ class node_links {
   [[nodiscard]] id_set sources() const;
   /// Returns what that node sends as the records after `before`, unverified. One call at a time.
   awaitable<byte_buffer> fetch(node_id from, position before, std::uint8_t request = records_frame::request);
+  /// Like fetch(), but tells a missing answer from an empty one.
+  awaitable<std::optional<byte_buffer>> ask(node_id from, position before, std::uint8_t request);
   /// Connects to these members, although the log does not name them.
   void begin_mending(std::map<node_id, std::string> members);
   void end_mending();

@@ -226,6 +226,19 @@ inline record_batch strip_commands(const record_batch& records) {
   return {bytes->view(), records.first(), before.index, bytes};
 }
 
+/// Whether the records of an append are as they were sent, with their commands or from strip_commands().
+inline bool has_intact_records(const message& in) noexcept {
+  const auto continues = [&in](position before) {
+    record next;
+    for (bytes_view rest = in.records.bytes(); !rest.empty(); before = next.position()) {
+      if (log_codec::decode_record(rest, before, next) != log_codec::record_verdict::ok) return false;
+      rest = rest.subspan(log_format::record_bytes(next.payload.size()));
+    }
+    return true;
+  };
+  return continues({0, in.at.index, 0}) || continues(in.at);
+}
+
 // Builds the planned message from the log, and advances peer.shipped to its last record. Empty if one is damaged.
 template <environment Env>
 std::optional<message> node_links<Env>::read_append(remote& peer, const append_plan& plan) {
@@ -246,8 +259,9 @@ std::optional<message> node_links<Env>::read_append(remote& peer, const append_p
   out.at = peer.shipped;
   if (plan.send == append_plan::what::records) {
     out.records = log.read(peer.place, node_.options().max_batch_bytes, visibility::staged).up_to(plan.last);
-    // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here.
-    if (plan.next <= peer.ever_shipped && !is_intact(out.records, out.at)) {
+    // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here,
+    // and what gets new checksums for a witness.
+    if ((plan.next <= peer.ever_shipped || !plan.payloads) && !is_intact(out.records, out.at)) {
       peer.damaged = node_.health().damaged();
       return std::nullopt;
     }
@@ -285,6 +299,9 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     std::optional<message> in = decode_message(frame);
     if (!in || in->from != peer.id || in->to != node_.id()) {
       throw system_error(errc::malformed, "from node " + std::to_string(peer.id));
+    }
+    if (node_.options().witness && !has_intact_records(*in)) {  // its log encodes them again
+      throw system_error(errc::bad_checksum, "records from node " + std::to_string(peer.id));
     }
     if (in->type == message_type::append) {
       node_.health().on_commit(in->commit, node_.core().applicable(), *peer.last_message);
@@ -377,7 +394,8 @@ void node_applier<Env>::note_idle_time() {
 template <environment Env>
 void node_applier<Env>::apply_batch() {
   const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
-  const index_t verify_up_to = node_.options().witness ? 0 : node_.storage().last_at_open();
+  const index_t last_from_disk = place_.reader ? batch.last() : node_.storage().last_at_open();
+  const index_t verify_up_to = node_.options().witness ? 0 : last_from_disk;
   lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
   for (const record each : batch) {
     if (each.index > limit_) return unread(each, batch);
