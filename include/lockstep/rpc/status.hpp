@@ -6,9 +6,14 @@
 #include <cstdint>
 #include <stdexcept>
 #include <string>
+#include <string_view>
 #include <utility>
 
 namespace lockstep {
+
+/// Begins the text of a failure whose handler has succeeded. It is part of the protocol: clients learn from it that
+/// their request took effect. Any later case of this kind needs a code instead.
+inline constexpr std::string_view result_too_large_text = "result exceeds the size limit";
 
 /// The outcome of a call. Before it retries, a caller must know whether the call may have taken effect:
 ///

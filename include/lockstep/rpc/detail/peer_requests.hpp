@@ -68,7 +68,7 @@ inline awaitable<void> peer_state<Env, Stream>::answer(worker& me) {
   }
   const std::size_t size = me.reply.body().size();
   me.reply.reset();
-  me.reply.fail(0, "result exceeds the size limit of a frame: " + std::to_string(size) + " bytes, of " +
+  me.reply.fail(0, std::string(result_too_large_text) + " of a frame: " + std::to_string(size) + " bytes, of " +
                        std::to_string(channel.options().max_frame_bytes) + " allowed");
   if (!try_answer(me)) send_control({rpc_kind::failure, rpc_cause::handler, me.id, 0});
 }
