@@ -17,11 +17,15 @@ from .wire import Malformed
 
 PROPOSE, FIND_LEADER, READ, WATCH = 3, 100, 101, 102
 SHAPE, ANY_SHAPE, STALE_READ = 0x4C530001, 0x4C530002, 0x4C530003
+MEMBER_VIEW, RESUME_WATCH = 0x4C530006, 0x4C53000D
 
 NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
 
 ATTEMPT_SECONDS = 2.0
 
+_RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
+
+_MEMBER_VIEW = parse_shape("{id:u64,group:u32,leads:bool,votes:bool,term:u64,applied:u64,not_ready:string}")
 _GROUP_VIEW = parse_shape("{leader:u64,term:u64,members:map<u64,string>}")
 
 
@@ -70,6 +74,7 @@ class Route:
         self._cluster = cluster
         self._tls = tls
         self._lock = threading.Lock()
+        self._group = 0  # 0 until a member has named it
         self._known = list(given)
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
         self._current = given[0]
@@ -85,7 +90,19 @@ class Route:
         return self._known
 
     def connect(self, address: str, deadline: float) -> Connection:
-        return Connection(address, self._cluster, self._tls, min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        """The given addresses decide which group is meant. A learned address of another group is refused."""
+        connection = Connection(address, self._cluster, self._tls, min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        try:
+            connection.group = _group_at(connection, deadline)
+            with self._lock:
+                if connection.group not in (0, self._group):
+                    if self._group and address not in self.given:
+                        raise ConnectionRefusedError("it belongs to another group of this name")
+                    self._group, self._known = connection.group, list(self.given)
+        except BaseException:
+            connection.close()
+            raise
+        return connection
 
     def ask(self, method: int, arguments: bytes, deadline: float, has_effect: bool = False) -> Answer:
         """The request must be safe to repeat. Only one that `has_effect` raises OutcomeUnknown or AnswerLost."""
@@ -147,7 +164,7 @@ class Route:
         if failure.code in (NOT_LEADER, BUSY, UNKNOWN):
             return failure.code == UNKNOWN
         kind: type[Error] = NotInShape if failure.code == NOT_IN_SHAPE else Refused
-        if has_effect and str(failure).startswith("result exceeds the size limit"):
+        if has_effect and str(failure).startswith(_RESULT_TOO_LARGE):
             raise AnswerLost(f"the command was applied, but its {failure}") from None
         raise kind(str(failure)) from None
 
@@ -155,7 +172,7 @@ class Route:
         with self._lock:
             while self._idle:
                 connection = self._idle.pop()
-                if connection.address == address and connection.is_reusable():
+                if connection.address == address and connection.group == self._group and connection.is_reusable():
                     return connection
                 connection.close()
         connection = self.connect(address, deadline)
@@ -184,6 +201,19 @@ class Route:
                 known = self._known
                 leader = known[self._turn % len(known)]
             self._current = leader
+
+
+def _group_at(connection: Connection, deadline: float) -> int:
+    """0 if the member has no group yet, or is of a release that does not name it."""
+    try:
+        reply = connection.call(MEMBER_VIEW, b"", min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        return int(values.decode(_MEMBER_VIEW, reply)[0]["group"])
+    except Failure as failure:
+        if failure.cause in (UNKNOWN_METHOD, HANDLER):
+            return 0
+        raise ConnectionRefusedError(str(failure)) from None
+    except (ValueError, KeyError):
+        raise Malformed("its view of itself is malformed") from None
 
 
 def _is_address(text: str) -> bool:

@@ -11,9 +11,9 @@ from typing import Any
 
 from . import values
 from .announced import Announced
-from .connection import CREDIT, FAILURE, HANDLER, ITEM, Connection, Failure, NotAdmitted
+from .connection import CREDIT, FAILURE, HANDLER, ITEM, UNKNOWN_METHOD, Connection, Failure, NotAdmitted
 from .errors import Refused
-from .route import ANY_SHAPE, ATTEMPT_SECONDS, WATCH, Attempts, Route
+from .route import ANY_SHAPE, ATTEMPT_SECONDS, RESUME_WATCH, WATCH, Attempts, Route
 from .shapes import parse_shape
 from .wire import Frame, Malformed
 
@@ -49,6 +49,8 @@ class Watch:
         self._announced = announced
         self._topic = topic
         self._after = after  # the last record in what was received
+        self._group = 0  # where that record is from; 0: not known
+        self._has_met_older = False  # a member without RESUME_WATCH
         self._received: deque[Change | Gap] = deque()  # with undecoded values
         self._attempts = Attempts(route.given)
         self._turn = 0
@@ -114,6 +116,7 @@ class Watch:
             self._disconnect()
             if isinstance(error, Failure) and error.cause == HANDLER and error.code in _FINAL_CODES:
                 raise Refused(str(error)) from None
+            self._has_met_older |= isinstance(error, Failure) and error.cause == UNKNOWN_METHOD
             self._turn += 1
             self._attempts.failed(address, error)
             self._attempts.pause(deadline)
@@ -129,7 +132,10 @@ class Watch:
         self._connection = connection = self._route.connect(address, math.inf)
         self._route.learn_members(connection, math.inf)
         self._heard, self._probed = time.monotonic(), None
-        self._stream = connection.request(WATCH, self._arguments(), self._heard + ATTEMPT_SECONDS, _CREDIT_BYTES)
+        if self._group and connection.group not in (0, self._group):
+            self._after = None
+        method = RESUME_WATCH if 0 != self._group == connection.group and not self._has_met_older else WATCH
+        self._stream = connection.request(method, self._arguments(), self._heard + ATTEMPT_SECONDS, _CREDIT_BYTES)
         return connection
 
     def _receive(self, connection: Connection, deadline: float) -> None:
@@ -148,6 +154,7 @@ class Watch:
             self._probed = None
         elif frame.kind == ITEM:
             self._add(frame.payload)
+            self._group = connection.group
             self._attempts = Attempts(self._route.given)
             self._probed = self._probed and self._heard
             credit = struct.pack("<I", len(frame.payload) + 24)

@@ -19,6 +19,7 @@
 #include "lockstep/base/values.hpp"
 #include "lockstep/raft/command_session.hpp"
 #include "lockstep/raft/detail/backup.hpp"
+#include "lockstep/raft/detail/group_check.hpp"
 #include "lockstep/raft/detail/known_members.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/leader_route.hpp"
@@ -63,12 +64,17 @@ class client_route final : public basic_leader_route<Env> {
  public:
   client_route(Env& env, client_options options)
       : basic_leader_route<Env>(env),
-        given_(options.members),
+        check_(env, options.members),
         rpc_(env, connection_options(std::move(options))),
         search_(env),
         pause_(least_pause, longest_pause) {}
 
   [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
+  /// Null unless a connection is open, and known to be to the client's group.
+  [[nodiscard]] std::shared_ptr<basic_rpc_peer<Env>> checked_connection() {
+    std::shared_ptr<basic_rpc_peer<Env>> peer = rpc_.open_connection();
+    return check_.has_passed(peer) ? peer : nullptr;
+  }
 
   awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
@@ -78,13 +84,14 @@ class client_route final : public basic_leader_route<Env> {
   static constexpr duration longest_pause = std::chrono::milliseconds(200);
   static constexpr duration view_limit = std::chrono::milliseconds(500);
 
+  awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration limit);
   awaitable<void> locate_leader();
   static std::optional<address> leader_of(const group_view& group) {
     const auto found = group.members.find(group.leader);
     return found == group.members.end() ? std::nullopt : address::parse(found->second);
   }
 
-  const std::vector<address> given_;
+  group_check<Env> check_;
   basic_rpc_client<Env> rpc_;
   single_flight<Env> search_;
   bool was_redirected_ = false;  // since the last successful answer
@@ -220,8 +227,7 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
     if (status.code() == errc::frame_too_large || is_too_new) answer.error = status.code();
     return answer;
   }
-  // The rpc layer reports this without a code.
-  if (method == propose_method && answer.text.starts_with("result exceeds the size limit")) {
+  if (method == propose_method && answer.text.starts_with(result_too_large_text)) {
     answer.error = errc::answer_lost;
     answer.outcome_unknown = true;
     answer.text = "the command was applied, but its " + answer.text;
@@ -243,9 +249,29 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
 }
 
 template <environment Env>
+awaitable<rpc_status> client_route<Env>::call(std::uint32_t method, bytes_view arguments, byte_buffer& result,
+                                              duration limit) {
+  std::shared_ptr<basic_rpc_peer<Env>> peer = checked_connection();
+  rpc_status status;
+  if (!peer) {
+    const time_point deadline = saturating_add(this->env().now(), limit);
+    const auto left = [this, deadline] {
+      return std::max<duration>(deadline - this->env().now(), std::chrono::milliseconds(1));
+    };
+    peer = co_await rpc_.connection(deadline);
+    if (!peer) co_return rpc_status(errc::closed, 0, rpc_.why_down());
+    status = co_await check_.check(rpc_, peer, left());
+    limit = left();
+  }
+  // Not rpc_.call(), which may go on to a connection that is not checked.
+  if (status.ok()) status = co_await peer->call(method, arguments, result, limit);
+  co_return status;
+}
+
+template <environment Env>
 awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   byte_buffer result;
-  const rpc_status status = co_await rpc_.call(method, arguments, result, limit);
+  const rpc_status status = co_await call(method, arguments, result, limit);
   group_answer answer = answer_of(method, status, result.view());
   if (answer.ok()) {
     pause_.reset();
@@ -270,10 +296,11 @@ template <environment Env>
 awaitable<void> client_route<Env>::locate_leader() {
   byte_buffer result;
   const address asked = rpc_.where();
-  const rpc_status status = co_await rpc_.call(find_leader_method, {}, result, view_limit, rpc_repeat::always);
+  const rpc_status status = co_await call(find_leader_method, {}, result, view_limit);
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
-  if (group) rpc_.set_servers(known_members(given_, *group));
-  const std::optional<address> leader = group ? leader_of(*group) : std::nullopt;
+  if (group) rpc_.set_servers(check_.members_of(*group));
+  std::optional<address> leader = group ? leader_of(*group) : std::nullopt;
+  if (leader && check_.is_foreign(*leader)) leader.reset();
   if (leader && *leader != asked) {
     rpc_.prefer(*leader);
     if (!std::exchange(was_redirected_, true)) co_return;
@@ -294,8 +321,8 @@ basic_client<Env>::basic_client(Env& env, client_options options)
   state_->commands.on_opened([this] {
     if (!std::exchange(keeps_session_, true)) tasks_.spawn(keep_session(state_));
   });
-  const batch_call call = [&rpc = state_->route.rpc()](bytes_view arguments, byte_buffer& answers, duration limit) {
-    return call_batch(rpc.open_connection(), arguments, answers, limit);
+  const batch_call call = [&route = state_->route](bytes_view arguments, byte_buffer& answers, duration limit) {
+    return call_batch(route.checked_connection(), arguments, answers, limit);
   };
   for (auto* const each : state_->batches()) each->send_by(call, batch_target::maybe_remote, state_);
 }

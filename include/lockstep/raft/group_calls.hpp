@@ -15,8 +15,11 @@
 //   L+6 member_view   nothing                                   a member_view (base/values.hpp)     every member
 //   L+7 check_state   nothing                                   | at |, where all states are equal  every member
 //   L+10 batch        | method u32 | request (text) | … |       a stream of items                   as `method`
+//   L+11 own_snapshot nothing                                   | at |                              every member
+//   L+12 versions     nothing                                   a member_versions (base/values.hpp) every member
+//   L+13 resume_watch as 102; `after` came from this group id   a stream of items                   every member
 //
-// Bare nodes and hosts serve 4, 5, 100, L+6 and L+7 inside L+8, and L+5 inside L+9; see raft/operators.hpp:
+// Bare nodes and hosts serve 4, 5, 100, L+6, L+7 and L+11 inside L+8, and L+5 inside L+9; see raft/operators.hpp:
 //
 //   L+8 operator         an operator_request (base/values.hpp)  the result of its method
 //   L+9 operator_backup  an operator_request                    a stream of items
@@ -68,7 +71,18 @@ enum group_method : std::uint32_t {
   operator_method = 0x4c530008,
   operator_backup_method = 0x4c530009,
   batch_method = 0x4c53000a,
+  own_snapshot_method = 0x4c53000b,
+  versions_method = 0x4c53000c,
+  resume_watch_method = 0x4c53000d,
 };
+
+/// A restored or recovered group counts its terms from the next multiple of this. So every member knows that the group
+/// has a predecessor, whose clients may still use indexes that now mean other records.
+inline constexpr epoch_t terms_per_history = 1'000'000'000;
+
+constexpr epoch_t first_term_of_successor(epoch_t last) noexcept {
+  return (last / terms_per_history + 1) * terms_per_history;
+}
 
 /// A call of batch_method with more requests is malformed.
 inline constexpr std::size_t max_batch_requests = 1024;
@@ -101,6 +115,12 @@ struct member_view {
   epoch_t term = 0;
   index_t applied = 0;
   std::string not_ready;
+};
+
+/// The versions of a service's state. Other members answer unknown_method.
+struct member_versions {
+  std::uint64_t own = 0;        ///< of this member's program
+  std::uint64_t effective = 0;  ///< the one that the group runs
 };
 
 /// An operator's call of `method`.

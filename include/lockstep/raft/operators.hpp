@@ -70,6 +70,8 @@ awaitable<void> answer_operator(basic_node_base<Env>& node, const operator_reque
     write_value(out.body(), seen);
   } else if (asked.method == check_state_method) {
     co_await answer_check_state(node, limit, out);
+  } else if (asked.method == own_snapshot_method) {
+    co_await answer_snapshot(node, limit, out);
   } else if (asked.method == change_method || asked.method == transfer_method) {
     co_await answer_operator_as_leader(node, asked, limit, out);
   } else {
@@ -94,6 +96,9 @@ template <environment Env>
 struct node_operators {
   awaitable<void> answer(const rpc_request& in, rpc_reply& out) const {
     const operator_request asked = admit_operator(options, in, false);
+    if (asked.method == own_snapshot_method && options.backs_up_log) {
+      co_return out.fail(refused_request, "this node takes no snapshots");
+    }
     co_await answer_operator(node, asked, limit_of(in, env.now()), options.not_ready, out);
   }
 

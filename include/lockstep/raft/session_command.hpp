@@ -8,6 +8,7 @@
 //   written by a leader, once every member knows them
 //     tick         | "LOCKTICK" |
 //     upgrade      | "LOCKUPGR" | the text of a service's shape, up to the end |
+//     history      | "LOCKHIST" | group u32 | id base u64 | has a predecessor u8 | nothing, or an open request |
 //   response
 //     | status u8 | of a command: the machine's answer; of open: session u64; otherwise nothing |
 #pragma once
@@ -25,7 +26,8 @@
 
 namespace lockstep::raft {
 
-/// The index of the entry that opened the session.
+/// The index of the entry that opened the session. A group of raft::member adds a random number of its own, so that a
+/// restored group does not repeat the ids of its predecessor. A later session has a larger id.
 using session_id = index_t;
 
 /// The limits that a session is opened with. They are stored in the log, so that all nodes agree.
@@ -96,6 +98,7 @@ inline constexpr std::uint32_t own_limits_mark = 0xffff4c53;
 
 inline constexpr std::string_view tick_request = "LOCKTICK";
 inline constexpr std::string_view upgrade_request = "LOCKUPGR";
+inline constexpr std::string_view history_request = "LOCKHIST";
 
 enum class session_request_kind : std::uint8_t { open = 1, command = 2, keep_alive = 3, close = 4 };
 

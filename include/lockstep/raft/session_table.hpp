@@ -7,6 +7,7 @@
 //     | id u64 | used u64 | used_ns u64 | acknowledged u64 | responses u32 | response after response |
 //   version 2, once each session has its own limits; sessions ascend by id
 //     | version u8, 2 | time_ns u64 | agreed (u32 length and text) | sessions u32 | limits and session, for each |
+//   version 3, once the history is named, has | group u32 | id base u64 | lost before u64 | after `agreed`
 //   a response, ascending by sequence
 //     | sequence u64 | kept u8, 0 or 1 | when kept: u32 length and that many bytes |
 //
@@ -63,6 +64,13 @@ class session_table {
   void keep_own_limits();
   /// Stores the text that the group has agreed on. @pre has_own_limits()
   void agree(std::string_view text) { agreed_ = text; }
+  /// Takes the place of advance().
+  /// From now on ids count from `id_base`, unless the table belongs to `group` already. The sessions of another group
+  /// can no longer be used. They end after a whole expiry, by when their clients have given them up.
+  /// @param has_predecessor  sessions from before the first call belong to another group too.
+  /// @pre has_own_limits(), and `group` is not 0.
+  void begin_history(index_t index, std::uint64_t time_ns, std::uint32_t group, std::uint64_t id_base,
+                     bool has_predecessor);
 
   /// Returns the sessions that expired, were closed or were evicted since the last call, in the same order on every
   /// node. Collection starts with collect_ended().
@@ -75,6 +83,9 @@ class session_table {
   [[nodiscard]] std::size_t size() const noexcept { return sessions_.size(); }
   [[nodiscard]] bool contains(session_id id) const;
 
+  /// The group of the last begin_history(), or 0.
+  [[nodiscard]] std::uint32_t group() const noexcept { return group_; }
+  [[nodiscard]] std::uint64_t id_base() const noexcept { return id_base_; }
   [[nodiscard]] bool has_own_limits() const noexcept { return has_own_limits_; }
   [[nodiscard]] const std::string& agreed() const noexcept { return agreed_; }
   /// The log time at which the next session expires. If that is after `now_ns`, it may be an earlier time after it.
@@ -147,6 +158,9 @@ class session_table {
   bool has_own_limits_ = false;
   std::set<std::pair<std::uint64_t, session_id>> by_expiry_;
   std::string agreed_;
+  std::uint32_t group_ = 0;
+  std::uint64_t id_base_ = 0;
+  index_t lost_before_ = 0;  // a session that was last used before this entry belongs to an earlier group
   std::vector<session_id> ended_;
   bool collects_ended_ = false;
 };

@@ -89,6 +89,7 @@ class sessions {
  private:
   void advance(const entry& next);
   void apply_leader_request(const entry& next, byte_buffer& result);
+  void apply_history(const entry& next, byte_buffer& result);
   void apply_request(const entry&, const open_session& open, byte_buffer& result);
   void apply_request(const entry& next, const session_command& command, byte_buffer& result);
   void apply_request(const entry&, const keep_session_alive& kept, byte_buffer& result) {
@@ -146,6 +147,7 @@ void sessions<Machine>::advance(const entry& next) {
 template <state_machine Machine>
 void sessions<Machine>::apply_leader_request(const entry& next, byte_buffer& result) {
   const std::string_view text = as_text(next.payload);
+  if (text.starts_with(detail::history_request)) return apply_history(next, result);
   const bool is_upgrade = text.starts_with(detail::upgrade_request);
   if (!is_upgrade && text != detail::tick_request) return append_status(result, session_status::malformed);
   table_.keep_own_limits();
@@ -156,6 +158,23 @@ void sessions<Machine>::apply_leader_request(const entry& next, byte_buffer& res
       machine_.upgrade(table_.agreed(), entry{next.at, table_.time_ns(), {}, 0});
     }
   }
+  append_status(result, session_status::done);
+}
+
+template <state_machine Machine>
+void sessions<Machine>::apply_history(const entry& next, byte_buffer& result) {
+  field_reader from(next.payload.subspan(detail::history_request.size()));
+  const auto group = from.number<std::uint32_t>();
+  const auto id_base = from.number<std::uint64_t>();
+  const bool has_predecessor = from.number<std::uint8_t>() != 0;
+  const std::optional<session_request> request = decode_session_request(from.rest());
+  if (!from.good() || group == 0) return append_status(result, session_status::malformed);
+  table_.keep_own_limits();
+  if constexpr (detail::service_machine<Machine>) machine_.pass_time(table_.time_ns(), next);
+  table_.begin_history(next.at.index, next.time_ns, group, id_base, has_predecessor);
+  report_ended(next);
+  const auto* const open = request ? std::get_if<open_session>(&*request) : nullptr;
+  if (open) return apply_request(next, *open, result);
   append_status(result, session_status::done);
 }
 

@@ -11,11 +11,12 @@
 //
 // Changes arrive in log order, each once. If the connection or the member fails, the watch resumes at another member
 // after the last change that it returned. If that member no longer has the next changes, the watch reports a gap.
+// So it does in another group. In a restored or recovered group, a watch from a given index begins with a gap.
 #pragma once
 
 #include "lockstep/base/fields.hpp"
 #include "lockstep/base/values.hpp"
-#include "lockstep/raft/detail/known_members.hpp"
+#include "lockstep/raft/detail/group_check.hpp"
 #include "lockstep/raft/feed_watch.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/rpc/client.hpp"
@@ -40,7 +41,7 @@ class basic_watch {
   /// @param over   may be shared; one connection carries about 200 watches.
   /// @param given  addresses to keep, in addition to those that the members report.
   basic_watch(Env& env, std::shared_ptr<line_type> over, std::vector<address> given, watch_request asked)
-      : env_(env), rpc_(std::move(over)), given_(std::move(given)), asked_(std::move(asked)) {}
+      : env_(env), rpc_(std::move(over)), check_(env, std::move(given)), asked_(std::move(asked)) {}
 
   /// Waits for the next change or gap, without a time limit. One call at a time.
   /// @throws system_error: invalid_argument if the state machine publishes nothing; unknown_method if no member's
@@ -54,13 +55,17 @@ class basic_watch {
  private:
   awaitable<void> open();
   awaitable<void> fail_over();
+  awaitable<void> back_off();
   awaitable<void> learn_members(basic_rpc_peer<Env>& from);
   std::optional<watched<published_change>> take();
+  [[nodiscard]] bool resumes() const noexcept { return group_ != 0 && !has_met_older_; }
 
   Env& env_;
   std::shared_ptr<line_type> rpc_;
-  std::vector<address> given_;
-  watch_request asked_;  // `after` is the watch's current position
+  detail::group_check<Env> check_;
+  watch_request asked_;         // `after` is the watch's current position
+  group_id group_ = 0;          // where that position is from; 0: not known
+  bool has_met_older_ = false;  // a member without resume_watch_method
   std::optional<basic_rpc_stream<Env>> items_;
   bytes_view item_;              // the unread rest of the last item; a record's changes share one item
   address where_;                // the serving member
@@ -84,7 +89,7 @@ awaitable<watched<published_change>> basic_watch<Env>::next() {
       std::optional<watched<published_change>> event = take();
       if (event) co_return std::move(*event);
     }
-    if (!items_) co_await open();
+    while (!items_) co_await open();
     const std::optional<bytes_view> item = co_await items_->next();
     if (!item) {
       co_await fail_over();
@@ -111,6 +116,7 @@ std::optional<watched<published_change>> basic_watch<Env>::take() {
   if (!from.good() || kind > watch_item::progress)
     throw system_error(errc::malformed, "cannot decode an item of a watch");
   asked_.after = event.index;
+  group_ = check_.group();
   item_ = from.rest();
   return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
 }
@@ -120,10 +126,17 @@ awaitable<void> basic_watch<Env>::open() {
   const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await rpc_->connection(time_point::max());
   if (!peer) throw system_error(errc::closed, rpc_->why_down());
   where_ = rpc_->where();
+  const rpc_status checked = co_await check_.check(*rpc_, peer, std::chrono::seconds(5));
+  if (!checked.ok()) {
+    if (rpc_->open_connection() == peer) rpc_->go_on();
+    co_return co_await back_off();
+  }
+  if (group_ != 0 && group_ != check_.group()) asked_.after.reset();
   co_await learn_members(*peer);
+  const std::uint32_t method = resumes() ? resume_watch_method : watch_method;
   byte_buffer arguments;
   write_value(arguments, asked_);
-  basic_rpc_stream<Env> opened = co_await peer->open_stream(watch_method, arguments.view());
+  basic_rpc_stream<Env> opened = co_await peer->open_stream(method, arguments.view());
   items_.emplace(std::move(opened));
 }
 
@@ -133,7 +146,7 @@ awaitable<void> basic_watch<Env>::learn_members(basic_rpc_peer<Env>& from) {
   const rpc_status status = co_await from.call(find_leader_method, {}, result, std::chrono::seconds(1));
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
   if (!group) co_return;
-  const std::vector<address> known = detail::known_members(given_, *group);
+  const std::vector<address> known = check_.members_of(*group);
   members_ = known.size();
   rpc_->set_servers(known);
 }
@@ -143,6 +156,10 @@ template <environment Env>
 awaitable<void> basic_watch<Env>::fail_over() {
   const rpc_status ended = items_->status();
   items_.reset();
+  if (ended.code() == errc::unknown_method && resumes()) {
+    has_met_older_ = true;
+    co_return;
+  }
   const bool is_final = ended.remote_code() == refused_request || ended.remote_code() == refused_malformed;
   if (ended.code() == errc::remote_failure && is_final) {
     throw system_error(generic_error(std::errc::invalid_argument), ended.text());
@@ -151,6 +168,11 @@ awaitable<void> basic_watch<Env>::fail_over() {
     throw system_error(ended.code(), "the group's members serve no watches");
   }
   if (ended.code() != errc::closed && rpc_->where() == where_) rpc_->go_on();
+  co_await back_off();
+}
+
+template <environment Env>
+awaitable<void> basic_watch<Env>::back_off() {
   typename Env::timer timer(env_);
   timer.expires_after(pause_.next(env_.random()));
   if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "watch");

@@ -86,20 +86,32 @@ LOCKSTEP_DECL void session_table::keep_own_limits() {
   }
 }
 
+LOCKSTEP_DECL void session_table::begin_history(index_t index, std::uint64_t time_ns, std::uint32_t group,
+                                                std::uint64_t id_base, bool has_predecessor) {
+  const std::uint32_t before = std::exchange(group_, group);
+  if (before != group) id_base_ = id_base;
+  if (before != group && (before != 0 || has_predecessor)) {
+    lost_before_ = index;
+    for (auto& [id, each] : sessions_) each.used_ns = std::max(time_ns_, time_ns);
+  }
+  advance(index, time_ns);
+}
+
 LOCKSTEP_DECL session_id session_table::open(const session_limits& limits) {
   if (limits.max_sessions == detail::own_limits_mark) keep_own_limits();
   limits_ = limits;
   while (!has_own_limits_ && sessions_.size() >= limits_.max_sessions) forget_oldest();
-  session& opened = sessions_[index_];
+  const session_id id = id_base_ + index_;
+  session& opened = sessions_[id];
   opened.used = index_;
   opened.used_ns = time_ns_;
   opened.own = limits;
   if (has_own_limits_) {
-    file(index_, opened);
+    file(id, opened);
   } else {
     by_use_.emplace_hint(by_use_.end(), index_, index_);
   }
-  return index_;
+  return id;
 }
 
 LOCKSTEP_DECL std::optional<session_table::known_answer> session_table::answer_to(const session_command& command) {
@@ -139,6 +151,7 @@ LOCKSTEP_DECL session_table::session* session_table::use(session_id id, std::uin
   const auto found = sessions_.find(id);
   if (found == sessions_.end()) return nullptr;
   session& used = found->second;
+  if (used.used < lost_before_) return nullptr;
   if (!has_own_limits_) {
     auto place = by_use_.extract(used.used);
     place.key() = index_;
@@ -161,13 +174,18 @@ LOCKSTEP_DECL void session_table::forget_oldest() {
 namespace detail {
 inline constexpr std::uint8_t session_table_version = 1;
 inline constexpr std::uint8_t session_table_version_with_own_limits = 2;
+inline constexpr std::uint8_t session_table_version_with_history = 3;
 }  // namespace detail
 
 LOCKSTEP_DECL void session_table::encode(byte_buffer& to, responses_are responses) const {
   field_writer fields(to);
   const auto count = static_cast<std::uint32_t>(sessions_.size());
   if (has_own_limits_) {
-    fields.number(detail::session_table_version_with_own_limits).number(time_ns_).text(agreed_).number(count);
+    fields.number(group_ != 0 ? detail::session_table_version_with_history
+                              : detail::session_table_version_with_own_limits);
+    fields.number(time_ns_).text(agreed_);
+    if (group_ != 0) fields.number(group_).number(id_base_).number(lost_before_);
+    fields.number(count);
     for (const auto& [id, each] : sessions_) write_session(fields, id, responses);
     return;
   }
@@ -193,13 +211,20 @@ LOCKSTEP_DECL std::optional<session_table> session_table::decode(bytes_view byte
   session_table table;
   field_reader from(bytes);
   const auto version = from.number<std::uint8_t>();
-  table.has_own_limits_ = version == detail::session_table_version_with_own_limits;
+  const bool has_history = version == detail::session_table_version_with_history;
+  table.has_own_limits_ = has_history || version == detail::session_table_version_with_own_limits;
   if (version != detail::session_table_version && !table.has_own_limits_) return std::nullopt;
   table.time_ns_ = from.number<std::uint64_t>();
   if (table.has_own_limits_) {
     table.agreed_ = from.text();
   } else {
     table.limits_ = detail::read_limits(from);
+  }
+  if (has_history) {
+    table.group_ = from.number<std::uint32_t>();
+    table.id_base_ = from.number<std::uint64_t>();
+    table.lost_before_ = from.number<std::uint64_t>();
+    if (table.group_ == 0) return std::nullopt;
   }
   const auto count = from.number<std::uint32_t>();
   if (!table.limits_.sound() || (!table.has_own_limits_ && count > table.limits_.max_sessions)) return std::nullopt;
@@ -227,7 +252,7 @@ LOCKSTEP_DECL bool session_table::read_session(field_reader& from) {
     kept_response& bytes = next.responses.add(sequence);
     if (kept == 1) bytes.emplace(from.text());
   }
-  if (!from.good() || id == 0 || id > next.used || next.used_ns > time_ns_) return false;
+  if (!from.good() || id == 0 || (group_ == 0 && id > next.used) || next.used_ns > time_ns_) return false;
   if (has_own_limits_) {
     if (!next.own.sound() || (!sessions_.empty() && id <= sessions_.rbegin()->first)) return false;
     file(id, sessions_.emplace_hint(sessions_.end(), id, std::move(next))->second);

@@ -43,6 +43,8 @@ class member_leading {
   [[nodiscard]] bool has_state() const noexcept {
     return node_.applier_.is_usable() && !has_stopped() && !node_.node_.options().witness;
   }
+  /// Whether the group was restored or recovered from another one.
+  [[nodiscard]] bool has_predecessor() const { return node_.core().term() >= terms_per_history; }
   /// Whether admit() and allowed() may be used. If not, wait for a change of the node.
   [[nodiscard]] bool is_ready();
 
@@ -57,10 +59,16 @@ class member_leading {
   }
 
  private:
-  /// 1: own limits of sessions, ticks and upgrades. A later release adds words, separated by spaces.
-  static constexpr std::string_view features = "1";
+  /// 1: own limits of sessions, ticks and upgrades. history: records of that name. Spaces separate the words.
+  static constexpr std::string_view features = "1 history";
 
   void plan_if_changed();
+  [[nodiscard]] bool may_name_history() const;
+  /// Whether the table has the sessions of an earlier group. No request may precede the record that says so.
+  [[nodiscard]] bool must_name_history() const {
+    return (has_predecessor() || sessions_.table->group() != 0) && may_name_history();
+  }
+  [[nodiscard]] std::string history_record();
   [[nodiscard]] std::optional<std::uint64_t> next_deadline_ns(std::uint64_t now_ns) const;
   awaitable<void> write(std::string record);
 
@@ -71,6 +79,7 @@ class member_leading {
 
   std::tuple<term_t, index_t, std::uint64_t, std::uint64_t> planned_for_;  // term, members, announcements, writes
   bool all_have_features_ = false;
+  bool all_know_history_ = false;
   shape_plan plan_;
   bool allows_all_ = false;
 
@@ -99,14 +108,18 @@ void member_leading<Env>::plan_if_changed() {
   std::vector<std::pair<node_id, std::string>> shapes;
   bool are_all_connected = true;
   bool is_one_older = false;
+  bool lacks_history = false;
   members.for_each_member([&](node_id id) {
     if (id == node_.node_.id() || members.witnesses.contains(id)) return;
     const std::string* const said = reports.announcement_of(id);
     if (said) shapes.emplace_back(id, said->substr(said->find('\n') + 1));
     are_all_connected = are_all_connected && said;
+    lacks_history = lacks_history || (said && said->find(" history") >= said->find('\n'));
     is_one_older = is_one_older || (!said && node_.connected(id));
   });
   all_have_features_ = are_all_connected;
+  // A release that knows the record has founded a successor, so that need not wait for a member that is down.
+  all_know_history_ = !lacks_history && (are_all_connected || (has_predecessor() && !is_one_older));
   const service_rules* const service = sessions_.service;
   if (!service) return;
   // A new group need not wait for a founder that is down. If that one does not fit, it stops at the first record.
@@ -118,13 +131,33 @@ void member_leading<Env>::plan_if_changed() {
 
 template <environment Env>
 bool member_leading<Env>::is_ready() {
-  if (!sessions_.service) return true;
   if (!is_established()) return false;
   plan_if_changed();
+  if (must_name_history()) return false;
   return plan_.next.empty();
 }
 
 // --- records of the leader
+
+template <environment Env>
+bool member_leading<Env>::may_name_history() const {
+  const group_id named = sessions_.table->group();
+  const group_id group = node_.core().group();
+  return group != 0 && named != group && (named != 0 || all_know_history_);
+}
+
+template <environment Env>
+std::string member_leading<Env>::history_record() {
+  // Ids keep ascending. For more than a hundred restores they stay below 2^53, so that JSON keeps them exact.
+  const std::uint64_t id_base =
+      sessions_.table->id_base() + (std::uint64_t{1} << 40) + (node_.node_.env().random() >> 18);
+  byte_buffer fields;
+  field_writer(fields)
+      .number(node_.core().group())
+      .number(id_base)
+      .number(static_cast<std::uint8_t>(has_predecessor()));
+  return std::string(history_request).append(as_text(fields.view()));
+}
 
 template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
@@ -134,7 +167,7 @@ time_point member_leading<Env>::look(task_group& tasks) {
   plan_if_changed();
   const time_point now = context.env().now();
   time_point due = write_again_at_;
-  if (plan_.next.empty()) {
+  if (plan_.next.empty() && !must_name_history()) {
     if (sessions_.table->time_ns() == 0) return time_point::max();  // the first record starts the clock
     const std::uint64_t now_ns = context.clock().time_at(now);
     const std::optional<std::uint64_t> deadline_ns = next_deadline_ns(now_ns);
@@ -145,6 +178,10 @@ time_point member_leading<Env>::look(task_group& tasks) {
   }
   if (due > now) return due;
   is_writing_ = true;
+  if (must_name_history()) {
+    tasks.spawn(write(history_record()));
+    return time_point::max();
+  }
   tasks.spawn(write(plan_.next.empty() ? std::string(tick_request) : std::string(upgrade_request) + plan_.next));
   return time_point::max();
 }
@@ -202,6 +239,7 @@ bool member_leading<Env>::admit(bytes_view& request, byte_buffer& rewritten, gro
     granted.limits.max_sessions = std::min(std::max(granted.limits.max_sessions, max_sessions_), own_limits_mark - 1);
   }
   granted.limits.max_response_bytes = std::max(granted.limits.max_response_bytes, max_response_bytes_);
+  if (may_name_history()) rewritten.append(as_bytes(history_record()));
   encode_session_request(rewritten, granted);
   request = rewritten.view();
   return true;

@@ -46,6 +46,15 @@ void basic_member_base<Env>::serve_clients() {
   service_.on(check_state_method, [this](const rpc_request& in, rpc_reply& out) {
     return detail::answer_check_state(*node_, limit_of(in), out);
   });
+  service_.on(own_snapshot_method, [this](const rpc_request& in, rpc_reply& out) {
+    return detail::answer_snapshot(*node_, limit_of(in), out);
+  });
+  if (const detail::service_rules* const rules = machine_.sessions.service) {
+    service_.on(versions_method, [rules](const rpc_request&, rpc_reply& out) -> awaitable<void> {
+      write_value(out.body(), member_versions{rules->own().version, rules->effective().version});
+      co_return;
+    });
+  }
   service_.on(read_method, [this](const rpc_request& in, rpc_reply& out) { return answer_read(in, out); });
   service_.on(stale_read_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
     co_return answer_from_state(in, out);
@@ -55,8 +64,10 @@ void basic_member_base<Env>::serve_clients() {
     out.body().append(as_bytes(machine_.sessions.service->effective().text()));
   });
   service_.on_stream(backup_method, [this](const rpc_request&, rpc_item_writer& out) { return answer_backup(out); });
-  service_.on_stream(watch_method,
-                     [this](const rpc_request& in, rpc_item_writer& out) { return answer_watch(in, out); });
+  for (const std::uint32_t method : {watch_method, resume_watch_method}) {
+    service_.on_stream(
+        method, [this, method](const rpc_request& in, rpc_item_writer& out) { return answer_watch(method, in, out); });
+  }
 }
 
 template <environment Env>
@@ -421,13 +432,16 @@ awaitable<void> basic_member_base<Env>::catch_up() {
 }
 
 template <environment Env>
-awaitable<void> basic_member_base<Env>::answer_watch(const rpc_request& in, rpc_item_writer& out) {
+awaitable<void> basic_member_base<Env>::answer_watch(std::uint32_t method, const rpc_request& in,
+                                                     rpc_item_writer& out) {
   constexpr duration silence = std::chrono::seconds(1);     // an idle watch reports its progress this often
   constexpr std::size_t long_item = std::size_t{64} << 10;  // batches share an item up to this size
   if (!machine_.feed) throw rpc_error(refused_request, "this group's state machine publishes no changes");
-  const std::optional<watch_request> asked = read_value<watch_request>(in.arguments);
+  std::optional<watch_request> asked = read_value<watch_request>(in.arguments);
   if (!asked) throw rpc_error(refused_malformed, "malformed request");
   co_await catch_up();
+  // The index may be one of the earlier group.
+  if (method == watch_method && leading_.has_predecessor()) asked->after.reset();
   change_feed& feed = *machine_.feed;
   index_t reported = asked->after.value_or(feed.last());
   basic_feed_watch<Env> changes(this->env(), feed, asked->topic, reported);

@@ -78,6 +78,18 @@ awaitable<void> answer_check_state(basic_node_base<Env>& node, duration limit, r
   field_writer(out.body()).at(at);
 }
 
+/// The snapshot has every command that was acknowledged before the call.
+template <environment Env>
+awaitable<void> answer_snapshot(basic_node_base<Env>& node, duration limit, rpc_reply& out) {
+  error_code error = co_await node.read_barrier(std::min(limit, default_call_limit));
+  if (error) co_return out.fail(refused_not_leader, "this node has no leader");
+  error = co_await node.snapshot(limit);
+  if (error) co_return out.fail(refused_unknown, error.message());
+  position at;
+  at.index = node.snapshot_index();
+  field_writer(out.body()).at(at);
+}
+
 // --- on the leader
 
 template <environment Env>
