@@ -9,6 +9,7 @@
 #include <lockstep/raft/recover.hpp>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 
@@ -35,6 +36,16 @@ void print_json(const json& of) { examples::write_out(examples::json_text(of, 2)
 
 namespace {
 
+std::string other_group(raft::group_id found, raft::group_id wanted) {
+  return fmt::format("belongs to group {}, not {}", raft::name_of(found), raft::name_of(wanted));
+}
+
+std::string version_text(const std::optional<raft::member_versions>& versions) {
+  if (!versions) return "-";
+  if (versions->own == versions->effective) return std::to_string(versions->own);
+  return fmt::format("{}->{}", versions->effective, versions->own);
+}
+
 void require_member(const raft::group_view& group, node_id id) {
   if (!group.members.contains(id)) refuse(fmt::format("node {} is not a member", id));
 }
@@ -53,6 +64,24 @@ awaitable<raft::member_view> commands::look_at(address at) {
   co_return got.status.ok() ? read_value<raft::member_view>(got.result.view()).value_or(seen) : seen;
 }
 
+awaitable<std::optional<raft::member_versions>> commands::versions_at(address at) {
+  const reply got = co_await route_.call(at, raft::versions_method, {}, member_limit);
+  co_return read_value<raft::member_versions>(got.result.view());
+}
+
+// Describes the endpoints that are not among the members, and belong to another group.
+awaitable<std::string> commands::foreign_endpoints(const raft::group_view& group) {
+  std::string text;
+  for (const address& at : given_.endpoints) {
+    const auto is_there = [&at](const auto& member) { return address::parse(member.second) == at; };
+    if (std::any_of(group.members.begin(), group.members.end(), is_there)) continue;
+    const raft::member_view seen = co_await look_at(at);
+    if (!route_.is_other(seen.group)) continue;
+    text += fmt::format("{}{} {}", text.empty() ? "" : "; ", at.to_string(), other_group(seen.group, route_.group()));
+  }
+  co_return text;
+}
+
 void commands::print_done(const std::string& text) const {
   if (given_.output == examples::output_format::json) return print_json({{"text", text}});
   examples::write_out(escape(text) + "\n");
@@ -62,14 +91,17 @@ void commands::print_done(const std::string& text) const {
 
 awaitable<void> commands::status() {
   const raft::group_view group = co_await find_group();
-  constexpr const char* line = "{:<5} {:<22} {:<9} {:>6} {:>10}  {}\n";
-  std::string table = fmt::format(line, "node", "address", "role", "term", "applied", "state");
+  constexpr const char* line = "{:<5} {:<22} {:<9} {:>6} {:>10}  {:<8}  {:<7}  {}\n";
+  std::string table = fmt::format(line, "node", "address", "role", "term", "applied", "group", "version", "state");
   json rows = json::array();
   bool are_ready = true;
   for (const auto& each : group.members) {
     const address at = address::parse(each.second).value_or(address());
     raft::member_view seen = co_await look_at(at);
     if (seen.id != 0 && seen.id != each.first) seen.not_ready = fmt::format("node {} is at this address", seen.id);
+    if (route_.is_other(seen.group)) seen.not_ready = other_group(seen.group, route_.group());
+    std::optional<raft::member_versions> versions;
+    if (seen.id != 0) versions = co_await versions_at(at);
     const char* const role = seen.id != each.first ? "unknown"
                              : seen.leads          ? "leader"
                              : seen.votes          ? "voter"
@@ -77,6 +109,7 @@ awaitable<void> commands::status() {
     const bool is_ready = seen.not_ready.empty();
     are_ready = are_ready && is_ready;
     table += fmt::format(line, each.first, escape(each.second), role, seen.term, seen.applied,
+                         seen.group == 0 ? "-" : raft::name_of(seen.group), version_text(versions),
                          is_ready ? "ready" : escape(seen.not_ready));
     json& row = rows.emplace_back();
     row["id"] = each.first;
@@ -85,13 +118,17 @@ awaitable<void> commands::status() {
     row["term"] = seen.term;
     row["applied"] = seen.applied;
     row["not_ready"] = is_ready ? json() : json(seen.not_ready);
+    row["group"] = seen.group == 0 ? json() : json(raft::name_of(seen.group));
+    row["version"] = versions ? json(versions->effective) : json();
+    row["program_version"] = versions ? json(versions->own) : json();
   }
   if (given_.output == examples::output_format::json) {
     print_json(rows);
   } else {
     examples::write_out(table);
   }
-  if (!are_ready) throw exit_error(exit_code::negative, "");
+  const std::string foreign = co_await foreign_endpoints(group);
+  if (!are_ready || !foreign.empty()) throw exit_error(exit_code::negative, foreign);
 }
 
 awaitable<void> commands::members() {
@@ -113,7 +150,7 @@ awaitable<void> commands::verify() {
   const raft::group_view group = co_await find_group();
   if (!group.members.contains(group.leader)) throw exit_error(exit_code::unreachable, "no leader");
   const address leader = address::parse(group.members.at(group.leader)).value_or(address());
-  const reply got = co_await route_.call(leader, raft::check_state_method, {}, left());
+  const reply got = co_await route_.call_member(leader, raft::check_state_method, {}, left());
   if (!got.status.ok()) {
     const bool is_negative = got.is_refused(raft::refused_diverged) || got.is_refused(raft::refused_request);
     throw exit_error(is_negative ? exit_code::negative : exit_code::unreachable, got.trouble);
@@ -124,7 +161,7 @@ awaitable<void> commands::verify() {
 
 // --- changing members
 
-awaitable<void> commands::change(raft::change_type type, node_id node, std::string at) {
+awaitable<raft::group_answer> commands::try_change(raft::change_type type, node_id node, std::string at) {
   raft::change one;
   one.type = type;
   one.node = node;
@@ -132,7 +169,12 @@ awaitable<void> commands::change(raft::change_type type, node_id node, std::stri
   raft::group_answer answer;
   do {  // the leader waits only briefly for a learner
     answer = co_await route_.change(one, left());
-  } while (answer.text == describe(raft::change_error::not_caught_up) && env_.now() < deadline_);
+  } while (answer.text.starts_with(describe(raft::change_error::not_caught_up)) && env_.now() < deadline_);
+  co_return answer;
+}
+
+awaitable<void> commands::change(raft::change_type type, node_id node, std::string at) {
+  const raft::group_answer answer = co_await try_change(type, node, std::move(at));
   require_ok(answer);
 }
 
@@ -172,8 +214,15 @@ awaitable<void> commands::replace() {
   co_await check_newcomer();
   const std::string at = given_.at.to_string();
   co_await change(raft::change_type::add_learner, given_.node, at);
+  const raft::group_answer promoted = co_await try_change(raft::change_type::add_voter, given_.node, std::string());
+  if (!promoted.ok()) {
+    throw exit_error(
+        exit_code::outcome_unknown,
+        fmt::format(
+            "node {} is added, and node {} is not removed; repeat this command to finish. The promotion said: {}",
+            given_.node, given_.old_node, promoted.message()));
+  }
   try {
-    co_await change(raft::change_type::add_voter, given_.node, std::string());
     co_await change(raft::change_type::remove, given_.old_node, std::string());
   } catch (const exit_error& error) {
     throw exit_error(exit_code::outcome_unknown,
@@ -198,6 +247,54 @@ awaitable<void> commands::transfer() {
 }
 
 // --- backups
+
+awaitable<void> commands::snapshot() {
+  const raft::group_view group = co_await find_group();
+  json rows = json::array();
+  std::string lines;
+  bool have_all = true;
+  for (const auto& each : group.members) {
+    const address at = address::parse(each.second).value_or(address());
+    const reply got = co_await route_.call_member(at, raft::own_snapshot_method, {}, given_.timeout);
+    const bool is_taken = got.status.ok();
+    const index_t index = field_reader(got.result.view()).at().index;
+    have_all = have_all && is_taken;
+    json& row = rows.emplace_back();
+    row["id"] = each.first;
+    row["snapshot"] = is_taken ? json(index) : json();
+    row["error"] = is_taken ? json() : json(got.trouble);
+    lines += is_taken ? fmt::format("node {} has a snapshot after record {}\n", each.first, index)
+                      : fmt::format("node {} has confirmed no snapshot: {}\n", each.first, escape(got.trouble));
+  }
+  if (given_.output == examples::output_format::json) {
+    print_json(rows);
+  } else {
+    examples::write_out(lines);
+  }
+  if (!have_all) throw exit_error(exit_code::negative, "");
+}
+
+awaitable<void> commands::recover() {
+  if (given_.group) throw examples::usage_error("for a group of a host, use restore-group");
+  raft::recovery_options options;
+  options.cluster = given_.cluster;
+  options.id = given_.node;
+  options.directory = given_.data_dir;
+  options.members[given_.node] = given_.at.to_string();
+  const raft::recovered made = co_await raft::recover_group(env_, options);
+  std::string text = fmt::format("node {} is the only member of the new group {}, with the records up to {}",
+                                 given_.node, raft::name_of(made.group), made.last);
+  if (made.lacking != 0) text += fmt::format("; it was being refilled, and lacks the records up to {}", made.lacking);
+  text += fmt::format("; the old files are kept: {}", fmt::join(made.left, ", "));
+  if (given_.output != examples::output_format::json) co_return print_done(text);
+  json report;
+  report["text"] = text;
+  report["group"] = raft::name_of(made.group);
+  report["last"] = made.last;
+  report["lacking"] = made.lacking;
+  report["left"] = made.left;
+  print_json(report);
+}
 
 awaitable<void> commands::back_up() {
   (void)co_await find_group();

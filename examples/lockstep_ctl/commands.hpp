@@ -49,6 +49,8 @@ class commands {
   awaitable<void> replace();
   awaitable<void> transfer();
   awaitable<void> verify();
+  awaitable<void> snapshot();
+  awaitable<void> recover();
   awaitable<void> back_up();
   awaitable<void> restore();
   awaitable<void> restore_hosted();
@@ -57,7 +59,10 @@ class commands {
   [[nodiscard]] duration left() const { return time_left(env_, deadline_); }
   awaitable<raft::group_view> find_group() { return route_.find_group(left()); }
   awaitable<raft::member_view> look_at(address at);
+  awaitable<std::optional<raft::member_versions>> versions_at(address at);
+  awaitable<std::string> foreign_endpoints(const raft::group_view& group);
   awaitable<void> check_newcomer();
+  awaitable<raft::group_answer> try_change(raft::change_type type, node_id node, std::string at);
   awaitable<void> change(raft::change_type type, node_id node, std::string at);
   void print_done(const std::string& text) const;
 

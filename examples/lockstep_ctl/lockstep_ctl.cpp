@@ -65,7 +65,8 @@ class command_line {
     add_output(root, given_.output);
     add_tls_flags(program_);
 
-    add("status", "", "Ask each member whether it is ready. Exits with 1 unless all are.", &ctl::commands::status);
+    add("status", "", "Ask each member whether it is ready. Exits with 1 unless all are, in one group.",
+        &ctl::commands::status);
     add("members", "", "List the members.", &ctl::commands::members);
     add("verify", "", "Compare the states of all members. Exits with 1 if they differ.", &ctl::commands::verify);
     add_member_commands();
@@ -100,6 +101,12 @@ class command_line {
     add_path(restore, "BACKUP", given_.backup, "The directory of the backup")->required();
     add_node_at(restore);
     add_path(restore, "DIR", given_.data_dir, "The node's data directory, which must have no data")->required();
+    add("snapshot", "", "Make each member take a snapshot. Exits with 1 unless all have.", &ctl::commands::snapshot);
+    CLI::App& recover =
+        add("recover", " 1 db1:7101 /var/lib/bank", "Found a new group from a stopped survivor. Needs no --endpoints.",
+            &ctl::commands::recover);
+    add_node_at(recover);
+    add_path(recover, "DIR", given_.data_dir, "The survivor's data directory")->required();
     CLI::App& hosted =
         add("restore-group", " --group 7 /backups/bank-7 1 /var/lib/bank",
             "Put a group's backup into a stopped host; its voters stay.", &ctl::commands::restore_hosted);
@@ -131,7 +138,7 @@ class command_line {
 
   template <class Command>
   CLI::App& add(const std::string& name, const std::string& sample, std::string description, Command which) {
-    const bool needs_endpoints = !name.starts_with("restore");
+    const bool needs_endpoints = !name.starts_with("restore") && name != "recover";
     const auto action = [this, which, needs_endpoints] {
       if (given_.cluster.empty()) throw usage_error("--cluster is required");
       if (needs_endpoints && given_.endpoints.empty()) throw usage_error("--endpoints is required");

@@ -8,6 +8,19 @@
 
 namespace lockstep::ctl {
 
+namespace {
+
+bool has_answered(const reply& got) {
+  return got.status.ok() || got.status.code() == errc::unknown_method || got.status.code() == errc::remote_failure;
+}
+
+/// 0 unless the reply is a member_view that names a group.
+raft::group_id group_in(const reply& got) {
+  return read_value<raft::member_view>(got.result.view()).value_or(raft::member_view()).group;
+}
+
+}  // namespace
+
 rpc_client_options route::connection_to(std::vector<address> nodes) const {
   rpc_client_options options(std::move(nodes), raft::client_purpose, given_.cluster);
   options.channel.expects_node_certificate = !given_.token.empty();
@@ -44,6 +57,18 @@ awaitable<reply> route::call(address at, std::uint32_t method, bytes_view argume
   co_return made;
 }
 
+awaitable<reply> route::call_member(address at, std::uint32_t method, bytes_view arguments, duration limit) {
+  reply got = co_await call(at, raft::member_view_method, {}, std::min(limit, member_limit));
+  const bool is_foreign = is_other(group_in(got));
+  if (is_foreign) got.trouble = at.to_string() + " belongs to another group of this name";
+  if (is_foreign || !has_answered(got)) {
+    got.status = rpc_status(errc::closed, 0, got.trouble);
+    co_return got;
+  }
+  got = co_await call(at, method, arguments, limit);
+  co_return got;
+}
+
 // --- finding the group
 
 awaitable<reply> route::ask_for_group(address at, duration limit) {
@@ -65,7 +90,16 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
     }
     std::optional<raft::group_view> seen = read_value<raft::group_view>(got.result.view());
     const bool has_group = got.status.ok() && seen && !seen->members.empty();
-    if (has_group) seen_ = std::move(*seen);
+    if (has_group) {
+      const reply view = co_await call(each, raft::member_view_method, {}, member_limit);
+      // The group is settled once it has shown a leader: an earlier group's node may still run at an endpoint.
+      const bool may_decide =
+          !has_seen_leader_ && std::count(given_.endpoints.begin(), given_.endpoints.end(), each) != 0;
+      if (is_other(group_in(view)) && !may_decide) continue;
+      if (group_in(view) != 0) group_ = group_in(view);
+      seen_ = std::move(*seen);
+      has_seen_leader_ = has_seen_leader_ || seen_.leader != 0;
+    }
     if (has_group && seen_.leader != 0) break;
     troubles += (troubles.empty() ? "" : "; ") + (got.status.ok() ? each.to_string() + " has no group" : got.trouble);
   }
@@ -85,7 +119,7 @@ awaitable<raft::group_answer> route::ask_once(std::uint32_t method, bytes_view a
   const std::optional<address> leader = listed == seen_.members.end() ? std::nullopt : address::parse(listed->second);
   reply got;
   got.status = rpc_status(errc::closed, 0, "no leader");
-  if (leader) got = co_await call(*leader, method, arguments, limit);
+  if (leader) got = co_await call_member(*leader, method, arguments, limit);
   co_return raft::detail::answer_of(method, got.status, got.result.view());
 }
 
@@ -96,7 +130,13 @@ awaitable<bool> route::find_leader(time_point deadline) {
 }
 
 awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point deadline) {
-  rpc_client_options members = connection_to(raft::detail::known_members(given_.endpoints, seen_));
+  const std::vector<address> known = raft::detail::known_members(given_.endpoints, seen_);
+  std::vector<address> sources;
+  for (const address& each : known) {
+    const reply view = co_await call(each, raft::member_view_method, {}, member_limit);
+    if (!is_other(group_in(view))) sources.push_back(each);
+  }
+  rpc_client_options members = connection_to(std::move(sources));
   raft::detail::backup_taker<real::env> taker(env(), std::move(members), std::move(directory));
   byte_buffer request;
   if (wraps_) request = wrapped(raft::backup_method, {});

@@ -41,6 +41,11 @@ class route final : public raft::basic_leader_route<real::env> {
   /// Prefers the view of a member that knows a leader. @throws exit_error
   awaitable<raft::group_view> find_group(duration limit);
   awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit);
+  /// The id of the group that find_group() has found; 0 if its members name none.
+  [[nodiscard]] raft::group_id group() const noexcept { return group_; }
+  [[nodiscard]] bool is_other(raft::group_id found) const { return found != 0 && group_ != 0 && found != group_; }
+  /// As call(), but sends nothing to a member of another group.
+  awaitable<reply> call_member(address at, std::uint32_t method, bytes_view arguments, duration limit);
   /// As raft::client::back_up().
   awaitable<raft::snapshot_info> back_up(std::string directory, time_point deadline);
 
@@ -56,6 +61,8 @@ class route final : public raft::basic_leader_route<real::env> {
   const group_access& given_;
   bool wraps_;  // requests travel inside raft::operator_method
   raft::group_view seen_;
+  raft::group_id group_ = 0;
+  bool has_seen_leader_ = false;
 };
 
 }  // namespace lockstep::ctl
