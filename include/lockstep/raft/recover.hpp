@@ -24,6 +24,7 @@
 #include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/rebuild.hpp"
 #include "lockstep/raft/detail/stored_checks.hpp"
+#include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/group_id.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/refill_file.hpp"
@@ -261,6 +262,8 @@ awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generatio
   node_markers<Env> markers(env, next.directory);
   markers.load();
   if (!members.learners.empty()) co_await markers.set(marker::promoting, "This node promotes the group's learners.");
+  const hard_state successor{first_term_of_successor(hard.state().term), 0};
+  co_await hard.write(successor);
   co_await write_refill(env, next.directory, {next.number, 0});  // from here on the directory belongs to the new group
   co_await hard.keep_group(made.group);
   co_await markers.clear(marker::unfilled);
