@@ -162,7 +162,7 @@ std::string member_leading<Env>::history_record() {
 template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
   node_context<Env>& context = node_.node_;
-  context.require_reports(sessions_.table->has_own_limits());
+  context.require_features(sessions_.table->group() != 0 ? features : sessions_.table->has_own_limits() ? "1" : "");
   // A later release must replay neither an upgrade nor the records before it.
   const index_t upgrade = sessions_.service ? std::exchange(sessions_.service->unsaved_upgrade, 0) : 0;
   if (upgrade != 0 && context.options().snapshot_after_bytes != 0) node_.snapshots_.request(upgrade);

@@ -77,9 +77,10 @@ class node_context {
   [[nodiscard]] const node_health& health() const noexcept { return health_; }
   [[nodiscard]] waiting_callers<Env>& callers() noexcept { return callers_; }
 
-  /// Whether the log has records that a release without reports would misread.
-  [[nodiscard]] bool needs_reports() const noexcept { return needs_reports_; }
-  void require_reports(bool are_needed) noexcept { needs_reports_ = are_needed; }
+  /// What a member must announce, because it would otherwise misread records of the log. Empty: nothing.
+  [[nodiscard]] std::string_view needed_features() const noexcept { return needed_features_; }
+  /// @param literal  must stay valid.
+  void require_features(std::string_view literal) noexcept { needed_features_ = literal; }
 
   void start_core(stored_state stored);
 
@@ -187,7 +188,7 @@ class node_context {
   waiting_callers<Env> callers_;
   node_log_view<Env> log_view_;
   step_result* result_ = nullptr;
-  bool needs_reports_ = false;
+  std::string_view needed_features_;
 };
 
 template <environment Env>

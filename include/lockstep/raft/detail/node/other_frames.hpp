@@ -112,13 +112,14 @@ bool node_links<Env>::is_intact(const record_batch& records, const position& bef
 template <environment Env>
 bool node_links<Env>::may_ship(remote& peer, connection& via) {
   if (node_.driver().busy() || via.refused()) return false;
-  if (!node_.needs_reports() || via.peer_reports() == true || node_.core().members().witnesses.contains(peer.id))
-    return true;
-  if (via.peer_reports() == false) {
-    refuse(peer, via, errc::wrong_version,
-           "node " + std::to_string(peer.id) +
-               " runs lockstep 0.2.0 or older, and its group has been upgraded beyond that: upgrade this node too");
-  }
+  if (node_.needed_features().empty() || node_.core().members().witnesses.contains(peer.id)) return true;
+  const std::optional<bool> reports = via.peer_reports();
+  if (!reports) return false;
+  const std::string* const announced = node_.checks().announcement_of(peer.id);  // null for a bare node
+  if (*reports && (!announced || announced->starts_with(node_.needed_features()))) return true;
+  refuse(peer, via, errc::wrong_version,
+         "node " + std::to_string(peer.id) + " runs lockstep " + (*reports ? "0.3.0" : "0.2.0 or older") +
+             ", and its group has been upgraded beyond that: upgrade this node too");
   return false;
 }
 
