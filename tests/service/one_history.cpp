@@ -10,6 +10,7 @@ struct add {
   std::int64_t amount = 0;
   std::string filler{};
 };
+struct show {};
 struct moment {
   std::int64_t total = 0;
   log_time time{};
@@ -19,15 +20,21 @@ struct moment {
 template <unsigned Version>
 struct till {
   static constexpr unsigned version = Version;
+  using change = std::int64_t;
   std::int64_t total = 0;
 
-  moment apply(const add& it, const context& now) { return {total += it.amount * (Version == 0 ? 2 : 1), now.time}; }
+  moment apply(const add& it, const context& now, publisher<change>& out) {
+    total += it.amount * (Version == 0 ? 2 : 1);
+    out.publish(total);
+    return {total, now.time};
+  }
+  [[nodiscard]] std::int64_t read(const show&) const { return total; }
   void upgraded(unsigned from, const context&) {
     total *= (from < 1 ? 100 : 1) * (Version == 2 ? std::int64_t{10} : 1);
   }
 };
 template <unsigned Version>
-using tills = service<till<Version>, add>;
+using tills = service<till<Version>, add, show>;
 
 class service_history : public service_fixture {
  protected:
@@ -232,6 +239,19 @@ TEST_F(service_history, a_recovery_with_several_voters_gives_them_their_votes) {
   crash({1});
   ASSERT_TRUE(any_leads_soon({2, 3}));
   EXPECT_EQ(write(0).total, 10);
+}
+
+TEST_F(service_history, a_watch_in_a_recovered_group_trusts_only_an_index_that_was_read_there) {
+  found();
+  const index_t old_index = get(client.read_at(one_history::show())).index;
+  crash({2, 3});
+  recover(1, {1});
+  launch({1});
+  auto fresh = client.watch("", get(client.read_at(one_history::show())).index);
+  auto stale = client.watch("", old_index);
+  (void)write(5);
+  EXPECT_EQ(get(fresh.next()).change, 10);
+  EXPECT_EQ(get(stale.next()).change, std::nullopt);
 }
 
 TEST_F(service_history, a_deposed_leader_ends_its_work_although_its_disk_stalls) {

@@ -70,6 +70,7 @@ class client_route final : public basic_leader_route<Env> {
         pause_(least_pause, longest_pause) {}
 
   [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
+  [[nodiscard]] group_id group() const noexcept { return check_.group(); }
   /// Null unless a connection is open, and known to be to the client's group.
   [[nodiscard]] std::shared_ptr<basic_rpc_peer<Env>> checked_connection() {
     std::shared_ptr<basic_rpc_peer<Env>> peer = rpc_.open_connection();
@@ -188,6 +189,7 @@ class basic_client {
     request_batches<Env> reads;
     request_batches<Env> stale_reads;
     std::shared_ptr<basic_rpc_client<Env>> watching;  // null until there is a watch
+    std::pair<index_t, group_id> last_read;           // a watch from there needs no gap
   };
   static awaitable<void> keep_session(std::shared_ptr<state> self);
   awaitable<group_answer> read_by(std::uint32_t method, bytes_view query, duration limit);
@@ -365,10 +367,12 @@ awaitable<group_answer> basic_client<Env>::read_by(std::uint32_t method, bytes_v
   typename request_batches<Env>::seat place(method == read_method ? self->reads : self->stale_reads, deadline, answer);
   place.enter(query);
   while (place.must_wait()) co_await place.wait();
-  if (place.is_answered()) co_return answer;
-  const call_effect earlier = place.is_doubtful() ? call_effect::unknown : call_effect::not_applied;
-  answer = co_await self->route.keep_asking(method, query, deadline, earlier);
-  answer.outcome_unknown = false;  // it changes nothing
+  if (!place.is_answered()) {
+    const call_effect earlier = place.is_doubtful() ? call_effect::unknown : call_effect::not_applied;
+    answer = co_await self->route.keep_asking(method, query, deadline, earlier);
+    answer.outcome_unknown = false;  // it changes nothing
+  }
+  if (answer.ok()) self->last_read = {answer.at.index, self->route.group()};
   co_return answer;
 }
 
@@ -418,7 +422,8 @@ basic_watch<Env> basic_client<Env>::watch(std::string topic, std::optional<index
   watch_request asked;
   asked.topic = std::move(topic);
   asked.after = after;
-  return basic_watch<Env>(self.env, self.watching, self.options.members, std::move(asked));
+  const group_id source = after == self.last_read.first ? self.last_read.second : 0;
+  return basic_watch<Env>(self.env, self.watching, self.options.members, std::move(asked), source);
 }
 
 template <environment Env>

@@ -11,7 +11,8 @@
 //
 // Changes arrive in log order, each once. If the connection or the member fails, the watch resumes at another member
 // after the last change that it returned. If that member no longer has the next changes, the watch reports a gap.
-// So it does in another group. In a restored or recovered group, a watch from a given index begins with a gap.
+// So it does in another group. In a restored or recovered group, a watch from a given index begins with a gap,
+// unless that is the index of its client's last read.
 #pragma once
 
 #include "lockstep/base/fields.hpp"
@@ -40,8 +41,10 @@ class basic_watch {
   /// @param env    must outlive this.
   /// @param over   may be shared; one connection carries about 200 watches.
   /// @param given  addresses to keep, in addition to those that the members report.
-  basic_watch(Env& env, std::shared_ptr<line_type> over, std::vector<address> given, watch_request asked)
-      : env_(env), rpc_(std::move(over)), check_(env, std::move(given)), asked_(std::move(asked)) {}
+  /// @param group  where `asked.after` is from; 0: not known.
+  basic_watch(Env& env, std::shared_ptr<line_type> over, std::vector<address> given, watch_request asked,
+              group_id group = 0)
+      : env_(env), rpc_(std::move(over)), check_(env, std::move(given)), asked_(std::move(asked)), group_(group) {}
 
   /// Waits for the next change or gap, without a time limit. One call at a time.
   /// @throws system_error: invalid_argument if the state machine publishes nothing; unknown_method if no member's
