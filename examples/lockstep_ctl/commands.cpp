@@ -12,6 +12,8 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <charconv>
+#include <map>
 
 namespace lockstep::ctl {
 
@@ -44,6 +46,20 @@ std::string version_text(const std::optional<raft::member_versions>& versions) {
   if (!versions) return "-";
   if (versions->own == versions->effective) return std::to_string(versions->own);
   return fmt::format("{}->{}", versions->effective, versions->own);
+}
+
+/// The Raft directories in a host's directory, by their cluster names. Empty if it is no host's.
+std::map<std::string, std::string> hosted_groups(real::env& env, const arguments& given) {
+  std::map<std::string, std::string> found;
+  error_code ignored;  // the recovery reports it
+  for (const std::string& name : env.list(given.data_dir, ignored)) {
+    raft::group_number number = 0;
+    (void)std::from_chars(name.data() + (name.rfind('-') + 1), name.data() + name.size(), number);
+    if (name != raft::hosted_folder(number) || given.group.value_or(number) != number) continue;
+    found[raft::hosted_cluster(given.cluster, number)] = file_paths::join(given.data_dir, name);
+  }
+  if (given.group && found.empty()) refuse(fmt::format("{} has no group {}", given.data_dir, *given.group));
+  return found;
 }
 
 void require_member(const raft::group_view& group, node_id id) {
@@ -275,7 +291,7 @@ awaitable<void> commands::snapshot() {
 }
 
 awaitable<void> commands::recover() {
-  if (given_.group) throw examples::usage_error("for a group of a host, use restore-group");
+  if (given_.group) throw examples::usage_error("for a group of a host, use recover-group");
   raft::recovery_options options;
   options.cluster = given_.cluster;
   options.id = given_.node;
@@ -294,6 +310,27 @@ awaitable<void> commands::recover() {
   report["lacking"] = made.lacking;
   report["left"] = made.left;
   print_json(report);
+}
+
+awaitable<void> commands::recover_voters() {
+  std::map<std::string, std::string> groups = hosted_groups(env_, given_);
+  if (groups.empty()) {
+    groups[given_.cluster] = given_.data_dir;
+  } else {  // after a crash, only the journal has the last records
+    const auto unfinished = co_await journal::open(env_, given_.data_dir);
+    co_await unfinished->close();
+  }
+  std::string text;
+  for (const auto& each : groups) {
+    raft::recovery_options options;
+    options.cluster = each.first;
+    options.id = given_.node;
+    options.directory = each.second;
+    const raft::recovered made = co_await raft::recover_group(env_, options);
+    text += fmt::format("{} is founded anew, with the records up to {}", each.first, made.last);
+    text += made.lacking == 0 ? "; " : fmt::format(" of the {} that this node once had; ", made.lacking);
+  }
+  print_done(fmt::format("{}start node {}, then the other voters without their data", text, given_.node));
 }
 
 awaitable<void> commands::back_up() {

@@ -51,6 +51,7 @@ class commands {
   awaitable<void> verify();
   awaitable<void> snapshot();
   awaitable<void> recover();
+  awaitable<void> recover_voters();
   awaitable<void> back_up();
   awaitable<void> restore();
   awaitable<void> restore_hosted();

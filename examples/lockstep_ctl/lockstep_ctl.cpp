@@ -107,6 +107,11 @@ class command_line {
             &ctl::commands::recover);
     add_node_at(recover);
     add_path(recover, "DIR", given_.data_dir, "The survivor's data directory")->required();
+    CLI::App& whole =
+        add("recover-group", " 1 /var/lib/bank", "As recover, but the voters stay. Also for the groups of a host.",
+            &ctl::commands::recover_voters);
+    add_node(whole, "ID", given_.node);
+    add_path(whole, "DIR", given_.data_dir, "The directory of the stopped node or host")->required();
     CLI::App& hosted =
         add("restore-group", " --group 7 /backups/bank-7 1 /var/lib/bank",
             "Put a group's backup into a stopped host; its voters stay.", &ctl::commands::restore_hosted);
@@ -138,7 +143,7 @@ class command_line {
 
   template <class Command>
   CLI::App& add(const std::string& name, const std::string& sample, std::string description, Command which) {
-    const bool needs_endpoints = !name.starts_with("restore") && name != "recover";
+    const bool needs_endpoints = !name.starts_with("restore") && !name.starts_with("recover");
     const auto action = [this, which, needs_endpoints] {
       if (given_.cluster.empty()) throw usage_error("--cluster is required");
       if (needs_endpoints && given_.endpoints.empty()) throw usage_error("--endpoints is required");

@@ -379,7 +379,7 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
   }
   const node_identity identity = detail::identity_of(options);
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
-  const hard_state in_its_term{newest.id.at.epoch, 0};
+  const hard_state in_its_term{std::max(newest.id.at.epoch, hard->state().term), 0};
   co_await hard->write(in_its_term);
   detail::generation_files<Env> next(directory, 1);
   if (!old.snapshots->newest()) co_await detail::open_log(env, old, options.log);

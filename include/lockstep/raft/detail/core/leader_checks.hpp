@@ -66,12 +66,13 @@ bool core<Log>::chain_differs(const position& theirs) const {
   return mine && mine->chain != theirs.chain && mine->chain != 0 && theirs.chain != 0;
 }
 
-// An empty node may have been started with a list of founders, and then added to a group that others have founded.
+// An empty node may have been started with a list of founders, and then added to a group that others have founded,
+// or that has grown from one node. Other differences are mistakes in the list.
 template <core_log Log>
 bool core<Log>::replaces_founders(const record& theirs) const {
   if (last_term_ != 0 || !is_refilling() || !chain_differs(theirs.position())) return false;
   const std::optional<configuration> founders = decode_configuration(theirs.payload);
-  return founders && !founders->voters.contains(options_.id);
+  return founders && (!founders->voters.contains(options_.id) || founders->voters.incoming.size() == 1);
 }
 
 // Stops the node and returns false if the chains differ. `first_members` is the payload of `theirs` if that is the
