@@ -95,7 +95,10 @@ set(lockstep_quick_to_compile
 # For the code in which the tests spend their time. -O1 gives most of the speed of -O2, and compiles in two thirds of
 # its time.
 set(lockstep_quick_to_run "$<$<CONFIG:Release,Quick>:-O1;-g0>")
-if(LOCKSTEP_SANITIZE MATCHES "address")
+option(LOCKSTEP_OPTIMIZE_SIMULATIONS "Off where only a few seeds run" ON)
+if(NOT LOCKSTEP_OPTIMIZE_SIMULATIONS)
+  set(lockstep_quick_to_run "")
+elseif(LOCKSTEP_SANITIZE MATCHES "address")
   set(lockstep_quick_to_run -O1 "$<$<CXX_COMPILER_ID:Clang>:-fsanitize-address-outline-instrumentation>")
 endif()
 

@@ -1,8 +1,8 @@
 # Drop a folder and it is built:
 #   examples/<name>/CMakeLists.txt  is added
 #   examples/<name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
-# The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder. All of them
-# start from the precompiled kit/pch.hpp.
+# The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder.
+# lockstep_real_examples builds those without the simulator. All of them start from the precompiled kit/pch.hpp.
 
 find_package(CLI11 REQUIRED)
 find_package(spdlog REQUIRED)
@@ -36,6 +36,8 @@ list(REMOVE_ITEM examples kit)
 list(PREPEND examples kit)  # the others call its function
 
 add_custom_target(lockstep_examples)
+add_custom_target(lockstep_real_examples)
+set(not_run_under_sanitizers simulated_ledger simulated_locks three_ways)
 set(every_target lockstep_examples_encrypted)
 foreach(example IN LISTS examples)
   # A glob, so that a file that appears later is noticed.
@@ -57,8 +59,14 @@ foreach(example IN LISTS examples)
   add_dependencies(lockstep_examples lockstep_example_${example})
   foreach(target IN LISTS targets)
     get_target_property(type ${target} TYPE)
-    if(type STREQUAL "EXECUTABLE")
+    get_target_property(libraries ${target} LINK_LIBRARIES)
+    if(LOCKSTEP_SANITIZE AND target IN_LIST not_run_under_sanitizers)
+      set_target_properties(${target} PROPERTIES EXCLUDE_FROM_ALL ON)
+    elseif(type STREQUAL "EXECUTABLE")
       add_dependencies(lockstep_example_${example} ${target})
+      if(NOT libraries MATCHES "lockstep_compiled_sim")
+        add_dependencies(lockstep_real_examples ${target})
+      endif()
     endif()
   endforeach()
 endforeach()

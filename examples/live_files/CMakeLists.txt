@@ -21,4 +21,7 @@ add_executable(simulated_files ${replica} simulation/memory_disk.cpp simulation/
 target_compile_definitions(simulated_files PRIVATE LOCKSTEP_SIMULATED)
 target_link_libraries(simulated_files PRIVATE live_files lockstep_compiled_sim_raft)
 lockstep_optimize_for_tests(simulated_files)
+if(LOCKSTEP_SANITIZE)  # optimizing it would take longer than its few seeds do
+  target_compile_options(simulated_files PRIVATE -O0)
+endif()
 lockstep_join_files(simulated_files)

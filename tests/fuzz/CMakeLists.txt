@@ -6,6 +6,10 @@ if(LOCKSTEP_BUILD_FUZZERS AND NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   message(FATAL_ERROR "LOCKSTEP_BUILD_FUZZERS needs clang (preset `fuzz`), not ${CMAKE_CXX_COMPILER_ID}")
 endif()
 
+if(LOCKSTEP_SANITIZE AND NOT LOCKSTEP_BUILD_FUZZERS)  # the fuzzers run their corpus under the sanitizers
+  return()
+endif()
+
 file(GLOB fuzz_sources CONFIGURE_DEPENDS *.cpp)
 foreach(source IN LISTS fuzz_sources)
   cmake_path(GET source STEM stem)
