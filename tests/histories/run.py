@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Runs raft_node processes through kills, pauses, partitions, replacements and damaged files under concurrent
-clients, and gives the history to Porcupine. Some clients are raft_ctl, and one sends batches (batched.cpp). Each node
-has a network namespace, inside one that this script makes.
+"""Runs raft_node processes through kills, pauses, partitions, new machines, new disks, damaged files and restores under
+concurrent clients, and gives the history to Porcupine. Some clients are raft_ctl, and one sends batches (batched.cpp).
+Each node has a network namespace, inside one that this script makes.
 
 usage: run.py PROGRAMS CHECKER [ROUNDS [SEED]]
 """
@@ -10,6 +10,7 @@ import itertools
 import json
 import os
 import random
+import shutil
 import signal
 import subprocess
 import sys
@@ -51,6 +52,8 @@ class Group:
     def __init__(self, programs: Path, home: Path) -> None:
         self.programs, self.home = programs, home
         self.members = [1, 2, 3]
+        self.founders = {node: [1, 2, 3] for node in self.members}  # each node's --peer; the others use --join
+        self.outsiders: list[int] = []  # running nodes that are no members; clients call them too
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         for line in "link set lo up", "link add switch type bridge", "addr add 10.0.0.1/24 dev switch":
             ip(line)
@@ -66,9 +69,9 @@ class Group:
             ip(f"-n n{node} {line}")
 
     def start(self, node: int) -> None:
-        founders = ",".join(f"{each}={address(each)}" for each in (1, 2, 3))
+        founders = ",".join(f"{each}={address(each)}" for each in self.founders.get(node, []))
         line = f"--id {node} --listen {address(node)} --data-dir {node} --no-shell --snapshot-bytes 16KiB"
-        line += " --log-segment-bytes 16KiB " + (f"--peer {founders}" if node <= 3 else "--join")
+        line += " --log-segment-bytes 16KiB " + (f"--peer {founders}" if founders else "--join")
         with open(self.home / f"{node}.log", "ab") as log:
             command = ["ip", "netns", "exec", f"n{node}", str(self.programs / "raft_node"), *line.split()]
             self.processes[node] = subprocess.Popen(command, cwd=self.home, stdout=log, stderr=log)
@@ -86,6 +89,28 @@ class Group:
 
     def insist(self, *words: str) -> None:
         until(" ".join(words), lambda: self.ask(*words).returncode == 0)
+
+    def operate(self, *words: str) -> bool:
+        command = [str(self.programs / "lockstep-ctl"), "--cluster", "raft_replication"]
+        command += ["--endpoints", ",".join(map(address, self.members)), *words]
+        return subprocess.run(command, cwd=self.home, stdout=subprocess.DEVNULL).returncode == 0
+
+    def change(self, *words: str) -> None:
+        until(words[0], lambda: self.ask(*words).returncode in (0, 1))  # 1: an earlier attempt did it
+
+    def remove(self, node: int) -> None:
+        self.members = [each for each in self.members if each != node]
+        self.change("remove", str(node))
+
+    def add(self, node: int) -> None:
+        self.change("add", str(node), address(node))
+        self.insist("promote", str(node))
+        self.members = [*self.members, node]
+
+    def empty(self, *nodes: int) -> None:
+        self.kill(*nodes)
+        for node in nodes:
+            shutil.rmtree(self.home / str(node))
 
     def statuses(self) -> list[dict[str, object]]:
         told = json.loads(self.ask("-o", "json", "status").stdout or "[]")
@@ -107,10 +132,10 @@ class Group:
 
 
 class Faults:
-    """Each method is one fault, and ends it. Except in damage_all(), the others must keep serving meanwhile."""
+    """Each method is one fault, and ends it. Unless it hits all nodes, the others must keep serving meanwhile."""
 
-    def __init__(self, group: Group) -> None:
-        self.group = group
+    def __init__(self, group: Group, dice: random.Random, history: list[Operation]) -> None:
+        self.group, self.dice, self.history = group, dice, history
         self.names = (f"mark-{number}-" for number in itertools.count())
 
     def serves_without(self, node: int) -> None:
@@ -140,13 +165,60 @@ class Faults:
     def replace(self, node: int) -> None:
         new = max(self.group.members) + 1
         self.group.kill(node)
-        self.group.members = [each for each in self.group.members if each != node]
         self.group.connect(new)
         self.group.start(new)
-        for command in ("remove", str(node)), ("add", str(new), address(new)):
-            until(command[0], lambda: self.group.ask(*command).returncode in (0, 1))  # 1: an earlier attempt did it
-        self.group.insist("promote", str(new))
-        self.group.members = [*self.group.members, new]
+        self.group.remove(node)
+        self.group.add(new)
+
+    def new_disk(self, node: int) -> None:
+        """The node keeps its id and its flags."""
+        self.group.empty(node)
+        self.group.remove(node)
+        self.group.start(node)
+        self.serves_without(node)
+        self.group.add(node)
+
+    def new_disk_beside_removed(self, node: int) -> None:
+        """The removed node has missed its removal, and would have a majority with the empty one."""
+        removed = self.dice.choice([each for each in self.group.members if each != node])
+        self.replace(removed)
+        self.group.await_all(next(self.names))
+        self.group.start(removed)
+        self.group.empty(node)
+        self.group.remove(node)
+        self.group.start(node)
+        self.group.outsiders = [removed, node]
+        key = next(self.names)
+        is_acknowledged = self.group.ask("put", key, key, nodes=self.group.outsiders).returncode == 0
+        self.serves_without(node)
+        if is_acknowledged and self.group.ask("get", key).returncode == 1:
+            raise RuntimeError(f"nodes {removed} and {node} have acknowledged a write that the group lacks")
+        self.group.add(node)
+        self.group.outsiders = []
+        self.group.kill(removed)
+
+    def restore(self, node: int) -> None:
+        """All disks are lost some writes after a backup. The clients keep running."""
+        backup, others = next(self.names), [each for each in self.group.members if each != node]
+        with self.recorded("backup"):
+            until("backup", lambda: self.group.operate("backup", backup))
+        self.serves_without(node)
+        with self.recorded("restore"):
+            self.group.empty(*self.group.members)
+            if not self.group.operate("restore", backup, str(node), address(node), str(node)):
+                raise RuntimeError(f"{backup} cannot be restored")
+        self.group.members, self.group.founders = [node], {node: [node]}
+        self.group.start(node)
+        for other in others:
+            self.group.start(other)
+            self.group.add(other)
+
+    @contextmanager
+    def recorded(self, kind: str) -> Iterator[None]:
+        begin = time.monotonic_ns()
+        yield
+        end = time.monotonic_ns()
+        self.history.extend(dict(kind=kind, key=f"k{key}", begin=begin, end=end) for key in range(KEYS))
 
     def damage(self, *nodes: int) -> None:
         marks = {node: next(self.names) for node in nodes}
@@ -169,7 +241,7 @@ def use(group: Group, client: int, stop: threading.Event) -> list[Operation]:
         value, expected = f"{client}.{number}", seen.get(key, "")
         swap = [key, expected, value] if expected else ["--absent", key, value]
         words = {"get": [key], "put": [key, value], "cas": swap}[kind]
-        members = group.members
+        members = list({*group.members, *group.outsiders})
         begin = time.monotonic_ns()
         done = group.ask(kind, *words, nodes=random.sample(members, len(members)))
         end = None if done.returncode == 4 else time.monotonic_ns()
@@ -199,17 +271,17 @@ def batched_client(group: Group, name: str, history: list[Operation]) -> Iterato
         history += map(json.loads, lines)
 
 
-def disturb(group: Group, rounds: int, dice: random.Random, batched: list[Operation]) -> Counter[str]:
-    faults = Faults(group)
+def disturb(group: Group, rounds: int, dice: random.Random, history: list[Operation]) -> Counter[str]:
+    faults = Faults(group, dice, history)
     kinds: list[Callable[[int], None]] = [faults.kill, faults.pause, faults.partition, faults.replace]
-    kinds += [faults.damage, faults.damage_all]
+    kinds += [faults.damage, faults.damage_all, faults.new_disk, faults.new_disk_beside_removed, faults.restore]
     done: Counter[str] = Counter()
     for number in range(rounds):
         group.await_all(f"round-{number}")
         leaders = [each.get("leader") for each in group.statuses()]
         aimed = [node for node in group.members if node in leaders] * 2
         fault = kinds[number % len(kinds)] if number < len(kinds) else dice.choice(kinds)
-        with batched_client(group, f"batched-{number}", batched):
+        with batched_client(group, f"batched-{number}", history):
             fault(dice.choice(group.members + aimed))
         done[fault.__name__] += 1
     group.await_all("end")
@@ -243,7 +315,8 @@ def run(programs: Path, checker: str, rounds: int, seed: int, home: Path) -> Non
     if is_linearizable(checker, history):
         sys.exit("the checker has accepted a lost write")
     unknown = sum(each["end"] is None for each in history)
-    counts = f"{len(history)} operations, {len(batched)} of the batched client, {unknown} with an unknown outcome"
+    in_batches = sum(each["kind"] not in ("backup", "restore") for each in batched)
+    counts = f"{len(history)} operations, {in_batches} of the batched client, {unknown} with an unknown outcome"
     print(f"linearizable: {counts}; faults: {dict(faults)}")
 
 

@@ -15,7 +15,7 @@ import (
 
 // An empty value stands for an absent key.
 type operation struct {
-	Kind     string // get, put or cas
+	Kind     string // get, put, cas, backup or restore
 	Key      string
 	Value    string // written, or read
 	Expected string // of a cas
@@ -24,17 +24,25 @@ type operation struct {
 	End      *int64 // null: the outcome is unknown
 }
 
-func step(state, input, _ any) (bool, any) {
-	op := input.(operation)
+// A backup reads the key at one instant of its call, and a restore returns to that value. So a restore loses the writes
+// after the backup, and no others.
+type register struct{ value, backedUp string }
+
+func step(before, input, _ any) (bool, any) {
+	state, op := before.(register), input.(operation)
 	switch op.Kind {
 	case "get":
-		return state == op.Value, state
+		return state.value == op.Value, state
 	case "put":
-		return true, op.Value
+		return true, register{op.Value, state.backedUp}
+	case "backup":
+		return true, register{state.value, state.value}
+	case "restore":
+		return true, register{value: state.backedUp}
 	}
-	matches := state == op.Expected
+	matches := state.value == op.Expected
 	if matches {
-		state = op.Value
+		state.value = op.Value
 	}
 	return op.End == nil || op.Swapped == matches, state
 }
@@ -54,7 +62,7 @@ func main() {
 		}
 		byKey[op.Key] = append(byKey[op.Key], porcupine.Operation{Input: op, Call: op.Begin, Return: end})
 	}
-	model := porcupine.Model{Init: func() any { return "" }, Step: step}
+	model := porcupine.Model{Init: func() any { return register{} }, Step: step}
 	for key, history := range byKey {
 		if verdict := porcupine.CheckOperationsTimeout(model, history, 5*time.Minute); verdict != porcupine.Ok {
 			fmt.Printf("key %s: %s\n", key, verdict)
