@@ -36,6 +36,10 @@ class upgrade : public testing::Test {
   }
 
   [[nodiscard]] std::string released(const std::string& program) const { return released_ + "/" + program; }
+  [[nodiscard]] static bool is_from(std::string_view release) {
+    const char* const commit = std::getenv("LOCKSTEP_RELEASED");
+    return commit != nullptr && std::string_view(commit).starts_with(release);
+  }
   [[nodiscard]] static std::string today(const std::string& program) { return test::bin_directory() + "/" + program; }
   [[nodiscard]] std::unique_ptr<process> start(std::vector<std::string> argv) const {
     start_options options;
@@ -137,6 +141,7 @@ TEST_F(upgrade, raft_group_node_by_node_while_clients_write) {
 
 TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
   if (!std::filesystem::exists(released("lock_service"))) GTEST_SKIP() << "that release has no lock_service";
+  const bool release_has_shapes = !is_from("98dccab");
   start_options here;
   here.cwd = path("");
   std::map<int, std::unique_ptr<process>> nodes;
@@ -158,11 +163,17 @@ TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
   for (int id = 1; id <= 3; ++id) {
     stop(nodes[id]);
     clients.wait_for(20);
-    if (id == 3) {
+    if (id == 3 && !release_has_shapes) {
       EXPECT_THAT(nodes[1]->describe(), testing::Not(HasSubstr("has agreed")));
     }
     start_node(today("lock_service"), id);
     clients.wait_for(20);
+  }
+  if (release_has_shapes) {  // the group had agreed before the upgrade
+    const run_result compared =
+        run({today("lockstep-ctl"), "--cluster", "locks", "--endpoints", "unix:1.socket", "verify"}, {}, 60s, here);
+    EXPECT_EQ(compared.code, 0) << compared.out << compared.err;
+    return;
   }
   for (int id = 1; id <= 3; ++id) (void)nodes[id]->err().wait_for("the group has agreed on the types of version 0");
 
@@ -275,10 +286,7 @@ class later_upgrade : public upgrade {
   void SetUp() override {
     upgrade::SetUp();
     if (IsSkipped()) return;
-    const char* const commit = std::getenv("LOCKSTEP_RELEASED");
-    if (commit != nullptr && std::string_view(commit).starts_with("c11d988")) {
-      GTEST_SKIP() << "the release c11d988 did not have this program";
-    }
+    if (is_from("c11d988")) GTEST_SKIP() << "the release c11d988 did not have this program";
     for (int id = 1; id <= 3; ++id) at_[id] = host_ + ":" + std::to_string(free_port(host_));
   }
 
