@@ -25,6 +25,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <type_traits>
@@ -64,6 +65,12 @@ class snapshot_source {
 
  protected:
   ~snapshot_source() = default;
+};
+
+/// Thrown by snapshot() for a state that restore() would refuse. A Raft node then keeps its older snapshot and its log,
+/// and continues to serve.
+struct unrestorable_state : std::runtime_error {
+  using std::runtime_error::runtime_error;
 };
 
 /// Reads until `into` is full.

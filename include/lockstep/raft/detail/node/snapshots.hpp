@@ -30,11 +30,14 @@ class node_snapshots {
   /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
   bool prepare_sending(index_t index = 0) {
     if (has_whole_state_ && newest_index_ >= index) return true;
+    if (refusal()) return false;
     if (!lacks_space()) want(content::whole);
     return false;
   }
   /// Whether the disk was too full for a snapshot a moment ago.
   [[nodiscard]] bool lacks_space() const { return node_.env().now() < lacks_space_until_; }
+  /// Why the state machine refused a snapshot a moment ago; null if it did not.
+  [[nodiscard]] const std::string* refusal() const { return node_.env().now() < refused_until_ ? &refusal_ : nullptr; }
   /// The newest snapshot is no longer needed for a transfer.
   void release_whole() {
     if (applier_.is_on_disk() && has_whole_state_) want(content::placeholder);
@@ -80,6 +83,8 @@ class node_snapshots {
   bool has_whole_state_ = true;
   std::optional<content> wanted_;  // makes a snapshot due
   time_point lacks_space_until_{};
+  std::string refusal_;
+  time_point refused_until_{};
   gate& machine_lock_;
 };
 
@@ -139,6 +144,9 @@ awaitable<void> node_snapshots<Env>::run() {
     }
     try {
       co_await take();
+    } catch (const unrestorable_state& error) {
+      refusal_ = error.what();
+      refused_until_ = node_.env().now() + std::chrono::seconds(1);
     } catch (const system_error& error) {
       // A full disk only postpones the snapshot and the compaction until the next snapshot is due.
       if (!is_disk_full(error.code()) || store().failure() || node_.log().failure()) throw;
