@@ -15,6 +15,7 @@ endforeach()
 foreach(compiler IN ITEMS g++ clang++)
   lockstep_add_header_test(refusals.${compiler} check.sh refusals ${compiler})
   lockstep_add_header_test(value_errors.${compiler} value_errors.sh ${compiler})
+  lockstep_add_header_test(near_misses.${compiler} near_misses.sh ${compiler})
 endforeach()
 
 # Instantiating the blocks doubles the time, so each pair of compiler and library does it in one standard at least.

@@ -51,6 +51,25 @@ namespace lockstep {
 template <class T>
 struct value_as {};
 
+/// A field whose value is not encoded, such as a cache. Decoding gives it a default T. It can be changed in a const
+/// function. Its encoding is that of an empty struct, so it has a position like any other field.
+template <class T>
+class transient {
+ public:
+  T& operator*() const noexcept { return value_; }
+  T* operator->() const noexcept { return &value_; }
+
+ private:
+  mutable T value_{};
+};
+
+template <class T>
+struct value_as<transient<T>> {
+  struct nothing {};
+  static nothing to(const transient<T>&) noexcept { return {}; }
+  static transient<T> from(nothing) { return {}; }
+};
+
 /// Appends `value` to `to`.
 template <class T>
 void write_value(byte_buffer& to, const T& value);
@@ -194,14 +213,17 @@ void refuse_value() {
   }
 }
 
+/// With `restorable`, the writer passes each converted value to value_as::from(), and throws what that throws.
+enum class value_check : bool { none, restorable };
+
 class value_writer {
  public:
-  explicit value_writer(byte_buffer& to) noexcept : to_(to) {}
+  explicit value_writer(byte_buffer& to, value_check check = value_check::none) noexcept : to_(to), check_(check) {}
 
   template <value_depth Depth = value_depth::nested, class T>
   void write(const T& value) {
     if constexpr (value_converted<T>) {
-      write<Depth>(value_as<T>::to(value));
+      write_converted<Depth, T>(value_as<T>::to(value));
     } else if constexpr (value_number<T>) {
       field_writer(to_).number(std::bit_cast<bits_of_size<sizeof(T)>>(value));
     } else if constexpr (std::same_as<T, std::string>) {
@@ -234,17 +256,27 @@ class value_writer {
   }
 
  private:
+  template <value_depth Depth, class T, class Stored>
+  void write_converted(Stored&& stored) {
+    write<Depth>(stored);
+    if constexpr (requires { value_as<T>::from(std::forward<Stored>(stored)); }) {
+      if (check_ == value_check::restorable) (void)value_as<T>::from(std::forward<Stored>(stored));
+    }
+  }
+
   template <class T>
   void write_fields(const T& of) {
     std::apply([this](const auto&... each) { (this->write(each), ...); }, tie_fields(of));
   }
 
   byte_buffer& to_;
+  value_check check_;
 };
 
 class value_reader {
  public:
-  explicit value_reader(bytes_view from) noexcept : from_(from) {}
+  /// @param refusal  if not null, gets the text with which a value_as::from() refuses its value.
+  explicit value_reader(bytes_view from, std::string* refusal = nullptr) noexcept : from_(from), refusal_(refusal) {}
 
   /// Whether every value was present and valid, and no bytes remain.
   [[nodiscard]] bool complete() const noexcept { return sound_ && from_.complete(); }
@@ -261,7 +293,8 @@ class value_reader {
       read_new<converted_to<T>, Depth>([&](converted_to<T>&& stored) {
         try {
           use(T(value_as<T>::from(std::move(stored))));
-        } catch (const std::invalid_argument&) {
+        } catch (const std::invalid_argument& error) {
+          if (refusal_) *refusal_ = error.what();
           sound_ = false;
         }
       });
@@ -311,7 +344,7 @@ class value_reader {
     } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
       read_fields(value);
     } else if constexpr (value_aggregate<T>) {
-      value_reader inner(as_bytes(from_.text()));
+      value_reader inner(as_bytes(from_.text()), refusal_);
       inner.read_fields(value);
       sound_ = sound_ && inner.complete();
     } else {
@@ -372,6 +405,7 @@ class value_reader {
   }
 
   field_reader from_;
+  std::string* refusal_;
   bool sound_ = true;
 };
 

@@ -158,15 +158,14 @@ struct service {
     setup.check();
     if (!setup.with.on_event && !simulated_environment<Env>) setup.print_events();
     const std::function<awaitable<void>()> start = [&] { return run_incarnation(env, setup); };
-    const std::function<void(const std::string&)> warn = [&setup](const std::string& damage) {
-      if (setup.with.on_event) setup.with.on_event({member_event::about::own_trouble, true, damage});
-    };
+    const std::function<void(const std::string&)> warn = setup.warnings();
     co_await heal(start, warn);
   }
 
   template <environment Env>
   static awaitable<void> run_incarnation(Env& env, const detail::member_setup& setup) {
     machine state;
+    state.start(setup.warnings());
     const auto opened = co_await basic_member<Env, machine>::open(env, setup.options, state, setup.with);
     co_await detail::serve_service(env, *opened, address(setup.with.listen), setup.certain_address);
   }

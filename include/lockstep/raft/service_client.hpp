@@ -139,7 +139,6 @@ class service_client {
   /// Cancellation: throws operation_aborted; the outcome is unknown.
   template <class Request>
   auto apply(const Request& wanted, duration limit = duration::max()) {
-    static_assert(detail::applies<state, Request>, "the state only answers this request: use read()");
     return typed::template call<detail::applied_answer<state, Request>>(calls(), typed::encode(part::apply, wanted),
                                                                         limit);
   }

@@ -48,6 +48,11 @@ struct member_setup {
       if (it.is != member_event::about::snapshot) std::fprintf(stderr, "%s: %s\n", name.c_str(), it.text.c_str());
     };
   }
+  [[nodiscard]] std::function<void(const std::string&)> warnings() const {
+    return [on_event = with.on_event](const std::string& text) {
+      if (on_event) on_event({member_event::about::own_trouble, true, text});
+    };
+  }
 
   node_options options;
   member_options with;
@@ -115,6 +120,7 @@ class local_calls final : public service_calls<Env> {
   awaitable<group_answer> ask_shape(std::uint32_t, duration limit) override {
     return member_.ask(shape_method, {}, saturating_add(env_.now(), limit));
   }
+  [[nodiscard]] bool waits_for_upgrade() const noexcept override { return true; }
 
   Env& env_;
   basic_member_base<Env>& member_;
@@ -138,10 +144,9 @@ class service_member {
   }
 
   /// Applies `wanted` exactly once, through the leader; see service_client::apply(). The member's own session expires
-  /// when it is idle.
+  /// when it is idle. A request that not every member has yet waits for their upgrade, within `limit`.
   template <class Request>
   auto apply(const Request& wanted, duration limit = duration::max()) {
-    static_assert(detail::applies<state_type, Request>, "the state only answers this request: use read()");
     return typed::template call<detail::applied_answer<state_type, Request>>(
         calls_, typed::encode(detail::service_part::apply, wanted), limit);
   }
@@ -150,10 +155,11 @@ class service_member {
   awaitable<detail::read_answer<state_type, Request>> read(Request wanted, duration limit = duration::max()) {
     const error_code late = co_await member_->read_barrier(limit);
     if (late) throw call_error(late, late.message(), call_effect::not_applied);
-    co_return state().read(wanted);
+    co_return machine_.answer_to(wanted);
   }
-  /// The local state. It may lag, and may change at the caller's next suspension.
-  [[nodiscard]] const state_type& state() const noexcept { return machine_.state(); }
+  /// The local state. It may lag, and may change at the caller's next suspension. Before the group has migrated
+  /// it from its `previous` type, each call after a change migrates a copy.
+  [[nodiscard]] const state_type& state() const noexcept(!detail::migrates<state_type>) { return machine_.state(); }
 
   /// See basic_member_base::while_leading().
   void while_leading(std::function<awaitable<void>()> work) { member_->while_leading(std::move(work)); }
@@ -176,6 +182,7 @@ class service_member {
   static awaitable<std::unique_ptr<service_member>> open(Env& env, state_type& state, detail::member_setup setup) {
     setup.check();
     std::unique_ptr<service_member> made(new service_member(env, state, setup));
+    made->machine_.start(setup.warnings());
     made->member_ = co_await untyped_member::open(env, setup.options, made->machine_, setup.with);
     made->calls_ = std::make_shared<detail::local_calls<Env>>(
         env, Service::request_list::template shape_for_clients<state_type>(), *made->member_);

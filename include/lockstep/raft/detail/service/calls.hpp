@@ -51,6 +51,8 @@ class service_calls {
  protected:
   /// Calls shape_method or any_shape_method.
   virtual awaitable<group_answer> ask_shape(std::uint32_t method, duration limit) = 0;
+  /// Whether a request that not every member has yet waits for them, instead of being refused.
+  [[nodiscard]] virtual bool waits_for_upgrade() const noexcept { return false; }
 
  private:
   void forget_shape() noexcept { is_known_ = false; }
@@ -186,7 +188,14 @@ awaitable<group_answer> service_calls<Env>::call(const service_call& request, du
     }
     byte_buffer shorter;
     if (const std::string why = group_ ? fit(request, shorter) : std::string(); !why.empty()) {
-      if (is_fresh) throw refused_call(why);
+      if (!is_fresh) continue;
+      constexpr duration pause = std::chrono::milliseconds(200);
+      const bool may_wait = waits_for_upgrade() && conflict_between(own_, *group_).empty();
+      if (!may_wait || left_until(deadline) < 2 * pause) throw refused_call(why);
+      typename Env::timer again(env_);
+      again.expires_at(env_.now() + pause);
+      const error_code ended = co_await again.wait();
+      if (is_cancelled(ended)) throw system_error(ended, "raft client");
       continue;
     }
     const bytes_view sent = shorter.empty() ? request.bytes.view() : shorter.view();

@@ -47,25 +47,42 @@ template <class State, class Request>
 concept applies = applies_silently<State, Request> || applies_and_publishes<State, Request>;
 
 template <class State, class Request>
-decltype(auto) apply_to(State& state, const Request& request, const context& now, publisher_of<State>& out) {
-  if constexpr (applies_and_publishes<State, Request>) {
-    return state.apply(request, now, out);
-  } else {
-    return state.apply(request, now);
-  }
-}
-
-template <class State, class Request>
 concept reads = requires(const State& state, const Request& request) {
   state.read(request);
 };
+
+template <class T>
+inline constexpr bool is_awaitable = false;
+template <class T, class Executor>
+inline constexpr bool is_awaitable<asio::awaitable<T, Executor>> = true;
+
+template <class State, class Request>
+decltype(auto) apply_to(State& state, const Request& request, const context& now, publisher_of<State>& out) {
+  if constexpr (applies_and_publishes<State, Request>) {
+    static_assert(!is_awaitable<decltype(state.apply(request, now, out))>,
+                  "apply() cannot be a coroutine: return the answer itself");
+    return state.apply(request, now, out);
+  } else if constexpr (applies_silently<State, Request>) {
+    static_assert(!is_awaitable<decltype(state.apply(request, now))>,
+                  "apply() cannot be a coroutine: return the answer itself");
+    return state.apply(request, now);
+  } else {
+    static_assert(!reads<State, Request>, "the state only answers this request: use read()");
+    static_assert(reads<State, Request>,
+                  "the state needs a public `Answer apply(const Request&, const raft::context&)` for this request");
+  }
+}
 
 template <class State, class Request>
 using applied_answer = std::remove_cvref_t<decltype(apply_to(std::declval<State&>(), std::declval<const Request&>(),
                                                              context(), std::declval<publisher_of<State>&>()))>;
 template <class State, class Request>
 decltype(auto) read_from(const State& state, const Request& request) {
-  static_assert(reads<State, Request>, "the state has no read() for this request: use apply()");
+  static_assert(reads<State, Request> || !applies<State, Request>,
+                "the state has no read() for this request: use apply()");
+  static_assert(reads<State, Request> || applies<State, Request>,
+                "the state needs a public `Answer read(const Request&) const` for this request");
+  static_assert(!is_awaitable<decltype(state.read(request))>, "read() cannot be a coroutine: return the answer itself");
   return state.read(request);
 }
 template <class State, class Request>
@@ -85,6 +102,43 @@ concept publishes_on_deadline = requires(State& state, const context& now, publi
 template <class State>
 concept has_timers = publishes_on_deadline<State> || requires(State& state, const context& now) {
   state.on_deadline(now);
+};
+
+template <class State>
+concept has_next_deadline = requires(const State& state) {
+  state.next_deadline();
+};
+
+template <class State>
+concept publishes_on_session_end = requires(State& state, session_id gone, const context& now,
+                                            publisher_of<State>& out) {
+  state.session_ended(gone, now, out);
+};
+template <class State>
+concept watches_sessions = publishes_on_session_end<State> ||
+    requires(State& state, session_id gone, const context& now) {
+  state.session_ended(gone, now);
+};
+
+template <class State>
+concept has_upgraded = requires(State& state, const unsigned from, const context& now) {
+  state.upgraded(from, now);
+};
+
+template <class State>
+concept has_static_oldest_version = std::is_pointer_v<decltype(&State::oldest_version)>;
+template <class State>
+concept has_oldest_version = has_static_oldest_version<State> && requires {
+  typename std::integral_constant<unsigned, State::oldest_version>;
+};
+
+template <class State>
+concept has_previous = requires {
+  typename State::previous;
+};
+template <class State>
+concept migrates = requires(typename State::previous old) {
+  { State::migrate(std::move(old)) } -> std::same_as<State>;
 };
 
 // --- the list of requests

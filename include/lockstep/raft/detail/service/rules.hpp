@@ -8,11 +8,19 @@
 #include "lockstep/raft/detail/service/service_shape.hpp"
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace lockstep::raft::detail {
+
+/// What a program keeps of its earlier versions.
+struct service_past {
+  unsigned oldest_version = 0;  ///< it has no code for earlier ones
+  std::optional<shape> previous_state;
+  unsigned previous_version = 0;  ///< the last one with that state
+};
 
 class service_rules {
  public:
@@ -49,12 +57,24 @@ class service_rules {
   std::vector<index_t> rejected_records;  ///< see member_options
 
  protected:
-  service_rules(service_shape own, std::vector<std::uint8_t> retired);
+  service_rules(service_shape own, std::vector<std::uint8_t> retired, service_past past);
   virtual ~service_rules();
 
   [[nodiscard]] virtual bool can_decode(bytes_view command) const = 0;
   [[nodiscard]] unsigned version() const noexcept { return version_; }
   [[nodiscard]] bool runs_timers() const noexcept { return runs_timers_; }
+  /// Whether the group's state still has the previous type.
+  [[nodiscard]] bool is_before_migration() const noexcept {
+    return previous_shape_ && version_ <= previous_shape_->version;
+  }
+  /// The program's shape, with the type that the state has now.
+  [[nodiscard]] const service_shape& active() const noexcept { return is_before_migration() ? *previous_shape_ : own_; }
+  /// @throws apply_failed if the program has dropped the code of that version.
+  void require_code_for(unsigned wanted) const;
+  void warn(const std::string& text) const {
+    if (on_warning_) on_warning_(text);
+  }
+  void send_warnings_to(std::function<void(const std::string&)> receiver) { on_warning_ = std::move(receiver); }
   [[nodiscard]] bool must_reject(index_t index) const noexcept;
   /// Says why a command cannot be decoded as a request of `by`.
   [[nodiscard]] static std::string why_unknown(bytes_view command, const service_shape& by);
@@ -66,6 +86,9 @@ class service_rules {
 
   const service_shape own_;
   const std::vector<std::uint8_t> retired_;
+  const unsigned oldest_version_;
+  std::optional<service_shape> previous_shape_;
+  std::function<void(const std::string&)> on_warning_;
   std::optional<service_shape> agreed_;
   service_shape effective_;
   std::uint64_t format_ = 0;

@@ -11,8 +11,12 @@
 
 namespace lockstep::raft::detail {
 
-LOCKSTEP_DECL service_rules::service_rules(service_shape own, std::vector<std::uint8_t> retired)
-    : own_(std::move(own)), retired_(std::move(retired)) {
+LOCKSTEP_DECL service_rules::service_rules(service_shape own, std::vector<std::uint8_t> retired, service_past past)
+    : own_(std::move(own)), retired_(std::move(retired)), oldest_version_(past.oldest_version) {
+  if (past.previous_state) {
+    previous_shape_ = own_.with_state(*past.previous_state);
+    previous_shape_->version = past.previous_version;
+  }
   agree({});
 }
 
@@ -21,22 +25,32 @@ LOCKSTEP_DECL service_rules::~service_rules() = default;
 LOCKSTEP_DECL void service_rules::agree(const std::string& text) {
   std::optional<service_shape> next = service_shape::parse(text);
   if (!next && !text.empty()) throw apply_failed(0, "the group's types are described by a later release of lockstep");
-  if (const std::string why = next ? why_unfit(own_, *next) : ""; !why.empty()) throw apply_failed(0, why);
+  if (next) require_code_for(next->version);
+  const service_shape& mine =
+      previous_shape_ && (!next || next->version <= previous_shape_->version) ? *previous_shape_ : own_;
+  if (const std::string why = next ? why_unfit(mine, *next) : ""; !why.empty()) throw apply_failed(0, why);
   agreed_ = std::move(next);
-  effective_ = agreed_ ? common_part(own_, *agreed_) : own_;
+  effective_ = agreed_ ? common_part(mine, *agreed_) : mine;
   version_ = agreed_ ? agreed_->version : 0;
   runs_timers_ = agreed_ && effective_.find(service_part::timers);
   std::string described = effective_.text(with_names::no);
-  is_narrowed_ = described != own_.text(with_names::no);
+  is_narrowed_ = described != mine.text(with_names::no);
   // A state that writes its own snapshots may change their format with any edit.
   if (!own_.find(service_part::state)) described += own_.text(with_names::no);
   format_ = xxh3_64(as_bytes(described));
 }
 
+LOCKSTEP_DECL void service_rules::require_code_for(unsigned wanted) const {
+  if (wanted >= oldest_version_) return;
+  throw apply_failed(0, "this data is of version " + std::to_string(wanted) +
+                            ", and this program's oldest_version is " + std::to_string(oldest_version_) +
+                            ": upgrade it with an earlier release first");
+}
+
 LOCKSTEP_DECL const part_shape* service_rules::find_smaller(service_part is, std::uint8_t number) const noexcept {
   const part_shape* const found = effective_.find(is, number);
   if (!found) return nullptr;
-  const part_shape& whole = *own_.find(is, number);
+  const part_shape& whole = *active().find(is, number);
   return is_alike(found->value, whole.value) && is_alike(found->answer, whole.answer) ? nullptr : found;
 }
 

@@ -40,6 +40,8 @@ struct service_shape {
 
   void add(service_part is, std::uint8_t number, std::string name, shape value, shape answer);
   [[nodiscard]] const part_shape* find(service_part is, std::uint8_t number = 0) const noexcept;
+  /// A copy whose state, if it has one, has that shape.
+  [[nodiscard]] service_shape with_state(const shape& state) const;
   /// The title of the request in `bytes`, even if it is unknown.
   [[nodiscard]] std::string title_of(service_part is, bytes_view bytes) const;
 

@@ -42,6 +42,14 @@ LOCKSTEP_DECL std::string service_shape::title_of(service_part is, bytes_view by
   return known ? known->title() : "request " + std::to_string(number);
 }
 
+LOCKSTEP_DECL service_shape service_shape::with_state(const shape& state) const {
+  service_shape copy = *this;
+  for (part_shape& each : copy.parts) {
+    if (each.is == service_part::state) each.value = state;
+  }
+  return copy;
+}
+
 // --- text
 
 LOCKSTEP_DECL std::string service_shape::text(with_names names) const {
@@ -172,19 +180,29 @@ LOCKSTEP_DECL std::string why_unfit(const service_shape& own, const service_shap
 LOCKSTEP_DECL shape_plan plan_shapes(const service_shape& own, const service_shape* agreed,
                                      const std::vector<std::pair<node_id, std::string>>& others, bool are_all) {
   shape_plan plan;
-  plan.allowed = agreed ? common_part(own, *agreed) : own;
+  // A program that runs although its state does not fit the group's will migrate it.
+  const part_shape* const state = own.find(service_part::state);
+  const part_shape* const old_state = agreed ? agreed->find(service_part::state) : nullptr;
+  const bool will_migrate = state && old_state && own.version > agreed->version && !why_unfit(own, *agreed).empty();
+  plan.allowed = agreed ? common_part(will_migrate ? own.with_state(old_state->value) : own, *agreed) : own;
   service_shape shared = own;
   for (const auto& [id, text] : others) {
-    const std::optional<service_shape> theirs = service_shape::parse(text);
+    std::optional<service_shape> theirs = service_shape::parse(text);
     const std::string why = theirs ? conflict_between(own, *theirs) : "it runs no service, or a later release";
     are_all = are_all && why.empty();
     if (why.empty()) shared = common_part(shared, *theirs);
+    if (theirs && will_migrate) theirs = theirs->with_state(old_state->value);
     // A member that contradicts the agreed shape stops by itself. Without one, either side may be right.
     if (theirs && conflict_between(plan.allowed, *theirs).empty()) plan.allowed = common_part(plan.allowed, *theirs);
     if (!agreed && !why.empty())
       plan.blocked = "the leader's types differ from node " + std::to_string(id) + "'s: " + why;
   }
   if (!are_all) return plan;
+  if (will_migrate) {
+    const part_shape* const next = shared.find(service_part::state);
+    if (next && shared.version == own.version) plan.next = combined(shared, agreed->with_state(next->value)).text();
+    return plan;
+  }
   plan.next = (agreed ? combined(shared, *agreed) : shared).text();
   if (agreed && plan.next == agreed->text()) plan.next.clear();
   return plan;

@@ -37,6 +37,19 @@ inline void require_fit(narrowed result) {
   throw std::runtime_error("the state holds an alternative of a variant that not every member has yet");
 }
 
+using lockstep::detail::value_check;
+
+/// Such as "state.total".
+template <class State>
+std::string field_title([[maybe_unused]] std::size_t number) {
+  if constexpr (is_made_of_fields<State>) {
+    return "state." + shape_of<State>().parts.at(number).name;
+  } else {
+    return "the state";
+  }
+}
+using field_titles = std::string (*)(std::size_t number);
+
 // --- writing
 
 /// A state at one moment: encoded bytes, between maps that are yet to be encoded.
@@ -44,14 +57,14 @@ class captured_state {
  public:
   /// @param as  null: the state's own shape.
   template <class State>
-  captured_state(const State& state, const shape* as) {
+  captured_state(const State& state, const shape* as, value_check check) : check_(check), title_(&field_title<State>) {
     if (as) as_ = *as;
     if constexpr (is_made_of_fields<State>) {
       for_each_field(state, [this](const auto& field, std::size_t number) {
         if (!as_ || number < as_->parts.size()) this->add_field(field, number);
       });
     } else {
-      write_value(as ? scratch_ : parts_.back().bytes, state);
+      encode<lockstep::detail::value_depth::outermost>(as ? scratch_ : parts_.back().bytes, 0, state);
       if (as) require_fit(narrow(scratch_.view(), *as, parts_.back().bytes));
     }
   }
@@ -98,11 +111,22 @@ class captured_state {
   template <class... Values>
   void append(byte_buffer& to, decltype(&narrow_field) narrowing, std::size_t field, const Values&... values) {
     scratch_.clear();
-    lockstep::detail::value_writer writer(as_ ? scratch_ : to);
-    (writer.write(values), ...);
+    (encode<lockstep::detail::value_depth::nested>(as_ ? scratch_ : to, field, values), ...);
     if (as_) require_fit(narrowing(scratch_.view(), *as_, field, to));
   }
 
+  template <lockstep::detail::value_depth Depth, class Value>
+  void encode(byte_buffer& to, std::size_t field, const Value& value) const {
+    try {
+      lockstep::detail::value_writer(to, check_).write<Depth>(value);
+    } catch (const std::exception& error) {
+      throw unrestorable_state("cannot take a snapshot, because " + title_(field) +
+                               " could not be restored: " + error.what());
+    }
+  }
+
+  value_check check_;
+  field_titles title_;
   std::optional<shape> as_;
   std::deque<part> parts_{1};
   byte_buffer scratch_;
@@ -118,10 +142,7 @@ class snapshot_values {
 
   template <class T>
   static bool take(bytes_view& rest, T& into) {
-    lockstep::detail::value_reader reader(rest);
-    reader.read(into);
-    if (reader.good()) rest = rest.last(reader.left());
-    return reader.good();
+    return take_with(rest, [&into](lockstep::detail::value_reader& reader) { reader.read(into); });
   }
 
   template <class Field>
@@ -141,18 +162,18 @@ class snapshot_values {
   }
 
   /// Runs the steps in turn. The snapshot may end before any of them, but not within one.
-  static awaitable<void> read(snapshot_source& from, std::vector<step> steps) {
+  static awaitable<void> read(snapshot_source& from, std::vector<step> steps, field_titles title) {
     byte_buffer bytes;
     bool has_ended = false;
-    for (step& next : steps) {
+    for (std::size_t field = 0; field < steps.size(); ++field) {
       if (bytes.empty()) has_ended = co_await read_more(from, bytes, snapshot_piece);
       if (bytes.empty()) co_return;
       for (;;) {
         bytes_view rest = bytes.view();
-        const bool is_done = next(rest);
+        const bool is_done = run(steps[field], rest, title, field);
         bytes.consume(bytes.size() - rest.size());
         if (is_done) break;
-        if (has_ended) throw undecodable();
+        if (has_ended) throw undecodable(title(field) + " is incomplete or invalid");
         has_ended = co_await read_more(from, bytes, std::max(snapshot_piece, 3 * bytes.size()));
       }
     }
@@ -172,24 +193,41 @@ class snapshot_values {
     co_return false;
   }
 
-  static system_error undecodable() {
-    return {errc::malformed,
-            "cannot decode the service's state; a program with other fields in it may have written it"};
+  static system_error undecodable(const std::string& why = "a program with other fields in it may have written it") {
+    return {errc::malformed, "cannot decode the service's state; " + why};
   }
 
- private:
   template <class Map>
   static bool take_entry(bytes_view& rest, Map& into) {
     using key_type = typename Map::key_type;
     using mapped_type = typename Map::mapped_type;
-    lockstep::detail::value_reader reader(rest);
-    reader.read_new<key_type>([&](key_type&& key) {
-      if (!into.empty() && !into.key_comp()(into.rbegin()->first, key)) throw undecodable();
-      reader.read_new<mapped_type>(
-          [&](mapped_type&& value) { into.emplace_hint(into.end(), std::move(key), std::move(value)); });
+    return take_with(rest, [&into](lockstep::detail::value_reader& reader) {
+      reader.read_new<key_type>([&](key_type&& key) {
+        if (!into.empty() && !into.key_comp()(into.rbegin()->first, key))
+          throw std::invalid_argument("its keys are out of order");
+        reader.read_new<mapped_type>(
+            [&](mapped_type&& value) { into.emplace_hint(into.end(), std::move(key), std::move(value)); });
+      });
     });
+  }
+
+ private:
+  template <class Read>
+  static bool take_with(bytes_view& rest, Read read_from) {
+    std::string refusal;
+    lockstep::detail::value_reader reader(rest, &refusal);
+    read_from(reader);
+    if (!refusal.empty()) throw std::invalid_argument(refusal);
     if (reader.good()) rest = rest.last(reader.left());
     return reader.good();
+  }
+
+  static bool run(step& next, bytes_view& rest, field_titles title, std::size_t field) {
+    try {
+      return next(rest);
+    } catch (const std::logic_error& error) {
+      throw undecodable(title(field) + " is refused: " + error.what());
+    }
   }
 };
 
@@ -201,7 +239,7 @@ struct state_snapshots {
       const auto made = std::make_unique<State>();
       std::vector<snapshot_values::step> steps;
       for_each_field(*made, [&steps](auto& field, std::size_t) { steps.push_back(snapshot_values::step_for(field)); });
-      co_await snapshot_values::read(from, std::move(steps));
+      co_await snapshot_values::read(from, std::move(steps), &field_title<State>);
       into = std::move(*made);
     } else {
       byte_buffer bytes;
@@ -218,12 +256,28 @@ struct state_snapshots {
     co_return value;
   }
   static awaitable<void> write(snapshot_sink& to, State value) {
-    captured_state captured(value, nullptr);
+    captured_state captured(value, nullptr, value_check::restorable);
     co_await captured.write(to);
   }
 };
 
 // --- upgrading
+
+/// Moves one entry at a time, so that the map is never in memory twice.
+template <class Map>
+void move_narrowed(Map& from, const shape& as, std::size_t field, Map& to) {
+  byte_buffer own;
+  byte_buffer shorter;
+  to.clear();
+  for (; !from.empty(); from.erase(from.begin())) {
+    own.clear();
+    shorter.clear();
+    lockstep::detail::value_writer(own).write(*from.begin());
+    require_fit(narrow_entry(own.view(), as, field, shorter));
+    bytes_view rest = shorter.view();
+    if (!snapshot_values::take_entry(rest, to)) throw snapshot_values::undecodable();
+  }
+}
 
 /// Gives the fields that `as` lacks their default values. Encodes only the fields of the state that contain such ones.
 template <class State>
@@ -238,12 +292,16 @@ void reset_new_fields(State& state, const shape& own, const shape& as) {
       Field& fresh = *static_cast<Field*>(default_fields[number]);
       if (number < as.parts.size()) {
         if (is_alike(own.parts[number], as.parts[number])) return;
-        whole.clear();
-        shorter.clear();
-        lockstep::detail::value_writer(whole).write(field);
-        require_fit(narrow_field(whole.view(), as, number, shorter));
-        bytes_view rest = shorter.view();
-        if (!snapshot_values::take(rest, fresh)) throw snapshot_values::undecodable();
+        if constexpr (is_cow_map<Field>) {
+          move_narrowed(field, as, number, fresh);
+        } else {
+          whole.clear();
+          shorter.clear();
+          lockstep::detail::value_writer(whole).write(field);
+          require_fit(narrow_field(whole.view(), as, number, shorter));
+          bytes_view rest = shorter.view();
+          if (!snapshot_values::take(rest, fresh)) throw snapshot_values::undecodable();
+        }
       }
       field = std::move(fresh);
     });

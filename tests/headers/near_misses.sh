@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# A state's optional function with a wrong signature gives a warning with the right one, from system headers too, and
+# compiles despite -Werror. A wrong required function gives the right advice.
+#   near_misses.sh COMPILER
+set -euo pipefail
+# shellcheck source=tests/headers/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+use_compiler "$1" -std=c++20 -fsyntax-only -DLOCKSTEP_SEPARATE_COMPILATION -isystem "$include"
+
+cat >"$scratch/states.cpp" <<'END'
+#include "lockstep/raft/detail/service/near_misses.hpp"
+using namespace lockstep;
+struct wrong {
+  int digest = 0;
+  void session_ended(raft::session_id);
+  template <class Time> void on_deadline(Time, int);
+  std::string stored();
+  void commit(const std::string&);
+  void apply(const int&);
+  int read(const int&);
+  awaitable<int> apply(const std::string&, const raft::context&);
+};
+struct right final {
+  int stored = 0;
+  void upgraded(unsigned, const raft::context&);
+};
+auto some = raft::detail::near_misses<wrong>();
+auto none = raft::detail::near_misses<right>();
+#ifdef REQUIRED
+using without_context = raft::detail::applied_answer<wrong, int>;
+using coroutine = raft::detail::applied_answer<wrong, std::string>;
+using without_const = raft::detail::read_answer<wrong, int>;
+#endif
+END
+
+expect() { grep -q "$1" <<<"$output" || fail "no \"$1\" in: $output"; }
+
+output=$("${compile[@]}" "$scratch/states.cpp" 2>&1) || fail "a near miss does not compile: $output"
+for name in session_ended on_deadline stored commit; do expect "warning: .*$name() is never called: it needs"; done
+[ "$(grep -c 'warning: ' <<<"$output")" = 4 ] || fail "other warnings: $output"
+
+output=$("${compile[@]}" -DREQUIRED "$scratch/states.cpp" 2>&1) && fail "a wrong apply() compiles"
+expect 'error: .*needs a public .Answer apply('
+expect 'error: .*needs a public .Answer read('
+expect 'error: .*apply() cannot be a coroutine'
+echo "$1 shows the right signatures"
