@@ -28,7 +28,10 @@ concept is_derivable = std::is_class_v<State> && !std::is_final_v<State> && !std
 #pragma GCC diagnostic warning "-Wuser-defined-warnings"
 #define LOCKSTEP_DETAIL_WARNING(text) __attribute__((diagnose_if(true, text, "warning")))
 #else
-#pragma GCC diagnostic warning "-Wsystem-headers"
+// g++ is silent in system headers. A line marker without flags makes the rest of this file an ordinary header, and
+// the pragma hides that marker from -Wpedantic. A pragma for -Wsystem-headers would outlast its pop.
+#pragma GCC system_header
+# 35 __FILE__
 #pragma GCC diagnostic warning "-Wdeprecated-declarations"
 #define LOCKSTEP_DETAIL_WARNING(text) [[deprecated(text)]]
 #endif
