@@ -54,6 +54,7 @@ awaitable<error_code> basic_node_base<Env>::snapshot(duration limit) {
   while (snapshot_index() < wanted) {
     if (const error_code ec = node_.expired(until)) co_return ec;
     (void)co_await node_.wait_for_change(until);
+    if (snapshot_index() < wanted && snapshots_.refusal()) co_return errc::malformed;
   }
   co_return node_.stopped() ? errc::closed : error_code();
 }
@@ -64,6 +65,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
   const gate::holder inside(node_.driver().callers());
   const index_t wanted = applied();
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
+    if (const std::string* why = snapshots_.refusal()) throw lockstep::detail::worded_error(errc::malformed, *why);
     if (snapshots_.lacks_space()) {
       throw system_error(generic_error(std::errc::no_space_on_device), "cannot take a snapshot");
     }
