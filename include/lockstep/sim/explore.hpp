@@ -34,6 +34,8 @@ struct run_result {
   std::vector<fault_event> plan;         ///< all planned faults
   std::vector<timeline_entry> timeline;  ///< filled if requested; ends with the failure
   std::vector<std::string> nodes;
+  std::vector<timeline_entry> story;  ///< see simulation::tell()
+  std::set<std::string> covered;      ///< see simulation::cover()
 };
 
 /// Runs one seed. An exception that leaves the scenario is its failure.
@@ -85,6 +87,8 @@ struct exploration {
   std::uint64_t trace_hash = 0;  ///< over all seeds in order
   std::uint64_t reruns = 0;
   std::vector<std::uint64_t> different;  ///< seeds whose second run differed, which shows nondeterminism
+  /// met[a][b] seeds have covered both features; see simulation::cover(). Pairs that never met are missing.
+  std::map<std::string, std::map<std::string, std::uint64_t>> met;
 };
 
 /// Finds a small subset of the faults of `failed` that causes the same failure. It drops the faults after the failure,
@@ -99,7 +103,7 @@ exploration explore(const scenario& of, const explore_options& options);
 /// The families of the faults that the failure needs.
 fault_set families_of(const shrunk_failure& failure);
 
-/// Returns a human-readable report: the failure, the end of the timeline, and the needed faults.
+/// Returns a human-readable report: the failure, the story, the end of the timeline, and the needed faults.
 std::string explain(const shrunk_failure& failure, std::size_t most_lines = 60);
 std::string explain(const shrunk_failure& failure, const text_trace_options& shown);
 

@@ -17,6 +17,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -42,7 +43,7 @@ class simulation {
   [[nodiscard]] world& in() noexcept { return world_; }
   [[nodiscard]] std::uint64_t seed() const noexcept { return options_.seed; }
   [[nodiscard]] random_stream random(std::string_view domain) const { return world_.random(domain); }
-  /// The faults that chaos() planned, including those that run_options::only leaves out.
+  /// The faults that were planned, including those that run_options::only leaves out.
   [[nodiscard]] const std::vector<fault_event>& plan() const noexcept { return plan_; }
 
   /// Adds a node and starts its program. Whenever the program ends, it restarts after a delay.
@@ -66,12 +67,24 @@ class simulation {
   /// Runs with this seed's faults for `options.lasts`.
   void chaos(fault_plan_options options = {});
 
+  /// Plans a burst of faults on `targets`, and returns at once, so that the scenario can act meanwhile. Each call draws
+  /// other faults, also after calm(). It damages no disk. Do not use chaos() in the same run.
+  void disturb(const std::vector<node*>& targets, fault_plan_options options = {});
+
   /// Ends every fault: paths heal, disks regain their space and speed, and stopped nodes start.
   void calm();
 
   /// Heals only `survivors`. The seed leaves each other node crashed, powered off, paused or isolated until calm(). Use
   /// it to check that a quorum makes progress on its own.
   void calm(const std::vector<node*>& survivors);
+
+  /// Adds a line to the timeline and to the run's story, which explain() prints whole.
+  void tell(std::string text);
+  [[nodiscard]] const std::vector<timeline_entry>& story() const noexcept { return story_; }
+
+  /// Notes that this run has tried `feature`; see exploration::met.
+  void cover(std::string feature) { covered_.insert(std::move(feature)); }
+  [[nodiscard]] const std::set<std::string>& covered() const noexcept { return covered_; }
 
   /// @throws requirement_failed with `text` unless `holds`.
   static void require(bool holds, const std::string& text) {
@@ -125,7 +138,10 @@ class simulation {
   static constexpr std::uint32_t no_fault = std::numeric_limits<std::uint32_t>::max();
   std::vector<std::pair<std::uint32_t, std::function<void()>>> active_faults_;  // by the numbers of faults
   std::vector<const node*> kept_down_;
-  bool calm_ = false;
+  std::uint32_t calms_ = 0;  // each disables the faults that were planned before it
+  std::uint32_t bursts_ = 0;
+  std::vector<timeline_entry> story_;
+  std::set<std::string> covered_;
 };
 
 }  // namespace lockstep::sim

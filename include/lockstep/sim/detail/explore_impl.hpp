@@ -27,6 +27,8 @@ LOCKSTEP_SIM_DECL run_result run_seed(const scenario& of, const run_options& opt
   result.events = run.in().events();
   result.virtual_time = run.in().elapsed();
   result.plan = run.plan();
+  result.story = run.story();
+  result.covered = run.covered();
   result.timeline = run.in().timeline();
   for (const auto& each : run.in().nodes()) result.nodes.push_back(each->name);
   return result;
@@ -67,7 +69,7 @@ class fault_shrinker {
       return only && std::find(only->begin(), only->end(), each.number) == only->end();
     });
     for (const fault_event& each : plan_) kept_.push_back(each.number);
-    leave_out_after(failed.virtual_time);
+    leave_out_after(failed);
   }
 
   [[nodiscard]] const numbers& kept() const noexcept { return kept_; }
@@ -101,13 +103,18 @@ class fault_shrinker {
     const run_result result = run_seed(of_, trying);
     if (!result.failure || failure_class(*result.failure) != class_) return false;
     kept_ = std::move(fewer);
-    leave_out_after(result.virtual_time);
+    leave_out_after(result);
     return true;
   }
 
-  // Faults planned for after the failure never happened, so dropping them changes nothing.
-  void leave_out_after(duration end) {
-    std::erase_if(kept_, [&](std::uint32_t number) { return event(number).at > end; });
+  // Faults planned for after the failure never happened, so dropping them changes nothing. The times of a burst
+  // depend on the run.
+  void leave_out_after(const run_result& failed) {
+    std::erase_if(kept_, [&](std::uint32_t number) {
+      return std::none_of(failed.plan.begin(), failed.plan.end(), [&](const fault_event& each) {
+        return each.number == number && each.at <= failed.virtual_time;
+      });
+    });
   }
 
   [[nodiscard]] const fault_event& event(std::uint32_t number) const {
@@ -222,6 +229,9 @@ class seeds_in_order {
     all.virtual_time += run.virtual_time;
     all.trace_hash = (all.trace_hash ^ run.trace_hash) * 0x9e3779b97f4a7c15u;
     all.trace_hash ^= all.trace_hash >> 29;
+    for (const std::string& first : run.covered) {
+      for (const std::string& second : run.covered) ++all.met[first][second];
+    }
     if (one.rerun) ++all.reruns;
     if (one.different) all.different.push_back(run.seed);
     if (!run.failure) return;
@@ -359,11 +369,13 @@ LOCKSTEP_SIM_DECL std::string explain(const shrunk_failure& failure, const text_
        << small.failure.value_or(
               failure.full.failure.value_or("the failure did not recur: the run is not deterministic"))
        << "\n\n";
+  for (const timeline_entry& each : small.story) text << detail::trace_time(each.at) << "  " << each.text << "\n";
+  if (!small.story.empty()) text << "\n";
   write_text_trace(text, small.timeline, shown);
   text << "\n" << failure.only.size() << " of " << failure.full.plan.size() << " faults";
   for (std::size_t i = 0; i < failure.only.size(); ++i) text << (i == 0 ? ": " : ", ") << failure.only[i];
   text << "\n";
-  for (const fault_event& each : failure.full.plan) {
+  for (const fault_event& each : small.plan.empty() ? failure.full.plan : small.plan) {
     const bool is_needed = std::find(failure.only.begin(), failure.only.end(), each.number) != failure.only.end();
     if (is_needed) text << "  " << detail::fault_words(each, small.nodes) << "\n";
   }

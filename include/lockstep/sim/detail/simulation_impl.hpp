@@ -39,11 +39,36 @@ LOCKSTEP_SIM_DECL void simulation::chaos(fault_plan_options options) {
   for (const fault_event& each : plan_) {
     // A disabled fault is queued too, so that the order of the other events stays the same.
     world_.at(each.at, [this, each, happens = is_on(each)] {
-      if (happens) begin(each);
+      if (happens && calms_ == 0) begin(each);
     });
   }
   std::erase_if(plan_, [this](const fault_event& each) { return options_.without.has(each.family); });
   world_.run_for(options.begin + options.lasts - world_.elapsed());
+}
+
+LOCKSTEP_SIM_DECL void simulation::disturb(const std::vector<node*>& targets, fault_plan_options options) {
+  constexpr std::uint32_t numbers_per_burst = 10'000;
+  if (targets.empty()) return;
+  options.begin += world_.elapsed();
+  options.damaged.clear();
+  const world source(world_.random("burst " + std::to_string(++bursts_))());
+  for (fault_event each : draw_fault_plan(source, targets.size(), options)) {
+    each.number += bursts_ * numbers_per_burst;
+    each.target = targets[each.target]->index;
+    world_.at(each.at, [this, each, happens = is_on(each), calms = calms_] {
+      if (happens && calms_ == calms) begin(each);
+    });
+    if (!options_.without.has(each.family)) plan_.push_back(each);
+  }
+}
+
+LOCKSTEP_SIM_DECL void simulation::tell(std::string text) {
+  timeline_entry entry;
+  entry.at = world_.elapsed();
+  entry.kind = "note";
+  entry.text = std::move(text);
+  story_.push_back(entry);
+  world_.note(std::move(entry));
 }
 
 LOCKSTEP_SIM_DECL void simulation::calm() {
@@ -108,7 +133,7 @@ LOCKSTEP_SIM_DECL void simulation::restart_later(node& down, duration after) {
 }
 
 LOCKSTEP_SIM_DECL void simulation::end_all_faults() {
-  calm_ = true;
+  ++calms_;
   for (auto& each : std::exchange(active_faults_, {})) each.second();
   kept_down_.clear();
 }
@@ -162,7 +187,6 @@ LOCKSTEP_SIM_DECL void simulation::undo_later(const fault_event& fault, std::fun
 }
 
 LOCKSTEP_SIM_DECL void simulation::begin(const fault_event& fault) {
-  if (calm_) return;
   node& target = *world_.nodes()[fault.target];
   switch (fault.family) {
     case fault_family::crash:
