@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <iomanip>
@@ -89,6 +90,21 @@ std::string summary(const std::string& scenario, const sim::exploration& found) 
   return text.str();
 }
 
+std::string pairs_table(const sim::exploration& found) {
+  if (found.met.empty()) return {};
+  const int width = std::max(3, static_cast<int>(std::to_string(found.seeds).size()) + 1);
+  std::ostringstream text;
+  text << "Seeds in which two procedures met. A name stands for its row, and for the column that ends the row:\n";
+  for (const auto& [name, with] : found.met) {
+    for (const auto& column : found.met) {
+      if (column.first > name) break;
+      text << std::setw(width) << (with.contains(column.first) ? with.at(column.first) : 0);
+    }
+    text << "  " << name << "\n";
+  }
+  return text.str();
+}
+
 nlohmann::ordered_json to_json(const std::string& scenario, const request& asked, const sim::exploration& found) {
   nlohmann::ordered_json object;
   object["scenario"] = scenario;
@@ -106,12 +122,14 @@ nlohmann::ordered_json to_json(const std::string& scenario, const request& asked
   object["reruns"] = found.reruns;
   object["different"] = found.different;
   object["seconds"] = found.seconds;
+  if (!found.met.empty()) object["met"] = found.met;
   return object;
 }
 
 nlohmann::ordered_json together(const nlohmann::ordered_json& objects) {
   nlohmann::ordered_json sum = objects.back();  // the failing one is the last
   sum["scenario"] = "all";
+  sum.erase("met");
   double seconds = 0, events = 0, virtual_seconds = 0;
   std::uint64_t seeds = 0, reruns = 0, hash = 0;
   for (const auto& each : objects) {

@@ -41,6 +41,9 @@ std::string replay_command(const std::string& program, const request& asked, con
 /// A one-line summary of an exploration.
 std::string summary(const std::string& scenario, const sim::exploration& found);
 
+/// A table of how many seeds have covered each pair of features. Empty if the scenario names none.
+std::string pairs_table(const sim::exploration& found);
+
 /// The summary as JSON.
 nlohmann::ordered_json to_json(const std::string& scenario, const request& asked, const sim::exploration& found);
 

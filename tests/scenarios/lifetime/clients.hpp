@@ -1,0 +1,155 @@
+// The clients of `lifetime`. They are never restarted, and know every address that a member may ever have.
+#pragma once
+
+#include "machine.hpp"
+
+#include <deque>
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+class clients {
+ public:
+  clients(sim::simulation& run, checker& by) : checker_(by) {
+    add(run, "ann", &clients::hold_locks);
+    add(run, "bob", &clients::hold_locks);
+    add(run, "writer", &clients::write_in_batches);
+    add(run, "visitors", &clients::come_and_go);
+    add(run, "reader", &clients::keep_reading);
+    if (run.random("clients").chance(0.7)) add(run, "watcher", &clients::keep_watching);
+  }
+
+  bool may_write = true;
+
+  [[nodiscard]] std::vector<sim::node*> hosts() const {
+    std::vector<sim::node*> found;
+    for (const user& each : users_) found.push_back(each.host);
+    return found;
+  }
+
+  /// Names a client that has not seen an entry after this place. Empty: all have.
+  [[nodiscard]] std::string not_beyond(const checker::moment& then) const {
+    for (const user& each : users_) {
+      if (each.served_at <= then.at || each.place <= then.length)
+        return each.host->name + " is not served: " + each.error;
+    }
+    return {};
+  }
+
+ private:
+  struct user {
+    explicit user(sim::random_stream its_random) : random(its_random) {}
+    void got(const entry& it) {
+      served_at = host->in().elapsed();
+      place = it.place;
+    }
+
+    sim::random_stream random;
+    sim::node* host = nullptr;
+    duration served_at{};
+    std::uint64_t place = 0;
+    std::string error;  // of its last failed call
+  };
+
+  void add(sim::simulation& run, const std::string& name, awaitable<void> (clients::*work)(sim::env&, user&)) {
+    user& self = users_.emplace_back(run.random(name));
+    self.host = &run.add(name, [this, work, &self](sim::env& on) { return (this->*work)(on, self); });
+  }
+
+  static office_client connect(sim::env& on, user& self) {
+    raft::client_options options;
+    for (node_id id = 1; id <= machine_count; ++id) {
+      for (const bool has_moved : {false, true}) options.members.emplace_back(address_of(id, has_moved));
+    }
+    options.members = shuffled(self.random, options.members);
+    if (self.random.chance(0.15)) options.session.expiry_ns = 5'000'000'000;
+    return {on, raft::cluster(cluster_name, {}), options};
+  }
+
+  awaitable<void> write(office_client& by, user& self, duration lease = 0s, duration alarm = 0s) {
+    if (!may_write) co_return;
+    enter wanted;
+    const std::size_t bytes = self.random.below(self.random.chance(0.03) ? 5000 : 400);
+    wanted.memo = std::to_string(self.random()) + std::string(bytes, 'm');
+    wanted.lease = lease;
+    wanted.alarm = alarm;
+    wanted.id = checker_.begin(wanted);
+    const duration limit = 1ms + up_to(self.random, self.random.chance(0.1) ? 20ms : 20s);
+    try {
+      const entry answer = co_await by.apply(wanted, limit);
+      checker_.acknowledged(wanted.id, answer);
+      self.got(answer);
+    } catch (const raft::call_error& error) {
+      checker_.failed(wanted.id, error);
+      self.error = error.what();
+    }
+  }
+
+  awaitable<void> read(office_client& by, user& self) {
+    const checker::moment asked = checker_.now();
+    const look newest;
+    try {
+      const page got = co_await by.read(newest, 10s);
+      checker_.read(asked, got);
+      if (!got.newest.empty()) self.got(got.newest.back());
+    } catch (const raft::call_error& error) {
+      self.error = error.what();
+    }
+  }
+
+  awaitable<void> hold_locks(sim::env& on, user& self) {
+    office_client client = connect(on, self);
+    for (;;) {
+      co_await sleep_for(on, up_to(self.random, 2s));
+      const duration lease = 1s + up_to(self.random, 40s);
+      const duration alarm = self.random.chance(0.1) ? 1s + up_to(self.random, 30s) : 0s;
+      co_await write(client, self, lease, alarm);
+    }
+  }
+
+  awaitable<void> write_in_batches(sim::env& on, user& self) {
+    office_client client = connect(on, self);
+    for (;;) {
+      co_await sleep_for(on, up_to(self.random, 1500ms));
+      task_group together(on.get_executor());
+      for (std::uint64_t count = self.random.between(1, 4); count != 0; --count) together.spawn(write(client, self));
+      co_await together.join();
+    }
+  }
+
+  awaitable<void> come_and_go(sim::env& on, user& self) {
+    for (;;) {
+      co_await sleep_for(on, up_to(self.random, 1s));
+      if (!may_write) continue;
+      office_client client = connect(on, self);
+      do {
+        co_await write(client, self);
+        co_await sleep_for(on, up_to(self.random, 1s));
+      } while (self.random.chance(0.6));
+      co_await read(client, self);
+      if (self.random.chance(0.3)) co_await client.close();
+    }
+  }
+
+  awaitable<void> keep_reading(sim::env& on, user& self) {
+    office_client client = connect(on, self);
+    for (;;) {
+      co_await sleep_for(on, up_to(self.random, 2s));
+      co_await read(client, self);
+    }
+  }
+
+  awaitable<void> keep_watching(sim::env& on, user& self) {
+    office_client client = connect(on, self);
+    auto watch = client.watch();
+    for (checker::watch_position at;;) {
+      const raft::watched<entry> next = co_await watch.next();
+      checker_.watched(at, next.change);
+      if (next.change) self.got(*next.change);
+    }
+  }
+
+  checker& checker_;
+  std::deque<user> users_;
+};
+
+}  // namespace lockstep::scenarios::lifetime_scenario

@@ -1,0 +1,147 @@
+// The procedures of `lifetime` that change the members, their disks or their addresses. See docs/raft.md.
+#pragma once
+
+#include "site.hpp"
+
+#include "lockstep/raft/moved_members.hpp"
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+/// An empty node with a list of founders can learn of the group only from a member at a listed address.
+inline bool would_meet_group(site& in, const machine& empty) {
+  const auto is_listed = [&in](const machine& it) { return in.founders.contains(it.id) && !it.has_moved; };
+  return is_listed(empty) && std::any_of(in.voter_ids.begin(), in.voter_ids.end(), [&](node_id id) {
+           return id != empty.id && is_listed(in.at(id)) && in.at(id).is_up() && in.at(id).status().applied != 0;
+         });
+}
+
+inline void start_empty(site& in, const site::machines& all) {
+  for (machine* each : all) in.wipe(*each);
+  const auto would_meet = [&in](const machine* it) { return would_meet_group(in, *it); };
+  const bool has_old_options = std::any_of(all.begin(), all.end(), would_meet) && in.slips("old options");
+  if (has_old_options) in.run.calm();
+  for (machine* each : all) {
+    if (has_old_options && would_meet(each)) each->founders = in.founders;
+    in.start(*each);
+  }
+  if (has_old_options) in.pass(2s);
+  in.dawdle(5s);
+}
+
+inline void add_with_old_build(site& in, machine& it) {
+  in.wipe(it);
+  it.code = {in.agreed - 1, 0};
+  in.start(it);
+  in.add(it);
+  if (in.try_change(raft::change_type::add_voter, it).empty())
+    fail(it.host.name + " was promoted, although its build cannot apply the log");
+  it.kill();
+  it.code = in.current;
+  in.start(it);
+  in.promote(it);
+}
+
+/// @return false if the operator has stopped halfway.
+inline bool bring_in(site& in, machine& it, bool may_stop) {
+  if (in.agreed != 0 && in.slips("old build")) {
+    add_with_old_build(in, it);
+    return true;
+  }
+  start_empty(in, {&it});
+  in.add(it);
+  if (may_stop && in.random.chance(0.5) && in.slips("halfway")) return false;
+  in.dawdle(1s);
+  in.promote(it);
+  if (in.random.chance(0.3)) in.transfer(it);
+  return true;
+}
+
+inline machine& spare_machine(site& in) {
+  const site::machines unused = in.those([](const machine& it) { return !it.past.is_used; });
+  return *(unused.empty() || in.random.chance(0.2) ? in.outsiders() : unused).front();
+}
+
+inline void retire(site& in, machine& it) {
+  in.remove(it);
+  if (!in.slips("removed node runs")) return in.stop(it);
+  if (!it.is_on()) in.start(it);
+}
+
+/// Also finishes an addition that has stopped halfway.
+inline void add_member(site& in) {
+  for (const machine* each : in.members()) {
+    if (!in.voter_ids.contains(each->id)) return in.promote(*each);
+  }
+  (void)bring_in(in, spare_machine(in), true);
+}
+
+inline void grow(site& in) {
+  while (in.voter_ids.size() < 3) add_member(in);
+}
+
+inline void remove_member(site& in) {
+  machine& it = *(in.voter_ids.size() > 1 ? in.members() : in.those([&in](const machine& each) {
+                   return in.member_ids.contains(each.id) && !in.voter_ids.contains(each.id);
+                 })).front();
+  if (in.can_spare(it) && in.random.chance(0.5)) in.stop(it);
+  retire(in, it);
+}
+
+inline void replace_member(site& in) {
+  machine& old = *in.members().front();
+  machine& next = spare_machine(in);
+  const bool is_dead = in.can_spare(old) && in.random.chance(0.7);
+  if (is_dead) in.stop(old);
+  const bool removes_first = is_dead && in.random.chance(0.5);
+  if (removes_first) retire(in, old);
+  if (bring_in(in, next, removes_first || !is_dead) && !removes_first) retire(in, old);
+}
+
+inline void change_disk(site& in) {
+  machine& it = *in.voters().front();
+  if (in.can_spare(it)) {
+    in.stop(it);
+    in.last_image.reset();
+    if (in.slips("not removed first")) return start_empty(in, {&it});
+  }
+  in.remove(it);
+  (void)bring_in(in, it, true);
+}
+
+/// A machine comes back that was removed, or belongs to the group before a restore.
+inline bool is_forgotten(const site& in, const machine& it) {
+  return it.past.is_used && !in.member_ids.contains(it.id);
+}
+inline void revive_outsider(site& in) {
+  in.restart(*in.those([&in](const machine& it) { return is_forgotten(in, it); }).front());
+}
+
+inline void move_one(site& in) {
+  machine& it = *in.members().front();
+  in.last_image.reset();
+  in.stop(it);
+  it.has_moved = !it.has_moved;
+  in.start(it);
+  if (in.random.chance(0.5)) in.add(it);  // otherwise the member announces its address
+  in.await_health();
+}
+
+inline void move_all(site& in) {
+  address_list moved;
+  in.last_image.reset();
+  for (machine* each : in.members()) {
+    in.stop(*each);
+    each->has_moved = !each->has_moved;
+    moved[each->id] = each->where();
+  }
+  for (machine* each : in.members()) {
+    const auto move = [&moved](sim::env& on) { return raft::move_members(on, data_directory, moved); };
+    in.insist("move_members() fails", [&] { return each->run_tool(move); });
+  }
+  for (machine* each : in.members()) in.start(*each);
+  in.await_health();
+}
+
+inline void transfer_leadership(site& in) { in.transfer(*in.voters().front()); }
+
+}  // namespace lockstep::scenarios::lifetime_scenario

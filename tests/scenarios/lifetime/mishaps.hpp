@@ -1,0 +1,150 @@
+// What happens to the group of `lifetime` without an order: damage, a rolled-back machine, a divergence, and long times
+// without work or without power.
+#pragma once
+
+#include "site.hpp"
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+/// A byte of a file, before the zeros that a segment is prepared with.
+struct spot {
+  std::string path;
+  std::size_t offset = 0;
+  [[nodiscard]] std::string text() const { return "byte " + std::to_string(offset) + " of " + path; }
+};
+
+inline bool holds_data(const std::string& path) {
+  return path.ends_with(".seg") || path.starts_with(std::string(data_directory) + "/snapshots");
+}
+
+inline std::optional<spot> draw_spot(site& in, const machine& on, bool only_data) {
+  for (const std::string& path : shuffled(in.random, on.host.storage.files())) {
+    if (!path.starts_with(data_directory) || (only_data && !holds_data(path))) continue;
+    const std::vector<std::byte> bytes = *on.host.storage.bytes(path);
+    const std::size_t last = as_text(bytes).find_last_not_of('\0');
+    if (last != std::string_view::npos) return spot{path, in.random.below(last + 1)};
+  }
+  return std::nullopt;
+}
+
+/// Reads of the spot fail until it is written, or its file is gone.
+inline void spoil_sector(sim::disk& disk, const spot& bad) {
+  disk.on_operation([&disk, bad, is_mended = false](const sim::op& it) mutable {
+    using enum sim::op_kind;
+    if (is_mended || (it.path != bad.path && it.to != bad.path)) return;
+    const bool touches = it.offset <= bad.offset && bad.offset - it.offset < it.length;
+    is_mended = it.kind == remove || it.kind == rename || it.kind == create || (it.kind == pwrite && touches) ||
+                (it.kind == truncate && it.length <= bad.offset);
+    if (touches && (it.kind == pread || it.kind == map)) disk.fail_operation(0);
+  });
+}
+
+inline void damage_file(site& in, machine& it, const spot& at) {
+  sim::disk& disk = it.host.storage;
+  const std::uint64_t kind = in.random.below(it.is_on() ? 2 : 5);
+  if (kind == 0 && holds_data(at.path)) {
+    in.tell(it, "cannot read " + at.text());
+    return spoil_sector(disk, at);
+  }
+  if (kind <= 1) {
+    in.tell(it, "has a flipped bit in " + at.text());
+    return disk.flip_bit(at.path, at.offset);
+  }
+  if (kind == 2) {
+    in.tell(it, "loses " + at.path);
+    return it.erase(at.path);
+  }
+  in.tell(it, (kind == 3 ? "loses everything from " : "has zeros from ") + at.text());
+  std::vector<std::byte> bytes = *disk.bytes(at.path);
+  const std::size_t size = bytes.size();
+  bytes.resize(at.offset);
+  if (kind == 4) bytes.resize(size);
+  disk.replace(at.path, bytes);
+}
+
+inline void damage(site& in) {
+  machine& it = *in.members().front();
+  if (in.random.chance(0.6)) {
+    in.tell(it, "is killed");  // a power loss would also take the evidence of what the log had
+    it.kill();
+  }
+  if (in.with.is_on_disk && !it.is_on() && in.random.chance(0.2)) {
+    in.tell(it, "loses its database");
+    it.stored = {};
+  } else if (const std::optional<spot> at = draw_spot(in, it, in.random.chance(0.7))) {
+    damage_file(in, it, *at);
+    if (!holds_data(at->path)) it.past.may_refuse = true;
+  }
+  it.past.is_damaged = true;
+  in.suspect = &it;
+  in.last_image.reset();
+  if (!it.is_on()) in.start(it);
+}
+
+inline void take_image(site& in) {
+  const machine& it = *in.members().front();
+  in.tell(it, "is copied");
+  in.last_image = image{it.id, it.copy_of(data_directory), it.stored};
+}
+
+/// The node has forgotten acknowledgements, and cannot know that. So no fault may happen until it has caught up.
+inline void start_older_copy(site& in) {
+  if (!in.last_image) take_image(in);
+  const image old = *in.last_image;
+  in.dawdle(5s);
+  in.secure();
+  machine& it = in.at(old.of);
+  in.stop(it);
+  in.pass(3 * in.with.node.core.election_timeout);
+  in.tell(it, "is set back to its copy");
+  it.put(data_directory, old.files);
+  it.stored = old.stored;
+  in.start(it);
+  in.await_health();
+  take_image(in);
+}
+
+/// No fault may happen meanwhile, or the member could pass its state on before it is found out.
+inline void diverge(site& in) {
+  in.run.calm();
+  machine& it = *in.voters().front();
+  if (it.status().core.leader == it.id) return;
+  in.tell(it, "diverges");
+  it.state().drift();
+  it.past.may_refuse = true;
+  in.users.may_write = true;
+  in.insist("a divergence is not found", [&it] { return it.past.has_refused ? "" : "the member still runs"; });
+  if (in.run.in().run_until([&it] { return it.is_up(); }, 1s))
+    fail(it.host.name + " starts again after its divergence");
+  in.await_health();
+}
+
+/// The clients are suspended meanwhile, which saves simulating their retries.
+inline void pass_long_time(site& in, duration time) {
+  in.run.tell("  " + std::to_string(time / 1s) + " s pass");
+  for (sim::node* each : in.users.hosts()) each->pause();
+  in.pass(time);
+  for (sim::node* each : in.users.hosts()) each->resume();
+}
+
+inline void idle(site& in) {
+  in.users.may_write = false;
+  in.pass(10s + up_to(in.random, 30s));
+  if (in.with.node.core.quiesce_after != 0s && in.random.chance(0.03)) pass_long_time(in, up_to(in.random, 2h));
+}
+
+inline void stop_everything(site& in) {
+  const site::machines running = in.those([](const machine& it) { return it.is_on(); });
+  for (machine* each : running) {
+    if (in.random.chance(0.3)) in.users.may_write = true;
+    in.dawdle(1s);
+    in.stop(*each);
+  }
+  pass_long_time(in, up_to(in.random, in.random.chance(0.5) ? 5s : 5h));
+  for (machine* each : shuffled(in.random, running)) {
+    in.start(*each);
+    in.dawdle(4s);
+  }
+}
+
+}  // namespace lockstep::scenarios::lifetime_scenario

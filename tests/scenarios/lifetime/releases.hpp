@@ -1,0 +1,92 @@
+// The procedures of `lifetime` that restart the members, with the same build or another. See docs/changing.md.
+#pragma once
+
+#include "site.hpp"
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+inline void install(site& in, const site::machines& on, build code) {
+  in.last_image.reset();
+  for (machine* each : on) {
+    in.stop(*each);
+    each->code = code;
+    in.dawdle(1s);
+    in.start(*each);
+    in.await_health();
+  }
+}
+
+inline void restart_in_turn(site& in) {
+  for (machine* each : in.members()) {
+    in.restart(*each);
+    in.await_health();
+  }
+}
+
+inline site::machines some_members(site& in) {
+  site::machines some = in.members();
+  some.resize(in.random.between(1, some.size() - 1));
+  return some;
+}
+
+inline void finish_upgrade(site& in) {
+  const auto is_behind = [&in](const machine& it) { return in.member_ids.contains(it.id) && it.code != in.current; };
+  install(in, in.those(is_behind), in.current);
+  in.insist("the upgrade does not take effect", [&in] {
+    return in.audit().version == in.current.version ? "" : "the group has version " + std::to_string(in.agreed);
+  });
+  in.await_health();
+}
+
+inline void upgrade(site& in) {
+  if (in.agreed == in.current.version) {
+    ++in.current.version;
+    if (in.member_ids.size() > 1 && in.slips("halfway")) return install(in, some_members(in), in.current);
+  }
+  finish_upgrade(in);
+}
+
+inline void upgrade_and_roll_back(site& in) {
+  const site::machines some = some_members(in);
+  install(in, some, {in.current.version + 1, in.current.oldest});
+  in.dawdle(3s);
+  install(in, some, in.current);
+}
+
+inline void take_snapshots(site& in) {
+  in.await_health();
+  for (machine* each : in.members()) {
+    index_t wanted = 0;
+    in.insist(each->host.name + " takes no snapshot", [&]() -> std::string {
+      if (!each->is_up()) return each->last_stop + " (it is down)";
+      const raft::node_status now = each->status();
+      if (!now.not_ready.empty()) return now.not_ready;
+      if (wanted == 0) wanted = now.core.commit;
+      if (now.snapshot >= wanted) return {};
+      each->request_snapshot();
+      return "it has one of record " + std::to_string(now.snapshot);
+    });
+  }
+}
+
+inline void remove_old_code(site& in) {
+  if (in.current.oldest == in.current.version) ++in.current.version;
+  finish_upgrade(in);
+  take_snapshots(in);
+  in.current.oldest = in.current.version;
+  install(in, in.members(), in.current);
+}
+
+/// The member must stop instead of computing anything with it.
+inline void start_old_build(site& in) {
+  machine& it = *in.members().front();
+  in.stop(it);
+  const build right = std::exchange(it.code, {in.agreed - 1, 0});
+  in.start(it);
+  in.dawdle(4s);
+  in.stop(it);
+  it.code = right;
+  in.start(it);
+}
+
+}  // namespace lockstep::scenarios::lifetime_scenario
