@@ -18,6 +18,7 @@ struct procedure {
   void (*perform)(site&);
   begins when;
   bool (*is_possible)(site&);
+  std::size_t weight = 1;
 };
 
 bool always(site&) { return true; }
@@ -44,22 +45,22 @@ constexpr procedure procedures[] = {
     {"add", add_member, begins::at_any_time, has_room},
     {"grow", grow, begins::at_any_time, is_small},
     {"remove", remove_member, begins::when_healthy, has_two_members},
-    {"replace", replace_member, begins::when_healthy, has_spare_machine},
-    {"new disk", change_disk, begins::when_healthy, has_two_voters},
-    {"outsider returns", revive_outsider, begins::at_any_time, has_outsider},
+    {"replace", replace_member, begins::when_healthy, has_spare_machine, 3},
+    {"new disk", change_disk, begins::when_healthy, has_two_voters, 3},
+    {"outsider returns", revive_outsider, begins::at_any_time, has_outsider, 2},
     {"move one", move_one, begins::when_healthy, always},
     {"move all", move_all, begins::when_healthy, always},
-    {"transfer", transfer_leadership, begins::at_any_time, has_two_voters},
+    {"transfer", transfer_leadership, begins::at_any_time, has_two_voters, 2},
     {"rolling restart", restart_in_turn, begins::at_any_time, always},
     {"upgrade", upgrade, begins::when_healthy, can_upgrade},
     {"rollback", upgrade_and_roll_back, begins::when_healthy, can_roll_back},
     {"remove old code", remove_old_code, begins::when_healthy, can_forget},
-    {"old build", start_old_build, begins::when_healthy, was_upgraded},
+    {"old build", start_old_build, begins::when_healthy, was_upgraded, 2},
     {"snapshots", take_snapshots, begins::when_healthy, always},
     {"backup", back_up, begins::at_any_time, always},
     {"restore", restore, begins::when_healthy, always},
     {"recover", recover, begins::when_healthy, has_survivor},
-    {"damage", damage, begins::when_healthy, has_three_voters},
+    {"damage", damage, begins::when_healthy, has_three_voters, 2},
     {"older copy", start_older_copy, begins::when_healthy, has_three_voters},
     {"divergence", diverge, begins::when_healthy, can_outvote},
     {"idleness", idle, begins::at_any_time, always},
@@ -123,8 +124,10 @@ void disturb(site& in) {
 // A seed keeps to a few procedures, so that they meet often.
 void live(site& in) {
   sim::random_stream random = in.run.random("life");
-  std::vector<procedure> chosen = shuffled(random, std::vector(std::begin(procedures), std::end(procedures)));
-  chosen.resize(random.between(3, 9));
+  std::vector<procedure> chosen;
+  for (const procedure& each : procedures) chosen.insert(chosen.end(), each.weight, each);
+  chosen = shuffled(random, chosen);
+  chosen.resize(random.between(4, 12));
   const double fault_chance = random.chance(0.3) ? 0 : random.unit();
   const double silence_chance = random.chance(0.5) ? 0 : 0.5;
   in.carelessness = 0.8 * random.unit();

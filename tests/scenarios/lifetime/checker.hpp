@@ -158,11 +158,11 @@ class checker {
   // A holder counts its lease from the start of its call.
   void check_lease(const entry& granted) const {
     for (const auto& [place, earlier] : journal_) {
-      if (place >= granted.place || !earlier.has_lock) continue;
+      if (place >= granted.place || !earlier.has_lock || lock_of(earlier.id) != lock_of(granted.id)) continue;
       const call& holder = calls_.at(earlier.id);
       const duration held = world_.elapsed() - holder.asked.at;
       if (held < at_least(holder.lease))
-        fail("the lock was granted twice, " + in_words(held) + " into a lease of " + in_words(holder.lease));
+        fail("a lock was granted twice, " + in_words(held) + " into a lease of " + in_words(holder.lease));
     }
   }
 

@@ -15,7 +15,7 @@ class clients {
     add(run, "writer", &clients::write_in_batches);
     add(run, "visitors", &clients::come_and_go);
     add(run, "reader", &clients::keep_reading);
-    if (run.random("clients").chance(0.7)) add(run, "watcher", &clients::keep_watching);
+    if (run.random("clients").chance(0.6)) add(run, "watcher", &clients::keep_watching);
   }
 
   bool may_write = true;
@@ -55,20 +55,20 @@ class clients {
     self.host = &run.add(name, [this, work, &self](sim::env& on) { return (this->*work)(on, self); });
   }
 
-  static office_client connect(sim::env& on, user& self) {
+  static raft::client_options draw_options(user& self) {
     raft::client_options options;
     for (node_id id = 1; id <= machine_count; ++id) {
       for (const bool has_moved : {false, true}) options.members.emplace_back(address_of(id, has_moved));
     }
     options.members = shuffled(self.random, options.members);
     if (self.random.chance(0.15)) options.session.expiry_ns = 5'000'000'000;
-    return {on, raft::cluster(cluster_name, {}), options};
+    return options;
   }
 
   awaitable<void> write(office_client& by, user& self, duration lease = 0s, duration alarm = 0s) {
     if (!may_write) co_return;
     enter wanted;
-    const std::size_t bytes = self.random.below(self.random.chance(0.03) ? 5000 : 400);
+    const std::size_t bytes = self.random.below(self.random.chance(0.1) ? 5000 : 400);
     wanted.memo = std::to_string(self.random()) + std::string(bytes, 'm');
     wanted.lease = lease;
     wanted.alarm = alarm;
@@ -97,7 +97,7 @@ class clients {
   }
 
   awaitable<void> hold_locks(sim::env& on, user& self) {
-    office_client client = connect(on, self);
+    office_client client(on, group_, draw_options(self));
     for (;;) {
       co_await sleep_for(on, up_to(self.random, 2s));
       const duration lease = 1s + up_to(self.random, 40s);
@@ -107,7 +107,7 @@ class clients {
   }
 
   awaitable<void> write_in_batches(sim::env& on, user& self) {
-    office_client client = connect(on, self);
+    office_client client(on, group_, draw_options(self));
     for (;;) {
       co_await sleep_for(on, up_to(self.random, 1500ms));
       task_group together(on.get_executor());
@@ -116,22 +116,25 @@ class clients {
     }
   }
 
+  // Opens many sessions, and uses each rarely.
   awaitable<void> come_and_go(sim::env& on, user& self) {
-    for (;;) {
-      co_await sleep_for(on, up_to(self.random, 1s));
+    const std::size_t most = self.random.between(1, 12);
+    for (std::deque<office_client> present;;) {
+      co_await sleep_for(on, up_to(self.random, 600ms));
       if (!may_write) continue;
-      office_client client = connect(on, self);
-      do {
-        co_await write(client, self);
-        co_await sleep_for(on, up_to(self.random, 1s));
-      } while (self.random.chance(0.6));
-      co_await read(client, self);
-      if (self.random.chance(0.3)) co_await client.close();
+      const bool is_new = present.empty() || self.random.chance(0.6);
+      if (is_new) present.emplace_back(on, group_, draw_options(self));
+      office_client& client = is_new ? present.back() : present[self.random.below(present.size())];
+      co_await write(client, self);
+      if (self.random.chance(0.2)) co_await read(client, self);
+      if (present.size() <= most) continue;
+      if (self.random.chance(0.3)) co_await present.front().close();
+      present.pop_front();
     }
   }
 
   awaitable<void> keep_reading(sim::env& on, user& self) {
-    office_client client = connect(on, self);
+    office_client client(on, group_, draw_options(self));
     for (;;) {
       co_await sleep_for(on, up_to(self.random, 2s));
       co_await read(client, self);
@@ -139,7 +142,7 @@ class clients {
   }
 
   awaitable<void> keep_watching(sim::env& on, user& self) {
-    office_client client = connect(on, self);
+    office_client client(on, group_, draw_options(self));
     auto watch = client.watch();
     for (checker::watch_position at;;) {
       const raft::watched<entry> next = co_await watch.next();
@@ -149,6 +152,7 @@ class clients {
   }
 
   checker& checker_;
+  const raft::cluster group_{cluster_name, {}};
   std::deque<user> users_;
 };
 

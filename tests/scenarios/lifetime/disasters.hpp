@@ -83,6 +83,17 @@ inline raft::recovery_options founding(site& in, const machine& heir) {
 
 inline duration draw_interruption(site& in) { return in.slips("halfway") ? 1us + up_to(in.random, 8ms) : 0s; }
 
+/// The member must either refuse that database, or replace it.
+inline void start_beside(site& in, machine& heir, const database& old) {
+  heir.stored = old;
+  heir.past.is_used = heir.past.may_refuse = true;
+  in.start(heir);
+  in.pass(3s);
+  heir.kill();
+  if (heir.past.has_refused) heir.stored = {};
+  heir.past = {};
+}
+
 inline void restore(site& in) {
   if (in.backups.empty()) back_up(in);
   in.dawdle(5s);
@@ -91,6 +102,7 @@ inline void restore(site& in) {
   machine& heir = in.random.chance(0.7) ? *in.members().front() : spare_machine(in);
   close_site(in, heir);
   in.current.oldest = std::min(in.current.oldest, chosen.version);
+  const database old = heir.stored;
   in.wipe(heir);
   heir.put(backup_directory, chosen.files);
   in.tell(heir, "restores backup " + std::to_string(number + 1));
@@ -100,6 +112,7 @@ inline void restore(site& in) {
   const std::string error = heir.run_tool(tool, crash_after);
   const bool was_complete = crash_after != 0s && error.find("has data already") != std::string::npos;
   if (!error.empty() && !was_complete) fail("restore_group() fails: " + error);
+  if (in.with.is_on_disk && in.slips("old database")) start_beside(in, heir, old);
   reopen(in, heir, chosen.promised);
 }
 
@@ -107,7 +120,7 @@ inline void restore(site& in) {
 inline void run_recovery(site& in, machine& heir) {
   const raft::recovery_options options = founding(in, heir);
   const auto tool = [&](sim::env& on) { return without_result(raft::recover_group(on, options)); };
-  const std::optional<spot> flipped = in.random.chance(0.4) ? draw_spot(in, heir, true) : std::nullopt;
+  const std::optional<spot> flipped = in.random.chance(0.6) ? draw_spot(in, heir, true) : std::nullopt;
   if (flipped) {
     in.run.cover("damage");
     in.tell(heir, "has a flipped bit in " + flipped->text());

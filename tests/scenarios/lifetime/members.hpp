@@ -41,13 +41,20 @@ inline void add_with_old_build(site& in, machine& it) {
   in.promote(it);
 }
 
+/// Whether a removed node may be added again as it is. After an upgrade, it would lack the snapshot that the manual
+/// asks for.
+inline bool can_rejoin(site& in, const machine& it) {
+  const machine& voter = in.at(*in.voter_ids.begin());
+  return in.current.version == 0 && it.is_up() && voter.is_up() && it.status().group == voter.status().group;
+}
+
 /// @return false if the operator has stopped halfway.
 inline bool bring_in(site& in, machine& it, bool may_stop) {
   if (in.agreed != 0 && in.slips("old build")) {
     add_with_old_build(in, it);
     return true;
   }
-  start_empty(in, {&it});
+  if (!can_rejoin(in, it) || !in.slips("old data")) start_empty(in, {&it});
   in.add(it);
   if (may_stop && in.random.chance(0.5) && in.slips("halfway")) return false;
   in.dawdle(1s);
@@ -58,7 +65,7 @@ inline bool bring_in(site& in, machine& it, bool may_stop) {
 
 inline machine& spare_machine(site& in) {
   const site::machines unused = in.those([](const machine& it) { return !it.past.is_used; });
-  return *(unused.empty() || in.random.chance(0.2) ? in.outsiders() : unused).front();
+  return *(unused.empty() || in.random.chance(0.4) ? in.outsiders() : unused).front();
 }
 
 inline void retire(site& in, machine& it) {

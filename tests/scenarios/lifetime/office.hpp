@@ -1,4 +1,4 @@
-// The service of `lifetime`, in three releases: a journal with a running total, a lock and alarms.
+// The service of `lifetime`, in three releases: a journal with a running total, locks and alarms.
 #pragma once
 
 #include "scenarios.hpp"
@@ -17,7 +17,7 @@ namespace lockstep::scenarios::lifetime_scenario {
 struct enter {
   std::uint64_t id = 0;
   std::string memo;
-  duration lease{};  ///< not 0: also asks for the lock
+  duration lease{};  ///< not 0: also asks for the lock lock_of(id)
   duration alarm{};  ///< not 0: also sets an alarm
 };
 
@@ -50,6 +50,7 @@ struct build {
 inline constexpr unsigned last_version = 2;
 
 inline std::uint64_t amount_of(const enter& it) { return xxh3_64(as_bytes(it.memo)) % 1'000'000; }
+inline std::uint64_t lock_of(std::uint64_t id) { return id % 5; }
 inline std::uint64_t fee_in(unsigned version) { return version; }
 inline std::uint64_t migrated(std::uint64_t total, unsigned from, unsigned to) {
   for (; from < to; ++from) total *= 10;
@@ -60,7 +61,7 @@ struct books {
   std::vector<entry> journal;
   std::uint64_t total = 0;
   unsigned version = 0;
-  raft::log_time locked_until{};
+  std::map<std::uint64_t, raft::log_time> locked_until;
   std::map<std::uint64_t, raft::log_time> alarms;
   bool has_drifted = false;  ///< no answer shows it
 };
@@ -86,8 +87,9 @@ class office {
 
   entry apply(const enter& it, const raft::context& now, raft::publisher<entry>& out) {
     all_.total += amount_of(it) + fee_in(std::max(now.version, code_.oldest));
-    const bool gets_lock = it.lease != 0s && all_.locked_until <= now.time;
-    if (gets_lock) all_.locked_until = now.time + it.lease;
+    raft::log_time& until = all_.locked_until[lock_of(it.id)];
+    const bool gets_lock = it.lease != 0s && until <= now.time;
+    if (gets_lock) until = now.time + it.lease;
     if (it.alarm != 0s) all_.alarms[it.id] = now.time + it.alarm;
     const entry made{all_.journal.size() + 1, it.id, amount_of(it), all_.total, now.version, now.time, gets_lock};
     all_.journal.push_back(made);
