@@ -98,16 +98,20 @@ class Client:
 
     def read_at(self, request: str | int, value: Any = _NO_VALUE, /, **fields: Any) -> Reading:
         """Like read(), with the index after which a watch continues."""
-        return self._call(READ, request, value, fields)
+        return self._note(self._call(READ, request, value, fields))
 
     def read_stale(self, request: str | int, value: Any = _NO_VALUE, /, **fields: Any) -> Reading:
         """Like read_at(), from any member that is up, even without a quorum. It may miss any number of requests."""
-        return self._call(STALE_READ, request, value, fields)
+        return self._note(self._call(STALE_READ, request, value, fields))
 
     def watch(self, topic: str = "", after: int | None = None) -> Watch:
         """The changes of a topic, or all, after that record. Without `after` it begins with a Gap."""
         parts = self._parts()
         return Watch(self, parts.route, parts.announced, topic, after)
+
+    def _note(self, reading: Reading) -> Reading:
+        self._parts().route.note_read(reading.index)
+        return reading
 
     def _parts(self) -> _Parts:
         """Two processes that numbered commands in one session would get each other's answers."""

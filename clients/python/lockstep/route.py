@@ -75,6 +75,7 @@ class Route:
         self._tls = tls
         self._lock = threading.Lock()
         self._group = 0  # 0 until a member has named it
+        self._last_read = (0, 0)  # an index, and its group
         self._known = list(given)
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
         self._current = given[0]
@@ -88,6 +89,14 @@ class Route:
 
     def known(self) -> list[str]:
         return self._known
+
+    def note_read(self, index: int) -> None:
+        self._last_read = (index, self._group)
+
+    def group_of(self, index: int | None) -> int:
+        """The group that an index is from, if the last read has returned it. Otherwise 0."""
+        last, group = self._last_read
+        return group if index == last else 0
 
     def connect(self, address: str, deadline: float) -> Connection:
         """The given addresses decide which group is meant. A learned address of another group is refused."""

@@ -49,7 +49,7 @@ class Watch:
         self._announced = announced
         self._topic = topic
         self._after = after  # the last record in what was received
-        self._group = 0  # where that record is from; 0: not known
+        self._group = route.group_of(after)  # where that record is from; 0: not known
         self._has_met_older = False  # a member without RESUME_WATCH
         self._received: deque[Change | Gap] = deque()  # with undecoded values
         self._attempts = Attempts(route.given)
