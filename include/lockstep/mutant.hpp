@@ -12,6 +12,7 @@
 #include "lockstep/mutant/detail/batches.hpp"
 #include "lockstep/mutant/detail/client.hpp"
 #include "lockstep/mutant/detail/healing.hpp"
+#include "lockstep/mutant/detail/history.hpp"
 #include "lockstep/mutant/detail/log.hpp"
 #include "lockstep/mutant/detail/ordering.hpp"
 #include "lockstep/mutant/detail/raft.hpp"
@@ -41,7 +42,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_CLIENT_MUTANTS(X)      \
   LOCKSTEP_DETAIL_SERVICE_MUTANTS(X)     \
   LOCKSTEP_DETAIL_HEALING_MUTANTS(X)     \
-  LOCKSTEP_DETAIL_BATCH_MUTANTS(X)
+  LOCKSTEP_DETAIL_BATCH_MUTANTS(X)       \
+  LOCKSTEP_DETAIL_HISTORY_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.
