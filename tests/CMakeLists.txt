@@ -189,6 +189,13 @@ if(LOCKSTEP_BUILD_EXAMPLES)
   add_dependencies(lockstep_e2e lockstep_examples)
 endif()
 
+if(LOCKSTEP_BUILD_EXAMPLES AND NOT LOCKSTEP_SANITIZE)  # for e2e/released.cpp
+  add_executable(stored_states released/stored_states.cpp)
+  target_link_libraries(stored_states PRIVATE lockstep_compiled_sequencer)
+  lockstep_use_precompiled(stored_states lockstep_tests_pch)
+  add_dependencies(programs_e2e stored_states)
+endif()
+
 if(TARGET raft_node)  # for ./dev histories
   add_executable(batched_clients EXCLUDE_FROM_ALL histories/batched.cpp)
   target_link_libraries(batched_clients PRIVATE lockstep_examples_common)

@@ -46,6 +46,13 @@ std::vector<std::string> later_releases() {
   return found;
 }
 
+/// The releases from 0.3.0 on, which added backups, states on disk, and states outside Raft.
+std::vector<std::string> releases_with_backups() {
+  std::vector<std::string> found = later_releases();
+  std::erase(found, "98dccab");
+  return found;
+}
+
 /// Nodes keep the addresses that are in their data, so their tests take turns.
 struct turn_at_addresses {
   turn_at_addresses() : file(::open("/tmp/lockstep-released.lock", O_RDWR | O_CREAT | O_CLOEXEC, 0666)) {
@@ -342,11 +349,105 @@ TEST_P(released_prkdb, cluster_has_all_records) {
   expect_a_write_reaches_all("unix:node-1.socket,unix:node-2.socket,unix:node-3.socket");
 }
 
+class released_recovery : public released {
+ protected:
+  static std::string address_of(const std::string& id) { return "127.77.0." + id + ":7101"; }
+
+  [[nodiscard]] std::unique_ptr<process> start_node(const std::string& id, const std::string& directory,
+                                                    const std::string& peers = "1=127.77.0.1:7101") const {
+    auto node = start({program("raft_node"), "--id", id, "--listen", address_of(id), "--peer", peers, "--data-dir",
+                       directory, "--no-shell"});
+    (void)node->wait_ready();
+    return node;
+  }
+  static run_result ask(const std::string& id, std::vector<std::string> argv) {
+    argv.insert(argv.begin(), {program("raft_ctl"), "--endpoints", address_of(id), "--timeout", "25s"});
+    return run(std::move(argv));
+  }
+  static void expect_old_and_new_keys_at(const std::string& id) {
+    ASSERT_TRUE(eventually([&] { return ask(id, {"put", "new", "1"}).code == 0; }));
+    ASSERT_TRUE(eventually([&] { return ask(id, {"get", "--stale", "new"}).code == 0; }));
+    EXPECT_EQ(ask(id, {"get", "--stale", "key1"}).out, "changed\n");
+    EXPECT_EQ(ask(id, {"get", "--stale", "key2"}).code, 1) << "it was deleted";
+    EXPECT_EQ(ask(id, {"get", "--stale", "last"}).out, "behind the snapshot\n");
+  }
+};
+
+TEST_P(released_recovery, backup_founds_a_group) {
+  unpack("backup");
+  const run_result restored = run_here(
+      {program("lockstep-ctl"), "--cluster", "raft_replication", "restore", "backup", "1", address_of("1"), "new"});
+  ASSERT_EQ(restored.code, 0) << restored.err;
+  const auto node = start_node("1", "new");
+  expect_old_and_new_keys_at("1");
+}
+
+TEST_P(released_recovery, restored_group_goes_on) {
+  unpack("backup");
+  const auto node = start_node("1", "restored");
+  expect_old_and_new_keys_at("1");
+  EXPECT_EQ(ask("1", {"get", "later"}).out, "after the restore\n");
+}
+
+TEST_P(released_recovery, node_without_its_log_is_refilled) {
+  unpack("refill");
+  std::vector<std::unique_ptr<process>> nodes;
+  for (const std::string id : {"1", "2", "3"}) {
+    nodes.push_back(start_node(id, "raft" + id, "1=127.77.0.1:7101,2=127.77.0.2:7101,3=127.77.0.3:7101"));
+  }
+  expect_old_and_new_keys_at("3");
+}
+
+class released_ledger : public released_data {
+ protected:
+  void SetUp() override {
+    if (!std::filesystem::exists(program("ledger"))) GTEST_SKIP() << "this build has no ledger: it needs SQLite";
+    unpack("ledger");
+  }
+};
+
+TEST_P(released_ledger, applies_no_payment_again) {
+  std::vector<std::unique_ptr<process>> nodes;
+  for (const std::string id : {"1", "2", "3"}) nodes.push_back(start({program("ledger"), id}));
+  const run_result paid = run_here({program("ledger"), "ann", "3"});
+  EXPECT_EQ(paid.out, "523\n") << paid.err << nodes[0]->describe();
+}
+
+TEST_P(released_ledger, backup_fills_an_empty_database) {
+  ASSERT_EQ(run_here({"sh", "-c", "rm -r ledger-1*"}).code, 0);
+  const run_result restored = run_here(
+      {program("lockstep-ctl"), "--cluster", "ledger", "restore", "ledger-backup", "1", "unix:1.socket", "ledger-1"});
+  ASSERT_EQ(restored.code, 0) << restored.err;
+  const auto node = start({program("ledger"), "1"});
+  const run_result paid = run_here({program("ledger"), "ann", "3"});
+  EXPECT_EQ(paid.out, "503\n") << paid.err << node->describe();
+}
+
+class released_state : public released_data {
+ protected:
+  void expect_all_guests(const std::string& way) const {
+    if (!std::filesystem::exists(program("stored_states"))) GTEST_SKIP() << "this build has no stored_states";
+    unpack(way);
+    std::string guests;
+    for (int guest = 10; guest <= 50; ++guest) guests += std::to_string(guest) + " ";
+    guests += "\n";
+    const run_result got = run_here({program("stored_states"), way, "50", "50"});
+    EXPECT_EQ(got.code, 0) << got.err;
+    EXPECT_EQ(got.out, guests + guests + guests);
+  }
+};
+
+TEST_P(released_state, shipping_members_have_all_commands) { expect_all_guests("shipping"); }
+TEST_P(released_state, sequencer_members_have_all_commands) { expect_all_guests("sequencer"); }
+
 std::string commit(const testing::TestParamInfo<std::string>& of) { return of.param; }
 INSTANTIATE_TEST_SUITE_P(of, released, testing::ValuesIn(releases()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_chat, testing::ValuesIn(releases()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_later, testing::ValuesIn(later_releases()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_prkdb, testing::ValuesIn(later_releases()), commit);
+INSTANTIATE_TEST_SUITE_P(of, released_recovery, testing::ValuesIn(releases_with_backups()), commit);
+INSTANTIATE_TEST_SUITE_P(of, released_ledger, testing::ValuesIn(releases_with_backups()), commit);
+INSTANTIATE_TEST_SUITE_P(of, released_state, testing::ValuesIn(releases_with_backups()), commit);
 
 }  // namespace
 }  // namespace lockstep::e2e

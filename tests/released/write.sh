@@ -117,9 +117,10 @@ machines=1=127.77.0.1:7301,2=127.77.0.2:7301,3=127.77.0.3:7301
 sharded() { "$bin/sharded_kv" --machines $machines "$@" >/dev/null; }
 for i in 1 2 3; do start "sharded$i.out" "$bin/sharded_kv" --machines $machines node --id $i --shards 3; done
 for i in $(seq 50); do sharded put "key$i" "value $i"; done
-for i in $(seq 17); do head -c 1000000 /dev/zero | sharded put filler -; done # a snapshot is due after 16 MiB
 for i in 1 2 3; do
-  until compgen -G "sharded_kv-$i/group-*/snapshots/*.snap" >/dev/null; do sleep 0.1; done
+  until compgen -G "sharded_kv-$i/group-*/snapshots/*.snap" >/dev/null; do # due after 16 MiB or more
+    head -c 1000000 /dev/zero | sharded put filler -
+  done
 done
 sharded del filler
 for i in $(seq 51 100); do sharded put "key$i" "value $i"; done
@@ -147,20 +148,63 @@ int main(int argc, char** argv) {
   });
 }
 END
-clang++ -std=c++20 -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1 -I"$sources/include" \
-  -I"$sources/examples/lock_service" eager_locks.cpp -pthread -o eager_locks
-start_locks() { # PROGRAM
+compile() { # SOURCE PROGRAM
+  clang++ -std=c++20 -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1 -I"$sources/include" -I"$sources/examples" \
+    -I"$sources/examples/lock_service" "$1" -pthread -o "$2"
+}
+compile eager_locks.cpp eager_locks
+start_members() { # PROGRAM
   for i in 1 2 3; do
     "$1" $i &
     pids+=($!)
   done
 }
 await_token() { until [ "$("$bin/lock_service")" = "mine, token $1" ]; do sleep 1; done; }
-start_locks ./eager_locks
+start_members ./eager_locks
 await_token 1
 for i in $(seq 20); do "$bin/lock_service" >/dev/null; done # more bytes than a snapshot has, so that another is due
 stop
-start_locks "$bin/lock_service"
+start_members "$bin/lock_service"
 await_token 2
 stop
 pack lock_service locks-1 locks-2 locks-3
+
+# The second release had none of the files below.
+[ -d "$sources/examples/lockstep_ctl" ] || exit 0
+
+# A backup of the Raft group, and a group of one that was restored from it.
+start_raft() { # ID DIRECTORY PEERS
+  rm -f "$2.out"
+  start "$2.out" "$bin/raft_node" --id "$1" --listen "127.77.0.$1:7101" --peer "$3" --data-dir "$2" --no-shell \
+    --log-segment-bytes 64k
+}
+for i in 1 2 3; do start_raft $i "raft$i" $peers; done
+"$bin/lockstep-ctl" --cluster raft_replication --endpoints $endpoints backup backup
+stop
+"$bin/lockstep-ctl" --cluster raft_replication restore backup 1 127.77.0.1:7101 restored
+start_raft 1 restored 1=127.77.0.1:7101
+ctl put later 'after the restore'
+stop
+pack backup backup restored
+
+# The same group, whose node 3 has lost its log and waits for a refill.
+rm -r raft3/log
+start_raft 3 raft3 $peers
+stop
+[ -f raft3/refill ]
+pack refill raft1 raft2 raft3
+
+# A state on disk: its marks hold the sessions and the agreed shape. And its backup, which lacks the last payment.
+start_members "$bin/ledger"
+"$bin/ledger" ann 500
+"$bin/lockstep-ctl" --cluster ledger --endpoints unix:1.socket backup ledger-backup
+"$bin/ledger" ann 20
+stop
+pack ledger ledger-*
+
+# A state under log shipping and under the sequencer: snapshots, and records after them.
+compile "$here/stored_states.cpp" stored_states
+for way in shipping sequencer; do
+  ./stored_states $way 10 49 >/dev/null
+  pack $way $way-1 $way-2 $way-3
+done
