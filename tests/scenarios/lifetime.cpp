@@ -63,7 +63,8 @@ constexpr procedure procedures[] = {
     {"damage", damage, begins::when_healthy, has_three_voters, 2},
     {"older copy", start_older_copy, begins::when_healthy, has_three_voters},
     {"divergence", diverge, begins::when_healthy, can_outvote},
-    {"idleness", idle, begins::at_any_time, always},
+    {"idleness", idle, begins::at_any_time, always, 2},
+    {"rack outages", lose_racks_in_turn, begins::at_any_time, has_two_members, 2},
     {"downtime", stop_everything, begins::at_any_time, always},
 };
 
@@ -129,7 +130,7 @@ void live(site& in) {
   chosen = shuffled(random, chosen);
   chosen.resize(random.between(4, 12));
   const double fault_chance = random.chance(0.3) ? 0 : random.unit();
-  const double silence_chance = random.chance(0.5) ? 0 : 0.5;
+  const double silence_chance = random.chance(0.4) ? 0 : random.unit();
   in.carelessness = 0.8 * random.unit();
   for (int draws = 0, done = 0; draws < 40 && done < 8; ++draws) {
     const procedure& next = chosen[random.below(chosen.size())];
@@ -144,7 +145,7 @@ void live(site& in) {
     if (has_faults) disturb(in);
     next.perform(in);
     if (next.perform != idle) in.users.may_write = !is_silent;
-    in.dawdle(3s);
+    in.dawdle(is_silent ? 10s : 3s);
     ++done;
   }
 }

@@ -9,7 +9,7 @@ namespace lockstep::scenarios::lifetime_scenario {
 
 class clients {
  public:
-  clients(sim::simulation& run, checker& by) : checker_(by) {
+  clients(sim::simulation& run, checker& by) : checker_(by), has_short_sessions_(run.random("sessions").chance(0.3)) {
     add(run, "ann", &clients::hold_locks);
     add(run, "bob", &clients::hold_locks);
     add(run, "writer", &clients::write_in_batches);
@@ -55,13 +55,13 @@ class clients {
     self.host = &run.add(name, [this, work, &self](sim::env& on) { return (this->*work)(on, self); });
   }
 
-  static raft::client_options draw_options(user& self) {
+  raft::client_options draw_options(user& self) const {
     raft::client_options options;
     for (node_id id = 1; id <= machine_count; ++id) {
       for (const bool has_moved : {false, true}) options.members.emplace_back(address_of(id, has_moved));
     }
     options.members = shuffled(self.random, options.members);
-    if (self.random.chance(0.15)) options.session.expiry_ns = 5'000'000'000;
+    if (has_short_sessions_ && self.random.chance(0.3)) options.session.expiry_ns = 5'000'000'000;
     return options;
   }
 
@@ -118,7 +118,7 @@ class clients {
 
   // Opens many sessions, and uses each rarely.
   awaitable<void> come_and_go(sim::env& on, user& self) {
-    const std::size_t most = self.random.between(1, 12);
+    const std::size_t most = self.random.between(1, 8);
     for (std::deque<office_client> present;;) {
       co_await sleep_for(on, up_to(self.random, 600ms));
       if (!may_write) continue;
@@ -152,6 +152,7 @@ class clients {
   }
 
   checker& checker_;
+  const bool has_short_sessions_;  // their renewals keep the log from being idle
   const raft::cluster group_{cluster_name, {}};
   std::deque<user> users_;
 };

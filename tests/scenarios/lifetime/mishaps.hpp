@@ -133,6 +133,25 @@ inline void idle(site& in) {
   if (in.with.node.core.quiesce_after != 0s && in.random.chance(0.03)) pass_long_time(in, up_to(in.random, 2h));
 }
 
+/// The outages of two racks overlap. Afterwards the operator may move the leadership to the second one.
+inline void lose_racks_in_turn(site& in) {
+  site::machines first = in.members();
+  const auto follows = [](const machine* it) { return !it->is_up() || it->status().core.leader != it->id; };
+  if (in.random.chance(0.5)) std::stable_partition(first.begin(), first.end(), follows);
+  const auto split = first.end() - static_cast<std::ptrdiff_t>(in.random.between(1, first.size() / 2));
+  const site::machines second(split, first.end());
+  first.erase(split, first.end());
+  for (machine* each : first) in.stop(*each);
+  if (in.random.chance(0.7)) in.users.may_write = true;
+  in.dawdle(2s);
+  for (machine* each : second) in.stop(*each);
+  for (machine* each : first) in.start(*each);
+  in.dawdle(8s);
+  for (machine* each : second) in.start(*each);
+  in.dawdle(2s);
+  if (in.random.chance(0.5)) in.transfer(*second.back());
+}
+
 inline void stop_everything(site& in) {
   const site::machines running = in.those([](const machine& it) { return it.is_on(); });
   for (machine* each : running) {
