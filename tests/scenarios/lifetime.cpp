@@ -95,6 +95,8 @@ settings draw_settings(sim::simulation& of) {
 }
 
 void found(site& in) {
+  in.current.is_guarded = in.run.random("build").chance(0.4);
+  if (in.current.is_guarded) in.run.tell("the builds declare their oldest version");
   const node_id count = in.random.chance(0.7) ? 3 : in.random.chance(0.7) ? 1 : 5;
   for (node_id id = 1; id <= count; ++id) {
     in.founders[id] = in.at(id).where();
@@ -102,6 +104,7 @@ void found(site& in) {
   }
   in.voter_ids = in.member_ids;
   for (machine* each : in.members()) {
+    each->code = in.current;
     each->founders = in.founders;
     in.start(*each);
     in.dawdle(1s);

@@ -162,8 +162,11 @@ class machine {
 
   awaitable<void> boot(sim::env& on) {
     if (!is_on_) return stand_by(on);
-    if (code.version == 0) return run_member<0>(on);
-    return code.version == 1 ? run_member<1>(on) : run_member<last_version>(on);
+    const unsigned declared = code.is_guarded ? code.oldest : 0;
+    if (code.version == 0) return run_member<release<0>>(on);
+    if (code.version == 1) return declared == 0 ? run_member<release<1>>(on) : run_member<release<1, 1>>(on);
+    if (declared == 0) return run_member<release<2>>(on);
+    return declared == 1 ? run_member<release<2, 1>>(on) : run_member<release<2, 2>>(on);
   }
 
   awaitable<void> stand_by(sim::env& on) {
@@ -178,17 +181,16 @@ class machine {
     co_await sleep_for(on, 10'000h);
   }
 
-  template <unsigned Version>
+  template <class Service>
   awaitable<void> run_member(sim::env& on) {
-    office_in<Version> its_state(on, code, settings_.is_on_disk ? &stored : nullptr);
+    typename Service::state_type its_state(on, code, settings_.is_on_disk ? &stored : nullptr);
     raft::cluster listed(cluster_name, founders);
     listed.members[id] = where();
     raft::member_options with = settings_.member;
     with.on_event = [&on](const raft::member_event& it) { on.note(it.text); };
-    using service = release<Version>;
     auto opening = founders.empty()
-                       ? service::open_to_join(on, listed, id, its_state, data_directory, settings_.node, with)
-                       : service::open(on, listed, id, its_state, data_directory, settings_.node, with);
+                       ? Service::open_to_join(on, listed, id, its_state, data_directory, settings_.node, with)
+                       : Service::open(on, listed, id, its_state, data_directory, settings_.node, with);
     const auto member = co_await std::move(opening);
     const auto running = std::make_shared<process>(on, its_state, member->untyped().node());
     on_opened();

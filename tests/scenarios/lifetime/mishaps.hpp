@@ -50,11 +50,14 @@ inline void damage_file(site& in, machine& it, const spot& at) {
     in.tell(it, "has a flipped bit in " + at.text());
     return disk.flip_bit(at.path, at.offset);
   }
-  if (kind == 2) {
+  // A member that has its whole log does not miss its snapshot, and replays. Only a guarded build is safe then.
+  const bool may_replay_upgrade = at.path.ends_with(".snap") && in.current.version != 0;
+  if (kind == 2 && (!may_replay_upgrade || it.code.is_guarded)) {
+    if (may_replay_upgrade) it.past.may_refuse = true;
     in.tell(it, "loses " + at.path);
     return it.erase(at.path);
   }
-  in.tell(it, (kind == 3 ? "loses everything from " : "has zeros from ") + at.text());
+  in.tell(it, (kind != 4 ? "loses everything from " : "has zeros from ") + at.text());
   std::vector<std::byte> bytes = *disk.bytes(at.path);
   const std::size_t size = bytes.size();
   bytes.resize(at.offset);

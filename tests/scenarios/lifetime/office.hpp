@@ -45,6 +45,8 @@ struct page {
 struct build {
   unsigned version = 0;
   unsigned oldest = 0;  ///< it no longer has the code of earlier versions
+  /// It declares `oldest`, and its migration tests both ends. Otherwise it relies on never replaying an upgrade.
+  bool is_guarded = false;
   friend bool operator==(const build&, const build&) = default;
 };
 inline constexpr unsigned last_version = 2;
@@ -102,9 +104,8 @@ class office {
     return {{all_.journal.end() - count, all_.journal.end()}, all_.alarms, all_.version};
   }
 
-  // Like most migrations, it assumes that it leads to the program's own version.
   void upgraded(unsigned from, const raft::context& now) {
-    all_.total = migrated(all_.total, from, code_.version);
+    all_.total = migrated(all_.total, from, code_.is_guarded ? now.version : code_.version);
     all_.version = now.version;
   }
 
@@ -144,13 +145,14 @@ class office {
   books all_;
 };
 
-template <unsigned Version>
+template <unsigned Version, unsigned Oldest>
 struct office_in : office {
   using office::office;
   static constexpr unsigned version = Version;
+  static constexpr unsigned oldest_version = Oldest;
 };
-template <unsigned Version>
-using release = raft::service<office_in<Version>, enter, look>;
+template <unsigned Version, unsigned Oldest = 0>
+using release = raft::service<office_in<Version, Oldest>, enter, look>;
 
 /// The clients are never upgraded.
 using office_client = release<0>::client<sim::env>;

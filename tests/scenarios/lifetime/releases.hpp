@@ -48,7 +48,7 @@ inline void upgrade(site& in) {
 
 inline void upgrade_and_roll_back(site& in) {
   const site::machines some = some_members(in);
-  install(in, some, {in.current.version + 1, in.current.oldest});
+  install(in, some, {in.current.version + 1, in.current.oldest, in.current.is_guarded});
   in.dawdle(3s);
   install(in, some, in.current);
 }

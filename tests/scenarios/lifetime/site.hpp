@@ -298,6 +298,7 @@ class site {
       return;
     } catch (const raft::apply_failed&) {
       if (it->code.version < current.version) return;
+      it->past.has_refused = it->past.may_refuse;
     } catch (const raft::state_diverged&) {
       it->past.has_refused = it->past.may_refuse;
     } catch (const system_error& error) {
