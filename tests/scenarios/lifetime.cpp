@@ -63,7 +63,8 @@ constexpr procedure procedures[] = {
     {"damage", damage, begins::when_healthy, has_three_voters, 2},
     {"older copy", start_older_copy, begins::when_healthy, has_three_voters},
     {"divergence", diverge, begins::when_healthy, can_outvote},
-    {"idleness", idle, begins::at_any_time, always},
+    {"idleness", idle, begins::at_any_time, always, 2},
+    {"rack outages", lose_racks_in_turn, begins::at_any_time, has_two_members, 2},
     {"downtime", stop_everything, begins::at_any_time, always},
 };
 
@@ -94,6 +95,8 @@ settings draw_settings(sim::simulation& of) {
 }
 
 void found(site& in) {
+  in.current.is_guarded = in.run.random("build").chance(0.4);
+  if (in.current.is_guarded) in.run.tell("the builds declare their oldest version");
   const node_id count = in.random.chance(0.7) ? 3 : in.random.chance(0.7) ? 1 : 5;
   for (node_id id = 1; id <= count; ++id) {
     in.founders[id] = in.at(id).where();
@@ -101,6 +104,7 @@ void found(site& in) {
   }
   in.voter_ids = in.member_ids;
   for (machine* each : in.members()) {
+    each->code = in.current;
     each->founders = in.founders;
     in.start(*each);
     in.dawdle(1s);
@@ -129,7 +133,7 @@ void live(site& in) {
   chosen = shuffled(random, chosen);
   chosen.resize(random.between(4, 12));
   const double fault_chance = random.chance(0.3) ? 0 : random.unit();
-  const double silence_chance = random.chance(0.5) ? 0 : 0.5;
+  const double silence_chance = random.chance(0.4) ? 0 : random.unit();
   in.carelessness = 0.8 * random.unit();
   for (int draws = 0, done = 0; draws < 40 && done < 8; ++draws) {
     const procedure& next = chosen[random.below(chosen.size())];
@@ -144,7 +148,7 @@ void live(site& in) {
     if (has_faults) disturb(in);
     next.perform(in);
     if (next.perform != idle) in.users.may_write = !is_silent;
-    in.dawdle(3s);
+    in.dawdle(is_silent ? 10s : 3s);
     ++done;
   }
 }

@@ -50,11 +50,14 @@ inline void damage_file(site& in, machine& it, const spot& at) {
     in.tell(it, "has a flipped bit in " + at.text());
     return disk.flip_bit(at.path, at.offset);
   }
-  if (kind == 2) {
+  // A member that has its whole log does not miss its snapshot, and replays. Only a guarded build is safe then.
+  const bool may_replay_upgrade = at.path.ends_with(".snap") && in.current.version != 0;
+  if (kind == 2 && (!may_replay_upgrade || it.code.is_guarded)) {
+    if (may_replay_upgrade) it.past.may_refuse = true;
     in.tell(it, "loses " + at.path);
     return it.erase(at.path);
   }
-  in.tell(it, (kind == 3 ? "loses everything from " : "has zeros from ") + at.text());
+  in.tell(it, (kind != 4 ? "loses everything from " : "has zeros from ") + at.text());
   std::vector<std::byte> bytes = *disk.bytes(at.path);
   const std::size_t size = bytes.size();
   bytes.resize(at.offset);
@@ -131,6 +134,25 @@ inline void idle(site& in) {
   in.users.may_write = false;
   in.pass(10s + up_to(in.random, 30s));
   if (in.with.node.core.quiesce_after != 0s && in.random.chance(0.03)) pass_long_time(in, up_to(in.random, 2h));
+}
+
+/// The outages of two racks overlap. Afterwards the operator may move the leadership to the second one.
+inline void lose_racks_in_turn(site& in) {
+  site::machines first = in.members();
+  const auto follows = [](const machine* it) { return !it->is_up() || it->status().core.leader != it->id; };
+  if (in.random.chance(0.5)) std::stable_partition(first.begin(), first.end(), follows);
+  const auto split = first.end() - static_cast<std::ptrdiff_t>(in.random.between(1, first.size() / 2));
+  const site::machines second(split, first.end());
+  first.erase(split, first.end());
+  for (machine* each : first) in.stop(*each);
+  if (in.random.chance(0.7)) in.users.may_write = true;
+  in.dawdle(2s);
+  for (machine* each : second) in.stop(*each);
+  for (machine* each : first) in.start(*each);
+  in.dawdle(8s);
+  for (machine* each : second) in.start(*each);
+  in.dawdle(2s);
+  if (in.random.chance(0.5)) in.transfer(*second.back());
 }
 
 inline void stop_everything(site& in) {
