@@ -303,6 +303,7 @@ class site {
       it->past.has_refused = it->past.may_refuse;
     } catch (const system_error& error) {
       if (error.code() == std::errc::io_error || error.code() == std::errc::no_space_on_device) return;
+      if (error.code() == errc::log_failed && why.find("No space left") != std::string::npos) return;
       if (error.code() == std::errc::invalid_argument && !it->founders.empty()) return it->founders.clear();
       it->past.has_refused = it->past.may_refuse;
     }
