@@ -43,7 +43,7 @@ class unreliable_route final : public basic_leader_route<real::env> {
     const way goes = next_way ? next_way() : way::there_and_back;
     if (goes != way::nowhere) {
       answer.at.index = ++index;
-      group.apply(entry{{1, index, 0}, time_ns, request}, answer.result);
+      group->apply(entry{{1, index, 0}, time_ns, request}, answer.result);
     }
     if (goes == way::there_and_back) co_return answer;
     answer.result.clear();
@@ -58,7 +58,7 @@ class unreliable_route final : public basic_leader_route<real::env> {
 
   std::function<way()> next_way;
   notebook book;
-  sessions<notebook> group{book};
+  std::optional<sessions<notebook>> group{std::in_place, book};
   index_t index = 0;
   std::uint64_t time_ns = 1000;
 };
@@ -94,6 +94,32 @@ TEST_F(raft_command_session, a_lost_session_is_followed_by_another_one) {
   EXPECT_TRUE(apply("b").ok());
   EXPECT_NE(session.id(), first);
   EXPECT_THAT(route.book.lines, ElementsAre("a", "b"));
+}
+
+// As under shipping::member after a promotion that loses records, or on a bare node after a restore.
+TEST_F(raft_command_session, an_id_that_is_handed_out_again_serves_only_one_client) {
+  EXPECT_TRUE(apply("a").ok());
+  route.group.emplace(route.book);
+  route.index = 0;
+  basic_command_session<real::env> other{env, route, session_limits{100, 2, 4, 100}};
+  const auto apply_other = [&](std::string_view command) {
+    EXPECT_TRUE(lockstep::test::run(io, other.apply(as_bytes(command), env.now() + 5s)).ok());
+  };
+  apply_other("x");
+  apply_other("y");
+  ASSERT_EQ(other.id(), session.id());
+  EXPECT_EQ(as_text(apply("b").result.view()), "b");
+  apply_other("z");
+  EXPECT_NE(other.id(), session.id());
+  EXPECT_THAT(route.book.lines, ElementsAre("a", "x", "y", "b", "z"));
+}
+
+TEST_F(raft_command_session, a_client_that_counts_from_one_cannot_use_the_session_of_another) {
+  EXPECT_TRUE(apply("a").ok());
+  byte_buffer request;
+  encode_session_request(request, session_command{session.id(), 2, 1, as_bytes("x")});
+  const group_answer answer = lockstep::test::run(io, route.ask_once(propose_method, request.view(), 1s));
+  EXPECT_EQ(decode_session_response(answer.result.view())->status, session_status::unknown_session);
 }
 
 TEST_F(raft_command_session, a_command_that_may_have_been_applied_is_not_retried_in_another_session) {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import secrets
 import struct
 import threading
 import time
@@ -31,7 +32,7 @@ class Session:
         self._opening = threading.Lock()
         self._id = 0
         self._confirmed = 0.0  # when the last request began that the group has applied in the session
-        self._last = 0
+        self._last = 0xA5 << 56 | secrets.randbits(55)  # tells this client from another one with its session id
         self._unfinished: set[int] = set()
         self._stopping = threading.Event()
         self._keeper: threading.Thread | None = None

@@ -94,6 +94,7 @@ class basic_command_session {
   const session_limits limits_;
   detail::command_window<Env> window_;
   session_id session_ = 0;
+  std::uint64_t base_ = 0;  // of this session; it is added to the window's numbers
   time_point confirmed_{};  // when the last request began that the group has applied in the session
   timed_waits<Env> ended_;
   single_flight<Env> opening_;
@@ -142,6 +143,7 @@ awaitable<group_answer> basic_command_session<Env>::open(time_point deadline) {
   const std::optional<session_id> opened = decode_opened_session(*decode_session_response(answer.result.view()));
   if (opened) {
     session_ = *opened;
+    base_ = draw_sequence_base(env_.random());
     if (on_opened_) on_opened_();
   } else {
     answer.error = errc::malformed;
@@ -192,7 +194,8 @@ awaitable<group_answer> basic_command_session<Env>::apply_until(bytes_view comma
       if (!ready.ok()) co_return ready;
     }
     const session_id used = session_;
-    const session_request request = session_command{used, mine.value(), window_.acknowledged(), command};
+    const session_request request =
+        session_command{used, base_ + mine.value(), base_ + window_.acknowledged(), command};
     group_answer answer;
     seat place(batches_, deadline, answer);
     if (byte_buffer* const to = place.enter(detail::command_header_bytes + command.size())) {
@@ -259,7 +262,7 @@ awaitable<void> basic_command_session<Env>::keep_alive() {
       tried = now;
       keep_session_alive kept;
       kept.session = session_;
-      kept.acknowledged = window_.acknowledged();
+      kept.acknowledged = base_ + window_.acknowledged();
       const session_request request = kept;
       const group_answer answer = co_await send(request, saturating_add(now, pause));
       if (answer.ok() && decode_session_response(answer.result.view())->status != session_status::done) {

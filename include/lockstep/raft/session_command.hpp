@@ -52,7 +52,14 @@ struct open_session {
   friend bool operator==(const open_session&, const open_session&) = default;
 };
 
-/// A client's command. The client numbers its commands 1, 2, 3… and resends each unchanged until it is answered.
+/// The number before a session's first command. A log that has lost records may hand the session's id out again, to
+/// another client. The session then serves only the first of the two that uses it, and knows the other by its numbers.
+constexpr std::uint64_t draw_sequence_base(std::uint64_t random) noexcept {
+  return std::uint64_t{0xa5} << 56 | random >> 9;
+}
+
+/// A client's command. The client counts its commands upwards from draw_sequence_base(), and resends each unchanged
+/// until it is answered.
 struct session_command {
   session_id session = 0;
   std::uint64_t sequence = 0;
@@ -99,6 +106,14 @@ inline constexpr std::uint32_t own_limits_mark = 0xffff4c53;
 inline constexpr std::string_view tick_request = "LOCKTICK";
 inline constexpr std::string_view upgrade_request = "LOCKUPGR";
 inline constexpr std::string_view history_request = "LOCKHIST";
+
+/// Whether two clients have sent these numbers. That cannot be told if neither has drawn its base.
+constexpr bool are_of_two_clients(std::uint64_t one, std::uint64_t other) noexcept {
+  constexpr std::uint64_t drawn_mark = draw_sequence_base(0) >> 56;
+  constexpr std::uint64_t longest_step = std::uint64_t{1} << 24;
+  return (one >> 56 == drawn_mark || other >> 56 == drawn_mark) &&
+         (one > other ? one - other : other - one) > longest_step;
+}
 
 enum class session_request_kind : std::uint8_t { open = 1, command = 2, keep_alive = 3, close = 4 };
 

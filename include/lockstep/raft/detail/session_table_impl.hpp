@@ -152,6 +152,8 @@ LOCKSTEP_DECL session_table::session* session_table::use(session_id id, std::uin
   if (found == sessions_.end()) return nullptr;
   session& used = found->second;
   if (used.used < lost_before_) return nullptr;
+  const bool has_client = used.acknowledged != 0 || !used.responses.all().empty();
+  if (has_client && detail::are_of_two_clients(used.acknowledged, acknowledged)) return nullptr;
   if (!has_own_limits_) {
     auto place = by_use_.extract(used.used);
     place.key() = index_;
