@@ -160,14 +160,16 @@ TEST_F(raft_verified, the_files_of_an_interrupted_recovery_are_never_used) {
 TEST_F(raft_verified, a_running_node_overwrites_an_unreadable_sector) {
   ASSERT_TRUE(of.goes_on(200));
   const std::string path = find_record(machine(0), 1).path;
-  make_unreadable(path, 9000);
-  bool is_written = false;
-  disk(0).on_operation([&](const sim::op& it) {
-    is_written |=
-        it.kind == sim::op_kind::pwrite && it.path == path && it.offset <= 9000 && it.offset + it.length > 9000;
-  });
-  EXPECT_TRUE(of.world.run_until([&] { return is_written; }, 20s));
-  disk(0).on_operation({});
+  for (const std::uint64_t byte : {9000U, 3000U}) {  // in a record, and in the header's padding
+    make_unreadable(path, byte);
+    bool is_written = false;
+    disk(0).on_operation([&](const sim::op& it) {
+      is_written |=
+          it.kind == sim::op_kind::pwrite && it.path == path && it.offset <= byte && it.offset + it.length > byte;
+    });
+    EXPECT_TRUE(of.world.run_until([&] { return is_written; }, 20s)) << byte;
+    disk(0).on_operation({});
+  }
 }
 
 TEST_F(raft_verified, a_running_node_replaces_an_unreadable_snapshot) {

@@ -184,7 +184,7 @@ awaitable<void> basic_scrubber<Env>::reread_segment(index_t with, speed how) {
 template <environment Env>
 awaitable<void> basic_scrubber<Env>::restore_header(segment_header header) {
   const detail::file_place begin{header.first_index(), 0, header.base};
-  if (files_.header_of(begin.segment) || !files_.exists(begin.segment)) co_return;
+  if (files_.has_whole_header(begin.segment) || !files_.exists(begin.segment)) co_return;
   byte_buffer page;
   header.encode({page.extend(log_format::segment_header_bytes), log_format::segment_header_bytes});
   co_await files_.overwrite(begin, page.view(), log_.options().sync_where);

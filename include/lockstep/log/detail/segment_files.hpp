@@ -134,6 +134,11 @@ class segment_files {
   [[nodiscard]] std::optional<segment_header> header_of(index_t segment) const {
     return segment_header::decode(load({segment, 0, position()}, log_format::segment_header_used).view());
   }
+  /// A reader maps the header's padding too.
+  [[nodiscard]] bool has_whole_header(index_t segment) const {
+    const byte_buffer page = load({segment, 0, position()}, log_format::segment_header_bytes);
+    return page.size() == log_format::segment_header_bytes && segment_header::decode(page.view());
+  }
   /// The header of the next segment, or after 0 of the first one; nothing if it is damaged or missing.
   [[nodiscard]] std::optional<segment_header> header_after(index_t segment) const {
     const index_t next = segments_around(segment).second;
