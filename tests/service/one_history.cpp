@@ -309,6 +309,23 @@ TEST_F(service_history, a_later_release_does_not_repeat_a_migration) {
   EXPECT_EQ(write(0).total, 10 * cents);
 }
 
+TEST_F(service_history, a_member_that_has_lost_its_snapshot_does_not_replay_an_upgrade) {
+  found();
+  (void)write(5);
+  upgrade_all<1>();
+  const std::int64_t cents = write(0).total;
+  lead(3);
+  crash({3});
+  machine(3).storage.lose("/data/snapshots");
+  recover(3, {3});
+  EXPECT_THAT(machine(3).failure_text(), HasSubstr("/data has lost its snapshot"));
+  launch<1>({3});
+  wait_until([&] { return status(3).snapshot != 0; });
+  EXPECT_THAT(stops["bank3"], HasSubstr("/data has lost its snapshot"));
+  lead(3);
+  EXPECT_EQ(write(0).total, cents);
+}
+
 TEST_F(service_history, a_learner_that_cannot_apply_gets_no_vote_and_its_reason_is_passed_on) {
   found();
   upgrade_all<1>();

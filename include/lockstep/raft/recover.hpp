@@ -349,6 +349,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
   co_await detail::examine_survivor(env, old, options);
+  if (!old.snapshots->newest()) markers.check_replay();
   if (options.members.empty()) options.members = detail::full_voters_of(detail::last_members(env, old));
   const configuration members = detail::with_one_voter(detail::founding_members(options), options.id);
   co_await detail::open_log(env, old, options.log);

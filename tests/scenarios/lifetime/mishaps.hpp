@@ -50,10 +50,7 @@ inline void damage_file(site& in, machine& it, const spot& at) {
     in.tell(it, "has a flipped bit in " + at.text());
     return disk.flip_bit(at.path, at.offset);
   }
-  // A member that has its whole log does not miss its snapshot, and replays. Only a guarded build is safe then.
-  const bool may_replay_upgrade = at.path.ends_with(".snap") && in.current.version != 0;
-  if (kind == 2 && (!may_replay_upgrade || it.code.is_guarded)) {
-    if (may_replay_upgrade) it.past.may_refuse = true;
+  if (kind == 2) {
     in.tell(it, "loses " + at.path);
     return it.erase(at.path);
   }

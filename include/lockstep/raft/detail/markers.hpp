@@ -18,6 +18,7 @@ enum class marker : std::uint8_t {
   removed,    ///< a leader has reported its removal, and none has filled it since
   diverged,   ///< its state has differed from that of a majority
   promoting,  ///< recover_group() was given more voters, which are still learners
+  upgraded,   ///< it has had a snapshot of a service above version 0, whose program may lack the code to replay the log
 };
 
 template <environment Env>
@@ -47,7 +48,7 @@ class node_markers {
     present_[place_of(which)] = true;
   }
 
-  /// For a node that is about to stop with a more important error. The marker is durable after sync().
+  /// For a caller that can neither wait nor fail. The marker is durable after sync().
   void set_at_once(marker which, const std::string& line) {
     const std::array<bytes_view, 2> content{as_bytes(line), as_bytes("\n")};
     error_code ec;
@@ -71,8 +72,17 @@ class node_markers {
     return "divergence: this node has been in the minority, and must be replaced; see " + path_of(marker::diverged);
   }
 
+  /// Call it if the log has records and there is no snapshot. @throws system_error: corrupt.
+  void check_replay() const {
+    if (!has(marker::upgraded)) return;
+    throw system_error(errc::corrupt, directory_ +
+                                          " has lost its snapshot. If this program still has the code of all "
+                                          "earlier versions, removing " +
+                                          path_of(marker::upgraded) + " replays the log");
+  }
+
  private:
-  static constexpr std::array<std::string_view, 4> names{"unfilled", "removed", "diverged", "promoting"};
+  static constexpr std::array<std::string_view, 5> names{"unfilled", "removed", "diverged", "promoting", "upgraded"};
   static constexpr std::size_t place_of(marker which) noexcept { return static_cast<std::size_t>(which); }
 
   Env& env_;

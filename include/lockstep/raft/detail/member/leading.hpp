@@ -63,6 +63,7 @@ class member_leading {
   static constexpr std::string_view features = "1 history";
 
   void plan_if_changed();
+  void seal_upgrade();
   [[nodiscard]] bool may_name_history() const;
   /// Whether the table has the sessions of an earlier group. No request may precede the record that says so.
   [[nodiscard]] bool must_name_history() const {
@@ -137,6 +138,16 @@ bool member_leading<Env>::is_ready() {
   return plan_.next.empty();
 }
 
+// A later release must replay neither an upgrade nor the records before it.
+template <environment Env>
+void member_leading<Env>::seal_upgrade() {
+  const index_t upgrade = std::exchange(sessions_.service->unsaved_upgrade, 0);
+  if (upgrade != 0) node_.snapshots_.request(upgrade);
+  node_markers<Env>& markers = node_.node_.markers();
+  if (sessions_.service->version() == 0 || node_.snapshot_index() == 0 || markers.has(marker::upgraded)) return;
+  markers.set_at_once(marker::upgraded, "This node does not replay its log without a snapshot.");
+}
+
 // --- records of the leader
 
 template <environment Env>
@@ -163,9 +174,7 @@ template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
   node_context<Env>& context = node_.node_;
   context.require_features(sessions_.table->group() != 0 ? features : sessions_.table->has_own_limits() ? "1" : "");
-  // A later release must replay neither an upgrade nor the records before it.
-  const index_t upgrade = sessions_.service ? std::exchange(sessions_.service->unsaved_upgrade, 0) : 0;
-  if (upgrade != 0 && context.options().snapshot_after_bytes != 0) node_.snapshots_.request(upgrade);
+  if (sessions_.service && context.options().snapshot_after_bytes != 0) seal_upgrade();
   if (is_writing_ || !is_established()) return time_point::max();
   plan_if_changed();
   const time_point now = context.env().now();

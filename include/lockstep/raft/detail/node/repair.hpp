@@ -143,7 +143,7 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
   bool had_snapshot = true;
   try {
     old.snapshot = old.store->newest();
-    had_snapshot = old.snapshot.has_value();
+    had_snapshot = old.snapshot || node_.markers().has(marker::upgraded);
     if (old.snapshot) {
       found.members = old.snapshot->config;
       found.members_index = old.snapshot->id.at.index;

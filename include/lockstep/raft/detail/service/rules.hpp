@@ -56,13 +56,13 @@ class service_rules {
 
   std::vector<index_t> rejected_records;  ///< see member_options
   index_t unsaved_upgrade = 0;  ///< the record that has raised the version, until the member asks for a snapshot
+  [[nodiscard]] unsigned version() const noexcept { return version_; }
 
  protected:
   service_rules(service_shape own, std::vector<std::uint8_t> retired, service_past past);
   virtual ~service_rules();
 
   [[nodiscard]] virtual bool can_decode(bytes_view command) const = 0;
-  [[nodiscard]] unsigned version() const noexcept { return version_; }
   [[nodiscard]] bool runs_timers() const noexcept { return runs_timers_; }
   /// Whether the group's state still has the previous type.
   [[nodiscard]] bool is_before_migration() const noexcept {
