@@ -115,10 +115,10 @@ awaitable<void> copy_snapshot(const basic_snapshot_store<Env>& from, basic_snaps
 }
 
 /// Copies the records after `to.last()`, with the new members and group id. Later membership changes become epoch
-/// records, which have no effect.
+/// records, which have no effect. @return the last command among them, or 0.
 template <environment Env>
-awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>& to, const configuration& members,
-                             group_id group) {
+awaitable<index_t> copy_records(basic_append_log<Env>& from, basic_append_log<Env>& to, const configuration& members,
+                                group_id group) {
   byte_buffer founding;
   encode_configuration(founding, members);
   const group_payload named = encode_group(group);
@@ -126,7 +126,8 @@ awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>&
   place.next = to.last().index + 1;
   // After a crash between installing a snapshot and resetting the log, the snapshot has everything.
   std::optional<position> before = from.position_at(to.last().index);
-  if (!before || before->epoch != to.last().epoch) co_return co_await to.sync();
+  if (!before || before->epoch != to.last().epoch) co_return 0;
+  index_t last_command = 0;
   while (place.next <= from.last().index) {
     const record_batch batch = from.read(place, std::size_t{1} << 20);
     lockstep::detail::record_verifier verifier(batch, *before, batch.last());
@@ -134,6 +135,7 @@ awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>&
       verifier.verify(each, from.directory());
       before = each.position();
       if (each.kind == witness_record) refuse_recovery(from.directory() + " belongs to a witness, which has no data");
+      if (each.kind == data_record) last_command = each.index;
       const bool founds = each.kind == config_record && each.index == 1;
       const bool changes = each.kind == config_record && !founds;
       const bytes_view payload = founds                                 ? founding.view()
@@ -143,7 +145,7 @@ awaitable<void> copy_records(basic_append_log<Env>& from, basic_append_log<Env>&
       (void)to.append(each.epoch, payload, changes ? epoch_record : each.kind);
     }
   }
-  co_await to.sync();
+  co_return last_command;
 }
 
 /// A log must be closed before it is destroyed, even after a failure.
@@ -230,10 +232,13 @@ awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generatio
   }
   auto created = co_await basic_append_log<Env>::open(env, to.path("log"), log_as);
   to.log = std::move(created.log);
-  if (from.log) co_await copy_records(*from.log, *to.log, members, group);
+  index_t last_command = 0;
+  if (from.log) last_command = co_await copy_records(*from.log, *to.log, members, group);
+  co_await to.log->sync();
   const basic_commit_file<Env> noted(env, from.path(commit_format::file_name));
   basic_commit_file<Env> committed(env, to.path(commit_format::file_name));
-  committed.note(to.log->last(), noted.log_time());
+  // A later command may have set the clock back.
+  committed.note(to.log->last(), last_command > noted.last().index ? 0 : noted.log_time());
   const error_code ec = co_await committed.sync();
   if (ec) throw system_error(ec, "cannot sync " + to.path(commit_format::file_name));
 }
