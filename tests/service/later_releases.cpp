@@ -65,8 +65,9 @@ struct strict_shop {
   }
   [[nodiscard]] std::optional<log_time> next_deadline() const { return due; }
   void on_deadline(const context&) {
+    if (total.cents < 10) throw std::runtime_error("a bug");
     due.reset();
-    throw std::runtime_error("a bug");
+    total.cents = 0;
   }
 };
 using first = service<narrow_shop, add, sum>;
@@ -211,6 +212,10 @@ TEST_F(service_later_releases, a_timer_that_throws_is_named_and_its_record_can_b
   start<strict>();
   send<strict>(add{5});
   EXPECT_THAT(*warnings, HasSubstr("passed the rejected record"));
+  EXPECT_THAT(*warnings, HasSubstr("timers wait, because on_deadline() threw: a bug"));
+  send<strict>(add{5});
+  run.in().run_for(2s);
+  EXPECT_EQ(show<strict>(1, sum{}), 0);
 }
 
 struct counted {

@@ -88,10 +88,13 @@ class typed_machine : public service_rules {
     change([&](auto& state) { this->run_timers(state, since_ns, next); });
   }
   [[nodiscard]] std::optional<std::uint64_t> next_deadline_ns() const override {
-    if constexpr (migrates<State>) {
-      if (is_before_migration()) return deadline_of(*previous_.value);
-    }
-    return deadline_of(state_);
+    const std::optional<std::uint64_t> due = [this] {
+      if constexpr (migrates<State>) {
+        if (is_before_migration()) return deadline_of(*previous_.value);
+      }
+      return deadline_of(state_);
+    }();
+    return due && due == failed_deadline_ns_ ? retry_ns_ : due;
   }
 
   void upgrade(const std::string& text, const entry& by) {
@@ -253,10 +256,21 @@ class typed_machine : public service_rules {
       const std::uint64_t until_ns = std::max(since_ns, next.time_ns);
       for (std::optional<std::uint64_t> due = deadline_of(state); due && *due <= until_ns;) {
         const context now = context_of(entry{next.at, std::max(*due, since_ns), {}, 0});
-        if constexpr (publishes_on_deadline<Held>) {
-          call_at(now, "on_deadline()", [&] { state.on_deadline(now, out_for(state)); });
-        } else {
-          call_at(now, "on_deadline()", [&] { state.on_deadline(now); });
+        const auto ring = [&] {
+          if constexpr (publishes_on_deadline<Held>) {
+            state.on_deadline(now, out_for(state));
+          } else {
+            state.on_deadline(now);
+          }
+        };
+        try {
+          call_at(now, "on_deadline()", ring);
+        } catch (const std::exception& error) {
+          // A deadline that a rejected record has left behind would stop each later record too.
+          const auto is_earlier = [&next](index_t rejected) { return rejected < next.at.index; };
+          if (*due > since_ns || std::none_of(rejected_records.begin(), rejected_records.end(), is_earlier)) throw;
+          if (std::exchange(failed_deadline_ns_, due) != due) warn(std::string("timers wait, because ") + error.what());
+          retry_ns_ = until_ns + 1'000'000'000;
         }
         const std::uint64_t called = *due;
         due = deadline_of(state);
@@ -394,6 +408,8 @@ class typed_machine : public service_rules {
   change_feed feed_;
   publisher_of<State> out_{feed_, *this};
   publisher_of<typename previous_state<State>::type> previous_out_{feed_, *this};
+  std::optional<std::uint64_t> failed_deadline_ns_;  // the leader writes no record for it before retry_ns_
+  std::uint64_t retry_ns_ = 0;
   bool is_first_record_ = false;
   bool is_unrestorable_ = false;  // the last snapshot was refused
 };
