@@ -157,6 +157,7 @@ struct service {
   static awaitable<void> run_member(Env& env, detail::member_setup setup) {
     setup.check();
     if (!setup.with.on_event && !simulated_environment<Env>) setup.print_events();
+    if (!simulated_environment<Env>) detail::crash_note::print_on_crash();
     const std::function<awaitable<void>()> start = [&] { return run_incarnation(env, setup); };
     const std::function<void(const std::string&)> warn = setup.warnings();
     co_await heal(start, warn);

@@ -3,6 +3,7 @@
 // other members in node/checks.hpp, and the handling of a state on disk in node/stored.hpp.
 #pragma once
 
+#include "lockstep/raft/detail/crash_note.hpp"
 #include "lockstep/raft/detail/node/context.hpp"
 #include "lockstep/raft/detail/node/machine.hpp"
 #include "lockstep/raft/detail/node/pending.hpp"

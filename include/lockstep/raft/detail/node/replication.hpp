@@ -428,6 +428,7 @@ void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> t
     command.at = next.position();
     command.time_ns = *time_ns;
     command.payload = next.payload.subspan(timestamp_bytes);
+    const crash_note applying(next.index);
     try {
       const any_machine::fingerprint made = machine_->apply(command, result_);
       node_.checks().add_result(next.index, *time_ns, made.format, made.of_result);
