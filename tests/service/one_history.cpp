@@ -280,7 +280,6 @@ TEST_F(service_history, a_disputed_state_gives_no_backup) {
   skew_of_3 = 1;
   launch({1, 3}, {1, 2, 3});
   (void)write(0);
-  wait_until([&] { return !status(1).divergence.empty() && !status(3).divergence.empty(); });
   EXPECT_THROW(get(client.untyped().back_up("/backup", 3s)), system_error);
 }
 

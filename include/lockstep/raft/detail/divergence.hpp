@@ -77,6 +77,8 @@ class divergence_check {
   [[nodiscard]] bool is_outdated(std::uint64_t newest_time_ns) const;
   /// Whether another member has a checkpoint at `last`.
   [[nodiscard]] bool is_expected_at(index_t last) const;
+  /// Whether found() covers this node's checkpoint at `last`, against those of all connected members.
+  [[nodiscard]] bool is_judged_at(index_t last) const;
   /// Whether a member has asked for a hash of the state in the current period.
   [[nodiscard]] bool is_asked() const;
   /// Asks all members for hashes of their states at the next checkpoints.

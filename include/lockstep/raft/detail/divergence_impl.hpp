@@ -66,6 +66,14 @@ LOCKSTEP_DECL bool divergence_check::is_expected_at(index_t last) const {
                      [last](const auto& each) { return checkpoint_at(each.second, last) != nullptr; });
 }
 
+LOCKSTEP_DECL bool divergence_check::is_judged_at(index_t last) const {
+  const checkpoint* const own = checkpoint_at(own_, last);
+  return !must_judge_ && std::all_of(others_.begin(), others_.end(), [&](const auto& each) {
+    const checkpoint* const theirs = checkpoint_at(each.second, last);
+    return own && theirs && own->state.has_value() == theirs->state.has_value();
+  });
+}
+
 LOCKSTEP_DECL bool divergence_check::is_asked() const {
   const auto wants = [this](const member_report& report) {
     return report.wants_states_until != 0 && end_ns_ / period_ns_ <= report.wants_states_until;

@@ -65,6 +65,8 @@ class node_applier {
 
   /// Makes all members hash their states soon, whatever their size.
   void ask_for_states();
+  /// Compares the applied state now, if the group is idle. Members of a busy one meet only at the end of a period.
+  awaitable<void> compare_if_idle();
 
   // --- a state on disk
 

@@ -63,6 +63,7 @@ template <environment Env>
 auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     -> awaitable<std::unique_ptr<typename store_type::reader>> {
   const gate::holder inside(node_.driver().callers());
+  co_await applier_.compare_if_idle();
   const index_t wanted = applied();
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
     if (const std::string* why = snapshots_.refusal()) throw lockstep::detail::worded_error(errc::malformed, *why);

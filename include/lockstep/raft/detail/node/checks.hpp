@@ -73,6 +73,18 @@ void node_applier<Env>::ask_for_states() {
 }
 
 template <environment Env>
+awaitable<void> node_applier<Env>::compare_if_idle() {
+  const index_t at = applied_.index;
+  if (!node_.compares() || !has_state_ || at != node_.log().last().index) co_return;
+  idle_at_ = node_.env().now();
+  node_.notify_changed();
+  const time_point until = node_.deadline_after(std::chrono::milliseconds(200));
+  while (applied_.index == at && !node_.checks().is_judged_at(at) && !node_.expired(until)) {
+    (void)co_await node_.wait_for_change(until);
+  }
+}
+
+template <environment Env>
 awaitable<void> node_applier<Env>::hash_state(gate::holder locked, std::uint64_t most_bytes) {
   const gate::holder inside(std::move(locked));
   const index_t at = applied_.index;
