@@ -58,6 +58,23 @@ class Identity(GroupCase):
         (row,) = self.ctl("status")
         self.assertEqual((row["group"], row["version"]), (made["group"], 0))
 
+    def test_a_client_does_not_return_to_the_group_before_a_recovery(self) -> None:
+        self.found(1)
+        client = self.client()
+        client.apply("add", who="ann", amount=1)
+        self.kill(1)
+        shutil.copytree(self.root / "sample-1", self.root / "old")
+        self.ctl("recover", "1", self.addresses[0], "sample-1")
+        self.start(1)
+        self.assertEqual(client.read("get", who="ann"), 1)
+        self.kill(1)
+        shutil.rmtree(self.root / "sample-1")
+        (self.root / "old").rename(self.root / "sample-1")
+        self.start(1)
+        self.assertEqual(self.client().read("get", who="ann"), 1)
+        with self.assertRaisesRegex(ConnectionRefusedError, "another group"):
+            client._parts().route.connect(self.addresses[0], time.monotonic() + 60)
+
     def test_a_watch_gets_a_gap_only_in_another_group(self) -> None:
         self.found(1)
         client = self.client()

@@ -241,6 +241,20 @@ TEST_F(service_history, a_recovery_with_several_voters_gives_them_their_votes) {
   EXPECT_EQ(write(0).total, 10);
 }
 
+TEST_F(service_history, a_client_does_not_return_to_the_group_before_a_recovery) {
+  found();
+  crash({2, 3});
+  recover(1, {1});
+  launch({1});
+  (void)write(5);
+  crash({1});
+  launch({2, 3});
+  ASSERT_TRUE(any_leads_soon({2, 3}));
+  (void)failure_of(client.apply(add(), 5s));
+  launch({1});
+  EXPECT_EQ(write(0).total, 10);
+}
+
 TEST_F(service_history, a_watch_in_a_recovered_group_trusts_only_an_index_that_was_read_there) {
   found();
   const index_t old_index = get(client.read_at(one_history::show())).index;

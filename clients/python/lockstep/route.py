@@ -23,6 +23,7 @@ NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
 
 ATTEMPT_SECONDS = 2.0
 
+_TERMS_PER_HISTORY = 10**9  # a restored or recovered group begins at the next multiple
 _RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
 
 _MEMBER_VIEW = parse_shape("{id:u64,group:u32,leads:bool,votes:bool,term:u64,applied:u64,not_ready:string}")
@@ -75,6 +76,8 @@ class Route:
         self._tls = tls
         self._lock = threading.Lock()
         self._group = 0  # 0 until a member has named it
+        self._histories = {0: 0}  # of the groups that were met
+        self._superseded: set[int] = set()
         self._last_read = (0, 0)  # an index, and its group
         self._known = list(given)
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
@@ -93,6 +96,11 @@ class Route:
     def note_read(self, index: int) -> None:
         self._last_read = (index, self._group)
 
+    def note_service(self, group: int) -> None:
+        """A majority of this group has answered. The client does not return to an earlier group that it has met."""
+        with self._lock:
+            self._superseded.update(each for each, age in self._histories.items() if age < self._histories[group])
+
     def group_of(self, index: int | None) -> int:
         """The group that an index is from, if the last read has returned it. Otherwise 0."""
         last, group = self._last_read
@@ -102,11 +110,12 @@ class Route:
         """The given addresses decide which group is meant. A learned address of another group is refused."""
         connection = Connection(address, self._cluster, self._tls, min(deadline, time.monotonic() + ATTEMPT_SECONDS))
         try:
-            connection.group = _group_at(connection, deadline)
+            connection.group, term = _group_at(connection, deadline)
             with self._lock:
                 if connection.group not in (0, self._group):
-                    if self._group and address not in self.given:
+                    if connection.group in self._superseded or (self._group and address not in self.given):
                         raise ConnectionRefusedError("it belongs to another group of this name")
+                    self._histories[connection.group] = term // _TERMS_PER_HISTORY
                     self._group, self._known = connection.group, list(self.given)
         except BaseException:
             connection.close()
@@ -126,6 +135,8 @@ class Route:
                     reply = connection.call(method, arguments, min(deadline, time.monotonic() + limit))
                     if len(reply) < 24:
                         raise Malformed("an answer has no position")
+                    if method in (PROPOSE, READ):
+                        self.note_service(connection.group)
                     self._give_back(connection)
                     connection = None
                     return Answer(int.from_bytes(reply[8:16], "little"), reply[24:], is_doubtful)
@@ -212,14 +223,15 @@ class Route:
             self._current = leader
 
 
-def _group_at(connection: Connection, deadline: float) -> int:
-    """0 if the member has no group yet, or is of a release that does not name it."""
+def _group_at(connection: Connection, deadline: float) -> tuple[int, int]:
+    """The group and the term. 0 if the member has no group yet, or is of a release that does not name it."""
     try:
         reply = connection.call(MEMBER_VIEW, b"", min(deadline, time.monotonic() + ATTEMPT_SECONDS))
-        return int(values.decode(_MEMBER_VIEW, reply)[0]["group"])
+        view = values.decode(_MEMBER_VIEW, reply)[0]
+        return view["group"], view["term"]
     except Failure as failure:
         if failure.cause in (UNKNOWN_METHOD, HANDLER):
-            return 0
+            return 0, 0
         raise ConnectionRefusedError(str(failure)) from None
     except (ValueError, KeyError):
         raise Malformed("its view of itself is malformed") from None

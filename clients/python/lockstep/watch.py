@@ -155,6 +155,7 @@ class Watch:
         elif frame.kind == ITEM:
             self._add(frame.payload)
             self._group = connection.group
+            self._route.note_service(connection.group)
             self._attempts = Attempts(self._route.given)
             self._probed = self._probed and self._heard
             credit = struct.pack("<I", len(frame.payload) + 24)

@@ -278,6 +278,9 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
   if (answer.ok()) {
     pause_.reset();
     was_redirected_ = false;
+    if (method == propose_method || method == read_method) check_.note_service(answer.at.epoch);
+  } else if (status.code() == errc::remote_failure && status.remote_code() == refused_not_leader) {
+    if (const std::string refusal = check_.last_refusal(); !refusal.empty()) answer.text += "; " + refusal;
   }
   co_return answer;
 }

@@ -119,7 +119,7 @@ std::optional<watched<published_change>> basic_watch<Env>::take() {
   if (!from.good() || kind > watch_item::progress)
     throw system_error(errc::malformed, "cannot decode an item of a watch");
   asked_.after = event.index;
-  group_ = check_.group();
+  if (std::exchange(group_, check_.group()) != check_.group()) check_.note_service();
   item_ = from.rest();
   return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
 }
