@@ -62,6 +62,8 @@ std::map<std::string, std::string> hosted_groups(real::env& env, const arguments
   return found;
 }
 
+constexpr const char* was_waiting_text = "this node was removed or not yet filled, so another one may have more";
+
 void require_member(const raft::group_view& group, node_id id) {
   if (!group.members.contains(id)) refuse(fmt::format("node {} is not a member", id));
 }
@@ -301,6 +303,7 @@ awaitable<void> commands::recover() {
   std::string text = fmt::format("node {} is the only member of the new group {}, with the records up to {}",
                                  given_.node, raft::name_of(made.group), made.last);
   if (made.lacking != 0) text += fmt::format("; it was being refilled, and lacks the records up to {}", made.lacking);
+  if (made.was_waiting) text += fmt::format("; {}", was_waiting_text);
   text += fmt::format("; the old files are kept: {}", fmt::join(made.left, ", "));
   if (given_.output != examples::output_format::json) co_return print_done(text);
   json report;
@@ -329,6 +332,7 @@ awaitable<void> commands::recover_voters() {
     const raft::recovered made = co_await raft::recover_group(env_, options);
     text += fmt::format("{} is founded anew, with the records up to {}", each.first, made.last);
     text += made.lacking == 0 ? "; " : fmt::format(" of the {} that this node once had; ", made.lacking);
+    if (made.was_waiting) text += fmt::format("{}; ", was_waiting_text);
   }
   print_done(fmt::format("{}start node {}, then the other voters without their data", text, given_.node));
 }

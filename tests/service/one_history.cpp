@@ -233,6 +233,7 @@ TEST_F(service_history, a_recovery_with_several_voters_gives_them_their_votes) {
   wipe(2);
   wipe(3);
   recover(1, {1, 2, 3});
+  recover(1, {});  // a repetition keeps them
   launch({1, 2, 3});
   wait_until([&] { return !machine(1).storage.exists("/data/promoting"); });
   for (const node_id id : {2U, 3U}) wait_until([&] { return status(id).not_ready.empty(); });

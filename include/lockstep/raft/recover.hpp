@@ -63,6 +63,7 @@ struct recovered {
   index_t last = 0;               ///< the last record that the new group has
   index_t lacking = 0;            ///< if not 0, an unfinished rebuild still lacked records up to here
   std::vector<std::string> left;  ///< the old files, which the new group does not need
+  bool was_waiting = false;       ///< the node was removed or not yet filled, and may lack any number of records
 };
 
 /// See the top of this file.
@@ -355,10 +356,17 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   detail::generation_files<Env> next(directory, refill.generation + 1);
   co_await detail::examine_survivor(env, old, options);
   if (!old.snapshots->newest()) markers.check_replay();
-  if (options.members.empty()) options.members = detail::full_voters_of(detail::last_members(env, old));
+  if (options.members.empty()) {
+    configuration last = detail::last_members(env, old);
+    if (markers.has(detail::marker::promoting)) {  // an earlier recovery has made the voters learners
+      for (const node_id id : last.learners) last.voters.incoming.insert(id);
+    }
+    options.members = detail::full_voters_of(last);
+  }
   const configuration members = detail::with_one_voter(detail::founding_members(options), options.id);
   co_await detail::open_log(env, old, options.log);
   recovered made = co_await detail::found_group(env, old, next, *hard, options, members, draw_group(env.random()));
+  made.was_waiting = markers.waits_for_leader();
   made.lacking = made.last < refill.index ? refill.index : 0;
   for (const std::string_view name : {"log", "snapshots"}) made.left.push_back(old.path(name));
   co_return made;
