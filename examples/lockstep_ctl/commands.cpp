@@ -226,13 +226,20 @@ awaitable<void> commands::remove() {
 
 // The new node votes before the old one goes, so the group never has fewer spares than now.
 awaitable<void> commands::replace() {
-  if (given_.node == given_.old_node) throw examples::usage_error("the new node needs an id of its own");
+  if (given_.node == given_.old_node)
+    throw examples::usage_error("the new node needs an id of its own; to keep the id, use remove, add and promote");
   const raft::group_view group = co_await find_group();
   require_member(group, given_.old_node);
   co_await check_newcomer();
   const std::string at = given_.at.to_string();
   co_await change(raft::change_type::add_learner, given_.node, at);
   const raft::group_answer promoted = co_await try_change(raft::change_type::add_voter, given_.node, std::string());
+  if (promoted.text.starts_with(fmt::format("node {} gets no vote", given_.node))) {
+    throw exit_error(
+        exit_code::negative,
+        fmt::format("{}; it stays a learner, and node {} is not removed. Fix that, and repeat this command",
+                    promoted.text, given_.old_node));
+  }
   if (!promoted.ok()) {
     throw exit_error(
         exit_code::outcome_unknown,

@@ -58,7 +58,8 @@ awaitable<reply> route::call(address at, std::uint32_t method, bytes_view argume
 }
 
 awaitable<reply> route::call_member(address at, std::uint32_t method, bytes_view arguments, duration limit) {
-  reply got = co_await call(at, raft::member_view_method, {}, std::min(limit, member_limit));
+  reply got =
+      co_await call(at, raft::member_view_method, {}, std::clamp<duration>(limit, member_limit / 4, member_limit));
   const bool is_foreign = is_other(group_in(got));
   if (is_foreign) got.trouble = at.to_string() + " belongs to another group of this name";
   if (is_foreign || !has_answered(got)) {

@@ -62,7 +62,7 @@ group_view group_view_of(const basic_node_base<Env>& node) {
 }
 
 inline member_view member_view_of(node_id id, const node_status& now) {
-  const bool votes = now.core.members.voters.contains(id);
+  const bool votes = now.core.members.voters.contains(id) && !now.unfilled;
   return {id, now.group, now.core.leader == id, votes, now.core.term, now.applied, now.not_ready};
 }
 
@@ -84,6 +84,8 @@ awaitable<void> answer_snapshot(basic_node_base<Env>& node, duration limit, rpc_
   error_code error = co_await node.read_barrier(std::min(limit, default_call_limit));
   if (error) co_return out.fail(refused_not_leader, "this node has no leader");
   error = co_await node.snapshot(limit);
+  if (error == errc::malformed)
+    co_return out.fail(refused_request, "its state could not be restored; see its warnings");
   if (error) co_return out.fail(refused_unknown, error.message());
   position at;
   at.index = node.snapshot_index();
