@@ -24,6 +24,13 @@ struct right final {
   int stored = 0;
   void upgraded(unsigned, const raft::context&);
 };
+struct suspending {
+  awaitable<void> session_ended(raft::session_id, const raft::context&);
+  awaitable<void> on_deadline(const raft::context&);
+  awaitable<void> upgraded(unsigned, const raft::context&);
+  static suspending migrate(right);
+};
+auto more = raft::detail::near_misses<suspending>();
 auto some = raft::detail::near_misses<wrong>();
 auto none = raft::detail::near_misses<right>();
 #ifdef REQUIRED
@@ -36,8 +43,8 @@ END
 expect() { grep -q "$1" <<<"$output" || fail "no \"$1\" in: $output"; }
 
 output=$("${compile[@]}" "$scratch/states.cpp" 2>&1) || fail "a near miss does not compile: $output"
-for name in session_ended on_deadline stored commit; do expect "warning: .*$name() is never called: it needs"; done
-[ "$(grep -c 'warning: ' <<<"$output")" = 4 ] || fail "other warnings: $output"
+for name in session_ended on_deadline stored commit upgraded migrate; do expect "warning: .*$name() is never called: it needs"; done
+[ "$(grep -c 'warning: ' <<<"$output")" = 8 ] || fail "other warnings: $output"
 
 output=$("${compile[@]}" -DREQUIRED "$scratch/states.cpp" 2>&1) && fail "a wrong apply() compiles"
 expect 'error: .*needs a public .Answer apply('

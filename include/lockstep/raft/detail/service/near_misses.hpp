@@ -81,20 +81,45 @@ concept has_sync = requires(State& state) {
   state.sync();
 };
 
+// A coroutine would be called, but never awaited.
+template <class State, class... Out>
+concept session_ended_suspends = requires(State& state, session_id gone, const context& now, Out&... out) {
+  requires is_awaitable<decltype(state.session_ended(gone, now, out...))>;
+};
+template <class State, class... Out>
+concept on_deadline_suspends = requires(State& state, const context& now, Out&... out) {
+  requires is_awaitable<decltype(state.on_deadline(now, out...))>;
+};
+template <class State>
+concept upgraded_suspends = requires(State& state, unsigned from, const context& now) {
+  requires is_awaitable<decltype(state.upgraded(from, now))>;
+};
+template <class State>
+concept commit_suspends = requires(State& state, std::string_view mark) {
+  requires is_awaitable<decltype(state.commit(mark))>;
+};
+
+/// A migrate() that is not static may be a helper of the state.
+template <class State>
+concept means_to_migrate = has_previous<State> || std::is_pointer_v<decltype(&State::migrate)>;
+
 /// The texts of the compiler's warnings.
 template <class State>
 std::vector<std::string> near_misses() {
   std::vector<std::string> found;
-  check_session_ended<State, watches_sessions<State>>(found);
+  using out = publisher_of<State>;
+  constexpr bool end_suspends = session_ended_suspends<State> || session_ended_suspends<State, out>;
+  constexpr bool timer_suspends = on_deadline_suspends<State> || on_deadline_suspends<State, out>;
+  check_session_ended<State, watches_sessions<State> && !end_suspends>(found);
   check_next_deadline<State, has_timers<State>>(found);
-  check_on_deadline<State, has_timers<State>>(found);
-  check_upgraded<State, has_upgraded<State>>(found);
-  check_migrate<State, migrates<State> || !has_previous<State>>(found);
+  check_on_deadline<State, has_timers<State> && !timer_suspends>(found);
+  check_upgraded<State, has_upgraded<State> && !upgraded_suspends<State>>(found);
+  check_migrate<State, migrates<State> || !means_to_migrate<State>>(found);
   check_snapshot<State, has_snapshots<State>>(found);
   check_restore<State, has_snapshots<State>>(found);
   check_digest<State, digesting_machine<State>>(found);
   check_stored<State, stored_machine<State>>(found);
-  check_commit<State, stored_machine<State>>(found);
+  check_commit<State, stored_machine<State> && !commit_suspends<State>>(found);
   check_sync<State, has_sync<State> || !stored_machine<State>>(found);
   return found;
 }
