@@ -108,7 +108,7 @@ class command_line {
     add_node_at(recover);
     add_path(recover, "DIR", given_.data_dir, "The survivor's data directory")->required();
     CLI::App& whole =
-        add("recover-group", " 1 /var/lib/bank", "As recover, but the voters stay. Also for the groups of a host.",
+        add("recover-group", " 1 /var/lib/bank", "As recover, on one node only, but the voters stay. Also for a host.",
             &ctl::commands::recover_voters);
     add_node(whole, "ID", given_.node);
     add_path(whole, "DIR", given_.data_dir, "The directory of the stopped node or host")->required();
@@ -133,7 +133,8 @@ class command_line {
                           &ctl::service_commands::watch);
     add_option(watch, "TOPIC", given_.topic, "Only the changes of this topic")->type_name("TEXT");
     const auto parse = [](std::string_view text) { return parse_number(text, 0, std::numeric_limits<index_t>::max()); };
-    add_parsed(watch, "--after", given_.after, parse, "INDEX", "Continue after this record");
+    add_parsed(watch, "--after", given_.after, parse, "INDEX",
+               "Continue after this record; a restored group gives a gap");
   }
 
   void add_request(CLI::App& to) {

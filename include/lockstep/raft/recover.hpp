@@ -342,7 +342,8 @@ template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options) {
   const std::string& directory = options.directory;
   if (!detail::has_entry(env, directory, hard_state_format::file_name)) {
-    detail::refuse_recovery(directory + " is not a node directory");
+    detail::refuse_recovery(directory + " is not a node directory: it has no file " +
+                            std::string(hard_state_format::file_name));
   }
   const auto lock = lock_node_directory(env, directory);
   const node_identity identity = detail::identity_of(options);

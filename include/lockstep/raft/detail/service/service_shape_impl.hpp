@@ -163,7 +163,11 @@ LOCKSTEP_DECL service_shape combined(const service_shape& one, const service_sha
 // A program may lack requests and their fields: it stops at the first record that has one.
 LOCKSTEP_DECL std::string why_unfit(const service_shape& own, const service_shape& agreed) {
   const std::string conflict = conflict_between(own, agreed);
-  if (!conflict.empty()) return "this program's types differ from the group's: " + conflict;
+  if (!conflict.empty()) {
+    const std::string versions =
+        own.version == agreed.version ? "" : "; the group has version " + std::to_string(agreed.version);
+    return "this program's types differ from the group's: " + conflict + versions;
+  }
   if (own.version < agreed.version) {
     return "the group has reached version " + std::to_string(agreed.version) + ", and this program has version " +
            std::to_string(own.version);
