@@ -314,6 +314,24 @@ TEST_F(service_history, a_new_member_does_not_replay_the_records_before_an_upgra
   EXPECT_EQ(write(0).total, 1000);
 }
 
+TEST_F(service_history, a_node_that_is_added_again_does_not_replay_an_upgrade_that_it_has_missed) {
+  found();
+  launch({4});
+  admit(4);
+  ASSERT_TRUE(ask(change_type::remove, 4).ok());
+  crash({4});
+  (void)write(5);
+  for (const node_id id : {1U, 2U, 3U}) {
+    lead(id);
+    ASSERT_TRUE(get(client.untyped().snapshot(10s)).ok());
+  }
+  upgrade_all<1>();
+  launch<1>({4});
+  admit(4);
+  lead(4);
+  EXPECT_EQ(write(0).total, 1000);
+}
+
 TEST_F(service_history, a_later_release_does_not_repeat_a_migration) {
   found();
   (void)write(5);

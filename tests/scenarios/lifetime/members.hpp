@@ -41,11 +41,11 @@ inline void add_with_old_build(site& in, machine& it) {
   in.promote(it);
 }
 
-/// Whether a removed node may be added again as it is. After an upgrade, it would lack the snapshot that the manual
-/// asks for.
+/// Whether a removed node may be added again as it is. A build that declares its oldest version may refuse its data.
 inline bool can_rejoin(site& in, const machine& it) {
   const machine& voter = in.at(*in.voter_ids.begin());
-  return in.current.version == 0 && it.is_up() && voter.is_up() && it.status().group == voter.status().group;
+  return (!in.current.is_guarded || in.current.oldest == 0) && it.is_up() && voter.is_up() &&
+         it.status().group == voter.status().group;
 }
 
 /// @return false if the operator has stopped halfway.
@@ -55,6 +55,7 @@ inline bool bring_in(site& in, machine& it, bool may_stop) {
     return true;
   }
   if (!can_rejoin(in, it) || !in.slips("old data")) start_empty(in, {&it});
+  if (std::exchange(it.code, in.current) != in.current) in.restart(it);
   in.add(it);
   if (may_stop && in.random.chance(0.5) && in.slips("halfway")) return false;
   in.dawdle(1s);

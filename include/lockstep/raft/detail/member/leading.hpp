@@ -84,6 +84,7 @@ class member_leading {
   shape_plan plan_;
   bool allows_all_ = false;
 
+  unsigned sealed_version_ = 0;
   bool is_writing_ = false;
   std::uint64_t writes_ = 0;
   time_point write_again_at_{};
@@ -143,8 +144,11 @@ template <environment Env>
 void member_leading<Env>::seal_upgrade() {
   const index_t upgrade = std::exchange(sessions_.service->unsaved_upgrade, 0);
   if (upgrade != 0) node_.snapshots_.request(upgrade);
+  const unsigned version = sessions_.service->version();
+  // A snapshot that is being restored has set the version, but not yet the position.
+  if (has_state() && std::exchange(sealed_version_, version) != version) node_.snapshots_.note_upgrade(node_.applied());
   node_markers<Env>& markers = node_.node_.markers();
-  if (sessions_.service->version() == 0 || node_.snapshot_index() == 0 || markers.has(marker::upgraded)) return;
+  if (version == 0 || node_.snapshot_index() == 0 || markers.has(marker::upgraded)) return;
   markers.set_at_once(marker::upgraded, "This node does not replay its log without a snapshot.");
 }
 

@@ -170,7 +170,7 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       tell_if_removed(peer, via);
       (void)co_await node_.wait_for_change();  // woken by the step that appends a record or hears from the peer
     } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged ||
-               snapshots_.is_start_for(plan.next)) {
+               snapshots_.is_start_for(peer.id, plan.next)) {
       // The report has the log time for the snapshot.
       if (via.understands_notices() && snapshots_.prepare_sending(peer.damaged)) co_await via.announce_group();
       if (node_.core().progress_of(peer.id)) co_await peer.snapshot.send(via.channel(), peer.damaged);

@@ -27,12 +27,16 @@ class node_snapshots {
   }
   [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
 
-  /// Whether a follower that needs this record begins with the snapshot, although the log may have the record. That is
-  /// so for a follower without a command: its program may no longer have the code for the records before the snapshot.
-  [[nodiscard]] bool is_start_for(index_t next) const noexcept {
+  /// Whether a follower that needs this record begins with the snapshot, although the log may have the record. Its
+  /// program may no longer have the code for older records. That is so for a follower without a command, and for a
+  /// learner that has missed an upgrade.
+  [[nodiscard]] bool is_start_for(node_id follower, index_t next) const noexcept {
     constexpr index_t first_command = 3;  // after the founders and the first term's record
-    return next <= first_command && next <= newest_index_ && node_.options().snapshot_after_bytes != 0;
+    if (next > newest_index_ || node_.options().snapshot_after_bytes == 0) return false;
+    return next <= first_command || (next <= upgraded_by_ && node_.core().members().learners.contains(follower));
   }
+  /// The group's last upgrade is at this record or before it.
+  void note_upgrade(index_t by) noexcept { upgraded_by_ = by; }
 
   /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
   bool prepare_sending(index_t index = 0) {
@@ -91,6 +95,7 @@ class node_snapshots {
   bool has_whole_state_ = true;
   std::optional<content> wanted_;  // makes a snapshot due
   time_point lacks_space_until_{};
+  index_t upgraded_by_ = 0;
   std::string refusal_;
   time_point refused_until_{};
   gate& machine_lock_;
