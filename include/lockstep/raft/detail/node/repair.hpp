@@ -47,7 +47,8 @@ class node_repair {
     std::optional<file_place> begin;   // after the snapshot; empty: this generation is of no use
     std::optional<file_place> replay;  // record 1, as the last resort if the snapshot is lost
     file_place checked;
-    id_set members;
+    id_set members;  // the voters
+    index_t members_index = 0;
     position known;                    // the last record that the watermark or the commit file names
     bool has_lost_end = false;         // only `known` tells where the log ended
     std::map<index_t, patch> patches;  // by the index before them
@@ -61,6 +62,8 @@ class node_repair {
   }
 
   awaitable<void> survey(old_generation& old);
+  void learn_members(old_generation& old, const configuration& members, index_t index);
+  void learn_members(old_generation& old, bytes_view verified);
   awaitable<void> replace_snapshot(old_generation& old, bool is_last_resort);
   awaitable<void> fetch_snapshot(old_generation& old, node_id from);
   [[nodiscard]] bool is_usable(basic_snapshot_store<Env>& in, const snapshot_info& snapshot) const {
@@ -71,9 +74,9 @@ class node_repair {
   awaitable<std::optional<patch>> fetch_rest(node_id from, file_place at);
   [[nodiscard]] bool reaches_all(const old_generation& old) const {
     const id_set sources = links_.sources();
-    return !old.members.empty() && std::all_of(old.members.begin(), old.members.end(), [&](node_id each) {
-      return each == node_.id() || sources.contains(each);
-    });
+    return old.members.size() > 1 && std::all_of(old.members.begin(), old.members.end(), [&](node_id each) {
+             return each == node_.id() || sources.contains(each);
+           });
   }
   awaitable<void> take_over(old_generation& old);
   awaitable<void> copy(old_generation& old);
@@ -159,14 +162,31 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
     old.snapshot.reset();
   }
   salvage_log(node_.env(), node_.storage().former_path("log"), found);
-  links_.begin_mending(found.members ? found.members->addresses : node_.options().members);
+  links_.begin_mending(node_.options().members);
+  if (found.members) learn_members(old, *found.members, found.members_index);
   old.begin = old.files.locate(old.snapshot ? old.snapshot->id.at : position());
   if (had_snapshot && !old.snapshot) old.replay = std::exchange(old.begin, std::nullopt);
   old.checked = old.begin.value_or(file_place());
-  if (found.members) found.members->voters.for_each([&](node_id id) { old.members.insert(id); });
   const position applied = read_commits(node_.env(), node_.storage().former_path(commit_format::file_name)).at;
   old.known = old.files.watermark();
   if (applied.index > old.known.index) old.known = applied;
+}
+
+template <environment Env>
+void node_repair<Env>::learn_members(old_generation& old, const configuration& members, index_t index) {
+  old.members = {};
+  old.members_index = index;
+  members.voters.for_each([&](node_id id) { old.members.insert(id); });
+  links_.begin_mending(members.addresses);
+}
+
+// The damage may have hidden a change of members from survey().
+template <environment Env>
+void node_repair<Env>::learn_members(old_generation& old, bytes_view verified) {
+  for (const record each : record_batch(verified, 0, 0, nullptr)) {
+    if (each.kind != config_record || each.index <= old.members_index) continue;
+    if (const auto members = decode_configuration(each.payload)) learn_members(old, *members, each.index);
+  }
 }
 
 // The program may no longer have the code for the records that the lost snapshot covered.
@@ -223,11 +243,14 @@ awaitable<bool> node_repair<Env>::complete(old_generation& old) {
   const index_t last = node_.storage().last_before_damage();
   while (old.checked.before.index < last) {
     co_await yield();
-    if (!old.files.read(old.checked, last, piece_bytes).empty()) continue;
+    const byte_buffer own = old.files.read(old.checked, last, piece_bytes);
+    learn_members(old, own.view());
+    if (!own.empty()) continue;
     const log_copies sources = copies();
     patch found = co_await lockstep::detail::fetch_patch(sources, old.files, old.checked, last, old.known);
     if (found.records.empty()) co_return false;
     const index_t before = old.checked.before.index;
+    learn_members(old, found.records.view());
     old.checked = found.end;
     old.has_lost_end = !found.has_left_trace && found.end.before.index == last;
     old.patches[before] = std::move(found);
