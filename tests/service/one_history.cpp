@@ -208,6 +208,22 @@ TEST_F(service_history, a_half_filled_learner_does_not_take_an_old_configuration
   EXPECT_EQ(status(1).core.members.voters.incoming, id_set{1});
 }
 
+TEST_F(service_history, the_first_founder_is_repaired_although_the_rest_of_its_log_names_no_other_voter) {
+  launch({1}, {1});
+  (void)write(5, 2000);
+  launch({2, 3});
+  admit(2);
+  admit(3);
+  crash({1});
+  const std::string segment = "/data/log/" + log_files::segment_name(1);
+  std::vector<std::byte> bytes = *machine(1).storage.bytes(segment);
+  bytes.resize(log_format::segment_header_bytes + 1000);
+  machine(1).storage.replace(segment, bytes);
+  launch({1});
+  lead(1);
+  EXPECT_EQ(write(0).total, 10);
+}
+
 TEST_F(service_history, empty_founders_wait_for_a_recovered_group_to_add_them) {
   found();
   (void)write(5);

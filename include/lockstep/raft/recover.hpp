@@ -274,6 +274,7 @@ awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generatio
   co_await hard.keep_group(made.group);
   co_await markers.clear(marker::unfilled);
   co_await markers.clear(marker::removed);
+  co_await markers.clear(marker::grown);
   co_return made;
 }
 

@@ -19,6 +19,7 @@ enum class marker : std::uint8_t {
   diverged,   ///< its state has differed from that of a majority
   promoting,  ///< recover_group() was given more voters, which are still learners
   upgraded,   ///< it has had a snapshot of a service above version 0, whose program may lack the code to replay the log
+  grown,      ///< it was the only voter, and no longer is; a damaged log may show only the former
 };
 
 template <environment Env>
@@ -56,6 +57,11 @@ class node_markers {
     present_[place_of(which)] = !ec;
     if (!ec) file.pwrite(0, content, ec);
   }
+  void clear_at_once(marker which) {
+    error_code ec;
+    if (has(which)) env_.remove(path_of(which), ec);
+    if (!ec) present_[place_of(which)] = false;
+  }
   awaitable<error_code> sync() { return env_.sync_directory(directory_, sync_on::disk_thread); }
 
   awaitable<void> clear(marker which) {
@@ -82,7 +88,8 @@ class node_markers {
   }
 
  private:
-  static constexpr std::array<std::string_view, 5> names{"unfilled", "removed", "diverged", "promoting", "upgraded"};
+  static constexpr std::array<std::string_view, 6> names{"unfilled",  "removed",  "diverged",
+                                                         "promoting", "upgraded", "grown"};
   static constexpr std::size_t place_of(marker which) noexcept { return static_cast<std::size_t>(which); }
 
   Env& env_;

@@ -91,6 +91,7 @@ class node_applier {
 
   void note_idle_time();
   void apply_batch();
+  void apply_members(configuration next);
   void unread(const record& next, const record_batch& in) noexcept;
   void apply(const record& next, std::optional<std::uint64_t> time_ns);
   [[noreturn]] static void fail_at(index_t index);

@@ -44,7 +44,7 @@ awaitable<void> basic_node_base<Env>::open_directory() {
   const std::optional<system_error> damage = detail::as_damage(failure);
   if (!damage) std::rethrow_exception(failure);
   const detail::salvaged_state found = files.salvage();
-  if (!files.can_rebuild(found)) std::rethrow_exception(failure);
+  if (!files.can_rebuild(found) && !node_.markers().has(detail::marker::grown)) std::rethrow_exception(failure);
   co_await files.begin_rebuild(found);
   throw refill_begun(*damage);  // this call cannot start over: the state machine may hold part of a snapshot
 }

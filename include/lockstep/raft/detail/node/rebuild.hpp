@@ -33,6 +33,13 @@ inline std::optional<system_error> as_damage(const std::exception_ptr& failure) 
   }
 }
 
+/// No other node need have the records of such a voter.
+inline bool is_only_voter(node_id self, const configuration& members) {
+  bool is_alone = members.voters.contains(self);
+  members.voters.for_each([&](node_id id) { is_alone = is_alone && id == self; });
+  return is_alone;
+}
+
 /// The facts that are still known about a damaged node.
 struct salvaged_state {
   index_t last = 0;                      ///< the last record that it is known to have had

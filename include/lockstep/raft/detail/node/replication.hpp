@@ -421,6 +421,15 @@ void node_applier<Env>::unread(const record& next, const record_batch& in) noexc
 }
 
 template <environment Env>
+void node_applier<Env>::apply_members(configuration next) {
+  const bool was_alone = is_only_voter(node_.id(), members_);
+  members_ = std::move(next);
+  if (is_only_voter(node_.id(), members_)) return node_.markers().clear_at_once(marker::grown);
+  if (was_alone && !node_.markers().has(marker::grown))
+    node_.markers().set_at_once(marker::grown, "Other voters can repair this node.");
+}
+
+template <environment Env>
 void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> time_ns) {
   result_.clear();
   if (time_ns) {
@@ -438,7 +447,7 @@ void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> t
     }
     has_state_ = true;
   } else if (next.kind == config_record) {
-    if (auto config = decode_configuration(next.payload)) members_ = std::move(*config);
+    if (auto config = decode_configuration(next.payload)) apply_members(std::move(*config));
   }
   applied_ = next.position();
   applied_bytes_ += next.payload.size();

@@ -323,9 +323,7 @@ salvaged_state node_storage<Env>::salvage() const {
 template <environment Env>
 bool node_storage<Env>::can_rebuild(const salvaged_state& found) const {
   if (!found.members) return options_.members.size() != 1;
-  bool others_vote = false;
-  found.members->voters.for_each([&](node_id id) { others_vote = others_vote || id != options_.core.id; });
-  return others_vote;
+  return !is_only_voter(options_.core.id, *found.members);
 }
 
 template <environment Env>
