@@ -84,6 +84,7 @@ class Connection:
     def __init__(self, address: str, cluster: bytes, tls: ssl.SSLContext | None, deadline: float) -> None:
         self.address = address
         self.group = 0  # the member's group id, once the route has asked for it
+        self.lacks_group = False  # rather than being of a release that does not name it
         self._received = bytearray()
         self._generation = 0
         self._is_ending = False

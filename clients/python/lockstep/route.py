@@ -110,7 +110,9 @@ class Route:
         """The given addresses decide which group is meant. A learned address of another group is refused."""
         connection = Connection(address, self._cluster, self._tls, min(deadline, time.monotonic() + ATTEMPT_SECONDS))
         try:
-            connection.group, term = _group_at(connection, deadline)
+            named = _group_at(connection, deadline)
+            connection.group, term = named or (0, 0)
+            connection.lacks_group = named is not None and connection.group == 0
             with self._lock:
                 if connection.group not in (0, self._group):
                     if connection.group in self._superseded or (self._group and address not in self.given):
@@ -223,15 +225,15 @@ class Route:
             self._current = leader
 
 
-def _group_at(connection: Connection, deadline: float) -> tuple[int, int]:
-    """The group and the term. 0 if the member has no group yet, or is of a release that does not name it."""
+def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None:
+    """The group, or 0, and the term. None from a release that does not name them."""
     try:
         reply = connection.call(MEMBER_VIEW, b"", min(deadline, time.monotonic() + ATTEMPT_SECONDS))
         view = values.decode(_MEMBER_VIEW, reply)[0]
         return view["group"], view["term"]
     except Failure as failure:
         if failure.cause in (UNKNOWN_METHOD, HANDLER):
-            return 0, 0
+            return None
         raise ConnectionRefusedError(str(failure)) from None
     except (ValueError, KeyError):
         raise Malformed("its view of itself is malformed") from None

@@ -131,6 +131,8 @@ class Watch:
     def _open(self, address: str) -> Connection:
         self._connection = connection = self._route.connect(address, math.inf)
         self._route.learn_members(connection, math.inf)
+        if connection.lacks_group:
+            raise ConnectionRefusedError("it belongs to no group yet")
         self._heard, self._probed = time.monotonic(), None
         if self._group and connection.group not in (0, self._group):
             self._after = None

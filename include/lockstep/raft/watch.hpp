@@ -130,7 +130,7 @@ awaitable<void> basic_watch<Env>::open() {
   if (!peer) throw system_error(errc::closed, rpc_->why_down());
   where_ = rpc_->where();
   const rpc_status checked = co_await check_.check(*rpc_, peer, std::chrono::seconds(5));
-  if (!checked.ok()) {
+  if (!checked.ok() || !check_.has_passed(peer)) {  // a node without a group may yet join any
     if (rpc_->open_connection() == peer) rpc_->go_on();
     co_return co_await back_off();
   }
