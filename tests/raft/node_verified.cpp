@@ -205,6 +205,17 @@ TEST_F(raft_verified, two_nodes_take_their_lost_tails_from_the_third) {
   EXPECT_TRUE(of.agrees());
 }
 
+TEST_F(raft_verified, a_lost_tail_may_begin_before_the_snapshot) {
+  ASSERT_TRUE(of.goes_on(30));
+  for (const std::size_t i : {0U, 1U}) (void)snapshot(i);
+  ASSERT_TRUE(of.goes_on(5));
+  crash_all(of);
+  cut_at(0, 25, true);
+  cut_at(1, 20, false);
+  ASSERT_TRUE(recovers(of));
+  EXPECT_TRUE(of.agrees());
+}
+
 TEST_F(raft_verified, an_old_watermark_does_not_prove_where_a_log_ended) {
   ASSERT_TRUE(of.goes_on(30));
   const std::vector<std::byte> watermark = *disk(0).bytes("/data/log/watermark");

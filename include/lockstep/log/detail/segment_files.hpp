@@ -36,12 +36,19 @@ class segment_files {
     return file_paths::join(directory_, log_files::segment_name(segment));
   }
 
-  /// Finds the place by the headers of that record or its predecessor, and steps over damage on the way.
-  [[nodiscard]] std::optional<file_place> locate(const position& before) const {
+  /// A place in the right segment, but at its first record. If that is another one, nothing can be read there.
+  [[nodiscard]] std::optional<file_place> locate_segment(const position& before) const {
     const index_t first = segments_around(before.index + 1).first;
     if (first == 0) return std::nullopt;
-    file_place at{first, log_format::segment_header_bytes, before};
-    if (first == before.index + 1) return at;
+    return file_place{first, log_format::segment_header_bytes, before};
+  }
+
+  /// Finds the place by the headers of that record or its predecessor, and steps over damage on the way.
+  [[nodiscard]] std::optional<file_place> locate(const position& before) const {
+    const std::optional<file_place> begin = locate_segment(before);
+    if (!begin || begin->segment == before.index + 1) return begin;
+    file_place at = *begin;
+    const index_t first = at.segment;
     const contents whole = contents_of(first);
     const bytes_view bytes = whole.bytes();
     while (at.offset + log_format::record_header_bytes <= bytes.size()) {

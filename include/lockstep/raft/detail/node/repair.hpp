@@ -196,9 +196,10 @@ awaitable<void> node_repair<Env>::replace_snapshot(old_generation& old, bool is_
   for (const node_id each : sources) {
     if (!old.begin) co_await fetch_snapshot(old, each);
   }
-  if (old.begin || !old.replay || !is_last_resort || links_.has_ignored_leader()) co_return;
-  old.begin = old.replay;
-  old.checked = *old.replay;
+  if (old.begin || !is_last_resort || links_.has_ignored_leader()) co_return;
+  old.has_lost_end = old.snapshot.has_value();  // the log was cut before its own snapshot
+  old.begin = old.snapshot ? old.files.locate_segment(old.snapshot->id.at) : old.replay;
+  old.checked = old.begin.value_or(file_place());
 }
 
 // A snapshot has only committed records, so any member's will do if the old log reaches it. A leader would send its
