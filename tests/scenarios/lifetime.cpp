@@ -61,6 +61,7 @@ constexpr procedure procedures[] = {
     {"restore", restore, begins::when_healthy, always},
     {"recover", recover, begins::when_healthy, has_survivor},
     {"damage", damage, begins::when_healthy, has_three_voters, 2},
+    {"lost tails", lose_tails, begins::when_healthy, has_three_voters},
     {"older copy", start_older_copy, begins::when_healthy, has_three_voters},
     {"divergence", diverge, begins::when_healthy, can_outvote},
     {"idleness", idle, begins::at_any_time, always, 2},

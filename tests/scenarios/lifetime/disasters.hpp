@@ -120,7 +120,8 @@ inline void restore(site& in) {
 inline void run_recovery(site& in, machine& heir) {
   const raft::recovery_options options = founding(in, heir);
   const auto tool = [&](sim::env& on) { return without_result(raft::recover_group(on, options)); };
-  const std::optional<spot> flipped = in.random.chance(0.6) ? draw_spot(in, heir, true) : std::nullopt;
+  const bool flips = in.random.chance(0.6) && !heir.past.has_old_watermark;  // or it could pass for a torn tail
+  const std::optional<spot> flipped = flips ? draw_spot(in, heir, true) : std::nullopt;
   if (flipped) {
     in.run.cover("damage");
     in.tell(heir, "has a flipped bit in " + flipped->text());

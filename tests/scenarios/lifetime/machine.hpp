@@ -45,6 +45,7 @@ class machine {
     bool is_damaged = false;
     bool may_refuse = false;  ///< the manual lets the member refuse this directory for good
     bool has_refused = false;
+    bool has_old_watermark = false;  ///< it has lost power since the member's last start
   };
 
   machine(sim::simulation& run, const settings& with, node_id its_id, const std::string& name)
@@ -81,8 +82,12 @@ class machine {
   }
   void cut_power(std::uint64_t seed) {
     host.lose_power(sim::power_cut::seeded(seed));
-    stored.committed = stored.durable;
+    note_power_loss();
     kill();
+  }
+  void note_power_loss() {
+    stored.committed = stored.durable;
+    past.has_old_watermark = true;
   }
   /// Lets the member hand over and close its files.
   void shut_down() {
@@ -193,6 +198,7 @@ class machine {
                        : Service::open(on, listed, id, its_state, data_directory, settings_.node, with);
     const auto member = co_await std::move(opening);
     const auto running = std::make_shared<process>(on, its_state, member->untyped().node());
+    past.has_old_watermark = false;
     on_opened();
     process_ = running;
     running->tasks.spawn(member->run());

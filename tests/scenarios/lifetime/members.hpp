@@ -28,11 +28,20 @@ inline void start_empty(site& in, const site::machines& all) {
   in.dawdle(5s);
 }
 
-inline void add_with_old_build(site& in, machine& it) {
+/// Whether a new member must apply a write, because no snapshot will cover it.
+inline bool must_replay(site& in) {
+  const auto has_no_snapshot = [&in](node_id id) { return in.at(id).is_up() && in.at(id).status().snapshot == 0; };
+  return in.current.version == 0 && in.check.length() != 0 && !in.suspect &&
+         in.with.node.snapshot_after_bytes == raft::node_options().snapshot_after_bytes &&
+         std::all_of(in.member_ids.begin(), in.member_ids.end(), has_no_snapshot);
+}
+
+inline void add_with_wrong_build(site& in, machine& it) {
   in.wipe(it);
-  it.code = {in.agreed - 1, 0};
-  in.start(it);
+  it.code = in.agreed != 0 ? build{.version = in.agreed - 1} : build{.is_broken = true};
+  if (in.random.chance(0.5)) in.start(it);
   in.add(it);
+  if (!it.is_on()) in.start(it);
   if (in.try_change(raft::change_type::add_voter, it).empty())
     fail(it.host.name + " was promoted, although its build cannot apply the log");
   it.kill();
@@ -49,12 +58,7 @@ inline bool can_rejoin(site& in, const machine& it) {
 }
 
 /// @return false if the operator has stopped halfway.
-inline bool bring_in(site& in, machine& it, bool may_stop) {
-  if (in.agreed != 0 && in.slips("old build")) {
-    add_with_old_build(in, it);
-    return true;
-  }
-  if (!can_rejoin(in, it) || !in.slips("old data")) start_empty(in, {&it});
+inline bool admit(site& in, machine& it, bool may_stop) {
   if (std::exchange(it.code, in.current) != in.current) in.restart(it);
   in.add(it);
   if (may_stop && in.random.chance(0.5) && in.slips("halfway")) return false;
@@ -62,6 +66,15 @@ inline bool bring_in(site& in, machine& it, bool may_stop) {
   in.promote(it);
   if (in.random.chance(0.3)) in.transfer(it);
   return true;
+}
+
+inline bool bring_in(site& in, machine& it, bool may_stop) {
+  if ((in.agreed != 0 || (must_replay(in) && in.random.chance(0.3))) && in.slips("wrong build")) {
+    add_with_wrong_build(in, it);
+    return true;
+  }
+  if (!can_rejoin(in, it) || !in.slips("old data")) start_empty(in, {&it});
+  return admit(in, it, may_stop);
 }
 
 inline machine& spare_machine(site& in) {
@@ -121,7 +134,10 @@ inline bool is_forgotten(const site& in, const machine& it) {
   return it.past.is_used && !in.member_ids.contains(it.id);
 }
 inline void revive_outsider(site& in) {
-  in.restart(*in.those([&in](const machine& it) { return is_forgotten(in, it); }).front());
+  machine& it = *in.those([&in](const machine& each) { return is_forgotten(in, each); }).front();
+  in.restart(it);
+  in.dawdle(2s);
+  if (in.member_ids.size() < 5 && can_rejoin(in, it) && in.random.chance(0.5)) (void)admit(in, it, true);
 }
 
 inline void move_one(site& in) {

@@ -71,6 +71,11 @@ inline void damage(site& in) {
   if (in.with.is_on_disk && !it.is_on() && in.random.chance(0.2)) {
     in.tell(it, "loses its database");
     it.stored = {};
+  } else if (!it.is_on() && in.random.chance(0.15)) {
+    in.tell(it, "loses its snapshots");
+    for (const std::string& path : it.host.storage.files()) {
+      if (path.ends_with(".snap")) it.erase(path);
+    }
   } else if (const std::optional<spot> at = draw_spot(in, it, in.random.chance(0.7))) {
     damage_file(in, it, *at);
     if (!holds_data(at->path)) it.past.may_refuse = true;
@@ -79,6 +84,39 @@ inline void damage(site& in) {
   in.suspect = &it;
   in.last_image.reset();
   if (!it.is_on()) in.start(it);
+}
+
+/// All members stop at once, and all but one lose the end of their logs. That one has every record.
+inline void lose_tails(site& in) {
+  in.users.may_write = false;
+  in.pass(1s);
+  in.secure();
+  const site::machines all = in.voters();
+  const raft::node_status intact = all.front()->status();
+  const auto is_covered = [&intact](const machine* it) {
+    const raft::node_status now = it->status();
+    return now.core.last == intact.durable && now.applied == intact.durable && now.first >= intact.first;
+  };
+  if (!std::all_of(all.begin(), all.end(), is_covered)) return;
+  for (machine* each : all) each->kill();
+  in.last_image.reset();
+  for (machine* each : all) {
+    if (each == all.front() || each->past.is_damaged) continue;
+    std::string last;
+    for (const auto& [path, bytes] : each->copy_of(data_directory)) {
+      if (path.ends_with(".seg")) last = path;
+    }
+    std::vector<std::byte> bytes = *each->host.storage.bytes(last);
+    const std::size_t end = as_text(bytes).find_last_not_of('\0');
+    const spot from{last, std::max<std::size_t>(end - in.random.below(std::min<std::size_t>(end, 512)),
+                                                log_format::segment_header_bytes)};
+    in.tell(*each, "has zeros from " + from.text());
+    std::fill(bytes.begin() + static_cast<std::ptrdiff_t>(from.offset), bytes.end(), std::byte{0});
+    each->host.storage.replace(last, bytes);
+    each->past.is_damaged = true;
+  }
+  for (machine* each : all) in.start(*each);
+  in.await_health();
 }
 
 inline void take_image(site& in) {

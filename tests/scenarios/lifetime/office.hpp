@@ -47,6 +47,7 @@ struct build {
   unsigned oldest = 0;  ///< it no longer has the code of earlier versions
   /// It declares `oldest`, and its migration tests both ends. Otherwise it relies on never replaying an upgrade.
   bool is_guarded = false;
+  bool is_broken = false;  ///< it fails at each write
   friend bool operator==(const build&, const build&) = default;
 };
 inline constexpr unsigned last_version = 2;
@@ -88,6 +89,7 @@ class office {
   }
 
   entry apply(const enter& it, const raft::context& now, raft::publisher<entry>& out) {
+    if (code_.is_broken) throw std::runtime_error("a broken build");
     all_.total += amount_of(it) + fee_in(std::max(now.version, code_.oldest));
     raft::log_time& until = all_.locked_until[lock_of(it.id)];
     const bool gets_lock = it.lease != 0s && until <= now.time;

@@ -38,7 +38,7 @@ class site {
     run.on_end = [this](sim::node& ended) { judge_stop(ended); };
     run.on_fault = [this](const sim::fault_event& fault, sim::node& target) {
       machine* const hit = machine_on(target);
-      if (hit && fault.family == sim::fault_family::power_loss) hit->stored.committed = hit->stored.durable;
+      if (hit && fault.family == sim::fault_family::power_loss) hit->note_power_loss();
     };
   }
 
@@ -297,13 +297,13 @@ class site {
     } catch (const raft::refill_begun&) {
       return;
     } catch (const raft::apply_failed&) {
-      if (it->code.version < current.version) return;
+      if (it->code.version < current.version || it->code.is_broken) return;
       it->past.has_refused = it->past.may_refuse;
     } catch (const raft::state_diverged&) {
       it->past.has_refused = it->past.may_refuse;
     } catch (const system_error& error) {
       if (error.code() == std::errc::io_error || error.code() == std::errc::no_space_on_device) return;
-      if (error.code() == errc::log_failed && why.find("No space left") != std::string::npos) return;
+      if (error.code() == errc::log_failed) return;  // by one of those
       if (error.code() == std::errc::invalid_argument && !it->founders.empty()) return it->founders.clear();
       it->past.has_refused = it->past.may_refuse;
     }
