@@ -5,13 +5,15 @@
 // clang-format off
 #define LOCKSTEP_DETAIL_HISTORY_MUTANTS(X) \
   X(repeat_session_ids, "history-repeat-session-ids", "history", \
-    "A restored group hands out the session ids of its predecessor.") \
+    "A restored group hands out the session ids of its predecessor, to clients that count from 0.") \
   X(watch_across_groups, "history-watch-across-groups", "history", \
     "A watch resumes at its index in another group, without a gap.") \
   X(empty_node_votes, "history-empty-node-votes", "history", \
     "An empty node votes and campaigns although it has met an existing group.") \
   X(replay_for_new_member, "history-replay-for-new-member", "history", \
     "A new member gets the log from record 1 although the leader has a snapshot.") \
+  X(replay_for_returning_node, "history-replay-for-returning-node", "history", \
+    "A removed node that is added again gets the records before an upgrade.") \
   X(promote_before_applied, "history-promote-before-applied", "history", \
     "A learner is promoted once it has stored the records, even if it cannot apply them.") \
   X(calendar_after_snapshot, "history-calendar-after-snapshot", "history", \
@@ -19,5 +21,25 @@
   X(forget_idle_time, "history-forget-idle-time", "history", \
     "A restart sets log time back to the last command.") \
   X(recover_unverified, "history-recover-unverified", "history", \
-    "A recovery gives records a new checksum without verifying them.")
+    "A recovery gives records a new checksum without verifying them.") \
+  X(skip_upgrade_snapshot, "history-skip-upgrade-snapshot", "history", \
+    "A member takes no snapshot at an upgrade, so the next release replays it.") \
+  X(replay_after_lost_snapshot, "history-replay-after-lost-snapshot", "history", \
+    "A member that has lost its snapshot replays the records before an upgrade.") \
+  X(forget_divergence, "history-forget-divergence", "history", \
+    "A member that was found diverged starts again.") \
+  X(keep_truncated_time, "history-keep-truncated-time", "history", \
+    "A command does not set a node's clock back, so it keeps the time of a truncated record.") \
+  X(keep_unreadable_sector, "history-keep-unreadable-sector", "history", \
+    "An unreadable sector does not count as damage.") \
+  X(lost_tail_needs_leader, "history-lost-tail-needs-leader", "history", \
+    "A member that has lost the end of its log waits for a leader, even if a majority does.") \
+  X(trust_old_database, "history-trust-old-database", "history", \
+    "A restored member accepts a state on disk that is ahead of the backup.") \
+  X(never_promote_founders, "history-never-promote-founders", "history", \
+    "The other voters of a recovered group stay learners.") \
+  X(mend_with_old_members, "history-mend-with-old-members", "history", \
+    "A node asks the voters from before its lost tail for that tail.") \
+  X(forget_growth, "history-forget-growth", "history", \
+    "A first founder whose damaged log names no other voter is not repaired.")
 // clang-format on
