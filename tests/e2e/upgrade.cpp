@@ -173,16 +173,14 @@ TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
     const run_result compared =
         run({today("lockstep-ctl"), "--cluster", "locks", "--endpoints", "unix:1.socket", "verify"}, {}, 60s, here);
     EXPECT_EQ(compared.code, 0) << compared.out << compared.err;
-    return;
   }
   for (int id = 1; id <= 3; ++id) (void)nodes[id]->err().wait_for("the group has agreed on the types of version 0");
 
   stop(nodes[3]);
   start_node(released("lock_service"), 3);
-  EXPECT_TRUE(eventually([&] {
-    return (nodes[1]->describe() + nodes[2]->describe()).find("node 3 runs lockstep 0.2.0 or older") !=
-           std::string::npos;
-  }));
+  const std::string refusal = release_has_shapes ? "node 3 runs lockstep 0.3.0" : "node 3 runs lockstep 0.2.0 or older";
+  EXPECT_TRUE(
+      eventually([&] { return (nodes[1]->describe() + nodes[2]->describe()).find(refusal) != std::string::npos; }));
   clients.wait_for(20);
 }
 
