@@ -316,5 +316,35 @@ TEST(sim_explore, an_explanation_can_leave_the_messages_out) {
   EXPECT_THAT(explain(*found.failure, brief), HasSubstr("enough"));
 }
 
+TEST(sim_explore, counts_the_seeds_in_which_two_features_met) {
+  explore_options options;
+  options.seeds = 12;
+  const auto cover = [](simulation& run) {
+    if (run.seed() % 2 == 0) run.cover("two");
+    if (run.seed() % 3 == 0) run.cover("three");
+  };
+  const exploration found = explore({"divisors", "", cover}, options);
+  EXPECT_EQ(found.met.at("two").at("two"), 6U);
+  EXPECT_EQ(found.met.at("two").at("three"), 2U);
+}
+
+TEST(sim_explore, calm_ends_only_the_earlier_bursts_and_the_report_has_the_story) {
+  const auto disturb_twice = [](simulation& run) {
+    node& target = run.add("a", [](env& on) { return waits(on, 1h); });
+    const auto faults = std::make_shared<int>(0);
+    run.on_fault = [faults](const fault_event&, node&) { ++*faults; };
+    run.disturb({&target});
+    run.calm();
+    run.in().run_for(5min);
+    run.tell("the first burst had " + std::to_string(*faults));
+    run.disturb({&target});
+    run.in().run_for(5min);
+    simulation::require(*faults == 0, "a fault has struck");
+  };
+  const exploration found = explore({"bursts", "", disturb_twice}, explore_options());
+  ASSERT_TRUE(found.failure);
+  EXPECT_THAT(explain(*found.failure, 1), HasSubstr("the first burst had 0"));
+}
+
 }  // namespace
 }  // namespace lockstep::sim
