@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A state's optional function with a wrong signature gives a warning with the right one, from system headers too, and
-# compiles despite -Werror. A wrong required function gives the right advice.
+# compiles despite -Werror. The start warns too. A wrong required function gives the right advice.
 #   near_misses.sh COMPILER
 set -euo pipefail
 # shellcheck source=tests/headers/common.sh
@@ -50,4 +50,22 @@ output=$("${compile[@]}" -DREQUIRED "$scratch/states.cpp" 2>&1) && fail "a wrong
 expect 'error: .*needs a public .Answer apply('
 expect 'error: .*needs a public .Answer read('
 expect 'error: .*apply() cannot be a coroutine'
+
+cat >"$scratch/start.cpp" <<'END'
+#include "lockstep/raft/detail/service/machine.hpp"
+#include <cstdio>
+using namespace lockstep;
+struct state {
+  int count = 0;
+  void apply(const int&, const raft::context&) {}
+  void session_ended(raft::session_id) {}
+};
+int main() {
+  raft::detail::typed_machine<state, int>().start([](const std::string& text) { std::puts(text.c_str()); });
+}
+END
+use_compiler "$1" -std=c++20
+output=$("${compile[@]}" "$scratch/start.cpp" -o "$scratch/start" 2>&1) || fail "a near miss does not link: $output"
+output=$("$scratch/start")
+expect "session_ended() is never called: it needs"
 echo "$1 shows the right signatures"
