@@ -374,6 +374,29 @@ TEST_F(service_history, a_member_that_has_lost_its_snapshot_does_not_replay_an_u
   EXPECT_EQ(write(0).total, cents);
 }
 
+TEST_F(service_history, a_lost_snapshot_is_not_replaced_by_that_of_a_removed_node) {
+  found();
+  ASSERT_TRUE(get(client.untyped().snapshot(10s)).ok());
+  launch({4});
+  admit(4);
+  crash({4});
+  ASSERT_TRUE(ask(change_type::remove, 4).ok());
+  (void)write(5);
+  for (const node_id id : {1U, 2U, 3U}) {
+    lead(id);
+    ASSERT_TRUE(get(client.untyped().snapshot(10s)).ok());
+  }
+  upgrade_all<1>();
+  lead(3);
+  crash({1, 2, 3});
+  machine(3).storage.lose("/data/snapshots");
+  launch<1>({3, 4});
+  EXPECT_FALSE(run.in().run_until([&] { return status(3).snapshot != 0; }, 5s));
+  launch<1>({1, 2});
+  lead(3);
+  EXPECT_EQ(write(0).total, 1000);
+}
+
 TEST_F(service_history, a_learner_that_cannot_apply_gets_no_vote_and_its_reason_is_passed_on) {
   found();
   upgrade_all<1>();

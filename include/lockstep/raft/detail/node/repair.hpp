@@ -47,7 +47,8 @@ class node_repair {
     std::optional<file_place> begin;   // after the snapshot; empty: this generation is of no use
     std::optional<file_place> replay;  // record 1, as the last resort if the snapshot is lost
     file_place checked;
-    id_set members;  // the voters
+    id_set voters;  // empty: not known
+    id_set learners;
     index_t members_index = 0;
     position known;                    // the last record that the watermark or the commit file names
     bool has_lost_end = false;         // only `known` tells where the log ended
@@ -74,9 +75,8 @@ class node_repair {
   awaitable<std::optional<patch>> fetch_rest(node_id from, file_place at);
   [[nodiscard]] bool reaches_all(const old_generation& old) const {
     const id_set sources = links_.sources();
-    return old.members.size() > 1 && std::all_of(old.members.begin(), old.members.end(), [&](node_id each) {
-             return each == node_.id() || sources.contains(each);
-           });
+    const auto answers = [&](node_id each) { return each == node_.id() || sources.contains(each); };
+    return old.voters.size() > 1 && std::all_of(old.voters.begin(), old.voters.end(), answers);
   }
   awaitable<void> take_over(old_generation& old);
   awaitable<void> copy(old_generation& old);
@@ -174,9 +174,10 @@ awaitable<void> node_repair<Env>::survey(old_generation& old) {
 
 template <environment Env>
 void node_repair<Env>::learn_members(old_generation& old, const configuration& members, index_t index) {
-  old.members = {};
+  old.voters = {};
+  old.learners = members.learners;
   old.members_index = index;
-  members.voters.for_each([&](node_id id) { old.members.insert(id); });
+  members.voters.for_each([&](node_id id) { old.voters.insert(id); });
   links_.begin_mending(members.addresses);
 }
 
@@ -194,7 +195,9 @@ template <environment Env>
 awaitable<void> node_repair<Env>::replace_snapshot(old_generation& old, bool is_last_resort) {
   const id_set sources = links_.sources();
   for (const node_id each : sources) {
-    if (!old.begin) co_await fetch_snapshot(old, each);
+    // A removed node's snapshot may be from before an upgrade.
+    const bool may_be_member = old.voters.size() <= 1 || old.voters.contains(each) || old.learners.contains(each);
+    if (!old.begin && may_be_member) co_await fetch_snapshot(old, each);
   }
   if (old.begin || !is_last_resort || links_.has_ignored_leader()) co_return;
   old.has_lost_end = old.snapshot.has_value();  // the log was cut before its own snapshot
@@ -267,7 +270,7 @@ awaitable<bool> node_repair<Env>::extend(old_generation& old) {
   const auto rank = [](const patch& of) { return std::pair(of.end.before.epoch, of.end.before.index); };
   patch best;
   best.end = old.checked;
-  for (const node_id each : old.members) {
+  for (const node_id each : old.voters) {
     if (each == node_.id()) continue;
     std::optional<patch> rest = co_await fetch_rest(each, old.checked);
     if (!rest) co_return false;
