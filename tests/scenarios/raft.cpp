@@ -252,6 +252,17 @@ void damage(model& in, node_id id, sim::random_stream random) {
   target.start();
 }
 
+void tell_states(model& in) {
+  for (const member* const each : in.live) {
+    if (!each) continue;
+    const node_status now = each->node->status();
+    std::string text = "node " + std::to_string(now.core.id) + " has term " + std::to_string(now.core.term) +
+                       ", record " + std::to_string(now.core.last) + ", voters";
+    now.core.members.voters.for_each([&](node_id id) { text += " " + std::to_string(id); });
+    in.run.tell(text + "; " + (now.not_ready.empty() ? "ready" : now.not_ready));
+  }
+}
+
 void served_again(model& in, const std::string& when) {
   const std::vector<std::uint64_t> before = in.answers;
   const auto all_served = [&] {
@@ -260,7 +271,8 @@ void served_again(model& in, const std::string& when) {
     }
     return true;
   };
-  sim::simulation::require(in.run.in().run_until(all_served, 60s), "a client was not served for 60 s " + when);
+  if (!in.run.in().run_until(all_served, 60s)) tell_states(in);
+  sim::simulation::require(all_served(), "a client was not served for 60 s " + when);
 }
 
 void all_catch_up(model& in) {
@@ -281,15 +293,24 @@ void all_catch_up(model& in) {
       all, "not every member has caught up with record " + std::to_string(wanted) + " within 60 s: " + lacking);
 }
 
+// A voter that was added empty, or again after its removal, waits for a leader.
+bool is_known_to_vote(const model& in, node_id id) {
+  const sim::disk& files = in.run.in().nodes()[id - 1]->storage;
+  const member* const process = in.live[id - 1];
+  return process && process->node->core().term() != 0 && !files.exists("/data/unfilled") &&
+         !files.exists("/data/removed");
+}
+
 // Draws survivors that form a quorum in every configuration that may still take effect. A group with witnesses keeps
 // all its full voters, because the remaining ones might lack records that a witness has.
 std::vector<sim::node*> draw_survivors(model& in, sim::random_stream& random) {
   in.look();
   std::set<node_id> failed;
-  if (in.damaged != 0) failed.insert(in.damaged);  // it may not vote yet
-  const auto survives = [&](node_id id) -> std::optional<bool> { return !failed.contains(id); };
+  const auto survives = [&](node_id id) -> std::optional<bool> {
+    return !failed.contains(id) && id != in.damaged && is_known_to_vote(in, id);
+  };
   for (node_id id = 1; id <= in.nodes; ++id) {
-    if (!random.chance(0.5) || id == in.damaged) continue;
+    if (!random.chance(0.5) && id != in.damaged) continue;
     failed.insert(id);
     const auto goes_on = [&](const placed_configuration& each) {
       const configuration& config = each.config;
