@@ -54,8 +54,18 @@ time_point folder_renames::settle() {
   return next;
 }
 
+/// How long a rename may stall. Its author reads hundreds of items for one record, perhaps on a busy machine.
+duration folder_renames::patience_for(const std::string& from) const {
+  constexpr int most_items = 1400;
+  const seen::items& all = of_.known.all();
+  const auto end = all.lower_bound(after_children(from));
+  int items = 0;
+  for (auto each = all.lower_bound(from + "/"); each != end && items != most_items; ++each) ++items;
+  return std::chrono::seconds(2) * (1 + items / 100);
+}
+
 bool folder_renames::is_settled(const std::string& to, pending& one) try {
-  if (!one.deadline) one.deadline = of_.on.now() + std::chrono::seconds(2);
+  if (!one.deadline) one.deadline = of_.on.now() + patience_for(one.from);
   const std::string above = parent_of(to);
   const bool is_complete = !of_.files.all().find(one.from) && (above.empty() || of_.known.find(above));
   if (!is_complete) return of_.on.now() >= *one.deadline;

@@ -32,6 +32,7 @@ class folder_renames {
   };
 
   [[nodiscard]] bool is_pending(const std::string& path) const;
+  [[nodiscard]] duration patience_for(const std::string& from) const;
   bool is_settled(const std::string& to, pending& one);
   [[nodiscard]] bool is_movable(const std::string& from, const std::string& to) const;
   void move(const std::string& from, const std::string& to);
