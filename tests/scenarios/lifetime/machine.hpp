@@ -165,6 +165,14 @@ class machine {
 
   static awaitable<void> take_snapshot(raft::basic_node_base<sim::env>& of) { (void)co_await of.snapshot(5s); }
 
+  awaitable<void> lead(sim::env& on, const raft::basic_node_base<sim::env>& node) const {
+    for (bool was_deposed = false;;) {  // the cancellation may come in the same moment as the timer
+      co_await sleep_for(on, 100ms);
+      if (was_deposed) fail("a deposed leader goes on with the leader's work");
+      was_deposed = node.status().core.leader != id;
+    }
+  }
+
   awaitable<void> boot(sim::env& on) {
     if (!is_on_) return stand_by(on);
     const unsigned declared = code.is_guarded ? code.oldest : 0;
@@ -198,6 +206,7 @@ class machine {
                        : Service::open(on, listed, id, its_state, data_directory, settings_.node, with);
     const auto member = co_await std::move(opening);
     const auto running = std::make_shared<process>(on, its_state, member->untyped().node());
+    member->while_leading([this, &on, &node = running->node] { return lead(on, node); });
     past.has_old_watermark = false;
     on_opened();
     process_ = running;

@@ -137,7 +137,7 @@ inline void revive_outsider(site& in) {
   machine& it = *in.those([&in](const machine& each) { return is_forgotten(in, each); }).front();
   in.restart(it);
   in.dawdle(2s);
-  if (in.member_ids.size() < 5 && can_rejoin(in, it) && in.random.chance(0.5)) (void)admit(in, it, true);
+  if (in.member_ids.size() < 5 && can_rejoin(in, it) && in.random.chance(0.7)) (void)admit(in, it, true);
 }
 
 inline void move_one(site& in) {
@@ -166,6 +166,15 @@ inline void move_all(site& in) {
   in.await_health();
 }
 
-inline void transfer_leadership(site& in) { in.transfer(*in.voters().front()); }
+inline void transfer_leadership(site& in) {
+  const site::machines all = in.voters();
+  const duration stall = in.random.chance(0.3) ? up_to(in.random, 1s) : 0s;
+  if (stall != 0s) {
+    in.tell(*all.back(), "waits " + in_words(stall) + " for its disk");
+    all.back()->host.disk_time.stalled_until = in.run.in().elapsed() + stall;
+  }
+  in.transfer(*all.front());
+  in.pass(stall);
+}
 
 }  // namespace lockstep::scenarios::lifetime_scenario

@@ -71,7 +71,7 @@ inline void damage(site& in) {
   if (in.with.is_on_disk && !it.is_on() && in.random.chance(0.2)) {
     in.tell(it, "loses its database");
     it.stored = {};
-  } else if (!it.is_on() && in.random.chance(0.15)) {
+  } else if (!it.is_on() && in.random.chance(in.agreed != 0 ? 0.6 : 0.15)) {
     in.tell(it, "loses its snapshots");
     for (const std::string& path : it.host.storage.files()) {
       if (path.ends_with(".snap")) it.erase(path);
