@@ -41,5 +41,11 @@
   X(mend_with_old_members, "history-mend-with-old-members", "history", \
     "A node asks the voters from before its lost tail for that tail.") \
   X(forget_growth, "history-forget-growth", "history", \
-    "A first founder whose damaged log names no other voter is not repaired.")
+    "A first founder whose damaged log names no other voter is not repaired.") \
+  X(lead_until_stored, "history-lead-until-stored", "history", \
+    "A deposed leader's work goes on until its disk has stored the new term.") \
+  X(keep_cut_before_snapshot, "history-keep-cut-before-snapshot", "history", \
+    "A log that was cut before its node's snapshot is not mended without a leader.") \
+  X(watch_without_group, "history-watch-without-group", "history", \
+    "A watch resumes at an empty node, which then joins another group.")
 // clang-format on
