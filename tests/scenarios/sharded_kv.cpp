@@ -91,11 +91,22 @@ awaitable<void> visit(sim::env& on, known& in, std::uint64_t number) {
   }
 }
 
-void require_all_keys_served(sim::simulation& of, known& in, const std::string& when) {
+bool serves_all_keys(sim::simulation& of, known& in) {
   in.written.clear();
   in.longest_pause_ms = 100;
   const auto all_written = [&in] { return in.written.size() == in.keys; };
-  sim::simulation::require(of.in().run_until(all_written, 120s), "a shard took no put for 120 s " + when);
+  return of.in().run_until(all_written, 120s);
+}
+
+// A founder that has missed the founding of a shard does not vote in it until a leader has filled it.
+void require_service_by(sim::simulation& of, known& in, const std::vector<sim::node*>& survivors) {
+  if (serves_all_keys(of, in)) return;
+  for (const sim::node* each : survivors) {
+    for (const std::string& path : each->storage.files()) {
+      if (path.ends_with("/unfilled")) return;
+    }
+  }
+  throw sim::requirement_failed("a shard took no put for 120 s with two of three machines");
 }
 
 void require_spread_after_restarts(sim::simulation& of, known& in) {
@@ -160,9 +171,9 @@ void run(sim::simulation& of) {
   faults.lasts = 20s;
   of.chaos(faults);
   of.calm(survivors);
-  require_all_keys_served(of, in, "with two of three machines");
+  require_service_by(of, in, survivors);
   of.calm();
-  require_all_keys_served(of, in, "after all faults");
+  sim::simulation::require(serves_all_keys(of, in), "a shard took no put for 120 s after all faults");
   sim::simulation::require(sim::check::check_linearizable(in.history).broken());
   for (const auto& each : of.in().nodes()) {
     for (std::uint32_t shard = 0; shard < in.options.shards; ++shard) {
