@@ -374,6 +374,23 @@ TEST_F(service_history, a_member_that_has_lost_its_snapshot_does_not_replay_an_u
   EXPECT_EQ(write(0).total, cents);
 }
 
+TEST_F(service_history, a_member_without_its_snapshot_waits_however_long_the_others_are_down) {
+  found();
+  (void)write(5);
+  upgrade_all<1>();
+  lead(3);
+  wait_until([&] { return machine(3).storage.exists("/data/upgraded"); });
+  crash({1, 2, 3});
+  machine(3).storage.lose("/data/snapshots");
+  launch<1>({3});
+  const auto has_records = [&] { return status(3).core.last > 1; };
+  EXPECT_FALSE(run.in().run_until(has_records, 30s));
+  crash({3});
+  machine(3).storage.lose("/data/upgraded");  // the operator allows the replay
+  launch<1>({3});
+  EXPECT_TRUE(run.in().run_until(has_records, 30s));
+}
+
 TEST_F(service_history, a_lost_snapshot_is_not_replaced_by_that_of_a_removed_node) {
   found();
   ASSERT_TRUE(get(client.untyped().snapshot(10s)).ok());

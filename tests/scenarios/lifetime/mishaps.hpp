@@ -62,6 +62,16 @@ inline void damage_file(site& in, machine& it, const spot& at) {
   disk.replace(at.path, bytes);
 }
 
+/// The other members are down for longer than a repair waits for them.
+inline void start_alone(site& in, machine& first) {
+  for (machine* each : in.members()) in.stop(*each);
+  in.start(first);
+  in.pass(15 * in.with.node.core.election_timeout);
+  for (machine* each : in.members()) {
+    if (each != &first) in.start(*each);
+  }
+}
+
 inline void damage(site& in) {
   machine& it = *in.members().front();
   if (in.random.chance(0.6)) {
@@ -83,7 +93,9 @@ inline void damage(site& in) {
   it.past.is_damaged = true;
   in.suspect = &it;
   in.last_image.reset();
-  if (!it.is_on()) in.start(it);
+  if (it.is_on()) return;
+  if (in.random.chance(0.2)) return start_alone(in, it);
+  in.start(it);
 }
 
 /// All members stop at once, and all but one lose the end of their logs. That one has every record.

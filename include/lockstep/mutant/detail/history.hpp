@@ -47,5 +47,7 @@
   X(keep_cut_before_snapshot, "history-keep-cut-before-snapshot", "history", \
     "A log that was cut before its node's snapshot is not mended without a leader.") \
   X(watch_without_group, "history-watch-without-group", "history", \
-    "A watch resumes at an empty node, which then joins another group.")
+    "A watch resumes at an empty node, which then joins another group.") \
+  X(replay_as_last_resort, "history-replay-as-last-resort", "history", \
+    "A member that gets no copy of its lost state replays the records before an upgrade.")
 // clang-format on
