@@ -224,6 +224,24 @@ TEST_F(service_history, the_first_founder_is_repaired_although_the_rest_of_its_l
   EXPECT_EQ(write(0).total, 10);
 }
 
+TEST_F(service_history, markers_outlast_a_power_loss_and_an_older_directory_gets_them) {
+  sim::disk& disk = machine(1).storage;
+  launch<1>({1}, {1});
+  (void)write(5);
+  launch<1>({2});
+  admit(2);
+  ASSERT_TRUE(get(client.untyped().snapshot(10s)).ok());
+  for (std::uint64_t seed = 1; seed <= 8; ++seed) {
+    (void)write(0);
+    machine(1).lose_power(sim::power_cut::seeded(seed));
+    for (const char* path : {"/data/grown", "/data/upgraded"}) {
+      ASSERT_TRUE(disk.exists(path)) << path;
+      disk.lose(path);
+    }
+    launch<1>({1}, {1});
+  }
+}
+
 TEST_F(service_history, empty_founders_wait_for_a_recovered_group_to_add_them) {
   found();
   (void)write(5);

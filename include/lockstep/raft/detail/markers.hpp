@@ -55,6 +55,7 @@ class node_markers {
     error_code ec;
     auto file = env_.open(path_of(which), open_mode::create, ec);
     present_[place_of(which)] = !ec;
+    needs_sync_ = needs_sync_ || !ec;
     if (!ec) file.pwrite(0, content, ec);
   }
   void clear_at_once(marker which) {
@@ -62,7 +63,11 @@ class node_markers {
     if (has(which)) env_.remove(path_of(which), ec);
     if (!ec) present_[place_of(which)] = false;
   }
-  awaitable<error_code> sync() { return env_.sync_directory(directory_, sync_on::disk_thread); }
+  [[nodiscard]] bool needs_sync() const noexcept { return needs_sync_; }
+  awaitable<error_code> sync() {
+    needs_sync_ = false;
+    return env_.sync_directory(directory_, sync_on::disk_thread);
+  }
 
   awaitable<void> clear(marker which) {
     if (!has(which)) co_return;
@@ -95,6 +100,7 @@ class node_markers {
   Env& env_;
   const std::string& directory_;
   std::array<bool, names.size()> present_{};
+  bool needs_sync_ = false;
 };
 
 }  // namespace lockstep::raft::detail

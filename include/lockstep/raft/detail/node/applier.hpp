@@ -29,6 +29,8 @@ class node_applier {
   [[nodiscard]] bool is_usable() const noexcept { return !is_torn_ && !is_unconfirmed_; }
   /// The configuration at applied().
   [[nodiscard]] const configuration& members() const noexcept { return members_; }
+  /// For a node that once was the only voter: sets marker::grown if there are others now.
+  void note_growth();
   /// The total size of the payloads that this process has applied.
   [[nodiscard]] std::uint64_t applied_bytes() const noexcept { return applied_bytes_; }
 

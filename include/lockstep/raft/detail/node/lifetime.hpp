@@ -62,6 +62,7 @@ awaitable<void> basic_node_base<Env>::load() {
   files.check_founders(core().members());
   applier_.check_stored_against_log();
   applier_.apply_up_to(core().applicable());
+  if (node_.options().members.size() == 1) applier_.note_growth();  // 0.3.0 has left no marker
   admission_.open();
 }
 

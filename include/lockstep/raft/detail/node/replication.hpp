@@ -425,8 +425,14 @@ void node_applier<Env>::apply_members(configuration next) {
   const bool was_alone = is_only_voter(node_.id(), members_);
   members_ = std::move(next);
   if (is_only_voter(node_.id(), members_)) return node_.markers().clear_at_once(marker::grown);
-  if (was_alone && !node_.markers().has(marker::grown))
-    node_.markers().set_at_once(marker::grown, "Other voters can repair this node.");
+  if (was_alone) note_growth();
+}
+
+template <environment Env>
+void node_applier<Env>::note_growth() {
+  if (members_ == configuration() || is_only_voter(node_.id(), members_) || node_.markers().has(marker::grown)) return;
+  node_.markers().set_at_once(marker::grown, "Other voters can repair this node.");
+  node_.notify_changed();
 }
 
 template <environment Env>

@@ -151,6 +151,11 @@ std::uint64_t node_snapshots<Env>::stagger(std::uint64_t period) const {
 template <environment Env>
 awaitable<void> node_snapshots<Env>::run() {
   while (!node_.stopped()) {
+    if (node_.markers().needs_sync()) {  // before a snapshot covers the record that would set a marker again
+      const error_code ec = co_await node_.markers().sync();
+      if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot sync " + node_.options().directory);
+      continue;
+    }
     if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
       (void)co_await node_.wait_for_change();
       continue;
