@@ -7,6 +7,7 @@ namespace lockstep::scenarios::lifetime_scenario {
 
 inline void install(site& in, const site::machines& on, build code) {
   in.last_image.reset();
+  if (in.agreed != 0 && code.version > in.agreed) in.pass(1500ms);  // a full disk may have put off a snapshot
   for (machine* each : on) {
     in.stop(*each);
     each->code = code;

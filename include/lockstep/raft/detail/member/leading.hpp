@@ -143,7 +143,7 @@ bool member_leading<Env>::is_ready() {
 template <environment Env>
 void member_leading<Env>::seal_upgrade() {
   const index_t upgrade = std::exchange(sessions_.service->unsaved_upgrade, 0);
-  if (upgrade != 0) node_.snapshots_.request(upgrade);
+  if (upgrade != 0) node_.snapshots_.require(upgrade);
   const unsigned version = sessions_.service->version();
   // A snapshot that is being restored has set the version, but not yet the position.
   if (has_state() && std::exchange(sealed_version_, version) != version) node_.snapshots_.note_upgrade(node_.applied());

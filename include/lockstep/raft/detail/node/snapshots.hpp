@@ -25,6 +25,11 @@ class node_snapshots {
     requested_ = std::max(requested_, index);
     node_.notify_changed();
   }
+  /// The same, but it is tried again for as long as the disk is full.
+  void require(index_t index) {
+    required_ = index;
+    request(index);
+  }
   [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
 
   /// Whether a follower that needs this record begins with the snapshot, although the log may have the record. Its
@@ -91,6 +96,7 @@ class node_snapshots {
   std::uint64_t newest_bytes_ = 0;
   std::uint64_t applied_bytes_before_ = 0;  // the applier's count at the last snapshot or attempt
   index_t requested_ = 0;
+  index_t required_ = 0;
   bool is_staggered_ = false;  // a snapshot was taken since the start or the last installation
   bool has_whole_state_ = true;
   std::optional<content> wanted_;  // makes a snapshot due
@@ -150,16 +156,21 @@ std::uint64_t node_snapshots<Env>::stagger(std::uint64_t period) const {
 
 template <environment Env>
 awaitable<void> node_snapshots<Env>::run() {
-  while (!node_.stopped()) {
+  for (time_point retry_at = time_point::max(); !node_.stopped();) {
+    if (retry_at != time_point::max() && retry_at <= node_.env().now()) {
+      retry_at = time_point::max();
+      request(required_);
+    }
     if (node_.markers().needs_sync()) {  // before a snapshot covers the record that would set a marker again
       const error_code ec = co_await node_.markers().sync();
       if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot sync " + node_.options().directory);
       continue;
     }
     if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
-      (void)co_await node_.wait_for_change();
+      (void)co_await node_.wait_for_change(retry_at);
       continue;
     }
+    const time_point begun = node_.env().now();
     try {
       co_await take();
     } catch (const unrestorable_state& error) {
@@ -169,6 +180,8 @@ awaitable<void> node_snapshots<Env>::run() {
       // A full disk only postpones the snapshot and the compaction until the next snapshot is due.
       if (!is_disk_full(error.code()) || store().failure() || node_.log().failure()) throw;
       lacks_space_until_ = node_.env().now() + std::chrono::seconds(1);
+      // An attempt takes the space that the log needs, so a long one is repeated rarely.
+      if (newest_index_ < required_) retry_at = lacks_space_until_ + 10 * (node_.env().now() - begun);
     }
     node_.notify_changed();
   }
