@@ -151,6 +151,7 @@ class node_links {
   awaitable<void> on_snapshot_frame(remote& peer, connection& via, const frame_view& frame);
   void on_group_notice(remote& peer, connection& via, const frame_view& frame);
   bool is_intact(const record_batch& records, const position& before);
+  void on_damaged(index_t index, const std::exception_ptr& failure);
   bool may_ship(remote& peer, connection& via);
   void refuse(remote& peer, connection& via, errc cause, const std::string& why);
   void tell_if_removed(const remote& peer, connection& via);

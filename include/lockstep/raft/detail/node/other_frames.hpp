@@ -82,8 +82,6 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
              ": they were founded apart, and their data cannot be merged");
 }
 
-// A snapshot can stand in for a damaged record that has been applied. Otherwise the node stops, and so it does if it
-// takes no snapshots: its program may read old records from the log.
 template <environment Env>
 bool node_links<Env>::is_intact(const record_batch& records, const position& before) {
   lockstep::detail::record_verifier verifier(records, before, records.last());
@@ -94,18 +92,25 @@ bool node_links<Env>::is_intact(const record_batch& records, const position& bef
       ++next;
     }
   } catch (const system_error&) {
-    const bool has_stand_in =
-        next <= node_.storage().commits().last().index && node_.options().snapshot_after_bytes != 0;
-    if (!has_stand_in) node_.driver().fail(std::current_exception());
-    if (has_stand_in && node_.health().damaged() != next) {
-      node_.warn(node_.log().directory() + ": record " + std::to_string(next) +
-                 " is damaged, and a snapshot is sent in its place. Check the disk");
-    }
-    node_.health().on_damaged(next);
-    node_.notify_changed();
+    on_damaged(next, std::current_exception());
     return false;
   }
   return true;
+}
+
+// A snapshot can stand in for a damaged record that has been applied. Otherwise the node stops, and so it does if it
+// takes no snapshots: its program may read old records from the log.
+template <environment Env>
+void node_links<Env>::on_damaged(index_t index, const std::exception_ptr& failure) {
+  const bool has_stand_in =
+      index <= node_.storage().commits().last().index && node_.options().snapshot_after_bytes != 0;
+  if (!has_stand_in) node_.driver().fail(failure);
+  if (has_stand_in && node_.health().damaged() != index) {
+    node_.warn(node_.log().directory() + ": record " + std::to_string(index) +
+               " is damaged, and a snapshot is sent in its place. Check the disk");
+  }
+  node_.health().on_damaged(index);
+  node_.notify_changed();
 }
 
 // An older release would misread the records or the snapshot. A witness reads neither.

@@ -241,7 +241,7 @@ inline bool has_intact_records(const message& in) noexcept {
 
 // Builds the planned message from the log, and advances peer.shipped to its last record. Empty if one is damaged.
 template <environment Env>
-std::optional<message> node_links<Env>::read_append(remote& peer, const append_plan& plan) {
+std::optional<message> node_links<Env>::read_append(remote& peer, const append_plan& plan) try {
   basic_append_log<Env>& log = node_.log();
   // position_at() searches a chunk. A record of this leader's term needs no check, because it cannot be truncated.
   const bool continues = peer.shipped == position{node_.core().term(), plan.next - 1, peer.place.chain};
@@ -270,6 +270,11 @@ std::optional<message> node_links<Env>::read_append(remote& peer, const append_p
     for (const record each : out.records) peer.shipped = each.position();
   }
   return out;
+} catch (const system_error& error) {
+  if (!lockstep::detail::needs_other_copy(error)) throw;
+  on_damaged(plan.next, std::current_exception());
+  peer.damaged = plan.next;
+  return std::nullopt;
 }
 
 // --- the follower receives it, and later the leader its acknowledgement
@@ -327,7 +332,7 @@ void node_context<Env>::receive(step_result& result, const message& in) {
     try {
       return core_->receive(in, now());
     } catch (const system_error& error) {
-      if (error.code() == errc::corrupt) throw;
+      if (lockstep::detail::needs_other_copy(error)) throw;
       result.read_error = error;
       return core_->disconnected(in.from, now());  // also persists a term that the message has begun
     }
