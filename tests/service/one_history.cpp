@@ -392,6 +392,36 @@ TEST_F(service_history, a_member_that_has_lost_its_snapshot_does_not_replay_an_u
   EXPECT_EQ(write(0).total, cents);
 }
 
+TEST_F(service_history, a_leader_sends_a_snapshot_in_place_of_records_that_it_cannot_read) {
+  found();
+  crash({3});
+  for (int i = 0; i < 20; ++i) (void)write(1, 1000);
+  ASSERT_TRUE(get(client.untyped().snapshot(10s)).ok());
+  launch({1});  // so that it has no record in memory
+  lead(1);
+  machine(1).storage.inject({.kinds = {sim::op_kind::pread, sim::op_kind::map},
+                             .path_contains = log_files::segment_name(1),
+                             .how_often = sim::times::from_then_on,
+                             .touching = 15'000});
+  launch({3});
+  EXPECT_TRUE(run.in().run_until([&] { return status(3).snapshot != 0; }, 5s));
+  EXPECT_EQ(status(1).core.role, role::leader);
+}
+
+TEST_F(service_history, a_full_disk_only_delays_the_snapshot_of_an_upgrade) {
+  found();
+  machine(3).storage.on_operation([&disk = machine(3).storage](const sim::op& it) {
+    disk.set_capacity(it.path.starts_with("/data/snapshots/") ? 0 : UINT64_MAX);
+  });
+  launch<1>({1, 2, 3});
+  wait_until([&] { return status(1).snapshot != 0 && status(3).applied >= status(1).snapshot; });
+  const auto has_snapshot = [&] { return status(3).snapshot != 0; };
+  ASSERT_FALSE(run.in().run_until(has_snapshot, 3s));
+  machine(3).storage.on_operation({});
+  machine(3).storage.set_capacity(UINT64_MAX);
+  EXPECT_TRUE(run.in().run_until(has_snapshot, 3s));
+}
+
 TEST_F(service_history, a_member_without_its_snapshot_waits_however_long_the_others_are_down) {
   found();
   (void)write(5);
