@@ -62,6 +62,10 @@ void decode_all(bytes_view bytes) {
   if (!test::restore(keys, bytes, 100)) check(equal(test::snapshot_of(keys).view(), bytes));
   replica whole;
   if (!test::restore(whole.machine, bytes, 100)) check(equal(test::snapshot_of(whole.machine).view(), bytes));
+  const std::string history = std::string(raft::detail::history_request).append(as_text(bytes));
+  again.clear();
+  replica().machine.apply({{1, 1, 0}, 0, as_bytes(history)}, again);
+  check(raft::decode_session_response(again.view()).has_value());
 }
 
 raft::kv::command kv_command(fuzz_input& from) {
@@ -80,7 +84,9 @@ byte_buffer payload(fuzz_input& from, index_t index) {
   const std::uint64_t session = 1 + from.number(1) % index;
   const std::uint64_t number = from.number(1);
   if (kind % 8 == 0) {
-    made.append(from.take(number));
+    // A history's ids must ascend, so decode_all() gets the arbitrary records of that kind.
+    const bytes_view any = from.take(number);
+    if (!as_text(any).starts_with(raft::detail::history_request)) made.append(any);
   } else if (kind % 8 == 1) {
     const auto count = static_cast<std::uint32_t>(1 + number % 4);
     const std::uint32_t most = kind == 9 ? raft::detail::own_limits_mark : count;
@@ -89,6 +95,11 @@ byte_buffer payload(fuzz_input& from, index_t index) {
     encode_session_request(made, raft::keep_session_alive{session, number});
   } else if (kind == 11) {
     made.append(as_bytes(number % 2 == 0 ? raft::detail::tick_request : raft::detail::upgrade_request));
+  } else if (kind == 19) {
+    const auto group = static_cast<std::uint32_t>(1 + number % 3);
+    const auto has_predecessor = static_cast<std::uint8_t>(number % 2);
+    made.append(as_bytes(raft::detail::history_request));
+    field_writer(made).number(group).number(index).number(has_predecessor);
   } else if (kind == 3) {
     encode_session_request(made, raft::close_session{session});
   } else {
@@ -119,7 +130,8 @@ void run_log(fuzz_input& from) {
     check(response.has_value());
     const auto request = raft::decode_session_request(command.view());
     const std::string_view text = as_text(command.view());
-    const bool is_of_leader = text == raft::detail::tick_request || text.starts_with(raft::detail::upgrade_request);
+    const bool is_of_leader = text == raft::detail::tick_request || text.starts_with(raft::detail::upgrade_request) ||
+                              text.starts_with(raft::detail::history_request);
     check((request || is_of_leader) == (response->status != raft::session_status::malformed));
     const auto* const told = request ? std::get_if<raft::session_command>(&*request) : nullptr;
     if (told && response->status == raft::session_status::done) {
