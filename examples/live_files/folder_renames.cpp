@@ -14,7 +14,7 @@ void folder_renames::add(std::string from, const std::string& to) {
   }
   if (!of_.known.find(from) || of_.known.find(to) || is_pending(from) || pending_.contains(to)) return;
   new_path_of_[from] = to;
-  pending_[to].from = std::move(from);
+  pending_[to] = {from, patience_for(from), std::nullopt};
 }
 
 void folder_renames::note_removal(const std::string& path) {
@@ -65,7 +65,7 @@ duration folder_renames::patience_for(const std::string& from) const {
 }
 
 bool folder_renames::is_settled(const std::string& to, pending& one) try {
-  if (!one.deadline) one.deadline = of_.on.now() + patience_for(one.from);
+  if (!one.deadline) one.deadline = of_.on.now() + one.patience;
   const std::string above = parent_of(to);
   const bool is_complete = !of_.files.all().find(one.from) && (above.empty() || of_.known.find(above));
   if (!is_complete) return of_.on.now() >= *one.deadline;

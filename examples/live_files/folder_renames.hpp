@@ -28,6 +28,7 @@ class folder_renames {
  private:
   struct pending {
     std::string from;
+    duration patience{};
     std::optional<time_point> deadline;  // nothing: it has just made progress
   };
 
