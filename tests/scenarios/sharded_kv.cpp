@@ -30,6 +30,9 @@ struct known {
   [[nodiscard]] sim::check::moment now() const { return static_cast<sim::check::moment>(world.elapsed().count()); }
 };
 
+std::string key_of(std::size_t number) { return "key" + std::to_string(number); }
+std::string directory_of(std::uint32_t shard) { return "/kv/group-" + std::to_string(shard); }
+
 awaitable<void> count_leaders(sim::env& on, sharded_kv::store<sim::env>& of, std::size_t& led) {
   for (;;) {
     const raft::host_status now = co_await of.status();
@@ -84,7 +87,7 @@ awaitable<void> get(known& in, sharded_kv::client<sim::env>& store, std::uint64_
 awaitable<void> visit(sim::env& on, known& in, std::uint64_t number) {
   sharded_kv::client<sim::env> store(on, in.options.host.cluster, in.options.host.machines);
   for (;;) {
-    const std::string key = "key" + std::to_string(on.random() % in.keys);
+    const std::string key = key_of(on.random() % in.keys);
     if (on.random() % 2 == 0) co_await get(in, store, number, key);
     co_await put(on, in, store, number, key);
     co_await sleep_for(on, std::chrono::milliseconds(on.random() % in.longest_pause_ms));
@@ -101,12 +104,13 @@ bool serves_all_keys(sim::simulation& of, known& in) {
 // A founder that has missed the founding of a shard does not vote in it until a leader has filled it.
 void require_service_by(sim::simulation& of, known& in, const std::vector<sim::node*>& survivors) {
   if (serves_all_keys(of, in)) return;
-  for (const sim::node* each : survivors) {
-    for (const std::string& path : each->storage.files()) {
-      if (path.ends_with("/unfilled")) return;
-    }
+  for (std::size_t number = 0; number < in.keys; ++number) {
+    const std::string key = key_of(number);
+    const std::string marker = directory_of(sharded_kv::shard_of(key, in.options.shards)) + "/unfilled";
+    const auto waits = [&marker](const sim::node* it) { return it->storage.exists(marker); };
+    sim::simulation::require(in.written.contains(key) || std::any_of(survivors.begin(), survivors.end(), waits),
+                             key + " took no put for 120 s with two of three machines");
   }
-  throw sim::requirement_failed("a shard took no put for 120 s with two of three machines");
 }
 
 void require_spread_after_restarts(sim::simulation& of, known& in) {
@@ -177,7 +181,7 @@ void run(sim::simulation& of) {
   sim::simulation::require(sim::check::check_linearizable(in.history).broken());
   for (const auto& each : of.in().nodes()) {
     for (std::uint32_t shard = 0; shard < in.options.shards; ++shard) {
-      const std::string refill = "/kv/group-" + std::to_string(shard) + "/refill";
+      const std::string refill = directory_of(shard) + "/refill";
       sim::simulation::require(!each->storage.exists(refill), each->name + " has lost acknowledged records: " + refill);
     }
   }
