@@ -47,11 +47,11 @@ LOCKSTEP_DECL time_point member_watcher::look_at_leader(const node_status& statu
   if (!std::exchange(has_reported_no_leader_, true) && !status.removed) {
     const auto connected = std::count_if(status.members.begin(), status.members.end(),
                                          [](const member_status& each) { return each.connected; });
-    report(about::leader, true,
-           status.members.empty() ? "no leader: this node waits to be added to a group"
-           : status.unfilled      ? "no leader: " + status.not_ready
-                                  : "no leader: this node is connected to " + std::to_string(connected) + " of the " +
-                                   std::to_string(status.members.size()) + " other members");
+    std::string why = "this node is connected to " + std::to_string(connected) + " of the " +
+                      std::to_string(status.members.size()) + " other members";
+    if (status.members.empty() || status.unfilled) why = status.not_ready;
+    if (status.members.empty() && status.refill == 0) why = "this node waits to be added to a group";
+    report(about::leader, true, "no leader: " + why);
   }
   return time_point::max();
 }
