@@ -3,6 +3,7 @@
 #include "lockstep/log/append_log.hpp"
 
 #include "process.hpp"
+#include "stride.hpp"
 
 #include <gtest/gtest.h>
 
@@ -297,7 +298,7 @@ void for_each_crash_of_the_story(std::uint64_t first, std::uint64_t step, std::s
 }
 
 TEST_P(append_log_crashes, at_every_operation_the_log_recovers_as_promised) {
-  for_each_crash_of_the_story(0, 1, 16, 0, [](const knowledge& known, faulty_disk& image, crash what) {
+  for_each_crash_of_the_story(0, stride, 16, 0, [](const knowledge& known, faulty_disk& image, crash what) {
     program next(image, options(), known);
     next.after(what);
     next.run(second_half());

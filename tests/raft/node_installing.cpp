@@ -1,5 +1,6 @@
 // Crashes between the change of a node's snapshots and the matching change of its log.
 #include "raft/node_group.hpp"
+#include "stride.hpp"
 
 namespace lockstep::raft::test {
 namespace {
@@ -110,7 +111,7 @@ TEST(raft_node_installing, recovers_from_a_crash_at_any_step_of_an_installation)
   ASSERT_TRUE(is_met(steps, "remove", "/log/reset"));
   ASSERT_TRUE(is_met(steps, "remove", ".snap"));
   std::uint64_t met = 0;
-  for (std::uint64_t step = steps.first; step <= steps.last + 1; ++step) {
+  for (std::uint64_t step = steps.first; step <= steps.last + 1; step += lockstep::test::stride) {
     for (const stop how : {stop::process, stop::power, stop::power_with_everything, stop::power_with_something}) {
       SCOPED_TRACE("operation " + std::to_string(step) + ", stop " + std::to_string(static_cast<int>(how)));
       group_with_one_away of;
@@ -125,7 +126,7 @@ TEST(raft_node_installing, recovers_from_a_crash_at_any_step_of_an_installation)
       ++met;
     }
   }
-  EXPECT_EQ(met, 4 * (steps.what.size() + 1));
+  EXPECT_EQ(met, 4 * (steps.what.size() / lockstep::test::stride + 1));
 }
 
 // The snapshot is durable, but the log is the old one. The next incarnation repairs that, and crashes too.

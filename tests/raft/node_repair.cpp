@@ -1,5 +1,6 @@
 // Nodes replace damaged records by each other's copies, without a leader and while they run.
 #include "raft/node_faults.hpp"
+#include "stride.hpp"
 
 #include <gmock/gmock.h>
 
@@ -104,7 +105,7 @@ TEST(raft_repair, a_record_that_only_the_damaged_node_had_is_left_to_the_leader)
 }
 
 TEST(raft_repair, a_power_loss_at_any_moment_of_the_repair_loses_nothing) {
-  for (int moment = 0; moment < 40; ++moment) {
+  for (int moment = 0; moment < 40; moment += int{lockstep::test::stride}) {
     SCOPED_TRACE(moment);
     node_options options;
     options.snapshot_after_bytes = 3000;

@@ -1,5 +1,5 @@
-// The step of tests that visit every byte. Sanitizer builds are ten times slower and skip bytes; the release build
-// visits all of them.
+// The step of tests that visit every byte or disk operation. Sanitizer builds are ten times slower and skip some; the
+// other builds visit all of them.
 #pragma once
 
 namespace lockstep::test {
