@@ -242,6 +242,21 @@ TEST_F(service_history, markers_outlast_a_power_loss_and_an_older_directory_gets
   }
 }
 
+TEST_F(service_history, a_disk_that_is_too_full_for_a_new_file_only_delays_a_marker) {
+  sim::disk& disk = machine(1).storage;
+  launch({1}, {1});
+  (void)write(5);
+  disk.inject(
+      {.path_contains = "/data/grown", .error = sim::disk_error(ENOSPC), .how_often = sim::times::from_then_on});
+  launch({2});
+  admit(2);
+  const auto has_marker = [&disk] { return disk.exists("/data/grown"); };
+  ASSERT_FALSE(run.in().run_until(has_marker, 3s));
+  EXPECT_EQ(write(0).total, 5);
+  disk.clear_faults();
+  EXPECT_TRUE(run.in().run_until(has_marker, 3s));
+}
+
 TEST_F(service_history, empty_founders_wait_for_a_recovered_group_to_add_them) {
   found();
   (void)write(5);

@@ -49,5 +49,19 @@
   X(watch_without_group, "history-watch-without-group", "history", \
     "A watch resumes at an empty node, which then joins another group.") \
   X(replay_as_last_resort, "history-replay-as-last-resort", "history", \
-    "A member that gets no copy of its lost state replays the records before an upgrade.")
+    "A member that gets no copy of its lost state replays the records before an upgrade.") \
+  X(forget_removal, "history-forget-removal", "history", \
+    "A node that was told of its removal forgets that at a restart.") \
+  X(ignore_lost_refill, "history-ignore-lost-refill", "history", \
+    "A node that loses the file `refill` during a repair takes its new log for complete.") \
+  X(mend_from_removed_node, "history-mend-from-removed-node", "history", \
+    "A lost snapshot is replaced by that of a removed node, from before an upgrade.") \
+  X(skip_marker_sync, "history-skip-marker-sync", "history", \
+    "The markers of growth and upgrade are not synced.") \
+  X(drop_upgrade_snapshot, "history-drop-upgrade-snapshot", "history", \
+    "An upgrade's snapshot is not repeated after a full disk.") \
+  X(resend_unreadable_record, "history-resend-unreadable-record", "history", \
+    "A record that the leader cannot read only ends the connection.") \
+  X(resume_past_upgrade, "history-resume-past-upgrade", "history", \
+    "A state on disk that restarts between an upgrade and its snapshot never takes that snapshot.")
 // clang-format on

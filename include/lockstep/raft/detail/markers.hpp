@@ -3,6 +3,7 @@
 #pragma once
 
 #include "lockstep/env/replace_file.hpp"
+#include "lockstep/raft/node_options.hpp"
 
 #include <algorithm>
 #include <array>
@@ -51,22 +52,22 @@ class node_markers {
 
   /// For a caller that can neither wait nor fail. The marker is durable after sync().
   void set_at_once(marker which, const std::string& line) {
-    const std::array<bytes_view, 2> content{as_bytes(line), as_bytes("\n")};
-    error_code ec;
-    auto file = env_.open(path_of(which), open_mode::create, ec);
-    present_[place_of(which)] = !ec;
-    needs_sync_ = needs_sync_ || !ec;
-    if (!ec) file.pwrite(0, content, ec);
+    present_[place_of(which)] = needs_sync_ = true;
+    unwritten_[place_of(which)] = line + "\n";
+    (void)create_unwritten();
   }
   void clear_at_once(marker which) {
     error_code ec;
-    if (has(which)) env_.remove(path_of(which), ec);
+    if (has(which) && std::exchange(unwritten_[place_of(which)], {}).empty()) env_.remove(path_of(which), ec);
     if (!ec) present_[place_of(which)] = false;
   }
   [[nodiscard]] bool needs_sync() const noexcept { return needs_sync_; }
   awaitable<error_code> sync() {
     needs_sync_ = false;
-    return env_.sync_directory(directory_, sync_on::disk_thread);
+    error_code ec = create_unwritten();
+    if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
+    if (ec) needs_sync_ = true;
+    co_return ec;
   }
 
   awaitable<void> clear(marker which) {
@@ -83,9 +84,13 @@ class node_markers {
     return "divergence: this node has been in the minority, and must be replaced; see " + path_of(marker::diverged);
   }
 
+  /// Whether the log may stand in for a missing snapshot.
+  [[nodiscard]] bool allows_replay(const node_options& with) const noexcept {
+    return !has(marker::upgraded) || with.snapshot_after_bytes == 0;
+  }
   /// Call it if the log has records and there is no snapshot. @throws system_error: corrupt.
-  void check_replay() const {
-    if (!has(marker::upgraded)) return;
+  void check_replay(const node_options& with) const {
+    if (allows_replay(with)) return;
     throw system_error(errc::corrupt, directory_ +
                                           " has lost its snapshot. If this program still has the code of all "
                                           "earlier versions, removing " +
@@ -97,9 +102,23 @@ class node_markers {
                                                          "promoting", "upgraded", "grown"};
   static constexpr std::size_t place_of(marker which) noexcept { return static_cast<std::size_t>(which); }
 
+  error_code create_unwritten() {
+    for (std::size_t i = 0; i < names.size(); ++i) {
+      if (unwritten_[i].empty()) continue;
+      error_code ec;
+      auto file = env_.open(file_paths::join(directory_, names[i]), open_mode::create, ec);
+      if (ec) return ec;
+      const std::array<bytes_view, 1> content{as_bytes(unwritten_[i])};
+      file.pwrite(0, content, ec);  // an empty marker counts too
+      unwritten_[i].clear();
+    }
+    return {};
+  }
+
   Env& env_;
   const std::string& directory_;
   std::array<bool, names.size()> present_{};
+  std::array<std::string, names.size()> unwritten_;  // the content of present markers that have no file yet
   bool needs_sync_ = false;
 };
 

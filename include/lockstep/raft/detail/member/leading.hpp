@@ -150,7 +150,7 @@ void member_leading<Env>::seal_upgrade() {
   node_markers<Env>& markers = node_.node_.markers();
   if (version == 0 || node_.snapshot_index() == 0 || markers.has(marker::upgraded)) return;
   markers.set_at_once(marker::upgraded, "This node does not replay its log without a snapshot.");
-  if (markers.needs_sync()) node_.node_.notify_changed();
+  node_.node_.notify_changed();
 }
 
 // --- records of the leader

@@ -45,7 +45,7 @@ class node_repair {
     std::unique_ptr<basic_snapshot_store<Env>> store;
     std::optional<snapshot_info> snapshot;
     std::optional<file_place> begin;   // after the snapshot; empty: this generation is of no use
-    std::optional<file_place> replay;  // record 1, as the last resort if the snapshot is lost; see may_replay()
+    std::optional<file_place> replay;  // record 1, as the last resort if the snapshot is lost
     file_place checked;
     id_set voters;  // empty: not known
     id_set learners;
@@ -69,9 +69,6 @@ class node_repair {
   awaitable<void> fetch_snapshot(old_generation& old, node_id from);
   [[nodiscard]] bool is_usable(basic_snapshot_store<Env>& in, const snapshot_info& snapshot) const {
     return applier_.applied().index >= snapshot.id.at.index || !holds_placeholder(in, snapshot);
-  }
-  [[nodiscard]] bool may_replay() const {
-    return !node_.markers().has(marker::upgraded) || node_.options().snapshot_after_bytes == 0;
   }
   awaitable<bool> complete(old_generation& old);
   awaitable<bool> extend(old_generation& old);
@@ -203,7 +200,7 @@ awaitable<void> node_repair<Env>::replace_snapshot(old_generation& old, bool is_
     if (!old.begin && may_be_member) co_await fetch_snapshot(old, each);
   }
   if (old.begin || !is_last_resort || links_.has_ignored_leader()) co_return;
-  if (!old.snapshot && !may_replay()) co_return;
+  if (!old.snapshot && !node_.markers().allows_replay(node_.options())) co_return;
   old.has_lost_end = old.snapshot.has_value();  // the log was cut before its own snapshot
   old.begin = old.snapshot ? old.files.locate_segment(old.snapshot->id.at) : old.replay;
   old.checked = old.begin.value_or(file_place());

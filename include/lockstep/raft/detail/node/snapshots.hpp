@@ -40,8 +40,12 @@ class node_snapshots {
     if (next > newest_index_ || node_.options().snapshot_after_bytes == 0) return false;
     return next <= first_command || (next <= upgraded_by_ && node_.core().members().learners.contains(follower));
   }
-  /// The group's last upgrade is at this record or before it.
-  void note_upgrade(index_t by) noexcept { upgraded_by_ = by; }
+  /// The group's last upgrade is at this record or before it. A state on disk may have applied it before a restart,
+  /// and does not tell whether a snapshot has followed.
+  void note_upgrade(index_t by) {
+    upgraded_by_ = by;
+    if (applier_.is_on_disk()) require(by);
+  }
 
   /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
   bool prepare_sending(index_t index = 0) {
@@ -87,6 +91,7 @@ class node_snapshots {
   [[nodiscard]] store_type& store() const noexcept { return node_.storage().snapshots(); }
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
+  awaitable<void> store_markers();
   awaitable<void> store_time();
   awaitable<void> replace_state(const snapshot_info& info);
 
@@ -161,9 +166,8 @@ awaitable<void> node_snapshots<Env>::run() {
       retry_at = time_point::max();
       request(required_);
     }
-    if (node_.markers().needs_sync()) {  // before a snapshot covers the record that would set a marker again
-      const error_code ec = co_await node_.markers().sync();
-      if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot sync " + node_.options().directory);
+    if (node_.markers().needs_sync()) {
+      co_await store_markers();
       continue;
     }
     if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
@@ -221,6 +225,17 @@ awaitable<void> node_snapshots<Env>::take() {
   newest_index_ = at.index;
   co_await store().remove_older(1);
   (void)co_await node_.log().apply_retention(kept, at.index);
+}
+
+// A marker must be durable before a snapshot covers the record that would set it again.
+template <environment Env>
+awaitable<void> node_snapshots<Env>::store_markers() {
+  const error_code ec = co_await node_.markers().sync();
+  if (!ec) co_return;
+  if (!is_disk_full(ec)) throw system_error(ec, "cannot write to " + node_.options().directory);
+  lacks_space_until_ = node_.env().now() + std::chrono::seconds(1);
+  node_.notify_changed();
+  while (lacks_space() && !node_.stopped()) (void)co_await node_.wait_for_change(lacks_space_until_);
 }
 
 // A snapshot's log time is in the commit file.
