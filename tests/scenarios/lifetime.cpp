@@ -34,9 +34,7 @@ bool can_roll_back(site& in) { return can_upgrade(in) && has_one_version(in) && 
 bool can_forget(site& in) { return in.current.oldest < last_version; }
 bool was_upgraded(site& in) { return in.agreed != 0; }
 bool can_outvote(site& in) { return has_three_voters(in) && has_one_version(in); }
-bool has_outsider(site& in) {
-  return !in.those([&in](const machine& it) { return is_forgotten(in, it); }).empty();
-}
+bool has_outsider(site& in) { return !in.forgotten().empty(); }
 bool has_survivor(site& in) {
   return !in.those([&in](const machine& it) { return can_survive(in, it); }).empty();
 }
@@ -52,7 +50,7 @@ constexpr procedure procedures[] = {
     {"move all", move_all, begins::when_healthy, always},
     {"transfer", transfer_leadership, begins::at_any_time, has_two_voters, 2},
     {"rolling restart", restart_in_turn, begins::at_any_time, always},
-    {"upgrade", upgrade, begins::when_healthy, can_upgrade},
+    {"upgrade", upgrade, begins::when_healthy, can_upgrade, 2},
     {"rollback", upgrade_and_roll_back, begins::when_healthy, can_roll_back},
     {"remove old code", remove_old_code, begins::when_healthy, can_forget, 3},
     {"old build", start_old_build, begins::when_healthy, was_upgraded, 2},
@@ -61,6 +59,7 @@ constexpr procedure procedures[] = {
     {"restore", restore, begins::when_healthy, always},
     {"recover", recover, begins::when_healthy, has_survivor},
     {"damage", damage, begins::when_healthy, has_three_voters, 2},
+    {"damage and lag", damage_beside_laggard, begins::when_healthy, has_three_voters, 2},
     {"lost tails", lose_tails, begins::when_healthy, has_three_voters, 3},
     {"older copy", start_older_copy, begins::when_healthy, has_three_voters},
     {"divergence", diverge, begins::when_healthy, can_outvote},

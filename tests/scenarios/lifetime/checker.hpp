@@ -122,7 +122,7 @@ class checker {
   /// Log time need not have run until now, because no majority did.
   void excuse_pause() { paused_until_ = world_.elapsed(); }
   /// Faults may keep a leader from writing a timer's record until then.
-  void excuse_delays(duration until) { delayed_until_ = until; }
+  void excuse_delays(duration until) { delayed_until_ = std::max(delayed_until_, until); }
 
   /// A wrong log time fails the run only at its end, so that the harm that it does is reported first.
   void finish() const { sim::simulation::require(wrong_time_); }

@@ -46,6 +46,8 @@ class machine {
     bool may_refuse = false;  ///< the manual lets the member refuse this directory for good
     bool has_refused = false;
     bool has_old_watermark = false;  ///< it has lost power since the member's last start
+    unsigned sealed_version = 0;     ///< the operator has seen a snapshot of this version
+    duration sealed_at{};
   };
 
   machine(sim::simulation& run, const settings& with, node_id its_id, const std::string& name)
@@ -88,6 +90,7 @@ class machine {
   void note_power_loss() {
     stored.committed = stored.durable;
     past.has_old_watermark = true;
+    if (world_.elapsed() < past.sealed_at + 500ms) past.sealed_version = 0;  // the marker follows the snapshot
   }
   /// Lets the member hand over and close its files.
   void shut_down() {
@@ -196,7 +199,7 @@ class machine {
 
   template <class Service>
   awaitable<void> run_member(sim::env& on) {
-    typename Service::state_type its_state(on, code, settings_.is_on_disk ? &stored : nullptr);
+    typename Service::state_type its_state(on, code, settings_.is_on_disk ? &stored : nullptr, past.sealed_version);
     raft::cluster listed(cluster_name, founders);
     listed.members[id] = where();
     raft::member_options with = settings_.member;

@@ -42,8 +42,9 @@ inline void add_with_wrong_build(site& in, machine& it) {
   if (in.random.chance(0.5)) in.start(it);
   in.add(it);
   if (!it.is_on()) in.start(it);
-  if (in.try_change(raft::change_type::add_voter, it).empty())
-    fail(it.host.name + " was promoted, although its build cannot apply the log");
+  const bool is_promoted = in.try_change(raft::change_type::add_voter, it).empty();
+  const bool was_spared_writes = it.code.is_broken && it.is_up() && it.status().snapshot != 0;  // one was under way
+  if (is_promoted && !was_spared_writes) fail(it.host.name + " was promoted, although its build cannot apply the log");
   it.kill();
   it.code = in.current;
   in.start(it);
@@ -112,6 +113,10 @@ inline void replace_member(site& in) {
   machine& old = *in.members().front();
   machine& next = spare_machine(in);
   const bool is_dead = in.can_spare(old) && in.random.chance(0.7);
+  if (in.random.chance(0.4)) {
+    old.request_snapshot();
+    in.dawdle(1s);
+  }
   if (is_dead) in.stop(old);
   const bool removes_first = is_dead && in.random.chance(0.5);
   if (removes_first) retire(in, old);
@@ -129,14 +134,24 @@ inline void change_disk(site& in) {
   (void)bring_in(in, it, true);
 }
 
-/// A machine comes back that was removed, or belongs to the group before a restore.
-inline bool is_forgotten(const site& in, const machine& it) {
-  return it.past.is_used && !in.member_ids.contains(it.id);
+/// For a node whose log does not show its removal. It must know before any member can tell it again.
+inline void require_lasting_removal(site& in, machine& it) {
+  const auto was_told = [&it] {
+    return it.is_up() && it.status().removed && it.status().core.members.is_member(it.id);
+  };
+  if (!was_told()) return;
+  in.run.calm();
+  if (in.run.in().run_until(std::not_fn(was_told), 5s)) return;  // no disk is slower than that
+  in.restart(it);
+  if (in.run.in().run_until([&it] { return it.is_up(); }, 1s) && !it.status().removed)
+    fail(it.host.name + " has forgotten its removal");
 }
+
 inline void revive_outsider(site& in) {
-  machine& it = *in.those([&in](const machine& each) { return is_forgotten(in, each); }).front();
+  machine& it = *in.forgotten().front();
   in.restart(it);
   in.dawdle(2s);
+  if (in.random.chance(0.3)) require_lasting_removal(in, it);
   if (in.member_ids.size() < 5 && can_rejoin(in, it) && in.random.chance(0.7)) (void)admit(in, it, true);
 }
 

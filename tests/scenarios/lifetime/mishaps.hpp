@@ -62,40 +62,96 @@ inline void damage_file(site& in, machine& it, const spot& at) {
   disk.replace(at.path, bytes);
 }
 
-/// The other members are down for longer than a repair waits for them.
-inline void start_alone(site& in, machine& first) {
+inline void lose_refill_file(site& in, machine& it) {
+  const std::string path = std::string(data_directory) + "/refill";
+  if (!it.host.storage.exists(path)) return;
+  in.stop(it);
+  in.tell(it, "loses " + path);
+  it.erase(path);
+  in.start(it);
+}
+
+/// The other members are down for longer than a repair waits for them, except for `laggard`, which may be null.
+inline void start_alone(site& in, machine& first, machine* laggard) {
   for (machine* each : in.members()) in.stop(*each);
+  for (machine* each : in.forgotten()) {
+    if (!each->is_on() && in.random.chance(0.9)) in.start(*each);
+  }
   in.start(first);
-  in.pass(15 * in.with.node.core.election_timeout);
+  in.dawdle(5s);
+  if (in.random.chance(0.2)) lose_refill_file(in, first);
+  if (laggard && in.random.chance(0.7)) in.start(*laggard);
+  for (int waited = 0; waited < 15; ++waited) {
+    in.note_outage();
+    in.pass(in.with.node.core.election_timeout);
+  }
   for (machine* each : in.members()) {
-    if (each != &first) in.start(*each);
+    if (!each->is_on()) in.start(*each);
   }
 }
 
-inline void damage(site& in) {
-  machine& it = *in.members().front();
-  if (in.random.chance(0.6)) {
-    in.tell(it, "is killed");  // a power loss would also take the evidence of what the log had
-    it.kill();
-  }
-  if (in.with.is_on_disk && !it.is_on() && in.random.chance(0.2)) {
-    in.tell(it, "loses its database");
-    it.stored = {};
-  } else if (!it.is_on() && in.random.chance(in.agreed != 0 ? 0.6 : 0.15)) {
-    in.tell(it, "loses its snapshots");
-    for (const std::string& path : it.host.storage.files()) {
-      if (path.ends_with(".snap")) it.erase(path);
-    }
-  } else if (const std::optional<spot> at = draw_spot(in, it, in.random.chance(0.7))) {
+inline void damage_any_file(site& in, machine& it) {
+  if (const std::optional<spot> at = draw_spot(in, it, in.random.chance(0.7))) {
     damage_file(in, it, *at);
     if (!holds_data(at->path)) it.past.may_refuse = true;
   }
-  it.past.is_damaged = true;
-  in.suspect = &it;
+}
+
+inline void stop_and_damage(site& in, machine& it) {
+  if (in.with.is_on_disk && in.random.chance(0.2)) {
+    in.stop(it);
+    in.tell(it, "loses its database");
+    it.stored = {};
+  } else if (in.random.chance(in.agreed != 0 ? 0.6 : 0.3)) {
+    in.tell(it, "loses power, and its snapshots");
+    it.cut_power(in.random());
+    for (const std::string& path : it.host.storage.files()) {
+      if (path.ends_with(".snap")) it.erase(path);
+    }
+  } else {
+    in.tell(it, "is killed");  // a power loss would also take the evidence of what the log had
+    it.kill();
+    damage_any_file(in, it);
+  }
+}
+
+inline machine& draw_victim(site& in, const site::machines& among) {
   in.last_image.reset();
-  if (it.is_on()) return;
-  if (in.random.chance(0.2)) return start_alone(in, it);
+  in.suspect = among.front();
+  in.suspect->past.is_damaged = true;
+  return *in.suspect;
+}
+
+inline void damage(site& in) {
+  machine& it = draw_victim(in, in.members());
+  if (in.random.chance(0.4)) return damage_any_file(in, it);
+  stop_and_damage(in, it);
+  if (in.random.chance(in.forgotten().empty() ? 0.2 : 0.6)) return start_alone(in, it, nullptr);
   in.start(it);
+}
+
+/// A voter has missed writes. It needs them from the damaged one, or could form a majority with it.
+inline void damage_beside_laggard(site& in) {
+  in.run.calm();
+  const site::machines all = in.voters();
+  machine& it = draw_victim(in, all);
+  machine& laggard = *all.back();
+  in.stop(laggard);
+  in.users.may_write = true;
+  in.dawdle(6s);
+  if (in.random.chance(0.6)) {
+    stop_and_damage(in, it);
+    return start_alone(in, it, &laggard);
+  }
+  in.restart(it);  // so that it has no record in memory
+  in.insist(it.host.name + " does not start", [&it] { return it.is_up() ? "" : "it is down: " + it.last_stop; });
+  in.transfer(it);
+  const index_t missed = it.is_up() ? it.status().applied : 0;
+  damage_any_file(in, it);
+  in.start(laggard);
+  const auto has_caught_up = [&] { return laggard.is_up() && laggard.status().applied >= missed; };
+  if (!in.run.in().run_until(has_caught_up, 15s))
+    fail(laggard.host.name + " does not catch up beside a damaged member");
 }
 
 /// All members stop at once, and all but one lose the end of their logs. That one has every record.
@@ -149,6 +205,7 @@ inline void start_older_copy(site& in) {
   in.tell(it, "is set back to its copy");
   it.put(data_directory, old.files);
   it.stored = old.stored;
+  it.past.sealed_version = 0;
   in.start(it);
   in.await_health();
   take_image(in);

@@ -64,6 +64,7 @@ struct books {
   std::vector<entry> journal;
   std::uint64_t total = 0;
   unsigned version = 0;
+  index_t upgraded_at = 0;
   std::map<std::uint64_t, raft::log_time> locked_until;
   std::map<std::uint64_t, raft::log_time> alarms;
   bool has_drifted = false;  ///< no answer shows it
@@ -84,7 +85,9 @@ class office {
   using change = entry;
 
   /// @param disk  null for a state in memory.
-  office(sim::env& on, build code, database* disk) : env_(on), code_(code), disk_(disk) {
+  /// @param sealed  the member has had a snapshot of this version.
+  office(sim::env& on, build code, database* disk, unsigned sealed)
+      : env_(on), code_(code), disk_(disk), sealed_(sealed) {
     if (disk_) all_ = disk_->committed.all;
   }
 
@@ -107,9 +110,12 @@ class office {
   }
 
   void upgraded(unsigned from, const raft::context& now) {
+    if (from < sealed_) throw std::logic_error("this member replays an upgrade that its snapshot had covered");
     all_.total = migrated(all_.total, from, code_.is_guarded ? now.version : code_.version);
     all_.version = now.version;
+    all_.upgraded_at = now.at.index;
   }
+  [[nodiscard]] index_t last_upgrade() const { return all_.upgraded_at; }
 
   [[nodiscard]] std::optional<raft::log_time> next_deadline() const {
     std::optional<raft::log_time> first;
@@ -144,6 +150,7 @@ class office {
   sim::env& env_;
   build code_;
   database* disk_;
+  unsigned sealed_;
   books all_;
 };
 

@@ -5,14 +5,39 @@
 
 namespace lockstep::scenarios::lifetime_scenario {
 
+/// A full disk may have put one off.
+inline void await_upgrade_snapshots(site& in) {
+  for (machine* each : in.members()) {
+    in.insist(each->host.name + " has no snapshot of the last upgrade", [&]() -> std::string {
+      if (!each->is_up()) return each->last_stop + " (it is down)";
+      if (each->state().read(look()).version < in.agreed) return "it has not applied it";
+      const index_t newest = each->status().snapshot;
+      return newest >= each->state().last_upgrade() ? "" : "it has one of record " + std::to_string(newest);
+    });
+    each->past.sealed_version = in.agreed;
+    each->past.sealed_at = in.run.in().elapsed();
+  }
+}
+
+inline void fill_disk_briefly(site& in, machine& it) {
+  const duration lasts = up_to(in.random, 4s);
+  in.tell(it, "has a full disk for " + in_words(lasts));
+  in.check.excuse_delays(in.run.in().elapsed() + lasts);
+  it.host.storage.set_capacity(it.host.storage.used());
+  in.pass(lasts);
+  it.host.storage.set_capacity(UINT64_MAX);
+  if (in.random.chance(0.4)) in.restart(it);
+}
+
 inline void install(site& in, const site::machines& on, build code) {
   in.last_image.reset();
-  if (in.agreed != 0 && code.version > in.agreed) in.pass(1500ms);  // a full disk may have put off a snapshot
+  if (in.agreed != 0 && code.version > in.agreed) await_upgrade_snapshots(in);
   for (machine* each : on) {
     in.stop(*each);
     each->code = code;
     in.dawdle(1s);
     in.start(*each);
+    if (each == on.back() && in.random.chance(0.15)) fill_disk_briefly(in, *in.members().front());
     in.await_health();
   }
 }
@@ -37,6 +62,7 @@ inline void finish_upgrade(site& in) {
     return in.audit().version == in.current.version ? "" : "the group has version " + std::to_string(in.agreed);
   });
   in.await_health();
+  if (in.random.chance(0.7)) await_upgrade_snapshots(in);
 }
 
 inline void upgrade(site& in) {

@@ -78,6 +78,10 @@ class site {
   machines outsiders() {
     return those([this](const machine& it) { return !member_ids.contains(it.id); });
   }
+  /// Those that were removed, or belong to the group before a restore.
+  machines forgotten() {
+    return those([this](const machine& it) { return it.past.is_used && !member_ids.contains(it.id); });
+  }
   /// Whether the other voters are a majority.
   [[nodiscard]] bool can_spare(const machine& it) const { return voter_ids.size() >= 3 || !voter_ids.contains(it.id); }
 
@@ -202,6 +206,13 @@ class site {
     await_health();
   }
 
+  /// Call it before a member comes up, or may end a repair.
+  void note_outage() {
+    const auto runs_with_log = [this](node_id id) { return at(id).is_up() && at(id).status().refill == 0; };
+    const auto up = std::count_if(voter_ids.begin(), voter_ids.end(), runs_with_log);
+    if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
+  }
+
  private:
   static awaitable<void> with_client(sim::env& on, const raft::client_options& options,
                                      const std::function<awaitable<void>(office_client&)>& work) {
@@ -280,11 +291,6 @@ class site {
     return found == all_.end() ? nullptr : &*found;
   }
 
-  void note_outage() {
-    const auto up = std::count_if(voter_ids.begin(), voter_ids.end(), [this](node_id id) { return at(id).is_up(); });
-    if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
-  }
-
   // A member may stop only for a reason that the manual names, and a client for none.
   void judge_stop(sim::node& ended) {
     machine* const it = machine_on(ended);
@@ -304,6 +310,7 @@ class site {
     } catch (const system_error& error) {
       if (error.code() == std::errc::io_error || error.code() == std::errc::no_space_on_device) return;
       if (error.code() == errc::log_failed) return;  // by one of those
+      if (error.code() == errc::directory_lost && it == suspect) return;
       if (error.code() == std::errc::invalid_argument && !it->founders.empty()) return it->founders.clear();
       it->past.has_refused = it->past.may_refuse;
     }
