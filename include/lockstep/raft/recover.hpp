@@ -286,8 +286,9 @@ awaitable<void> open_log(Env& env, generation_files<Env>& of, const log_options&
 }
 
 /// Opens the snapshots of a stopped node, and verifies all that a new group would get from it.
+/// @return whether that generation has any data.
 template <environment Env>
-awaitable<void> examine_survivor(Env& env, generation_files<Env>& old, const recovery_options& options) {
+awaitable<bool> examine_generation(Env& env, generation_files<Env>& old, const recovery_options& options) {
   old.snapshots = co_await basic_snapshot_store<Env>::open(env, old.path("snapshots"));
   position last;
   if (const std::optional<snapshot_info> newest = old.snapshots->newest()) {
@@ -300,7 +301,24 @@ awaitable<void> examine_survivor(Env& env, generation_files<Env>& old, const rec
   const std::string log = old.path("log");
   if (last.index != 0 || holds_log(env, log)) last = co_await verify_log_after(env, log, last);
   check_log_ends(log, last.index, read_commits(env, old.path(commit_format::file_name)).at.index, options.log.sync);
-  if (last.index == 0) refuse_recovery(old.directory + " has no data of a group");
+  co_return last.index != 0;
+}
+
+/// Sets `old` back to the previous generation if a repair has not yet copied that.
+template <environment Env>
+awaitable<void> examine_survivor(Env& env, generation_files<Env>& old, const refill_state& refill,
+                                 const recovery_options& options) {
+  bool has_data = co_await examine_generation(env, old, options);
+  if (!has_data && refill.may_mend) {
+    --old.number;
+    has_data = co_await examine_generation(env, old, options);
+  }
+  if (has_data) co_return;
+  if (!refill.needs_leader) refuse_recovery(old.directory + " has no data of a group");
+  throw system_error(errc::corrupt,
+                     old.path("log") +
+                         " is empty, because this node waits for a repair. Its damaged files are still in " +
+                         old.directory);
 }
 
 template <environment Env>
@@ -356,7 +374,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
 
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
-  co_await detail::examine_survivor(env, old, options);
+  co_await detail::examine_survivor(env, old, refill, options);
   if (!old.snapshots->newest()) markers.check_replay(node_options());
   if (options.members.empty()) {
     configuration last = detail::last_members(env, old);
