@@ -103,6 +103,9 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
     }
     if (has_group && seen_.leader != 0) break;
     troubles += (troubles.empty() ? "" : "; ") + (got.status.ok() ? each.to_string() + " has no group" : got.trouble);
+    if (has_group || !got.status.ok()) continue;
+    const reply view = co_await call(each, raft::member_view_method, {}, std::min(limit, member_limit));
+    if (const auto own = read_value<raft::member_view>(view.result.view())) troubles += ": " + own->not_ready;
   }
   co_return troubles;
 }

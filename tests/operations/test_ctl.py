@@ -44,6 +44,14 @@ class Ctl(Case):
         system.lose(1)
         system.put("after")
 
+    def test_status_says_why_no_member_knows_its_group(self) -> None:
+        system = self.started()
+        system.stop(1, 2, 3)
+        for node in 1, 2, 3:
+            shutil.rmtree(f"{system.data(node)}/log")
+        system.start()
+        until(lambda: "has lost records" in system.ctl("status").stderr)
+
     def test_a_backup_founds_a_group_and_a_failed_one_leaves_it_alone(self) -> None:
         system = self.started()
         self.assertIn("complete", self.ctl(system, "backup copy"))
