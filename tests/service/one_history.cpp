@@ -252,7 +252,7 @@ TEST_F(service_history, a_disk_that_is_too_full_for_a_new_file_only_delays_a_mar
   admit(2);
   const auto has_marker = [&disk] { return disk.exists("/data/grown"); };
   ASSERT_FALSE(run.in().run_until(has_marker, 3s));
-  EXPECT_EQ(write(0).total, 5);
+  EXPECT_EQ(write(0).total, 10);
   disk.clear_faults();
   EXPECT_TRUE(run.in().run_until(has_marker, 3s));
 }
@@ -452,6 +452,47 @@ TEST_F(service_history, a_member_without_its_snapshot_waits_however_long_the_oth
   machine(3).storage.lose("/data/upgraded");  // the operator allows the replay
   launch<1>({3});
   EXPECT_TRUE(run.in().run_until(has_records, 30s));
+}
+
+TEST_F(service_history, a_running_member_replaces_a_vanished_snapshot_when_it_needs_one) {
+  sim::disk& disk = machine(1).storage;
+  const auto lose_snapshots = [&disk] {
+    std::vector<std::string> paths = disk.files();
+    std::erase_if(paths, [](const std::string& it) { return !it.ends_with(".snap"); });
+    for (const std::string& each : paths) disk.lose(each);
+    return paths.size();
+  };
+  launch({1}, {1});
+  for (const bool writes : {true, true, false}) {
+    if (writes) (void)write(5);
+    ASSERT_TRUE(get(client.untyped().snapshot(2s)).ok());
+    ASSERT_EQ(lose_snapshots(), 1U);
+  }
+  get(client.untyped().back_up("/backup", 2s));
+  ASSERT_EQ(lose_snapshots(), 1U);
+  launch({2});
+  admit(2);
+  EXPECT_LT(run.in().elapsed(), node_options().scrub_pause / 2);
+  EXPECT_THAT(stops, testing::IsEmpty());
+}
+
+TEST_F(service_history, a_recovery_reads_the_old_files_of_a_survivor_that_has_begun_a_repair) {
+  found();
+  (void)write(5);
+  upgrade_all<1>();
+  lead(3);
+  const auto total = write(0).total;
+  wait_until([&] { return machine(3).storage.exists("/data/upgraded"); });
+  crash({1, 2, 3});
+  machine(3).storage.lose("/data/snapshots");
+  launch<1>({3});
+  wait_until([&] { return status(3).refill != 0; });
+  recover(3, {3});
+  EXPECT_THAT(machine(3).failure_text(), HasSubstr("/data has lost its snapshot"));
+  machine(3).storage.lose("/data/upgraded");
+  recover(3, {3});
+  launch<1>({3});
+  EXPECT_EQ(write(0).total, total);
 }
 
 TEST_F(service_history, a_lost_snapshot_is_not_replaced_by_that_of_a_removed_node) {

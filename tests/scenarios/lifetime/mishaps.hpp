@@ -97,17 +97,22 @@ inline void damage_any_file(site& in, machine& it) {
   }
 }
 
+inline void lose_snapshots(site& in, machine& it) {
+  in.tell(it, "loses its snapshots");
+  for (const std::string& path : it.host.storage.files()) {
+    if (path.ends_with(".snap")) it.erase(path);
+  }
+}
+
 inline void stop_and_damage(site& in, machine& it) {
   if (in.with.is_on_disk && in.random.chance(0.2)) {
     in.stop(it);
     in.tell(it, "loses its database");
     it.stored = {};
   } else if (in.random.chance(in.agreed != 0 ? 0.6 : 0.3)) {
-    in.tell(it, "loses power, and its snapshots");
+    in.tell(it, "loses power");
     it.cut_power(in.random());
-    for (const std::string& path : it.host.storage.files()) {
-      if (path.ends_with(".snap")) it.erase(path);
-    }
+    lose_snapshots(in, it);
   } else {
     in.tell(it, "is killed");  // a power loss would also take the evidence of what the log had
     it.kill();
@@ -124,7 +129,7 @@ inline machine& draw_victim(site& in, const site::machines& among) {
 
 inline void damage(site& in) {
   machine& it = draw_victim(in, in.members());
-  if (in.random.chance(0.4)) return damage_any_file(in, it);
+  if (in.random.chance(0.4)) return in.random.chance(0.25) ? lose_snapshots(in, it) : damage_any_file(in, it);
   stop_and_damage(in, it);
   if (in.random.chance(in.forgotten().empty() ? 0.2 : 0.6)) return start_alone(in, it, nullptr);
   in.start(it);

@@ -63,5 +63,7 @@
   X(resend_unreadable_record, "history-resend-unreadable-record", "history", \
     "A record that the leader cannot read only ends the connection.") \
   X(resume_past_upgrade, "history-resume-past-upgrade", "history", \
-    "A state on disk that restarts between an upgrade and its snapshot never takes that snapshot.")
+    "A state on disk that restarts between an upgrade and its snapshot never takes that snapshot.") \
+  X(stop_at_vanished_snapshot, "history-stop-at-vanished-snapshot", "history", \
+    "A node stops when the old snapshot that it wants to remove is already gone.")
 // clang-format on

@@ -59,7 +59,7 @@ class node_markers {
   void clear_at_once(marker which) {
     error_code ec;
     if (has(which) && std::exchange(unwritten_[place_of(which)], {}).empty()) env_.remove(path_of(which), ec);
-    if (!ec) present_[place_of(which)] = false;
+    if (!ec || ec == std::errc::no_such_file_or_directory) present_[place_of(which)] = false;
   }
   [[nodiscard]] bool needs_sync() const noexcept { return needs_sync_; }
   awaitable<error_code> sync() {

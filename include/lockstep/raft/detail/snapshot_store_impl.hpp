@@ -252,7 +252,7 @@ awaitable<void> basic_snapshot_store<Env>::remove_older(std::size_t keep) {
     const std::string path = shared_->path(entries.front().index, suffix);
     error_code ec;
     shared_->env->remove(path, ec);
-    if (ec) throw system_error(ec, "cannot remove " + path);
+    if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot remove " + path);
   }
   const error_code ec = co_await shared_->sync_directory();
   if (ec) throw system_error(ec, "cannot sync " + directory());

@@ -50,11 +50,12 @@ awaitable<error_code> basic_node_base<Env>::snapshot(duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
+  if (snapshot_index() >= wanted) snapshots_.check_newest();
   snapshots_.request(wanted);
-  while (snapshot_index() < wanted) {
+  while (!snapshots_.covers(wanted)) {
     if (const error_code ec = node_.expired(until)) co_return ec;
     (void)co_await node_.wait_for_change(until);
-    if (snapshot_index() < wanted && snapshots_.refusal()) co_return errc::malformed;
+    if (!snapshots_.covers(wanted) && snapshots_.refusal()) co_return errc::malformed;
   }
   co_return node_.stopped() ? errc::closed : error_code();
 }
@@ -65,6 +66,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
   const gate::holder inside(node_.driver().callers());
   co_await applier_.compare_if_idle();
   const index_t wanted = applied();
+  if (snapshot_index() >= wanted) snapshots_.check_newest();
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
     if (const std::string* why = snapshots_.refusal()) throw lockstep::detail::worded_error(errc::malformed, *why);
     if (snapshots_.lacks_space()) {

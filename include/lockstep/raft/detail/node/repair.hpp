@@ -405,10 +405,7 @@ awaitable<void> node_repair<Env>::scrub_snapshot(basic_scrubber<Env>& paced_by) 
     }
   } catch (const system_error& error) {
     if (error.code() != errc::corrupt && error.code() != std::errc::no_such_file_or_directory) throw;
-    if (snapshots_.newest_index() != index) co_return;
-    snapshots_.renew();
-    node_.note_repair(file_paths::join(node_.storage().snapshots().directory(), log_files::numbered(index, ".snap")) +
-                      " is damaged, and is repaired by a new snapshot. Check the disk");
+    if (snapshots_.newest_index() == index) snapshots_.renew();
   }
 }
 

@@ -88,7 +88,8 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
     const system_error gap(errc::corrupt, "no snapshot covers the records before the log");
     co_return node_.driver().fail(std::make_exception_ptr(gap));
   }
-  const auto reader = node_.storage().snapshots().read(newest->id.at.index);
+  const auto reader = snapshots_.open(newest->id.at.index);
+  if (!reader) co_return;
   const snapshot_id& id = reader->info().id;
   node_.core_for_step().snapshot_sent(follower_, id.at.index);
   reply_.reset();

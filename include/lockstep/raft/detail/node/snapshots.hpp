@@ -31,6 +31,9 @@ class node_snapshots {
     request(index);
   }
   [[nodiscard]] index_t newest_index() const noexcept { return newest_index_; }
+  [[nodiscard]] bool covers(index_t index) const noexcept { return newest_index_ >= index && !is_damaged_; }
+  /// Opens the newest snapshot, which has this index. If its file is gone, it calls renew() and returns null.
+  std::unique_ptr<typename store_type::reader> open(index_t index);
 
   /// Whether a follower that needs this record begins with the snapshot, although the log may have the record. Its
   /// program may no longer have the code for older records. That is so for a follower without a command, and for a
@@ -49,7 +52,7 @@ class node_snapshots {
 
   /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
   bool prepare_sending(index_t index = 0) {
-    if (has_whole_state_ && newest_index_ >= index) return true;
+    if (has_whole_state_ && covers(index)) return true;
     if (refusal()) return false;
     if (!lacks_space()) want(content::whole);
     return false;
@@ -64,7 +67,9 @@ class node_snapshots {
   }
 
   /// Makes a snapshot due, because the newest one is damaged.
-  void renew() { want(applier_.is_on_disk() ? content::placeholder : content::whole); }
+  void renew();
+  /// Calls renew() if the file is gone or its ends are damaged. The scrubber reads the rest.
+  void check_newest();
   /// Takes a snapshot that was copied into the store, and restores it unless the state is that far already.
   awaitable<void> adopt(const snapshot_info& copied) {
     if (applier_.applied().index < copied.id.at.index) co_await restore(copied.id.at.index);
@@ -89,6 +94,9 @@ class node_snapshots {
   awaitable<void> restore(index_t index);
   [[nodiscard]] std::uint64_t stagger(std::uint64_t period) const;
   [[nodiscard]] store_type& store() const noexcept { return node_.storage().snapshots(); }
+  [[nodiscard]] std::string path_of(index_t index) const {
+    return file_paths::join(store().directory(), log_files::numbered(index, ".snap"));
+  }
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
   awaitable<void> store_markers();
@@ -104,6 +112,7 @@ class node_snapshots {
   index_t required_ = 0;
   bool is_staggered_ = false;  // a snapshot was taken since the start or the last installation
   bool has_whole_state_ = true;
+  bool is_damaged_ = false;
   std::optional<content> wanted_;  // makes a snapshot due
   time_point lacks_space_until_{};
   index_t upgraded_by_ = 0;
@@ -111,6 +120,35 @@ class node_snapshots {
   time_point refused_until_{};
   gate& machine_lock_;
 };
+
+// --- damage
+
+template <environment Env>
+auto node_snapshots<Env>::open(index_t index) -> std::unique_ptr<typename store_type::reader> {
+  try {
+    return store().read(index);
+  } catch (const system_error& error) {
+    if (error.code() != std::errc::no_such_file_or_directory) throw;
+  }
+  renew();
+  return nullptr;
+}
+
+template <environment Env>
+void node_snapshots<Env>::check_newest() {
+  try {
+    if (newest_index_ != 0) (void)open(newest_index_);
+  } catch (const system_error& error) {
+    if (error.code() == errc::corrupt) renew();
+  }
+}
+
+template <environment Env>
+void node_snapshots<Env>::renew() {
+  want(applier_.is_on_disk() ? content::placeholder : content::whole);
+  if (std::exchange(is_damaged_, true)) return;
+  node_.note_repair(path_of(newest_index_) + " is damaged, and is repaired by a new snapshot. Check the disk");
+}
 
 // --- taking
 
@@ -223,6 +261,7 @@ awaitable<void> node_snapshots<Env>::take() {
     if (is_whole && wanted_ == content::whole) wanted_.reset();
   }
   newest_index_ = at.index;
+  is_damaged_ = false;
   co_await store().remove_older(1);
   (void)co_await node_.log().apply_retention(kept, at.index);
 }
@@ -286,8 +325,7 @@ awaitable<void> node_snapshots<Env>::restore(index_t index) {
   const auto reader = store().read(index);
   file_source from(*reader);
   const auto explain = [&](const std::exception& error) {
-    return "cannot restore " + file_paths::join(store().directory(), log_files::numbered(index, ".snap")) + ": " +
-           error.what();
+    return "cannot restore " + path_of(index) + ": " + error.what();
   };
   try {
     co_await applier_.restore(from, reader->info());
@@ -300,7 +338,7 @@ awaitable<void> node_snapshots<Env>::restore(index_t index) {
   applied_bytes_before_ = applier_.applied_bytes();
   newest_index_ = index;
   newest_bytes_ = reader->info().state_bytes;
-  is_staggered_ = false;
+  is_staggered_ = is_damaged_ = false;
   has_whole_state_ = true;
 }
 
