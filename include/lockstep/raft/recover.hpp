@@ -375,7 +375,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   detail::generation_files<Env> old(directory, refill.generation);
   detail::generation_files<Env> next(directory, refill.generation + 1);
   co_await detail::examine_survivor(env, old, refill, options);
-  if (!old.snapshots->newest()) markers.check_replay(node_options());
+  if (!old.snapshots->newest()) markers.check_replay(/*takes_snapshots=*/true);
   if (options.members.empty()) {
     configuration last = detail::last_members(env, old);
     if (markers.has(detail::marker::promoting)) {  // an earlier recovery has made the voters learners

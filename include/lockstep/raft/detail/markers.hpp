@@ -3,7 +3,6 @@
 #pragma once
 
 #include "lockstep/env/replace_file.hpp"
-#include "lockstep/raft/node_options.hpp"
 
 #include <algorithm>
 #include <array>
@@ -85,12 +84,12 @@ class node_markers {
   }
 
   /// Whether the log may stand in for a missing snapshot.
-  [[nodiscard]] bool allows_replay(const node_options& with) const noexcept {
-    return !has(marker::upgraded) || with.snapshot_after_bytes == 0;
+  [[nodiscard]] bool allows_replay(bool takes_snapshots) const noexcept {
+    return !has(marker::upgraded) || !takes_snapshots;
   }
   /// Call it if the log has records and there is no snapshot. @throws system_error: corrupt.
-  void check_replay(const node_options& with) const {
-    if (allows_replay(with)) return;
+  void check_replay(bool takes_snapshots) const {
+    if (allows_replay(takes_snapshots)) return;
     throw system_error(errc::corrupt, directory_ +
                                           " has lost its snapshot. If this program still has the code of all "
                                           "earlier versions, removing " +

@@ -57,7 +57,7 @@ awaitable<void> basic_node_base<Env>::load() {
   co_await snapshots_.load(newest);
   co_await files.prepare_log(newest);
   const bool would_replay = !newest && log().last().epoch != 0 && !files.is_rebuilding();
-  if (would_replay) node_.markers().check_replay(node_.options());
+  if (would_replay) node_.markers().check_replay(node_.options().snapshot_after_bytes != 0);
   node_.start_core(files.recover(newest, node_.clock()));
   files.check_founders(core().members());
   applier_.check_stored_against_log();

@@ -200,7 +200,7 @@ awaitable<void> node_repair<Env>::replace_snapshot(old_generation& old, bool is_
     if (!old.begin && may_be_member) co_await fetch_snapshot(old, each);
   }
   if (old.begin || !is_last_resort || links_.has_ignored_leader()) co_return;
-  if (!old.snapshot && !node_.markers().allows_replay(node_.options())) co_return;
+  if (!old.snapshot && !node_.markers().allows_replay(node_.options().snapshot_after_bytes != 0)) co_return;
   old.has_lost_end = old.snapshot.has_value();  // the log was cut before its own snapshot
   old.begin = old.snapshot ? old.files.locate_segment(old.snapshot->id.at) : old.replay;
   old.checked = old.begin.value_or(file_place());
