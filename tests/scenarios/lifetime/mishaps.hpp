@@ -104,6 +104,14 @@ inline void lose_snapshots(site& in, machine& it) {
   }
 }
 
+/// The next procedure may restart the member, so it is asked for a snapshot first.
+inline void lose_snapshots_while_running(site& in, machine& it) {
+  lose_snapshots(in, it);
+  in.users.may_write = true;
+  in.dawdle(3s);
+  it.request_snapshot();
+}
+
 inline void stop_and_damage(site& in, machine& it) {
   if (in.with.is_on_disk && in.random.chance(0.2)) {
     in.stop(it);
@@ -129,7 +137,8 @@ inline machine& draw_victim(site& in, const site::machines& among) {
 
 inline void damage(site& in) {
   machine& it = draw_victim(in, in.members());
-  if (in.random.chance(0.4)) return in.random.chance(0.25) ? lose_snapshots(in, it) : damage_any_file(in, it);
+  if (in.random.chance(0.4))
+    return in.random.chance(0.25) ? lose_snapshots_while_running(in, it) : damage_any_file(in, it);
   stop_and_damage(in, it);
   if (in.random.chance(in.forgotten().empty() ? 0.2 : 0.6)) return start_alone(in, it, nullptr);
   in.start(it);
