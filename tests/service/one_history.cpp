@@ -476,6 +476,16 @@ TEST_F(service_history, a_running_member_replaces_a_vanished_snapshot_when_it_ne
   EXPECT_THAT(stops, testing::IsEmpty());
 }
 
+TEST_F(service_history, a_snapshot_that_cannot_be_opened_is_not_confirmed) {
+  launch({1}, {1});
+  (void)write(5);
+  ASSERT_TRUE(get(client.untyped().snapshot(2s)).ok());
+  machine(1).storage.inject({.path_contains = ".snap", .error = sim::disk_error(EACCES)});
+  EXPECT_THAT(get(client.untyped().snapshot(2s)).text, HasSubstr("Permission denied"));
+  EXPECT_TRUE(get(client.untyped().snapshot(2s)).ok());
+  EXPECT_THAT(stops, testing::IsEmpty());
+}
+
 TEST_F(service_history, a_recovery_reads_the_old_files_of_a_survivor_that_has_begun_a_repair) {
   found();
   (void)write(5);

@@ -121,7 +121,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   /// Takes a snapshot of the applied state, even if none is due, and compacts the log that it covers.
   /// @return no error once the snapshot is durable; timed_out (it is still taken), closed, malformed (see
-  ///   unrestorable_state).
+  ///   unrestorable_state); the file system's error if that snapshot exists already and cannot be opened.
   awaitable<error_code> snapshot(duration limit);
   /// Opens a snapshot with the whole applied state, also of a state on disk. Takes one if necessary.
   /// @param time_ns  is set to a log time that no record in it exceeds.

@@ -68,8 +68,9 @@ class node_snapshots {
 
   /// Makes a snapshot due, because the newest one is damaged.
   void renew();
-  /// Calls renew() if the file is gone or its ends are damaged. The scrubber reads the rest.
-  void check_newest();
+  /// Call it before the newest snapshot stands in for one at `wanted`. It calls renew() if the file is gone or its ends
+  /// are damaged; the scrubber reads the rest. @return any other error of opening it.
+  [[nodiscard]] error_code check_newest(index_t wanted);
   /// Takes a snapshot that was copied into the store, and restores it unless the state is that far already.
   awaitable<void> adopt(const snapshot_info& copied) {
     if (applier_.applied().index < copied.id.at.index) co_await restore(copied.id.at.index);
@@ -135,12 +136,14 @@ auto node_snapshots<Env>::open(index_t index) -> std::unique_ptr<typename store_
 }
 
 template <environment Env>
-void node_snapshots<Env>::check_newest() {
+error_code node_snapshots<Env>::check_newest(index_t wanted) {
   try {
-    if (newest_index_ != 0) (void)open(newest_index_);
+    if (newest_index_ != 0 && covers(wanted)) (void)open(newest_index_);
   } catch (const system_error& error) {
-    if (error.code() == errc::corrupt) renew();
+    if (error.code() != errc::corrupt) return error.code();
+    renew();
   }
+  return {};
 }
 
 template <environment Env>
