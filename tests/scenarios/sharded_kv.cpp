@@ -31,7 +31,7 @@ struct known {
 };
 
 std::string key_of(std::size_t number) { return "key" + std::to_string(number); }
-std::string directory_of(std::uint32_t shard) { return "/kv/group-" + std::to_string(shard); }
+std::string directory_of(std::uint32_t shard) { return "/kv/" + raft::hosted_folder(shard); }
 
 awaitable<void> count_leaders(sim::env& on, sharded_kv::store<sim::env>& of, std::size_t& led) {
   for (;;) {
