@@ -55,4 +55,15 @@ awaitable<error_code> replace_file(Env& env, std::string path, bytes_view conten
   co_return co_await replace_file_with(env, std::move(path), write, where);
 }
 
+namespace detail {
+
+/// A missing file is no error. It does not sync the directory.
+template <environment Env>
+[[nodiscard]] error_code remove_if_present(Env& env, const std::string& path) {
+  error_code ec;
+  env.remove(path, ec);
+  return ec == std::errc::no_such_file_or_directory ? error_code() : ec;
+}
+
+}  // namespace detail
 }  // namespace lockstep

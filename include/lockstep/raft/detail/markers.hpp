@@ -56,9 +56,9 @@ class node_markers {
     (void)create_unwritten();
   }
   void clear_at_once(marker which) {
-    error_code ec;
-    if (has(which) && std::exchange(unwritten_[place_of(which)], {}).empty()) env_.remove(path_of(which), ec);
-    if (!ec || ec == std::errc::no_such_file_or_directory) present_[place_of(which)] = false;
+    const bool has_file = has(which) && std::exchange(unwritten_[place_of(which)], {}).empty();
+    const error_code ec = has_file ? lockstep::detail::remove_if_present(env_, path_of(which)) : error_code();
+    if (!ec) present_[place_of(which)] = false;
   }
   [[nodiscard]] bool needs_sync() const noexcept { return needs_sync_; }
   awaitable<error_code> sync() {
@@ -71,9 +71,7 @@ class node_markers {
 
   awaitable<void> clear(marker which) {
     if (!has(which)) co_return;
-    error_code ec;
-    env_.remove(path_of(which), ec);
-    if (ec == std::errc::no_such_file_or_directory) ec.clear();
+    error_code ec = lockstep::detail::remove_if_present(env_, path_of(which));
     if (!ec) ec = co_await sync();
     if (ec) throw system_error(ec, "cannot remove " + path_of(which));
     present_[place_of(which)] = false;
@@ -92,7 +90,7 @@ class node_markers {
     if (allows_replay(takes_snapshots)) return;
     throw system_error(errc::corrupt, directory_ +
                                           " has lost its snapshot. If this program still has the code of all "
-                                          "earlier versions, removing " +
+                                          "earlier versions, or an intact database, removing " +
                                           path_of(marker::upgraded) + " replays the log");
   }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/detail/sort_compactly.hpp"
+#include "lockstep/env/replace_file.hpp"
 #include "lockstep/env/unreadable.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 
@@ -250,9 +251,8 @@ awaitable<void> basic_snapshot_store<Env>::remove_older(std::size_t keep) {
   if (keep != 0 || oldest_kept == entries.begin()) co_return;
   for (const index_t end = oldest_kept->index; entries.front().index != end; entries.erase(entries.begin())) {
     const std::string path = shared_->path(entries.front().index, suffix);
-    error_code ec;
-    shared_->env->remove(path, ec);
-    if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot remove " + path);
+    const error_code ec = lockstep::detail::remove_if_present(*shared_->env, path);
+    if (ec) throw system_error(ec, "cannot remove " + path);
   }
   const error_code ec = co_await shared_->sync_directory();
   if (ec) throw system_error(ec, "cannot sync " + directory());

@@ -308,9 +308,8 @@ awaitable<void> basic_snapshots<Env>::drop_after(index_t keep) {
     failure.rethrow();
     bytes_ = 0;
     is_damaged_ = false;
-    error_code ec;
-    env_.remove(path_, ec);
-    if (ec && ec != std::errc::no_such_file_or_directory) throw system_error(ec, "cannot remove " + path_);
+    const error_code ec = lockstep::detail::remove_if_present(env_, path_);
+    if (ec) throw system_error(ec, "cannot remove " + path_);
     co_await sync_names(env_, directory_);
     has_failed_ = false;
   }

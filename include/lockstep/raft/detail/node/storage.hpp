@@ -295,9 +295,7 @@ bool node_storage<Env>::are_founders(const id_set& given) const {
 template <environment Env>
 awaitable<void> node_storage<Env>::forget_moves() {
   const std::string path = file_paths::join(options_.directory, moved_format::file_name);
-  error_code ec;
-  env_.remove(path, ec);
-  if (ec == std::errc::no_such_file_or_directory) ec.clear();
+  error_code ec = lockstep::detail::remove_if_present(env_, path);
   if (!ec) ec = co_await env_.sync_directory(options_.directory, sync_on::disk_thread);
   if (ec) throw system_error(ec, "cannot remove " + path);
   moves_.clear();
