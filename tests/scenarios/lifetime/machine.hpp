@@ -92,12 +92,11 @@ class machine {
     past.has_old_watermark = true;
     if (world_.elapsed() < past.sealed_at + 500ms) past.sealed_version = 0;  // the marker follows the snapshot
   }
-  /// Lets the member hand over and close its files.
-  void shut_down() {
+  /// Lets the member hand over and close its files. kill() or cut_power() must follow.
+  void shut_down(duration patience) {
     is_on_ = false;
     in_process([](process& it) { it.tasks.cancel(); });
-    (void)world_.run_until([this] { return !is_up(); }, 5s);
-    kill();
+    (void)world_.run_until([this] { return !is_up(); }, patience);
   }
   void request_snapshot() {
     in_process([](process& it) { it.tasks.spawn(take_snapshot(it.node)); });

@@ -102,11 +102,14 @@ class site {
   }
   void stop(machine& it) {
     if (!it.is_on()) return;
-    const std::uint64_t how = random.below(3);
-    tell(it, how == 0 ? "is shut down" : how == 1 ? "is killed" : "loses power");
-    if (how == 0) return it.shut_down();
-    if (how == 1) return it.kill();
+    constexpr const char* ways[] = {"is shut down", "is killed", "loses power", "loses power while it shuts down"};
+    const std::uint64_t how = random.below(std::size(ways));
+    tell(it, ways[how]);
+    if (how == 0) it.shut_down(5s);
+    if (how == 3) it.shut_down(up_to(random, 6ms));
+    if (how <= 1) return it.kill();
     it.cut_power(random());
+    if (how == 3) lose_packets_in_flight(it);
   }
   void restart(machine& it) {
     stop(it);
@@ -233,6 +236,12 @@ class site {
     insist(it.host.name + " cannot be " + done, [&] { return try_change(type, it); });
     tell(it, "is " + done);
     if (random.chance(0.2) && slips("repeat")) (void)try_change(type, it);
+  }
+
+  void lose_packets_in_flight(const machine& from) {
+    run.in().net().isolate(from.host);
+    pass(5ms);
+    run.in().net().rejoin(from.host);
   }
 
   void replace_disk(machine& it) {
