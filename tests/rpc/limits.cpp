@@ -105,6 +105,28 @@ TEST_F(limits_test, a_stream_reader_notices_a_stopped_peer) {
   EXPECT_EQ(here_runs->error(), errc::idle_timeout);
 }
 
+TEST_F(limits_test, a_peer_that_falls_silent_after_its_goodbye_is_given_up) {
+  basic_channel<env_type> closing(env, test::adopt(io, std::exchange(sockets.second, -1)), channels);
+  ASSERT_TRUE(closing.try_send(static_cast<std::uint8_t>(rpc_kind::goodbye), 0, bytes_view()));
+  ASSERT_TRUE(test::run_until(io, [&] { return !here->is_open(); }));
+  pass(options.silence_limit + 10s, 500ms);
+  ASSERT_TRUE(here_runs->done());
+  EXPECT_EQ(here_runs->error(), errc::idle_timeout);
+}
+
+TEST_F(limits_test, a_peer_may_drain_for_longer_than_the_silence_limit) {
+  options.drain_timeout = 1h;
+  begin_there();
+  byte_buffer result;
+  auto calling = test::start(io, there->call(hold, {}, result, duration(0)));
+  ASSERT_TRUE(test::run_until(io, [&] { return begun == 1; }));
+  auto closing = test::start(io, there->close());
+  pass(10min, 1s);
+  held.notify_all();
+  ASSERT_TRUE(test::run_until(io, [&] { return calling.done() && closing.done(); }));
+  EXPECT_TRUE(calling.result().ok());
+}
+
 TEST_F(limits_test, an_idle_peer_is_probed_and_kept) {
   begin_there();
   auto listening = test::start(io, listen_only());

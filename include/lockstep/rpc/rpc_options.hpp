@@ -16,9 +16,9 @@ struct rpc_options {
   /// The bytes of a stream that the server may send ahead, and that the reader buffers. One item may exceed the window.
   std::size_t stream_window_bytes = std::size_t{256} << 10;
   duration drain_timeout = std::chrono::seconds(5);  ///< how long close() waits for calls and handlers
-  /// The connection fails with errc::idle_timeout if this side has pending calls or streams and the peer ignores probes
-  /// for this long. A peer answers probes even while its handlers are busy, but not while its process is stopped or its
-  /// executor is blocked. 0 disables the limit.
+  /// The connection fails with errc::idle_timeout if the peer ignores probes for this long while this side waits for a
+  /// call, a stream or the peer's close. A peer answers probes even while its handlers are busy, but not while its
+  /// process is stopped or its executor is blocked. 0 disables the limit.
   duration silence_limit = std::chrono::seconds(30);
 };
 

@@ -64,6 +64,8 @@
     "A record that the leader cannot read only ends the connection.") \
   X(resume_past_upgrade, "history-resume-past-upgrade", "history", \
     "A state on disk that restarts between an upgrade and its snapshot never takes that snapshot.") \
+  X(await_vanished_closer, "history-await-vanished-closer", "history", \
+    "A client waits for good for a member that has said goodbye and then lost power.") \
   X(stop_at_vanished_snapshot, "history-stop-at-vanished-snapshot", "history", \
     "A node stops when the old snapshot that it wants to remove is already gone.")
 // clang-format on

@@ -74,7 +74,7 @@ inline void peer_state<Env, Stream>::start_liveness_checks() {
 template <class Env, class Stream>
 inline bool peer_state<Env, Stream>::check_liveness(time_point now) {
   next_check_ = never;
-  if (calls_.size() == 0) return true;
+  if (calls_.size() == 0 && !peer_closing_) return true;
   const std::uint64_t activity = channel.signs_of_life();
   if (std::exchange(last_activity_, activity) != activity) {
     silent_checks_ = 0;

@@ -367,6 +367,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   bool handle_goodbye(const frame_view& frame) {
     peer_closing_ = true;
     say_goodbye();
+    if (next_check_ == never) start_liveness_checks();  // the peer may vanish before it ends the connection
     work_ended.notify_all();
     return frame.id == 0 && frame.payload.empty();
   }
@@ -413,7 +414,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   bool ended_ = false;         // the channel has ended
   time_point drain_until_ = never;
   bool drain_expired_ = false;
-  time_point next_check_ = never;    // liveness is checked only while calls are pending
+  time_point next_check_ = never;    // liveness is checked only while calls are pending or the peer is closing
   std::uint64_t last_activity_ = 0;  // the channel's signs_of_life() at the last check
   int silent_checks_ = 0;
 };
