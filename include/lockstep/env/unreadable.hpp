@@ -62,7 +62,7 @@ salvaged_bytes read_around_damage(const File& file, std::uint64_t offset, mutabl
     const mutable_bytes part = into.subspan(at, std::min<std::size_t>(into.size() - at, page - (offset + at) % page));
     const std::size_t got = file.pread(offset + at, part, ec);
     if (ec == std::errc::io_error) ec.clear();
-    std::ranges::fill(part.subspan(got), std::byte{0});
+    std::fill_n(part.data() + got, part.size() - got, std::byte{0});
     if (got != part.size()) found = {std::min(found.first_gap, at + got), at + part.size()};
     at += part.size();
   }
