@@ -224,7 +224,7 @@ awaitable<void> send_records(channel& sending, append_log& log, std::size_t time
   for (std::size_t done = 0; done < times; ++done) {
     cursor reading(log, 1);
     while (reading.next_index() <= log.last().index) {
-      const record_batch batch = reading.try_next(chunk_bytes);
+      const record_batch batch = reading.try_next_unverified(chunk_bytes);
       co_await sending.send_from_file(records_kind, 0, batch.bytes(), reading.place_of(batch),
                                       frame_flag::self_checked);
     }
@@ -287,6 +287,26 @@ measurement ship_sealed(const record_size& size) {
   std::unique_ptr<append_log> log;
   on.run(open_into(log, on.env, directory, log_options()));
   const measurement result = ship_to_verifier(on, *log, 1);
+  on.run(log->close());
+  return result;
+}
+
+// Replays sealed segments in the log's own process. The reader looks at each cache line of each payload.
+measurement replay_sealed(const record_size& size, record_batch (cursor::*next)(std::size_t)) {
+  const std::string directory = log_to_ship(size);
+  node on;
+  std::unique_ptr<append_log> log;
+  on.run(open_into(log, on.env, directory, log_options()));
+  const stopwatch watch;
+  for (cursor reading(*log, 1); reading.next_index() <= log->last().index;) {
+    const record_batch batch = (reading.*next)(chunk_bytes);
+    std::byte sum{};
+    for (const record each : batch) {
+      for (std::size_t at = 0; at < each.payload.size(); at += 64) sum ^= each.payload[at];
+    }
+    benchmark::DoNotOptimize(sum);
+  }
+  const measurement result{watch.seconds(), 0, record_bytes_in(*log)};
   on.run(log->close());
   return result;
 }
@@ -469,6 +489,8 @@ const bool registered = [] {
     add("ship/memory/" + name + "/lockstep", 3, [size] { return ship_from_memory(size.bytes); });
     add("ship/sealed/" + name + "/limit", 3, plain_sendfile);
     add("ship/sealed/" + name + "/lockstep", 3, [size] { return ship_sealed(size); });
+    add("ship/cursor/" + name + "/limit", 3, [size] { return replay_sealed(size, &cursor::try_next_unverified); });
+    add("ship/cursor/" + name + "/lockstep", 3, [size] { return replay_sealed(size, &cursor::try_next); });
     add("ship/follower_log/" + name + "/limit", 3, mapped_send_hashed_and_written);
     add("ship/follower_log/" + name + "/lockstep", 3, [size] { return ship_to_follower(size); });
     add("ship/raft_member/" + name + "/limit", 3, [size] { return ship_to_follower(size); });

@@ -180,10 +180,16 @@ class basic_append_log {
 
   /// Returns records from `place.next` on, without copying, and moves `place` past them. Recent records come from
   /// memory, older ones from the mapped segment. The batch exceeds `max_bytes` only if its first record does.
+  /// Records from a file are verified: a batch ends before a damaged one, and the next call throws.
   /// @return an empty batch if there is no such record yet.
-  /// @throws system_error: compacted, out_of_range (place.next is beyond last() + 1), corrupt (record headers in a
-  ///   sealed segment are damaged), closed.
-  record_batch read(read_place& place, std::size_t max_bytes, visibility seen = visibility::durable);
+  /// @throws system_error: compacted, out_of_range (place.next is beyond last() + 1), corrupt, closed.
+  record_batch read(read_place& place, std::size_t max_bytes, visibility seen = visibility::durable) {
+    return read_checking(checks::records, place, max_bytes, seen);
+  }
+  /// Like read(), but checks only the headers. It is for records that their receiver verifies.
+  record_batch read_unverified(read_place& place, std::size_t max_bytes, visibility seen = visibility::durable) {
+    return read_checking(checks::headers, place, max_bytes, seen);
+  }
 
   /// Waits until record `index` is visible, or until truncate_suffix() or reset() removes records.
   /// @return no error, closed, log_failed or operation_aborted.
@@ -263,12 +269,14 @@ class basic_append_log {
   [[noreturn]] void reject_append(error_code ec) const { throw_error(ec, "cannot append to"); }
 
   // detail/reading.hpp
+  enum class checks { headers, records };
+  record_batch read_checking(checks checked, read_place& place, std::size_t max_bytes, visibility seen);
   [[nodiscard]] const position& last_visible(visibility seen) const noexcept {
     return seen == visibility::durable ? acked() : last();
   }
   record_batch read_chunk(read_place& place, const detail::hot_tail::chunk_ptr& chunk, std::size_t max_bytes,
                           visibility seen);
-  record_batch read_segment(read_place& place, std::size_t max_bytes, visibility seen);
+  record_batch read_segment(checks checked, read_place& place, std::size_t max_bytes, visibility seen);
   static record_batch advance(read_place& place, bytes_view bytes, const record_walk& walk);
 
   // detail/truncation.hpp

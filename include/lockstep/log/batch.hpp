@@ -10,8 +10,7 @@
 namespace lockstep {
 
 /// Consecutive encoded records. Copies of a batch share the bytes, which stay valid as long as one copy lives.
-/// Iteration trusts the headers, which were checked when the batch was made. A receiver verifies the payloads with
-/// log_codec::decode_record().
+/// Iteration trusts the headers, which were checked when the batch was made.
 class record_batch {
  public:
   class iterator {
@@ -118,6 +117,17 @@ inline record_walk walk_records(bytes_view bytes, index_t first, index_t end, st
     walk.chain = header->chain;
   }
   return walk;
+}
+
+/// Walks over the records of `bytes` up to the first damaged one. `chain` belongs to the record before `first`.
+inline record_walk walk_intact_records(bytes_view bytes, index_t first, std::uint64_t chain) noexcept {
+  position last{0, first - 1, chain};
+  std::size_t intact = 0;
+  for (record next; log_codec::decode_record(bytes.subspan(intact), last, next) == log_codec::record_verdict::ok;) {
+    intact += log_format::record_bytes(next.payload.size());
+    last = next.position();
+  }
+  return {intact, last.index + 1, last.chain, intact == bytes.size()};
 }
 
 }  // namespace lockstep

@@ -5,7 +5,7 @@
 
 namespace lockstep {
 
-/// Reads recent records from memory and older ones from mapped segments, without copying.
+/// Reads recent records from memory and older ones from mapped segments, without copying. It verifies the latter.
 /// A log may have any number of cursors, and must outlive them. A cursor does not delay compaction.
 /// Thread safety: none.
 template <environment Env>
@@ -30,9 +30,10 @@ class basic_cursor {
   awaitable<record_batch> next(std::size_t max_bytes);
 
   /// Like next(), but returns an empty batch instead of waiting.
-  record_batch try_next(std::size_t max_bytes) {
-    if (rewinds_ != log_->rewinds()) follow_rewind();
-    return log_->read(place_, max_bytes, seen_);
+  record_batch try_next(std::size_t max_bytes) { return log_->read(current_place(), max_bytes, seen_); }
+  /// Like try_next(), but checks only the headers. It is for records that their receiver verifies.
+  record_batch try_next_unverified(std::size_t max_bytes) {
+    return log_->read_unverified(current_place(), max_bytes, seen_);
   }
 
   /// Where `just_read` stands in its segment, unless it came from memory. Use the result before you suspend.
@@ -41,6 +42,10 @@ class basic_cursor {
   }
 
  private:
+  typename basic_append_log<Env>::read_place& current_place() {
+    if (rewinds_ != log_->rewinds()) follow_rewind();
+    return place_;
+  }
   // After a truncation or reset, the cursor continues only if its last record is still in the log.
   void follow_rewind();
 

@@ -1,4 +1,4 @@
-// [building material] Opening a log verifies only its end. A node verifies the older records when it first uses them.
+// [building material] Verifies records that were read with read_unverified(), and tests a single record for damage.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
@@ -48,8 +48,8 @@ bool is_intact(Log& log, index_t index) {
     const std::optional<position> before = log.position_at(index - 1);
     typename Log::read_place place;
     place.next = index;
-    record found;
-    return log_codec::decode_record(log.read(place, 1).bytes(), *before, found) == log_codec::record_verdict::ok;
+    const record_batch one = log.read_unverified(place, 1);
+    return walk_intact_records(one.bytes(), index, before->chain).sound;
   } catch (const system_error& error) {
     if (!needs_other_copy(error)) throw;
     return false;

@@ -130,7 +130,7 @@ awaitable<index_t> copy_records(basic_append_log<Env>& from, basic_append_log<En
   if (!before || before->epoch != to.last().epoch) co_return 0;
   index_t last_command = 0;
   while (place.next <= from.last().index) {
-    const record_batch batch = from.read(place, std::size_t{1} << 20);
+    const record_batch batch = from.read_unverified(place, std::size_t{1} << 20);
     lockstep::detail::record_verifier verifier(batch, *before, batch.last());
     for (const record each : batch) {
       verifier.verify(each, from.directory());

@@ -84,7 +84,7 @@ class basic_store {
   visibility applies_ = visibility::durable;
   typename log_type::read_place place_;
   std::uint64_t place_rewinds_ = 0;
-  index_t last_old_ = 0;  // the log's end when the state was last reloaded; these records come from the disk
+  index_t last_old_ = 0;  // the log's end when the state was last reloaded
   std::string trouble_;
   bool is_closed_ = false;
   timed_waits<Env> changed_;
@@ -146,11 +146,7 @@ bool basic_store<Env>::apply_some() {
     place_.next = before.index + 1;
   }
   const record_batch batch = log_->read(place_, std::size_t{256} << 10, applies_);
-  lockstep::detail::record_verifier records(batch, before, last_old_);
-  for (const record each : batch) {
-    records.verify(each, log_->directory());
-    state_.apply(each);
-  }
+  for (const record each : batch) state_.apply(each);
   snapshots_.note_applied(batch.bytes().size());
   program_.on_applied();
   notify();

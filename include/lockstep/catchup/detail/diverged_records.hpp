@@ -25,7 +25,7 @@ awaitable<error_code> write_as_segment(Env& env, basic_append_log<Env>& log, pos
   typename basic_append_log<Env>::read_place place;
   place.next = kept.index + 1;
   while (!ec && place.next <= log.last().index) {
-    const record_batch batch = log.read(place, std::size_t{1} << 20, visibility::staged);
+    const record_batch batch = log.read_unverified(place, std::size_t{1} << 20, visibility::staged);
     const bytes_view bytes = batch.bytes();
     to.pwrite(offset, {&bytes, 1}, ec);
     offset += bytes.size();

@@ -335,7 +335,7 @@ class source_session {
       std::size_t most = std::min(options_.max_batch_bytes, limit);
       if (fetch_) most = static_cast<std::size_t>(std::min<std::uint64_t>(fetch_->max_bytes, most));
       if (fetch_ && options_.max_fetch_records != 0) most = bytes_of_next(options_.max_fetch_records, most);
-      record_batch batch = reader_->try_next(most);
+      record_batch batch = reader_->try_next_unverified(most);
       if (batch.bytes().size() > limit) {
         throw system_error(errc::frame_too_large, "record " + std::to_string(batch.first()) + " takes " +
                                                       std::to_string(batch.bytes().size()) +
@@ -361,7 +361,7 @@ class source_session {
   }
 
   [[nodiscard]] std::size_t bytes_of_next(std::size_t records, std::size_t max_bytes) const {
-    const record_batch ahead = basic_cursor<Env>(*reader_).try_next(max_bytes);
+    const record_batch ahead = basic_cursor<Env>(*reader_).try_next_unverified(max_bytes);
     return ahead.count() <= records ? max_bytes : ahead.up_to(ahead.first() + records - 1).bytes().size();
   }
 

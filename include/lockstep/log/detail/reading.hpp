@@ -8,14 +8,15 @@
 namespace lockstep {
 
 template <environment Env>
-record_batch basic_append_log<Env>::read(read_place& place, std::size_t max_bytes, visibility seen) {
+record_batch basic_append_log<Env>::read_checking(checks checked, read_place& place, std::size_t max_bytes,
+                                                  visibility seen) {
   if (flusher_.is_closed()) flusher_.throw_unless_running();
   if (place.next > last().index + 1) throw_error(errc::out_of_range, "reading beyond the end of");
   if (place.next <= base().index) throw_error(errc::compacted, "reading before the start of");
   staging_.note_read();
   if (place.next > last_visible(seen).index) return {};
   if (const auto* const chunk = staging_.tail().find(place.next)) return read_chunk(place, *chunk, max_bytes, seen);
-  return read_segment(place, max_bytes, seen);
+  return read_segment(checked, place, max_bytes, seen);
 }
 
 template <environment Env>
@@ -41,7 +42,8 @@ record_batch basic_append_log<Env>::read_chunk(read_place& place, const detail::
 }
 
 template <environment Env>
-record_batch basic_append_log<Env>::read_segment(read_place& place, std::size_t max_bytes, visibility seen) {
+record_batch basic_append_log<Env>::read_segment(checks checked, read_place& place, std::size_t max_bytes,
+                                                 visibility seen) {
   const std::size_t number = segments_.find(place.next);
   const auto& segment = segments_[number];
   const index_t last_in_segment =
@@ -49,13 +51,15 @@ record_batch basic_append_log<Env>::read_segment(read_place& place, std::size_t 
   const auto mapped = segments_.map(number);
   if (place.reader != mapped) {
     place.offset = mapped->offset_of(place.next, segment.end);
+    if (checked == checks::records && place.offset != 0) place.chain = position_at(place.next - 1)->chain;
     place.reader = mapped;
     place.source = mapped;
   }
   if (place.offset != 0) {
     const bytes_view rest = mapped->bytes().subspan(place.offset, segment.end - place.offset);
     const index_t end = std::min(last_visible(seen).index, last_in_segment) + 1;
-    const record_walk walk = mapped->walk_readable(rest, place.next, end, max_bytes);
+    record_walk walk = mapped->walk_readable(rest, place.next, end, max_bytes);
+    if (checked == checks::records) walk = walk_intact_records(rest.first(walk.bytes), place.next, place.chain);
     if (walk.bytes != 0) return advance(place, rest, walk);
   }
   place.reader.reset();
@@ -97,7 +101,7 @@ std::optional<position> basic_append_log<Env>::position_at(index_t index) {
   }
   read_place place;
   place.next = index;
-  return (*read(place, 1, visibility::staged).begin()).position();
+  return (*read_unverified(place, 1, visibility::staged).begin()).position();
 }
 
 template <environment Env>

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "lockstep/log/append_log.hpp"
-#include "lockstep/log/verified_records.hpp"
 #include "lockstep/sequencer/program.hpp"
 
 #include <algorithm>
@@ -13,8 +12,7 @@ namespace lockstep::sequencer::detail {
 template <environment Env>
 class deliverer {
  public:
-  /// @param log  was just opened.
-  deliverer(basic_append_log<Env>& log, program& to) : log_(log), program_(to), last_old_(log.last().index) {}
+  deliverer(basic_append_log<Env>& log, program& to) : log_(log), program_(to) {}
 
   /// The last message that the program has. After a restart it may be ahead of the core.
   [[nodiscard]] const position& last() const noexcept { return last_; }
@@ -30,10 +28,6 @@ class deliverer {
   /// Notes that these records have arrived early.
   void note_held_back(const record_batch& records);
 
-  [[nodiscard]] lockstep::detail::record_verifier verifier(const record_batch& batch, const position& before) const {
-    return {batch, before, last_old_};
-  }
-
  private:
   struct held_range {
     index_t first = 0;
@@ -44,7 +38,6 @@ class deliverer {
 
   basic_append_log<Env>& log_;
   program& program_;
-  const index_t last_old_;  // the log's last record when it was opened
   position last_;
   typename basic_append_log<Env>::read_place place_;
   std::vector<held_range> held_back_;

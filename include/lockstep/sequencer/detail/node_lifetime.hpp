@@ -1,6 +1,7 @@
 // How a sequencer node opens, starts its tasks and closes. See sequencer/node.hpp.
 #pragma once
 
+#include "lockstep/log/verified_records.hpp"
 #include "lockstep/sequencer/node.hpp"
 
 #include <algorithm>
@@ -132,20 +133,16 @@ awaitable<void> basic_node<Env>::reload_state(stored_state& stored) {
 template <environment Env>
 awaitable<void> basic_node<Env>::start_core(stored_state stored) {
   stored.hard = hard_->state();
-  position before = *log_->position_at(stored.delivered);
-  core_.emplace(options_.core, log_view_, std::move(stored), driver_.now());
   typename log_type::read_place place;
-  place.next = before.index + 1;
+  place.next = stored.delivered + 1;
+  core_.emplace(options_.core, log_view_, std::move(stored), driver_.now());
   while (place.next <= log_->last().index) {
     const record_batch batch = log_->read(place, std::size_t{1} << 20, visibility::staged);
-    auto records = deliverer_.verifier(batch, before);
     for (const record each : batch) {
-      records.verify(each, log_->directory());
       if (!core_->replay(each)) {
         throw system_error(errc::malformed, "record " + std::to_string(each.index) + " in " + log_->directory() +
                                                 " is no message; another version may have written it");
       }
-      before = each.position();
     }
     co_await asio::post(env_.get_executor(), use_awaitable);  // yields
   }

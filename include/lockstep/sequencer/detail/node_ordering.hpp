@@ -199,7 +199,7 @@ bool detail::outbox<Env>::send_records(member_queue& to, message& of) {
       to.place.next = of.at.index + 1;
     }
     try {
-      made.records = log_.read(to.place, options_.max_batch_bytes, visibility::staged).up_to(of.index);
+      made.records = log_.read_unverified(to.place, options_.max_batch_bytes, visibility::staged).up_to(of.index);
     } catch (const system_error& error) {
       if (error.code() != errc::corrupt && error.code() != errc::compacted) throw;
       if (error.code() == errc::corrupt) scrubber_.suspect(of.at.index + 1);
@@ -242,10 +242,8 @@ void detail::deliverer<Env>::deliver_up_to(index_t end) {
     }
     const record_batch batch = log_.read(place_, std::size_t{64} << 10);
     if (batch.empty()) throw system_error(errc::corrupt, "message " + std::to_string(end) + " is not durable");
-    auto records = verifier(batch, last_);
     for (const record each : batch) {
       if (each.index > end) break;
-      records.verify(each, log_.directory());
       sequencer::delivered next;
       next.at = each.position();
       next.message = *decode_entry(each.payload);

@@ -162,7 +162,7 @@ awaitable<void> send_log_as_backup(basic_node_base<Env>& node, rpc_item_writer& 
   co_await out.write(first.view());
   const asio::any_io_executor executor = co_await this_coro::executor;
   for (typename basic_append_log<Env>::read_place place; place.next <= head.id.at.index;) {
-    const record_batch next = node.log().read(place, item_bytes, visibility::staged).up_to(head.id.at.index);
+    const record_batch next = node.log().read_unverified(place, item_bytes, visibility::staged).up_to(head.id.at.index);
     co_await out.write(next.bytes());
     co_await asio::post(executor, use_awaitable);
   }

@@ -258,7 +258,7 @@ std::optional<message> node_links<Env>::read_append(remote& peer, const append_p
   out.commit = plan.commit;
   out.at = peer.shipped;
   if (plan.send == append_plan::what::records) {
-    out.records = log.read(peer.place, node_.options().max_batch_bytes, visibility::staged).up_to(plan.last);
+    out.records = log.read_unverified(peer.place, node_.options().max_batch_bytes, visibility::staged).up_to(plan.last);
     // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here,
     // and what gets new checksums for a witness.
     if ((plan.next <= peer.ever_shipped || !plan.payloads) && !is_intact(out.records, out.at)) {
@@ -398,7 +398,7 @@ void node_applier<Env>::note_idle_time() {
 
 template <environment Env>
 void node_applier<Env>::apply_batch() {
-  const record_batch batch = node_.log().read(place_, std::size_t{64} << 10);
+  const record_batch batch = node_.log().read_unverified(place_, std::size_t{64} << 10);
   const index_t last_from_disk = place_.reader ? batch.last() : node_.storage().last_at_open();
   const index_t verify_up_to = node_.options().witness ? 0 : last_from_disk;
   lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);

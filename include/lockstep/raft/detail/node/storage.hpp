@@ -225,7 +225,7 @@ void node_storage<Env>::scan_log(stored_state& stored, log_clock<Env>& clock) {
   place.next = std::max(log_->first_index(), stored.commit + 1);
   position before = log_->position_at(place.next - 1).value_or(position());
   for (;;) {
-    const record_batch batch = log_->read(place, std::size_t{1} << 20, visibility::staged);
+    const record_batch batch = log_->read_unverified(place, std::size_t{1} << 20, visibility::staged);
     if (batch.empty()) return;
     lockstep::detail::record_verifier verifier(batch, before, log_->last().index);
     index_t last_command = 0;
@@ -285,7 +285,7 @@ bool node_storage<Env>::are_founders(const id_set& given) const {
   if (hard_->identity().founders == stands_for(given)) return true;
   if (log_->base().index != 0 || log_->last().index == 0) return hard_->identity().founders == 0;
   typename log_type::read_place place;
-  const record_batch first = log_->read(place, 1, visibility::staged);
+  const record_batch first = log_->read_unverified(place, 1, visibility::staged);
   const auto founded = decode_configuration((*first.begin()).payload);
   return founded && founded->voters.incoming == given;
 }
