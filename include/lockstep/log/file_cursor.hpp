@@ -213,7 +213,9 @@ record_batch basic_file_cursor<Env>::read(std::size_t max_bytes, index_t end) {
   for (record found; next_ < end && used < count;) {
     const bytes_view rest = bytes_view(*bytes).subspan(used, count - used);
     if (log_codec::decode_record(rest, before_, found) != log_codec::record_verdict::ok) break;
-    used += log_format::record_bytes(found.payload.size());
+    const std::size_t with_it = used + log_format::record_bytes(found.payload.size());
+    if (used != 0 && with_it > max_bytes) break;
+    used = with_it;
     before_ = found.position();
     next_ = found.index + 1;
   }
