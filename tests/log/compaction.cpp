@@ -261,15 +261,29 @@ TEST_P(append_log_prefix, retention_by_age_drops_what_ended_long_ago) {
     process.env.advance_wall(std::chrono::minutes(1));
   }
   process.sync();
-  // Segments end when the next begins: after 10, 20 and 30 minutes. It is minute 35 now.
+  // The segments were last written in the minutes 9, 19, 29 and 34. It is minute 35 now.
   retention limits;
   limits.max_age = std::chrono::minutes(26);
   EXPECT_EQ(run(process.io, process.log->apply_retention(limits, 35)), 1u);
   limits.max_age = std::chrono::minutes(24);
   EXPECT_EQ(run(process.io, process.log->apply_retention(limits, 35)), 11u);
   limits.max_age = std::chrono::minutes(1);
-  EXPECT_EQ(run(process.io, process.log->apply_retention(limits, 35)), 31u) << "never the segment that is written";
+  EXPECT_EQ(run(process.io, process.log->apply_retention(limits, 35)), 31u);
   process.close();
+}
+
+TEST_P(append_log_prefix, retention_by_age_empties_a_quiet_log_which_then_continues) {
+  log_process process(disk, options());
+  process.env.set_wall(wall_time(std::chrono::hours(1000)));
+  process.opened().write_up_to(3);
+  process.env.advance_wall(std::chrono::minutes(11));
+  const retention limits{0, std::chrono::minutes(10)};
+  EXPECT_EQ(run(process.io, process.log->apply_retention(limits, 0)), 1u);
+  EXPECT_EQ(run(process.io, process.log->apply_retention(limits, 3)), 4u);
+  process.close();
+  process.opened().write_up_to(5);
+  process.close();
+  EXPECT_EQ(recovered(disk, options()), numbered(4, 5));
 }
 
 TEST_P(append_log_prefix, retention_keeps_what_no_snapshot_replaces) {

@@ -204,6 +204,7 @@ awaitable<void> compact(log_type& log, model& know, index_t upto, std::uint64_t 
   } else {
     retention limits;
     limits.max_bytes = max_bytes;
+    if (upto % 2 == 0) limits.max_age = 1ms;  // ends the active segment
     first = co_await log.apply_retention(limits, upto);
   }
   must(first <= upto + 1, "compaction dropped records that were to be kept");

@@ -212,6 +212,7 @@ class basic_append_log {
   awaitable<index_t> compact_prefix(index_t first_kept);
 
   /// Compacts until the log is within `limits`, but not beyond `replaceable`, the last index in a durable snapshot.
+  /// It also ends the active segment once that is a quarter of retention::max_age old, so a quiet log may become empty.
   awaitable<index_t> apply_retention(retention limits, index_t replaceable);
 
   /// Removes every record and continues after `start`, atomically: a crash leaves the old log or the new one.
@@ -282,6 +283,7 @@ class basic_append_log {
   // detail/truncation.hpp
   awaitable<error_code> remove_after(index_t keep);
   awaitable<error_code> remove_before(index_t first_kept);
+  awaitable<error_code> end_segment();
   awaitable<error_code> remove_all(position start);
   awaitable<error_code> start_empty(position start);
   void throw_if_disk_full(error_code ec, const char* action) const;

@@ -79,6 +79,8 @@ class log_flusher {
 
   /// Makes all staged records durable, whatever the policy.
   awaitable<error_code> flush_and_sync();
+  /// Activates the only prepared file, although no record is staged for it. Appends go on meanwhile.
+  awaitable<error_code> roll_over_early();
   /// Hides the records after `last` from readers. `still_synced` becomes synced().
   void rewind_to(const position& last, const position& still_synced);
   /// Continues after `last`, which is durable and ends the active segment.
@@ -259,6 +261,15 @@ awaitable<error_code> log_flusher<Env>::roll_over(hot_tail::chunk_ptr first) {
   }
   segments_.activate_next(header);
   first->opens_segment = false;
+  co_return ec;
+}
+
+template <environment Env>
+awaitable<error_code> log_flusher<Env>::roll_over_early() {
+  staging_.begin_segment(log_format::record_header_bytes);
+  const hot_tail::chunk_ptr first = staging_.tail().chunks().back();
+  error_code ec = co_await flush_and_sync();
+  if (!ec) ec = co_await roll_over(first);
   co_return ec;
 }
 

@@ -38,8 +38,9 @@ class segment_set {
   struct segment {
     segment(const segment_header& with, std::uint64_t bytes) : header(with), end(bytes) {}
     segment_header header;
-    std::uint64_t end;             ///< file offset after the last written record
-    std::weak_ptr<reader> mapped;  ///< alive while the segment has readers
+    std::uint64_t end;                     ///< file offset after the last written record
+    std::weak_ptr<reader> mapped;          ///< alive while the segment has readers
+    wall_time written = wall_time::max();  ///< the time of its last write, if this process has made that
   };
 
   /// The active file or a prepared one.
@@ -72,6 +73,7 @@ class segment_set {
   [[nodiscard]] const std::string& active_path() const noexcept { return active_.path; }
   /// The file that the next staged record will be written to.
   [[nodiscard]] writable_file& newest_file() noexcept { return prepared_.empty() ? active_ : prepared_.back(); }
+  [[nodiscard]] bool has_prepared() const noexcept { return !prepared_.empty(); }
   /// Allocates at least `bytes` of the file, so that a full disk fails an append instead of a write (P4).
   error_code reserve(writable_file& target, std::uint64_t bytes);
   /// Opens a recycled or new file, under a temporary name, for the segment that begins with `first_index`.
@@ -84,6 +86,7 @@ class segment_set {
   void mark_written(std::uint64_t records_end, std::uint64_t write_end) noexcept {
     active_.size = std::max(active_.size, write_end);
     segments_.back().end = records_end;
+    segments_.back().written = env_.wall_now();
   }
 
   // --- rolling over to the oldest prepared file, in this order

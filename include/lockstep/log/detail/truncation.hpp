@@ -72,27 +72,49 @@ awaitable<index_t> basic_append_log<Env>::compact_prefix(index_t first_kept) {
 // D3: the oldest segment goes first, and each removal is durable before the next, so that a crash leaves no gap.
 template <environment Env>
 awaitable<error_code> basic_append_log<Env>::remove_before(index_t first_kept) {
-  // The new first segment needs a durable header. Under sync_policy::never it is synced with its first record.
-  const index_t synced_with_header = options_.sync == sync_policy::never ? 1 : 0;
   error_code ec;
   while (!ec && segments_.size() > 1) {
     const index_t last_removed = segments_[1].header.base.index;
     if (last_removed >= first_kept) break;
-    if (last_removed + synced_with_header > synced().index) break;
-    ec = co_await segments_.remove_oldest();
+    if (last_removed > synced().index) break;
+    // The new first segment needs a durable header. Under sync_policy::never it is synced with its first record.
+    if (options_.sync == sync_policy::never && last_removed == synced().index) {
+      if (last_removed != staging_.written().index) break;
+      ec = co_await segments_.active()->datasync(options_.sync_where);
+      if (!ec) ec = co_await directory_.sync();
+    }
+    if (!ec) ec = co_await segments_.remove_oldest();
   }
   co_return ec;
 }
 
+// Does nothing if it cannot make the next file, so that retention still frees a full disk.
+template <environment Env>
+awaitable<error_code> basic_append_log<Env>::end_segment() {
+  if (failure() || segments_.has_prepared() || segments_.back().header.base == last()) co_return failure();
+  error_code ec;
+  auto file = segments_.open_next(last().index + 1, ec);
+  if (!ec) ec = segments_.prepare(std::move(file), log_format::segment_header_bytes);
+  if (ec) co_return error_code();
+  co_return co_await flusher_.roll_over_early();
+}
+
 template <environment Env>
 awaitable<index_t> basic_append_log<Env>::apply_retention(retention limits, index_t replaceable) {
+  const wall_time now = env_.wall_now();
+  const auto created = [](const segment_header& of) {
+    return wall_time(duration(static_cast<std::int64_t>(of.created_ns)));
+  };
+  const segment_header active = segments_.back().header;
+  if (limits.max_age.count() != 0 && now - created(active) > limits.max_age / 4 && active.base.index < replaceable) {
+    co_await flusher_.run_exclusive(end_segment());
+  }
   std::uint64_t bytes = size_bytes();
-  const auto now = env_.wall_now().time_since_epoch();
   index_t first_kept = first_index();
   for (std::size_t i = 0; i + 1 < segments_.size(); ++i) {
     // A segment's last record was written before its successor was created.
     const segment_header& successor = segments_[i + 1].header;
-    const duration age = now - duration(static_cast<std::int64_t>(successor.created_ns));
+    const duration age = now - std::min(segments_[i].written, created(successor));
     const bool too_large = limits.max_bytes != 0 && bytes > limits.max_bytes;
     const bool too_old = limits.max_age.count() != 0 && age > limits.max_age;
     if ((!too_large && !too_old) || successor.base.index > replaceable) break;
