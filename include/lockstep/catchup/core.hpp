@@ -11,6 +11,8 @@
 //                                <--   snapshot, chunks, end        the records are compacted; it subscribes again
 //                                <--   diverged({})                 nothing is common, and the source has all of its
 //                                                                   records but no snapshot: start with an empty log
+//                                <--   start(base)                  a new follower of a source without snapshots begins
+//                                                                   after `base`, and subscribes again
 //   ack(durable)                <-->   records, heartbeats          push: as soon as there are any
 //   fetch(limit, wait)           -->   records or a heartbeat       pull: one answer for each fetch
 //   copy_request(before)        <-->   copy(before, records)        at any time; either side repairs its files
@@ -50,6 +52,7 @@ enum class message : std::uint8_t {
   records = 22,
   heartbeat = 23,
   failed = 24,
+  start = 25,
   copy_request = 32,
   copy = 33,  ///< the request's position, followed by the intact records that continue it, if any
 };
@@ -58,6 +61,8 @@ enum class message : std::uint8_t {
 inline constexpr std::uint64_t supplies_id = 1;
 /// The frame id of copy if its sender is a complete source that has the request's position, or has compacted it.
 inline constexpr std::uint64_t vouches_id = 1;
+/// The frame flag of subscribe if the follower has never had a record, and understands start.
+inline constexpr std::uint8_t is_new_flag = 0x10;
 
 /// push: the source sends records as they appear. pull: it answers each fetch, at the latest after the fetch's wait.
 enum class mode : std::uint64_t { push = 0, pull = 1 };
@@ -93,7 +98,7 @@ struct subscribe_message {
   static std::optional<subscribe_message> decode(bytes_view bytes) noexcept;
 };
 
-/// The payload of ack, accepted, probe_reply and snapshot_end.
+/// The payload of ack, accepted, start, probe_reply and snapshot_end.
 struct position_message {
   lockstep::position position;
 

@@ -23,6 +23,8 @@
 // - A snapshot replaces the whole log of a follower that is too far behind. The dropped records can no longer be
 //   compared with the source's.
 // - A crash between a snapshot's end and the log's reset leaves both. The program must compare them when it starts.
+// - A new follower of a source without a snapshot provider begins with the first record that the source keeps. A cursor
+//   that waits for an earlier one gets errc::compacted.
 // - An interrupted snapshot restarts from its beginning.
 #pragma once
 

@@ -29,6 +29,7 @@ struct follower_parts {
 struct follower_progress {
   catchup::lag_tracker lag;
   wall_time last_contact{};
+  position start;  ///< where a source has told this follower to begin
   bool running = false;
   bool connected = false;
   bool caught_up = false;
@@ -101,6 +102,7 @@ class follower_session {
         }
         case catchup::message::heartbeat: on_heartbeat(frame.payload); break;
         case catchup::message::accepted: on_accepted(frame); break;
+        case catchup::message::start: co_await on_start(frame.payload); break;
         case catchup::message::probe: co_await on_probe(frame.payload); break;
         case catchup::message::diverged: co_await on_diverged(frame.payload); break;
         case catchup::message::snapshot: co_await on_snapshot(frame.payload); break;
@@ -128,7 +130,19 @@ class follower_session {
     message.max_frame_bytes = channel_.options().max_frame_bytes;
     acknowledged_ = message.have.index;
     progress_->lag.has(acknowledged_);
-    co_await send_catchup(channel_, catchup::message::subscribe, message, catchup::supplies_id);
+    const std::uint8_t flags = is_new() ? catchup::is_new_flag : frame_flag::none;
+    co_await send_catchup(channel_, catchup::message::subscribe, message, catchup::supplies_id, flags);
+  }
+
+  [[nodiscard]] bool is_new() const noexcept { return log_.last() == progress_->start; }
+
+  awaitable<void> on_start(bytes_view payload) {
+    const auto message = decode_catchup<catchup::position_message>(payload, "start", is_subscribing() && is_new());
+    const position base = message.position;
+    if (base.index <= log_.last().index || base.epoch > max_epoch) throw system_error(errc::malformed, "start");
+    co_await uncancellable(log_.reset(base));
+    progress_->start = base;
+    co_await subscribe();
   }
 
   // The source continues after the records that it has sent. If it is idle, no record would reveal that they are gone.

@@ -168,7 +168,10 @@ class source_session {
     const bool expected = phase_ == phase::idle || phase_ == phase::searching;
     subscription_ = decode_catchup<catchup::subscribe_message>(frame.payload, "subscribe", expected);
     if (frame.id == catchup::supplies_id) offer_copy(copy_, env_, channel_, options_.scrubber);
-    return answer();
+    const bool is_new = (frame.flags & catchup::is_new_flag) != 0;
+    if (!is_new || snapshots_ || subscription_.have.index >= log_.base().index) return answer();
+    enter(phase::idle);
+    return send_catchup(channel_, catchup::message::start, catchup::position_message{log_.base()});
   }
 
   awaitable<void> answer() {
