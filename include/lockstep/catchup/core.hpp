@@ -61,6 +61,8 @@ enum class message : std::uint8_t {
 inline constexpr std::uint64_t supplies_id = 1;
 /// The frame id of copy if its sender is a complete source that has the request's position, or has compacted it.
 inline constexpr std::uint64_t vouches_id = 1;
+/// The frame id of diverged if the source's log ends with the common position.
+inline constexpr std::uint64_t is_behind_id = 1;
 /// The frame flag of subscribe if the follower has never had a record, and understands start.
 inline constexpr std::uint8_t is_new_flag = 0x10;
 

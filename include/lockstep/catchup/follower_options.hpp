@@ -14,8 +14,8 @@ namespace lockstep {
 /// Selects what a follower does with records that the source does not have.
 enum class repair {
   stop,  ///< run() throws errc::diverged and nothing is changed
-  /// Saves them to a file in the log's directory, truncates them and continues. If the logs share no record, that
-  /// applies to all records, and the log is reset.
+  /// Saves them to a file in the log's directory, truncates them and continues. It stops instead while the source
+  /// is only behind. If the logs share no record, follower_events::nothing_common() decides.
   save_and_truncate,
 };
 
@@ -57,7 +57,7 @@ class follower_events {
   /// @return stop: run() throws errc::diverged, and nothing is changed.
   virtual repair nothing_common(index_t first_lost, index_t last_lost, index_t source_last) {
     (void)first_lost, (void)last_lost, (void)source_last;
-    return repair::save_and_truncate;
+    return repair::stop;
   }
   /// The logs agree up to `common`, and the source does not have this log's records first_lost..last_lost. Unless the
   /// follower stops, they are truncated when this returns: durably remove the state derived from them first (D3).

@@ -104,7 +104,7 @@ class follower_session {
         case catchup::message::accepted: on_accepted(frame); break;
         case catchup::message::start: co_await on_start(frame.payload); break;
         case catchup::message::probe: co_await on_probe(frame.payload); break;
-        case catchup::message::diverged: co_await on_diverged(frame.payload); break;
+        case catchup::message::diverged: co_await on_diverged(frame); break;
         case catchup::message::snapshot: co_await on_snapshot(frame.payload); break;
         case catchup::message::snapshot_chunk: co_await on_snapshot_chunk(frame.payload); break;
         case catchup::message::snapshot_end: co_await on_snapshot_end(frame.payload); break;
@@ -299,8 +299,8 @@ class follower_session {
     return send_catchup(channel_, catchup::message::probe_reply, catchup::position_message{*own});
   }
 
-  awaitable<void> on_diverged(bytes_view payload) {
-    const auto message = decode_catchup<catchup::diverged_message>(payload, "diverged", is_subscribing());
+  awaitable<void> on_diverged(const frame_view& frame) {
+    const auto message = decode_catchup<catchup::diverged_message>(frame.payload, "diverged", is_subscribing());
     reject_stale_source(message.source_epoch);
     const position common = message.common;
     if (common == position{} && log_.base().index != 0) {  // the source will send its whole history
@@ -310,10 +310,19 @@ class follower_session {
       if (common.index >= log_.last().index || log_.position_at(common.index) != common) {
         throw system_error(errc::malformed, "diverged");
       }
+      if (frame.id == catchup::is_behind_id && common.index != 0) co_await keep_records_after(common);
       co_await give_up_records(common, common);
       co_await uncancellable(log_.truncate_suffix(common.index));
     }
     co_await subscribe();
+  }
+
+  // A source that is only behind may be refilling, or may have lost these records.
+  awaitable<void> keep_records_after(position common) {
+    co_await events_.diverged(common, common.index + 1, log_.last().index, std::string());
+    throw system_error(errc::diverged, "records " + std::to_string(common.index + 1) + " to " +
+                                           std::to_string(log_.last().index) +
+                                           " are not the source's, whose log ends before them");
   }
 
   // Saves the records after `kept`, which the caller then removes. Throws errc::diverged if repair is not allowed.

@@ -241,7 +241,8 @@ class source_session {
     message.common = common;
     message.source_epoch = shippable().epoch;
     enter(phase::idle);  // first, because the follower may subscribe again before the send completes
-    return send_catchup(channel_, catchup::message::diverged, message);
+    return send_catchup(channel_, catchup::message::diverged, message,
+                        common == shippable() ? catchup::is_behind_id : 0);
   }
 
   // --- repairing
