@@ -151,6 +151,7 @@ struct snapshot_message {
   static std::optional<snapshot_message> decode(bytes_view bytes) noexcept;
 };
 
+/// Its frame id is the source's heartbeat interval in whole seconds. Earlier releases send 0.
 struct heartbeat_message {
   position last;               ///< the source's last record that followers can have
   std::uint64_t clock_ns = 0;  ///< the source's wall clock; only differences are used

@@ -6,6 +6,7 @@
 #include "lockstep/catchup/detail/copy_exchange.hpp"
 #include "lockstep/catchup/detail/diverged_records.hpp"
 #include "lockstep/catchup/follower_options.hpp"
+#include "lockstep/env/sleep.hpp"
 #include "lockstep/log/append_log.hpp"
 
 #include <algorithm>
@@ -27,6 +28,9 @@ struct follower_parts {
 
 /// The state that outlives a session.
 struct follower_progress {
+  static constexpr duration least_patience = std::chrono::seconds(10);
+
+  duration patience = least_patience;  ///< with a silent source
   catchup::lag_tracker lag;
   wall_time last_contact{};
   position start;  ///< where a source has told this follower to begin
@@ -35,7 +39,7 @@ struct follower_progress {
   bool caught_up = false;
 };
 
-/// Runs three coroutines: receive(), acknowledge() and, in pull mode, fetch().
+/// Runs the coroutines receive(), acknowledge(), watch_silence() and, in pull mode, fetch().
 /// The session lives in the frame of basic_follower::run(). Its destructor touches only the shared progress.
 template <environment Env>
 class follower_session {
@@ -62,6 +66,7 @@ class follower_session {
     tasks_.spawn(receive());
     tasks_.spawn(acknowledge());
     if (pulls()) tasks_.spawn(fetch());
+    if (channel_.options().idle_timeout == duration(0)) tasks_.spawn(watch_silence());
     co_await tasks_.join_passing_cancellation();
   }
 
@@ -88,7 +93,9 @@ class follower_session {
   awaitable<void> receive() {
     co_await subscribe();
     for (;;) {
+      is_listening_ = true;
       const frame_view frame = co_await channel_.receive();
+      is_listening_ = false;
       progress_->last_contact = env_.wall_now();
       check_not_rewound();
       switch (static_cast<catchup::message>(frame.kind)) {
@@ -100,7 +107,7 @@ class follower_session {
           if (pulls()) end_fetch(fetch_state::due);
           break;
         }
-        case catchup::message::heartbeat: on_heartbeat(frame.payload); break;
+        case catchup::message::heartbeat: on_heartbeat(frame); break;
         case catchup::message::accepted: on_accepted(frame); break;
         case catchup::message::start: co_await on_start(frame.payload); break;
         case catchup::message::probe: co_await on_probe(frame.payload); break;
@@ -114,6 +121,21 @@ class follower_session {
         default: throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
     }
+  }
+
+  // Counts its own ticks, so that a pause of this process is no silence of the source.
+  awaitable<void> watch_silence() {
+    constexpr duration tick = std::chrono::seconds(1);
+    const duration poll = pulls() ? std::max(options_.long_poll, duration(0)) : duration(0);
+    duration silence{0};
+    while (silence - poll < progress_->patience) {
+      const std::uint64_t signs = channel_.signs_of_life();
+      co_await sleep_for(env_, tick);
+      const bool expects_message = is_listening_ && !(pulls() && may_fetch());
+      silence = expects_message && signs == channel_.signs_of_life() ? silence + tick : duration(0);
+    }
+    progress_->patience *= 2;  // the source may only be slow, for example while it makes a snapshot
+    throw system_error(errc::idle_timeout, "the source was silent for " + std::to_string(silence / tick) + " s");
   }
 
   // --- subscribing
@@ -227,8 +249,10 @@ class follower_session {
   }
   [[nodiscard]] bool ack_is_due() const noexcept { return is_accepted() && log_.acked().index > acknowledged_; }
 
-  void on_heartbeat(bytes_view payload) {
-    const auto message = decode_catchup<catchup::heartbeat_message>(payload, "heartbeat", is_accepted());
+  void on_heartbeat(const frame_view& frame) {
+    const auto message = decode_catchup<catchup::heartbeat_message>(frame.payload, "heartbeat", is_accepted());
+    const auto interval = std::chrono::seconds(std::min<std::uint64_t>(frame.id, 1'000'000));
+    progress_->patience = follower_progress::least_patience + 2 * interval;
     reject_stale_source(message.last.epoch);
     progress_->lag.heard(message.last.index, std::chrono::nanoseconds(static_cast<std::int64_t>(message.clock_ns)));
     const bool first = phase_ == phase::accepted;
@@ -393,6 +417,7 @@ class follower_session {
   const std::shared_ptr<follower_progress> progress_;
 
   phase phase_ = phase::subscribing;
+  bool is_listening_ = false;             // receive() waits for the channel
   index_t subscribed_base_ = 0;           // the base in the latest subscription
   std::uint64_t subscribed_rewinds_ = 0;  // the log's rewinds() at that time
   index_t acknowledged_ = 0;              // the index in the latest acknowledgement or subscription

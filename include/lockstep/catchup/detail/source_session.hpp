@@ -105,7 +105,8 @@ class source_session {
     message.last = shippable();
     const auto clock = env_.wall_now().time_since_epoch();
     message.clock_ns = static_cast<std::uint64_t>(std::max<std::int64_t>(clock.count(), 0));
-    return send_catchup(channel_, catchup::message::heartbeat, message);
+    const auto interval_s = static_cast<std::uint64_t>(heartbeat_interval() / std::chrono::seconds(1));
+    return send_catchup(channel_, catchup::message::heartbeat, message, interval_s);
   }
 
   [[nodiscard]] duration heartbeat_interval() const {
