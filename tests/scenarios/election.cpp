@@ -98,7 +98,13 @@ struct known {
 
   void keep_looking() {
     for (node_id id = 1; id <= size(); ++id) look_at(id);
+    if (with_gate) require_one_leader();
     run.in().at(now() + 5ms, [this] { keep_looking(); });
+  }
+  // A paused node counts too: its job may be the first to run when it resumes.
+  void require_one_leader() {
+    const auto leads = [](const machine& each) { return each.process && each.process->elector->leads(); };
+    sim::simulation::require(std::count_if(machines.begin(), machines.end(), leads) <= 1, "two nodes lead at once");
   }
   void look_at(node_id id) {
     machine& seen = at(id);
@@ -115,7 +121,7 @@ struct known {
     const std::string broken = elector.core().broken_rule();
     sim::simulation::require(broken.empty(), node_name(id) + ": " + broken);
     sim::simulation::require(elector.core().epoch() >= seen.announced, node_name(id) + " has forgotten an epoch");
-    if (with_gate && elector.leads()) leads_with_majority(id);
+    if (with_gate && elector.now().role == role::leader) leads_with_majority(id);
     if (seen.process->membership) look_at_list(id, *seen.process->membership);
   }
   // The limit allows for a clock that is 5 % slow, and for a node that has just resumed.
@@ -253,7 +259,7 @@ void draw_options(known& in, sim::random_stream random) {
   in.detector.pause_tolerance = in.core.heartbeat_interval * 2;
   if (random.chance(0.5)) {
     in.detector.by = phi_accrual_policy();
-  } else {
+  } else if (!in.with_gate) {
     in.detector.by = timeout_policy{in.core.election_timeout};
   }
   for (const node_id id : in.all()) {
@@ -334,6 +340,34 @@ void set_paths(known& in, const std::set<node_id>& one, const std::set<node_id>&
   }
 }
 
+// The leader's majority shrinks to a bare one, whose replies may be slow. Then those nodes lose it too, and may
+// restart.
+void leader_loses_its_backers(known& in, sim::random_stream& random) {
+  const node_id before = in.settle(in.all(), "before the leader was cut off").leader;
+  std::set<node_id> others = in.all();
+  others.erase(before);
+  if (others.size() <= in.size() / 2) return;
+  const std::set<node_id> backers(others.begin(), std::next(others.begin(), static_cast<int>(in.size() / 2)));
+  const auto part_of_timeout = [&] { return in.core.election_timeout / 100 * static_cast<int>(random.below(100)); };
+  set_paths(in, {before}, others, paths_are::blocked);
+  set_paths(in, {before}, backers, paths_are::open);
+  in.run.in().run_for(in.core.election_timeout * 2 + part_of_timeout());
+  if (random.chance(0.5)) {
+    for (const node_id id : backers) in.run.in().net().block(in.node(id), in.node(before));
+    in.run.in().run_for(in.core.heartbeat_interval);
+    set_paths(in, {before}, backers, paths_are::blocked);
+    in.run.in().run_for(part_of_timeout());
+    for (const node_id id : backers) in.run.in().net().unblock(in.node(id), in.node(before));
+  } else {
+    set_paths(in, {before}, backers, paths_are::blocked);
+    for (const node_id id : backers) in.node(id).crash();
+    for (const node_id id : backers) in.node(id).start();
+  }
+  (void)in.settle(others, "after the leader was cut off");
+  set_paths(in, {before}, others, paths_are::open);
+  (void)in.settle(in.all(), "after the leader's return");
+}
+
 // Without the gate, both sides of a partition elect a leader of the same epoch. One must yield when they meet.
 void two_sides_meet(known& in) {
   const node_id before = in.settle(in.all(), "before the partition").leader;
@@ -402,6 +436,7 @@ void run(sim::simulation& of) {
   in.stays_settled(in.all(), "after all faults");
   leader_fails(in);
   if (in.with_gate) leader_is_paused(in);
+  if (in.with_gate) leader_loses_its_backers(in, random);
   if (!in.with_gate && in.seeds.empty()) two_sides_meet(in);
   if (!in.seeds.empty()) two_clusters_meet(in);
   if (!in.seeds.empty()) one_leaves_for_good(in, random);

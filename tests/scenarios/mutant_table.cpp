@@ -37,7 +37,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "election") order = {"election_core", "election"};
   if (block == "client" || block == "batch") order = {"service_clients"};
   if (block == "service") order = {"service_changes", "service_on_disk"};
-  if (block == "membership") order = {"election"};
+  if (block == "membership" || block == "lease") order = {"election"};
   if (block == "sessions" || block == "kv") order = {"raft_sessions", "raft"};
   if (block == "hard-state" || block == "snapshots") order = {"raft_files", "raft"};
   return order;

@@ -4,6 +4,7 @@
 #include "lockstep/compiled/detail/lists.hpp"
 #include "lockstep/election/detail/core_campaign.hpp"
 #include "lockstep/election/detail/core_inputs.hpp"
+#include "lockstep/election/detail/core_lease.hpp"
 #include "lockstep/election/detail/failure_detector_impl.hpp"
 #include "lockstep/membership/detail/core_inputs.hpp"
 #include "lockstep/membership/detail/core_joining.hpp"

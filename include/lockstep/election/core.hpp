@@ -2,9 +2,9 @@
 // no clock, no suspension.
 //
 //   election::core core({.id = 2, .seed = seed}, {1, 2, 3}, stored, now);
-// core.deadline() has passed; the first tick sends probes
-// a message arrived
-// the failure detector suspects the leader
+//   perform(core.tick(now));                       // core.deadline() has passed; the first tick sends probes
+//   perform(core.receive(message, now));           // a message arrived
+//   perform(core.suspect(leader, why, now));       // the failure detector suspects the leader
 //   perform(core.disconnected(other, now));        // or connected()
 //
 // Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
@@ -21,12 +21,14 @@
 // arrive and no node fails, exactly one member leads and all others follow it. With the gate, an epoch has at most one
 // leader, which steps down when it has not heard from a majority for an election timeout.
 //
+// With leases (detail/core_lease.hpp), a leader also gives up before another one can begin.
+//
 // Limits:
 //   - Without the gate, each side of a partition elects a leader, possibly in the same epoch. When the partition heals,
 //     the leader of the later epoch stays; two leaders of one epoch both campaign for a later one. A node that can send
 //     but not receive can depose a healthy leader. If two leaders at once would do harm, enable the gate.
-//   - With the gate, a deposed leader does not notice at once. Until it does, reject its requests by their older epoch.
-//     A minority partition has no leader.
+//   - With the gate, a minority partition has no leader. Without leases, a deposed leader does not notice at once. In
+//     any case its requests may arrive late: reject them by their older epoch.
 //   - The highest node may lose if messages are lost, or if it is not elected within an election timeout.
 //   - A node that reaches the leader's followers, but not the leader, stays without a leader.
 //   - Nothing is guaranteed if the nodes disagree about the members. With the gate, add or remove one node at a time,
@@ -79,9 +81,11 @@ struct message {
   node_id to = 0;
   epoch_t epoch = 0;           ///< the sender's
   std::uint64_t priority = 0;  ///< election, answer: the sender's
-  std::uint64_t round = 0;     ///< probe, election: numbers the sender's requests. answer: the request's round
-  node_id leader = 0;          ///< answer: the sender's leader. heartbeat_reply: the leader that it accepts in `epoch`
-  bool granted = false;        ///< consent: the sender agrees to no other leader of `epoch`, now or ever
+  /// probe, election: numbers the sender's requests. coordinator, heartbeat: with leases, the sender's clock. answer,
+  /// heartbeat_reply: the request's round.
+  std::uint64_t round = 0;
+  node_id leader = 0;    ///< answer: the sender's leader. heartbeat_reply: the leader that it accepts in `epoch`
+  bool granted = false;  ///< consent: the sender agrees to no other leader of `epoch`, now or ever
 };
 
 /// State that must be durable before the node sends a message that depends on it.
@@ -104,6 +108,8 @@ struct core_options {
   instant election_timeout = std::chrono::milliseconds(1000);
   instant answer_timeout = std::chrono::milliseconds(300);  ///< how long a candidate waits for answers
   instant heartbeat_interval = std::chrono::milliseconds(100);
+  /// Needs the gate, and a driver that calls disconnected() only for a process that has ended. The elector sets it.
+  bool leases = false;
 };
 
 /// A change of leadership, for the application or its log.
@@ -168,6 +174,7 @@ struct following {
 };
 struct campaigning {
   bool claims = false;  // has claimed hard_.epoch
+  instant claimed_at{};
   instant until{};
   quorums::id_set agreeing;  // the nodes without objection; after the claim, the consenting nodes and this one
 };
@@ -209,6 +216,10 @@ class core {
   [[nodiscard]] node_id leader() const noexcept;
   [[nodiscard]] epoch_t epoch() const noexcept { return hard_.epoch; }
   [[nodiscard]] const quorums::majority& members() const noexcept { return members_; }
+  /// With leases, a leader may act only before this time. Without them, and for a sole member, it is instant::max().
+  [[nodiscard]] instant lease_end() const;
+  /// Whether a lease of another node may rest on this one at `now`, so that a suspicion cannot lead to an election.
+  [[nodiscard]] bool is_bound_at(instant now) const noexcept { return now < promise_.until && has_promise_beside(0); }
   /// The time of the next tick(), or instant::max() if no timer is running.
   [[nodiscard]] instant deadline() const noexcept;
   [[nodiscard]] core_status status() const;
@@ -221,8 +232,14 @@ class core {
  private:
   struct peer {
     node_id id = 0;
-    bool reachable = true;  // a candidate does not wait for unreachable peers
-    instant heard{};        // leader: when the peer last confirmed this epoch, or when the leader began to track it
+    bool reachable = true;     // a candidate does not wait for unreachable peers
+    instant heard{};           // leader: when the peer last confirmed this epoch, or when the leader began to track it
+    bool has_promise = false;  // its lease may rest on this node
+    std::optional<message> held{};  // its election or claim, until a promise to another node ends
+  };
+  struct promise {
+    epoch_t epoch = 0;  // 0: an earlier incarnation may have given it
+    instant until{};
   };
   using waiting = detail::waiting;
   using following = detail::following;
@@ -252,6 +269,15 @@ class core {
   void on_leader_message(const message& in);
   void on_heartbeat_reply(const message& in);
 
+  void promise_to(node_id leader);
+  void note_resignation(peer& from, const message& in);
+  [[nodiscard]] bool has_promise_beside(node_id candidate) const noexcept;
+  [[nodiscard]] bool may_back(node_id candidate) const noexcept;
+  [[nodiscard]] bool must_hold(const message& in) const;
+  void resume_held();
+  [[nodiscard]] instant lease_length() const noexcept { return options_.election_timeout / 5 * 4; }
+  [[nodiscard]] instant confirmed_at(const message& reply) const noexcept;
+
   [[nodiscard]] bool may_campaign() const { return members_.contains(options_.id); }
   [[nodiscard]] epoch_t next_epoch() const noexcept { return std::max(hard_.epoch, seen_) + 1; }
   [[nodiscard]] bool outranked_by(const message& in) const;
@@ -277,6 +303,7 @@ class core {
   std::variant<waiting, following, campaigning, leading> state_;
   std::uint64_t round_ = 0;      // numbers the last request; answers to earlier ones are ignored
   quorums::id_set passed_over_;  // higher nodes that did not win in time; a leader or a failed campaign clears it
+  promise promise_;
   instant now_{};
   std::uint64_t random_state_;
   std::string last_change_;
@@ -288,4 +315,5 @@ class core {
 #ifndef LOCKSTEP_SEPARATE_SEQUENCER
 #include "lockstep/election/detail/core_campaign.hpp"
 #include "lockstep/election/detail/core_inputs.hpp"
+#include "lockstep/election/detail/core_lease.hpp"
 #endif

@@ -3,7 +3,7 @@
 //
 //   election::failure_detector detector({.heartbeat_interval = 200ms, .by = timeout_policy{1s}}, now);
 //   detector.watch(leader, now);
-// a heartbeat arrived; call contact() for other messages
+//   detector.beat(leader, now);                    // a heartbeat arrived; call contact() for other messages
 //   detector.tick(now);                            // at detector.deadline()
 //   if (const auto why = detector.suspects(leader)) core.suspect(leader, describe(*why), now);
 //

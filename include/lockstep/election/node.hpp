@@ -1,5 +1,5 @@
 // [building material] elector: a member's part in electing a leader. Runs the election core with a failure detector
-// over a mesh. election/core.hpp has the guarantees.
+// over a mesh. docs/election.md has the guarantees.
 //
 //   lockstep::mesh mesh(env, mesh_options);
 //   election::elector_options options;
@@ -9,7 +9,8 @@
 //   ... a server that serves the mesh, mesh.set_members() ...
 //   group.spawn(elector->run());
 //   for (election::leadership known;;) {
-//     if (co_await elector->changed(known)) break;           // closed
+//     const error_code closed = co_await elector->changed(known);
+//     if (closed) break;
 //     if (known.role == election::role::leader) lead(known.epoch);
 //     else follow(known.leader, known.epoch);                // leader 0: there is none
 //   }
@@ -46,7 +47,8 @@ struct elector_options {
   /// The nodes that vote and may lead. Other nodes follow. With the majority gate, every node needs the same set.
   quorums::majority members;
   epoch_t known_epoch = 0;  ///< the latest epoch that this node has seen elsewhere, for example in a log
-  /// When to suspect the leader. `heartbeat_interval` is taken from `core`.
+  /// When to suspect the leader. `heartbeat_interval` is taken from `core`. With the majority gate, the default timeout
+  /// is core.election_timeout, and no suspicion takes effect before that.
   detector_options detector;
 
   // Hooks for logging. They must not throw or call the elector.
@@ -110,7 +112,10 @@ class basic_elector : lockstep::detail::core_host<effects> {
   [[nodiscard]] const leadership& now() const noexcept { return now_; }
   [[nodiscard]] node_id leader() const noexcept { return now_.leader; }
   [[nodiscard]] epoch_t epoch() const noexcept { return now_.epoch; }
-  [[nodiscard]] bool leads() const noexcept { return now_.role == role::leader; }
+  /// With the majority gate, true on at most one node at a time. Unlike now(), it reads the clock.
+  [[nodiscard]] bool leads() const noexcept {
+    return now_.role == role::leader && !driver_.stopped() && clock() < core_->lease_end();
+  }
   [[nodiscard]] bool has_majority_gate() const noexcept { return options_.core.majority_gate; }
   [[nodiscard]] core_status status() const { return core_->status(); }
   [[nodiscard]] const election::core& core() const noexcept { return *core_; }
@@ -140,10 +145,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
   void publish(election::role role, node_id leader, epoch_t epoch);
   void send(const message& of);
   void watch_leader();
-  static detector_options expecting(detector_options options, instant heartbeat_interval) {
-    options.heartbeat_interval = heartbeat_interval;
-    return options;
-  }
+  static elector_options completed(elector_options options);
   [[nodiscard]] instant clock() const { return env_.now().time_since_epoch(); }
 
   Env& env_;
@@ -189,12 +191,25 @@ namespace lockstep::election {
 template <environment Env>
 basic_elector<Env>::basic_elector(Env& env, elector_options options, mesh_type& mesh)
     : env_(env),
-      options_(std::move(options)),
+      options_(completed(std::move(options))),
       mesh_(mesh),
-      detector_(expecting(options_.detector, options_.core.heartbeat_interval), clock()),
+      detector_(options_.detector, clock()),
       leadership_changed_(env.get_executor()),
       driver_(env, *this) {
   driver_.pause();  // until run()
+}
+
+template <environment Env>
+elector_options basic_elector<Env>::completed(elector_options options) {
+  core_options& core = options.core;
+  core.leases = core.majority_gate;
+  if (core.leases) {
+    core.heartbeat_interval = std::min(core.heartbeat_interval, core.election_timeout / 2);
+    timeout_policy* const fixed = std::get_if<timeout_policy>(&options.detector.by);
+    if (fixed && fixed->timeout == timeout_policy().timeout) fixed->timeout = core.election_timeout;
+  }
+  options.detector.heartbeat_interval = core.heartbeat_interval;
+  return options;
 }
 
 template <environment Env>
@@ -267,7 +282,7 @@ template <environment Env>
 const effects& basic_elector<Env>::tick() {
   detector_.tick(clock());
   const auto why = detector_.suspects(watched_);
-  if (!why) return core_->tick(clock());
+  if (!why || core_->is_bound_at(clock())) return core_->tick(clock());
   if (options_.on_suspicion) options_.on_suspicion(watched_, *why);
   return core_->suspect(watched_, describe(*why), clock());
 }

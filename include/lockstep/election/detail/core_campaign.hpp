@@ -54,8 +54,13 @@ LOCKSTEP_SEQUENCER_DECL void core::conclude() {
   candidate.agreeing.insert(options_.id);
   // Do not begin an epoch that cannot be won: when this node reconnects, its later epoch would depose the leader.
   if (!is_majority(candidate.agreeing)) return abandon_campaign("a majority did not answer it");
+  if (!may_back(options_.id)) {
+    candidate.until = promise_.until;
+    return;
+  }
   enter_epoch(next_epoch(), options_.id);
   candidate.claims = true;
+  candidate.claimed_at = now_;
   candidate.until = jittered_deadline(options_.answer_timeout);
   candidate.agreeing = {options_.id};
   announce();
@@ -70,9 +75,10 @@ LOCKSTEP_SEQUENCER_DECL void core::abandon_campaign(const std::string& why) {
 
 LOCKSTEP_SEQUENCER_DECL void core::become_leader() {
   record_change(options_.majority_gate ? "a majority agreed to it" : "no higher node answered it");
+  const instant confirmed = options_.leases ? std::get<campaigning>(state_).claimed_at : now_;
   state_.emplace<leading>().heartbeat_due = now_ + options_.heartbeat_interval;
   passed_over_.clear();
-  for (peer& each : peers_) each.heard = now_;
+  for (peer& each : peers_) each.heard = confirmed;
   emit(event::what::became_leader, options_.id, hard_.epoch);
   announce();
 }
@@ -181,6 +187,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_claim(const message& in) {
   if (granted) {
     if (heard != 0) emit(event::what::leader_lost, heard, hard_.epoch);
     enter_epoch(in.epoch, in.from);
+    promise_to(in.from);
     wait_for(in.from, "it agreed to node " + std::to_string(in.from));
   }
   send(in.from, message_type::consent).granted = granted;
@@ -189,6 +196,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_claim(const message& in) {
 LOCKSTEP_SEQUENCER_DECL void core::on_consent(const message& in) {
   campaigning* const candidate = std::get_if<campaigning>(&state_);
   if (!candidate || !candidate->claims || !in.granted || in.epoch != hard_.epoch) return;
+  if (options_.leases && now_ >= candidate->claimed_at + lease_length()) return;
   candidate->agreeing.insert(in.from);
   if (is_majority(candidate->agreeing)) become_leader();
 }
@@ -209,8 +217,12 @@ LOCKSTEP_SEQUENCER_DECL void core::on_leader_message(const message& in) {
     if (hard_.agreed == 0) hard_.agreed = in.from;
     is_followed = hard_.agreed == in.from;
   }
-  if (is_followed) become_follower(in);
+  if (is_followed) {
+    become_follower(in);
+    promise_to(in.from);
+  }
   message& reply = send(in.from, message_type::heartbeat_reply);
+  reply.round = in.round;
   reply.leader = in.epoch == reply.epoch && !is_followed ? hard_.agreed : leader();
 }
 
@@ -219,7 +231,8 @@ LOCKSTEP_SEQUENCER_DECL void core::on_heartbeat_reply(const message& in) {
   if (in.epoch > hard_.epoch) {
     step_down("node " + std::to_string(in.from) + " is in epoch " + std::to_string(in.epoch));
   } else if (in.leader == options_.id) {
-    find_peer(in.from)->heard = now_;
+    instant& heard = find_peer(in.from)->heard;
+    heard = std::max(heard, confirmed_at(in));
   } else {
     emit(event::what::stepped_down, options_.id, hard_.epoch);
     campaign("node " + std::to_string(in.leader) + " has led the same epoch");
@@ -251,6 +264,9 @@ LOCKSTEP_SEQUENCER_DECL message& core::send(node_id to, message_type type) {
     sent.priority = options_.priority.value_or(options_.id);
   }
   if (type == message_type::election || type == message_type::probe) sent.round = round_;
+  if (options_.leases && (type == message_type::coordinator || type == message_type::heartbeat)) {
+    sent.round = static_cast<std::uint64_t>(now_.count());
+  }
   return sent;
 }
 

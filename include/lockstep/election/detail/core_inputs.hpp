@@ -17,6 +17,8 @@ LOCKSTEP_SEQUENCER_DECL core::core(const core_options& options, quorums::majorit
   round_ = splitmix64(random_state_);  // so that a late answer to an earlier incarnation matches no request
   state_.emplace<waiting>().until = now;
   set_peers();
+  promise_.until = now + options.election_timeout;
+  for (peer& each : peers_) each.has_promise = options.leases;
 }
 
 // --- inputs
@@ -27,6 +29,7 @@ LOCKSTEP_SEQUENCER_DECL void core::begin(instant now) {
 }
 
 LOCKSTEP_SEQUENCER_DECL const effects& core::done() {
+  if (options_.leases) resume_held();
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
   return effects_;
 }
@@ -68,6 +71,11 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& in, instant 
   }
   from->reachable = true;
   seen_ = std::max(seen_, in.epoch);
+  note_resignation(*from, in);
+  if (must_hold(in)) {
+    from->held = in;
+    return done();
+  }
   switch (in.type) {
     case message_type::probe: on_probe(in); break;
     case message_type::election: on_election(in); break;
@@ -98,6 +106,10 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::connected(node_id other, instant no
 
 LOCKSTEP_SEQUENCER_DECL const effects& core::disconnected(node_id other, instant now) {
   begin(now);
+  if (peer* const ended = find_peer(other)) {
+    ended->has_promise = false;
+    ended->held.reset();
+  }
   on_unreachable(other, "the connection with node " + std::to_string(other) + " is lost");
   return done();
 }
@@ -147,9 +159,11 @@ LOCKSTEP_SEQUENCER_DECL node_id core::leader() const noexcept {
 }
 
 LOCKSTEP_SEQUENCER_DECL instant core::deadline() const noexcept {
-  if (const waiting* const wait = std::get_if<waiting>(&state_)) return wait->until;
-  if (const campaigning* const candidate = std::get_if<campaigning>(&state_)) return candidate->until;
-  if (const leading* const lead = std::get_if<leading>(&state_)) return lead->heartbeat_due;
+  const instant free_at = is_bound_at(now_) ? promise_.until : instant::max();
+  if (const waiting* const wait = std::get_if<waiting>(&state_)) return std::min(wait->until, free_at);
+  if (const campaigning* const candidate = std::get_if<campaigning>(&state_))
+    return std::min(candidate->until, free_at);
+  if (const leading* const lead = std::get_if<leading>(&state_)) return std::min(lead->heartbeat_due, lease_end());
   return instant::max();
 }
 
@@ -195,6 +209,7 @@ LOCKSTEP_SEQUENCER_DECL bool core::outranked_by(const message& in) const {
 }
 
 LOCKSTEP_SEQUENCER_DECL bool core::hears_majority() const {
+  if (options_.leases) return now_ < lease_end();
   return members_.vote([this](node_id id) -> std::optional<bool> {
     const auto found = std::find_if(peers_.begin(), peers_.end(), [id](const peer& each) { return each.id == id; });
     return found == peers_.end() || now_ - found->heard < options_.election_timeout;

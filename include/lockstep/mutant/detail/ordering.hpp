@@ -99,5 +99,11 @@
   X(forget_seeds, "membership-forget-seeds", "membership", \
     "A leader announces its list only to members, not to its seeds.") \
   X(follow_first_leader, "membership-follow-first-leader", "membership", \
-    "The membership learns only of the first leader.")
+    "The membership learns only of the first leader.") \
+  X(count_from_reply, "lease-count-from-reply", "lease", \
+    "A leader counts its lease from the arrival of a reply.") \
+  X(forget_promise, "lease-forget-promise", "lease", \
+    "A restarted node backs a candidate at once.") \
+  X(trust_stored_role, "lease-trust-stored-role", "lease", \
+    "leads() does not read the clock.")
 // clang-format on
