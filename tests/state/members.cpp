@@ -220,6 +220,20 @@ TEST_F(shipping_member, a_deposed_leader_saves_the_writes_that_only_it_has_and_r
   EXPECT_EQ(finish(1, at(1)->member->applied(lost, 1s)), errc::diverged);
 }
 
+TEST_F(shipping_member, a_lost_write_stays_lost_when_the_log_is_compacted) {
+  compact_often();
+  start_all();
+  const position kept = write_at(1).at;
+  ASSERT_TRUE(comes_to_agree());
+  world.net().isolate(machine(1));
+  const position lost = write_at(1).at;
+  (void)promote(2);
+  write_at(2, 300);
+  ASSERT_TRUE(comes_true([&] { return log(2).base().index > lost.index; }));
+  EXPECT_EQ(finish(2, at(2)->member->applied(lost, 1s)), errc::diverged);
+  EXPECT_EQ(finish(2, at(2)->member->applied(kept, 1s)), error_code());
+}
+
 TEST_F(shipping_member, a_deposed_leader_whose_snapshot_has_lost_writes_sets_it_aside) {
   compact_often();
   start_all();
