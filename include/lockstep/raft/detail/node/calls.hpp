@@ -50,7 +50,11 @@ awaitable<error_code> basic_node_base<Env>::snapshot(duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = applied();
-  if (const error_code ec = snapshots_.check_newest(wanted)) co_return ec;
+  try {
+    snapshots_.check_newest(wanted);
+  } catch (const system_error& error) {
+    co_return error.code();
+  }
   snapshots_.request(wanted);
   while (!snapshots_.covers(wanted)) {
     if (const error_code ec = node_.expired(until)) co_return ec;
@@ -66,7 +70,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
   const gate::holder inside(node_.driver().callers());
   co_await applier_.compare_if_idle();
   const index_t wanted = applied();
-  if (const error_code ec = snapshots_.check_newest(wanted)) throw system_error(ec, "cannot open the snapshot");
+  snapshots_.check_newest(wanted);
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
     if (const std::string* why = snapshots_.refusal()) throw lockstep::detail::worded_error(errc::malformed, *why);
     if (snapshots_.lacks_space()) {

@@ -69,8 +69,8 @@ class node_snapshots {
   /// Makes a snapshot due, because the newest one is damaged.
   void renew();
   /// Call it before the newest snapshot stands in for one at `wanted`. It calls renew() if the file is gone or its ends
-  /// are damaged; the scrubber reads the rest. @return any other error of opening it.
-  [[nodiscard]] error_code check_newest(index_t wanted);
+  /// are damaged; the scrubber reads the rest. @throws system_error: any other error of opening it.
+  void check_newest(index_t wanted);
   /// Takes a snapshot that was copied into the store, and restores it unless the state is that far already.
   awaitable<void> adopt(const snapshot_info& copied) {
     if (applier_.applied().index < copied.id.at.index) co_await restore(copied.id.at.index);
@@ -136,14 +136,13 @@ auto node_snapshots<Env>::open(index_t index) -> std::unique_ptr<typename store_
 }
 
 template <environment Env>
-error_code node_snapshots<Env>::check_newest(index_t wanted) {
+void node_snapshots<Env>::check_newest(index_t wanted) {
   try {
     if (newest_index_ != 0 && covers(wanted)) (void)open(newest_index_);
   } catch (const system_error& error) {
-    if (error.code() != errc::corrupt) return error.code();
+    if (error.code() != errc::corrupt) throw;
     renew();
   }
-  return {};
 }
 
 template <environment Env>
