@@ -103,7 +103,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
   void hear_of_epoch(epoch_t epoch);
 
   /// Waits until the leadership differs from `known`, and stores it there. @return no error; closed.
-  /// Cancellation: operation_aborted is returned.
+  /// Cancellation: operation_aborted is returned, and `known` is unchanged.
   awaitable<error_code> changed(leadership& known);
 
   /// Stops taking part; the others notice when the connections end. Idempotent. Cancellation: not honoured.
@@ -350,6 +350,8 @@ awaitable<error_code> basic_elector<Env>::changed(leadership& known) {
   const auto has_changed = [&] { return known != now_ || driver_.stopped(); };
   const error_code ec = co_await leadership_changed_.wait_until(has_changed);
   if (ec) co_return ec;
+  const asio::cancellation_state caller = co_await this_coro::cancellation_state;
+  if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
   known = now_;
   co_return driver_.stopped() ? errc::closed : error_code();
 }

@@ -72,7 +72,7 @@ class basic_append_log {
   /// @param options    are copied.
   /// @throws system_error: errc::log_locked (the text names the holder's pid), or the file system's error. On a full
   ///   disk (is_disk_full()) the text gives the needed and the free space, and no temporary file remains.
-  /// Cancellation: not honoured.
+  /// Cancellation: throws operation_aborted after the current step. The log can be opened again.
   static awaitable<open_result> open(Env& env, std::string directory, log_options options = {});
 
   basic_append_log(passkey, Env& env, std::string directory, const log_options& options);

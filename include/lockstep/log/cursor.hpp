@@ -1,6 +1,7 @@
 // cursor: reads a log in order and waits for new records.
 #pragma once
 
+#include "lockstep/async/detail/cancellation_point.hpp"
 #include "lockstep/log/append_log.hpp"
 
 namespace lockstep {
@@ -62,6 +63,7 @@ awaitable<record_batch> basic_cursor<Env>::next(std::size_t max_bytes) {
     if (!batch.empty()) co_return batch;
     const error_code ec = co_await log_->readable(place_.next, seen_);
     if (ec) throw system_error(ec, log_->failure_text());
+    co_await detail::cancellation_point();
   }
 }
 

@@ -12,6 +12,7 @@
 // Limit: it sees only synced records. Under sync_policy::never they appear one segment at a time.
 #pragma once
 
+#include "lockstep/async/detail/cancellation_point.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/log/batch.hpp"
 #include "lockstep/log/directory.hpp"
@@ -99,6 +100,7 @@ awaitable<record_batch> basic_file_cursor<Env>::next(std::size_t max_bytes) {
     if (!batch.empty()) co_return batch;
     timer.expires_after(pause);
     if (const error_code ec = co_await timer.wait()) throw system_error(ec, "file_cursor");
+    co_await detail::cancellation_point();
     pause = std::min(2 * pause, options_.longest_pause);
   }
 }

@@ -18,6 +18,7 @@
 // - A cancelled handler may not stop at once.
 #pragma once
 
+#include "lockstep/async/detail/cancellation_point.hpp"
 #include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/rpc/detail/peer_state.hpp"
 
@@ -381,6 +382,7 @@ awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duratio
     detail::parked waiter;
     co_await waiter.wait(state_->executor, of.waiter);
     if (waiter.result()) throw system_error(waiter.result(), "next item");
+    co_await detail::cancellation_point();
   }
 }
 

@@ -2,6 +2,7 @@
 // segment_set::recover() removes a torn tail.
 #pragma once
 
+#include "lockstep/async/detail/cancellation_point.hpp"
 #include "lockstep/log/append_log.hpp"
 
 namespace lockstep {
@@ -48,6 +49,7 @@ auto basic_append_log<Env>::open(Env& env, std::string directory, log_options op
   const error_code ec = co_await log->recover(found, result.report);
   log->throw_if_disk_full(ec, "cannot recover");
   if (ec) log->throw_error(ec, "cannot recover");
+  co_await detail::cancellation_point();  // a log that runs must be closed
   log->flusher_.start();
   result.log = std::move(log);
   co_return result;
