@@ -28,6 +28,7 @@ sim::scenario service_clients();  // service_clients.cpp
 sim::scenario service_changes();  // service_changes.cpp
 sim::scenario service_on_disk();  // service_on_disk.cpp
 sim::scenario lifetime();         // lifetime.cpp
+sim::scenario chain_lifetime();   // lifetime_chain.cpp
 sim::scenario sharded_store();    // sharded_kv.cpp
 sim::scenario election_cores();   // election_core.cpp
 sim::scenario elections();        // election.cpp
@@ -45,7 +46,7 @@ inline std::vector<sim::scenario> all() {
           raft_files(),     raft_group(),      raft_snapshots(),  service_clients(), sequencer_cores(),
           one_order(),      repairs(),         election_cores(),  elections(),       partitions(),
           sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),    shipped_state(),
-          ordered_state(),  lifetime(),        canary()};
+          ordered_state(),  lifetime(),        chain_lifetime(),  canary()};
 }
 
 /// Small segments, so that short runs roll, recycle and compact them.

@@ -75,5 +75,17 @@
   X(follow_any_history, "cityhall-follow-any-history", "cityhall", \
     "A replica adopts an unrelated leader's history without being configured to.") \
   X(hide_full_disk, "cityhall-hide-full-disk", "cityhall", \
-    "A leader that rejects changes because its disk is full reports that it is healthy.")
+    "A leader that rejects changes because its disk is full reports that it is healthy.") \
+  X(read_damaged_payload, "chain-read-damaged-payload", "chain", \
+    "A cursor checks only the headers of records in a file.") \
+  X(keep_quiet_segment, "chain-keep-quiet-segment", "chain", \
+    "Retention never ends the active segment.") \
+  X(refuse_new_copy, "chain-refuse-new-copy", "chain", \
+    "A source that has dropped records serves no new follower.") \
+  X(follow_emptied_source, "chain-follow-emptied-source", "chain", \
+    "By default a follower discards its log for a source that shares no record.") \
+  X(truncate_for_lagging_source, "chain-truncate-for-lagging-source", "chain", \
+    "A follower truncates its log for a source that is only behind.") \
+  X(stay_with_silent_source, "chain-stay-with-silent-source", "chain", \
+    "A follower waits for a silent source for ever.")
 // clang-format on
