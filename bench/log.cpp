@@ -181,7 +181,7 @@ const bool registered = [] {
     add(what + "/recycled/limit", 6, limit);
     add(what + "/recycled/lockstep", 1, [size] { return append_to_recycled_segment(size.bytes); });
   }
-  for (const std::size_t waiters : {1, 8, 64, 512}) {
+  for (const std::size_t waiters : {1U, 8U, 64U, 512U}) {
     const auto limit = [waiters] { return durable_limit(waiters); };
     const auto add_pair = [&](const std::string& variant, sync_on where, segment_state state) {
       const std::string what = "durable/" + std::to_string(waiters) + "/" + variant;

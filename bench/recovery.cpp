@@ -153,7 +153,7 @@ const bool registered = [] {
     add("recovery/verify/" + name + "/limit", 3, [size] { return hash_files(log_with_segments(size)); });
     add("recovery/verify/" + name + "/lockstep", 3, [size] { return verify(log_with_segments(size)); });
   }
-  for (const std::size_t sealed : {10, 100, 1000}) {
+  for (const std::size_t sealed : {10U, 100U, 1000U}) {
     const std::string what = "recovery/open/" + std::to_string(sealed) + "_sealed";
     add(what + "/limit", 15, [sealed] { return open_limit(log_with_many_segments(sealed)); });
     add(what + "/lockstep", 15, [sealed] { return open_log(log_with_many_segments(sealed)); });

@@ -115,7 +115,7 @@ measurement append_sync(std::size_t writers) {
 }
 
 const bool registered = [] {
-  for (const std::size_t writers : {1, 8, 64, 512}) {
+  for (const std::size_t writers : {1U, 8U, 64U, 512U}) {
     const std::string what = "peers/rocksdb_sync/" + std::to_string(writers);
     add(what + "/peer", 1, [writers] { return rocksdb_sync(writers); });
     add(what + "/lockstep", 1, [writers] { return append_sync(writers); });

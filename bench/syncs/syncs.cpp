@@ -150,7 +150,7 @@ double measure(const way& how, int count, std::chrono::duration<double> lasts) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  const std::chrono::duration<double> lasts(argc == 2 ? std::atof(argv[1]) : 0);
+  const std::chrono::duration<double> lasts(argc == 2 ? std::strtod(argv[1], nullptr) : 0);
   if (!(lasts.count() > 0)) {
     std::fputs("usage: lockstep_bench_syncs SECONDS\n", stderr);
     return 2;
