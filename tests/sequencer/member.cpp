@@ -70,7 +70,9 @@ struct group {
     here.env = &on;
     server_options serving;
     serving.channel = self->hello();
+    serving.max_connections = 40;
     basic_server<sim::env> served(on, options.members.at(id), serving);
+    served.on("client", [&on](basic_channel<sim::env>&) { return sleep_for(on, duration::max()); });
     self->serve_on(served);
     task_group running(on.get_executor());
     running.spawn(served.run());
@@ -275,6 +277,34 @@ TEST(sequencer_member, closes_all_its_parts_whenever_the_caller_is_cancelled) {
     ASSERT_TRUE(g.run_until([&] { return !g.node(1).running(); })) << "cancelled after " << events << " events";
     EXPECT_FALSE(is_cut_short) << "cancelled after " << events << " events";
   }
+}
+
+awaitable<void> crowd_the_ports(sim::env& on, int& refused) {
+  channel_options hello;
+  hello.cluster = "group";
+  hello.purpose = "client";
+  std::vector<std::unique_ptr<basic_channel<sim::env>>> held;
+  for (int i = 0;; ++i) {
+    const address where(i % 2 == 0 ? "n1" : "n3", 5001);
+    try {
+      auto next = co_await dial_channel(on, where, hello, 1s);
+      held.push_back(std::move(next));
+    } catch (const system_error& error) {
+      if (error.code() == errc::overloaded) ++refused;
+    }
+    co_await sleep_for(on, 20ms);
+  }
+}
+
+TEST(sequencer_member, clients_leave_room_on_the_port_for_a_late_member) {
+  int refused = 0;
+  group all({1, 3});
+  all.in.add_node("crowd").start([&refused](sim::env& on) { return crowd_the_ports(on, refused); });
+  ASSERT_TRUE(all.run_until([&] { return refused > 10; }));
+  all.start(2);
+  ASSERT_TRUE(all.follow(3, {1, 2, 3}));
+  const group::said done = all.say(2, "hello");
+  EXPECT_TRUE(all.run_until([&] { return done->has_value(); }));
 }
 
 }  // namespace lockstep::sequencer::members

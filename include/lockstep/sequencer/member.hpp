@@ -318,6 +318,8 @@ void basic_member<Env>::serve_on(basic_server<Env>& by) {
   by.on("mesh", [this](basic_channel<Env>& from) { return nodes_.serve(from); });
   by.on("data", [this](basic_channel<Env>& from) { return data_->serve(from); });
   by.on(catch_up_purpose, [this](basic_channel<Env>& from) { return ordering_->serve(from); });
+  by.reserve("mesh", options_.members.size()).reserve("data", options_.members.size());
+  by.reserve(catch_up_purpose, options_.members.size());
 }
 
 template <environment Env>
