@@ -155,11 +155,18 @@ TEST_F(catchup_divergence, leaves_saved_records_alone_when_the_follower_reopens_
   expect_equal(source, follower);
 }
 
-TEST_F(catchup_divergence, of_a_follower_that_is_ahead_removes_the_records_that_the_source_lacks) {
+TEST_F(catchup_divergence, of_a_follower_that_is_ahead_removes_its_records_only_when_the_source_has_others) {
   leader source(in, source_disk);
   replica follower(in, follower_disk, repairing());
   part(source, follower, 10, 10, 10);
   follower.at.append(5, 1, "never confirmed");
+  {
+    connection refused(in, source, follower);
+    ASSERT_TRUE(refused.ends());
+    EXPECT_EQ(refused.following.error(), errc::diverged);
+    EXPECT_EQ(follower.log().last().index, 15u);
+  }
+  source.at.append(1);
   connection link(in, source, follower);
   ASSERT_TRUE(in.run_until([&] { return follower.caught_up(); }));
   EXPECT_EQ(follower.events.divergences.at(0).common.index, 10u);

@@ -4,6 +4,8 @@
 
 #include <gtest/gtest.h>
 
+#include LOCKSTEP_ASIO(asio/experimental/awaitable_operators.hpp)
+
 #include <string>
 #include <vector>
 
@@ -28,6 +30,30 @@ strings rest(cursor_type& cursor, std::size_t max_bytes = 100) {
     EXPECT_EQ(batch.last() + 1, cursor.next_index());
     for (const std::string& each : payloads(batch)) found.push_back(each);
   }
+}
+
+TEST_P(log_cursor, returns_the_records_before_a_damaged_payload_and_then_throws) {
+  log_process process(disk, options());
+  process.opened().write_up_to(35);
+  process.close();
+  process.opened();
+  disk.flip_bit(segment_path(1), log_format::segment_header_bytes + 4 * 40 + log_format::record_header_bytes);
+  cursor_type before(*process.log, 2), after(*process.log, 6);
+  EXPECT_EQ(next(process, before), numbered(2, 4));
+  EXPECT_EQ(error_of([&] { next(process, before); }), errc::corrupt);
+  EXPECT_EQ(before.next_index(), 5U);
+  EXPECT_EQ(rest(after), numbered(6, 35));
+  process.close();
+}
+
+TEST_P(log_cursor, skips_nothing_when_it_loses_a_race_that_one_sync_decides) {
+  using asio::experimental::awaitable_operators::operator||;
+  log_process process(disk, options());
+  cursor_type cursor(*process.opened().log, 1);
+  const auto write = [](log_process& to) -> awaitable<void> { co_await to.log->durable(to.append("r1").index); };
+  ASSERT_EQ(run(process.io, cursor.next(100) || write(process)).index(), 1U);
+  EXPECT_EQ(rest(cursor), numbered(1, 1));
+  process.close();
 }
 
 TEST_P(log_cursor, reads_sealed_segments_the_written_file_and_memory_alike) {

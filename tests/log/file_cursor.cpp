@@ -65,6 +65,14 @@ class file_cursor_test : public testing::Test {
   std::unique_ptr<append_log> log;
 };
 
+TEST_F(file_cursor_test, keeps_a_small_limit) {
+  open();
+  write(10);
+  file_cursor reader(env, where, 1);
+  EXPECT_EQ(reader.try_next(1).count(), 1U);
+  EXPECT_EQ(reader.try_next(100).count(), 2U);
+}
+
 TEST_F(file_cursor_test, reads_existing_records_and_then_new_ones) {
   open();
   write(100);

@@ -104,7 +104,7 @@ awaitable<void> file_cursor_next(trial& in) {
   co_await read_first(in, in.make<basic_file_cursor<sim::env>>(in.env, "/log", 1U));
 }
 
-awaitable<void> durable(log_type& log) { return log.durable(5); }
+awaitable<void> durable(log_type& log) { return log.durable(6); }
 awaitable<void> sync(log_type& log) { return log.sync(); }
 awaitable<void> truncate(log_type& log) { return log.truncate_suffix(2); }
 awaitable<void> compact(log_type& log) { return drop(log.compact_prefix(5)); }
@@ -116,12 +116,14 @@ awaitable<void> close(log_type& log) { return log.close(); }
 template <awaitable<void> (*Change)(log_type&), index_t Last>
 awaitable<void> log_change(trial& in) {
   co_await fill_log(in);
+  co_await in.log->sync();
+  in.log->append(1, as_bytes("staged"));
   const bool won = co_await in.race(Change(*in.log));
   co_await in.log->close();
   auto opened = co_await open_log(in);
   in.log = std::move(opened.log);
   sim::simulation::require(in.log != nullptr, opened.report.reason);
-  EXPECT_THAT(in.log->last().index, testing::AnyOf(Last, won ? Last : 5));
+  EXPECT_THAT(in.log->last().index, testing::AnyOf(Last, won ? Last : 6));
 }
 
 // --- channels and calls
@@ -247,13 +249,13 @@ struct row {
 
 const row rows[] = {
     {"log_open", &log_open},
-    {"log_durable", &log_change<durable, 5>},
-    {"log_sync", &log_change<sync, 5>},
+    {"log_durable", &log_change<durable, 6>},
+    {"log_sync", &log_change<sync, 6>},
     {"log_truncate_suffix", &log_change<truncate, 2>},
-    {"log_compact_prefix", &log_change<compact, 5>},
-    {"log_apply_retention", &log_change<retain, 5>},
+    {"log_compact_prefix", &log_change<compact, 6>},
+    {"log_apply_retention", &log_change<retain, 6>},
     {"log_reset", &log_change<reset, 9>},
-    {"log_close", &log_change<close, 5>},
+    {"log_close", &log_change<close, 6>},
     {"cursor_next", &cursor_next},
     {"file_cursor_next", &file_cursor_next},
     {"channel_receive", &channel_receive<&channel_type::receive>},
