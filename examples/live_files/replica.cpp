@@ -11,8 +11,8 @@ using namespace std::chrono_literals;
 replica::replica(env& in, replica_options options, folder& users, folder& state)
     : space_(in, std::move(options), users, state),
       transfers_(space_),
-      restored_(space_),
-      scanner_(space_, restored_),
+      doubts_(space_),
+      scanner_(space_, doubts_),
       out_(space_, scanner_, transfers_),
       in_(space_, transfers_),
       old_(space_, transfers_),
@@ -34,7 +34,7 @@ awaitable<void> replica::open(raft::node_options joining, std::string journal_di
         each, [this, each](const rpc_request& in, rpc_reply& out) { return answer(each, in.arguments, out.body()); });
   }
   co_await journal_.open(space_.on.in, journal_directory);
-  co_await restored_.check_folder();
+  co_await doubts_.check_folder();
   // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
   std::vector<std::string> ignored;
   for (const auto& [path, each] : space_.known.all()) {
@@ -77,7 +77,7 @@ awaitable<void> replica::start() {
     if (each.before) unknown.erase(each.before->hash);
   }
   for (const content_hash& each : unknown) transfers_.pin(each);
-  co_await restored_.check_files();
+  co_await doubts_.check_files();
   space_.tasks.spawn(out_.run());
   space_.tasks.spawn(in_.run());
   co_await keep_house();
@@ -96,7 +96,14 @@ awaitable<void> replica::close_parts() {
   space_.tasks.cancel();
   co_await space_.tasks.join();
   if (space_.options.syncs) co_await space_.known.checkpoint(space_.users);
-  restored_.finish_if_cleared();
+  co_await finish_refill();
+}
+
+awaitable<void> replica::finish_refill() {
+  if (!doubts_.can_finish()) co_return;
+  co_await space_.known.checkpoint(space_.users);
+  co_await journal_.sync();
+  doubts_.finish();
 }
 
 awaitable<void> replica::keep_house() {
@@ -107,9 +114,8 @@ awaitable<void> replica::keep_house() {
       (void)space_.contents.flush();
       co_await journal_.compact();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
-      if (seconds % 30 != 0) continue;
-      co_await space_.known.checkpoint(space_.users);
-      restored_.finish_if_cleared();
+      if (seconds % 30 == 0) co_await space_.known.checkpoint(space_.users);
+      co_await finish_refill();
     } catch (const std::system_error& error) {
       if (is_cancelled(error.code())) throw;  // otherwise it is tried again
     }

@@ -38,13 +38,14 @@ class replica {
   awaitable<void> close_parts();
   awaitable<void> start();
   awaitable<void> keep_house();
+  awaitable<void> finish_refill();
   /// Serves a method of protocol.hpp, except status and verify.
   awaitable<void> answer(method asked, bytes_view arguments, byte_buffer& result);
   [[nodiscard]] missing_files missing_up_to(index_t index) const;
 
   workspace space_;
   transfers transfers_;
-  backups restored_;
+  doubts doubts_;
   scanner scanner_;
   outbox out_;
   inbox in_;

@@ -167,7 +167,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   if (!disk) gone_.insert(path);
   if (!disk && known && why.is_listed) expects_news_ = true;
   if (!disk || is_left_out) {
-    restored_.clear_tree(path);
+    doubts_.clear_tree(path);
     return std::nullopt;
   }
 
@@ -276,7 +276,7 @@ bool scanner::needs_content(const edit& of) {
 bool scanner::is_edit(const finding& found) {
   const std::optional<index_t> version = earlier_version(found);
   const bool is_set_aside = !version && sets_aside_if_foreign(found);
-  restored_.clear(found.what.path);
+  doubts_.clear(found.what.path);
   if (!version) return !is_set_aside;
   of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
   of_.put_in_place(found.what.path);
@@ -287,14 +287,14 @@ bool scanner::is_edit(const finding& found) {
 bool scanner::sets_aside_if_foreign(const finding& found) {
   const std::string& path = found.what.path;
   const item* const agreed = of_.files.all().find(path);
-  if (!restored_.suspects(path) || !agreed || of_.known.find(path)) return false;
+  if (!doubts_.suspects(path) || !agreed || of_.known.find(path)) return false;
   const std::size_t name = path.rfind('/') + 1;  // 0 when there is none
   std::string copy = path;
   for (index_t at = of_.on.applied(); of_.files.all().find(copy); --at) {  // later records name their own copies
     copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, at);
   }
   if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return false;
-  restored_.clear_tree(path);
+  doubts_.clear_tree(path);
   of_.put_in_place(path);
   add(copy, hint::unknown);
   return true;
@@ -307,7 +307,7 @@ std::optional<index_t> scanner::earlier_version(const finding& found) const {
   const item* const agreed = of_.files.all().find(path);
   if (agreed && agreed->looks_like(is)) return agreed->version;
   const known_item* const known = of_.known.find(path);
-  if (const std::optional<index_t> old = restored_.version_of(path, is)) return old;
+  if (agreed && agreed->has_content_of(is) && doubts_.suspects(path)) return 0;
   const bool is_same_file = known && known->disk.is_same_file(*found.disk) && known->disk.mode == is.mode;
   if (is_same_file && known->hash == is.hash) return known->version;
   index_t version = 0;

@@ -1,7 +1,7 @@
 // scanner: compares paths of the folder with what was last seen there, and finds the users' edits.
 #pragma once
 
-#include "live_files/backups.hpp"
+#include "live_files/doubts.hpp"
 
 namespace lockstep::live_files {
 
@@ -18,8 +18,8 @@ struct finding {
 /// Thread safety: none.
 class scanner {
  public:
-  /// @param of, restored  outlive it.
-  scanner(workspace& of, backups& restored) : of_(of), restored_(restored), path_due_(of.on) {}
+  /// @param of, doubted  outlive it.
+  scanner(workspace& of, doubts& doubted) : of_(of), doubts_(doubted), path_due_(of.on) {}
 
   /// Schedules a comparison of the path.
   void add(const std::string& path, hint what);
@@ -79,7 +79,7 @@ class scanner {
   void add_below(const Map& paths, const std::string& path);
 
   workspace& of_;
-  backups& restored_;
+  doubts& doubts_;
   bell path_due_;
   std::map<std::string, due_path> due_;  // paths with a hint
   std::map<std::string, bool> listed_;   // paths of a scan, and whether it descends into them

@@ -17,6 +17,7 @@ class seen_journal {
   awaitable<void> open(examples::env& in, std::string directory);
   /// Rewrites the journal if most of its records are outdated. @throws system_error.
   awaitable<void> compact();
+  awaitable<void> sync() { co_await journal_->sync(); }
   awaitable<void> close() { return journal_->close(); }
 
  private:

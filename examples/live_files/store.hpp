@@ -4,7 +4,7 @@
 //   stage/new-HASH   a fresh content
 //   stage/part-HASH  a transfer that can be resumed
 //   stage/tmp-N      on its way into or out of the user's folder
-//   stage/restored   marks a folder whose files may come from a backup (backups.hpp)
+//   stage/restored   marks a replaced folder until its items are compared (doubts.hpp)
 //   stage/upload-N   from the pieces of older versions' log records
 #pragma once
 

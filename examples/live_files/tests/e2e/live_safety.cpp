@@ -24,7 +24,7 @@ class live_safety : public testing::Test, protected live_group {
 
 class live_backup : public live_safety, public testing::WithParamInterface<const char*> {};
 
-TEST_P(live_backup, deletes_and_reverts_nothing) {
+TEST_P(live_backup, keeps_both_versions_in_a_replaced_folder) {
   start_all();
   settle("echo old >node1/doc; mkdir node1/dropped; echo 1 >node1/dropped/f; yes | head -c 1M >node1/large");
   shell("tar cf backup.tar node2; cp -a node2 copy");
@@ -33,8 +33,9 @@ TEST_P(live_backup, deletes_and_reverts_nothing) {
   shell(GetParam() + std::string("; echo mine >node2/own"));
   (void)start(2).err().wait_for("no file counts as deleted");
   expect_equal();
-  EXPECT_EQ(shell("ls node1; cat node1/doc; tail -n 1 node1/large"), "doc\nlarge\nlater\nown\nnew\nmore\n");
-  settle("mkdir node2/dropped; echo 1 >node2/dropped/f; echo old >node2/doc");
+  EXPECT_EQ(shell("cd node1; cat doc later own; tail -n 1 large"), "new\nnew\nmine\nmore\n");
+  EXPECT_EQ(shell("cd node1; cat doc?* dropped/f; cmp large?* ../copy/large"), "old\n1\n");
+  settle("rm node2/*conflict*; echo old >node2/doc");
   EXPECT_EQ(shell("cat node1/dropped/f node1/doc"), "1\nold\n") << "from now on these are edits";
   stop(2);
   shell("rm node2/later; echo new >node2/doc");
@@ -45,8 +46,7 @@ TEST_P(live_backup, deletes_and_reverts_nothing) {
 
 INSTANTIATE_TEST_SUITE_P(unpacked, live_backup,
                          testing::Values("rm -r node2 && tar xf backup.tar",  // ext4 tends to reuse the inode number
-                                         "tar xf backup.tar", "rm node2/later && cp -a copy/* node2",
-                                         "rm -r node2/* && cp -r copy/* node2"));
+                                         "mv node2 away && cp -r copy node2"));
 
 TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
   start_all();
@@ -58,7 +58,7 @@ TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
   stop(2);
   start_all();
   expect_equal();
-  EXPECT_EQ(shell("ls node1; cat node1/doc"), "doc\nkept\nlater\nnew\n");
+  EXPECT_EQ(shell("cd node1; cat doc kept later *conflict*"), "new\nsame\nnew\nold\n");
 }
 
 TEST_F(live_safety, a_restored_file_that_the_history_does_not_know_becomes_a_conflict_copy) {
@@ -183,6 +183,40 @@ TEST_F(live_safety, files_that_an_editor_has_replaced_while_the_node_was_off_are
   start(2);
   expect_equal();
   EXPECT_EQ(shell("cat node1/*"), "new\nnew\n");
+}
+
+TEST_F(live_safety, a_file_that_is_put_back_while_the_node_is_off_stays) {
+  start_all({"--history", "1MiB"});
+  settle("echo a >node1/a; yes | head -c 2M >video; mv video node1");
+  for (const std::string before : {"", "mv node1 away; cp -a away node1; "}) {
+    settle("mv node1/video .");
+    stop(1);
+    shell(before + "mv video node1");
+    start(1, {"--history", "1MiB"});
+    expect_equal();
+    ASSERT_EQ(shell("ls node2"), "a\nvideo\n") << before;
+  }
+}
+
+TEST_F(live_safety, a_copy_with_a_known_size_and_time_undoes_no_offline_work) {
+  start_all();
+  settle("cd node1; echo one | tee branch data old untouched");
+  stop(1);
+  shell("cd node1; sed -i s/one/two/ branch; rm old; cp -p data copy; mv copy data");
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("ls node2; cat node2/branch"), "branch\ndata\nuntouched\ntwo\n");
+}
+
+TEST_F(live_safety, replacing_every_file_undoes_no_offline_work) {
+  start_all();
+  settle("cd node1; echo one | tee a b c");
+  settle("echo two >node1/a");
+  stop(1);
+  shell("cd node1; sed -i s/two/one/ a; sed -i s/one/two/ b; rm c");
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("ls node2; cat node2/*"), "a\nb\none\ntwo\n");
 }
 
 }  // namespace

@@ -1,0 +1,81 @@
+#include "live_files/doubts.hpp"
+
+namespace lockstep::live_files {
+namespace {
+
+constexpr const char* marker = "stage/restored";
+
+/// Whether a file was moved here from the former folder. An inode number alone may have been reused.
+bool is_same_inode(const stamp& was, const stamp& is) {
+  return was.is_same_file(is) || (was.inode == is.inode && was.born_ns == is.born_ns && is.born_ns != 0);
+}
+
+}  // namespace
+
+awaitable<void> doubts::check_folder() {
+  is_replaced_ = of_.state.look(marker).has_value();
+  if (of_.known.all().empty()) co_return;
+  if (!of_.known.describes(of_.users)) {
+    co_await mark_replaced("not the folder that it was");
+  } else if (of_.users.list("").empty()) {
+    co_await mark_replaced("empty");
+  }
+}
+
+awaitable<void> doubts::mark_replaced(std::string why) {
+  is_replaced_ = true;
+  of_.on_refill(why);
+  try {
+    const file_ptr file = of_.state.create(marker);
+    co_await file->sync();
+  } catch (const std::system_error& error) {
+    if (is_cancelled(error.code())) throw;  // on a full disk, only this incarnation knows
+  }
+}
+
+void doubts::clear_tree(const std::string& path) {
+  clear(path);
+  auto each = suspects_.lower_bound(path + "/");
+  while (each != suspects_.end() && is_within(*each, path)) each = suspects_.erase(each);
+}
+
+void doubts::finish() {
+  if (!of_.state.look(marker) || !of_.state.erase(marker)) is_replaced_ = false;
+}
+
+awaitable<void> doubts::check_files() {
+  if (!is_replaced_) co_return;
+  const listing found = co_await list_all();
+  std::vector<std::string> gone;
+  for (const auto& [path, known] : of_.known.all()) {
+    const auto disk = found.find(path);
+    if (disk == found.end() || !is_same_inode(known.disk, disk->second)) gone.push_back(path);
+  }
+  for (const std::string& path : gone) of_.known.erase(path);
+  for (const auto& [path, disk] : found) {
+    if (!of_.known.find(path)) suspects_.insert(path);
+  }
+  has_checked_ = true;
+}
+
+awaitable<doubts::listing> doubts::list_all() {
+  listing found;
+  std::vector<std::string> left{""};
+  for (std::size_t count = 1; !left.empty(); ++count) {
+    if (count % 500 == 0) co_await let_others_run();
+    const std::string path = std::move(left.back());
+    left.pop_back();
+    try {
+      const std::optional<stamp> disk = of_.users.look(path);
+      if (!disk || disk->kind == item_kind::other || of_.ignores(path, disk->kind)) continue;
+      if (!path.empty()) found.emplace(path, *disk);
+      if (disk->kind != item_kind::folder) continue;
+      for (const std::string& name : of_.users.list(path)) left.push_back(join_path(path, name));
+    } catch (const std::system_error&) {
+      // The scanner reports this path.
+    }
+  }
+  co_return found;
+}
+
+}  // namespace lockstep::live_files
