@@ -43,7 +43,25 @@ void doubts::finish() {
   if (!of_.state.look(marker) || !of_.state.erase(marker)) is_replaced_ = false;
 }
 
+/// The node may have stopped before it noted a change of its own. If the former item is there nevertheless, it is not
+/// merely behind the group: a user or a power loss has put it back.
+void doubts::check_own_changes() {
+  for (const event& each : of_.files.past().all()) {
+    const known_item* const known = each.author == of_.options.id ? of_.known.find(each.path) : nullptr;
+    if (!known || known->version == 0 || known->version >= each.index) continue;
+    if (!each.before || (each.after && each.after->has_content_of(*each.before))) continue;
+    try {
+      if (!of_.users.look(each.path).value_or(stamp()).is_same_file(known->disk)) continue;
+      of_.known.erase(each.path);
+      suspects_.insert(each.path);
+    } catch (const std::system_error&) {
+      // The scanner reports this path.
+    }
+  }
+}
+
 awaitable<void> doubts::check_files() {
+  check_own_changes();
   if (!is_replaced_) co_return;
   const listing found = co_await list_all();
   std::vector<std::string> gone;

@@ -31,6 +31,7 @@ class doubts {
   using listing = std::map<std::string, stamp>;
 
   awaitable<void> mark_replaced(std::string why);
+  void check_own_changes();
   awaitable<listing> list_all();
 
   workspace& of_;

@@ -275,7 +275,7 @@ bool scanner::needs_content(const edit& of) {
 
 bool scanner::is_edit(const finding& found) {
   const std::optional<index_t> version = earlier_version(found);
-  const bool is_set_aside = !version && sets_aside_if_foreign(found);
+  const bool is_set_aside = !version && may_be_outdated(found) && set_aside(found.what.path);
   doubts_.clear(found.what.path);
   if (!version) return !is_set_aside;
   of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
@@ -283,42 +283,52 @@ bool scanner::is_edit(const finding& found) {
   return false;
 }
 
-/// An unknown item of a restored folder must not replace the current one. It becomes a conflict copy.
-bool scanner::sets_aside_if_foreign(const finding& found) {
-  const std::string& path = found.what.path;
-  const item* const agreed = of_.files.all().find(path);
-  if (!doubts_.suspects(path) || !agreed || of_.known.find(path)) return false;
+/// Renames an item to a conflict copy. The tree would not make one if this node wrote the current version.
+bool scanner::set_aside(const std::string& path) {
   const std::size_t name = path.rfind('/') + 1;  // 0 when there is none
   std::string copy = path;
-  for (index_t at = of_.on.applied(); of_.files.all().find(copy); --at) {  // later records name their own copies
+  // Counts down, because later records name their own copies.
+  for (index_t at = of_.on.applied(); of_.files.all().find(copy) || of_.users.look(copy); --at) {
     copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, at);
   }
   if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return false;
   doubts_.clear_tree(path);
+  of_.known.erase(path);
   of_.put_in_place(path);
   add(copy, hint::unknown);
   return true;
 }
 
-/// @return the file's version; 0 if it is a damaged or inexact copy of one; nothing if a user made it.
+/// @return the file's version; 0 if replacing it loses no content; nothing if a user may have made it.
 std::optional<index_t> scanner::earlier_version(const finding& found) const {
   const std::string& path = found.what.path;
   const item& is = *found.what.is;
   const item* const agreed = of_.files.all().find(path);
   if (agreed && agreed->looks_like(is)) return agreed->version;
   const known_item* const known = of_.known.find(path);
-  if (agreed && agreed->has_content_of(is) && doubts_.suspects(path)) return 0;
   const bool is_same_file = known && known->disk.is_same_file(*found.disk) && known->disk.mode == is.mode;
   if (is_same_file && known->hash == is.hash) return known->version;
-  index_t version = 0;
+  if (!agreed) return std::nullopt;
+  if (agreed->has_content_of(is) && may_be_outdated(found)) return 0;
+  const bool is_emptied = known && is.kind == item_kind::file && is.size == 0 && agreed->size != 0;
+  return is_emptied && of_.known.is_in_doubt(path) ? std::optional<index_t>(0) : std::nullopt;
+}
+
+/// Whether a backup, a power loss or a crash may have left this item in place of the group's. A user may have put it
+/// there just as well, so neither may replace the other.
+bool scanner::may_be_outdated(const finding& found) const {
+  const std::string& path = found.what.path;
+  const item& is = *found.what.is;
+  const item* const agreed = of_.files.all().find(path);
+  if (!agreed) return false;
+  if (doubts_.suspects(path)) return true;
+  const known_item* const known = of_.known.find(path);
   if (of_.known.is_in_doubt(path)) {
-    const bool is_emptied = is.kind == item_kind::file && is.size == 0;
-    if (known && agreed && (is_same_file || is_emptied)) return 0;
-    version = of_.files.past().version_of(path, is, 0);
-  } else if (known && known->version != 0 && (!agreed || agreed->version != known->version)) {
-    version = of_.files.past().version_of(path, is, known->version);  // placed just before a crash
+    const bool may_be_damaged = known && known->disk.is_same_file(*found.disk) && known->hash != is.hash;
+    return may_be_damaged || of_.files.past().version_of(path, is, 0) != 0;
   }
-  return version == 0 ? std::nullopt : std::optional(version);
+  const bool is_behind = known && known->version != 0 && known->version != agreed->version;
+  return is_behind && of_.files.past().version_of(path, is, known->version) != 0;  // placed just before a crash
 }
 
 // --- removed items

@@ -73,7 +73,8 @@ class scanner {
   void skip(const std::string& path, std::error_code why);
   void descend(const std::string& path);
   bool waits_for_children(const std::string& path);
-  bool sets_aside_if_foreign(const finding& found);
+  bool set_aside(const std::string& path);
+  [[nodiscard]] bool may_be_outdated(const finding& found) const;
   [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;
   template <class Map>
   void add_below(const Map& paths, const std::string& path);

@@ -219,5 +219,32 @@ TEST_F(live_safety, replacing_every_file_undoes_no_offline_work) {
   EXPECT_EQ(shell("ls node2; cat node2/*"), "a\nb\none\ntwo\n");
 }
 
+TEST_F(live_safety, files_that_are_put_back_stay_although_the_journal_has_lost_its_end) {
+  start_all();
+  settle("echo old | tee node1/deleted node1/replaced");
+  stop(1);
+  shell("cp -a .replication/node1/seen .");
+  start(1);
+  settle("mv node1/* .; echo new >node1/replaced");
+  stop(1);
+  shell("rm -r .replication/node1/seen; mv seen .replication/node1; mv deleted replaced node1");
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("cd node2; cat deleted replaced *conflict*"), "old\nnew\nold\n");
+}
+
+TEST_F(live_safety, a_file_that_is_moved_to_the_folder_of_a_stopped_node_stays) {
+  start_all();
+  settle("echo old >node1/doc");
+  stop(1);
+  shell("echo new >doc; mv doc node2");
+  ASSERT_TRUE(comes_true([&] { return read(3, "doc") == "new\n"; }));
+  shell("mv node2/doc node1");
+  ASSERT_TRUE(comes_true([&] { return shell("ls node3").empty(); }));
+  start(1);
+  expect_equal();
+  EXPECT_EQ(read(3, "doc"), "new\n");
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
