@@ -9,6 +9,8 @@ namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
 
+constexpr duration tick = 20ms;  // of file times, with a margin
+
 /// Whether the other nodes have a start of the content that is worth reusing.
 static bool is_append(const known_item* known, std::string_view content) {
   if (!known || known->disk.size < smallest_appended || known->disk.size >= content.size()) return false;
@@ -208,11 +210,18 @@ std::optional<finding> scanner::read_file(finding found, const due_path& why) {
   const stamp now = file->look();
   found.disk = now;
   item& is = found.what.is.emplace(item_of(now));
-  const bool has_hash = is_renamed(found) && !why.was_written;
-  constexpr duration tick = 20ms;  // of file times, with a margin
+  const known_item* const former = find_renamed(found);
   const duration age = std::chrono::abs(of_.on.wall_now().time_since_epoch() - duration(now.changed_ns));
   if (now.size > largest_inside) {
-    if (has_hash) return is_edit(found) ? std::optional(std::move(found)) : std::nullopt;
+    if (former && !why.was_written) {
+      is.hash = former->hash;
+      if (former->disk.changed_ns == now.changed_ns)
+        return is_edit(found) ? std::optional(std::move(found)) : std::nullopt;
+      of_.busy.insert(path);
+      being_hashed_.emplace(now.inode, std::set<std::string>());
+      hashing_.push(now.size, std::bind_front(&scanner::hash_renamed, this, path, now, of_.on.now() + tick));
+      return std::nullopt;
+    }
     // Sending a version takes time in proportion to its size, so a fast copy is sent only once, when it is closed.
     if (why.growing_since && of_.on.now() < *why.growing_since + pause_for(now.size)) {
       due_.insert_or_assign(path, why).first->second.at = *why.growing_since + pause_for(now.size);
@@ -252,9 +261,9 @@ std::string scanner::former_path(const stamp& folder) const {
   return "";
 }
 
-/// Takes the hash from the file's old path. Its other hard links, which raise no event, are compared too.
-bool scanner::is_renamed(finding& found) {
-  bool is_known = false;
+/// Returns what was seen at the file's old path, if any. Its other hard links, which raise no event, are compared too.
+const known_item* scanner::find_renamed(const finding& found) {
+  const known_item* former = nullptr;
   for (const std::string& other : of_.known.paths_of(found.disk->inode)) {
     if (other == found.what.path || of_.known.is_in_doubt(other)) continue;
     const known_item& was = *of_.known.find(other);
@@ -262,11 +271,37 @@ bool scanner::is_renamed(finding& found) {
       if (!due_.contains(other) && !gone_.contains(other)) add(other, hint::gone);
       continue;
     }
-    found.what.is->hash = was.hash;
     renamed_.insert(other);  // both in one record: then the other nodes rename their file, too
-    is_known = true;
+    if (!former || was.disk.changed_ns == found.disk->changed_ns) former = &was;
   }
-  return is_known;
+  return former;
+}
+
+/// An edit that keeps size and time shows only in the ctime, which a rename changes too. If the content is still the
+/// same, this notes the new ctime for the old path, and the next comparison sends a plain rename.
+/// @param rested_at  from then on, a write changes the stamp.
+awaitable<void> scanner::hash_renamed(std::string path, stamp disk, time_point rested_at) {
+  if (of_.on.now() < rested_at) co_await sleep_for(of_.on.in, rested_at - of_.on.now());
+  const file_ptr file = of_.open_if_readable(path);
+  std::optional<file_digest> read;
+  try {
+    if (file && file->look().is_same_file(disk)) read = co_await digest_of(file, disk.size);
+  } catch (const std::system_error& error) {
+    if (is_cancelled(error.code())) throw;  // otherwise the outbox reads it, and reports the error
+  }
+  of_.busy.erase(path);
+  const auto ended = being_hashed_.extract(being_hashed_.find(disk.inode));
+  for (const std::string& missing : ended.mapped()) add(missing, hint::gone);
+  hint next = hint::written;
+  for (const std::string& other : of_.known.paths_of(disk.inode)) {
+    if (other == path) continue;
+    known_item was = *of_.known.find(other);
+    if (!read || read->hash != was.hash || !was.disk.is_same_file(disk) || of_.known.is_in_doubt(other)) continue;
+    was.disk.changed_ns = disk.changed_ns;
+    of_.known.set(other, was);
+    if (was.disk.mode == disk.mode) next = hint::found;
+  }
+  add(path, next);
 }
 
 bool scanner::needs_content(const edit& of) {
@@ -358,6 +393,10 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
   const known_item* const known = of_.known.find(path);
   if (!known) {
     of_.put_in_place(path);
+    return std::nullopt;
+  }
+  if (const auto renamed = being_hashed_.find(known->disk.inode); renamed != being_hashed_.end()) {
+    renamed->second.insert(path);
     return std::nullopt;
   }
   // If the folder was moved away or is not mounted, its files do not count as removed.

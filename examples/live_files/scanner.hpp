@@ -2,6 +2,7 @@
 #pragma once
 
 #include "live_files/doubts.hpp"
+#include "live_files/work_queue.hpp"
 
 namespace lockstep::live_files {
 
@@ -19,7 +20,7 @@ struct finding {
 class scanner {
  public:
   /// @param of, doubted  outlive it.
-  scanner(workspace& of, doubts& doubted) : of_(of), doubts_(doubted), path_due_(of.on) {}
+  scanner(workspace& of, doubts& doubted) : of_(of), doubts_(doubted), path_due_(of.on), hashing_(of.tasks) {}
 
   /// Schedules a comparison of the path.
   void add(const std::string& path, hint what);
@@ -68,7 +69,8 @@ class scanner {
   std::optional<finding> compare(const std::string& path, const due_path& why);
   std::optional<finding> read_file(finding found, const due_path& why);
   [[nodiscard]] std::string former_path(const stamp& folder) const;
-  bool is_renamed(finding& found);
+  const known_item* find_renamed(const finding& found);
+  awaitable<void> hash_renamed(std::string path, stamp disk, time_point rested_at);
   std::optional<finding> find_removal(const std::string& path);
   void skip(const std::string& path, std::error_code why);
   void descend(const std::string& path);
@@ -91,6 +93,9 @@ class scanner {
   time_point gone_since_{};
   std::set<std::string> renamed_;  // the old paths of files in the record that is being made
   std::set<std::string> going_;    // removed by that record
+  work_queue hashing_;
+  // The inodes of renamed files, with the old paths whose removal waits for the hash.
+  std::multimap<std::uint64_t, std::set<std::string>> being_hashed_;
 };
 
 }  // namespace lockstep::live_files

@@ -246,5 +246,20 @@ TEST_F(live_safety, a_file_that_is_moved_to_the_folder_of_a_stopped_node_stays) 
   EXPECT_EQ(read(3, "doc"), "new\n");
 }
 
+TEST_F(live_safety, an_edit_that_keeps_size_and_time_arrives_after_a_rename) {
+  start_all();
+  settle("mkdir node1/d; for f in a b d/c; do head -c 1M /dev/urandom >node1/$f; done");
+  const std::string tag = "cd node1; tag() { touch -r $1 ../t; printf TAG 1<>$1; touch -r ../t $1; }; ";
+  stop(1);
+  shell(tag + "tag a; mv a title; tag d/c; mv d album");
+  start(1);
+  expect_equal();
+  node(1).signal(SIGSTOP);
+  shell(tag + "tag b; mv b other");
+  node(1).signal(SIGCONT);
+  expect_equal();
+  EXPECT_EQ(shell("cd node2; head -qc 3 title album/c other"), "TAGTAGTAG");
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
