@@ -21,7 +21,9 @@ namespace lockstep::live_files {
 /// The result of stat(). An equal stamp means an unchanged file, except within one tick of the clock.
 struct stamp {
   item_kind kind = item_kind::other;
-  std::uint32_t mode = 0;  ///< a file's has no set-user-ID and set-group-ID bits: its owner differs between the nodes
+  /// A file's has no set-user-ID and set-group-ID bits: its owner differs between the nodes. The group bits are the
+  /// rights of the item's group, not the mask of its ACL.
+  std::uint32_t mode = 0;
   std::uint64_t inode = 0;
   std::uint64_t size = 0;
   std::int64_t modified_ns = 0;
@@ -66,6 +68,7 @@ class folder {
   /// Opens a file for reading. @return null if there is none.
   [[nodiscard]] virtual file_ptr open(const std::string& path) const = 0;
   [[nodiscard]] virtual std::string target_of(const std::string& path) const = 0;
+  [[nodiscard]] virtual bool has_acl(const std::string& path) const = 0;
   /// Whether a program has the file open for writing; false when the system does not tell.
   [[nodiscard]] virtual bool has_writer(const std::string& path) const = 0;
 
@@ -73,11 +76,13 @@ class folder {
   virtual file_ptr create(const std::string& path) = 0;
   virtual void make_folder(const std::string& path) = 0;
   virtual void make_link(const std::string& path, const std::string& target) = 0;
-  /// Sets the mode and the modification time.
-  virtual void set_attributes(const std::string& path, const item& as) = 0;
+  /// Sets the mode and the modification time. @return the stamp's new mode: an ACL may withhold rights from the group.
+  virtual std::uint32_t set_attributes(const std::string& path, const item& as) = 0;
   /// Gives an item the owner, group and ACL of the one that it will replace, or those that its new parent gives, as far
   /// as this process may. @param to  a folder on the same file system.
-  virtual void inherit_access(const std::string& path, const folder& to, const std::string& to_path) = 0;
+  /// @return the mode to set: `mode`, without the group's rights that the ACL withholds if it could not be given.
+  virtual std::uint32_t inherit_access(const std::string& path, std::uint32_t mode, const folder& to,
+                                       const std::string& to_path) = 0;
   /// Atomic. @param to  a folder on the same file system.
   virtual std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) = 0;
   /// Removes a file, a link or an empty folder.

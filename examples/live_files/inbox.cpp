@@ -178,9 +178,8 @@ void inbox::update(const std::string& path, std::vector<ready_item>& ready) {
     to_remove_.insert(path);
   } else if (known && known->disk.kind == wanted->kind && known->hash == wanted->hash &&
              wanted->kind != item_kind::link) {
-    of_.users.set_attributes(path, *wanted);
     stamp placed = known->disk;
-    placed.mode = wanted->mode;
+    placed.mode = of_.users.set_attributes(path, *wanted);
     placed.modified_ns = wanted->modified_ns;
     note(path, *wanted, placed);
   } else if (known && known->disk.kind == item_kind::file && of_.users.has_writer(path)) {
@@ -227,8 +226,10 @@ void inbox::move_in(const ready_item& one) {
   const bool is_newer = wanted && (!known || known->version < one.is.version);
   if (!is_newer || !needs_change(path)) return of_.contents.keep(one.is.hash, one.at.path, one.content);
   const bool is_renamed = one.content == store::use::kept;
-  if (!is_renamed) of_.state.inherit_access(one.at.path, of_.users, path);
-  of_.state.set_attributes(one.at.path, one.is);
+  item as = one.is;
+  // An editor on another node may save by a rename, which must not drop the ACL here.
+  if (!is_renamed || of_.users.has_acl(path)) as.mode = of_.state.inherit_access(one.at.path, as.mode, of_.users, path);
+  of_.state.set_attributes(one.at.path, as);
   const stamp placed = of_.state.look(one.at.path).value_or(stamp());
   const placement result = move_into(of_.users, path, one.at, known);
   if (!is_done(path, result)) {

@@ -1,6 +1,7 @@
 #include "live_files/posix_folder.hpp"
 
 #include "kit/unique_fd.hpp"
+#include "live_files/acl.hpp"
 
 #include <algorithm>
 #include <array>
@@ -16,7 +17,6 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 namespace lockstep::live_files {
@@ -51,7 +51,7 @@ std::uint32_t replicated_bits(item_kind of, std::uint32_t mode) {
 }
 
 /// @param name  "" or ".": the descriptor itself, which may be a mount.
-std::optional<stamp> stamp_at(int directory, const char* name) {
+std::optional<stamp> stat_at(int directory, const char* name) {
   struct statx of {};
   if (is_missing(::statx(directory, name, AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, &of))) {
     return std::nullopt;
@@ -71,6 +71,20 @@ std::optional<stamp> stamp_at(int directory, const char* name) {
   made.modified_ns = to_ns(of.stx_mtime);
   made.changed_ns = to_ns(of.stx_ctime);
   return made;
+}
+
+/// The same, with the rights of the item's group in place of an ACL's mask.
+std::optional<stamp> stamp_at(int directory, const char* name) {
+  std::optional<stamp> found = stat_at(directory, name);
+  while (found && found->kind != item_kind::other && (found->mode & S_IRWXG) != 0) {
+    const acl rights = acl::read(directory, name);
+    const stamp before = *found;
+    found = stat_at(directory, name);  // the mask of an ACL that was just removed must not pass for the group's rights
+    if (!found || found->inode != before.inode || found->mode != before.mode) continue;
+    found->mode = rights.limit(found->mode);
+    break;
+  }
+  return found;
 }
 
 /// Cancellation: not honoured.
@@ -115,21 +129,6 @@ class posix_open_file final : public open_file {
   const unique_fd fd_;
   asio::thread_pool& syncing_;
 };
-
-constexpr const char* access_acl = "system.posix_acl_access";
-constexpr const char* default_acl = "system.posix_acl_default";
-
-/// Empty: there is none, or it cannot be read.
-std::string acl_of(int fd, const char* which) {
-  const ssize_t size = ::fgetxattr(fd, which, nullptr, 0);
-  std::string acl(static_cast<std::size_t>(std::max<ssize_t>(size, 0)), '\0');
-  if (!acl.empty() && ::fgetxattr(fd, which, acl.data(), acl.size()) != size) acl.clear();
-  return acl;
-}
-
-void set_acl(int fd, const char* which, const std::string& acl) {
-  (void)(acl.empty() ? ::fremovexattr(fd, which) : ::fsetxattr(fd, which, acl.data(), acl.size(), 0));
-}
 
 /// Lets the owner write to a read-only folder while this lives.
 class write_permit {
@@ -188,6 +187,10 @@ class posix_folder final : public folder {
     must(size);
     return {target.data(), static_cast<std::size_t>(size)};
   }
+  [[nodiscard]] bool has_acl(const std::string& path) const override {
+    const std::optional<entry> at = find(path);
+    return at && !acl::read(at->parent, at->name).empty();
+  }
   // The kernel refuses a read lease on such a file. The lease ends with the descriptor.
   [[nodiscard]] bool has_writer(const std::string& path) const override {
     const entry at = need(path);
@@ -211,19 +214,23 @@ class posix_folder final : public folder {
     const entry at = need(path);
     must(::symlinkat(target.c_str(), at.parent, at.name));
   }
-  void set_attributes(const std::string& path, const item& as) override {
-    if (as.kind == item_kind::link) return;
+  std::uint32_t set_attributes(const std::string& path, const item& as) override {
+    if (as.kind == item_kind::link) return 0;
     const entry at = need(path);
-    must(::fchmodat(at.parent, at.name, replicated_bits(as.kind, as.mode), 0));
+    const std::uint32_t mode = replicated_bits(as.kind, as.mode);
+    const acl rights = acl::read(at.parent, at.name);
+    must(::fchmodat(at.parent, at.name, rights.chmod_bits(mode), 0));
     const std::array<timespec, 2> times{timespec{0, UTIME_OMIT}, to_timespec(as.modified_ns)};
     if (as.kind == item_kind::file) must(::utimensat(at.parent, at.name, times.data(), AT_SYMLINK_NOFOLLOW));
+    return rights.limit(mode);
   }
-  void inherit_access(const std::string& path, const folder& to, const std::string& to_path) override {
+  std::uint32_t inherit_access(const std::string& path, std::uint32_t mode, const folder& to,
+                               const std::string& to_path) override {
     const entry own = need(path);
     const std::optional<entry> target = dynamic_cast<const posix_folder&>(to).find(to_path);
     struct stat is {};
     struct stat model {};
-    if (!target || ::fstatat(own.parent, own.name, &is, AT_SYMLINK_NOFOLLOW) != 0) return;
+    if (!target || ::fstatat(own.parent, own.name, &is, AT_SYMLINK_NOFOLLOW) != 0) return mode;
     const bool replaces = ::fstatat(target->parent, target->name, &model, AT_SYMLINK_NOFOLLOW) == 0 &&
                           (model.st_mode & S_IFMT) == (is.st_mode & S_IFMT);
     if (!replaces) {
@@ -233,15 +240,19 @@ class posix_folder final : public folder {
     }
     if (!S_ISLNK(is.st_mode)) {
       const unique_fd item(::openat(own.parent, own.name, reading));
-      const unique_fd source(::openat(target->parent, replaces ? target->name : ".", reading));
-      const std::string acl = acl_of(source.get(), replaces ? access_acl : default_acl);
-      set_acl(item.get(), access_acl, acl);
-      if (S_ISDIR(is.st_mode)) set_acl(item.get(), default_acl, acl_of(source.get(), default_acl));
+      const char* const source = replaces ? target->name : ".";
+      const acl rights = acl::read(target->parent, source, replaces ? acl::of_item : acl::for_children);
+      if (rights.write(item.get())) mode = rights.limit(mode);
+      if (S_ISDIR(is.st_mode))
+        (void)acl::read(target->parent, source, acl::for_children).write(item.get(), acl::for_children);
+      // As in open(), the mode limits an inherited mask.
+      if (!replaces && !rights.empty()) must(::fchmodat(own.parent, own.name, mode & 0777U, 0));
     }
-    if (is.st_uid == model.st_uid && is.st_gid == model.st_gid) return;
+    if (is.st_uid == model.st_uid && is.st_gid == model.st_gid) return mode;
     for (const uid_t owner : {model.st_uid, is.st_uid}) {  // only root may change the owner
-      if (::fchownat(own.parent, own.name, owner, model.st_gid, AT_SYMLINK_NOFOLLOW) == 0) return;
+      if (::fchownat(own.parent, own.name, owner, model.st_gid, AT_SYMLINK_NOFOLLOW) == 0) break;
     }
+    return mode;
   }
   std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) override {
     const std::optional<entry> a = find(path);
@@ -301,7 +312,7 @@ class posix_folder final : public folder {
     // Walks the path part by part: to find the error, for paths beyond PATH_MAX, and before Linux 5.6.
     for (std::size_t slash = 0; (slash = path.find('/', begin)) != std::string::npos; begin = slash + 1) {
       const std::string part = path.substr(begin, slash - begin);
-      if (!stamp_at(at.parent, part.c_str())) return std::nullopt;
+      if (!stat_at(at.parent, part.c_str())) return std::nullopt;
       at.parent = ::openat(at.parent, part.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
       if (is_missing(at.parent)) return std::nullopt;
       at.owned = unique_fd(at.parent);

@@ -56,7 +56,7 @@ awaitable<std::optional<file_digest>> digest_of(file_ptr file, std::uint64_t siz
   co_return result;
 }
 
-awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored) {
+awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored, const mode_lookup& mode_of) {
   folder_sum sum;
   content_hasher all;
   std::vector<std::string> left;
@@ -73,6 +73,7 @@ awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored) {
       const std::optional<stamp> is = of.look(path);
       if (!is || is->kind == item_kind::other || ignored.matches(path, is->kind == item_kind::folder)) continue;
       item one = item_of(*is);
+      one.mode = mode_of(path, *is);
       if (is->kind == item_kind::folder) descend(path);
       if (is->kind == item_kind::link) one.target = of.target_of(path);
       if (const file_ptr file = is->kind == item_kind::file ? of.open(path) : nullptr) {

@@ -8,6 +8,8 @@
 #include <lockstep/async/asio_compat.hpp>
 #include <lockstep/env/env.hpp>
 
+#include <functional>
+
 namespace lockstep::live_files {
 
 inline awaitable<void> let_others_run() {
@@ -43,6 +45,8 @@ struct folder_sum {
   std::uint64_t unread = 0;  ///< paths that this process may not read
   std::string first_unread;
 };
-awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored);
+using mode_lookup = std::function<std::uint32_t(const std::string& path, const stamp& disk)>;
+/// @param mode_of  gives the permissions that count for an item.
+awaitable<folder_sum> sum_up(const folder& of, const ignore_rules& ignored, const mode_lookup& mode_of);
 
 }  // namespace lockstep::live_files

@@ -73,7 +73,8 @@ void node::serve_status() {
   });
   service.on(verify_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
     if (!users_->is_there()) throw rpc_error(1, trouble());
-    const folder_sum sum = co_await sum_up(*users_, options_.ignored);
+    const mode_lookup mode_of = std::bind_front(&workspace::replicated_mode, &self_.space());
+    const folder_sum sum = co_await sum_up(*users_, options_.ignored, mode_of);
     json told;
     told["id"] = options_.id;
     told["items"] = sum.items;

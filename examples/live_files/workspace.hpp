@@ -60,6 +60,13 @@ struct workspace {
       return nullptr;
     }
   }
+  /// An item's mode, with the group's rights that a local ACL withheld when the item was placed.
+  [[nodiscard]] std::uint32_t replicated_mode(const std::string& path, const stamp& disk) const {
+    const known_item* const placed = known.find(path);
+    const item* const agreed = files.all().find(path);
+    const bool is_as_placed = placed && agreed && placed->version == agreed->version && placed->disk.mode == disk.mode;
+    return is_as_placed ? disk.mode | (agreed->mode & 0070U) : disk.mode;
+  }
   [[nodiscard]] bool ignores(const std::string& path, item_kind kind) const {
     return options.ignored.matches(path, kind == item_kind::folder);
   }

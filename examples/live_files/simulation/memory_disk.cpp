@@ -63,6 +63,7 @@ class memory_disk::directory final : public folder {
     return found && found->is.kind == item_kind::file ? std::make_shared<file>(disk_, found) : nullptr;
   }
   [[nodiscard]] std::string target_of(const std::string& path) const override { return need(path)->content; }
+  [[nodiscard]] bool has_acl(const std::string&) const override { return false; }
   [[nodiscard]] bool has_writer(const std::string& path) const override {
     const inode_ptr found = disk_.find(full(path));
     return found && !found->writer.expired();
@@ -76,14 +77,17 @@ class memory_disk::directory final : public folder {
   void make_link(const std::string& path, const std::string& target) override {
     disk_.make(full(path), item_kind::link)->content = target;
   }
-  void set_attributes(const std::string& path, const item& as) override {
+  std::uint32_t set_attributes(const std::string& path, const item& as) override {
     stamp& is = need(path)->is;
     if (is.kind != item_kind::link) is.mode = as.mode;
-    if (is.kind != item_kind::file) return;
+    if (is.kind != item_kind::file) return is.mode;
     is.modified_ns = as.modified_ns;
     is.changed_ns = disk_.tick();
+    return is.mode;
   }
-  void inherit_access(const std::string&, const folder&, const std::string&) override {}  // it has one user
+  std::uint32_t inherit_access(const std::string&, std::uint32_t mode, const folder&, const std::string&) override {
+    return mode;  // it has one user
+  }
   std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) override {
     if (&to != this) disk_.before_move(this == disk_.users_.get() ? path : to_path);
     const std::string a = full(path);

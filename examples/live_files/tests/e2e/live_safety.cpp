@@ -9,11 +9,20 @@
 namespace lockstep::e2e {
 namespace {
 
+constexpr const char* of_item = "system.posix_acl_access";
+constexpr const char* for_children = "system.posix_acl_default";
+
 class live_safety : public testing::Test, protected live_group {
  protected:
   void stop(id which) {
     node(which).signal(SIGTERM);
     EXPECT_EQ(node(which).wait_exit(), 0);
+  }
+  /// Opens an item to its owner and one more user, but not to its group. @return false: the disk has no ACLs.
+  [[nodiscard]] bool share(const std::string& path, std::uint32_t rights, const char* which = of_item) const {
+    const std::uint32_t may = rights << 16U;
+    const std::uint32_t entries[] = {2, may | 1U, ~0U, may | 2U, 4242, 4, ~0U, may | 0x10U, ~0U, 0x20, ~0U};
+    return ::setxattr(at(1, path).c_str(), which, entries, sizeof entries, 0) == 0;
   }
   [[nodiscard]] std::string acl_of(const std::string& path, const char* which) const {
     std::string acl(256, '\0');
@@ -123,8 +132,6 @@ TEST_F(live_safety, files_keep_their_local_owner_and_get_their_folders_group) {
 TEST_F(live_safety, files_keep_their_local_acl_and_get_their_folders) {
   // Version 2. Each entry is a tag, the rights and an id: owner rwx, this user rw, group r, mask rwx, others nothing.
   const std::uint32_t entries[] = {2, 0x70001, ~0U, 0x60002, ::geteuid(), 0x40004, ~0U, 0x70010, ~0U, 0x20, ~0U};
-  constexpr const char* of_item = "system.posix_acl_access";
-  constexpr const char* for_children = "system.posix_acl_default";
   shell("mkdir node1");
   if (::setxattr(folder(1).c_str(), for_children, entries, sizeof entries, 0) != 0) GTEST_SKIP() << "no ACLs";
   start_all();
@@ -259,6 +266,58 @@ TEST_F(live_safety, an_edit_that_keeps_size_and_time_arrives_after_a_rename) {
   node(1).signal(SIGCONT);
   expect_equal();
   EXPECT_EQ(shell("cd node2; head -qc 3 title album/c other"), "TAGTAGTAG");
+}
+
+TEST_F(live_safety, a_copy_without_the_acl_is_closed_to_the_group) {
+  shell("mkdir -p node1/d; echo a >node1/d/f");
+  if (!share("d", 7) || !share("d/f", 6)) GTEST_SKIP() << "no ACLs";
+  const std::string shared = acl_of("d/f", of_item);
+  start_all();
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %a node2/d node2/d/f"), "700\n600\n");
+  const std::string first = history().back()["index"].dump();
+  for (const char* const edit : {"echo b >>f", "touch f", "cp -p f new; echo c >>new", "mv new f"}) {
+    settle(std::string("cd node2/d; ") + edit);
+    EXPECT_EQ(acl_of("d/f", of_item), shared) << edit;
+    EXPECT_EQ(history().back()["by"], "node2") << "node 1 has answered with an edit";
+  }
+  stop(1);
+  shell("echo one >node1/d/f; echo two >node2/d/f");
+  ASSERT_TRUE(comes_true([&] { return read(3, "d/f") == "two\n"; }));
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %a node?/d/*conflict*"), "600\n600\n600\n");
+  settle("rm -r node2/d");
+  EXPECT_EQ(ctl({"restore", "--at", first}).code, 0);
+  EXPECT_EQ(ctl({"restore", "--at", first, "--to", directory() + "/copy"}).code, 0);
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %a {node1,copy}/d{,/f}"), "700\n600\n700\n600\n");
+}
+
+TEST_F(live_safety, an_inherited_acl_opens_no_private_file_and_changes_no_other_node) {
+  shell("mkdir node1");
+  if (!share("", 7, for_children)) GTEST_SKIP() << "no ACLs";
+  start_all();
+  settle("umask 077; echo a >node2/private; umask 027; echo b >node2/f");
+  settle("chmod 660 node2/f");
+  stop(1);
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("stat -c %a node1/private node3/f"), "600\n660\n");
+  settle("echo secret >>node1/f");
+  EXPECT_EQ(shell("stat -c %a node3/f"), "600\n");
+}
+
+TEST_F(live_safety, a_file_whose_acl_cannot_be_set_is_closed_to_the_group) {
+  shell("mkdir node1; echo a >node1/f");
+  if (!share("f", 6)) GTEST_SKIP() << "no ACLs";
+  if (run({"unshare", "-Ur", "true"}).code != 0) GTEST_SKIP() << "no user namespaces";
+  start(1, {}, {"unshare", "-Ur"});  // the ACL's user has no ID there
+  start(2);
+  start(3);
+  expect_equal();
+  settle("chmod 660 node2/f; echo b >>node2/f");
+  EXPECT_EQ(shell("stat -c %a node1/f node2/f"), "600\n660\n");
 }
 
 }  // namespace
