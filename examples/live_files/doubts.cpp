@@ -35,8 +35,10 @@ awaitable<void> doubts::mark_replaced(std::string why) {
 
 void doubts::clear_tree(const std::string& path) {
   clear(path);
-  auto each = suspects_.lower_bound(path + "/");
-  while (each != suspects_.end() && is_within(*each, path)) each = suspects_.erase(each);
+  for (std::set<std::string>* const paths : {&suspects_, &unreadable_}) {
+    auto each = paths->lower_bound(path + "/");
+    while (each != paths->end() && is_within(*each, path)) each = paths->erase(each);
+  }
 }
 
 void doubts::finish() {

@@ -18,11 +18,18 @@ class doubts {
   awaitable<void> check_files();
 
   /// Whether the path may have an outdated item, and has not been compared since.
-  [[nodiscard]] bool suspects(const std::string& path) const { return suspects_.contains(path); }
-  void clear(const std::string& path) { suspects_.erase(path); }
+  [[nodiscard]] bool suspects(const std::string& path) const {
+    return suspects_.contains(path) || unreadable_.contains(path);
+  }
+  void clear(const std::string& path) {
+    suspects_.erase(path);
+    unreadable_.erase(path);
+  }
+  /// The path stays a suspect while the node runs, but does not delay finish().
+  void note_unreadable(const std::string& path) { unreadable_.insert(suspects_.extract(path)); }
   /// Clears the path and all below it.
   void clear_tree(const std::string& path);
-  /// Whether the folder was replaced, and all its items have been compared since.
+  /// Whether the folder was replaced, and all its readable items have been compared since.
   [[nodiscard]] bool can_finish() const { return is_replaced_ && has_checked_ && suspects_.empty(); }
   /// Until this call, a restart treats the folder as replaced. The folder and the journal must be durable first.
   void finish();
@@ -38,6 +45,7 @@ class doubts {
   bool is_replaced_ = false;
   bool has_checked_ = false;
   std::set<std::string> suspects_;
+  std::set<std::string> unreadable_;
 };
 
 }  // namespace lockstep::live_files

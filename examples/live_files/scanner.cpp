@@ -146,6 +146,7 @@ void scanner::examine(const std::string& path, const due_path& why, batch& into)
 }
 
 void scanner::skip(const std::string& path, std::error_code why) {
+  doubts_.note_unreadable(path);
   if (why != std::errc::cross_device_link) {
     skipped_[path] = unreadable + why.message();
     return;

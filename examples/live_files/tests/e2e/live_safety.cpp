@@ -320,5 +320,21 @@ TEST_F(live_safety, a_file_whose_acl_cannot_be_set_is_closed_to_the_group) {
   EXPECT_EQ(shell("stat -c %a node1/f node2/f"), "600\n660\n");
 }
 
+TEST_F(live_safety, an_unreadable_file_does_not_keep_a_folder_in_doubt) {
+  if (run({"unshare", "-U", "true"}).code != 0) GTEST_SKIP() << "no user namespaces";
+  start_all();
+  settle("echo a >node1/deleted");
+  stop(1);
+  shell("mv node1 away; mkdir node1; echo b >node1/locked; chmod 0 node1/locked");
+  start(1, {}, {"unshare", "-U"});  // without root's right to read everything
+  expect_status("locked: skipped");
+  ASSERT_TRUE(comes_true([&] { return read(1, "deleted") == "a\n"; }));
+  stop(1);
+  shell("rm node1/deleted; chmod 600 node1/locked");
+  start(1);
+  expect_equal();
+  EXPECT_EQ(shell("ls node2"), "locked\n");
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
