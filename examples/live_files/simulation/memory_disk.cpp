@@ -89,7 +89,8 @@ class memory_disk::directory final : public folder {
     return mode;  // it has one user
   }
   std::error_code move(const std::string& path, folder& to, const std::string& to_path, move_mode how) override {
-    if (&to != this) disk_.before_move(this == disk_.users_.get() ? path : to_path);
+    if (this == &disk_.users() && &to == &disk_.state()) disk_.before_move(path);
+    if (this == &disk_.state() && &to == &disk_.users()) disk_.before_move(to_path);
     const std::string a = full(path);
     const std::string b = dynamic_cast<directory&>(to).full(to_path);
     if (!disk_.find(a) || !disk_.has_parent(b) || (how == move_mode::exchange && !disk_.find(b))) {
@@ -128,9 +129,12 @@ class memory_disk::directory final : public folder {
 };
 
 memory_disk::memory_disk()
-    : users_(std::make_unique<directory>(*this, "users")), state_(std::make_unique<directory>(*this, "state")) {
+    : users_(std::make_unique<directory>(*this, "users")),
+      state_(std::make_unique<directory>(*this, "state")),
+      outside_(std::make_unique<directory>(*this, "outside")) {
   make("users", item_kind::folder);
   make("state", item_kind::folder);
+  make("outside", item_kind::folder);
   durable_names_ = names_;
 }
 

@@ -19,6 +19,8 @@ class memory_disk {
 
   [[nodiscard]] folder& users() const { return *users_; }
   [[nodiscard]] folder& state() const { return *state_; }
+  /// A directory of the user that is not replicated.
+  [[nodiscard]] folder& outside() const { return *outside_; }
 
   /// has_writer() is true for the file while the result lives. @return null if there is no file.
   file_ptr open_for_writing(const std::string& path);
@@ -57,6 +59,7 @@ class memory_disk {
   std::uint64_t boots_ = 0;
   std::unique_ptr<folder> users_;
   std::unique_ptr<folder> state_;
+  std::unique_ptr<folder> outside_;
 };
 
 }  // namespace lockstep::live_files

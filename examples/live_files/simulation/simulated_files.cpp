@@ -2,8 +2,10 @@
 // partitions and restored backups: `simulated_files [SEEDS [FIRST_SEED]]`. A single failing seed is shrunk to the
 // faults that matter.
 //
-// The rule: at the end all folders are equal, and every saved text is in them or can be restored from the history.
-// The exception is a text that a user or a power loss destroys before it is committed.
+// The rule: after the faults all folders are equal, and every saved text is in them, unless a user or a power loss has
+// taken it from a folder. A committed one can then be restored from the history.
+//
+// Afterwards one user at a time works while the node is off. Nothing conflicts with that work, so it must all stay.
 #include "live_files/replica.hpp"
 #include "live_files/simulation/memory_disk.hpp"
 #include "live_files/simulation/user.hpp"
@@ -74,15 +76,71 @@ class scenario {
     run_.calm();
     is_calm_ = true;
     for (site& each : sites_) each.editor->close();
+    settle();
+    for (site& each : sites_) (void)each.running->space().contents.flush();  // as they do within a second
+    check_texts();
+    work_alone(sites_[random_.below(3)]);
+    work_in_doubt(sites_[random_.below(3)]);
+  }
+
+ private:
+  void settle() {
     (void)run_.in().run_until([this] { return !unfinished(); }, 300s);
     if (sites_[0].running) note_history();
     sim::simulation::require(unfinished());
     check_folders();
-    for (site& each : sites_) (void)each.running->space().contents.flush();  // as they do within a second
-    check_texts();
   }
 
- private:
+  /// Leaves the user with a backup that is outdated, and with a file whose removal is committed.
+  void prepare_absence(site& at) {
+    at.editor->take_backup();
+    note(at, at.editor->save("a"));
+    note(at, at.editor->move_out());
+    settle();
+  }
+
+  /// In the folder that the node knows, every change is an edit.
+  void work_alone(site& at) {
+    prepare_absence(at);
+    run_.in().run_for(2s);  // the node's housekeeping ends an earlier refill
+    at.computer->crash();
+    if (random_.chance(0.2)) note(at, at.editor->restore_backup(false));
+    for (std::uint64_t left = random_.below(12); left != 0; --left) note(at, at.editor->do_something());
+    at.editor->close();
+    const tree::items left = items_in(at.disk.users());
+    at.computer->start();
+    settle();
+    if (left.empty()) return;  // an empty folder is filled again
+    const tree::items now = items_in(at.disk.users());
+    for (const auto& [path, is] : left)
+      run_.require(now.contains(path) && now.at(path).looks_like(is), "offline work is undone at " + path);
+    for (const auto& [path, is] : now) run_.require(left.contains(path), "no user has made " + path);
+  }
+
+  /// After a power loss or in a replaced folder, both the group's files and those that the node finds must stay.
+  void work_in_doubt(site& at) {
+    at.disk.sync_now();
+    prepare_absence(at);
+    const tree::items agreed = items_in(at.disk.users());
+    if (random_.chance(0.5)) {
+      at.computer->crash();
+      note(at, at.editor->restore_backup(true));
+    } else {
+      at.computer->lose_power({});
+      at.disk.sync_now();  // the folder is ahead of the journal
+      at.disk.lose_power(random_);
+    }
+    note(at, at.editor->put_back());
+    const tree::items found = items_in(at.disk.users());
+    at.computer->start();
+    settle();
+    for (const tree::items* const each : {&agreed, &found}) {
+      const std::set<content_hash> lost = missing_from(at.disk.users(), *each);
+      for (const auto& [path, is] : *each)
+        run_.require(is.size == 0 || !lost.contains(is.hash), "a version of " + path + " was dropped in doubt");
+    }
+  }
+
   void add_site(node_id id) {
     site& at = sites_[id - 1];
     const std::string name = "n" + std::to_string(id);
@@ -103,9 +161,7 @@ class scenario {
   }
 
   std::string act(site& at) {
-    // A backup is recognized by the versions that the history knows, so it is taken after `wait`.
-    const bool is_idle = at.running && at.running->to_send() == 0 && at.running->incoming().waiting() == 0;
-    if (is_idle && random_.chance(0.1)) at.editor->take_backup();
+    if (random_.chance(0.1)) at.editor->take_backup();
     if (!at.computer->running() && at.computer->index == restored_site_ && random_.chance(0.2))
       return at.editor->restore_backup(random_.chance(0.5));
     return at.editor->do_something();
@@ -121,10 +177,12 @@ class scenario {
 
   void note_history() {
     for (const event& each : sites_[0].running->space().files.past().all()) {
+      if (each.index <= noted_) continue;
       const auto text = each.after ? ledger_.saved.find(each.after->hash) : ledger_.saved.end();
       note(sites_[each.author - 1], "record " + std::to_string(each.index) + (each.after ? " puts " : " removes ") +
                                         each.path + (text == ledger_.saved.end() ? "" : ": " + text->second));
     }
+    noted_ = sites_[0].running->space().on.applied();
   }
 
   void hit(const sim::fault_event& fault, const sim::node& target) {
@@ -172,14 +230,14 @@ class scenario {
     for (const auto& [hash, text] : ledger_.saved) {
       if (files.all().has_content(hash)) continue;
       // Before its commit, a text exists only in its own folder, where a user or a power loss can destroy it.
-      const bool was_destroyed = ledger_.given_up.contains(hash) || ledger_.cut_off.contains(hash);
+      const bool was_destroyed =
+          ledger_.given_up.contains(hash) || ledger_.outside.contains(hash) || ledger_.cut_off.contains(hash);
       if (!committed.contains(hash)) {
         run_.require(was_destroyed || ledger_.discarded.contains(hash), text + " was never sent");
         continue;
       }
       run_.require(is_stored(hash, committed[hash]), text + " is not in the history");
-      // Unless a power loss has rolled a disk back, only a user can remove a committed text from the folders.
-      run_.require(was_destroyed || !ledger_.cut_off.empty(), text + " has left the folders, and no user removed it");
+      run_.require(was_destroyed, text + " has left the folders, and no user removed it");
     }
   }
 
@@ -198,6 +256,7 @@ class scenario {
   std::array<site, 3> sites_;
   // A placed content may exist only in the folders of a majority, so at most one site loses its folder.
   const std::uint64_t restored_site_ = random_.below(4);
+  index_t noted_ = 0;  // the timeline has the records up to this one
   bool is_calm_ = false;
 };
 

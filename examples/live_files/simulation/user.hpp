@@ -37,7 +37,8 @@ inline std::set<content_hash> missing_from(const folder& now, const tree::items&
 struct ledger {
   std::map<content_hash, std::string> saved;  ///< each text, and where it was saved
   std::set<content_hash> given_up;            ///< overwritten or deleted by a user
-  std::set<content_hash> discarded;           ///< replaced by a backup, which is no deletion
+  std::set<content_hash> discarded;           ///< lost with a replaced folder, which is no deletion
+  std::multiset<content_hash> outside;        ///< moved out of a folder, and not put back
   std::set<content_hash> cut_off;             ///< taken from a folder by a power loss
 };
 
@@ -50,7 +51,7 @@ class user {
   /// @return what it did. Many operations fail, and change nothing.
   std::string do_something() try {
     const std::string path = some_path();
-    switch (random_.below(16)) {
+    switch (random_.below(21)) {
       case 0: remove(path); return "removes " + path;
       case 1:
       case 2: return rename(path, some_path());
@@ -62,6 +63,11 @@ class user {
       case 8:
       case 9:
       case 10: return append();
+      case 11: return move_out();
+      case 12:
+      case 13: return put_back();
+      case 14: return recreate(some_file());
+      case 15: return retag(some_file(), path);
       default: return save(path);
     }
     tell(path, hint::unknown);
@@ -88,6 +94,30 @@ class user {
     return "";
   }
 
+  /// Moves a file out of the folder, unless one is outside already.
+  std::string move_out() {
+    const std::string path = some_file();
+    if (path.empty() || moved_out_) return "";
+    close();
+    moved_out_.emplace(path, hash_at_once(*folder_.open(path)));
+    ledger_.outside.insert(moved_out_->second);
+    (void)folder_.move(path, disk_.outside(), "file", move_mode::replace);
+    tell(path, hint::gone);
+    return "moves out " + path;
+  }
+
+  std::string put_back() {
+    if (!moved_out_) return "";
+    const auto [path, hash] = *std::exchange(moved_out_, std::nullopt);
+    const file_ptr file = disk_.outside().open("file");
+    if (!file || hash_at_once(*file) != hash) return "";  // after a power loss
+    if (disk_.outside().move("file", folder_, path, move_mode::no_replace)) return "";
+    ledger_.outside.erase(ledger_.outside.find(hash));
+    returned_.insert(hash);
+    tell(path, hint::found);
+    return "puts back " + path;
+  }
+
   void close() {
     if (const file_ptr file = std::exchange(open_, nullptr)) tell_(disk_.path_of(*file), hint::written);
   }
@@ -103,7 +133,11 @@ class user {
   std::string restore_backup(bool is_new_folder) {
     close();
     if (is_new_folder) {
-      for (const auto& [path, is] : items_in(folder_)) discarded_.emplace(path, is.hash);
+      for (const auto& [path, is] : items_in(folder_)) {
+        discarded_.emplace(path, is.hash);
+        // The group may know only that a returned file was removed.
+        (returned_.contains(is.hash) ? ledger_.given_up : ledger_.discarded).insert(is.hash);
+      }
       disk_.replace_folder();
     }
     for (const auto& [path, each] : backup_) {
@@ -112,14 +146,14 @@ class user {
       const std::optional<stamp> old = folder_.look(path);
       if (old && (old->kind != is.kind || is.kind == item_kind::folder)) continue;
       if (folder_.look(parent_of(path)).value_or(stamp()).kind != item_kind::folder) continue;
-      if (old) discarded_.emplace(path, items_in(folder_, path).at(path).hash);
+      give_up(path);
+      if (!is_new_folder) tell(path, hint::written);
       (void)folder_.erase(path);
       if (is.kind == item_kind::folder) folder_.make_folder(path);
       if (is.kind == item_kind::link) folder_.make_link(path, is.target);
       if (is.kind == item_kind::file) folder_.create(path)->write(0, as_bytes(content));
       folder_.set_attributes(path, is);
     }
-    for (const auto& [path, hash] : discarded_) ledger_.discarded.insert(hash);
     disk_.sync_now();
     return "unpacks " + std::to_string(backup_.size()) + (is_new_folder ? " items into a new folder" : " items");
   }
@@ -147,6 +181,32 @@ class user {
     if (!path.empty()) tell(path, hint::growing);
     return "appends " + (ledger_.saved[hash_at_once(*open_)] = name + " at " + path);
   }
+  /// Replaces a file by a copy with the same time, as gzip and gunzip do.
+  std::string recreate(const std::string& path) {
+    const file_ptr old = folder_.open(path);
+    if (!old) return "";
+    (void)erase(path);
+    const std::string content = read_start(*old, old->look().size);
+    folder_.create(path)->write(0, as_bytes(content));
+    folder_.set_attributes(path, item_of(old->look()));
+    tell(path, hint::written);
+    return "recreates " + path;
+  }
+  /// Changes a file but not its size and time, and renames it, as a tag editor does.
+  std::string retag(const std::string& path, const std::string& to) {
+    const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
+    const file_ptr file = folder_.open(path);
+    if (!file) return "";
+    const stamp was = file->look();
+    constexpr std::int64_t reaction_ns = 20'000'000;
+    if (was.size < name.size() || disk_.now_ns() < was.changed_ns + reaction_ns) return "";
+    give_up(path);
+    file->write(was.size - name.size(), as_bytes(name));
+    folder_.set_attributes(path, item_of(was));
+    tell(path, hint::written);
+    const std::string& text = ledger_.saved[hash_at_once(*file)] = name + " at " + path;
+    return "tags " + text + "; " + rename(path, to);
+  }
   std::error_code erase(const std::string& path) {
     if (open_ && disk_.path_of(*open_) == path) open_ = nullptr;
     return folder_.erase(path);
@@ -157,6 +217,13 @@ class user {
     std::string path = names[random_.below(4)];
     while (random_.chance(0.35)) path = join_path(path, names[random_.below(4)]);
     return path;
+  }
+  /// Descends at random. @return empty if that does not end at a file.
+  std::string some_file() {
+    std::string path;
+    for (auto names = folder_.list(path); !names.empty(); names = folder_.list(path))
+      path = join_path(path, names[random_.below(names.size())]);
+    return folder_.open(path) ? path : "";
   }
   void give_up(const std::string& path) {
     for (const auto& [below, each] : items_in(folder_, path)) ledger_.given_up.insert(each.hash);
@@ -184,6 +251,8 @@ class user {
   sim::random_stream random_;
   const std::function<void(const std::string&, hint)> tell_;
   file_ptr open_;
+  std::optional<std::pair<std::string, content_hash>> moved_out_;
+  std::set<content_hash> returned_;
   std::multimap<std::string, content_hash> discarded_;
   std::map<std::string, std::pair<item, std::string>> backup_;  // with the contents
 };
