@@ -197,6 +197,7 @@ class source_session {
       }
       case catchup::answer::search:
         search_.emplace(decided.lowest, decided.highest);
+        last_at_search_ = shippable();
         enter(phase::searching);
         co_await probe();
         break;
@@ -230,11 +231,16 @@ class source_session {
     } else if (!search_->common()) {
       differs_from_ = search_->differs_from();
       enter(phase::sending_snapshot);
-    } else if (shippable_at(common_.index) != common_) {  // compacted or truncated since it was compared
+    } else if (search_is_outdated()) {
       co_await answer();
     } else {
       co_await send_diverged(common_);
     }
+  }
+
+  // The common record was compacted or truncated meanwhile, or its successor is new and was not compared.
+  [[nodiscard]] bool search_is_outdated() const {
+    return shippable_at(common_.index) != common_ || (common_ == last_at_search_ && common_ != shippable());
   }
 
   awaitable<void> send_diverged(position common) {
@@ -454,6 +460,7 @@ class source_session {
   index_t reading_ = 0;                               // the first record that is or was being read or repaired
   std::uint64_t rewinds_ = 0;                         // the log's rewinds() when reader_ was last checked
   std::optional<catchup::divergence_search> search_;  // while searching
+  position last_at_search_;                           // shippable() when it began
   position common_;                                   // the highest position that agreed, when there is one
   index_t differs_from_ = 0;                          // while sending_snapshot, see snapshot_message
 
