@@ -13,9 +13,10 @@ using log_type = basic_append_log<sim::env>;
 struct keeper {
   sim::node* machine = nullptr;
   std::weak_ptr<log_type> opened;
-  epoch_t least_epoch = 0;  // of its own records
-  position read;            // the last record that a reader saw on this disk
-  error_code refusal;       // why its follower last stopped
+  epoch_t least_epoch = 0;       // of its own records
+  position read;                 // the last record that a reader saw on this disk
+  error_code refusal;            // why its follower last stopped
+  bool has_wrong_dates = false;  // its calendar has jumped
   std::optional<sim::disk> backup;
 
   [[nodiscard]] log_type* log() const { return opened.lock().get(); }
@@ -31,6 +32,10 @@ class chain {
     if (random_.chance(0.5)) following_.long_poll = 15s;
     if (random_.chance(0.2)) serving_.heartbeat_interval = 12s;
     following_.on_divergence = repair::save_and_truncate;
+    run.on_fault = [this](const sim::fault_event& fault, const sim::node& target) {
+      for (keeper& each : keepers_)
+        each.has_wrong_dates |= each.machine == &target && fault.family == sim::fault_family::clock;
+    };
     for (keeper& each : keepers_) {
       line_.push_back(&each);
       each.machine =
@@ -266,7 +271,7 @@ class chain {
     run_.in().run_for(40s);
     for (const keeper& each : keepers_) {
       run_.require(each.log() && !each.refusal, each.machine->name + " has left an idle source");
-      run_.require(limits_.max_age == 0s || each.log()->base() == each.log()->last(),
+      run_.require(limits_.max_age == 0s || each.has_wrong_dates || each.log()->base() == each.log()->last(),
                    each.machine->name + " keeps records beyond max_age");
     }
   }
