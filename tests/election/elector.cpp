@@ -190,6 +190,21 @@ TEST(elector, with_the_gate_a_minority_has_no_leader) {
   EXPECT_EQ(c.elect({1, 2, 3}), 2u);
 }
 
+TEST(elector, a_change_of_members_does_not_let_two_lead_at_once) {
+  using change = std::pair<quorums::majority, quorums::majority>;
+  for (const change& members : {change({2, 3}, {1, 2, 3}), change({1, 2, 3}, {1, 2})}) {
+    cluster c(3);
+    ASSERT_EQ(c.elect({1, 2, 3}), 3u);
+    for (const node_id id : c.all) c[id].set_members(members.first);
+    c.in.run_for(5s);
+    c.in.net().isolate(c.node(3));
+    c.in.run_for(650ms);
+    for (const node_id id : members.second) c[id].set_members(members.second);
+    ASSERT_TRUE(c.in.run_until([&] { return c[1].leads() || c[2].leads(); }, 30s));
+    EXPECT_FALSE(c[3].leads());
+  }
+}
+
 TEST(elector, without_the_gate_each_side_has_one_until_they_meet_again) {
   cluster c(3, without_gate());
   ASSERT_EQ(c.elect({1, 2, 3}), 3u);

@@ -201,9 +201,9 @@ class core {
   /// Reports that `other` is silent, with a human-readable reason. Any message from it ends the suspicion.
   const effects& suspect(node_id other, std::string_view why, instant now);
   const effects& connected(node_id other, instant now);
-  /// Reports that the connection is lost or cannot be made. It has the same effect as suspect().
+  /// Reports that the connection is lost or cannot be made. It acts like suspect(), and ends a promise to `other`.
   const effects& disconnected(node_id other, instant now);
-  /// Reports that nodes have joined or left.
+  /// Reports that nodes have joined or left. The limits at the top of this file say when that is safe.
   const effects& change_members(quorums::majority members, instant now);
   /// Reports that `epoch` is known from elsewhere to have had a leader. A leader of an earlier epoch steps down.
   const effects& hear_of_epoch(epoch_t epoch, instant now);
@@ -239,6 +239,7 @@ class core {
   };
   struct promise {
     epoch_t epoch = 0;  // 0: an earlier incarnation may have given it
+    bool is_to_former_member = false;
     instant until{};
   };
   using waiting = detail::waiting;
@@ -289,7 +290,7 @@ class core {
   void answer(const message& in);
   void emit(event::what is, node_id node, epoch_t epoch) { effects_.events.push_back({is, node, epoch}); }
   void record_change(const std::string& why) { last_change_ = "epoch " + std::to_string(hard_.epoch) + ": " + why; }
-  void set_peers();
+  void set_peers(instant heard);
   peer* find_peer(node_id id);
   [[nodiscard]] bool leads() const noexcept { return std::holds_alternative<leading>(state_); }
   [[nodiscard]] instant jittered_deadline(instant timeout);

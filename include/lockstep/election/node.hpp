@@ -96,7 +96,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Cancellation: as close(), and throws operation_aborted.
   awaitable<void> run();
 
-  /// Changes the voters. core::change_members() explains when that is safe with the majority gate.
+  /// Changes the voters. The limits in election/core.hpp say when that is safe with the majority gate.
   void set_members(quorums::majority members);
 
   /// Reports that `epoch` has had a leader, which may be gone. See core::hear_of_epoch().

@@ -16,7 +16,7 @@ LOCKSTEP_SEQUENCER_DECL core::core(const core_options& options, quorums::majorit
       random_state_(options.seed) {
   round_ = splitmix64(random_state_);  // so that a late answer to an earlier incarnation matches no request
   state_.emplace<waiting>().until = now;
-  set_peers();
+  set_peers(now);
   promise_.until = now + options.election_timeout;
   for (peer& each : peers_) each.has_promise = options.leases;
 }
@@ -116,8 +116,11 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::disconnected(node_id other, instant
 
 LOCKSTEP_SEQUENCER_DECL const effects& core::change_members(quorums::majority members, instant now) {
   begin(now);
+  // A new member has promised nothing, and a removed one may still count on this node.
+  const instant confirmed = lease_end() == instant::max() ? now_ : lease_end() - lease_length();
+  for (const peer& each : peers_) promise_.is_to_former_member |= each.has_promise && !members.contains(each.id);
   const quorums::majority before = std::exchange(members_, std::move(members));
-  set_peers();
+  set_peers(confirmed);
   const bool is_member = members_.contains(options_.id);
   const node_id followed = leads() ? 0 : leader();
   if (followed != 0 && !members_.contains(followed)) {
@@ -220,12 +223,12 @@ LOCKSTEP_SEQUENCER_DECL bool core::is_majority(const quorums::id_set& nodes) con
   return members_.vote([&](node_id id) { return std::optional(nodes.contains(id)); }) == quorums::vote_result::won;
 }
 
-LOCKSTEP_SEQUENCER_DECL void core::set_peers() {
+LOCKSTEP_SEQUENCER_DECL void core::set_peers(instant heard) {
   const std::vector<peer> before = std::exchange(peers_, {});
   for (const node_id id : members_) {
     if (id == options_.id) continue;
     const auto known = std::find_if(before.begin(), before.end(), [id](const peer& each) { return each.id == id; });
-    peers_.push_back(known != before.end() ? *known : peer{id, true, now_});
+    peers_.push_back(known != before.end() ? *known : peer{id, true, heard});
   }
 }
 

@@ -35,7 +35,7 @@ LOCKSTEP_SEQUENCER_DECL instant core::confirmed_at(const message& reply) const n
 
 LOCKSTEP_SEQUENCER_DECL void core::promise_to(node_id leader) {
   if (!options_.leases) return;
-  promise_ = {hard_.epoch, now_ + options_.election_timeout};
+  promise_ = {hard_.epoch, false, now_ + options_.election_timeout};
   for (peer& each : peers_) {
     each.has_promise = each.id == leader;
     each.held.reset();
@@ -50,6 +50,7 @@ LOCKSTEP_SEQUENCER_DECL void core::note_resignation(peer& from, const message& i
 }
 
 LOCKSTEP_SEQUENCER_DECL bool core::has_promise_beside(node_id candidate) const noexcept {
+  if (promise_.is_to_former_member) return true;
   return std::any_of(peers_.begin(), peers_.end(),
                      [candidate](const peer& each) { return each.has_promise && each.id != candidate; });
 }
