@@ -46,6 +46,16 @@ TEST_P(log_cursor, returns_the_records_before_a_damaged_payload_and_then_throws)
   process.close();
 }
 
+TEST_P(log_cursor, skips_nothing_in_a_race_with_another_cursor_that_has_records_too) {
+  using asio::experimental::awaitable_operators::operator||;
+  log_process process(disk, options());
+  process.opened().write_up_to(1);
+  cursor_type one(*process.log, 1), other(*process.log, 1);
+  ASSERT_EQ(run(process.io, one.next(100) || other.next(100)).index(), 0U);
+  EXPECT_EQ(rest(other), numbered(1, 1));
+  process.close();
+}
+
 TEST_P(log_cursor, skips_nothing_when_it_loses_a_race_that_one_sync_decides) {
   using asio::experimental::awaitable_operators::operator||;
   log_process process(disk, options());

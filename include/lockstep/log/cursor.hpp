@@ -58,6 +58,7 @@ class basic_cursor {
 
 template <environment Env>
 awaitable<record_batch> basic_cursor<Env>::next(std::size_t max_bytes) {
+  co_await detail::yield_to_cancellation();
   for (;;) {
     record_batch batch = try_next(max_bytes);
     if (!batch.empty()) co_return batch;

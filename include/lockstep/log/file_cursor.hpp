@@ -93,6 +93,7 @@ extern template class basic_file_cursor<real::env>;
 
 template <environment Env>
 awaitable<record_batch> basic_file_cursor<Env>::next(std::size_t max_bytes) {
+  co_await detail::yield_to_cancellation();
   typename Env::timer timer(env_);
   duration pause = std::chrono::milliseconds(1);
   for (;;) {
