@@ -69,6 +69,8 @@ class chain {
   }
 
  private:
+  [[nodiscard]] const keeper& source_of(const keeper& copy) const { return *line_[&copy == line_[1] ? 0 : 1]; }
+
   // --- the program
 
   awaitable<void> live(sim::env& on, keeper& self) {
@@ -112,8 +114,7 @@ class chain {
     options.on_change = [&self](const link_report& now) {
       if (now.state == link_state::waiting) self.refusal = now.error;
     };
-    const keeper& before = **std::prev(std::find(line_.begin(), line_.end(), &self));
-    basic_link<sim::env> source(on, address(before.machine->name, 1), options,
+    basic_link<sim::env> source(on, address(source_of(self).machine->name, 1), options,
                                 [&follower](basic_channel<sim::env>& from) { return follower.run(from); });
     co_await source.run();
   }
@@ -175,8 +176,8 @@ class chain {
       };
       for (int helped = 0; !run_.in().run_until(is_equal, 120s); ++helped) {
         const position last = each->log() ? each->log()->last() : position();
-        const bool is_named =
-            each->refusal == errc::snapshot_required || (each->refusal == errc::diverged && was_replaced(last));
+        const log_type* const source = source_of(*each).log();
+        const bool is_named = (source && last.index < source->base().index) || was_replaced(last);
         const bool drops_records = limits_.max_bytes != 0 || limits_.max_age != 0s;
         run_.require(helped == 0 && last.index != 0 && is_named && drops_records,
                      each->machine->name + " does not catch up: " + each->refusal.message());
