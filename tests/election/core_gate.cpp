@@ -35,6 +35,19 @@ TEST(election_gate, a_leader_that_hears_no_majority_steps_down) {
   EXPECT_EQ(c[3].last_change(), "epoch 1: as leader it did not hear from a majority");
 }
 
+TEST(election_gate, a_late_reply_does_not_renew_a_lease_that_has_ended) {
+  core_options chosen;
+  chosen.leases = true;
+  cluster c(3, chosen);
+  ASSERT_EQ(c.elect(), 3u);
+  const instant end = c[3].lease_end();
+  message reply = c.made(message_type::heartbeat_reply, 1, 3);
+  reply.leader = 3;
+  reply.round = static_cast<std::uint64_t>((end - 1ms).count());
+  c[3].receive(reply, end);
+  EXPECT_EQ(c[3].role(), role::joining);
+}
+
 // Node 5 reaches node 4 alone, and wants to lead.
 TEST(election_gate, a_higher_node_that_reaches_no_majority_is_passed_over) {
   cluster c(5);

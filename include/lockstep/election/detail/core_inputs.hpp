@@ -26,6 +26,8 @@ LOCKSTEP_SEQUENCER_DECL core::core(const core_options& options, quorums::majorit
 LOCKSTEP_SEQUENCER_DECL void core::begin(instant now) {
   now_ = std::max(now_, now);
   effects_.clear();
+  // No input may renew a lease that has ended: the program may have stopped its job, and would hear of no change.
+  if (options_.leases && leads() && !hears_majority()) step_down("as leader it did not hear from a majority");
 }
 
 LOCKSTEP_SEQUENCER_DECL const effects& core::done() {
