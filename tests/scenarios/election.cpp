@@ -121,6 +121,8 @@ struct known {
     const std::string broken = elector.core().broken_rule();
     sim::simulation::require(broken.empty(), node_name(id) + ": " + broken);
     sim::simulation::require(elector.core().epoch() >= seen.announced, node_name(id) + " has forgotten an epoch");
+    sim::simulation::require(!elector.leads() || elector.core().role() == role::leader,
+                             node_name(id) + " knows of its successor, and still leads");
     if (with_gate && elector.now().role == role::leader) leads_with_majority(id);
     if (seen.process->membership) look_at_list(id, *seen.process->membership);
   }
