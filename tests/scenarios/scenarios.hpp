@@ -10,43 +10,46 @@ namespace lockstep::scenarios {
 
 using namespace std::chrono_literals;
 
-sim::scenario appending_log();    // log.cpp
-sim::scenario damaged_log();      // log.cpp
-sim::scenario lost_directory();   // log_directory.cpp
-sim::scenario framed_messages();  // frames.cpp
-sim::scenario remote_calls();     // rpc.cpp
-sim::scenario crowded_server();   // crowd.cpp
-sim::scenario catch_up();         // catchup.cpp
-sim::scenario city_hall();        // cityhall.cpp
-sim::scenario raft_cores();       // raft_core.cpp
-sim::scenario raft_sessions();    // raft_sessions.cpp
-sim::scenario raft_files();       // raft_files.cpp
-sim::scenario raft_group();       // raft.cpp
-sim::scenario raft_snapshots();   // raft_snapshots.cpp
-sim::scenario raft_upkeeps();     // raft_upkeep.cpp
-sim::scenario service_clients();  // service_clients.cpp
-sim::scenario service_changes();  // service_changes.cpp
-sim::scenario service_on_disk();  // service_on_disk.cpp
-sim::scenario lifetime();         // lifetime.cpp
-sim::scenario chain_lifetime();   // lifetime_chain.cpp
-sim::scenario sharded_store();    // sharded_kv.cpp
-sim::scenario election_cores();   // election_core.cpp
-sim::scenario elections();        // election.cpp
-sim::scenario sequencer_cores();  // sequencer_core.cpp
-sim::scenario one_order();        // sequencer.cpp
-sim::scenario shipped_state();    // state.cpp
-sim::scenario ordered_state();    // state.cpp
-sim::scenario repairs();          // repair.cpp
-sim::scenario partitions();       // partition.cpp
-sim::scenario canary();           // canary.cpp: has a bug on purpose
+sim::scenario appending_log();       // log.cpp
+sim::scenario damaged_log();         // log.cpp
+sim::scenario lost_directory();      // log_directory.cpp
+sim::scenario framed_messages();     // frames.cpp
+sim::scenario remote_calls();        // rpc.cpp
+sim::scenario crowded_server();      // crowd.cpp
+sim::scenario catch_up();            // catchup.cpp
+sim::scenario city_hall();           // cityhall.cpp
+sim::scenario raft_cores();          // raft_core.cpp
+sim::scenario raft_sessions();       // raft_sessions.cpp
+sim::scenario raft_files();          // raft_files.cpp
+sim::scenario raft_group();          // raft.cpp
+sim::scenario raft_snapshots();      // raft_snapshots.cpp
+sim::scenario raft_upkeeps();        // raft_upkeep.cpp
+sim::scenario service_clients();     // service_clients.cpp
+sim::scenario service_changes();     // service_changes.cpp
+sim::scenario service_on_disk();     // service_on_disk.cpp
+sim::scenario lifetime();            // lifetime.cpp
+sim::scenario chain_lifetime();      // lifetime_chain.cpp
+sim::scenario shipping_lifetime();   // lifetime_shipping.cpp
+sim::scenario sequencer_lifetime();  // lifetime_sequencer.cpp
+sim::scenario sharded_store();       // sharded_kv.cpp
+sim::scenario election_cores();      // election_core.cpp
+sim::scenario elections();           // election.cpp
+sim::scenario sequencer_cores();     // sequencer_core.cpp
+sim::scenario one_order();           // sequencer.cpp
+sim::scenario shipped_state();       // state.cpp
+sim::scenario ordered_state();       // state.cpp
+sim::scenario repairs();             // repair.cpp
+sim::scenario partitions();          // partition.cpp
+sim::scenario canary();              // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(), remote_calls(),
-          crowded_server(), catch_up(),        city_hall(),       raft_cores(),      raft_sessions(),
-          raft_files(),     raft_group(),      raft_snapshots(),  service_clients(), sequencer_cores(),
-          one_order(),      repairs(),         election_cores(),  elections(),       partitions(),
-          sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),    shipped_state(),
-          ordered_state(),  lifetime(),        chain_lifetime(),  canary()};
+  return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(),   remote_calls(),
+          crowded_server(), catch_up(),        city_hall(),       raft_cores(),        raft_sessions(),
+          raft_files(),     raft_group(),      raft_snapshots(),  service_clients(),   sequencer_cores(),
+          one_order(),      repairs(),         election_cores(),  elections(),         partitions(),
+          sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),      shipped_state(),
+          ordered_state(),  lifetime(),        chain_lifetime(),  shipping_lifetime(), sequencer_lifetime(),
+          canary()};
 }
 
 /// Small segments, so that short runs roll, recycle and compact them.

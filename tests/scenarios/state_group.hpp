@@ -15,9 +15,11 @@ using namespace std::chrono_literals;
 struct journal {
   std::vector<std::uint64_t> all;
   std::uint64_t error = 0;  // is added to each command, but not to its result
+  std::function<void(const raft::entry&)> on_apply{};
 
   void apply(const raft::entry& next, byte_buffer& result) {
     if (next.payload.empty()) throw std::runtime_error("no number");
+    if (on_apply) on_apply(next);
     write_value(result, std::uint64_t{all.size()});
     all.push_back(load_le<std::uint64_t>(next.payload.data()) + error);
   }
@@ -57,6 +59,12 @@ struct group {
     journal machine;
     std::unique_ptr<typename Way::member> member;
     task_group jobs;
+    node_id id = 0;
+  };
+  struct call {
+    node_id by = 0;
+    duration when{0};
+    position at;  ///< if it was acknowledged
   };
   struct seat {
     sim::node* machine = nullptr;
@@ -73,12 +81,17 @@ struct group {
     seat& mine = in.seats[id - 1];
     typename Way::options own = in.options;
     own.id = id;
-    own.on_event = [&mine](const raft::member_event& event) { mine.events += event.text + "\n"; };
-    const std::shared_ptr<process> self(new process{env, {{}, mine.error}, nullptr, task_group(env.get_executor())});
+    own.on_event = [&mine, &in, id](const raft::member_event& event) {
+      mine.events += event.text + "\n";
+      if (in.on_event) in.on_event(id, event.text);
+    };
+    const std::shared_ptr<process> self(
+        new process{env, {{}, mine.error, in.on_apply}, nullptr, task_group(env.get_executor()), id});
     self->member = co_await Way::member::open(env, own, self->machine);
     mine.running = self;
     self->jobs.spawn(serve(env, *self->member, own.members.at(id)));
     if (in.load != duration(0)) self->jobs.spawn(write_all_the_time(*self, in));
+    if (in.beside) self->jobs.spawn(in.beside(*self, id));
     co_await self->jobs.join_passing_cancellation();
   }
 
@@ -86,7 +99,12 @@ struct group {
     const std::uint64_t number = ++in.commands;
     byte_buffer command;
     field_writer(command).number(number).text(std::string(at.env.random() % 300, 'x'));
+    const std::shared_ptr<int> counted = in.calls;
+    const time_point begun = at.env.now();
+    in.sent[number] = {at.id, in.now(), {}};
     raft::group_answer done = co_await at.member->apply(command.view(), limit);
+    in.sent[number].at = done.at;
+    in.longest_call = std::max<duration>(in.longest_call, at.env.now() - begun);
     if (done.ok()) in.acknowledged[number] = read_value<std::uint64_t>(done.result.view()).value();
     if (done.effect() == raft::call_effect::not_applied) in.refused.insert(number);
     co_return done;
@@ -119,7 +137,7 @@ struct group {
       if (number <= safe_after || (place < all.size() && all[place] == number)) continue;
       return "acknowledged command " + std::to_string(number) + " is not at its place";
     }
-    return {};
+    return violation;
   }
 
   typename Way::options options;
@@ -129,6 +147,15 @@ struct group {
   std::uint64_t commands = 0;
   std::map<std::uint64_t, std::uint64_t> acknowledged;  ///< each command's result
   std::set<std::uint64_t> refused;
+  std::map<std::uint64_t, call> sent;
+  std::shared_ptr<int> calls = std::make_shared<int>();  ///< each call of apply() holds a copy
+  duration longest_call{0};
+  std::string violation;  ///< found by on_apply
+
+  std::function<duration()> now = [] { return duration(0); };
+  std::function<void(const raft::entry&)> on_apply;
+  std::function<void(node_id, const std::string&)> on_event;
+  std::function<awaitable<void>(process&, node_id)> beside;  ///< runs in each member's process
 };
 
 }  // namespace lockstep::scenarios::state_group
