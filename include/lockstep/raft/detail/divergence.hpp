@@ -38,7 +38,7 @@ struct member_report {
   std::string more;  ///< a letter for each ability, then a clock_reading's numbers, each after a space
 };
 
-/// A member's log time when it sent its report, and the end of its log. See node/clock.hpp.
+/// A member's log time when it sent its report, and the end of its log. See state/detail/log_clock.hpp.
 struct clock_reading {
   position last;
   std::uint64_t time_ns = 0;  ///< 0: there is no reading

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/raft/member.hpp"
+#include "lockstep/state/detail/limits.hpp"
 
 #include <algorithm>
 
@@ -218,8 +219,7 @@ awaitable<group_answer> basic_member_base<Env>::execute(std::uint32_t method, by
   outcome done = co_await node_->propose(arguments, limit);
   if (done.error) answer = detail::answer_of_node(done.error);
   if (done.error == errc::record_too_large) {
-    answer.text = done.error.message() + ": " + std::to_string(arguments.size()) + " bytes, of " +
-                  std::to_string(leading_.max_command_bytes()) + " allowed";
+    answer = lockstep::detail::too_large_answer(arguments.size(), leading_.max_command_bytes());
   }
   answer.at = done.at;
   answer.result = std::move(done.result);

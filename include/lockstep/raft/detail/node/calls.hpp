@@ -167,7 +167,7 @@ node_status basic_node_base<Env>::status() const {
   made.equal_at = node_.checks().equal_at();
   made.trouble =
       node_.checks().found().is >= detail::divergence::whose::undecided ? made.divergence : node_.health().trouble();
-  if (made.trouble.empty() && node_.is_stalled()) made.trouble = "the disk of this node does not finish a write";
+  if (made.trouble.empty() && node_.is_stalled()) made.trouble = lockstep::detail::stalled_disk_text;
   made.witness = node_.options().witness;
   made.first = log().first_index();
   made.durable = log().acked().index;
@@ -177,9 +177,9 @@ node_status basic_node_base<Env>::status() const {
   made.removed = is_removed();
   made.unfilled = node_.markers().waits_for_leader();
   links_.describe(made);
-  made.not_ready =
-      detail::why_not_ready(made, !node_.leads() && node_.health().lags(core().applicable(), node_.env().now()));
-  if (made.not_ready.empty()) made.not_ready = certificate_trouble(node_.env());
+  const bool lags = !node_.leads() && node_.health().lags(core().applicable(), node_.env().now());
+  const bool is_stalled = !made.removed && made.trouble == lockstep::detail::stalled_disk_text;
+  made.not_ready = lockstep::detail::why_not_ready(node_.env(), is_stalled, detail::why_not_ready(made, lags));
   made.repairs = node_.health().repairs();
   return made;
 }

@@ -2,37 +2,25 @@
 #pragma once
 
 #include "lockstep/raft/node_status.hpp"
+#include "lockstep/state/detail/readiness.hpp"
 
 #include <algorithm>
-#include <optional>
 #include <string>
 #include <utility>
 
 namespace lockstep::raft::detail {
 
-class node_health {
+class node_health : public lockstep::detail::disk_watch {
  public:
-  explicit node_health(const core_options& options) : patience_(options.disk_stall_timeout / 5) {}
-
-  [[nodiscard]] duration patience() const noexcept { return patience_; }
+  explicit node_health(const core_options& options) : disk_watch(options.disk_stall_timeout / 5) {}
 
   // --- the disk
-
-  /// The log has finished a sync, or had nothing to sync until now.
-  void log_moved(time_point now) noexcept { log_moved_at_ = now; }
-  /// The node takes no input until end_write().
-  void begin_write(time_point now) noexcept { writes_since_ = now; }
-  void end_write() noexcept { writes_since_.reset(); }
-
-  [[nodiscard]] bool is_stalled(bool log_waits, time_point now) const noexcept {
-    return (log_waits && now - log_moved_at_ >= patience_) || (writes_since_ && now - *writes_since_ >= patience_);
-  }
 
   /// For a leader: whether its disk has trailed the quorum again and again, each time for a twentieth of the patience.
   bool trails_quorum(index_t commit, index_t durable, time_point now) noexcept {
     constexpr int weight = 4;  // of a late sync against a timely one
     if (now < next_look_) return false;
-    next_look_ = saturating_add(now, patience_ / 20);
+    next_look_ = saturating_add(now, patience() / 20);
     if (durable < seen_commit_) {
       lateness_ += weight;
     } else if (commit != seen_commit_ && lateness_ > 0) {
@@ -64,7 +52,7 @@ class node_health {
   /// that is due at once.
   void on_commit(index_t commit, index_t own, time_point now) noexcept {
     if (own < owed_) return;
-    due_at_ = std::exchange(has_caught_up_, true) ? saturating_add(now, patience_) : now;
+    due_at_ = std::exchange(has_caught_up_, true) ? saturating_add(now, patience()) : now;
     owed_ = commit;
   }
   void on_snapshot(index_t last, time_point now) noexcept {
@@ -75,12 +63,9 @@ class node_health {
   [[nodiscard]] bool lags(index_t own, time_point now) const noexcept { return own < owed_ && now >= due_at_; }
 
  private:
-  duration patience_;
   std::string trouble_;
   index_t damaged_ = 0;
   std::uint64_t repairs_ = 0;
-  time_point log_moved_at_{};
-  std::optional<time_point> writes_since_;
   time_point next_look_{};
   index_t seen_commit_ = 0;
   int lateness_ = 0;

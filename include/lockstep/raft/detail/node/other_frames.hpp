@@ -71,7 +71,8 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
     if (!is_sound) throw system_error(errc::malformed, "the report of " + sender);
     peer.catches_up = node_.checks().has_ability(peer.id, ability::catches_up);
     if (!peer.catches_up) peer.refusal.clear();
-    node_.clock().offer(peer.id, node_.checks().clock_of(peer.id));
+    const detail::clock_reading theirs = node_.checks().clock_of(peer.id);
+    node_.clock().offer(peer.id, theirs.last, theirs.time_ns);
     node_.clock().take_offers(node_.log());
     admission_.on_notice(*notice);
     return node_.notify_changed();
