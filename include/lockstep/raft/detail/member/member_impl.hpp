@@ -3,6 +3,7 @@
 
 #include "lockstep/raft/member.hpp"
 #include "lockstep/state/detail/limits.hpp"
+#include "lockstep/state/detail/member_port.hpp"
 
 #include <algorithm>
 
@@ -73,7 +74,10 @@ void basic_member_base<Env>::serve_clients() {
 
 template <environment Env>
 void basic_member_base<Env>::serve_on(basic_server<Env>& by) {
-  by.on(node_->purpose(), [this](basic_channel<Env>& from) { return node_->serve(from); });
+  constexpr std::size_t usual_members = 5;  // the group may grow, and a joining node knows no member yet
+  const std::size_t members = std::max(node_->core().members().addresses.size(), usual_members);
+  lockstep::detail::serve_members(by, node_->purpose(), members,
+                                  [this](basic_channel<Env>& from) { return node_->serve(from); });
   by.on(options_.client_purpose, service_, options_.clients);
 }
 
