@@ -29,6 +29,7 @@
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/storage/detail/directory_owner.hpp"
 
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/verified_records.hpp"
@@ -412,6 +413,8 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
     detail::refuse_recovery(directory + " has data already");
   }
   const node_identity identity = detail::identity_of(options);
+  lockstep::detail::directory_owner(env, directory, identity.cluster, identity.node)
+      .require(lockstep::detail::way::raft);
   const auto hard = co_await basic_hard_state_file<Env>::open(env, directory, identity);
   const hard_state in_its_term{std::max(newest.id.at.epoch, hard->state().term), 0};
   co_await hard->write(in_its_term);

@@ -16,6 +16,7 @@
 #include "lockstep/rpc/serve.hpp"
 #include "lockstep/sequencer/member.hpp"
 #include "lockstep/state/detail/checked_machine.hpp"
+#include "lockstep/storage/detail/directory_owner.hpp"
 
 namespace lockstep::sequencer {
 
@@ -38,6 +39,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   static awaitable<std::unique_ptr<basic_state_member>> open(Env& env, state_options options, Machine& machine) {
     if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
     options.directory = absolute_path(env, options.directory);
+    lockstep::detail::directory_owner(env, options.directory, options.cluster, options.id)
+        .require(lockstep::detail::way::sequencer);
     auto adapted = std::make_unique<raft::detail::machine_adaptor<Machine>>(machine);
     std::unique_ptr<basic_state_member> made(new basic_state_member(env, std::move(options), std::move(adapted)));
     co_await made->machine_.open();

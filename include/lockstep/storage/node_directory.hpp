@@ -21,6 +21,9 @@ struct node_identity {
   /// A hash of the founding members. 0 if there were none, or if an older release created the directory.
   std::uint64_t founders = 0;
 
+  /// For messages: "node 1 of cluster bank".
+  [[nodiscard]] std::string text() const { return "node " + std::to_string(node) + " of cluster " + cluster; }
+
   friend bool operator==(const node_identity&, const node_identity&) = default;
 };
 

@@ -183,11 +183,8 @@ void basic_state_file<Env, State>::read() {
 template <environment Env, class State>
 void basic_state_file<Env, State>::check_identity(const node_identity& found) const {
   if (found.cluster == identity_.cluster && found.node == identity_.node) return;
-  const auto named = [](const node_identity& of) {
-    return "node " + std::to_string(of.node) + " of cluster " + of.cluster;
-  };
   throw system_error(found.cluster == identity_.cluster ? errc::wrong_node : errc::wrong_cluster,
-                     directory_ + " belongs to " + named(found) + ", not to " + named(identity_));
+                     directory_ + " belongs to " + found.text() + ", not to " + identity_.text());
 }
 
 template <environment Env, class State>

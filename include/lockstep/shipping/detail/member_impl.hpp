@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/shipping/member.hpp"
+#include "lockstep/storage/detail/directory_owner.hpp"
 
 namespace lockstep::shipping {
 
@@ -61,6 +62,9 @@ node_options basic_member<Env>::for_node(const member_options& options) {
 template <environment Env>
 awaitable<void> basic_member<Env>::open_files() {
   co_await sync_names(env_, file_paths::parent(options_.directory));
+  const lockstep::detail::directory_owner owner(env_, options_.directory, options_.cluster, options_.id);
+  const std::function warn = [this](const std::string& text) { report({about::own_trouble, true, text}); };
+  co_await owner.claim_for_shipping(warn);
   co_await machine_.open();
   mend_options<Env> mending(options_.directory);
   mending.hello = hello_to_leader();

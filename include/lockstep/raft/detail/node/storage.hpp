@@ -14,6 +14,7 @@
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/storage/detail/directory_owner.hpp"
 
 #include <limits>
 #include <map>
@@ -138,6 +139,8 @@ awaitable<void> node_storage<Env>::open_identity() {
   identity.node = options_.core.id;
   identity.founders = stands_for(ids_of(options_.members));
   lock_ = lock_node_directory(env_, options_.directory);
+  lockstep::detail::directory_owner(env_, options_.directory, identity.cluster, identity.node)
+      .require(lockstep::detail::way::raft);
   hard_ = co_await basic_hard_state_file<Env>::open(env_, options_.directory, identity);
   rebuild_ = read_refill(env_, options_.directory);
   moves_ = read_moved_members(env_, options_.directory);
