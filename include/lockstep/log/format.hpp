@@ -73,6 +73,8 @@ using record_kind = std::uint8_t;
 inline constexpr record_kind data_record = 0;
 /// Begins a leader's epoch, so that two epochs differ even if they hold no data. The leader chooses the payload.
 inline constexpr record_kind epoch_record = 1;
+/// A command whose sender is its session, under a leader with followers or the sequencer. Raft has kinds 2 and 3.
+inline constexpr record_kind session_record = 4;
 inline constexpr record_kind first_user_kind = 16;
 
 }  // namespace lockstep

@@ -42,7 +42,8 @@ struct entry {
   /// See node_options::log_time_follows_calendar.
   std::uint64_t time_ns = 0;
   bytes_view payload;  ///< valid until apply() returns
-  /// The client's session, the same for all of its commands; 0 without raft/sessions.hpp.
+  /// The client's session, the same for all of its commands; 0 on a Raft node without raft/sessions.hpp. Outside
+  /// Raft it names the sender, and is 0 in the commands from before all members were upgraded from 0.3.0.
   index_t session = 0;
 };
 

@@ -52,7 +52,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   [[nodiscard]] channel_options hello() const { return member_->hello(); }
   void serve_on(basic_server<Env>& by) {
     member_->serve_on(by);
-    by.on(lockstep::detail::checks_purpose, machine_.service());
+    machine_.serve_on(by);
   }
   awaitable<void> run() {
     tasks_.spawn(snapshots_.run([] { return ~index_t{0}; }, [this] { return snapshot_failed(); }));
@@ -63,8 +63,10 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
-  /// @throws system_error: record_too_large.
+  /// @return errors: not_leader, and nothing was changed; timed_out with outcome_unknown; record_too_large.
   awaitable<raft::group_answer> apply(bytes_view command, duration limit) {
+    const std::size_t allowed = options_.ordering.log.max_payload_bytes - entry_head_bytes;
+    if (command.size() > allowed) co_return lockstep::detail::too_large_answer(command.size(), allowed);
     const time_point deadline = saturating_add(env_.now(), limit);
     const auto claim = machine_.claim_results();
     const outcome said = co_await member_->say(command, limit);
@@ -72,16 +74,16 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     while (said.ordered() && at().index < said.index && !late && !closing_.has_begun())
       late = co_await applied_.wait(deadline);
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
+    if (!said.status) co_return lockstep::detail::timed_out_answer();
     raft::group_answer failed;
-    failed.outcome_unknown = !said.status;
-    failed.error = said.status ? errc::not_leader : errc::timed_out;
+    failed.error = errc::not_leader;
     co_return failed;
   }
 
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() {
     if (!snapshots_.is_in_step()) return "this node restores its state";
-    return machine_.trouble().empty() ? member_->node().status().not_ready : machine_.trouble();
+    return machine_.not_ready(member_->node().status().not_ready);
   }
   /// The last command applied.
   [[nodiscard]] position at() const override { return machine_.at(); }
@@ -148,7 +150,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   // --- receiver
 
   void deliver(const delivered& next) override {
-    machine_.apply({next.at, next.message.time_ns, next.message.payload});
+    machine_.apply({next.at, next.message.time_ns, next.message.payload}, data_record);
     snapshots_.note_applied(log_format::record_bytes(entry_head_bytes + next.message.payload.size()));
     applied_.notify_all();
   }
@@ -161,7 +163,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     report(about::divergence, true, "the applied commands from " + std::to_string(first) + " on leave the order");
   }
 
-  // --- snapshotted_state: | the table of senders (text) | the machine's snapshot |
+  // --- snapshotted_state: the head is the table of senders
 
   [[nodiscard]] bool is_stable() const override {
     const basic_node<Env>& ordering = member_->node();
@@ -170,16 +172,14 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   awaitable<void> snapshot(snapshot_writer& to) override {
     byte_buffer senders;
     node().core().senders().encode(senders);
-    field_writer(to.pending()).text(as_text(senders.view()));
-    return machine_.snapshot(to);
+    return machine_.snapshot(to, senders.view());
   }
   awaitable<void> restore(snapshot_reader& from, position upto) override {
-    field_reader parts(from.rest());
-    field_reader senders(as_bytes(parts.text()));
+    const auto parts = machine_.split(from.rest());
+    field_reader senders(parts.head);
     restored_ = sender_table::decode(senders, options_.ordering.core.senders);
     if (!restored_) throw system_error(errc::corrupt);
-    snapshot_reader rest(parts.rest());
-    co_await machine_.restore(rest, upto);
+    co_await machine_.restore(parts, upto, restored_->time_ns());
   }
   awaitable<void> clear() override {
     restored_.reset();

@@ -71,7 +71,7 @@ class basic_member final : basic_program<Env> {
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` on the leader, at most once, and returns its result. A follower forwards it.
-  /// @param limit  how long to wait for a leader that takes it.
+  /// @param limit  how long to wait, for a leader and for its acknowledgement.
   /// @return errors: not_leader, and nothing was changed; timed_out with outcome_unknown; record_too_large.
   awaitable<raft::group_answer> apply(bytes_view command, duration limit);
   /// Waits until this member has applied the command at `at`, so that a read here sees it.
@@ -86,7 +86,7 @@ class basic_member final : basic_program<Env> {
 
   [[nodiscard]] bool leads() const { return node_.leads(); }
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
-  [[nodiscard]] std::string not_ready() { return machine_.trouble().empty() ? node_.not_ready() : machine_.trouble(); }
+  [[nodiscard]] std::string not_ready() { return machine_.not_ready(node_.not_ready()); }
   /// The last record applied. After a loss, promote the member with the highest epoch and index.
   [[nodiscard]] position at() const { return machine_.at(); }
   /// The newest record after which all members had this one's state; 0: none is known.
@@ -103,7 +103,10 @@ class basic_member final : basic_program<Env> {
   awaitable<void> found_if_new();
   awaitable<void> serve_follower(basic_channel<Env>& from);
   awaitable<void> serve_copies(basic_channel<Env>& to);
-  awaitable<raft::group_answer> apply_here(bytes_view command);
+  awaitable<raft::group_answer> apply_here(bytes_view command, std::uint64_t session, time_point deadline);
+  struct commit_call;
+  awaitable<void> commit(commit_call& call);
+  [[nodiscard]] std::size_t max_command_bytes() const;
   awaitable<raft::group_answer> forward(bytes_view command, duration limit);
   awaitable<void> answer_forwarded(const rpc_request& in, rpc_reply& out);
 

@@ -36,7 +36,7 @@ class basic_node {
 
   /// Completes when the record is acknowledged, and applied here. @param payload  is copied.
   /// @throws error: not_leader, unavailable, outcome_unknown. Cancellation: the outcome is unknown.
-  awaitable<position> commit(std::span<const bytes_view> payload);
+  awaitable<position> commit(std::span<const bytes_view> payload, record_kind kind = data_record);
   /// Commits a record for each payload with one wait, up to the first that commit() would refuse or wait for.
   /// @param appended  gets their positions, also if this throws. @throws error: outcome_unknown, for all of them.
   awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);

@@ -20,6 +20,7 @@ struct compaction_options {
   compaction_options() {}
 
   /// A snapshot is taken once the log exceeds keep_log_bytes, and has grown by this and by the last snapshot's size.
+  /// Unlike in raft::node_options, 0 does not mean never: it leaves only the other two conditions.
   std::uint64_t snapshot_after_bytes = 64u << 20;
   std::uint64_t snapshot_after_records = 0;  ///< or by this many records; 0: records are not counted
   /// How much of the log is kept behind a snapshot, for nodes that lag a little. At least 1.

@@ -9,15 +9,15 @@ namespace lockstep::shipping::detail {
 template <environment Env>
 class machine_state final : public state {
  public:
-  machine_state(Env& env, lockstep::detail::checked_machine<Env>& machine) : env_(env), machine_(machine) {}
+  machine_state(Env& env, lockstep::detail::checked_machine<Env>& machine)
+      : machine_(machine), own_session_(env.random() | 1) {}
 
-  /// The log time of a record that the leader appends now. It stands still between two leaders.
-  [[nodiscard]] std::uint64_t stamp() {
-    if (std::exchange(stamped_in_, head_.leaders.latest.epoch) != head_.leaders.latest.epoch) {
-      const duration last = head_.time_ns != 0 ? duration(head_.time_ns) : env_.wall_now().time_since_epoch();
-      ahead_of_clock_ = last - env_.now().time_since_epoch();
-    }
-    return static_cast<std::uint64_t>((env_.now().time_since_epoch() + ahead_of_clock_).count());
+  /// The session of this incarnation's commands.
+  [[nodiscard]] std::uint64_t own_session() const noexcept { return own_session_; }
+  /// The log time of the record `index`, which the leader appends now.
+  [[nodiscard]] auto stamp(index_t index) {
+    stamped_in_ = head_.leaders.latest.epoch;
+    return machine_.clock().stamp(index);
   }
 
   [[nodiscard]] position at() const override { return machine_.at(); }
@@ -26,9 +26,12 @@ class machine_state final : public state {
   void apply(const record& next) override {
     field_reader from(next.payload);
     const auto time_ns = from.number<std::uint64_t>();
-    if (next.kind == data_record && from.good()) {
+    const std::uint64_t sender = next.kind == session_record ? from.number<std::uint64_t>() : 0;
+    if ((next.kind == data_record || next.kind == session_record) && from.good()) {
       head_.time_ns = std::max(head_.time_ns, time_ns);
-      return machine_.apply({next.position(), head_.time_ns, from.rest()});
+      // A leader's own records would set its clock back by the time of each sync.
+      if (next.epoch != stamped_in_) machine_.clock().follow(next.index, head_.time_ns);
+      return machine_.apply({next.position(), head_.time_ns, from.rest(), sender}, next.kind);
     }
     const std::optional<claim> by = next.kind == epoch_record ? read_value<claim>(next.payload) : std::nullopt;
     if (!by) throw raft::apply_failed(next.index, "record " + std::to_string(next.index) + " is of another program");
@@ -41,22 +44,18 @@ class machine_state final : public state {
     return epoch_record;
   }
 
-  awaitable<void> snapshot(snapshot_writer& to) override {
-    byte_buffer bytes;
-    write_value(bytes, head_);
-    field_writer(to.pending()).text(as_text(bytes.view()));
-    return machine_.snapshot(to);
-  }
+  awaitable<void> snapshot(snapshot_writer& to) override { return machine_.snapshot(to, value_bytes(head_).view()); }
   awaitable<void> restore(snapshot_reader& from, position upto) override {
-    field_reader parts(from.rest());
-    const std::optional<head> found = read_value<head>(as_bytes(parts.text()));
+    const auto parts = machine_.split(from.rest());
+    const std::optional<head> found = read_value<head>(parts.head);
     if (!found) throw system_error(errc::corrupt);
-    snapshot_reader rest(parts.rest());
-    co_await machine_.restore(rest, upto);
+    co_await machine_.restore(parts, upto, found->time_ns);
+    stamped_in_ = 0;
     head_ = *found;
   }
   awaitable<void> clear() override {
     head_ = {};
+    stamped_in_ = 0;
     return machine_.clear();
   }
 
@@ -66,11 +65,10 @@ class machine_state final : public state {
     std::uint64_t time_ns = 0;
   };
 
-  Env& env_;
   lockstep::detail::checked_machine<Env>& machine_;
+  const std::uint64_t own_session_;
   head head_;
   epoch_t stamped_in_ = 0;
-  duration ahead_of_clock_{0};
 };
 
 }  // namespace lockstep::shipping::detail

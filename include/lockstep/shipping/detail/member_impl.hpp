@@ -11,6 +11,7 @@ inline constexpr const char* follow_purpose = "follow";
 inline constexpr const char* copies_purpose = "copies";
 inline constexpr std::uint8_t greeting_frame = 64;
 inline constexpr std::uint32_t apply_method = 4;
+inline constexpr std::uint32_t apply_in_session_method = 16;
 
 struct welcome {
   std::string refusal;  ///< empty: catch-up follows
@@ -36,8 +37,9 @@ basic_member<Env>::basic_member(Env& env, member_options options, std::unique_pt
       node_(env, for_node(options_), state_, *this),
       machine_(env, options_, std::move(machine), node_.store().snapshots().lock()),
       tasks_(env.get_executor()) {
-  node_.service().on(detail::apply_method,
-                     [this](const rpc_request& in, rpc_reply& out) { return answer_forwarded(in, out); });
+  for (const std::uint32_t method : {detail::apply_method, detail::apply_in_session_method}) {
+    node_.service().on(method, [this](const rpc_request& in, rpc_reply& out) { return answer_forwarded(in, out); });
+  }
 }
 
 template <environment Env>
@@ -54,6 +56,9 @@ node_options basic_member<Env>::for_node(const member_options& options) {
   }
   made.min_followers = options.min_followers;
   made.log = options.log;
+  constexpr std::size_t session_bytes = sizeof(std::uint64_t);  // they take nothing from the size of a command
+  made.log.max_payload_bytes =
+      std::min(made.log.max_payload_bytes, log_format::max_payload_bytes - session_bytes) + session_bytes;
   made.snapshots = options.snapshots;
   return made;
 }
@@ -77,6 +82,7 @@ awaitable<void> basic_member<Env>::open_files() {
     };
   }
   co_await node_.open(mending);
+  machine_.watch(node_.log());
 }
 
 template <environment Env>
@@ -205,14 +211,22 @@ awaitable<void> basic_member<Env>::give_up(index_t shared) {
 // --- commands
 
 template <environment Env>
+std::size_t basic_member<Env>::max_command_bytes() const {
+  return node_.options().log.max_payload_bytes - lockstep::detail::timestamp_bytes - sizeof(state_.own_session());
+}
+
+template <environment Env>
 awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, duration limit) {
+  if (command.size() > max_command_bytes()) {
+    co_return lockstep::detail::too_large_answer(command.size(), max_command_bytes());
+  }
   const time_point deadline = saturating_add(env_.now(), limit);
   for (;;) {
     raft::group_answer answer;
     if (node_.following().is_connected()) {
       answer = co_await forward(command, std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1)));
     } else {
-      answer = co_await apply_here(command);
+      answer = co_await apply_here(command, state_.own_session(), deadline);
     }
     if (answer.error != errc::not_leader || env_.now() >= deadline) co_return answer;
     co_await sleep_for(env_, std::min<duration>(deadline - env_.now(), std::chrono::milliseconds(20)));
@@ -220,32 +234,64 @@ awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, durat
 }
 
 template <environment Env>
-awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command) {
-  raft::group_answer failed;
-  std::array<std::byte, sizeof(std::uint64_t)> time{};
-  if (time.size() + command.size() > options_.log.max_payload_bytes) {
-    failed.error = errc::record_too_large;
-    co_return failed;
+struct basic_member<Env>::commit_call {
+  bytes_view command;
+  std::uint64_t session;
+  time_point deadline;
+  task_group work;
+  std::optional<raft::group_answer> answer;  // none if the work was cancelled
+};
+
+template <environment Env>
+awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, std::uint64_t session,
+                                                            time_point deadline) {
+  if (command.size() > max_command_bytes()) {
+    co_return lockstep::detail::too_large_answer(command.size(), max_command_bytes());
   }
-  if (node_.leads()) store_le(time.data(), state_.stamp());
-  const std::array<bytes_view, 2> payload{bytes_view(time), command};
+  if (machine_.sessions().is_new() && node_.leads()) co_await machine_.sessions().ask_founders(deadline);
+  commit_call call{command, session, deadline, task_group(env_.get_executor()), std::nullopt};
+  call.work.spawn(commit(call));
+  co_await call.work.join_passing_cancellation();
+  if (call.answer) co_return std::move(*call.answer);
+  if (env_.now() < deadline) throw system_error(asio::error::operation_aborted);
+  co_return lockstep::detail::timed_out_answer();
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::commit(commit_call& call) {
+  const typename lockstep::detail::deadlines<Env>::limit limited(machine_.time_limits(), call.work, call.deadline);
+  const record_kind kind = machine_.sessions().kind_of_next();
+  std::array<std::byte, sizeof(std::uint64_t)> time{}, session{};
+  if (node_.leads()) time = state_.stamp(node_.log().last().index + 1);
+  store_le(session.data(), call.session);
+  const std::array<bytes_view, 3> payload{
+      bytes_view(time), bytes_view(session).first(kind == session_record ? session.size() : 0), call.command};
   const auto results = machine_.claim_results();
   try {
-    const position at = co_await node_.commit(payload);
-    co_return machine_.take_result(results, at.index);
+    const position at = co_await node_.commit(payload, kind);
+    call.answer = machine_.take_result(results, at.index);
   } catch (const error& why) {
-    failed.outcome_unknown = why.kind() == fault::outcome_unknown;
-    failed.error = failed.outcome_unknown ? errc::timed_out : errc::not_leader;
-    if (!failed.outcome_unknown) failed.text = why.kind() == fault::not_leader ? node_.not_ready() : why.what();
+    if (why.kind() == fault::outcome_unknown) {
+      call.answer = lockstep::detail::timed_out_answer();
+    } else {
+      call.answer.emplace().error = errc::not_leader;
+      call.answer->text = why.kind() == fault::not_leader ? node_.not_ready() : why.what();
+    }
   }
-  co_return failed;
 }
 
 template <environment Env>
 awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, duration limit) {
-  byte_buffer bytes;
-  const rpc_status ended =
-      co_await this->peer_at(node_.leader_address()).call(detail::apply_method, command, bytes, limit);
+  const time_point deadline = saturating_add(env_.now(), limit);
+  basic_rpc_client<Env>& leader = this->peer_at(node_.leader_address());
+  byte_buffer request, bytes;
+  field_writer(request).number(state_.own_session());
+  request.append(command);
+  rpc_status ended = co_await leader.call(detail::apply_in_session_method, request.view(), bytes, limit);
+  const duration left = deadline - env_.now();
+  if (ended.code() == errc::unknown_method && left > duration(0)) {  // a leader of 0.3.0
+    ended = co_await leader.call(detail::apply_method, command, bytes, left);
+  }
   raft::group_answer answer;
   if (ended.ok()) {
     field_reader from(bytes.view());
@@ -265,7 +311,10 @@ awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, dur
 
 template <environment Env>
 awaitable<void> basic_member<Env>::answer_forwarded(const rpc_request& in, rpc_reply& out) {
-  const raft::group_answer done = co_await apply_here(in.arguments);
+  field_reader request(in.arguments);
+  const std::uint64_t session = in.method == detail::apply_method ? env_.random() | 1 : request.number<std::uint64_t>();
+  if (!request.good()) co_return out.fail(static_cast<std::uint32_t>(errc::malformed), "malformed request");
+  const raft::group_answer done = co_await apply_here(request.rest(), session, in.deadline);
   if (!done.ok()) co_return out.fail(static_cast<std::uint32_t>(done.error.value()), done.text);
   field_writer(out.body()).at(done.at);
   out.body().append(done.result.view());

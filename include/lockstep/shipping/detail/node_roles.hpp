@@ -147,14 +147,14 @@ void basic_node<Env>::require_writable() const {
 }
 
 template <environment Env>
-awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload) {
+awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload, record_kind kind) {
   std::size_t bytes = 0;
   for (const bytes_view each : payload) bytes += each.size();
   position at;
   try {
     while (!log().has_room_for(log_format::record_bytes(bytes))) co_await log().make_room();
     require_writable();
-    at = log().append(latest().epoch, payload);
+    at = log().append(latest().epoch, payload, kind);
   } catch (const system_error& why) {
     throw error(fault::unavailable, note_write_failure(why, bytes));
   }

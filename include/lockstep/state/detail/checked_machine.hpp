@@ -1,6 +1,6 @@
 // checked_machine: a state_machine under a leader with followers, or under the sequencer. It keeps the results that
 // callers wait for, and compares results and state with the other members by Raft's rules (raft/detail/divergence.hpp).
-// Each member polls the others' checkpoints.
+// Each member polls the others' checkpoints. It also holds what both ways need for log time, sessions and limits.
 #pragma once
 
 #include "lockstep/raft/detail/divergence.hpp"
@@ -8,13 +8,16 @@
 #include "lockstep/raft/group_answer.hpp"
 #include "lockstep/raft/reports.hpp"
 #include "lockstep/rpc/client.hpp"
+#include "lockstep/state/detail/limits.hpp"
+#include "lockstep/state/detail/log_clock.hpp"
+#include "lockstep/state/detail/member_port.hpp"
+#include "lockstep/state/detail/readiness.hpp"
+#include "lockstep/state/detail/session_upgrade.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 #include <deque>
 
 namespace lockstep::detail {
-
-inline constexpr const char* checks_purpose = "checks";
 
 /// Two members may have different records at one index, so each checkpoint comes with its position.
 struct state_report {
@@ -43,7 +46,9 @@ class checked_machine {
       members_.voters.incoming.insert(id);
       rpc_client_options other({where}, checks_purpose, options.cluster);
       other.waits_for_server = false;
-      if (id != options.id) others_.try_emplace(id, env, other);
+      if (id == options.id) continue;
+      others_.try_emplace(id, env, other);
+      sessions_.add_member(id, other);
     }
     service_.on(report_state, [this](rpc_nothing) { return answer_report(); });
   }
@@ -55,13 +60,33 @@ class checked_machine {
     co_await machine_->snapshot(to);
   }
   [[nodiscard]] const rpc_service& service() const noexcept { return service_; }
+  void serve_on(basic_server<Env>& server) { serve_members(server, checks_purpose, others_.size() + 1, service_); }
   /// Compares until it is cancelled. @throws raft::state_diverged.
   awaitable<void> run() {
     if (compares()) tasks_.spawn(keep_comparing());
-    co_await tasks_.join_passing_cancellation();
+    tasks_.spawn(sessions_.run());
+    if (watched_log_) tasks_.spawn(disk_.sample(env_, *watched_log_));
+    first_failure failure;
+    co_await failure.of(tasks_.join_passing_cancellation());
+    deadlines_.stop();
+    failure.rethrow();
   }
 
-  void apply(const raft::entry& next) {
+  /// For a node that does not watch its disk. Call it before run().
+  void watch(basic_append_log<Env>& log) noexcept { watched_log_ = &log; }
+  /// @param of_node  the node's own reason, or empty.
+  [[nodiscard]] std::string not_ready(std::string of_node) const {
+    if (!trouble().empty()) return trouble();
+    return why_not_ready(env_, disk_.is_stalled(/*log_waits=*/false, env_.now()), std::move(of_node));
+  }
+  [[nodiscard]] log_clock<Env>& clock() noexcept { return clock_; }
+  [[nodiscard]] session_upgrade<Env>& sessions() noexcept { return sessions_; }
+  [[nodiscard]] deadlines<Env>& time_limits() noexcept { return deadlines_; }
+
+  /// @param next  its session is the sender, which the machine sees only for a session_record.
+  void apply(raft::entry next, record_kind kind) {
+    if (kind != session_record) next.session = 0;
+    sessions_.on_applied(kind);
     if (compares() && checks_.ends_period(next.time_ns)) {
       make_checkpoint();
       checks_.end_period();
@@ -87,22 +112,40 @@ class checked_machine {
   }
   [[nodiscard]] const position& at() const noexcept { return at_; }
 
-  awaitable<void> snapshot(raft::snapshot_sink& to) { return machine_->snapshot(to); }
-  awaitable<void> restore(raft::snapshot_source& from, position upto) {
+  /// A snapshot: | an empty text, if the history has sessions | the way's head (text) | the machine's bytes |
+  struct snapshot_parts {
+    bool has_sessions = false;
+    bytes_view head;
+    bytes_view machine;
+  };
+  awaitable<void> snapshot(snapshot_writer& to, bytes_view head) {
+    if (sessions_.applied() == history::with_sessions) field_writer(to.pending()).text("");
+    field_writer(to.pending()).text(as_text(head));
+    return machine_->snapshot(to);
+  }
+  static snapshot_parts split(bytes_view snapshot) {
+    field_reader from(snapshot);
+    const bytes_view first = as_bytes(from.text());
+    const bytes_view head = first.empty() ? as_bytes(from.text()) : first;
+    return {first.empty(), head, from.rest()};
+  }
+  /// @param time_ns  of the snapshot's last command; 0: it has none.
+  awaitable<void> restore(snapshot_parts parts, position upto, std::uint64_t time_ns) {
     is_whole_ = false;
     checks_.restart();
     checked_at_.clear();
     claims_.clear();
     results_.clear();
+    snapshot_reader from(parts.machine);
     co_await machine_->restore(from);
     at_ = upto;
+    clock_.set(upto.index, time_ns);
+    const history older = time_ns == 0 ? history::empty : history::without_sessions;
+    sessions_.on_restored(parts.has_sessions ? history::with_sessions : older);
     machine_->on_restored(at_.index);
     is_whole_ = true;
   }
-  awaitable<void> clear() {
-    snapshot_reader from(initial_.view());
-    co_await restore(from, position());
-  }
+  awaitable<void> clear() { return restore({false, {}, initial_.view()}, position(), 0); }
 
   [[nodiscard]] claim_on_results claim_results() {
     const auto made = std::make_shared<const index_t>(at_.index);
@@ -133,6 +176,7 @@ class checked_machine {
   [[nodiscard]] index_t equal_at() const noexcept { return checks_.equal_at(); }
 
  private:
+  using history = typename session_upgrade<Env>::history;
   using whose = raft::detail::divergence::whose;
 
   struct counting_sink final : raft::snapshot_sink {
@@ -231,6 +275,11 @@ class checked_machine {
   position hashed_;
   std::map<node_id, basic_rpc_client<Env>> others_;
   rpc_service service_;
+  session_upgrade<Env> sessions_{env_, service_};
+  log_clock<Env> clock_{env_, /*follows_calendar=*/false};
+  deadlines<Env> deadlines_{env_};
+  disk_watch disk_;
+  basic_append_log<Env>* watched_log_ = nullptr;
   gate& lock_;
   task_group tasks_;
 };
