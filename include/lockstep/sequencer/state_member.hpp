@@ -150,7 +150,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   // --- receiver
 
   void deliver(const delivered& next) override {
-    machine_.apply({next.at, next.message.time_ns, next.message.payload}, data_record);
+    machine_.clock().follow(next.at.index, next.message.time_ns);
+    machine_.apply({next.at, next.message.time_ns, next.message.payload, next.message.sender}, next.kind);
     snapshots_.note_applied(log_format::record_bytes(entry_head_bytes + next.message.payload.size()));
     applied_.notify_all();
   }
@@ -218,6 +219,24 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_return !events.is_unrelated;
   }
 
+  awaitable<void> prepare_to_lead() override {
+    if (node().log().last().index == 0) co_await machine_.sessions().ask_founders(time_point::max());
+  }
+  // The adopted order may end with messages that are not delivered yet.
+  std::uint64_t begin_leading() override {
+    last_kind_.reset();
+    typename basic_append_log<Env>::read_place place;
+    place.next = node().log().last().index;
+    if (place.next > at().index) {
+      const record_batch tail = node().log().read(place, 1, visibility::staged);
+      const record last = *tail.begin();
+      machine_.clock().set(last.index, decode_entry(last.payload).value().time_ns);
+      last_kind_ = last.kind;
+    }
+    return machine_.clock().time_at(env_.now());
+  }
+  record_kind choose_kind() override { return last_kind_.emplace(machine_.sessions().kind_of_next(last_kind_)); }
+
   awaitable<void> close_parts() {
     applied_.notify_all();
     tasks_.cancel();
@@ -231,6 +250,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   basic_snapshots<Env> snapshots_;
   lockstep::detail::checked_machine<Env> machine_;
   std::optional<sender_table> restored_;  // from restore() until reload() returns it
+  std::optional<record_kind> last_kind_;  // on a leader: of its log's last message
   std::unique_ptr<basic_member<Env>> member_;
   timed_waits<Env> applied_;
   task_group tasks_;
