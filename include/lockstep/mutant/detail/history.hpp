@@ -67,5 +67,15 @@
   X(await_vanished_closer, "history-await-vanished-closer", "history", \
     "A client waits for good for a member that has said goodbye and then lost power.") \
   X(stop_at_vanished_snapshot, "history-stop-at-vanished-snapshot", "history", \
-    "A node stops when the old snapshot that it wants to remove is already gone.")
+    "A node stops when the old snapshot that it wants to remove is already gone.") \
+  X(drop_sender, "ways-drop-sender", "ways", \
+    "Outside Raft, every entry has session 0.") \
+  X(lead_by_calendar, "ways-lead-by-calendar", "ways", \
+    "Outside Raft, log time follows the leader's calendar.") \
+  X(hide_stalled_disk, "ways-hide-stalled-disk", "ways", \
+    "Outside Raft, a member whose disk has stalled is ready.") \
+  X(apply_without_limit, "ways-apply-without-limit", "ways", \
+    "A leader with followers waits for its disk and its followers beyond the limit of apply().") \
+  X(adopt_foreign_directory, "ways-adopt-foreign-directory", "ways", \
+    "A shipping member starts on the directory of another node.")
 // clang-format on
