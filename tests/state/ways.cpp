@@ -363,6 +363,7 @@ awaitable<void> answer_as_release(sim::env& env) {
   serving.channel.node = 2;
   basic_server<sim::env> server(env, address("n2:1"), serving);
   server.on(detail::checks_purpose, no_methods);
+  server.on(shipping::peers_purpose, [](basic_channel<sim::env>&) -> awaitable<void> { co_return; });
   co_await server.run();
 }
 
