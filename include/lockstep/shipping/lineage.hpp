@@ -20,7 +20,10 @@ struct claim {
   std::string leader;
   std::string address;
 
-  /// The names decide between two followers that were promoted at once.
+  [[nodiscard]] bool is(const claim& other) const {
+    return database == other.database && epoch == other.epoch && leader == other.leader;
+  }
+  /// The names decide only between two leaders of one epoch that have the same writes.
   [[nodiscard]] bool outranks(const claim& other) const {
     return database == other.database && std::tie(epoch, leader) > std::tie(other.epoch, other.leader);
   }
@@ -28,11 +31,18 @@ struct claim {
 
 struct lineage {
   claim latest;
-  std::vector<position> epochs;  ///< the first record of each. If a state keeps none, only the logs are compared
+  std::vector<position>
+      epochs;  ///< the first record of each, or of the last ones. Before those only the logs are compared
 
   /// An index after which this history has none of the records of `other`; nothing when both have the same epochs.
   [[nodiscard]] std::optional<index_t> last_shared(const lineage& other) const {
-    const auto [mine, theirs] = std::mismatch(epochs.begin(), epochs.end(), other.epochs.begin(), other.epochs.end());
+    if (epochs.empty() || other.epochs.empty()) return std::nullopt;
+    const index_t known_from = std::max(epochs.front().index, other.epochs.front().index);
+    const auto first_of = [known_from](const std::vector<position>& all) {
+      return std::find_if(all.begin(), all.end(), [&](const position& each) { return each.index >= known_from; });
+    };
+    const auto [mine, theirs] =
+        std::mismatch(first_of(epochs), epochs.end(), first_of(other.epochs), other.epochs.end());
     std::optional<index_t> last;
     if (mine != epochs.end()) last = mine->index - 1;
     if (theirs != other.epochs.end()) last = std::min(last.value_or(theirs->index), theirs->index - 1);

@@ -1,0 +1,323 @@
+// The function bodies of lockstep/shipping/succession.hpp.
+#pragma once
+
+#include "lockstep/shipping/succession.hpp"
+
+namespace lockstep::shipping {
+
+// --- any member
+
+inline bool succession::may_promise(const summary& own, const claim& wanted) {
+  if (own.latest().database != 0 && own.latest().database != wanted.database) return false;
+  return wanted.epoch > own.highest().epoch || (wanted.is(own.promised) && wanted.epoch > own.latest().epoch);
+}
+
+inline bool succession::promise(const summary& own, const claim& wanted) {
+  if (!may_promise(own, wanted)) return false;
+  promised_ = wanted;
+  if (phase_ != phase::fencing || !wanted.is(bid_)) enter({step::to::follow});
+  return true;
+}
+
+inline bool succession::may_follow(const summary& own, const claim& leader) {
+  const auto allows = [&leader](const claim& known) {
+    return known.database != leader.database || known.epoch < leader.epoch || known.is(leader);
+  };
+  const bool is_judged = own.rule == lost_writes::judged || own.rule == lost_writes::unwanted;
+  return allows(own.promised) && (is_judged || allows(own.latest()));
+}
+
+inline bool succession::may_rewind(const summary& own, const claim& source, index_t shared) {
+  if (own.rule != lost_writes::kept || own.log.last_write.index <= shared) return true;
+  return source.epoch > own.log.last_write.epoch;
+}
+
+// --- comparing two logs. A fork is known only between this node and another.
+
+inline bool succession::lacks_writes(const summary& own, const summary& one, const summary& of) {
+  const bool has_forked = (&one == &own && of.has_forked) || (&of == &own && one.has_forked);
+  return has_forked || !one.log.has_writes_of(of.log);
+}
+
+inline bool succession::is_better(const summary& own, const summary& one, const summary& than) {
+  return one.log.rank() > than.log.rank() && lacks_writes(own, than, one);
+}
+
+inline bool succession::diverge(const summary& own, const summary& one, const summary& other) {
+  const bool are_merged = one.rule == lost_writes::merged && other.rule == lost_writes::merged;
+  return !are_merged && lacks_writes(own, one, other) && lacks_writes(own, other, one);
+}
+
+inline bool succession::conflict(const summary& own, const summary& one, const summary& other) const {
+  return reign(one.log.last_write.epoch) == reign(other.log.last_write.epoch) && diverge(own, one, other);
+}
+
+// Also: one of them has returned with a later epoch, and waits because the other has gone on.
+inline bool succession::is_disputed(const summary& own, const summary& one, const summary& other) const {
+  const bool one_waits = (one.is == phase::waiting && other.leads()) || (other.is == phase::waiting && one.leads());
+  return conflict(own, one, other) || (one_waits && diverge(own, one, other));
+}
+
+// --- a node that leads, or has led
+
+// Of two leaders the later one prevails. One that has taken no write does so only on an operator's word.
+inline bool succession::prevails(const summary& own, const summary& other) const {
+  const auto gives_way = [&own](const summary& later, const summary& earlier) {
+    const bool is_outnumbered = later.leader.by == mandate::alone && earlier.leader.replicated >= later.log.last.index;
+    return is_better(own, earlier, later) && (later.leader.by == mandate::none || is_outnumbered);
+  };
+  if (other.is_legacy()) return !other.latest().outranks(own.latest());
+  if (is_later(own, other)) return !gives_way(own, other);
+  if (is_later(other, own)) return gives_way(other, own);
+  if (is_better(own, other, own)) return false;
+  return is_better(own, own, other) || !other.latest().outranks(own.latest());
+}
+
+// `other` does not lead. If the later claim is its own, that leader has given up.
+inline bool succession::knows_successor(const summary& own, const summary& other) const {
+  if (!is_later(other, own)) return false;
+  return !other.leader.owns_latest || (is_better(own, other, own) && diverge(own, own, other));
+}
+
+// `other` does not lead. It has writes for this leader to fetch, or a claim that leads nowhere keeps it from following.
+inline bool succession::needs_new_epoch(const summary& own, const summary& other) const {
+  if (other.address.empty() || other.rule == lost_writes::unwanted || conflict(own, own, other)) return false;
+  const bool is_of_this_reign = reign(other.log.last_write.epoch) >= reign(own.latest().epoch);
+  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign)) return true;
+  if (other.is_legacy() || other.has_leader) return false;
+  if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
+  const claim& highest = other.highest();
+  const bool is_its_own = highest.is(other.latest()) ? other.leader.owns_latest : highest.leader == other.name;
+  return is_its_own || reign(highest.epoch) == reign(own.latest().epoch);
+}
+
+inline step succession::met(const summary& own, const summary& other) {
+  using to = step::to;
+  if (other.is_returning() || other.is_candidate()) return {};  // that node decides
+  if (phase_ == phase::following) {
+    const bool is_abandoned = promised_.leader == other.name && !other.leads() && !other.has_leader &&
+                              promised_.epoch > std::max(own.latest().epoch, other.latest().epoch);
+    return own.leader.owns_latest && is_abandoned && !other.is_legacy() ? enter({to::compare}) : step();
+  }
+  if (phase_ != phase::leading) return {};
+  const bool has_lost_records = other.has_forked && other.log.last_write.epoch == own.latest().epoch;
+  if ((other.leads() || (has_lost_records && other.rule == lost_writes::kept)) && conflict(own, own, other)) {
+    return enter({to::refuse, obstacle::conflict, &other});
+  }
+  if (other.leads() ? !prevails(own, other) : knows_successor(own, other)) return enter({to::follow, {}, &other});
+  return !other.leads() && needs_new_epoch(own, other) ? enter({to::compare}) : step();
+}
+
+inline step succession::compare_with(const summary& own, const summary& other) const {
+  using to = step::to;
+  const step follow{to::follow, {}, &other}, dispute{to::refuse, obstacle::conflict, &other};
+  if (other.is_candidate()) {
+    return promised_.leader == other.name ? follow : step{to::refuse, obstacle::other_candidate, &other};
+  }
+  if (other.is == phase::following && other.rule == lost_writes::unwanted) return {to::lead};
+  if (other.is == phase::following ? knows_successor(own, other) : is_later(other, own)) return follow;
+  if (conflict(own, own, other) && (other.is != phase::following || other.rule == lost_writes::kept)) return dispute;
+  if (other.leads()) {
+    if (!is_later(own, other) || is_better(own, other, own)) return follow;
+    return other.leader.is_serving && diverge(own, own, other) ? dispute : step{to::fence};
+  }
+  if (other.is_returning() && other.latest().outranks(own.latest())) return follow;  // it will fetch what it lacks
+  return {needs_new_epoch(own, other) ? to::fence : to::lead};
+}
+
+inline step succession::compared(const summary& own, answers others) {
+  using to = step::to;
+  if (phase_ != phase::comparing && phase_ != phase::waiting) return {};
+  const bool has_epoch = own.leader.owns_latest && own.promised.epoch <= own.latest().epoch;
+  step result{has_epoch ? to::lead : to::fence};
+  for (const summary& each : others) {
+    const step found = compare_with(own, each);
+    if (found.next == to::follow) return enter(found);
+    if (found.next != to::lead && result.next != to::refuse) result = found;
+  }
+  if (result.next != to::fence) return enter(result);
+  const auto has_promise = [this](const summary& each) { return each.name == promised_.leader; };
+  if (!has_epoch && !has_promise(own) && std::none_of(others.begin(), others.end(), has_promise)) {
+    return enter({to::follow, {}, &own});
+  }
+  result = prospects(own, others, false);
+  if (result.next == to::fence) return stand(own, others, false);
+  return enter(has_epoch && &best_of(own, others, false) == &own ? step{to::lead} : result);
+}
+
+inline step succession::enter(step next) {
+  if (next.next == step::to::lead) phase_ = phase::leading;
+  if (next.next == step::to::compare) phase_ = phase::comparing;
+  if (next.next == step::to::refuse) phase_ = phase::waiting;
+  if (next.next == step::to::follow) phase_ = phase::following;
+  if (phase_ == phase::following || phase_ == phase::waiting) mandate_ = mandate::none;
+  return next;
+}
+
+// --- a successor
+
+// A leader that lacks writes of its own epoch has an older copy of its directory, and counts no more than an empty one.
+inline step succession::count(const summary& own, answers others) const {
+  const auto counts = [&](const summary& member) {
+    const auto shows_loss = [&member](const summary& each) {
+      return each.latest().is(member.latest()) && each.log.last.index > member.log.last.index;
+    };
+    const bool has_lost = shows_loss(own) || std::any_of(others.begin(), others.end(), shows_loss);
+    return member.log.is_filled && !(member.leader.owns_latest && !member.leads() && has_lost);
+  };
+  std::size_t members = own.others.size() + 1;
+  std::uint64_t min_followers = own.min_followers;
+  for (const summary& each : others) {
+    members = std::max(members, each.others.size() + 1);
+    if (min_followers == 0) min_followers = each.min_followers;
+  }
+  step made{step::to::fence};
+  made.counted = (counts(own) ? 1 : 0) + static_cast<std::size_t>(std::count_if(others.begin(), others.end(), counts));
+  made.needed = min_followers == 0 ? 0 : members - std::min<std::size_t>(min_followers, members - 1);
+  const bool has_all = others.size() + 1 >= members;  // so no better log exists
+  if (made.counted >= made.needed || has_all) return made;
+
+  // Members that cannot promise, or that may have left for good, do not hold up a leader's handover.
+  const auto hands_over = [&](const summary& each) {
+    const auto has_led = [&each](const summary& then) { return then.leads() && then.address == each.address; };
+    return each.leads() || (own.is_candidate() && std::any_of(surveyed_.begin(), surveyed_.end(), has_led));
+  };
+  const answers known = own.is_candidate() ? answers(surveyed_) : others;
+  const bool is_open =
+      !options_.has_fixed_members || std::any_of(known.begin(), known.end(), std::mem_fn(&summary::is_legacy));
+  if (is_open && std::any_of(others.begin(), others.end(), hands_over)) return made;
+  made.next = step::to::refuse;
+  made.why = obstacle::too_few;
+  return made;
+}
+
+inline bool succession::suffice(const summary& own, answers others) const {
+  const step found = count(own, others);
+  return options_.has_fixed_members && found.needed != 0 && found.counted >= found.needed;
+}
+
+// By force, this node's side of a conflict wins.
+inline const summary& succession::best_of(const summary& own, answers others, bool forces) const {
+  const summary* best = &own;
+  for (const summary& each : others) {
+    if (forces && is_disputed(own, own, each)) continue;
+    if (is_better(own, each, *best)) best = &each;
+  }
+  return *best;
+}
+
+inline step succession::find_conflict(const summary& own, answers others) const {
+  const summary& best = best_of(own, others, false);
+  if (is_disputed(own, best, own)) return {step::to::refuse, obstacle::conflict, &best};
+  for (const summary& each : others) {
+    if (is_disputed(own, best, each)) return {step::to::refuse, obstacle::conflict, &each};
+  }
+  return {step::to::fence};
+}
+
+inline step succession::prospects(const summary& own, answers others, bool forces) const {
+  if (best_of(own, others, forces).latest().database == 0) return {step::to::refuse, obstacle::no_copy};
+  if (forces) return {step::to::fence};
+  for (const summary& each : others) {
+    if (each.is_candidate()) return {step::to::refuse, obstacle::other_candidate, &each};
+    if (options_.has_fixed_members && each.log.is_filled && each.min_followers != own.min_followers) {
+      return {step::to::refuse, obstacle::other_guarantee, &each};
+    }
+  }
+  const step counted = count(own, others);
+  return counted.next == step::to::refuse ? counted : find_conflict(own, others);
+}
+
+inline step succession::surveyed(const summary& own, answers others, bool forces) {
+  const step found = prospects(own, others, forces);
+  if (found.next != step::to::fence) return found;
+  mandate_ = others.empty() ? mandate::alone : mandate::backed;
+  return stand(own, others, forces);
+}
+
+inline step succession::stand(const summary& own, answers others, bool forces) {
+  epoch_t last = own.highest().epoch;
+  for (const summary& each : others) last = std::max(last, each.highest().epoch);
+  bid_ = {best_of(own, others, forces).latest().database, epoch_after(last), own.name, own.address};
+  has_led_ = phase_ != phase::following;
+  forces_ = forces;
+  surveyed_.assign(others.begin(), others.end());
+  surveyed_.push_back(own);
+  phase_ = phase::fencing;
+  return {step::to::fence};
+}
+
+inline bool succession::may_go_on(const summary& own, const summary& first, answers given) const {
+  if (!given.empty() && given[0].highest().epoch >= bid_.epoch) return given[0].highest().is(bid_);
+  std::vector<summary> rest(surveyed_.begin(), surveyed_.end() - 1);
+  std::erase_if(rest, [&first](const summary& each) { return each.address == first.address; });
+  return !first.leads() || forces_ || suffice(own, rest);
+}
+
+inline step succession::check_promises(const summary& own, answers others) {
+  std::vector<summary> given;
+  for (const summary& each : others) {
+    if (each.highest().is(bid_)) given.push_back(each);
+    if (!each.highest().is(bid_) && each.highest().epoch >= bid_.epoch)
+      return {step::to::refuse, obstacle::other_candidate, &each};
+  }
+  const auto has_promised = [&](const summary& member) {
+    const auto is_it = [&member](const summary& each) { return each.address == member.address; };
+    return is_it(own) || std::any_of(given.begin(), given.end(), is_it);
+  };
+  const bool is_covered = suffice(own, given);
+  claim last;
+  for (const summary& each : surveyed_) {
+    if (each.highest().epoch > last.epoch) last = each.highest();
+    const bool is_needed = each.leads() ? !is_covered : is_better(own, each, best_of(own, given, false));
+    if (is_needed && !has_promised(each) && !forces_) return {step::to::refuse, obstacle::not_fenced, &each};
+  }
+  // If the last claim never began, the one before it may have writes.
+  claim begun;
+  for (const summary& each : surveyed_) begun = each.latest().epoch > begun.epoch ? each.latest() : begun;
+  unheard_.reset();
+  for (const claim* const leader : {&begun, &last}) {
+    const auto made_it = [&](const summary& each) {
+      const bool owns =
+          leader->is(begun) ? each.leader.owns_latest && each.latest().is(begun) : each.name == leader->leader;
+      return owns && has_promised(each);
+    };
+    if (!is_covered && std::none_of(surveyed_.begin(), surveyed_.end(), made_it)) unheard_ = *leader;
+  }
+  return forces_ ? step{step::to::fence} : count(own, given);
+}
+
+inline step succession::fenced(const summary& own, answers others) {
+  step found{step::to::fence};
+  if (phase_ == phase::fencing) found = check_promises(own, others);
+  const bool still_stands = own.is_candidate() && own.highest().is(bid_);
+  if (!still_stands && found.why != obstacle::not_fenced) found = {step::to::refuse, obstacle::other_candidate};
+  if (found.next == step::to::fence && !forces_) found = find_conflict(own, others);
+  if (found.next == step::to::refuse) {
+    abandon();
+    return found;
+  }
+  phase_ = phase::fetching;
+  const summary* best = &own;
+  for (const summary& each : others) {
+    const auto is_overruled = [&](const summary& then) {
+      return forces_ && then.address == each.address && is_disputed(surveyed_.back(), surveyed_.back(), then);
+    };
+    if (!each.promised.is(bid_) || std::any_of(surveyed_.begin(), surveyed_.end(), is_overruled)) continue;
+    if (is_better(own, each, *best)) best = &each;
+  }
+  if (best != &own) return {step::to::fetch, {}, best};
+  if (own.latest().database != 0) return {step::to::begin};
+  abandon();
+  return {step::to::refuse, obstacle::no_copy};
+}
+
+inline void succession::begun() {
+  if (phase_ == phase::fetching) phase_ = phase::leading;
+}
+
+inline void succession::abandon() {
+  if (phase_ == phase::fencing || phase_ == phase::fetching) enter({has_led_ ? step::to::refuse : step::to::follow});
+}
+
+}  // namespace lockstep::shipping

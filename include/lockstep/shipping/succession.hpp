@@ -1,0 +1,141 @@
+// [building material] succession: decides which shipping node leads. Pure: no clock, no I/O, no suspension.
+//
+//   following --surveyed--> fencing --fenced--> fetching --begun--> leading
+//                              ^                                     |  ^
+//                              +---compared--- comparing <---met-----+  |
+//                              +---compared--- waiting   ---compared----+
+//
+// A promise to another node, or news of a successor, leads from any phase to following.
+//
+// A write is acknowledged by k + 1 of n members, and a successor needs the promises of n - k. So one of those has the
+// write, and acknowledges no further one of that leader. The successor takes the log with the latest write among them.
+// With k = 0, or by force, two leaders can both acknowledge writes; met() and compared() decide between those.
+// tests/scenarios/succession_search tries all orders of these steps for three nodes.
+#pragma once
+
+#include "lockstep/shipping/summary.hpp"
+
+#include <functional>
+#include <span>
+
+namespace lockstep::shipping {
+
+enum class obstacle : std::uint8_t {
+  none,
+  no_copy,          ///< no member that answers has the database
+  too_few,          ///< fewer than `needed` members count
+  conflict,         ///< `about` has writes that the best log lacks, and no epoch decides
+  other_guarantee,  ///< `about` has another min_followers
+  other_candidate,  ///< another promotion is under way, or has succeeded
+  not_fenced,       ///< `about` leads or has the best log, and gave no promise
+};
+
+struct step {
+  enum class to : std::uint8_t {
+    stay,     ///< nothing changes
+    lead,     ///< go on in the present epoch
+    follow,   ///< step down; `about` knows the successor
+    compare,  ///< ask all members, and call compared()
+    refuse,   ///< see `why`
+    fence,    ///< ask this node and those that answered to promise bid(), and call fenced()
+    fetch,    ///< copy the log of `about`, and call fenced() again
+    begin,    ///< append bid() now, sync it, and call begun()
+  };
+  to next = to::stay;
+  obstacle why = obstacle::none;
+  const summary* about = nullptr;  ///< valid as long as the arguments are, and until the next input
+  std::size_t counted = 0, needed = 0;
+};
+
+/// In each input, `own` is this node's present summary, and `others` are the answers of other members of its database.
+class succession {
+ public:
+  using answers = std::span<const summary>;
+
+  struct options {
+    epoch_t promotion_step = 1;      ///< see node_options
+    bool has_fixed_members = false;  ///< otherwise any node may follow, and a member may not know them all
+  };
+
+  /// @param has_led  it has led last, and has not stepped down.
+  succession(options given, claim promised, bool has_led)
+      : options_(given), phase_(has_led ? phase::comparing : phase::following), promised_(std::move(promised)) {}
+
+  [[nodiscard]] phase is() const noexcept { return phase_; }
+  [[nodiscard]] const claim& promised() const noexcept { return promised_; }
+  [[nodiscard]] const claim& bid() const noexcept { return bid_; }
+  [[nodiscard]] mandate authority() const noexcept { return mandate_; }
+  [[nodiscard]] epoch_t epoch_after(epoch_t last) const { return options_.promotion_step * (reign(last) + 1); }
+
+  // --- any member
+
+  [[nodiscard]] static bool may_promise(const summary& own, const claim& wanted);
+  /// The promise is durable. Stop acknowledging, and only then answer with a new summary. @return false: it is refused.
+  bool promise(const summary& own, const claim& wanted);
+  [[nodiscard]] static bool may_follow(const summary& own, const claim& leader);
+  /// Whether it may give up its records after `shared` for a log whose latest claim is `source`.
+  [[nodiscard]] static bool may_rewind(const summary& own, const claim& source, index_t shared);
+
+  // --- a node that leads, or has led
+
+  /// Whether two leaders of one epoch have both taken writes.
+  [[nodiscard]] bool conflict(const summary& own, const summary& one, const summary& other) const;
+  /// @return stay, follow, compare, or refuse: it waits.
+  step met(const summary& own, const summary& other);
+  /// @return lead, follow, fence, or refuse: it waits.
+  step compared(const summary& own, answers others);
+
+  // --- a successor
+
+  /// Whether promises of these members would cover each acknowledged write.
+  [[nodiscard]] bool suffice(const summary& own, answers others) const;
+  /// Changes nothing. @return fence, or refuse.
+  [[nodiscard]] step prospects(const summary& own, answers others, bool forces) const;
+  /// An operator promotes this node. @return the same.
+  step surveyed(const summary& own, answers others, bool forces);
+  /// Whether to ask the other members too, after `first` has given these answers: none or one.
+  [[nodiscard]] bool may_go_on(const summary& own, const summary& first, answers given) const;
+  /// @return fetch, begin, or refuse.
+  step fenced(const summary& own, answers others);
+  void begun();
+  void abandon();
+  /// After begin: the leader whose writes may be missing, if any.
+  [[nodiscard]] const std::optional<claim>& unheard() const noexcept { return unheard_; }
+
+ private:
+  // The epochs between two promotions.
+  [[nodiscard]] epoch_t reign(epoch_t of) const { return of / options_.promotion_step; }
+  [[nodiscard]] bool is_later(const summary& one, const summary& other) const {
+    return reign(one.latest().epoch) > reign(other.latest().epoch);
+  }
+  static bool lacks_writes(const summary& own, const summary& one, const summary& of);
+  static bool is_better(const summary& own, const summary& one, const summary& than);
+  static bool diverge(const summary& own, const summary& one, const summary& other);
+  [[nodiscard]] bool is_disputed(const summary& own, const summary& one, const summary& other) const;
+  [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
+  [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
+  [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
+  [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
+  [[nodiscard]] step count(const summary& own, answers others) const;
+  [[nodiscard]] const summary& best_of(const summary& own, answers others, bool forces) const;
+  [[nodiscard]] step find_conflict(const summary& own, answers others) const;
+  step stand(const summary& own, answers others, bool forces);
+  step check_promises(const summary& own, answers others);
+  step enter(step next);
+
+  options options_;
+  phase phase_;
+  claim promised_;
+  mandate mandate_ = mandate::none;
+
+  // Of a candidate:
+  claim bid_;
+  bool has_led_ = false;  // so it compares again if it fails
+  bool forces_ = false;
+  std::vector<summary> surveyed_;  // this node last
+  std::optional<claim> unheard_;
+};
+
+}  // namespace lockstep::shipping
+
+#include "lockstep/shipping/detail/succession_impl.hpp"

@@ -1,0 +1,92 @@
+// [building material] summary: what a shipping node tells another about its log and its role, and how two logs
+// compare. Pure. docs/formats.md has the encoding.
+#pragma once
+
+#include "lockstep/shipping/lineage.hpp"
+
+#include <map>
+
+namespace lockstep::shipping {
+
+/// shipping/succession.hpp has the transitions.
+enum class phase : std::uint8_t {
+  following,
+  leading,
+  comparing,  ///< it has led last, and asks the others before it takes writes
+  waiting,    ///< that comparison has stopped it; it compares again each second
+  fencing,    ///< it collects promises for a new epoch
+  fetching,   ///< it has enough, copies the best log, and begins that epoch
+};
+
+/// Whether promote() has made a leader since its process started, and whether another member took part.
+enum class mandate : std::uint8_t { none, alone, backed };
+
+/// What a node does with writes that its leader lacks. It always saves them.
+enum class lost_writes : std::uint8_t {
+  kept,      ///< it rewinds only for a later epoch
+  judged,    ///< basic_program::give_up() decides
+  merged,    ///< it rewinds, and the program hands them to the leader, so two histories never conflict
+  unwanted,  ///< it rewinds, and no leader fetches them
+};
+
+struct history {
+  lineage leaders;
+  position last;
+  position last_write;     ///< the last record that is no claim; its chain is 0 if it is compacted
+  bool is_filled = false;  ///< false: it is empty, or has been and still lacks records, so it counts for no promotion
+
+  /// By the epochs alone; see summary::has_forked.
+  [[nodiscard]] bool has_writes_of(const history& other) const {
+    const position& wanted = other.last_write;
+    if (wanted.index == 0) return last.index != 0 || other.last.index == 0;
+    return wanted.index <= last.index && wanted.epoch <= last.epoch && !leaders.contradicts(wanted) &&
+           wanted.index <= leaders.last_shared(other.leaders).value_or(wanted.index);
+  }
+  /// Claims do not count: a leader that took no write has no better log for it.
+  [[nodiscard]] auto rank() const {
+    return std::tuple(last_write.epoch, last_write.index, last_write.chain, last.index != 0);
+  }
+};
+
+struct leadership {
+  mandate by = mandate::none;
+  bool owns_latest = false;  ///< the latest claim in its log is its own
+  bool is_serving = false;   ///< it has acknowledged a write since it began to lead, and takes more
+  bool is_stopping = false;
+  position durable;
+  index_t replicated = 0;  ///< the last record that any connected follower has
+};
+
+struct summary {
+  std::uint64_t instance = 0;  ///< drawn at each start. 0: a node of an earlier version, of which little is known
+  std::string name;
+  std::string address;  ///< empty: it cannot be called
+  phase is = phase::following;
+  history log;
+  /// It and the receiver have different writes where their epochs agree, so a leader has lost records.
+  bool has_forked = false;
+  claim promised;  ///< it follows no leader of an earlier epoch, and no other one of this epoch
+  leadership leader;
+  bool has_leader = false;
+  lost_writes rule = lost_writes::kept;
+  std::uint64_t min_followers = 0;
+  std::map<std::string, std::string> others;  ///< the members that it knows, and their addresses
+
+  [[nodiscard]] const claim& latest() const noexcept { return log.leaders.latest; }
+  [[nodiscard]] const claim& highest() const noexcept { return promised.epoch > latest().epoch ? promised : latest(); }
+  [[nodiscard]] bool may_share_database(const summary& other) const noexcept {
+    return latest().database == other.latest().database || latest().database == 0 || other.latest().database == 0;
+  }
+  [[nodiscard]] bool is_legacy() const noexcept { return instance == 0; }
+  [[nodiscard]] bool leads() const noexcept { return is == phase::leading; }
+  [[nodiscard]] bool is_returning() const noexcept { return is == phase::comparing || is == phase::waiting; }
+  [[nodiscard]] bool is_candidate() const noexcept { return is == phase::fencing || is == phase::fetching; }
+};
+
+/// The answer is the other node's summary.
+struct question {
+  summary from;
+  claim wanted;  ///< asks for a promise, unless its epoch is 0
+};
+
+}  // namespace lockstep::shipping
