@@ -147,8 +147,8 @@ class shipped_life final : public life<by_shipping> {
     run_.require(promote(next).has_value(), "a promotion with two of three members was refused");
     if (options.min_followers < 2) run_.require(takes_writes(20s), "the successor takes no writes");
     pass_up_to(8s);
-    run_.in().net().rejoin(machine(old));
-    run_.in().net().unblock(machine(old), machine(next));
+    if (fate == 1) run_.in().net().rejoin(machine(old));
+    if (fate == 2) run_.in().net().unblock(machine(old), machine(next));
     start(old);
     if (random_.chance(0.5)) return;
     settle();

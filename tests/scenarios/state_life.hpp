@@ -147,7 +147,7 @@ class life : public group<Way> {
     if (number <= settled_) return;
     const auto& sent = this->sent.at(number);
     stamps_[number] = {sent.when, duration(next.time_ns)};
-    if (!reference_ || std::getenv("NO_RULE_3")) return;
+    if (!reference_) return;
     const duration passed = duration(next.time_ns) - reference_->log_time;
     if (next.session == 0 || senders_.try_emplace(next.session, sent.by).first->second != sent.by) {
       this->violation = "the session of command " + std::to_string(number) + " does not name its sender";
@@ -187,7 +187,6 @@ class life : public group<Way> {
   void restore_backup(node_id id) { lose_disk(id, backups_.at(id).process_crash()); }
 
   void swap_disks() {
-    if (std::getenv("NO_RULE_3")) return;
     const node_id id = any_but(leader());
     machine(id).crash();
     sim::disk own = std::exchange(machine(id).storage, machine(any_but(id)).storage.process_crash());
@@ -201,7 +200,7 @@ class life : public group<Way> {
   }
 
   void stall_disk(node_id id) {
-    if (Way::log_of(options).sync_where == sync_on::caller || std::getenv("NO_RULE_3")) return;
+    if (Way::log_of(options).sync_where == sync_on::caller) return;
     this->is_writing = true;
     this->longest_call = 0s;
     const duration end = machine(id).disk_time.stalled_until = run_.in().elapsed() + 40s;

@@ -34,7 +34,8 @@ struct member_options {
   std::map<node_id, address> members;  ///< all, including this one
   std::string directory;               ///< created if missing; its parent must exist. Empty: CLUSTER-ID
 
-  std::size_t min_followers = 0;  ///< a write is acknowledged when so many followers have it too
+  std::size_t min_followers = 0;      ///< a write is acknowledged when so many followers have it too. The same on all
+  bool lowers_min_followers = false;  ///< otherwise a directory that has stored a higher number is refused
   log_options log;
   compaction_options snapshots;
   raft::check_options checks;
@@ -79,15 +80,15 @@ class basic_member final : basic_program<Env> {
   awaitable<error_code> applied(position at, duration limit) {
     return node_.store().wait_applied(at, saturating_add(env_.now(), limit));
   }
-  /// Makes this member the leader. If the old one answers, it hands over, and then follows.
-  /// @param forces  goes on if it answers, but its writes cannot be fetched.
+  /// Makes this member the leader. It fences the members that it reaches, and fetches the best of their logs.
+  /// @param forces  goes on if too few answer, or if their writes cannot be fetched.
   /// @return why writes may be missing; empty: none is. @throws shipping::error; it may be repeated.
   awaitable<std::string> promote(bool forces = false) { return node_.promote(forces); }
 
   [[nodiscard]] bool leads() const { return node_.leads(); }
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() { return machine_.not_ready(node_.not_ready()); }
-  /// The last record applied. After a loss, promote the member with the highest epoch and index.
+  /// The last record applied.
   [[nodiscard]] position at() const { return machine_.at(); }
   /// The newest record after which all members had this one's state; 0: none is known.
   [[nodiscard]] index_t equal_at() const noexcept { return machine_.equal_at(); }
@@ -132,6 +133,7 @@ class basic_member final : basic_program<Env> {
   lockstep::detail::checked_machine<Env> machine_;
   backoff retries_{std::chrono::milliseconds(50), std::chrono::seconds(1)};
   std::string reported_;  // the last reason for having no leader
+  bool is_following_ = false;
   task_group tasks_;
   close_once closing_{env_.get_executor()};
 };

@@ -2,14 +2,16 @@
 // from that log. shipping/member.hpp assembles one for a state_machine. A program with formats or a protocol of its own
 // implements shipping/program.hpp instead. docs/shipping.md has the guarantees.
 //
-// Nothing is elected. promote() begins a new epoch, and a leader that hears of a later one is fenced: it refuses
-// writes, also after a restart.
+// Nothing is elected. promote() begins a new epoch, and a leader that hears of a later one is fenced: it refuses writes
+// and follows its successor, also after a restart. shipping/succession.hpp decides that.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/recycled_frames.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
+#include "lockstep/shipping/detail/peers.hpp"
+#include "lockstep/shipping/succession.hpp"
 
 #include <set>
 #include <vector>
@@ -18,11 +20,15 @@ namespace lockstep::shipping {
 
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
-class basic_node {
+class basic_node : detail::source_checks {
  public:
   /// @param env, data, around  outlive the node.
   basic_node(Env& env, node_options options, state& data, basic_program<Env>& around);
 
+  virtual ~basic_node() = default;
+
+  /// Where it will look for its leader, by its stored role. Empty: it will lead. Call it before open().
+  [[nodiscard]] std::vector<address> expected_leaders() const;
   /// Applies what the directory holds. A leader also makes its epoch durable. @param mending  where to find copies.
   /// @throws system_error: corrupt, or the file system's error; error: invalid. Then close() is not needed.
   awaitable<void> open(mend_options<Env> mending);
@@ -40,6 +46,8 @@ class basic_node {
   /// Commits a record for each payload with one wait, up to the first that commit() would refuse or wait for.
   /// @param appended  gets their positions, also if this throws. @throws error: outcome_unknown, for all of them.
   awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);
+  /// Waits while a leader asks the other members whether it still leads, as after its start.
+  awaitable<void> comparison();
   /// Call it for a follower that has connected. @param theirs  its latest claim, if it tells that. @throws error.
   awaitable<void> admit(std::string name, claim theirs);
   /// Ships the log to an admitted follower until its connection ends.
@@ -47,26 +55,42 @@ class basic_node {
 
   // --- changing the leader
 
-  /// Makes this node the leader. If the old one answers, it hands over, and no write is lost.
-  /// @param forces  goes on if it answers, but its writes cannot be fetched.
+  /// Makes this node the leader, with the best log of the members that it reaches.
+  /// @param forces  goes on if too few answer, or if their writes cannot be fetched. A leader too begins a new epoch.
   /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated.
   awaitable<std::string> promote(bool forces);
   /// For start_as::member: begins a history, with this node as its leader.
-  void found() { become_leader(); }
-  /// Answers the calls of basic_program. Serve it under peers_purpose, or call the next two.
+  void found() {
+    must_found_ = true;
+    role_changed_.notify_all();
+  }
+  /// Answers the calls of basic_program. Serve it under peers_purpose, or call the next three.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
+  /// @param seen_at  the address of the caller's connection.
+  awaitable<summary> answer(question asked, std::string seen_at);
   awaitable<standing> meet(standing other);
   awaitable<handed_over> yield_to(claim successor);
 
+  // --- for basic_program::greet()
+
+  /// What the greeted node has just answered to basic_program::consult().
+  [[nodiscard]] const std::optional<summary>& source() const noexcept { return source_; }
+  /// Drops all records and promises, so that it can follow any leader.
+  awaitable<void> start_over();
+
   // --- state
 
-  [[nodiscard]] bool leads() const { return is_leader_ && !successor_.outranks(latest()); }
-  [[nodiscard]] bool is_fenced() const { return is_leader_ && !leads(); }
-  /// Whether followers may connect: it leads, or its successor still fetches.
-  [[nodiscard]] bool ships() const { return !is_closed_ && (leads() || (is_leader_ && awaits_successor_)); }
+  [[nodiscard]] bool is(phase wanted) const noexcept { return core_.is() == wanted; }
+  [[nodiscard]] bool leads() const { return is(phase::leading) || is(phase::comparing); }
+  /// It has led, and does not follow yet.
+  [[nodiscard]] bool is_fenced() const { return was_leader_ && !leads(); }
+  /// Whether followers may connect: it leads, or a successor may fetch its log.
+  [[nodiscard]] bool ships() const { return !is_closed_ && (leads() || supplies_); }
   [[nodiscard]] const claim& latest() const { return state_.leaders().latest; }
-  /// The highest claim of another node that this one has heard of.
-  [[nodiscard]] const claim& successor() const noexcept { return successor_; }
+  /// The last claim of another node that this one has heard of.
+  [[nodiscard]] const claim& successor() const noexcept { return role_->successor; }
+  /// The number that holds for the group, as far as this node knows.
+  [[nodiscard]] std::size_t min_followers() const noexcept { return static_cast<std::size_t>(role_->min_followers); }
   [[nodiscard]] std::string leader_address() const;
   [[nodiscard]] std::string why_fenced() const;
   /// Why the last write failed, for as long as the next one would fail too.
@@ -85,62 +109,108 @@ class basic_node {
 
  private:
   using about = raft::member_event::about;
+  using last_role = detail::last_role;
   struct promotion {
-    bool has_ended = false;
+    bool forces = false;
     std::exception_ptr refusal;
     std::string loss;
   };
 
   // detail/node_roles.hpp
+  [[nodiscard]] succession::options rules() const {
+    return {options_.promotion_step, options_.start == start_as::member};
+  }
+  [[nodiscard]] bool wants_to_lead() const;
+  [[nodiscard]] std::size_t own_min_followers() const;
+  void require_followers(std::uint64_t count);
   awaitable<void> take_role();
   awaitable<void> begin_epoch(epoch_t epoch);
-  void become_leader();
-  awaitable<void> play_role();
+  void take(const step& next);
+  void start_writing();
+  void stop_writing();
+  void note_obstacle(const std::string& text);
   void note_change();
+  awaitable<void> store_role();
   [[nodiscard]] error not_leader() const;
+  awaitable<void> close_parts();
+
+  // detail/node_writes.hpp
   void require_writable() const;
   awaitable<void> acknowledged(position at, std::size_t bytes);
   std::string note_write_failure(const system_error& why, std::size_t bytes);
 
   // detail/node_succession.hpp
-  [[nodiscard]] standing own_standing() const;
-  [[nodiscard]] epoch_t next_epoch() const;
-  awaitable<void> look_for_rival(std::string name, std::string where);
-  awaitable<error_code> store_successor();
-  awaitable<void> fence(claim& successor, handed_over& made);
-  awaitable<void> succeed(bool forces, std::shared_ptr<promotion> result);
-  awaitable<std::string> fetch_all_writes(bool forces);
-  awaitable<bool> succeed_at(std::string where);
+  awaitable<void> govern();
+  awaitable<void> found_history();
+  awaitable<detail::replies> survey(bool waits_for_all);
+  awaitable<void> compare();
+  awaitable<void> carry_out(promotion& order);
+  void overrule(promotion& order, const std::runtime_error& why);
+  awaitable<detail::replies> prepare(promotion& order);
+  awaitable<detail::replies> collect_promises(const std::vector<summary>& members);
+  awaitable<void> succeed(const std::vector<summary>& members, promotion& order);
   awaitable<void> fetch_up_to(position last);
-  awaitable<std::optional<standing>> standing_at(std::string where);
-  awaitable<void> require_no_leader_at(std::string where);
+  [[nodiscard]] std::string explain(const step& refused) const;
+  void require(const step& next) const;
+
+  // detail/node_meetings.hpp
+  [[nodiscard]] bool owns_latest() const;
+  [[nodiscard]] summary own_summary();
+  [[nodiscard]] bool has_forked_from(const summary& other);
+  [[nodiscard]] std::string other_guarantee(const summary& other) const;
+  awaitable<void> promise(claim wanted);
+  bool note_meeting(summary& other);
+  void hear_of_leader(const summary& leader);
+  void note_successor(const claim& next);
+  awaitable<void> patrol();
+  awaitable<void> visit(std::string where);
+  void ask_all_again();
+  awaitable<void> introduce(std::string where) override;
+  awaitable<void> accept(const lineage& theirs) override;
+  void require_later(const claim& source, index_t shared) override;
   awaitable<position> tell_last();
   template <class Result>
-  static awaitable<Result> answer(awaitable<Result> call);
-  awaitable<void> close_parts();
+  static awaitable<Result> for_rpc(awaitable<Result> call);
+  awaitable<void> answer_call(const rpc_request& in, rpc_reply& out);
 
   Env& env_;
   const node_options options_;
   state& state_;
   basic_program<Env>& program_;
   basic_store<Env> store_;
+  detail::role_file<Env> role_;
+  detail::peers<Env> peers_;
   detail::followers<Env> followers_;
   std::optional<detail::following<Env>> following_;  // once the store is open
   rpc_service service_;
+  const std::uint64_t instance_ = env_.random() | 1;
   std::uint64_t repairs_ = 0;  // in open()
-
-  bool is_leader_ = false;    // also when it is fenced
-  bool is_promoted_ = false;  // and play_role() has not begun the epoch yet
   bool is_closed_ = false;
-  std::size_t unasked_ = 0;  // start_as::member: the rivals that were not yet asked since the start
 
-  claim successor_;
-  bool is_yielding_ = false;       // yield_to() runs
-  bool awaits_successor_ = false;  // from then until the successor leads
-  bool successor_leads_ = false;
-  bool is_succeeding_ = false;  // promote() runs
-  handed_over succession_;      // to this node; from then on it tells other candidates that it leads
-  std::set<std::pair<epoch_t, std::string>> deposed_;
+  succession core_{rules(), {}, false};
+  phase taken_ = phase::following;  // the last that take() has acted on
+  std::string obstacle_;            // while it waits
+  bool must_found_ = false;
+  std::shared_ptr<promotion> promotion_;  // until it has ended
+  gate promising_{env_.get_executor()};
+  bool role_is_unstored_ = false;
+
+  // As a leader:
+  bool was_leader_ = false;    // until it follows another
+  bool is_writer_ = false;     // its followers' acknowledgements count
+  std::uint64_t tenures_ = 0;  // how often that has become true
+  bool has_acknowledged_ = false;
+  bool is_challenged_ = false;  // a member has accepted another node for this epoch or a later one
+  index_t inherited_ = 0;       // the last record when it began to lead
+  gate draining_{env_.get_executor()};
+  std::set<std::string> loyal_, visited_;             // addresses: of those known to follow, and of those being asked
+  std::uint64_t rounds_ = 1;                          // rises when loyal_ is emptied
+  std::set<std::pair<epoch_t, std::string>> rivals_;  // that it has reported
+
+  // As a follower:
+  bool supplies_ = false;  // from a promise until it follows
+  std::optional<summary> source_;
+  std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
   std::optional<system_error> write_failure_;
   time_point write_failed_at_{};
@@ -155,5 +225,7 @@ class basic_node {
 template <lockstep::environment Env>
 inline constexpr bool lockstep::recycles_frames<lockstep::shipping::basic_node<Env>> = true;
 
+#include "lockstep/shipping/detail/node_meetings.hpp"
 #include "lockstep/shipping/detail/node_roles.hpp"
 #include "lockstep/shipping/detail/node_succession.hpp"
+#include "lockstep/shipping/detail/node_writes.hpp"

@@ -6,18 +6,19 @@
 #include "lockstep/catchup/mend.hpp"
 #include "lockstep/raft/reports.hpp"
 #include "lockstep/rpc/client.hpp"
-#include "lockstep/shipping/lineage.hpp"
+#include "lockstep/shipping/summary.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 namespace lockstep::shipping {
 
+/// The first role. A promoted node leads again after a restart, and a deposed one follows, whatever this says.
 enum class start_as : std::uint8_t {
   follower,
   /// Continues its epoch, or founds a history. It refuses data that another node has led last.
   leader,
   /// Begins an epoch on any data, unless it is fenced. See node_options::promotion_step.
   new_leader,
-  /// Leads if it has led last, and follows otherwise, also once its successor leads. basic_node::found() begins.
+  /// Follows until basic_node::found() begins a history. node_options::rivals are all other members.
   member,
 };
 
@@ -29,12 +30,13 @@ struct node_options {
   std::string address;    ///< at which the other nodes reach this one
   start_as start = start_as::follower;
   std::vector<lockstep::address> leaders;  ///< where a follower looks for its leader
-  /// Names and addresses. A leader asks those that do not follow it, each second, whether they lead.
+  /// Names and addresses of other members. Unless it starts as a member, a node also learns of its leader's followers.
   std::vector<std::pair<std::string, std::string>> rivals;
   /// A promotion begins the next epoch that is a multiple of this, so that a new_leader's restarts do not outrank it.
   epoch_t promotion_step = 1;
 
-  std::size_t min_followers = 0;  ///< a write is acknowledged when so many followers have it durably
+  std::size_t min_followers = 0;      ///< a write is acknowledged when so many followers have it durably
+  bool lowers_min_followers = false;  ///< otherwise a higher number holds that is stored, or that the last leader had
   /// Limits the wait for those acknowledgements, and for another node that makes no progress.
   duration request_timeout = std::chrono::seconds(5);
   /// A follower applies records before its own sync has ended. They are durable at the leader.
@@ -74,6 +76,7 @@ inline constexpr const char* peers_purpose = "shipping";
 inline constexpr rpc_method<standing, standing> meet_method{1};
 inline constexpr rpc_method<rpc_nothing, position> last_method{2};
 inline constexpr rpc_method<claim, handed_over> hand_over_method{3};
+inline constexpr rpc_method<question, summary> ask_method{5};
 
 /// All calls come on the environment's executor. Those of follower_events only inform, and diverged() is not called.
 template <environment Env>
@@ -110,40 +113,64 @@ class basic_program : public follower_events {
   virtual awaitable<lineage> greet(basic_channel<Env>& leader) = 0;
   /// Saves the records after `shared`, which the leader lacks. The state has them all. @throws to keep them instead.
   virtual awaitable<void> give_up(index_t shared) = 0;
+  [[nodiscard]] virtual lost_writes rule_for_lost_writes() const { return lost_writes::kept; }
   awaitable<void> snapshot_begin(position, std::uint64_t) override { co_return; }
 
   // --- calls to another node. They return nothing if it cannot be reached, is stopping, or does not lead.
 
+  /// Calls basic_node::answer(). @return an empty summary if that node lacks the call; the next three then replace it.
+  virtual awaitable<std::optional<summary>> consult(std::string where, question asked) {
+    rpc_client_options options = options_for(where);
+    options.connect_timeout = options.rpc.silence_limit = patience_;
+    basic_rpc_client<Env> other(env_, options);
+    const rpc_result<summary> got = co_await other.call(ask_method, asked, patience_);
+    if (got.ok()) co_return got.value();
+    throw_refusal(got);
+    const error_code why = other.is_connected() ? got.code() : other.report().error;
+    if (why == errc::unknown_method || why == errc::wrong_cluster || why == errc::not_lockstep) co_return summary();
+    co_return std::nullopt;
+  }
   virtual awaitable<std::optional<standing>> meet(std::string where, standing own) {
-    return ask(std::move(where), meet_method, std::move(own));
+    return call_peer(std::move(where), meet_method, std::move(own));
   }
   virtual awaitable<std::optional<position>> last_of(std::string where) {
-    return ask(std::move(where), last_method, rpc_nothing());
+    return call_peer(std::move(where), last_method, rpc_nothing());
   }
   virtual awaitable<std::optional<handed_over>> hand_over(std::string where, claim to) {
-    return ask(std::move(where), hand_over_method, std::move(to));
+    return call_peer(std::move(where), hand_over_method, std::move(to));
   }
 
  protected:
   /// The connection to a node's service(). @throws error: invalid.
   basic_rpc_client<Env>& peer_at(const std::string& where) {
+    return peers_.try_emplace(where, env_, options_for(where)).first->second;
+  }
+
+ private:
+  template <environment>
+  friend class basic_node;
+
+  [[nodiscard]] rpc_client_options options_for(const std::string& where) const {
     const std::optional<address> parsed = address::parse(where);
     if (!parsed) throw error(fault::invalid, "the other node has no address");
     rpc_client_options options({*parsed}, peers_purpose, cluster_);
     options.waits_for_server = false;
-    return peers_.try_emplace(where, env_, options).first->second;
+    return options;
   }
-
- private:
-  template <class Arguments, class Result>
-  awaitable<std::optional<Result>> ask(std::string where, rpc_method<Arguments, Result> method, Arguments given) {
-    basic_rpc_client<Env>& other = peer_at(where);
-    const rpc_result<Result> got = co_await other.call(method, given, std::chrono::seconds(10), rpc_repeat::always);
-    if (got.ok()) co_return got.value();
+  template <class Result>
+  static void throw_refusal(const rpc_result<Result>& got) {
     const auto kind = static_cast<fault>(got.remote_code());
     if (got.code() == errc::remote_failure && kind != fault::not_leader && kind != fault::unavailable) {
       throw error(kind, got.text());
     }
+  }
+
+  template <class Arguments, class Result>
+  awaitable<std::optional<Result>> call_peer(std::string where, rpc_method<Arguments, Result> method, Arguments given) {
+    basic_rpc_client<Env>& other = peer_at(where);
+    const rpc_result<Result> got = co_await other.call(method, given, std::chrono::seconds(10), rpc_repeat::always);
+    if (got.ok()) co_return got.value();
+    throw_refusal(got);
     // A node of an earlier version may still lead.
     if (!other.is_connected() && other.report().error == errc::unknown_method) {
       throw error(fault::refused, "the node at " + where + " runs an earlier version, which cannot hand over");
@@ -153,6 +180,7 @@ class basic_program : public follower_events {
 
   Env& env_;
   const std::string cluster_;
+  duration patience_ = node_options().request_timeout;  // the node sets it
   std::map<std::string, basic_rpc_client<Env>> peers_;
 };
 

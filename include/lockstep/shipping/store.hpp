@@ -3,7 +3,7 @@
 //
 //   DIR/log/                    see log/append_log.hpp; diverged-*.records are those that a leader lacked
 //   DIR/snapshot                see state/snapshots.hpp
-//   DIR/successor               the claim that has fenced this node
+//   DIR/role                    see detail/role_file.hpp
 //   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
 //   DIR/damaged-N/              see catchup/mend.hpp
 #pragma once
@@ -56,6 +56,14 @@ class basic_store {
   /// Applies some records. @return false: there were none.
   bool apply_some();
   void apply_before_sync(bool does) noexcept { applies_ = does ? visibility::staged : visibility::durable; }
+  /// Applies no record after `last`, so that readers see no write that too few followers have.
+  void hold_after(index_t last) {
+    if (std::exchange(held_after_, last) != last) notify();
+  }
+  /// Without history::is_filled.
+  [[nodiscard]] history summarize();
+  /// Nothing if the log lacks that record, or cannot read it.
+  [[nodiscard]] std::optional<position> known_position(index_t index);
   /// Completes when the state has all that the log and the snapshot have. Nothing may be appended meanwhile.
   awaitable<void> settle();
 
@@ -82,6 +90,7 @@ class basic_store {
   std::optional<basic_scrubber<Env>> scrubber_;
 
   visibility applies_ = visibility::durable;
+  index_t held_after_ = ~index_t{0};
   typename log_type::read_place place_;
   std::uint64_t place_rewinds_ = 0;
   index_t last_old_ = 0;  // the log's end when the state was last reloaded
@@ -140,14 +149,19 @@ awaitable<void> basic_store<Env>::close() {
 template <environment Env>
 bool basic_store<Env>::apply_some() {
   const position before = state_.at();
-  if (before.index >= applicable().index || !snapshots_.is_in_step()) return false;
+  if (before.index >= std::min(applicable().index, held_after_) || !snapshots_.is_in_step()) return false;
   if (std::exchange(place_rewinds_, log_->rewinds()) != log_->rewinds() || place_.next != before.index + 1) {
     place_ = {};
     place_.next = before.index + 1;
   }
   const record_batch batch = log_->read(place_, std::size_t{256} << 10, applies_);
-  for (const record each : batch) state_.apply(each);
-  snapshots_.note_applied(batch.bytes().size());
+  std::size_t bytes = 0;
+  for (const record each : batch) {
+    if (each.index > held_after_) break;
+    state_.apply(each);
+    bytes += log_format::record_bytes(each.payload.size());
+  }
+  snapshots_.note_applied(bytes);
   program_.on_applied();
   notify();
   return true;
@@ -185,6 +199,10 @@ awaitable<void> basic_store<Env>::keep_applying() {
     if (!trouble_.empty()) co_await sleep_for(env_, pause);
     if (!trouble_.empty()) continue;
     notify();  // the log's reset may have put the state in step
+    if (held_after_ < applicable().index && !log_->failure()) {
+      co_await wait_for_change(env_.now() + std::chrono::seconds(1));  // no notice comes of the log's failure
+      continue;
+    }
     const error_code ended = co_await log_->readable(applicable().index + 1, applies_);
     if (ended) throw system_error(ended, log_->failure_text());
   }
@@ -195,6 +213,31 @@ awaitable<void> basic_store<Env>::settle() {
   co_await snapshots_.settle();
   co_await log_->durable(log_->last().index);
   while (!snapshots_.is_in_step() || state_.at() != log_->last()) co_await wait_for_change();
+}
+
+template <environment Env>
+std::optional<position> basic_store<Env>::known_position(index_t index) {
+  try {
+    return log_->position_at(index);
+  } catch (const system_error&) {
+    return std::nullopt;  // the scrubber reports the damage
+  }
+}
+
+// The lineage is the state's, so records that are not applied yet count only if none of them is a claim.
+template <environment Env>
+history basic_store<Env>::summarize() {
+  history made{state_.leaders(), state_.at(), {}};
+  if (log_->last().epoch == made.last.epoch && log_->last().index > made.last.index && snapshots_.is_in_step())
+    made.last = log_->last();
+  const std::vector<position>& claims = made.leaders.epochs;
+  index_t written = made.last.index;
+  auto its_claim = claims.rbegin();
+  for (; its_claim != claims.rend() && its_claim->index == written; ++its_claim) --written;
+  if (written == 0) return made;
+  const position compacted{its_claim != claims.rend() ? its_claim->epoch : made.last.epoch, written, 0};
+  made.last_write = written == made.last.index ? made.last : known_position(written).value_or(compacted);
+  return made;
 }
 
 template <environment Env>

@@ -21,12 +21,14 @@ class followers {
     }
     const std::string& from = to.peer().address;
     report(false, "follower " + name + " has connected" + (name.ends_with(from) ? "" : " from " + from));
+    store_.notify();
     source_options shipping = options_.source;
     shipping.scrubber = &store_.scrubber();
     shipping.on_ack = [this, &name, &of = *mine](const follower_status& now) {
       if (const auto awaited = finishing_.find(name); awaited != finishing_.end()) awaited->second = now.acked.index;
       of.acked = of.needs_after = now.acked.index;
       of.awaits_snapshot = false;
+      if (needed_ != 0) store_.hold_after(confirmed_ = std::max(confirmed_, acknowledged_by(needed_)));
       acks_.notify_all();
     };
     basic_source<Env> source(env_, store_.log(), shipping, mine.get());
@@ -61,23 +63,40 @@ class followers {
     }
   }
 
+  /// From now until dismiss_all(), the records after `applied` wait for so many followers.
+  void require(std::size_t needed, index_t applied) {
+    needed_ = needed;
+    confirmed_ = applied;
+    if (needed != 0) store_.hold_after(applied);
+  }
   /// Ends the connections, and the waits for them.
   void dismiss_all() {
+    needed_ = 0;
+    store_.hold_after(~index_t{0});
     ++dismissals_;
     for (const auto& [name, each] : std::exchange(connected_, {})) each->channel.abort();
     acks_.notify_all();
   }
 
-  /// @return whether min_followers have acknowledged the record within the request timeout.
-  awaitable<bool> acknowledge(index_t index) {
-    const time_point deadline = saturating_add(env_.now(), options_.request_timeout);
+  /// @return whether the required followers have acknowledged the record in time, and before the next dismissal.
+  awaitable<bool> acknowledge(index_t index, duration limit) {
+    const time_point deadline = saturating_add(env_.now(), limit);
     const std::uint64_t dismissals = dismissals_;
-    const auto has_it = [index](const auto& each) { return each.second->acked >= index; };
-    while (std::cmp_less(std::count_if(connected_.begin(), connected_.end(), has_it), options_.min_followers)) {
-      if (env_.now() >= deadline || dismissals != dismissals_) co_return false;
+    while (dismissals == dismissals_ && needed_ != 0 && confirmed_ < index && env_.now() < deadline) {
       (void)co_await acks_.wait(deadline);
     }
-    co_return true;
+    co_return confirmed_ >= index;
+  }
+  /// The last record that so many of the connected followers have.
+  [[nodiscard]] index_t acknowledged_by(std::size_t many) const {
+    index_t last = 0;
+    for (const auto& [name, one] : connected_) {
+      const auto has_it = [index = one->acked](const auto& each) { return each.second->acked >= index; };
+      if (one->acked > last &&
+          std::cmp_greater_equal(std::count_if(connected_.begin(), connected_.end(), has_it), many))
+        last = one->acked;
+    }
+    return last;
   }
 
   [[nodiscard]] std::size_t count() const noexcept { return connected_.size(); }
@@ -134,6 +153,8 @@ class followers {
   std::map<std::string, index_t> finishing_;  // what each has that let_finish() waits for
   bool is_finishing_ = false;
   std::uint64_t dismissals_ = 0;
+  std::size_t needed_ = 0;
+  index_t confirmed_ = 0;
   timed_waits<Env> acks_;
 };
 

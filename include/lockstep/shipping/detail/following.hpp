@@ -6,35 +6,71 @@
 
 namespace lockstep::shipping::detail {
 
+/// The node's say in whom it follows. A runtime_error refuses that source.
+class source_checks {
+ public:
+  virtual awaitable<void> introduce(std::string where) = 0;
+  virtual awaitable<void> accept(const lineage& theirs) = 0;
+  /// Before a rewind to `shared`.
+  virtual void require_later(const claim& source, index_t shared) = 0;
+
+ protected:
+  ~source_checks() = default;
+};
+
 template <environment Env>
 class following final : follower_events {
  public:
   /// The store is open.
-  following(Env& env, const node_options& options, basic_store<Env>& store, const state& data, basic_program<Env>& to)
+  following(Env& env, const node_options& options, basic_store<Env>& store, const state& data, basic_program<Env>& to,
+            source_checks& checks)
       : env_(env),
         options_(options),
         store_(store),
         state_(data),
         program_(to),
+        checks_(checks),
         copy_(env, store.log(), *this, copying(options, store)),
-        woken_(env) {}
+        woken_(env) {
+    if (!options.leaders.empty()) current_ = options.leaders.front();
+  }
 
-  /// Runs from start() until stop(). @throws when the store has failed.
+  /// Runs until it is cancelled. @throws when the store has failed.
   awaitable<void> run() {
-    while (!is_stopped_) {
-      failures_.clear();
-      const std::size_t first = current_, count = options_.leaders.size();
-      for (std::size_t i = 0; i < count && !is_stopped_ && !is_hurried_; ++i) co_await attempt((first + i) % count);
-      if (is_stopped_ || std::exchange(is_hurried_, false)) continue;
-      const time_point next = saturating_add(env_.now(), program_.cannot_follow(failures_));
-      if (!is_stopped_ && !is_hurried_) (void)co_await woken_.wait(next);
+    for (;;) {
+      if (is_interrupted_) {
+        co_await rest();
+      } else if (is_stopped_ || (env_.now() < next_round_ && !is_hurried_)) {
+        (void)co_await woken_.wait(is_stopped_ ? time_point::max() : next_round_);
+      } else {
+        co_await try_all();
+      }
     }
   }
-  void start() noexcept { is_stopped_ = false; }
+
+  // --- These three end the present connection at once, so nothing more is acknowledged on it.
+
+  void start(duration after = {}) {
+    interrupt(false);
+    next_round_ = env_.now() + after;
+  }
   void stop() {
-    is_stopped_ = true;
-    if (channel_) channel_->abort();
-    woken_.notify_all();
+    if (!is_stopped_) interrupt(true);
+  }
+  /// Copies the log of this one node, which need not lead.
+  void fetch_from(const std::string& source) {
+    start();
+    only_ = address::parse(source);
+  }
+  /// Completes when all that the ended connection has brought is durable and applied.
+  awaitable<void> come_to_rest() {
+    while (is_interrupted_) co_await store_.wait_for_change();
+    if (is_stopped_) co_await store_.settle();
+  }
+
+  /// Tries this address first, also if it is none of node_options::leaders.
+  void prefer(const std::string& leader) {
+    if (const std::optional<address> at = address::parse(leader)) current_ = at;
   }
   /// Ends the pause between two polls or two retries.
   void hurry() {
@@ -48,16 +84,17 @@ class following final : follower_events {
   /// Rises with all that arrives from the leader, except heartbeats.
   [[nodiscard]] std::uint64_t progress() const noexcept { return progress_; }
   /// The address that has last answered as the leader; at first, the first one.
-  [[nodiscard]] std::string leader_address() const {
-    return options_.leaders.empty() ? std::string() : options_.leaders[current_].to_string();
+  [[nodiscard]] std::string leader_address() const { return current_ ? current_->to_string() : std::string(); }
+  [[nodiscard]] bool is_connected() const noexcept { return is_connected_ && !is_interrupted_; }
+  [[nodiscard]] bool is_calling(const std::string& where) const {
+    return channel_ && !is_interrupted_ && called_ == where;
   }
-  [[nodiscard]] bool is_connected() const noexcept { return is_connected_; }
   /// Whether it has had all of the leader's records during this connection.
   [[nodiscard]] bool has_caught_up() const noexcept { return has_caught_up_; }
   [[nodiscard]] follower_state lag() const { return copy_.state(); }
   /// The writes that the leader is known to have, and this node has not applied.
   [[nodiscard]] std::uint64_t behind() const { return theirs_.writes_between(state_.at().index, leader_last_); }
-  /// Why the last connection has ended, or the last attempt has failed.
+  /// Why the last connection has ended, or why each address has failed.
   [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
 
  private:
@@ -68,8 +105,48 @@ class following final : follower_events {
     return made;
   }
 
-  awaitable<void> attempt(std::size_t leader) {
-    failure now{options_.leaders[leader], {}, {}};
+  void interrupt(bool stops) {
+    is_interrupted_ = true;
+    is_stopped_ = stops;
+    only_.reset();
+    if (channel_) channel_->abort();
+    if (dialing_) dialing_->cancel();
+    woken_.notify_all();
+  }
+
+  awaitable<void> rest() {
+    try {
+      co_await store_.settle();
+      is_interrupted_ = is_hurried_ = false;
+      co_return store_.notify();
+    } catch (const system_error& why) {
+      if (store_.has_failed() || !is_disk_full(why.code())) throw;
+    }
+    co_await sleep_for(env_, std::chrono::seconds(1));
+  }
+
+  [[nodiscard]] std::vector<address> sources() const {
+    if (only_) return {*only_};
+    std::vector<address> all = options_.leaders;
+    const auto first = std::find(all.begin(), all.end(), current_);
+    if (first != all.end()) std::rotate(all.begin(), first, all.end());
+    if (first == all.end() && current_) all.insert(all.begin(), *current_);
+    return all;
+  }
+
+  awaitable<void> try_all() {
+    is_hurried_ = false;
+    failures_.clear();
+    const std::vector<address> all = sources();
+    for (const address& each : all) {
+      if (!is_interrupted_ && !is_hurried_) co_await attempt(each);
+    }
+    if (is_interrupted_ || is_hurried_) co_return;
+    next_round_ = all.empty() ? time_point::max() : saturating_add(env_.now(), program_.cannot_follow(failures_));
+  }
+
+  awaitable<void> attempt(const address& leader) {
+    failure now{leader, {}, {}};
     shared_.reset();
     try {
       co_await follow(leader);
@@ -88,11 +165,23 @@ class following final : follower_events {
       reconnects_at_once_from_ = env_.now() + std::chrono::seconds(2);
       is_hurried_ = true;
     }
+    // A leader must learn why it is refused, also if the program has done that in the handshake.
+    const bool must_tell = now.code == errc::stale_epoch || now.code == errc::diverged;
     if (is_connected_) failures_.clear();  // those before this connection are history
-    trouble_ = now.text;
+    if (is_connected_) reasons_.clear();
+    if (!is_interrupted_) note_reason(now);
     failures_.push_back(std::move(now));
     disconnect();
     store_.snapshots().abandon_install();
+    if (must_tell) co_await until_interrupted(checks_.introduce(leader.to_string()));
+  }
+
+  void note_reason(const failure& now) {
+    reasons_[now.leader.to_string()] = now.text;
+    trouble_.clear();
+    for (const auto& [where, text] : reasons_) {
+      trouble_ += (trouble_.empty() ? "" : "; ") + (reasons_.size() == 1 ? text : where + ": " + text);
+    }
   }
 
   void disconnect() {
@@ -101,27 +190,45 @@ class following final : follower_events {
     if (std::exchange(is_connected_, false)) program_.changed();
   }
 
+  awaitable<void> until_interrupted(awaitable<void> work) {
+    if (is_interrupted_) co_return;
+    dialing_.emplace(env_.get_executor()).spawn(std::move(work));
+    co_await dialing_->join_passing_cancellation();
+  }
+
+  awaitable<void> dial(address leader) {
+    const channel_options hello = program_.hello_to_leader();
+    typename Env::stream stream = co_await env_.connect(leader, hello.handshake_timeout);
+    channel_.emplace(env_, std::move(stream), hello);
+    called_.clear();
+    (void)co_await channel_->handshake();
+    called_ = leader.to_string();
+    co_await checks_.introduce(leader.to_string());
+  }
+
   // Connects again at once after a rewind.
-  awaitable<void> follow(std::size_t leader) {
-    while (!is_stopped_) {
+  awaitable<void> follow(const address& leader) {
+    for (;;) {
       co_await store_.settle();
+      if (is_interrupted_) break;
       if (const std::optional<index_t> shared = std::exchange(shared_, std::nullopt)) {
         disconnect();
+        checks_.require_later(theirs_.latest, *shared);
         co_await program_.give_up(*shared);
         co_await store_.snapshots().rewind(*shared);
         continue;
       }
-      const channel_options hello = program_.hello_to_leader();
-      typename Env::stream stream = co_await env_.connect(options_.leaders[leader], hello.handshake_timeout);
-      if (is_stopped_) break;
-      channel_.emplace(env_, std::move(stream), hello);
-      (void)co_await channel_->handshake();
+      co_await until_interrupted(dial(leader));
+      if (is_interrupted_ || dialing_->cancelled()) break;
       theirs_ = co_await program_.greet(*channel_);
+      if (!is_interrupted_) co_await checks_.accept(theirs_);
+      if (is_interrupted_) break;
       current_ = leader;
       shared_ = state_.leaders().last_shared(theirs_);
       if (shared_ && *shared_ < store_.log().last().index) continue;
       shared_.reset();
       is_connected_ = true;
+      is_hurried_ = false;
       program_.changed();
       try {
         co_await copy_.run(*channel_);
@@ -132,6 +239,7 @@ class following final : follower_events {
   }
 
   void subscribed(const position& have, index_t source_last) override { program_.subscribed(have, source_last); }
+  bool follows_older_source() override { return only_.has_value(); }
   void fetch_begun() override { program_.fetch_begun(); }
   void heartbeat_heard(index_t source_last) override {
     leader_last_ = source_last;
@@ -171,17 +279,24 @@ class following final : follower_events {
   basic_store<Env>& store_;
   const state& state_;
   basic_program<Env>& program_;
+  source_checks& checks_;
   basic_follower<Env> copy_;
 
-  std::size_t current_ = 0;
+  std::optional<address> current_;
+  std::optional<address> only_;
+  bool is_interrupted_ = false;  // until the store has settled
+  time_point next_round_{};
   bool is_stopped_ = true;
   bool is_hurried_ = false;
   time_point reconnects_at_once_from_{};
   std::vector<failure> failures_;
+  std::map<std::string, std::string> reasons_;  // by address
   std::string trouble_;
   timed_waits<Env> woken_;
 
+  std::optional<task_group> dialing_;
   std::optional<basic_channel<Env>> channel_;
+  std::string called_;
   bool is_connected_ = false;  // the leader has welcomed this node
   bool has_caught_up_ = false;
   lineage theirs_;

@@ -55,6 +55,7 @@ node_options basic_member<Env>::for_node(const member_options& options) {
     made.rivals.emplace_back(name_of(id), where.to_string());
   }
   made.min_followers = options.min_followers;
+  made.lowers_min_followers = options.lowers_min_followers;
   made.log = options.log;
   constexpr std::size_t session_bytes = sizeof(std::uint64_t);  // they take nothing from the size of a command
   made.log.max_payload_bytes =
@@ -178,14 +179,15 @@ awaitable<void> basic_member<Env>::serve_follower(basic_channel<Env>& from) {
 template <environment Env>
 awaitable<void> basic_member<Env>::serve_copies(basic_channel<Env>& to) {
   source_options options;
-  options.is_complete = [this] { return node_.leads(); };
+  options.is_complete = [this] { return node_.is(phase::leading); };
   basic_source<Env> source(env_, node_.log(), options);
   co_await source.serve(to);
 }
 
 template <environment Env>
 void basic_member<Env>::changed() {
-  if (node_.following().is_connected())
+  const bool was_following = std::exchange(is_following_, node_.following().is_connected());
+  if (is_following_ && !was_following)
     report({about::leader, false, "following the leader at " + node_.leader_address()});
 }
 
@@ -199,8 +201,10 @@ duration basic_member<Env>::cannot_follow(const std::vector<failure>& tried) {
 
 template <environment Env>
 awaitable<void> basic_member<Env>::give_up(index_t shared) {
+  if (node_.store().summarize().last_write.index <= shared && node_.store().snapshots().can_rewind_to(shared))
+    co_return;
   std::string saved = co_await node_.store().save_records_after(shared);
-  if (shared < node_.log().base().index) {
+  if (!node_.store().snapshots().can_rewind_to(shared)) {
     const std::string aside = co_await node_.store().set_aside();
     saved += ", and the whole state in " + aside;
   }

@@ -1,9 +1,8 @@
-// How the leader of shipping nodes changes. See shipping/node.hpp.
+// How a shipping node becomes the leader. shipping/succession.hpp decides; see also shipping/node.hpp.
 //
-// 1. The promoted node catches up while the leader still takes writes, so that the pause is short.
-// 2. The leader fences itself durably, and names its last record.
-// 3. The promoted node fetches up to that record, and begins its epoch.
-// 4. It meets the other nodes. Of two leaders that meet, the one with the lower claim is fenced.
+// 1. It asks all members, and catches up while a leader still takes writes, so that the pause is short.
+// 2. It collects their promises.
+// 3. It fetches the best of their logs, and begins its epoch.
 #pragma once
 
 #include "lockstep/shipping/node.hpp"
@@ -11,129 +10,231 @@
 namespace lockstep::shipping {
 
 template <environment Env>
-standing basic_node<Env>::own_standing() const {
-  standing own{latest(), leads()};
-  if (is_leader_) own.latest.address = options_.address;
-  return own;
-}
-
-template <environment Env>
-epoch_t basic_node<Env>::next_epoch() const {
-  const epoch_t last = std::max(latest().epoch, successor_.epoch);
-  return options_.promotion_step * (last / options_.promotion_step + 1);
-}
-
-template <environment Env>
-template <class Result>
-awaitable<Result> basic_node<Env>::answer(awaitable<Result> call) {
-  try {
-    co_return co_await std::move(call);
-  } catch (const error& why) {
-    throw rpc_error(static_cast<std::uint32_t>(why.kind()), why.what());
-  }
-}
-
-// --- the promoted node
-
-template <environment Env>
 awaitable<std::string> basic_node<Env>::promote(bool forces) {
-  while ((is_succeeding_ || is_yielding_) && !closing_.has_begun()) co_await store_.wait_for_change();
-  if (leads()) co_return std::string();
-  if (latest().database == 0 || !store_.snapshots().is_in_step()) {
-    throw error(fault::unavailable, options_.name + " has no copy of the database yet; promote another follower");
-  }
-  is_succeeding_ = true;
-  succession_ = {};
-  const auto result = std::make_shared<promotion>();
-  tasks_.spawn(succeed(forces, result));  // not cancelled with the caller: a fenced leader needs its successor
-  while (!result->has_ended && !closing_.has_begun()) co_await store_.wait_for_change();
-  if (result->refusal) std::rethrow_exception(result->refusal);
+  while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await store_.wait_for_change();
+  if (is(phase::leading) && !forces && !is_challenged_) co_return std::string();
+  const auto mine = promotion_ =
+      std::make_shared<promotion>();  // it outlasts its caller: a fenced leader needs its successor
+  mine->forces = forces;
+  role_changed_.notify_all();
+  while (promotion_ == mine && !closing_.has_begun()) co_await store_.wait_for_change();
   if (closing_.has_begun()) throw error(fault::outcome_unknown, options_.name + " is stopping; outcome unknown");
+  if (mine->refusal) std::rethrow_exception(mine->refusal);
   if (!leads()) throw not_leader();
-  co_return result->loss;
+  co_return mine->loss;
 }
 
+// The only task that leads this node into an epoch.
 template <environment Env>
-awaitable<void> basic_node<Env>::succeed(bool forces, std::shared_ptr<promotion> result) {
-  try {
-    result->loss = co_await fetch_all_writes(forces);
-    become_leader();
-    while (is_promoted_) co_await store_.wait_for_change();
-    if (!result->loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + result->loss});
-  } catch (const error&) {
-    result->refusal = std::current_exception();
+awaitable<void> basic_node<Env>::govern() {
+  while (!closing_.has_begun()) {
+    if (std::exchange(must_found_, false)) {
+      co_await found_history();
+    } else if (promotion_) {
+      co_await carry_out(*promotion_);
+      promotion_.reset();
+      note_change();
+    } else if (is(phase::comparing)) {
+      co_await compare();
+    } else {
+      const time_point next = is(phase::waiting) ? env_.now() + std::chrono::seconds(1) : time_point::max();
+      const error_code is_due = co_await role_changed_.wait(next);
+      if (is_due && is(phase::waiting)) co_await compare();
+    }
   }
-  result->has_ended = true;
-  is_succeeding_ = false;
-  note_change();
 }
 
-// @return why writes may be missing.
 template <environment Env>
-awaitable<std::string> basic_node<Env>::fetch_all_writes(bool forces) {
+awaitable<void> basic_node<Env>::found_history() {
+  following_->stop();
+  co_await following_->come_to_rest();
+  if (latest().database == 0) co_await begin_epoch(1);
+  const bool is_founder = owns_latest() && core_.promised().database != latest().database;
+  if (!is_founder) co_return following_->start();
+  core_ = succession(rules(), {}, true);
+  take(core_.compared(own_summary(), {}));
+}
+
+// The answers may name members that this node has not heard of.
+template <environment Env>
+awaitable<detail::replies> basic_node<Env>::survey(bool waits_for_all) {
+  detail::replies got;
+  const question asked{own_summary(), {}};
+  const typename detail::peers<Env>::enough is_enough = [&](const std::vector<summary>& so_far) {
+    return !waits_for_all || core_.suffice(asked.from, so_far);
+  };
+  const std::set<std::string> known = peers_.addresses();
+  co_await peers_.ask_all(known, asked, is_enough, got);
+  std::set<std::string> more;
+  for (const summary& each : got.all) {
+    if (each.latest().database != 0 && !each.is_legacy()) peers_.learn(each.name, each.address);
+  }
+  for (const summary& each : got.all) {
+    for (const auto& [name, where] : each.others) {
+      if (!role_->others.contains(name) && peers_.learn(name, where) && !known.contains(where)) more.insert(where);
+    }
+  }
+  if (!more.empty()) co_await peers_.ask_all(more, asked, is_enough, got);
+  for (summary& each : got.all) each.has_forked = each.has_forked || has_forked_from(each);
+  co_return got;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::compare() {
+  co_await following_->come_to_rest();
+  const detail::replies found = co_await survey(is(phase::waiting));
+  const summary own = own_summary();
+  const step next = core_.compared(own, found.all);
+  take(next);
+  if (next.next != step::to::fence) co_return;
+  promotion renewal;
   try {
-    if (is_leader_) {
-      co_await require_no_leader_at(successor_.address);
-      co_return successor_.leader + " did not answer as the leader, so any writes that it took are missing";
-    }
-    std::vector<std::string> candidates(1, following_->leader_address());
-    for (const address& each : options_.leaders) {
-      if (each.to_string() != candidates[0]) candidates.push_back(each.to_string());
-    }
-    std::erase(candidates, options_.address);
-    bool is_done = false;
-    for (std::size_t i = 0; i < candidates.size() && !is_done; ++i) is_done = co_await succeed_at(candidates[i]);
-    co_return succession_.is_whole ? "" : "the last leader did not answer, so any writes that only it has are missing";
+    co_await succeed(found.all, renewal);
   } catch (const std::runtime_error& why) {
-    const std::string reason = why.what();
-    if (forces && !closing_.has_begun() && !tasks_.cancelled()) {
-      co_return "the promotion was forced, so writes may be missing: " + reason;
-    }
-    const auto* const known = dynamic_cast<const error*>(&why);
-    std::throw_with_nested(error(
-        known ? known->kind() : fault::unavailable,
-        options_.name + " was not promoted, since writes would be lost: " + reason + "; repeat it, or use --force"));
+    if (tasks_.cancelled() || store_.has_failed()) throw;
+    core_.abandon();
+    if (is(phase::waiting)) note_obstacle(why.what());
+    take({});
   }
 }
 
-// @return false if the node there has not led.
 template <environment Env>
-awaitable<bool> basic_node<Env>::succeed_at(std::string where) {
-  std::optional<standing> theirs;
-  std::optional<position> last;
-  for (const time_point deadline = env_.now() + std::chrono::minutes(1); !last;) {
-    theirs = co_await standing_at(where);
-    if (!theirs) co_return false;
-    if (!theirs->leads) break;
-    last = co_await program_.last_of(where);
-    if (last) co_await fetch_up_to(*last);
-    if (!last && env_.now() >= deadline) throw error(fault::unavailable, "the leader does not name its last write");
-    if (!last) co_await sleep_for(env_, std::chrono::milliseconds(100));  // it is stopping, and ships them by itself
+awaitable<void> basic_node<Env>::carry_out(promotion& order) {
+  try {
+    const detail::replies found = co_await prepare(order);
+    require(core_.surveyed(own_summary(), found.all, order.forces));
+    take({});
+    co_await succeed(found.all, order);
+    if (!order.loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + order.loss});
+  } catch (const std::runtime_error& why) {
+    if (tasks_.cancelled() || store_.has_failed()) throw;
+    core_.abandon();
+    if (is(phase::waiting)) note_obstacle(why.what());
+    take({});
+    const auto* const known = dynamic_cast<const error*>(&why);
+    const bool has_copy = latest().database != 0;
+    try {
+      std::throw_with_nested(error(known ? known->kind() : fault::unavailable,
+                                   options_.name + " was not promoted" +
+                                       (has_copy ? ", since writes would be lost: " : ": ") + why.what() +
+                                       (has_copy && !order.forces ? "; repeat it, or use --force" : "")));
+    } catch (const error&) {
+      order.refusal = std::current_exception();
+    }
   }
-  const claim wanted{latest().database, 0, options_.name, options_.address};
-  const std::optional<handed_over> answered = co_await program_.hand_over(where, wanted);
-  if (!answered && theirs->leads) throw error(fault::unavailable, "the leader has not handed over");
-  if (!answered && theirs->latest.outranks(latest())) co_await require_no_leader_at(theirs->latest.address);
-  if (!answered) co_return false;
-  succession_ = *answered;
-  co_await fetch_up_to(succession_.last);
-  co_return true;
 }
 
-// A record that the leader lacks may have the same index, until this node has rewound.
+// Call it in the handler of `why`.
+template <environment Env>
+void basic_node<Env>::overrule(promotion& order, const std::runtime_error& why) {
+  if (!order.forces || closing_.has_begun() || tasks_.cancelled()) throw;
+  order.loss = std::string("the promotion was forced, so writes may be missing: ") + why.what();
+}
+
+template <environment Env>
+awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
+  const auto ships_its_last = [](const summary& each) { return each.leads() && each.leader.is_stopping; };
+  detail::replies found = co_await survey(true);
+  const time_point end = env_.now() + std::chrono::minutes(1);
+  while (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end) {
+    co_await sleep_for(env_, std::chrono::milliseconds(100));
+    found = co_await survey(true);
+  }
+  try {
+    if (found.refusal) std::rethrow_exception(found.refusal);
+    require(core_.prospects(own_summary(), found.all, false));
+    for (const summary& each : found.all) {
+      if (!each.leads() || !is(phase::following) || !succession::may_follow(own_summary(), each.latest())) continue;
+      hear_of_leader(each);
+      co_await fetch_up_to(each.leader.durable);
+    }
+  } catch (const std::runtime_error& why) {
+    overrule(order, why);
+  }
+  co_return found;
+}
+
+// One member is asked before the others, so that of two candidates one gets all promises. A leader comes first, because
+// its last writes still need its followers.
+template <environment Env>
+awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<summary>& members) {
+  const question asked{own_summary(), core_.bid()};
+  const summary* first = &asked.from;
+  std::set<std::string> rest;
+  for (const summary& each : members) {
+    rest.insert(each.address);
+    if (each.leads() || (!first->leads() && !was_leader_ && each.name < first->name)) first = &each;
+  }
+  const typename detail::peers<Env>::enough is_enough = [this](const std::vector<summary>& so_far) {
+    return core_.suffice(own_summary(), so_far);
+  };
+  detail::replies got;
+  if (first != &asked.from) {
+    const std::set<std::string> alone{first->address};
+    rest.erase(first->address);
+    co_await peers_.ask_all(alone, asked, is_enough, got);
+    if (!core_.may_go_on(own_summary(), *first, got.all)) co_return got;
+  }
+  if (is(phase::fencing)) co_await promise(asked.wanted);
+  if (is(phase::fencing) && core_.promised().is(asked.wanted)) co_await peers_.ask_all(rest, asked, is_enough, got);
+  for (summary& each : got.all) each.has_forked = each.has_forked || has_forked_from(each);
+  co_return got;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, promotion& order) {
+  detail::replies promised = co_await collect_promises(members);
+  for (;;) {
+    const summary own = own_summary();
+    const step next = core_.fenced(own, promised.all);
+    if (next.next == step::to::refuse && promised.refusal) std::rethrow_exception(promised.refusal);
+    require(next);
+    if (next.next == step::to::begin) break;
+    const summary source = *next.about;
+    program_.report({about::leader, false,
+                     "fetching the records up to " + std::to_string(source.log.last.index) + " from " + source.name});
+    try {
+      following_->fetch_from(source.address);
+      co_await fetch_up_to(source.log.last);
+    } catch (const std::runtime_error& why) {
+      overrule(order, why);
+    }
+    if (is(phase::fetching)) following_->stop();
+    co_await following_->come_to_rest();
+    std::erase_if(promised.all, [&source](const summary& each) { return each.address == source.address; });
+    for (summary& each : promised.all) each.has_forked = has_forked_from(each);
+  }
+  if (const std::optional<claim>& unheard = core_.unheard(); unheard && order.loss.empty()) {
+    order.loss = "the last leader did not answer, so any writes that only it has are missing; it is " + unheard->leader;
+  }
+  if (order.forces && !order.loss.empty()) {  // the members that did not answer may have left for good
+    role_->others.clear();
+    for (const summary& each : members) peers_.learn(each.name, each.address);
+  }
+  co_await begin_epoch(core_.bid().epoch);
+  core_.begun();
+  take({});
+  const std::size_t expected = std::min<std::size_t>(role_->min_followers, members.size());
+  const time_point deadline = env_.now() + std::chrono::seconds(1);
+  while (is(phase::leading) && followers_.count() < expected && env_.now() < deadline)
+    co_await store_.wait_for_change(deadline);
+}
+
+// A record that the source lacks may have the same index, until this node has rewound.
 template <environment Env>
 awaitable<void> basic_node<Env>::fetch_up_to(position last) {
   const auto is_there = [&] {
     const position at = state_.at();
     return store_.snapshots().is_in_step() && at.epoch >= last.epoch && at.index >= last.index &&
-           log().position_at(last.index).value_or(last) == last;
+           log().position_at(last.index).value_or(last) == last && !state_.leaders().contradicts(last);
   };
   if (!is_there()) following_->hurry();
+  const phase begun_in = core_.is();
   time_point deadline = saturating_add(env_.now(), options_.request_timeout);
-  for (std::uint64_t progress = following_->progress(); !is_there();) {
-    if (std::exchange(progress, following_->progress()) != following_->progress()) {
-      deadline = saturating_add(env_.now(), options_.request_timeout);
-    }
+  for (auto progress = std::pair(following_->progress(), state_.at()); !is_there();) {
+    const auto now = std::pair(following_->progress(), state_.at());
+    if (std::exchange(progress, now) != now) deadline = saturating_add(env_.now(), options_.request_timeout);
+    if (!is(begun_in)) require({step::to::refuse, obstacle::other_candidate});
     if (env_.now() >= deadline || closing_.has_begun()) {
       const std::string why = following_->is_connected() ? "" : ": " + following_->trouble();
       throw error(fault::unavailable, "cannot fetch the leader's last writes" + why);
@@ -142,123 +243,31 @@ awaitable<void> basic_node<Env>::fetch_up_to(position last) {
   }
 }
 
-// @return nothing if that node is unreachable, or has no record that this one may lack.
 template <environment Env>
-awaitable<std::optional<standing>> basic_node<Env>::standing_at(std::string where) {
-  const standing own{latest(), false};
-  std::optional<standing> theirs;
-  if (!where.empty()) theirs = co_await program_.meet(where, own);
-  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
-  if (theirs && (theirs->latest.database != latest().database || latest().outranks(theirs->latest))) theirs.reset();
-  co_return theirs;
-}
-
-template <environment Env>
-awaitable<void> basic_node<Env>::require_no_leader_at(std::string where) {
-  const std::optional<standing> theirs = co_await standing_at(where);
-  if (!theirs || !theirs->leads) co_return;
-  throw error(fault::refused, "the node at " + where + " leads; only its followers can succeed it");
-}
-
-// --- the old leader
-
-template <environment Env>
-awaitable<position> basic_node<Env>::tell_last() {
-  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
-  co_return state_.at();
-}
-
-template <environment Env>
-awaitable<handed_over> basic_node<Env>::yield_to(claim successor) {
-  if (!is_leader_) throw not_leader();
-  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
-  if (successor.database != latest().database || successor.leader == options_.name) {
-    throw error(fault::invalid, "the successor is no follower of " + options_.name);
+std::string basic_node<Env>::explain(const step& refused) const {
+  const std::string other = refused.about ? refused.about->name : std::string("another node");
+  switch (refused.why) {
+    case obstacle::none: break;
+    case obstacle::no_copy: return options_.name + " has no copy of the database yet; promote another follower";
+    case obstacle::too_few:
+      return "it needs " + std::to_string(refused.needed) + " members that have their data, and reaches " +
+             std::to_string(refused.counted);
+    case obstacle::conflict:
+      return "two histories have writes that the other lacks, one of them at " + other +
+             "; a forced promotion keeps that of its node";
+    case obstacle::other_guarantee: return other_guarantee(*refused.about);
+    case obstacle::other_candidate: return "another promotion is under way";
+    case obstacle::not_fenced: return other + " has not handed over";
   }
-  if (is_yielding_ || is_succeeding_) throw error(fault::refused, "another promotion is under way");
-  is_yielding_ = true;
-  handed_over made;
-  first_failure failure;
-  co_await failure.of(fence(successor, made));
-  is_yielding_ = false;
-  note_change();
-  failure.rethrow();
-  co_return made;
+  return {};
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::fence(claim& successor, handed_over& made) {
-  const bool is_repeated = !leads() && successor_.leader == successor.leader;
-  made.is_whole = leads() || is_repeated;
-  if (!made.is_whole) co_await require_no_leader_at(successor_.address);
-  successor.epoch = made.epoch = is_repeated ? successor_.epoch : next_epoch();
-  successor_ = successor;  // it refuses writes from here on
-  awaits_successor_ = true;
-  successor_leads_ = false;
-  made.last = log().last();
-  program_.changed();
-  program_.report({about::leader, false,
-                   "handing over to " + successor.leader + ", which leads in epoch " + std::to_string(made.epoch)});
-  const error_code ec = co_await store_successor();
-  if (ec) throw error(fault::refused, options_.name + " cannot store that it is fenced: " + ec.message());
-  co_await log().durable(made.last.index);
-  (void)co_await followers_.acknowledge(made.last.index);  // otherwise the clients of those writes are told
-}
-
-template <environment Env>
-awaitable<error_code> basic_node<Env>::store_successor() {
-  byte_buffer bytes;
-  write_value(bytes, successor_);
-  co_return co_await replace_file(env_, options_.directory + "/successor", bytes.view());
-}
-
-// --- two leaders
-
-template <environment Env>
-awaitable<standing> basic_node<Env>::meet(standing other) {
-  standing own = own_standing();
-  const claim& theirs = other.latest;
-  const bool is_later = theirs.outranks(own.latest);
-  if (is_succeeding_ && succession_.epoch != 0 && !other.leads && !is_later) {
-    own.leads = true;
-    co_return own;
-  }
-  if (own.leads && other.leads && own.latest.outranks(theirs) && deposed_.emplace(theirs.epoch, theirs.leader).second) {
-    program_.split_brain(theirs.leader + " was still leading in epoch " + std::to_string(theirs.epoch) +
-                         ", and is fenced now");
-  }
-  if (!is_later) co_return own;
-  if (successor_.database != theirs.database || theirs.outranks(successor_)) successor_ = theirs;
-  if (other.leads || own.leads) {
-    followers_.dismiss_all();
-    awaits_successor_ = false;
-  }
-  if (own.leads) {
-    program_.split_brain(why_fenced());
-    program_.changed();
-    const error_code ec = co_await store_successor();
-    if (ec) program_.report({about::own_trouble, true, "cannot store that this node is fenced: " + ec.message()});
-  }
-  if (is_leader_ && other.leads && !std::exchange(successor_leads_, true)) note_change();
-  co_return own;
-}
-
-// A node that does not follow may have been promoted, and a former leader may be back.
-template <environment Env>
-awaitable<void> basic_node<Env>::look_for_rival(std::string name, std::string where) {
-  for (bool is_first = true;; is_first = false) {
-    if (leads() && !followers_.is_connected(name)) {
-      const standing own = own_standing();
-      try {
-        const std::optional<standing> theirs = co_await program_.meet(where, own);
-        if (theirs) (void)co_await meet(*theirs);
-      } catch (const std::runtime_error&) {
-        // That node does not take part.
-      }
-    }
-    if (is_first && unasked_ != 0 && --unasked_ == 0) note_change();
-    (void)co_await role_changed_.wait(env_.now() + std::chrono::seconds(1));
-  }
+void basic_node<Env>::require(const step& next) const {
+  if (next.next != step::to::refuse) return;
+  const bool may_pass =
+      next.why == obstacle::no_copy || next.why == obstacle::too_few || next.why == obstacle::not_fenced;
+  throw error(may_pass ? fault::unavailable : fault::refused, explain(next));
 }
 
 }  // namespace lockstep::shipping

@@ -1,0 +1,306 @@
+// What a shipping node tells other nodes, what it promises them, and whom it follows. See shipping/node.hpp.
+#pragma once
+
+#include "lockstep/shipping/node.hpp"
+
+namespace lockstep::shipping {
+
+template <environment Env>
+bool basic_node<Env>::owns_latest() const {
+  // A program whose leader may begin on any data has no stable names.
+  const std::string& last = latest().leader;
+  return latest().database != 0 && (last == options_.name || (options_.promotion_step > 1 && last == role_->led_as));
+}
+
+template <environment Env>
+summary basic_node<Env>::own_summary() {
+  summary made;
+  made.instance = instance_;
+  made.name = options_.name;
+  made.address = options_.address;
+  made.is = core_.is();
+  made.log = store_.summarize();
+  const position &last = made.log.last, &needed = role_->must_reach;
+  made.log.is_filled = last.index != 0 && std::tie(last.epoch, last.index) >= std::tie(needed.epoch, needed.index);
+  if (latest().database == 0 || latest().database == core_.promised().database) made.promised = core_.promised();
+  made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.count() >= role_->min_followers,
+                 closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
+  made.has_leader = following_->is_connected();
+  made.rule = program_.rule_for_lost_writes();
+  made.min_followers = role_->min_followers;
+  made.others = peers_.by_name();
+  return made;
+}
+
+template <environment Env>
+bool basic_node<Env>::has_forked_from(const summary& other) {
+  const position& theirs = other.log.last_write;
+  return theirs.chain != 0 && store_.summarize().has_writes_of(other.log) &&
+         store_.known_position(theirs.index).value_or(theirs) != theirs;
+}
+
+template <environment Env>
+std::string basic_node<Env>::other_guarantee(const summary& other) const {
+  return other.name + " has min_followers = " + std::to_string(other.min_followers) + ", and " + options_.name +
+         " has " + std::to_string(role_->min_followers);
+}
+
+// --- answering
+
+template <environment Env>
+awaitable<summary> basic_node<Env>::answer(question asked, std::string seen_at) {
+  if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
+  summary& other = asked.from;
+  asked.wanted.address = other.address = detail::reachable_address(other.address, seen_at);
+  summary own = own_summary();
+  if (other.instance == instance_ || !own.may_share_database(other)) co_return own;
+  if (asked.wanted.epoch != 0) {
+    co_await promise(asked.wanted);
+  } else {
+    if (other.is == phase::following) co_await comparison();
+    const bool must_store = note_meeting(other);
+    if (must_store) co_await store_role();
+    if (other.is == phase::following) co_await comparison();
+  }
+  if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
+  if (!own.leads() || !other.leads()) own = own_summary();  // two leaders decide by the same facts
+  own.has_forked = has_forked_from(other);
+  co_return own;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::promise(claim wanted) {
+  const error_code cancelled = co_await promising_.wait_until_empty();
+  if (cancelled) throw system_error(cancelled);
+  const gate::holder alone(promising_);
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
+  if (!succession::may_promise(own_summary(), wanted)) co_return;
+  if (wanted.is(core_.promised())) co_return co_await following_->come_to_rest();
+  role_->promised = wanted;
+  try {
+    co_await role_.store();
+    if (is_writer_) {  // otherwise the clients of its last writes could not be told their outcome
+      const gate::holder without_writes(draining_);
+      const index_t last = log().last().index;
+      co_await log().durable(last);
+      if (followers_.count() >= role_->min_followers)
+        (void)co_await followers_.acknowledge(last, options_.request_timeout / 2);
+    }
+  } catch (const system_error& why) {
+    role_->promised = core_.promised();
+    if (is_cancelled(why.code())) throw;
+    throw error(fault::refused, options_.name + " cannot store that it is fenced: " + why.code().message());
+  }
+  const bool has_led = leads();
+  const bool is_given = core_.promise(own_summary(), wanted);
+  role_->promised = core_.promised();
+  if (!is_given) co_return;
+  stop_writing();
+  supplies_ = is(phase::following);
+  if (supplies_ && latest().database != 0) note_successor(wanted);
+  if (has_led) {
+    program_.report({about::leader, false,
+                     "handing over to " + wanted.leader + ", which leads in epoch " + std::to_string(wanted.epoch)});
+  }
+  take({});
+  supplies_ ? following_->start(std::chrono::seconds(1)) : following_->stop();
+  co_await following_->come_to_rest();
+}
+
+// @return whether the role's file has changed.
+template <environment Env>
+bool basic_node<Env>::note_meeting(summary& other) {
+  other.has_forked = other.has_forked || has_forked_from(other);
+  const summary own = own_summary();
+  const bool is_new = own.leads() && !other.is_legacy() && peers_.learn(other.name, other.address);
+  if (is_new) ask_all_again();
+  const step next = was_leader_ ? core_.met(own, other) : step();
+  take(next);
+  const claim& theirs = other.highest();
+  if (is(phase::leading) && !succession::may_follow(other, latest())) is_challenged_ = true;
+  const bool is_conflict = core_.conflict(own, own, other);
+  if (is(phase::leading) && (other.leads() || is_conflict) && rivals_.emplace(theirs.epoch, theirs.leader).second) {
+    program_.split_brain(is_conflict ? explain({step::to::refuse, obstacle::conflict, &other})
+                                     : theirs.leader + " was still leading in epoch " + std::to_string(theirs.epoch) +
+                                           ", and is fenced now");
+  }
+  const bool has_leader = is(phase::following) && other.leads();
+  if (has_leader) hear_of_leader(other);
+  return is_new || has_leader || next.next == step::to::follow;
+}
+
+template <environment Env>
+void basic_node<Env>::hear_of_leader(const summary& leader) {
+  if (following_->is_connected()) {
+    if (!leader.is_legacy() && leader.instance == tried_.first) peers_.adopt(leader);
+    return;
+  }
+  const std::pair now(leader.instance, leader.latest().epoch);
+  if (!succession::may_follow(own_summary(), leader.latest()) || std::exchange(tried_, now) == now) return;
+  const bool is_successor =
+      leader.latest().leader != latest().leader || leader.latest().epoch > latest().epoch || was_leader_;
+  if (latest().database != 0 && is_successor) {
+    claim by = leader.latest();
+    by.address = leader.address;
+    note_successor(by);
+  }
+  following_->is_calling(leader.address) ? following_->hurry() : following_->start();
+}
+
+template <environment Env>
+void basic_node<Env>::note_successor(const claim& next) {
+  role_->successor = next;
+  if (next.address != options_.address) following_->prefer(next.address);
+}
+
+// --- a leader asks those that do not follow it: one may have been promoted, or may not know of this one
+
+template <environment Env>
+awaitable<void> basic_node<Env>::patrol() {
+  for (;;) {
+    for (const std::string& where : is(phase::leading) ? peers_.addresses() : std::set<std::string>()) {
+      if (!loyal_.contains(where) && visited_.insert(where).second) tasks_.spawn(visit(where));
+    }
+    const std::uint64_t round = rounds_;
+    co_await store_role();
+    if (round == rounds_) (void)co_await role_changed_.wait(env_.now() + std::chrono::seconds(1));
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::visit(std::string where) {
+  for (std::uint64_t round = 0; is(phase::leading) && std::exchange(round, rounds_) != rounds_;) {
+    const question asked{own_summary(), {}};
+    std::optional<summary> theirs;
+    try {
+      theirs = co_await peers_.ask(where, asked);
+    } catch (const std::runtime_error&) {
+      // That node does not take part.
+    }
+    if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;
+    const bool is_self = theirs->instance == instance_;
+    if (round == rounds_ && (is_self || (theirs->has_leader && theirs->latest().is(latest())))) loyal_.insert(where);
+    if (!is_self && asked.from.latest().is(latest())) note_meeting(*theirs);
+  }
+  visited_.erase(where);
+}
+
+template <environment Env>
+void basic_node<Env>::ask_all_again() {
+  ++rounds_;
+  loyal_.clear();
+  role_changed_.notify_all();
+}
+
+// --- before it follows
+
+template <environment Env>
+awaitable<void> basic_node<Env>::introduce(std::string where) {
+  const question asked{own_summary(), {}};
+  source_.reset();
+  try {
+    source_ = co_await program_.consult(where, asked);
+  } catch (const std::runtime_error&) {
+    // The greeting meets the same refusal.
+  }
+  if (source_) source_->address = where;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::accept(const lineage& theirs) {
+  const bool is_known = source_ && !source_->is_legacy(), is_fixed = options_.start == start_as::member;
+  if (!is(phase::fetching)) {
+    if ((is_fixed && !source_) || (is_known && !source_->leads())) throw error(fault::not_leader, "it does not lead");
+    if (is_fixed && is_known && source_->min_followers != role_->min_followers)
+      throw error(fault::refused, other_guarantee(*source_));
+    if (const summary own = own_summary(); !succession::may_follow(own, theirs.latest)) {
+      throw error(fault::refused, "it leads in epoch " + std::to_string(theirs.latest.epoch) +
+                                      ", and this node has accepted " + own.highest().leader + " for epoch " +
+                                      std::to_string(own.highest().epoch) + "; if that one is gone, promote a node");
+    }
+    supplies_ = was_leader_ = false;
+    followers_.dismiss_all();
+    if (options_.start != start_as::follower || role_->is == last_role::promoted) role_->is = last_role::deposed;
+    if (is_known) {
+      tried_ = {source_->instance, theirs.latest.epoch};
+      peers_.adopt(*source_);
+      require_followers(source_->min_followers);
+    }
+  }
+  if (log().last().index != 0 && role_->must_reach != detail::role::not_known) co_return co_await store_role();
+  role_->must_reach = is_known ? source_->leader.durable : position{theirs.latest.epoch, 0, 0};
+  co_await role_.store();
+}
+
+template <environment Env>
+void basic_node<Env>::require_later(const claim& source, index_t shared) {
+  if (source.epoch == 0 || succession::may_rewind(own_summary(), source, shared)) return;
+  throw system_error(errc::diverged,
+                     "the leader of epoch " + std::to_string(source.epoch) + " lacks this node's writes after record " +
+                         std::to_string(shared) +
+                         ", and only a later epoch replaces them; promote the node whose writes are to stay");
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::start_over() {
+  co_await store_.snapshots().rewind(0);
+  co_await store_.settle();
+  if (!is(phase::following)) co_return;
+  role_->promised = role_->successor = {};
+  core_ = succession(rules(), {}, false);
+}
+
+// --- the calls of earlier versions
+
+template <environment Env>
+awaitable<standing> basic_node<Env>::meet(standing other) {
+  standing own{latest(), leads() || (own_summary().is_candidate() && !other.leads)};
+  if (was_leader_) own.latest.address = options_.address;
+  summary theirs = detail::legacy_summary(other, other.leads ? other.latest.address : std::string());
+  const bool must_store = !is_closed_ && other.latest.database == latest().database && note_meeting(theirs);
+  if (must_store) co_await store_role();
+  co_return own;
+}
+
+template <environment Env>
+awaitable<position> basic_node<Env>::tell_last() {
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
+  co_return state_.at();
+}
+
+template <environment Env>
+awaitable<handed_over> basic_node<Env>::yield_to(claim successor) {
+  if (!was_leader_) throw not_leader();
+  if (successor.database != latest().database || successor.leader == options_.name) {
+    throw error(fault::invalid, "the successor is no follower of " + options_.name);
+  }
+  const claim highest = own_summary().highest();
+  const bool is_repeated = !leads() && highest.leader == successor.leader && highest.epoch > latest().epoch;
+  const bool is_whole = leads() || is_repeated;
+  successor.epoch = is_repeated ? highest.epoch : core_.epoch_after(std::max(highest.epoch, role_->successor.epoch));
+  co_await promise(successor);
+  if (!core_.promised().is(successor)) require({step::to::refuse, obstacle::other_candidate});
+  supplies_ = true;
+  co_return handed_over{successor.epoch, log().last(), is_whole};
+}
+
+template <environment Env>
+template <class Result>
+awaitable<Result> basic_node<Env>::for_rpc(awaitable<Result> call) {
+  try {
+    co_return co_await std::move(call);
+  } catch (const error& why) {
+    throw rpc_error(static_cast<std::uint32_t>(why.kind()), why.what());
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::answer_call(const rpc_request& in, rpc_reply& out) {
+  const std::optional<question> asked = read_value<question>(in.arguments);
+  if (!asked) throw rpc_error(static_cast<std::uint32_t>(fault::invalid), "malformed question");
+  awaitable<summary> answering = answer(*asked, in.peer->address);
+  const summary own = co_await for_rpc(std::move(answering));
+  write_value(out.body(), own);
+}
+
+}  // namespace lockstep::shipping

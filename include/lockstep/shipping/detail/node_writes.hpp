@@ -1,0 +1,123 @@
+// How a shipping node writes as a leader, and admits its followers. See shipping/node.hpp.
+#pragma once
+
+#include "lockstep/shipping/node.hpp"
+
+namespace lockstep::shipping {
+
+template <environment Env>
+void basic_node<Env>::require_writable() const {
+  if (!leads()) throw not_leader();
+  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
+  if (!draining_.empty()) throw error(fault::unavailable, options_.name + " hands over");
+  if (is(phase::comparing)) throw error(fault::unavailable, options_.name + " asks the others whether it still leads");
+  if (followers_.count() < min_followers()) {
+    throw error(fault::unavailable, "a write needs " + std::to_string(min_followers()) + " followers, and " +
+                                        std::to_string(followers_.count()) + " are connected");
+  }
+  if (!store_.trouble().empty()) throw error(fault::unavailable, store_.trouble());
+}
+
+template <environment Env>
+awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload, record_kind kind) {
+  std::size_t bytes = 0;
+  for (const bytes_view each : payload) bytes += each.size();
+  if (is(phase::comparing) && options_.start != start_as::member) co_await comparison();
+  position at;
+  try {
+    while (!log().has_room_for(log_format::record_bytes(bytes))) co_await log().make_room();
+    require_writable();
+    at = log().append(latest().epoch, payload, kind);
+  } catch (const system_error& why) {
+    throw error(fault::unavailable, note_write_failure(why, bytes));
+  }
+  co_await acknowledged(at, bytes);
+  co_return at;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended) {
+  appended.clear();
+  try {
+    require_writable();
+    for (const bytes_view each : payloads) appended.push_back(log().append(latest().epoch, each));
+  } catch (const std::runtime_error&) {
+    // commit() waits for room, or reports the reason.
+  }
+  if (!appended.empty()) co_await acknowledged(appended.back(), payloads.front().size());
+}
+
+/// Call it in the handler of `why`. @return the text for the caller.
+template <environment Env>
+std::string basic_node<Env>::note_write_failure(const system_error& why, std::size_t bytes) {
+  if (is_cancelled(why.code())) throw;
+  write_failure_ = why;
+  write_failed_at_ = env_.now();
+  refused_bytes_ = bytes;
+  return std::string("cannot write: ") + why.what();
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes) {
+  const bool needs_followers = min_followers() != 0;
+  const std::uint64_t rewinds = log().rewinds(), tenure = tenures_;
+  try {
+    co_await log().durable(at.index);
+  } catch (const system_error& why) {
+    throw error(fault::outcome_unknown, note_write_failure(why, bytes) + "; outcome unknown");
+  }
+  write_failure_.reset();
+  bool is_acknowledged = true;
+  if (needs_followers) is_acknowledged = co_await followers_.acknowledge(at.index, options_.request_timeout);
+  try {
+    while (state_.at().index < at.index && store_.apply_some()) continue;
+  } catch (const system_error& why) {  // keep_applying() meets it too
+    throw error(fault::outcome_unknown, std::string("cannot write: ") + why.what() + "; outcome unknown");
+  }
+  if (is_acknowledged && state_.at().index >= at.index && rewinds == log().rewinds() && tenure == tenures_) {
+    has_acknowledged_ = is_writer_;
+    co_return;
+  }
+  throw error(fault::outcome_unknown,
+              "the leader has the write, but too few followers have acknowledged it; outcome unknown");
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::admit(std::string name, claim theirs) {
+  co_await comparison();
+  const standing follower{theirs, false};
+  if (theirs.leader != name) (void)co_await meet(follower);
+  const bool is_successor = supplies_ && name == core_.promised().leader;
+  if (!ships() || (!is_successor && (!is(phase::leading) || theirs.outranks(latest())))) throw not_leader();
+  if (name == options_.name) throw error(fault::invalid, "the follower has the leader's id");
+  if (theirs.database != 0 && theirs.database != latest().database) {
+    throw error(fault::other_history, options_.name + " has another database, or has lost its data; promote the " +
+                                          "follower, or give it an empty directory");
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::serve(std::string name, basic_channel<Env>& to) {
+  if (!ships()) co_return;
+  co_await followers_.serve(std::move(name), to);
+  loyal_.clear();
+}
+
+// The failure must pass by itself, because a load balancer sends an unready node no write that could clear it.
+template <environment Env>
+std::optional<system_error> basic_node<Env>::write_failure() {
+  if (!write_failure_) return std::nullopt;
+  if (!is_disk_full(write_failure_->code())) {
+    return env_.now() - write_failed_at_ < std::chrono::seconds(30) ? write_failure_ : std::nullopt;
+  }
+  try {
+    basic_new_file<Env> probe(env_, options_.directory + "/room.tmp");
+    probe.reserve(refused_bytes_ + 2 * log_format::segment_header_bytes);
+    probe.remove();
+    return std::nullopt;
+  } catch (const system_error&) {
+    return write_failure_;
+  }
+}
+
+}  // namespace lockstep::shipping

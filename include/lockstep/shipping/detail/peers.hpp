@@ -1,0 +1,158 @@
+// peers: the other members that a shipping node knows, and how it asks one or all of them.
+#pragma once
+
+#include "lockstep/shipping/detail/role_file.hpp"
+
+#include <set>
+
+namespace lockstep::shipping::detail {
+
+/// The address at which a node that has called from `seen_at` can be called back.
+inline std::string reachable_address(const std::string& announced, const std::string& seen_at) {
+  const std::optional<address> own = address::parse(announced), seen = address::parse(seen_at);
+  if (!own || !seen || !own->is_wildcard() || seen->is_unix()) return announced;
+  return address(seen->host, own->port).to_string();
+}
+
+/// What a node of an earlier version has told.
+inline summary legacy_summary(const standing& told, const std::string& where) {
+  summary made;
+  made.name = told.leads ? told.latest.leader : where;
+  made.address = where;
+  made.is = told.leads ? phase::leading : phase::following;
+  made.leader.owns_latest = told.leads;
+  made.log.leaders.latest = told.latest;
+  return made;
+}
+
+struct replies {
+  std::vector<summary> all;    ///< one for each member
+  std::exception_ptr refusal;  ///< the first
+};
+
+template <environment Env>
+class peers {
+ public:
+  using enough = std::function<bool(const std::vector<summary>&)>;
+
+  peers(Env& env, const node_options& options, role_file<Env>& role, basic_program<Env>& around)
+      : env_(env), options_(options), role_(role), program_(around), replied_(env) {}
+
+  [[nodiscard]] std::map<std::string, std::string> by_name() const {
+    std::map<std::string, std::string> all = role_->others;
+    all.insert(options_.rivals.begin(), options_.rivals.end());
+    all.erase("");
+    all.erase(options_.name);
+    return all;
+  }
+  [[nodiscard]] std::set<std::string> addresses() const {
+    std::set<std::string> all;
+    if (learns()) all.insert(role_->successor.address);
+    for (const address& each : options_.leaders) all.insert(each.to_string());
+    for (const auto& [name, where] : options_.rivals) all.insert(where);
+    for (const auto& [name, where] : role_->others) all.insert(where);
+    all.erase("");
+    all.erase(options_.address);
+    return all;
+  }
+
+  /// @return whether that is news.
+  bool learn(const std::string& name, const std::string& where) {
+    std::map<std::string, std::string>& known = role_->others;
+    if (!learns() || where.empty() || name == options_.name || where == options_.address) return false;
+    if (const auto found = known.find(name); found != known.end() && found->second == where) return false;
+    std::erase_if(known, [&where](const auto& each) { return each.second == where; });
+    if (known.size() >= most_learned && !known.contains(name)) return false;
+    known[name] = where;
+    return true;
+  }
+  /// Takes the list of this node's leader.
+  void adopt(const summary& leader) {
+    role_->others.clear();
+    learn(leader.name, leader.address);
+    for (const auto& [name, where] : leader.others) learn(name, where);
+  }
+
+  /// @return nothing if the node does not answer. @throws its refusal.
+  awaitable<std::optional<summary>> ask(std::string where, question asked) {
+    std::optional<summary> answer = co_await program_.consult(where, asked);
+    if (answer && answer->is_legacy()) answer = co_await ask_legacy(where, asked);
+    if (answer) answer->address = where;
+    co_return answer;
+  }
+
+  /// Asks all at once. After a second it waits no longer than until `is_enough`.
+  awaitable<void> ask_all(const std::set<std::string>& all, const question& asked, const enough& is_enough,
+                          replies& into) {
+    round open{all.size(), task_group(env_.get_executor())};
+    for (const std::string& where : all) open.calls.spawn(ask_into(where, asked, open, into));
+    open.calls.spawn(end_round(open, is_enough, into));
+    co_await open.calls.join_passing_cancellation();
+    co_await asio::post(env_.get_executor(), use_awaitable);  // throws if the caller was cancelled
+  }
+
+ private:
+  static constexpr std::size_t most_learned = 64;
+  struct round {
+    std::size_t unanswered;
+    task_group calls;
+  };
+
+  [[nodiscard]] bool learns() const { return options_.start != start_as::member && !options_.address.empty(); }
+
+  // Such a node steps down for any higher claim that it hears of, and promises only if it has led.
+  awaitable<std::optional<summary>> ask_legacy(const std::string& where, const question& asked) {
+    standing own;
+    if (asked.from.leads()) own = {asked.from.latest(), true};
+    own.latest.address = asked.from.address;
+    const std::optional<standing> theirs = co_await program_.meet(where, own);
+    if (!theirs) co_return std::nullopt;
+    summary made = legacy_summary(*theirs, where);
+    std::optional<handed_over> handed;
+    if (asked.wanted.epoch != 0) handed = co_await program_.hand_over(where, asked.wanted);
+    std::optional<position> last;
+    if (handed) {
+      last = handed->last;
+      made.is = phase::following;
+      made.promised = asked.wanted;
+    } else if (theirs->latest.database != 0) {
+      last = co_await program_.last_of(where);
+    }
+    made.leader.is_stopping = !last;
+    made.log.last = made.log.last_write = made.leader.durable = last.value_or(position());
+    co_return made;
+  }
+
+  awaitable<void> ask_into(std::string where, const question& asked, round& of, replies& into) {
+    try {
+      std::optional<summary> answer = co_await ask(where, asked);
+      const auto is_known = [&answer](const summary& each) {
+        return !each.is_legacy() && each.instance == answer->instance;
+      };
+      const bool is_new = answer && !is_known(asked.from) && std::none_of(into.all.begin(), into.all.end(), is_known);
+      const auto is_kin = [&answer](const summary& each) { return each.may_share_database(*answer); };
+      if (is_new && is_kin(asked.from) && std::all_of(into.all.begin(), into.all.end(), is_kin))
+        into.all.push_back(std::move(*answer));
+    } catch (const std::runtime_error&) {
+      if (!into.refusal && !of.calls.cancelled()) into.refusal = std::current_exception();
+    }
+    --of.unanswered;
+    replied_.notify_all();
+  }
+
+  awaitable<void> end_round(round& of, const enough& is_enough, const replies& so_far) {
+    const time_point grace = env_.now() + std::chrono::seconds(1);
+    while (of.unanswered != 0 && (env_.now() < grace || !is_enough(so_far.all))) {
+      (void)co_await replied_.wait(env_.now() < grace ? grace : time_point::max());
+    }
+    if (of.unanswered != 0) of.calls.cancel();
+  }
+
+  Env& env_;
+  const node_options& options_;
+  role_file<Env>& role_;
+  basic_program<Env>& program_;
+  timed_waits<Env> replied_;
+};
+
+}  // namespace lockstep::shipping::detail

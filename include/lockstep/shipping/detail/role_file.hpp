@@ -1,0 +1,84 @@
+// role_file: what a shipping node must remember beside its log. Grammar: docs/formats.md.
+#pragma once
+
+#include "lockstep/async/gate.hpp"
+#include "lockstep/shipping/program.hpp"
+
+namespace lockstep::shipping::detail {
+
+enum class last_role : std::uint8_t {
+  given,     ///< the one of node_options::start
+  promoted,  ///< it leads, even if it is started as a follower
+  deposed,   ///< it follows, even if it is started as a leader
+};
+
+struct role {
+  static constexpr position not_known{~epoch_t{0}, 0, 0};
+
+  last_role is = last_role::given;
+  claim promised;
+  std::string led_as;   ///< its name in the last epoch that it began
+  claim successor;      ///< the last other leader or candidate that it has heard of
+  position must_reach;  ///< until then its log is not filled. not_known: what its next leader has
+  std::uint64_t min_followers = 0;
+  std::string address;                        ///< its own. A copy that runs elsewhere does not call the others
+  std::map<std::string, std::string> others;  ///< the members that it has learned of, and their addresses
+};
+
+template <environment Env>
+class role_file {
+ public:
+  /// A damaged file may have held a promise, so the node then neither leads nor counts.
+  role_file(Env& env, const std::string& directory)
+      : env_(env), path_(directory + "/role"), writing_(env.get_executor()) {
+    std::optional<role> found = role();
+    if (const auto stored = map_file(env, path_)) {
+      field_reader from(stored->bytes());
+      const auto sum = from.number<std::uint64_t>();
+      const bytes_view rest = from.rest();
+      found = from.good() && sum == xxh3_64(rest) ? read_value<role>(rest) : std::nullopt;
+      exists_ = true;
+    } else if (const auto earlier = map_file(env, directory + "/successor")) {
+      const std::optional<claim> fenced_by = read_value<claim>(earlier->bytes());
+      if (fenced_by) found->promised = found->successor = *fenced_by;
+      if (!fenced_by) found.reset();
+    }
+    was_damaged_ = !found;
+    now_ = found.value_or(role());
+    if (was_damaged_) now_.is = last_role::deposed;
+    if (was_damaged_) now_.must_reach = role::not_known;
+    if (!was_damaged_) stored_ = value_bytes(now_);
+  }
+
+  [[nodiscard]] const std::string& path() const noexcept { return path_; }
+  [[nodiscard]] bool existed() const noexcept { return exists_; }
+  [[nodiscard]] bool was_damaged() const noexcept { return was_damaged_; }
+  role* operator->() noexcept { return &now_; }
+  const role* operator->() const noexcept { return &now_; }
+
+  /// Makes all changes so far durable. @throws system_error.
+  awaitable<void> store() {
+    while (!writing_.empty()) co_await writing_.join();
+    const gate::holder alone(writing_);
+    byte_buffer content = value_bytes(now_);
+    if (as_text(content.view()) == as_text(stored_.view())) co_return;
+    byte_buffer bytes;
+    field_writer(bytes).number(xxh3_64(content.view()));
+    bytes.append(content.view());
+    stored_.clear();
+    const error_code ec = co_await replace_file(env_, path_, bytes.view());
+    if (ec) throw system_error(ec, "cannot write " + path_);
+    stored_ = std::move(content);
+  }
+
+ private:
+  Env& env_;
+  const std::string path_;
+  role now_;
+  byte_buffer stored_;  // empty: not known
+  bool exists_ = false;
+  bool was_damaged_ = false;
+  gate writing_;
+};
+
+}  // namespace lockstep::shipping::detail
