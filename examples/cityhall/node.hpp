@@ -34,7 +34,7 @@ class node {
   awaitable<void> open() {
     mend_options<env> mending(given_.options.directory);
     mending.hello = replica_.plain_hello();
-    for (const address& each : given_.options.leaders) {
+    for (const address& each : shipping_.expected_leaders()) {
       mending.sources["the leader at " + each.to_string()] = [this, each] {
         return dial_channel(env_, each, replica_.plain_hello(), std::chrono::seconds(5));
       };
@@ -99,15 +99,15 @@ class node {
     if (made.name.empty() && given_.clients) made.name = given_.clients->local_address().to_string();
     if (made.address.empty() && given_.replicas) made.address = given_.replicas->local_address().to_string();
     made.start = made.leaders.empty() ? shipping::start_as::new_leader : shipping::start_as::follower;
-    made.promotion_step = 1000;
+    made.promotion_step = promotion_step;
     made.snapshots.magic = snapshot_magic;
-    for (const address& each : made.leaders) made.rivals.emplace_back("", each.to_string());
     return made;
   }
 
   // Replicas share the default id, and a handshake refuses a peer with its own. With TLS the certificate fixes the id.
   std::optional<channel_identity> identity_for(const peer_info& peer) {
-    const node_id id = peer.node == given_.id && !examples::is_encrypted(env_) ? 1 : given_.id;
+    const node_id other = given_.id == 1 ? 2 : 1;
+    const node_id id = peer.node == given_.id && !examples::is_encrypted(env_) ? other : given_.id;
     return channel_identity{cluster_name, id, shipping_.ships() ? to_features(replica_.kin()) : 0};
   }
 

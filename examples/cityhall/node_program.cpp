@@ -136,7 +136,7 @@ awaitable<void> serve_node(env& on, stop_signal& signal, const node_command& com
     now.last_sync_ns = role.following().lag().last_contact.time_since_epoch().count();
   };
   note.write();
-  if (!command.leaders.empty()) log->info("replica {} follows {}", command.id, self.replication().leader_address());
+  if (!self.clients().is_leader()) log->info("replica {} follows {}", command.id, self.replication().leader_address());
   const auto http = announce_ready(on, ports, data, probes_of(self, command.data_dir), command.host, command.http);
 
   first_failure failure;

@@ -34,7 +34,7 @@ class replica final : public shipping::basic_program<env> {
     store_.on_applied = [this](const record& next) { report_applied(next); };
   }
 
-  [[nodiscard]] lineage kin() const { return {store_.history(), node_.log().last().epoch}; }
+  [[nodiscard]] announcement kin() const { return {store_.history(), node_.log().last().epoch}; }
   /// The same without admitting a leader, for the repairs at a start.
   [[nodiscard]] channel_options plain_hello() const {
     channel_options made;
@@ -46,7 +46,22 @@ class replica final : public shipping::basic_program<env> {
   }
 
  private:
+  enum class kinship {
+    same,     ///< the replica may follow the leader
+    older,    ///< the replica has records of a later epoch: the leader was restored from a copy, or was replaced
+    foreign,  ///< the two histories have nothing in common
+  };
+
   // --- admitting a leader
+
+  [[nodiscard]] shipping::lost_writes rule_for_lost_writes() const override {
+    return rule_ == on_divergence::replace ? shipping::lost_writes::unwanted : shipping::lost_writes::judged;
+  }
+  [[nodiscard]] kinship kinship_by_handshake() const {
+    const announcement own = from_features(to_features(kin()));
+    if (own.history != 0 && announced_.history != 0 && own.history != announced_.history) return kinship::foreign;
+    return announced_.epoch != 0 && announced_.epoch < own.epoch ? kinship::older : kinship::same;
+  }
 
   [[nodiscard]] bool holds_data() const noexcept { return store_.data().counts().entries != 0; }
   [[nodiscard]] bool may_clear() const noexcept { return rule_ == on_divergence::replace || !holds_data(); }
@@ -64,27 +79,29 @@ class replica final : public shipping::basic_program<env> {
   // Runs in each handshake, so that the leader can log the reason for a refusal too.
   std::optional<refusal> admit(const peer_info& leader) {
     announced_ = from_features(leader.features);
-    const kinship found = rule_ == on_divergence::stop ? kinship::same : compare(kin(), announced_);
+    must_clear_ = false;
+    if (node_.is(shipping::phase::fetching)) return std::nullopt;
+    const kinship found = rule_ == on_divergence::stop ? kinship::same : kinship_by_handshake();
     // A leader of an older version announces nothing, and was refused because of its records.
-    const bool is_stale = announced_ == lineage() && was_stale_ && rule_ != on_divergence::stop;
+    const bool is_stale = announced_ == announcement() && was_stale_ && rule_ != on_divergence::stop;
     must_clear_ = (found != kinship::same || is_stale) && may_clear();
     if (found == kinship::same || must_clear_) return std::nullopt;
     return refusal(announced_.epoch < kin().epoch ? errc::stale_epoch : errc::diverged, refusal_text(found));
   }
 
   awaitable<shipping::lineage> greet(basic_channel<env>& /*leader*/) override {
+    if (!node_.source()) throw std::runtime_error("it does not name its epochs");
     if (must_clear_) {
       if (holds_data()) co_await set_aside();
       co_await store_.store_history(0);
-      co_await node_.store().snapshots().rewind(0);
-      found_older_ = was_stale_ = false;
+      co_await node_.start_over();
+      was_stale_ = false;
     }
-    co_return shipping::lineage();
+    co_return theirs_ = node_.source()->log.leaders;
   }
 
   // The text is sent to the leader too, and so is limited to 255 bytes.
-  [[nodiscard]] std::string refusal_text(kinship found) {
-    found_older_ = found_older_ || found == kinship::older;
+  [[nodiscard]] std::string refusal_text(kinship found) const {
     const std::string remedy = ". If it is the right one, start the replica with --on-divergence replace";
     if (found == kinship::foreign) {
       return "this replica keeps its " + keys_held() + ": the leader's history has nothing in common with it" + remedy +
@@ -96,14 +113,26 @@ class replica final : public shipping::basic_program<env> {
 
   // --- dropping data that the leader lacks
 
+  [[nodiscard]] bool was_promoted_after(const position& own) const {
+    return std::max(announced_.epoch, theirs_.latest.epoch) / promotion_step > own.epoch / promotion_step;
+  }
+
+  // Without a promotion, a leader may lack the tail of an epoch, or one that began on the same copy as its own.
   [[nodiscard]] kinship kinship_after(const position& parted, index_t shared) const {
     const bool is_named = store_.history() != 0 && store_.history() == announced_.history;
     if (shared == 0 && !is_named) return kinship::foreign;
-    return found_older_ ? kinship::older : compare_after(parted, node_.log().last());
+    const shipping::history own = node_.store().summarize();
+    if (own.last_write.index <= shared || was_promoted_after(own.last_write)) return kinship::same;
+    epoch_t common = parted.epoch;
+    for (const position& each : own.leaders.epochs) common = each.index <= shared ? each.epoch : common;
+    return own.last.epoch > common + 1 ? kinship::older : kinship::same;
   }
 
   awaitable<void> give_up(index_t shared) override {
     basic_append_log<env>& log = node_.log();
+    const position written = node_.store().summarize().last_write;
+    const bool starts_over = shared == 0 || !node_.store().snapshots().can_rewind_to(shared);
+    if (written.index <= shared && !starts_over) co_return;
     const position parted = log.position_at(shared).value_or(log.base());
     const std::string records =
         "records " + std::to_string(parted.index + 1) + " to " + std::to_string(log.last().index);
@@ -116,8 +145,7 @@ class replica final : public shipping::basic_program<env> {
       }
       const std::string saved = co_await node_.store().save_records_after(shared);
       text += ", saved to " + saved + " and cut off";
-      const bool starts_over = shared == 0 || !node_.store().snapshots().can_rewind_to(shared);
-      if (holds_data() && (starts_over || found != kinship::same)) co_await set_aside();
+      if (holds_data() && (starts_over || !was_promoted_after(written))) co_await set_aside();
       if (found == kinship::foreign) co_await store_.store_history(0);
     }
     events_.warning("diverged from the leader after index " + text);
@@ -164,7 +192,7 @@ class replica final : public shipping::basic_program<env> {
   void subscribed(const position& have, index_t source_last) override {
     from_ = have.index;
     to_ = source_last;
-    found_older_ = was_stale_ = false;
+    was_stale_ = false;
     if (store_.history() == 0) store_.name_history(announced_.history);  // older versions kept no name
     events_.health_changed();
     const std::string lag = to_ > from_ ? ", behind by " + std::to_string(to_ - from_) : "";
@@ -199,6 +227,11 @@ class replica final : public shipping::basic_program<env> {
                  std::to_string(upto.index) + " (" + std::to_string(size) + " bytes)");
     arrived_ = 0;
     arriving_ = size;
+    // Where an earlier version has compacted a log, no list of epochs shows whether the histories have diverged.
+    const position own = store_.at();
+    const bool is_listed = !theirs_.epochs.empty() && theirs_.epochs.front().index <= own.index;
+    if (holds_data() && (is_listed ? theirs_.contradicts(own) : was_promoted_after(own))) co_await set_aside();
+    co_await store_.store_epochs(theirs_.epochs);
     if (announced_.history != 0) co_await store_.store_history(announced_.history);
   }
   awaitable<void> snapshot_chunk(bytes_view bytes) override {
@@ -214,10 +247,10 @@ class replica final : public shipping::basic_program<env> {
   const node_events& events_;
   backoff retries_{std::chrono::milliseconds(50), std::chrono::seconds(5)};
 
-  lineage announced_;         // by the leader of the latest handshake
-  bool must_clear_ = false;   // all data is dropped before that leader is followed
-  bool found_older_ = false;  // a leader was refused as older, and none was followed since
-  bool was_stale_ = false;    // the last attempt met an older epoch
+  announcement announced_;  // by the leader of the latest handshake
+  shipping::lineage theirs_;
+  bool must_clear_ = false;  // all data is dropped before that leader is followed
+  bool was_stale_ = false;   // the last attempt met an older epoch
   bool must_stop_ = false;
   index_t from_ = 0, to_ = 0;  // of the latest catch-up
   index_t caught_up_at_ = 0;   // until that is logged

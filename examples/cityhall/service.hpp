@@ -102,6 +102,7 @@ class service {
   }
 
   [[nodiscard]] rpc_error not_leader() const {
+    if (node_.is(shipping::phase::waiting)) return {refused_not_leader, "this leader is fenced: " + node_.why_fenced()};
     const std::string self = node_.is_fenced() ? "this leader is fenced; " : "this is a replica; ";
     const std::string leader = leader_clients();
     return {refused_not_leader,
@@ -148,6 +149,11 @@ class service {
     for (std::size_t i = 0; i < taken && !batch->failure; ++i) answers.add(batch->reply.at, {});
   }
 
+  void require_copy() const {
+    if (node_.log().last().index == 0)
+      throw rpc_error(refused_not_leader, "this replica has no copy of the data yet: " + health());
+  }
+
   awaitable<void> wait_for(position wanted) {
     const error_code ec = co_await node_.store().wait_applied(wanted);
     if (ec == errc::diverged) {
@@ -161,6 +167,7 @@ class service {
 
   awaitable<void> get(const rpc_request& call, rpc_reply& out) {
     const auto request = decode<get_request>(call);
+    if (request.min_position.index == 0) require_copy();
     if (request.min_position.index != 0 || !node_.store().is_readable()) co_await wait_for(request.min_position);
     const std::string* const value = store_.data().find(request.key);
     write_flat(out.body(), get_reply{store_.at(), value != nullptr, value ? std::string_view(*value) : ""});
@@ -170,6 +177,7 @@ class service {
   awaitable<void> scan(const rpc_request& call, rpc_item_writer& out) {
     constexpr std::size_t page = 256;
     const auto request = decode<scan_request>(call);
+    require_copy();
     std::uint64_t left = request.limit == 0 ? UINT64_MAX : request.limit;
     for (std::optional<std::string> after;;) {
       co_await wait_for(position());

@@ -1,11 +1,12 @@
 // store: CityHall's state as lockstep/shipping/node.hpp needs it. Besides that block's files, a data directory has:
 //
-//   D/history      the name of the history, see lineage.hpp, for when its first record is gone
+//   D/history      the name of the history, see announcement.hpp, for when its first record is gone
+//   D/epochs       the first record of each epoch, likewise
 //   D/status.json  see status.hpp
 #pragma once
 
+#include "cityhall/announcement.hpp"
 #include "cityhall/idle_watches.hpp"
-#include "cityhall/lineage.hpp"
 #include "cityhall/snapshot.hpp"
 #include "kit/environment.hpp"
 
@@ -17,16 +18,28 @@
 namespace lockstep::cityhall {
 
 using examples::env;
+
+/// A leader's restart raises its epoch by one, and a promotion to the next multiple of this.
+inline constexpr epoch_t promotion_step = 1000;
+
 using shipping_node = shipping::basic_node<env>;
 
 class store final : public shipping::state {
  public:
-  store(env& on, const std::string& directory) : env_(on), history_path_(directory + "/history") {
+  store(env& on, const std::string& directory)
+      : env_(on),
+        history_path_(directory + "/history"),
+        epochs_path_(directory + "/epochs"),
+        storing_(on.get_executor()) {
     if (const auto file = map_file(on, history_path_)) {
       const std::string_view digits = as_text(file->bytes());
       if (digits.size() >= 16) std::from_chars(digits.data(), digits.data() + 16, stored_history_, 16);
     }
     history_ = stored_history_;
+    if (const auto file = map_file(on, epochs_path_)) {
+      const auto found = read_value<epochs_file>(file->bytes());
+      if (found && found->checksum == xxh3_64(value_bytes(found->epochs).view())) stored_epochs_ = found->epochs;
+    }
   }
 
   [[nodiscard]] const kv_state& data() const noexcept { return data_; }
@@ -53,7 +66,24 @@ class store final : public shipping::state {
     stored_history_ = as;
   }
 
+  /// Call it before a snapshot with these epochs becomes durable.
+  awaitable<void> store_epochs(std::vector<position> all) {
+    while (!storing_.empty()) co_await storing_.join();
+    const gate::holder alone(storing_);
+    if (std::mismatch(all.begin(), all.end(), stored_epochs_.begin(), stored_epochs_.end()).first == all.end())
+      co_return;
+    const byte_buffer bytes = value_bytes(epochs_file{xxh3_64(value_bytes(all).view()), all});
+    const error_code ec = co_await replace_file(env_, epochs_path_, bytes.view());
+    if (ec) throw system_error(ec, "cannot write " + epochs_path_);
+    stored_epochs_ = std::move(all);
+  }
+
  private:
+  struct epochs_file {
+    std::uint64_t checksum = 0;
+    std::vector<position> epochs;
+  };
+
   void apply(const record& next) override {
     const apply_verdict verdict = data_.apply(next, [this](std::string_view key, const std::string* value) {
       if (unwritten_) unwritten_->before_change(key, value);
@@ -63,6 +93,7 @@ class store final : public shipping::state {
       throw system_error(errc::corrupt, "record " + std::to_string(next.index) + ": " + explain(verdict));
     }
     if (next.kind == epoch_record) name_history(next.index == 1 ? history_of(next.position()) : history_);
+    if (next.kind == epoch_record) leaders_.epochs.push_back(next.position());
     if (on_applied) on_applied(next);
   }
 
@@ -87,6 +118,7 @@ class store final : public shipping::state {
     }
     unwritten_.reset();
     co_await store_history(history_);  // the compaction may drop the first record
+    co_await store_epochs(leaders_.epochs);
   }
 
   awaitable<void> restore(snapshot_reader& file, position upto) override {
@@ -112,10 +144,16 @@ class store final : public shipping::state {
     watches_.wake_all();
     data_ = std::move(by);
     name_history(history_);
+    std::vector<position>& epochs = leaders_.epochs = stored_epochs_;
+    std::erase_if(epochs, [this](const position& each) { return each.index > at().index; });
+    if (!epochs.empty() && epochs.back().epoch != at().epoch) epochs.clear();  // an earlier version made the snapshot
   }
 
   env& env_;
   const std::string history_path_;
+  const std::string epochs_path_;
+  gate storing_;
+  std::vector<position> stored_epochs_;
   history_id stored_history_ = 0;
   history_id history_ = 0;
   kv_state data_;
