@@ -71,6 +71,7 @@ struct replication_config {
   access_rules access{};
   /// A member that founds no cluster, whatever `members` says. With an empty directory it waits until it is added.
   bool joins = false;
+  bool lowers_min_followers = false;  ///< otherwise a higher number holds that the database has had
 
   [[nodiscard]] bool is_in_cluster() const { return joins || !members.empty(); }
   /// @throws error: invalid, with the field's name.

@@ -1,7 +1,7 @@
 // The leaders that have written a history. It is empty in a cluster.
 #pragma once
 
-#include <lockstep/shipping/lineage.hpp>
+#include <lockstep/shipping/summary.hpp>
 
 namespace lockstep::prkdb {
 

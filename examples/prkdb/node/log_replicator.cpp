@@ -22,8 +22,8 @@ shipping::node_options options_of(const node& of) {
   made.start = config.leader_address ? shipping::start_as::follower : shipping::start_as::leader;
   if (config.leader_address) made.leaders = addresses_in("leader_address", *config.leader_address);
   for (const replica_node& each : config.followers) made.rivals.emplace_back(each.id, each.address);
-  for (const address& each : made.leaders) made.rivals.emplace_back("", each.to_string());
   made.min_followers = config.min_followers;
+  made.lowers_min_followers = config.lowers_min_followers;
   made.request_timeout = config.timing.request_timeout;
   made.applies_before_sync = true;
   made.log = of.kept.for_log();
@@ -55,7 +55,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
 
   awaitable<void> open() override {
     mend_options<env> mending(shipping_.options().directory);
-    for (const address& each : shipping_.options().leaders)
+    for (const address& each : shipping_.expected_leaders())
       mending.sources[each.to_string()] = [this, each] { return dial(each); };
     if (mending.sources.empty()) {
       mending.asks_followers = true;
@@ -66,7 +66,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
       mending.free_port = [this] { node_.port.reset(); };
     }
     co_await translated(shipping_.open(mending));
-    node_.needs_era = !node_.config.leader_address && !is_new_;  // the directory may be a backup
+    node_.needs_era = leads() && !is_new_;  // the directory may be a backup
     was_leading_ = shipping_.leads();
   }
 
@@ -101,7 +101,10 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   bool leads() override { return shipping_.leads(); }
   std::string leader_address() override { return shipping_.leader_address(); }
   bool is_current() override { return true; }
-  awaitable<void> barrier() override { co_return node_.require_leader(); }
+  awaitable<void> barrier() override {
+    co_await shipping_.comparison();
+    node_.require_leader();
+  }
 
   awaitable<std::optional<position>> commit(bytes_view record) override {
     try {
@@ -141,17 +144,21 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   awaitable<std::string> promote(bool forces) override { return translated(shipping_.promote(forces)); }
   awaitable<handed_over> hand_over(claim successor) override { return translated(shipping_.yield_to(successor)); }
   awaitable<standing> meet(const standing& other) override { return shipping_.meet(other); }
+  awaitable<shipping::summary> answer(const shipping::question& asked, const std::string& seen_at) override {
+    return translated(shipping_.answer(asked, seen_at));
+  }
 
   void describe(node_status& into) override {
     into.epoch = shipping_.latest().epoch;
     into.repairs = shipping_.repairs();
     into.fenced = shipping_.is_fenced();
     const auto note = [&](const std::string& id, bool is_connected, index_t acked) {
-      if (leads()) into.followers[id] = {is_connected, leaders().writes_between(acked, at().index)};
+      if (leads()) into.followers[id] = {is_connected, leaders().writes_between(acked, log().acked().index)};
     };
     for (const replica_node& each : node_.config.followers) note(each.id, false, 0);
     shipping_.followers().for_each(note);
     if (!leads() && !into.fenced) into.health.outbox_drift = shipping_.following().behind();
+    if (leads() && shipping_.followers().count() < shipping_.min_followers()) into.health.error = shipping_.not_ready();
     if (const auto failed = shipping_.write_failure())
       into.health.error = std::string("cannot write: ") + failed->what();
     if (!shipping_.store().trouble().empty()) into.health.error = applying_.last_error;
@@ -211,7 +218,15 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   void compacted(index_t first) override { node_.data.forget_rejections(first); }
   awaitable<void> give_up(index_t shared) override {
     node_.data.counted_after = shared;
-    return save_lost_writes(node_, shared);
+    if (shipping_.store().summarize().last_write.index > shared) co_await save_lost_writes(node_, shared);
+  }
+  [[nodiscard]] shipping::lost_writes rule_for_lost_writes() const override {
+    const auto merges = [this](const auto& each) {
+      return node_.data.settings().rule_of(each.first) != strategy::rule::keep_leader;
+    };
+    const counts& written = node_.data.summary().changes;
+    return std::all_of(written.begin(), written.end(), merges) ? shipping::lost_writes::merged
+                                                               : shipping::lost_writes::kept;
   }
 
   // --- the other nodes
@@ -282,6 +297,21 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
       if (answer) co_return from_bytes<Result>(*answer);
     } catch (const error& why) {
       if (why.kind() != means_nothing) throw;
+    }
+    co_return std::nullopt;
+  }
+  awaitable<std::optional<shipping::summary>> consult(std::string where, shipping::question asked) override {
+    client_options patient = node_.as_client();
+    const duration limit = patient.timeout;
+    patient.timeout = saturating_add(time_point(limit), limit).time_since_epoch();  // half of it is for the handshake
+    client other(node_.in, where, patient);
+    const std::string arguments = to_bytes(asked);
+    try {
+      const std::optional<std::string> told = co_await other.call_if_known(method::consult, arguments, duration(0));
+      if (!told) co_return shipping::summary();
+      co_return from_bytes<shipping::summary>(*told);
+    } catch (const error& why) {
+      if (why.kind() != fault::unavailable) throw;
     }
     co_return std::nullopt;
   }

@@ -58,7 +58,8 @@ enum class method : std::uint32_t {
   configure,
   write_with_version,
   renew_versions,
-  write_many
+  write_many,
+  consult
 };
 
 struct promote_request {

@@ -55,6 +55,11 @@ class replicator {
   /// Takes note of another node's standing, and returns this node's.
   virtual awaitable<standing> meet(const standing& other) = 0;
 
+  /// See shipping::basic_node::answer().
+  virtual awaitable<shipping::summary> answer(const shipping::question& /*asked*/, const std::string& /*seen_at*/) {
+    throw error(fault::unavailable, "this node is a member of a cluster");
+  }
+
   /// Null outside a cluster.
   virtual membership* members() { return nullptr; }
 

@@ -88,6 +88,12 @@ awaitable<void> answer_meet(node& self, bytes_view in, byte_buffer& out) {
   write_value(out, own);
 }
 
+awaitable<void> answer_consult(node& self, bytes_view in, const peer_info& from, byte_buffer& out) {
+  const auto asked = argument<shipping::question>(in);
+  const shipping::summary own = co_await self.role->answer(asked, from.address);
+  write_value(out, own);
+}
+
 membership& cluster_of(node& self) {
   membership* const found = self.running().members();
   if (found != nullptr) return *found;
@@ -111,9 +117,10 @@ struct served_method {
   method number;
   std::optional<right> needs;
   awaitable<void> (*answer)(node&, bytes_view, byte_buffer&);
+  awaitable<void> (*answer_peer)(node&, bytes_view, const peer_info&, byte_buffer&) = nullptr;
 };
 
-constexpr std::array<served_method, 16> served_methods{{
+constexpr std::array<served_method, 17> served_methods{{
     {method::write, right::write, answer_write},
     {method::scan, right::read, answer_read<scan_request, &node::scan>},
     {method::changes, right::read, answer_read<changes_request, &node::changes>},
@@ -130,6 +137,7 @@ constexpr std::array<served_method, 16> served_methods{{
     {method::write_with_version, right::write, answer_write_with_version},
     {method::renew_versions, right::write, answer_renew_versions},
     {method::write_many, right::write, answer_write_many},
+    {method::consult, right::replicate, nullptr, answer_consult},
 }};
 
 awaitable<void> answer_call(node& self, const served_method& called, const rpc_request& in, rpc_reply& out) {
@@ -137,7 +145,8 @@ awaitable<void> answer_call(node& self, const served_method& called, const rpc_r
     field_reader from(in.arguments);
     const std::string_view token = from.text();
     if (called.needs) self.config.access.require(*called.needs, token);
-    co_await called.answer(self, from.rest(), out.body());
+    if (called.answer_peer != nullptr) co_await called.answer_peer(self, from.rest(), *in.peer, out.body());
+    if (called.answer != nullptr) co_await called.answer(self, from.rest(), out.body());
   } catch (const error& why) {
     out.fail(static_cast<std::uint32_t>(why.kind()), why.leader() + "\n" + why.what());
   }

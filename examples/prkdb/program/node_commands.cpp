@@ -127,8 +127,11 @@ void add_leader_flags(CLI::App& app, node_flags& flags) {
   add_repeated(app, "--follower", flags.followers, "ID=HOST:PORT[,...]", "Followers to expect while this node leads");
   add_parsed(
       app, "--min-followers", flags.config.min_followers,
-      [](std::string_view text) { return parse_number(text, 0, 1000); }, "N",
-      "Acknowledge a write when so many followers have it");
+      [&flags](std::string_view text) {
+        flags.config.lowers_min_followers = true;
+        return parse_number(text, 0, 1000);
+      },
+      "N", "Acknowledge a write when so many followers have it; by default as the last leader did");
 }
 
 }  // namespace
