@@ -11,12 +11,13 @@ target_link_libraries(chat_protocol PUBLIC lockstep_examples_common lockstep_com
 lockstep_join_files(chat_protocol)
 
 # What the programs and the tests need of the example.
-add_library(chat STATIC agreement.cpp config.cpp log_lines.cpp narrator.cpp neighbours.cpp record.cpp transcript.cpp)
+add_library(chat STATIC agreement.cpp config.cpp log_lines.cpp narrator.cpp neighbours.cpp presence.cpp record.cpp
+                        room.cpp transcript.cpp)
 target_link_libraries(chat PUBLIC chat_protocol PRIVATE ${yaml_library})
 lockstep_join_files(chat)
 
 add_executable(chat_node bully_order.cpp chat_node.cpp health.cpp node.cpp node_flags.cpp node_program.cpp
-                         numbering.cpp presence.cpp raft_order.cpp room.cpp)
+                         numbering.cpp raft_order.cpp)
 target_link_libraries(chat_node PRIVATE chat lockstep_examples_members monitoring)
 lockstep_join_files(chat_node)
 

@@ -47,7 +47,8 @@ class order_listener {
   /// The order's files lack the messages that the listener has from an earlier run. Delivery restarts at the first.
   /// @param elsewhere  those messages belong to the other election mode, whose files still exist.
   virtual void begin_again(bool elsewhere) = 0;
-  /// The leader, the members or the order's trouble() have changed.
+  /// The leader, the members or the order's trouble() have changed. Without this call, clients learn within a second
+  /// that a trouble has begun or ended.
   virtual void status_changed() = 0;
 
  protected:

@@ -191,6 +191,7 @@ class raft_order final : public order {
   awaitable<void> observe() {
     node_id leads = 0;
     epoch_t campaign_term = 0;
+    bool was_ready = false;  // under this leader; trouble() costs too much to call it after every step
     for (;;) {
       const auto& core = member_->node().core();
       if (core.role() == raft::role::candidate && std::exchange(campaign_term, core.term()) != core.term()) {
@@ -207,6 +208,11 @@ class raft_order final : public order {
           if (!takes_part_) log_.ordering->info("Requesting catch-up from seq_no={}", loaded_);
         }
         takes_part_ = takes_part_ || leads != 0;
+        was_ready = false;
+        listener_.status_changed();
+      }
+      if (!was_ready && trouble().empty()) {
+        was_ready = true;
         listener_.status_changed();
       }
       if (const std::error_code ec = co_await member_->node().changed(env_.now() + 10s)) co_return;

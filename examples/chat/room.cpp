@@ -40,7 +40,7 @@ room::room(real::env& env, transcript& written)
     : env_(env),
       transcript_(written),
       last_(written.last()),
-      file_check_timer_(env),
+      check_timer_(env),
       running_(env.get_executor()),
       has_work_(env.get_executor()) {
   service_.on(status_method, [this](const rpc_request& in, rpc_reply& out) { return answer_status(in, out); });
@@ -135,7 +135,7 @@ void room::status_changed() {
 
 awaitable<void> room::run() {
   running_.spawn(write());
-  running_.spawn(request_file_checks());
+  running_.spawn(check_every_second());
   running_.spawn(presence_->run());
   co_await running_.join_passing_cancellation();
 }
@@ -149,13 +149,22 @@ awaitable<void> room::write() {
   (void)transcript_.flush();  // if this fails, the next start adds the rest
 }
 
-awaitable<void> room::request_file_checks() {
+awaitable<void> room::check_every_second() {
   for (;;) {
-    file_check_timer_.expires_after(1s);
-    if (const std::error_code ec = co_await file_check_timer_.wait()) co_return;
+    check_timer_.expires_after(1s);
+    if (const std::error_code ec = co_await check_timer_.wait()) co_return;
+    check_readiness();
     file_check_due_ = true;
     has_work_.notify_all();
   }
+}
+
+// A client holds its messages while its last status has a trouble. Some troubles begin and end without an event of the
+// order, such as a stalled disk. The texts are not compared, because some count down.
+void room::check_readiness() {
+  const bool is_ready = trouble().empty();
+  const auto is_outdated = [is_ready](const listener* each) { return each->saw_ready != is_ready; };
+  if (std::any_of(listeners_.begin(), listeners_.end(), is_outdated)) status_changed();
 }
 
 awaitable<void> room::update_transcript() {
@@ -274,7 +283,11 @@ awaitable<void> room::answer_listen(const rpc_request& in, rpc_item_writer& out)
 
 void room::add_events(listener& to, byte_buffer& item) {
   if (to.truncated) encode_event(item, truncated{*std::exchange(to.truncated, std::nullopt)});
-  if (std::exchange(to.status_seen, status_version_) != status_version_) encode_event(item, status());
+  if (std::exchange(to.status_seen, status_version_) != status_version_) {
+    const node_status now = status();
+    to.saw_ready = now.trouble.empty();
+    encode_event(item, now);
+  }
   constexpr std::size_t enough = 64 << 10;
   const index_t last = last_.index;
   const index_t oldest = last + 1 - recent_.size();

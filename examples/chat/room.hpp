@@ -68,6 +68,7 @@ class room final : public order_listener {
     index_t next;
     std::optional<index_t> truncated;  // a truncation that the client has yet to receive
     std::uint64_t status_seen = 0;
+    bool saw_ready = false;  // that status had no trouble
     std::list<listener*>::iterator place;
   };
 
@@ -78,7 +79,8 @@ class room final : public order_listener {
   [[nodiscard]] std::string why_closed() const;
   void add_events(listener& to, byte_buffer& item);
   awaitable<void> write();
-  awaitable<void> request_file_checks();
+  awaitable<void> check_every_second();
+  void check_readiness();
   awaitable<void> update_transcript();
   void report_file_trouble(const std::string& trouble);
   void report_overload();
@@ -89,7 +91,7 @@ class room final : public order_listener {
   std::string file_trouble_;     // the last problem logged
   bool file_check_due_ = false;  // the next update checks that the file is intact
   bool write_failed_ = false;    // the next check of the file retries
-  real::env::timer file_check_timer_;
+  real::env::timer check_timer_;
   task_group running_;
   index_t shown_ = 0;  // messages up to here were printed by an earlier run
   bool has_reader_ = true;
