@@ -21,8 +21,9 @@ struct peer_info {
   node_id node = 0;  ///< 0: a client that is not a member
   std::uint64_t features = 0;
   std::string cluster;
-  std::string purpose;  ///< the service that the peer requested; empty if the peer accepted the connection
-  std::string address;  ///< human-readable: "127.0.0.1:7879"
+  std::string purpose;   ///< the service that the peer requested; empty if the peer accepted the connection
+  std::string address;   ///< human-readable: "127.0.0.1:7879"
+  std::string settings;  ///< see channel_options; empty from releases up to 0.3.0
 };
 
 /// The reason for refusing a connection. Both sides report the text.
@@ -38,6 +39,7 @@ struct channel_identity {
   std::string cluster;
   node_id node = 0;
   std::uint64_t features = 0;
+  std::string settings{};
 };
 
 struct channel_options {
@@ -49,6 +51,7 @@ struct channel_options {
   node_id node = 0;            ///< 0: a client that is not a member
   std::uint64_t features = 0;  ///< bits that the program defines; each side sees the other's
   std::string purpose;         ///< the service to request, at most 32 bytes; empty when accepting
+  std::string settings;        ///< a text for the peer's `admit` to compare with its own; at most 255 bytes
 
   // Admission of peers.
   node_id expected_node = 0;  ///< other nodes are refused; 0 admits any node

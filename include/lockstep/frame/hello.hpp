@@ -49,7 +49,7 @@ struct hello {
   std::string cluster;
   std::string purpose;  ///< the requested service; empty on the accepting side
   errc cause{};         ///< set in a refusal
-  std::string reason;   ///< set in a refusal; human-readable
+  std::string reason;   ///< in a refusal: human-readable. In an offer: channel_options::settings
 };
 
 struct decoded_hello {

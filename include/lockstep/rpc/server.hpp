@@ -86,7 +86,7 @@ class basic_server {
 
   /// Sets the identity for the following calls of on() and reserve(), so that several clusters or members share one
   /// port. Clients select a service by cluster and purpose. Call it before run().
-  /// @param identity  only cluster, node, features and admit are used; the rest comes from server_options.
+  /// @param identity  only cluster, node, features, settings and admit are used; the rest comes from server_options.
   basic_server& as(channel_options identity);
 
   /// Runs `session` for each client with this purpose. Call it before run().
@@ -401,6 +401,7 @@ std::optional<channel_identity> basic_server<Env>::identify(const peer_info& pee
   channel_identity identity;
   identity.cluster = of.cluster;
   identity.node = of.node;
+  identity.settings = of.settings;
   identity.features = of.features;
   return identity;
 }

@@ -31,6 +31,7 @@ void send_hello(State& self, const channel_identity& ours, hello::step_t step, e
   message.purpose = self.options.purpose;
   message.cause = cause;
   message.reason = std::move(reason);
+  if (step == hello::step_t::offer) message.reason = ours.settings;
   if (self.reason_for_sender(0)) return;  // the next read reports the error
   encode_hello(self.raw_output(), message);
   self.write();
@@ -150,6 +151,7 @@ awaitable<void> shake_hands(State& self) {
   ours.cluster = self.options.cluster;
   ours.node = self.options.node;
   ours.features = self.options.features;
+  ours.settings = self.options.settings;
   if (!self.options.identify) send_hello(self, ours, hello::step_t::offer);
   const decoded_hello offer = co_await read_hello(self);
   std::optional<handshake_error> wrong = find_fault(self, offer, hello::step_t::offer);
@@ -158,6 +160,7 @@ awaitable<void> shake_hands(State& self) {
     self.peer.features = offer.message.features;
     self.peer.cluster = offer.message.cluster;
     self.peer.purpose = offer.message.purpose;
+    self.peer.settings = offer.message.reason;
     if (self.options.identify) {
       if (std::optional<channel_identity> chosen = self.options.identify(self.peer)) ours = std::move(*chosen);
       send_hello(self, ours, hello::step_t::offer);
