@@ -27,7 +27,9 @@
 // surviving member therefore delivers it under the same number, whichever nodes crash (uniform total order).
 //
 // A node that has lost records (hard_state::lost) counts in no takeover's majority until a leader has refilled it.
-// Only if all members answer, the best order among them is adopted whatever they have lost.
+// With quorum_acks, neither does a node that has never held an order, unless no answering node has. Only if all members
+// answer, the best order among them is adopted whatever they have lost. An older copy of a log looks like one that
+// lags, so a takeover also waits for each member that the driver reports as reachable.
 //
 // Limits:
 //   - The election must provide the leader and its unique epoch. With quorum_acks, only one of two competing leaders
@@ -197,6 +199,8 @@ class core {
   const effects& persisted(instant now);
   /// Advances the time. Call it at deadline(); extra calls are harmless.
   const effects& tick(instant now);
+  /// Names the members for which a takeover waits, up to five takeover limits, although it has enough answers.
+  void set_reachable(quorums::id_set members) { reachable_ = std::move(members); }
 
   // --- accessors
 
@@ -215,6 +219,8 @@ class core {
   [[nodiscard]] std::uint64_t held_bytes() const noexcept { return held_.bytes(); }
   /// The last index that member `id` has acknowledged; 0 unless this node leads.
   [[nodiscard]] index_t acked_by(node_id id) const noexcept;
+  /// The members whose answers the takeover still lacks; none once it has chosen an order.
+  [[nodiscard]] quorums::id_set awaited() const;
   /// The time of the next tick(), or instant::max() if no timer is running.
   [[nodiscard]] instant deadline() const noexcept;
 
@@ -236,6 +242,7 @@ class core {
     node_id source = 0;           // the node whose order is adopted; 0: undecided
     position target;              // the end of that order
     instant ask_due{};
+    instant begun{};
     instant until{};
   };
   struct leading {
@@ -279,6 +286,8 @@ class core {
   void on_takeover(const message& in);
   void on_takeover_answer(const message& in);
   [[nodiscard]] bool has_enough_answers() const;
+  [[nodiscard]] bool awaits_reachable() const;
+  [[nodiscard]] std::pair<epoch_t, index_t> rank_of(const typename taking_over::member& log) const;
   void choose_order();
   void try_finish_takeover();
   void become_leader();
@@ -323,6 +332,8 @@ class core {
   // --- detail/core_refill.hpp
   void remind(const typename leading::peer& of);
   void on_reminder(const message& in);
+  [[nodiscard]] bool is_unfilled() const noexcept;
+  [[nodiscard]] bool has_refill_target() const noexcept;
   void end_refill();
 
   // --- detail/core_state.hpp
@@ -347,6 +358,7 @@ class core {
   std::optional<index_t> refill_target_;  // the last record for which this epoch's leader may count on this node
   std::variant<following, taking_over, leading, retired> state_;
   detail::log_comparison comparison_;  // with the log of source()
+  quorums::id_set reachable_;
   holdback held_;
   detail::ring<numbered> undelivered_;  // the records in (delivered_, last_]
   std::uint64_t undelivered_bytes_ = 0;

@@ -145,6 +145,8 @@ class basic_member : program, order_route {
   awaitable<void> open_elector();
   void make_data_mesh();
   void make_membership();
+  void on_connections_changed();
+  [[nodiscard]] bool needs_majority() const { return options_.majority_gate || options_.quorum_acks; }
   awaitable<void> elect();
   awaitable<void> follow_election();
   [[nodiscard]] std::vector<node_id> find_missing() const;
@@ -288,7 +290,17 @@ void basic_member<Env>::make_data_mesh() {
   data_->on(mesh_kind::sequencer,
             [this](node_id from, const frame_view& frame) { return ordering_->hear(from, frame); });
   for (mesh_type* const each : {&nodes_, &*data_})
-    each->on_event([this](const mesh_event&) { gathering_.notify_all(); });
+    each->on_event([this](const mesh_event&) { on_connections_changed(); });
+}
+
+template <environment Env>
+void basic_member<Env>::on_connections_changed() {
+  quorums::id_set reachable;
+  for (const auto& [id, where] : options_.members) {
+    if (nodes_.connected(id) || data_->connected(id)) reachable.insert(id);
+  }
+  if (needs_majority()) ordering_->set_reachable(reachable);
+  gathering_.notify_all();
 }
 
 template <environment Env>

@@ -127,6 +127,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// Follows another node. @param leader  0: there is none; if this node led, it takes no more messages in that epoch.
   /// @return as lead(); wrong_node: `leader` is this node, or is no member.
   error_code follow(node_id leader, epoch_t epoch);
+  /// Names the members to which the program has a connection. A takeover waits for their answers.
+  void set_reachable(const quorums::id_set& members) { core_->set_reachable(reachable_ = members); }
 
   // --- messages
 
@@ -199,6 +201,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> start();
   awaitable<void> deliver_all_old();
   awaitable<void> deliver_old(index_t end);
+  [[nodiscard]] bool has_complete_log() const;
   [[nodiscard]] std::string why_not_ready() const;
   awaitable<void> write_checkpoints();
   void on_stop() override;
@@ -238,6 +241,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   bool log_lacks_records_ = false;  // the core counts records that arrived damaged
   std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
   known_leaders leaders_;
+  quorums::id_set reachable_;
   time_point log_moved_at_{};  // the log has finished a sync, or had nothing to sync until then
   std::uint64_t repairs_ = 0;  // besides the scrubber's
 

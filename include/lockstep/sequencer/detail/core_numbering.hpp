@@ -132,7 +132,7 @@ void core<Log>::on_records(const message& in) {
     }
     bound_ = std::max(bound_, in.bound);
     // A heartbeat names the leader's last record.
-    if (hard_.lost && in.wants_ack && !refill_target_) refill_target_ = std::max(in.at.index, in.index);
+    if (in.wants_ack && !refill_target_) refill_target_ = std::max(in.at.index, in.index);
   }
   compare_position(in.at);
   if (!in.records.empty() && in.records.first() == in.at.index + 1) comparison_.source_has(in.records.last());

@@ -22,10 +22,21 @@ void core<Log>::on_reminder(const message& in) {
   refill_target_.reset();
 }
 
+// An emptied node may have acknowledged any record of its leader. It must not count before it has them all.
+template <core_log Log>
+bool core<Log>::is_unfilled() const noexcept {
+  return options_.quorum_acks && hard_.accepted == 0 && !hard_.lost;
+}
+
+template <core_log Log>
+bool core<Log>::has_refill_target() const noexcept {
+  return refill_target_ && std::min(comparison_.matched, durable_) >= *refill_target_;
+}
+
 template <core_log Log>
 void core<Log>::end_refill() {
   if (!refill_target_ || hard_.accepted != hard_.epoch) return;
-  if (std::min(comparison_.matched, durable_) >= *refill_target_) hard_.lost = false;
+  if (has_refill_target()) hard_.lost = false;
 }
 
 }  // namespace lockstep::sequencer

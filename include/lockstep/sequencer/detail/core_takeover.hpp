@@ -9,6 +9,7 @@ namespace lockstep::sequencer {
 template <core_log Log>
 void core<Log>::begin_takeover() {
   taking_over& takeover = state_.template emplace<taking_over>();
+  takeover.begun = now_;
   takeover.until = now_ + options_.takeover_limit;
   restart_comparison();
   send_takeover();
@@ -16,15 +17,23 @@ void core<Log>::begin_takeover() {
 }
 
 template <core_log Log>
-void core<Log>::send_takeover() {
-  taking_over& takeover = *as_taking_over();
-  takeover.ask_due = now_ + options_.heartbeat_interval;
+quorums::id_set core<Log>::awaited() const {
+  quorums::id_set silent;
+  const taking_over* const takeover = std::get_if<taking_over>(&state_);
+  if (!takeover || takeover->source != 0) return silent;
   for (const node_id id : options_.members) {
     const auto answered = [id](const auto& each) { return each.id == id; };
-    if (id != options_.id && std::none_of(takeover.answers.begin(), takeover.answers.end(), answered)) {
-      send(id, message_type::takeover);
+    if (id != options_.id && std::none_of(takeover->answers.begin(), takeover->answers.end(), answered)) {
+      silent.insert(id);
     }
   }
+  return silent;
+}
+
+template <core_log Log>
+void core<Log>::send_takeover() {
+  as_taking_over()->ask_due = now_ + options_.heartbeat_interval;
+  for (const node_id id : awaited()) send(id, message_type::takeover);
 }
 
 template <core_log Log>
@@ -34,6 +43,8 @@ void core<Log>::tick_takeover() {
     // The source may have failed.
     if (takeover.source != 0) return begin_takeover();
     choose_order();
+  } else if (takeover.source == 0 && options_.quorum_acks && has_enough_answers()) {
+    choose_order();  // an awaited member may have become unreachable
   }
   if (as_taking_over() && takeover.source == 0 && now_ >= takeover.ask_due) send_takeover();
 }
@@ -51,6 +62,8 @@ template <core_log Log>
 void core<Log>::on_takeover_answer(const message& in) {
   taking_over* const takeover = as_taking_over();
   if (!takeover || takeover->source != 0) return;
+  // This node has led the epoch before, and has lost the files that said so.
+  if (options_.quorum_acks && std::max(in.accepted, in.at.epoch) == hard_.epoch) return become_follower(0);
   const auto known = [&in](const auto& each) { return each.id == in.from; };
   if (std::any_of(takeover->answers.begin(), takeover->answers.end(), known)) return;
   takeover->answers.push_back({in.from, in.accepted, in.at, in.lost});
@@ -63,9 +76,28 @@ template <core_log Log>
 bool core<Log>::has_enough_answers() const {
   const auto& answers = std::get<taking_over>(state_).answers;
   if (answers.size() + 1 == options_.members.size()) return true;
-  std::size_t complete = hard_.lost ? 0 : 1;
-  for (const auto& each : answers) complete += each.lost ? 0 : 1;
+  const typename taking_over::member own{options_.id, hard_.accepted, last_, hard_.lost};
+  const auto shows_history = [](const auto& log) { return log.accepted != 0 || log.last.index != 0 || log.lost; };
+  const bool has_history = shows_history(own) || std::any_of(answers.begin(), answers.end(), shows_history);
+  // A node that has never held an order may be new, or may have lost its disk.
+  const bool counts_empty = !options_.quorum_acks || !has_history;
+  const auto is_complete = [&](const auto& log) { return !log.lost && (log.accepted != 0 || counts_empty); };
+  std::size_t complete = is_complete(own) ? 1 : 0;
+  for (const auto& each : answers) complete += is_complete(each) ? 1U : 0U;
   return complete >= (options_.quorum_acks ? options_.members.quorum() : 1);
+}
+
+// The wait is bounded, because a member with a stalled disk is reachable, and cannot store the epoch.
+template <core_log Log>
+bool core<Log>::awaits_reachable() const {
+  if (now_ - std::get<taking_over>(state_).begun >= 5 * options_.takeover_limit) return false;
+  return awaited().common_with(reachable_) != 0;
+}
+
+// A log that is being refilled has no accepted epoch. But a record of an epoch follows that epoch's initial order.
+template <core_log Log>
+std::pair<epoch_t, index_t> core<Log>::rank_of(const typename taking_over::member& log) const {
+  return {options_.quorum_acks ? std::max(log.accepted, log.last.epoch) : log.accepted, log.last.index};
 }
 
 // Chooses the longest order of the latest epoch among the nodes that have answered. With quorum_acks they are a
@@ -73,13 +105,13 @@ bool core<Log>::has_enough_answers() const {
 template <core_log Log>
 void core<Log>::choose_order() {
   taking_over& takeover = *as_taking_over();
-  if (!has_enough_answers()) {
+  if (!has_enough_answers() || awaits_reachable()) {
     takeover.until = now_ + options_.takeover_limit;
     return;
   }
   typename taking_over::member best{options_.id, hard_.accepted, last_, hard_.lost};
   for (const auto& each : takeover.answers) {
-    const bool is_later = std::pair(each.accepted, each.last.index) > std::pair(best.accepted, best.last.index);
+    const bool is_later = rank_of(each) > rank_of(best);
     if (is_later) best = each;
   }
   takeover.source = best.id;
@@ -131,6 +163,7 @@ void core<Log>::accept_epoch() {
   if (!comparison_.start) return;
   const bool has_all = !comparison_.differs_from && comparison_.matched >= comparison_.start->index;
   if (!has_all) return;
+  if (is_unfilled() && !has_refill_target()) return;
   if (durable_ >= comparison_.start->index) hard_.accepted = hard_.epoch;
   if (hard_.lost) end_refill();
 }

@@ -36,7 +36,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       outbox_(env, options_, *log_, around, scrubber_),
       deliverer_(*log_, around),
       submissions_(env, [this] { driver_.post([this] { retry_submissions(); }); }),
-      transfer_(env, options_, *log_, around, scrubber_, state_, [this] { return !hard_->state().lost; }),
+      transfer_(env, options_, *log_, around, scrubber_, state_, [this] { return has_complete_log(); }),
       checkpoint_(env, options_, *log_),
       checkpoint_due_(env.get_executor()),
       driver_(env, *this) {
@@ -136,6 +136,7 @@ awaitable<void> basic_node<Env>::start_core(stored_state stored) {
   typename log_type::read_place place;
   place.next = stored.delivered + 1;
   core_.emplace(options_.core, log_view_, std::move(stored), driver_.now());
+  core_->set_reachable(reachable_);
   while (place.next <= log_->last().index) {
     const record_batch batch = log_->read(place, std::size_t{1} << 20, visibility::staged);
     for (const record each : batch) {
@@ -242,6 +243,11 @@ awaitable<void> basic_node<Env>::release() {
 }
 
 template <environment Env>
+bool basic_node<Env>::has_complete_log() const {
+  return !hard_->state().lost && (hard_->state().accepted != 0 || !options_.core.quorum_acks);
+}
+
+template <environment Env>
 std::string basic_node<Env>::why_not_ready() const {
   const bool log_waits = log_->acked().index < log_->last().index && transfer_.copies_from() == 0;
   if (log_waits && env_.now() - log_moved_at_ >= std::chrono::seconds(2)) {
@@ -249,8 +255,14 @@ std::string basic_node<Env>::why_not_ready() const {
   }
   if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
   if (const node_id from = transfer_.copies_from()) return "this node catches up from node " + std::to_string(from);
-  if (core_->role() == role::taking_over) return "this node takes over as leader";
-  return core_->leader() == 0 ? "no leader" : "";
+  if (core_->role() == role::taking_over) {
+    std::string text = "this node takes over as leader";
+    for (const node_id id : core_->awaited()) text += "; node " + std::to_string(id) + " has not answered";
+    return text;
+  }
+  if (core_->leader() == 0) return "no leader";
+  const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();
+  return lacks_order ? "this node waits for the order of node " + std::to_string(core_->leader()) : "";
 }
 
 template <environment Env>
