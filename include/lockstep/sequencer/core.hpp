@@ -124,6 +124,8 @@ struct stored_state {
   index_t delivered = 0;
   /// The table as of `delivered`; std::nullopt if that is 0.
   std::optional<sender_table> senders;
+  /// With quorum_acks: the records up to here were delivered before the restart, and are never truncated.
+  index_t certain = 0;
 };
 
 /// The work that an input leaves to the driver, in order. References are valid until the next input.
@@ -316,6 +318,8 @@ class core {
   void compare_position(const position& theirs);
   void truncate_conflict();
   void truncate_after(index_t keep);
+  [[nodiscard]] bool must_keep(index_t index) const noexcept;
+  void stop_at_conflict(index_t index);
   void accept_records(const position& at, const record_batch& records);
   bool append_records(record_batch records);
   void release_held();
@@ -353,6 +357,7 @@ class core {
   position last_;                         // the log's end once the effects are performed, not counting append_own
   index_t durable_ = 0;                   // the last durable record of the local log
   index_t delivered_ = 0;                 // never decreases
+  index_t certain_ = 0;                   // see stored_state
   index_t bound_ = 0;                     // this epoch's order may be delivered up to here
   index_t acked_ = 0;                     // follower: the last index acknowledged to the current leader
   std::optional<index_t> refill_target_;  // the last record for which this epoch's leader may count on this node

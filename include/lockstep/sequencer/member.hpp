@@ -165,6 +165,9 @@ class basic_member : program, order_route {
   void refused_leader(node_id leader, epoch_t epoch, const error_code& why) override {
     to_.refused_leader(leader, epoch, why);
   }
+  void saved_records(index_t first, index_t last, const std::string& path) override {
+    to_.saved_records(first, last, path);
+  }
   void lost_records(const std::string& why) override { to_.lost_records(why); }
   void held_back(index_t first, index_t last, index_t expected) override { to_.held_back(first, last, expected); }
   void asked_for(index_t first, node_id from) override { to_.asked_for(first, from); }

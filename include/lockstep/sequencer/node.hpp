@@ -38,6 +38,7 @@
 #include "lockstep/sequencer/detail/node_catch_up.hpp"
 #include "lockstep/sequencer/detail/node_checkpoint.hpp"
 #include "lockstep/sequencer/detail/node_deliverer.hpp"
+#include "lockstep/sequencer/detail/node_delivery_mark.hpp"
 #include "lockstep/sequencer/detail/node_outbox.hpp"
 #include "lockstep/sequencer/detail/node_submissions.hpp"
 #include "lockstep/sequencer/node_options.hpp"
@@ -107,7 +108,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   virtual ~basic_node() = default;
 
   /// Takes part until close(). Call it once. First it delivers the earlier messages that the program does not have.
-  /// @throws the reason for a stop: an error of the disk or the program; diverged: nodes have broken the protocol.
+  /// @throws the reason for a stop: an error of the disk or the program; diverged: the group's order lacks a
+  ///   message that this node has delivered with quorum_acks.
   /// Cancellation: the node stops taking part, and this returns. close() must still be called.
   awaitable<void> run();
 
@@ -224,6 +226,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> persist_copies(const effects& decided, std::vector<record_batch> records);
+  awaitable<void> save_records_after(index_t keep);
   awaitable<void> start_over();
   awaitable<void> replace_core(const effects& last);
   void report_leader();
@@ -251,6 +254,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   detail::submissions<Env> submissions_;
   detail::log_transfer<Env> transfer_;
   detail::checkpoint_file<Env> checkpoint_;
+  detail::delivery_mark<Env> mark_;
   wait_list checkpoint_due_;
   lockstep::detail::driver<Env, effects> driver_;
 };

@@ -51,6 +51,10 @@ class program {
   virtual void refused_leader(node_id leader, epoch_t epoch, const error_code& why) {
     (void)leader, (void)epoch, (void)why;
   }
+  /// The messages that the log is about to drop are saved in the file `path`, which lockstep-log reads.
+  virtual void saved_records(index_t first, index_t last, const std::string& path) {
+    (void)first, (void)last, (void)path;
+  }
   /// Another node has sent damaged records; its disk may be failing. This node drops them and requests them again.
   virtual void lost_records(const std::string& why) { (void)why; }
   /// Messages first..last have arrived while message `expected` is still missing.

@@ -52,7 +52,9 @@ void core<Log>::truncate_conflict() {
     if (first <= last_.index && local_position(first)->epoch != hard_.epoch) comparison_.differs_at(first);
   }
   if (!comparison_.differs_from) return;
-  if (*comparison_.differs_from <= base) {
+  if (must_keep(*comparison_.differs_from)) {
+    stop_at_conflict(*comparison_.differs_from);
+  } else if (*comparison_.differs_from <= base) {
     catch_up_from_source();
   } else if (*comparison_.differs_from <= comparison_.matched + 1) {
     truncate_after(*comparison_.differs_from - 1);
@@ -60,11 +62,19 @@ void core<Log>::truncate_conflict() {
 }
 
 template <core_log Log>
+bool core<Log>::must_keep(index_t index) const noexcept {
+  return options_.quorum_acks && index <= std::max(delivered_, certain_);
+}
+
+template <core_log Log>
+void core<Log>::stop_at_conflict(index_t index) {
+  effects_.broken = "record " + std::to_string(index) + " was delivered, but differs from the leader's";
+  retire();
+}
+
+template <core_log Log>
 void core<Log>::truncate_after(index_t keep) {
-  if (keep < delivered_ && options_.quorum_acks) {
-    effects_.broken = "record " + std::to_string(keep + 1) + " was delivered, but differs from the leader's";
-    return retire();
-  }
+  if (must_keep(keep + 1)) return stop_at_conflict(keep + 1);
   effects_.truncate = keep;
   if (keep < delivered_) {
     effects_.taken_back = true;

@@ -16,6 +16,7 @@ core<Log>::core(const core_options& options, Log& log, stored_state stored, inst
       last_(log.last()),
       durable_(position(log.acked()).index),
       delivered_(stored.delivered),
+      certain_(stored.certain),
       bound_(stored.delivered),
       held_(options.holdback_bytes),
       senders_(stored.senders ? std::move(*stored.senders) : sender_table(options.senders)),

@@ -121,7 +121,7 @@ void core<Log>::choose_order() {
   comparison_.start = best.last;
   compare_position(best.last);
   truncate_conflict();
-  if (needs_fetch()) fetch_missing();
+  if (role() != role::retired && needs_fetch()) fetch_missing();
 }
 
 template <core_log Log>

@@ -38,6 +38,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       submissions_(env, [this] { driver_.post([this] { retry_submissions(); }); }),
       transfer_(env, options_, *log_, around, scrubber_, state_, [this] { return has_complete_log(); }),
       checkpoint_(env, options_, *log_),
+      mark_(env, options_.directory, *log_),
       checkpoint_due_(env.get_executor()),
       driver_(env, *this) {
   driver_.pause();  // until start() has delivered the earlier messages
@@ -112,7 +113,8 @@ awaitable<void> basic_node<Env>::restore() {
   stored_state stored = checkpoint_.read();
   // In other modes a delivered message may be rolled back, or be lost with the power.
   const bool keeps_delivered = options_.core.quorum_acks && options_.log.sync == sync_policy::always;
-  const index_t had = std::max(checkpoint_.named(), options_.has.index);
+  if (keeps_delivered) mark_.open(options_.has);
+  const index_t had = std::max(std::max(checkpoint_.named(), mark_.named()), options_.has.index);
   if (keeps_delivered && had > log_->last().index) co_await note_loss(options_, *hard_);
   if (log_->position_at(options_.has.index) == options_.has) deliverer_.start_after(options_.has);
   if (state_) co_await reload_state(stored);
@@ -133,6 +135,7 @@ awaitable<void> basic_node<Env>::reload_state(stored_state& stored) {
 template <environment Env>
 awaitable<void> basic_node<Env>::start_core(stored_state stored) {
   stored.hard = hard_->state();
+  stored.certain = mark_.index();
   typename log_type::read_place place;
   place.next = stored.delivered + 1;
   core_.emplace(options_.core, log_view_, std::move(stored), driver_.now());
@@ -236,6 +239,7 @@ awaitable<void> basic_node<Env>::release() {
   if (!driver_.failure() && !log_->failure() && (!state_ || core_->role() != role::retired)) {
     co_await of_checkpoint.of(checkpoint_.write(core_->delivered(), core_->senders()));
   }
+  if (driver_.failure() && !log_->failure()) co_await mark_.try_sync();
   co_await of_log.of(log_->close());
   lock_ = {};
   of_log.rethrow();  // the more serious one

@@ -93,7 +93,12 @@ void basic_node<Env>::step_message(const message& of) {
 
 template <environment Env>
 void basic_node<Env>::perform(const effects& decided) {
-  if (!decided.broken.empty()) throw system_error(errc::diverged, decided.broken);
+  if (!decided.broken.empty()) {
+    throw system_error(
+        errc::diverged,
+        decided.broken + ". Other members have lost data, and " + log_->directory() +
+            " may be the last copy. Read it with lockstep-log. To give it up, start this node with an empty directory");
+  }
   if (!must_persist(decided)) append(decided, decided.append);  // otherwise persist() has appended them
   if (core_->role() == role::retired || log_lacks_records_) return driver_.exclusively(replace_core(decided));
   outbox_.send(decided);
@@ -225,6 +230,7 @@ bool detail::outbox<Env>::send_records(member_queue& to, message& of) {
 template <environment Env>
 void basic_node<Env>::deliver_and_answer(const effects& decided) {
   if (decided.deliver) {
+    mark_.advance(*decided.deliver);
     deliverer_.deliver_up_to(*decided.deliver);
     if (checkpoint_.is_due(core_->delivered())) checkpoint_due_.notify_all();
   }

@@ -2,6 +2,7 @@
 // and replacing the core. The path of a message is in node_ordering.hpp.
 #pragma once
 
+#include "lockstep/catchup/detail/diverged_records.hpp"
 #include "lockstep/sequencer/node.hpp"
 
 #include <utility>
@@ -101,6 +102,7 @@ awaitable<void> basic_node<Env>::persist_copies(const effects& decided, std::vec
   if (decided.truncate || decided.persist->epoch != hard_->state().epoch) outbox_.clear();
   if (decided.truncate) {
     deliverer_.announce_truncation(*decided.truncate);
+    co_await save_records_after(*decided.truncate);
     if (state_ && !state_->can_rewind_to(*decided.truncate)) {
       if (decided.persist) co_await hard_->write(*decided.persist);
       co_await start_over();
@@ -113,6 +115,15 @@ awaitable<void> basic_node<Env>::persist_copies(const effects& decided, std::vec
   const bool was_lost = hard_->state().lost;
   if (decided.persist) co_await hard_->write(*decided.persist);
   if (hard_->state().lost != was_lost) report_refill(!was_lost);
+}
+
+// This node cannot know whether another one has delivered them.
+template <environment Env>
+awaitable<void> basic_node<Env>::save_records_after(index_t keep) {
+  const position kept = *log_->position_at(std::max(keep, log_->base().index));
+  if (kept == log_->last()) co_return;
+  const std::string path = co_await lockstep::detail::save_diverged_records(env_, *log_, kept);
+  program_.saved_records(kept.index + 1, log_->last().index, path);
 }
 
 // The snapshot holds messages that have left the order. No takeover may adopt the empty log that replaces it.
@@ -142,7 +153,10 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
   } else {
     if (last.catch_up != 0) {
       const bool is_related = co_await transfer_.catch_up(last.catch_up);
-      if (!is_related) co_await start_over();
+      if (!is_related) {
+        co_await save_records_after(0);
+        co_await start_over();
+      }
     } else {
       deliver_and_answer(last);  // these messages were in the log before the damaged ones arrived
       co_await transfer_.back_off_after_damage();
