@@ -200,6 +200,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> start_core(stored_state stored);
   awaitable<void> restore();
   awaitable<void> reload_state(stored_state& stored);
+  awaitable<void> verify_old(index_t end);
   awaitable<void> start();
   awaitable<void> deliver_all_old();
   awaitable<void> deliver_old(index_t end);
@@ -242,6 +243,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   log_view log_view_;
   std::optional<core_type> core_;
   bool log_lacks_records_ = false;  // the core counts records that arrived damaged
+  bool replays_ = true;             // the program lacks messages that the core counts as delivered
   std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
   known_leaders leaders_;
   quorums::id_set reachable_;

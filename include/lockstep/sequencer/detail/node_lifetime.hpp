@@ -118,7 +118,20 @@ awaitable<void> basic_node<Env>::restore() {
   if (keeps_delivered && had > log_->last().index) co_await note_loss(options_, *hard_);
   if (log_->position_at(options_.has.index) == options_.has) deliverer_.start_after(options_.has);
   if (state_) co_await reload_state(stored);
+  co_await verify_old(stored.delivered);
   co_await start_core(std::move(stored));
+}
+
+// Reads the messages that start() will deliver. If the others have compacted a damaged one, only open() can replace the
+// log by their snapshot.
+template <environment Env>
+awaitable<void> basic_node<Env>::verify_old(index_t end) {
+  typename log_type::read_place place;
+  place.next = delivered().index + 1;
+  while (place.next <= end) {
+    (void)log_->read(place, std::size_t{1} << 20, visibility::staged);
+    co_await asio::post(env_.get_executor(), use_awaitable);  // yields
+  }
 }
 
 // If the state is replaced by its snapshot, the core starts from the newer of that and the checkpoint.
@@ -181,14 +194,16 @@ awaitable<void> basic_node<Env>::start() {
 
 template <environment Env>
 awaitable<void> basic_node<Env>::deliver_all_old() {
+  replays_ = true;
   while (delivered().index < core_->delivered()) {
     constexpr index_t batch = 1000;
     co_await deliver_old(std::min(core_->delivered(), delivered().index + batch));
     co_await asio::post(env_.get_executor(), use_awaitable);  // yields
   }
+  replays_ = false;
 }
 
-// Opening has not verified these messages.
+// A message may have been damaged since open().
 template <environment Env>
 awaitable<void> basic_node<Env>::deliver_old(index_t end) {
   const time_point until = saturating_add(env_.now(), detail::repair_patience(options_));
@@ -257,6 +272,7 @@ std::string basic_node<Env>::why_not_ready() const {
   if (log_waits && env_.now() - log_moved_at_ >= std::chrono::seconds(2)) {
     return "the disk of this node does not finish a write";
   }
+  if (replays_) return "this node replays its log";
   if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
   if (const node_id from = transfer_.copies_from()) return "this node catches up from node " + std::to_string(from);
   if (core_->role() == role::taking_over) {
@@ -265,6 +281,7 @@ std::string basic_node<Env>::why_not_ready() const {
     return text;
   }
   if (core_->leader() == 0) return "no leader";
+  if (delivered().index < mark_.index()) return "this node replays its log";
   const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();
   return lacks_order ? "this node waits for the order of node " + std::to_string(core_->leader()) : "";
 }
