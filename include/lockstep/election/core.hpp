@@ -207,6 +207,8 @@ class core {
   const effects& change_members(quorums::majority members, instant now);
   /// Reports that `epoch` is known from elsewhere to have had a leader. A leader of an earlier epoch steps down.
   const effects& hear_of_epoch(epoch_t epoch, instant now);
+  /// Reports that `epoch` is unusable. This node moves past it, which deposes its leader, wherever that runs.
+  const effects& end_epoch(epoch_t epoch, instant now);
 
   // --- accessors
 

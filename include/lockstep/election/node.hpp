@@ -101,6 +101,12 @@ class basic_elector : lockstep::detail::core_host<effects> {
 
   /// Reports that `epoch` has had a leader, which may be gone. See core::hear_of_epoch().
   void hear_of_epoch(epoch_t epoch);
+  /// Deposes the leader of `epoch`, which may be this node. See core::end_epoch().
+  void end_epoch(epoch_t epoch);
+
+  /// Gives up a leadership, and stays silent until resume(), so that the others elect another node. Needs no disk.
+  void suspend();
+  void resume();
 
   /// Waits until the leadership differs from `known`, and stores it there. @return no error; closed.
   /// Cancellation: operation_aborted is returned, and `known` is unchanged.
@@ -156,7 +162,8 @@ class basic_elector : lockstep::detail::core_host<effects> {
   std::optional<election::core> core_;
   failure_detector detector_;
   node_id watched_ = 0;  // the leader that the detector watches
-  leadership now_;       // never ahead of the durable state
+  bool is_suspended_ = false;
+  leadership now_;  // never ahead of the durable state
   wait_list leadership_changed_;
   lockstep::detail::driver<Env, effects> driver_;
 };
@@ -253,7 +260,7 @@ void basic_elector<Env>::on_frame(node_id from, const frame_view& frame) {
   else
     detector_.contact(from, clock());
   if (options_.on_received) options_.on_received(*received);
-  if (driver_.posted() >= max_waiting_messages) return;  // counts as lost
+  if (is_suspended_ || driver_.posted() >= max_waiting_messages) return;  // counts as lost
   post([this, of = *received]() -> const effects& { return core_->receive(of, clock()); });
 }
 
@@ -279,6 +286,26 @@ void basic_elector<Env>::hear_of_epoch(epoch_t epoch) {
 }
 
 template <environment Env>
+void basic_elector<Env>::end_epoch(epoch_t epoch) {
+  post([this, epoch]() -> const effects& { return core_->end_epoch(epoch, clock()); });
+}
+
+template <environment Env>
+void basic_elector<Env>::suspend() {
+  if (std::exchange(is_suspended_, true)) return;
+  driver_.pause();
+  publish(role::joining, 0, now_.epoch);
+  if (core_->role() != role::leader) return;
+  driver_.post_first(
+      [this] { driver_.step([this]() -> const effects& { return core_->end_epoch(core_->epoch(), clock()); }); });
+}
+
+template <environment Env>
+void basic_elector<Env>::resume() {
+  if (std::exchange(is_suspended_, false)) driver_.resume();
+}
+
+template <environment Env>
 const effects& basic_elector<Env>::tick() {
   detector_.tick(clock());
   const auto why = detector_.suspects(watched_);
@@ -301,6 +328,7 @@ awaitable<void> basic_elector<Env>::persist(const effects& decided) {
 template <environment Env>
 void basic_elector<Env>::perform(const effects& decided) {
   if (!decided.broken.empty()) throw system_error(errc::diverged, decided.broken);
+  if (is_suspended_) return;  // since persist() began
   for (const message& each : decided.send) send(each);
   assert(core_->broken_rule().empty());
   watch_leader();

@@ -149,6 +149,13 @@ class basic_member : program, order_route {
   [[nodiscard]] bool needs_majority() const { return options_.majority_gate || options_.quorum_acks; }
   awaitable<void> elect();
   awaitable<void> follow_election();
+  awaitable<void> watch_leadership();
+  [[nodiscard]] bool disk_holds_up_group() const;
+  [[nodiscard]] bool contradicts_election() const;
+  awaitable<void> rest();
+  void warn(const std::string& text) const {
+    if (options_.ordering.on_damage) options_.ordering.on_damage(text);
+  }
   [[nodiscard]] std::vector<node_id> find_missing() const;
   [[nodiscard]] bool is_gathered() const;
   [[nodiscard]] duration find_patience() const;
@@ -347,6 +354,7 @@ awaitable<void> basic_member<Env>::run() {
   if (membership_) running.spawn(membership_->run());
   running.spawn(elect());
   running.spawn(follow_election());
+  if (needs_majority()) running.spawn(watch_leadership());
   running.spawn(submitter_.run(*this));
   co_await running.join_passing_cancellation();
 }
@@ -426,6 +434,53 @@ awaitable<void> basic_member<Env>::follow_election() {
     submitter_.wake();
     if (refused && !gate_.is_closed()) to_.refused_leader(known.leader, known.epoch, refused);
   }
+}
+
+// The elector knows nothing of the log, and would keep a leader that orders nothing.
+template <environment Env>
+awaitable<void> basic_member<Env>::watch_leadership() {
+  for (time_point agreed_at = env_.now(); !gate_.is_closed();) {
+    if (disk_holds_up_group()) {
+      warn("the disk of this node does not finish a write, so it steps down as leader. Check the disk");
+      elector_->suspend();
+      while (!gate_.is_closed() && ordering_->disk_wait() >= detail::slow_disk) co_await rest();
+      elector_->resume();
+    }
+    if (!contradicts_election()) agreed_at = env_.now();
+    if (env_.now() - agreed_at >= 2 * options_.leader_timeout) {
+      elector_->end_epoch(std::max(elector_->epoch(), ordering_->core().epoch()));
+      agreed_at = env_.now();
+    }
+    co_await rest();
+  }
+}
+
+// The limits are Raft's. The short one needs a majority of faster disks: an election does not help if all are slow.
+template <environment Env>
+bool basic_member<Env>::disk_holds_up_group() const {
+  const duration waited = ordering_->disk_wait();
+  if (waited < detail::slow_disk || !elector_->leads() || options_.members.size() < 3) return false;
+  const node_status now = ordering_->status();
+  std::size_t ahead = 0;
+  for (const auto& [id, acked] : now.acked) ahead += acked > now.durable ? 1U : 0U;
+  return ahead >= all_members().quorum() || waited >= 5 * detail::slow_disk;
+}
+
+// Members that have lost their files may elect a leader for an epoch that was used before.
+template <environment Env>
+bool basic_member<Env>::contradicts_election() const {
+  if (elector_->leader() == 0 || !ordering_->settled()) return false;
+  const auto& core = ordering_->core();
+  const node_id leader = core.role() == role::taking_over ? options_.id : core.leader();
+  return core.epoch() >= elector_->epoch() && leader != elector_->leader();
+}
+
+// Waits for at most a heartbeat interval.
+template <environment Env>
+awaitable<void> basic_member<Env>::rest() {
+  if (gate_.is_closed()) co_return;
+  const error_code ended = co_await gathering_.wait(saturating_add(env_.now(), options_.heartbeat_interval));
+  if (is_cancelled(ended)) throw system_error(ended, "sequencer member");
 }
 
 template <environment Env>

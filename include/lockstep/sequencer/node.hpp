@@ -164,6 +164,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// Log time, for submission::since_ns of a new sender.
   [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return core_->log_time_ns(); }
   [[nodiscard]] node_status status() const;
+  /// How long the disk has owed this node a write without finishing one.
+  [[nodiscard]] duration disk_wait() const;
   /// The log, for reading only. Up to delivered().index it holds the order.
   [[nodiscard]] log_type& log() noexcept { return *log_; }
   /// Rereads and repairs the record now. Call it when log() has returned a damaged one.
@@ -247,8 +249,9 @@ class basic_node : lockstep::detail::core_host<effects> {
   std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
   known_leaders leaders_;
   quorums::id_set reachable_;
-  time_point log_moved_at_{};  // the log has finished a sync, or had nothing to sync until then
-  std::uint64_t repairs_ = 0;  // besides the scrubber's
+  time_point log_moved_at_{};                 // the log has finished a sync, or had nothing to sync until then
+  std::optional<time_point> persists_since_;  // an epoch or a truncation
+  std::uint64_t repairs_ = 0;                 // besides the scrubber's
 
   basic_scrubber<Env> scrubber_;
   detail::outbox<Env> outbox_;

@@ -149,6 +149,15 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::hear_of_epoch(epoch_t epoch, instan
   return done();
 }
 
+LOCKSTEP_SEQUENCER_DECL const effects& core::end_epoch(epoch_t epoch, instant now) {
+  begin(now);
+  if (epoch < hard_.epoch || epoch >= max_epoch) return done();
+  if (leader() != 0) emit(leads() ? event::what::stepped_down : event::what::leader_lost, leader(), hard_.epoch);
+  enter_epoch(epoch + 1, 0);
+  probe_for_leader("it cannot go on in epoch " + std::to_string(epoch));
+  return done();
+}
+
 // --- accessors
 
 LOCKSTEP_SEQUENCER_DECL election::role core::role() const noexcept {

@@ -11,6 +11,8 @@ namespace lockstep::sequencer {
 
 namespace detail {
 
+inline constexpr duration slow_disk = std::chrono::seconds(2);
+
 // The log must have room for all that the core may append at once: the held-back records and one more message.
 inline log_options log_options_of(const node_options& node) {
   log_options log = node.log;
@@ -267,11 +269,15 @@ bool basic_node<Env>::has_complete_log() const {
 }
 
 template <environment Env>
-std::string basic_node<Env>::why_not_ready() const {
+duration basic_node<Env>::disk_wait() const {
+  if (persists_since_) return env_.now() - *persists_since_;
   const bool log_waits = log_->acked().index < log_->last().index && transfer_.copies_from() == 0;
-  if (log_waits && env_.now() - log_moved_at_ >= std::chrono::seconds(2)) {
-    return "the disk of this node does not finish a write";
-  }
+  return log_waits ? env_.now() - log_moved_at_ : duration(0);
+}
+
+template <environment Env>
+std::string basic_node<Env>::why_not_ready() const {
+  if (disk_wait() >= detail::slow_disk) return "the disk of this node does not finish a write";
   if (replays_) return "this node replays its log";
   if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
   if (const node_id from = transfer_.copies_from()) return "this node catches up from node " + std::to_string(from);

@@ -93,6 +93,7 @@ void basic_node<Env>::step_message(const message& of) {
 
 template <environment Env>
 void basic_node<Env>::perform(const effects& decided) {
+  persists_since_.reset();
   if (!decided.broken.empty()) {
     throw system_error(
         errc::diverged,

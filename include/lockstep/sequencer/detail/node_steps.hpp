@@ -90,6 +90,7 @@ bool basic_node<Env>::must_persist(const effects& decided) const {
 // Copies the records, which are views of a frame that ends with the step.
 template <environment Env>
 awaitable<void> basic_node<Env>::persist(const effects& decided) {
+  persists_since_ = env_.now();
   std::vector<record_batch> records;
   records.reserve(decided.append.size());
   for (const record_batch& each : decided.append) records.push_back(each.copy());
