@@ -27,6 +27,7 @@
 #include "lockstep/membership/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/server.hpp"
+#include "lockstep/sequencer/detail/guarantees.hpp"
 #include "lockstep/sequencer/node.hpp"
 #include "lockstep/sequencer/submitter.hpp"
 
@@ -92,7 +93,8 @@ class basic_member : program, order_route {
   using elector_type = election::basic_elector<Env>;
   using membership_type = membership::basic_node<Env>;
 
-  /// @param env, to, state  outlive the member. @throws what basic_node::open() and basic_elector::open() throw.
+  /// @param env, to, state  outlive the member. @throws what basic_node::open() and basic_elector::open() throw;
+  ///   wrong_cluster also if the directory was written with other members or stronger guarantees.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to,
                                                        detail::kept_state<Env>* state = nullptr);
   basic_member(const basic_member&) = delete;
@@ -139,14 +141,13 @@ class basic_member : program, order_route {
   };
 
   basic_member(Env& env, member_options options, receiver& to);
-  [[nodiscard]] mesh_options named(const char* purpose) const;
+  [[nodiscard]] mesh_options named(const char* purpose);
   [[nodiscard]] quorums::majority all_members() const;
   awaitable<void> open_node(detail::kept_state<Env>* state);
   awaitable<void> open_elector();
   void make_data_mesh();
   void make_membership();
   void on_connections_changed();
-  [[nodiscard]] bool needs_majority() const { return options_.majority_gate || options_.quorum_acks; }
   awaitable<void> elect();
   awaitable<void> follow_election();
   awaitable<void> watch_leadership();
@@ -159,6 +160,13 @@ class basic_member : program, order_route {
   [[nodiscard]] std::vector<node_id> find_missing() const;
   [[nodiscard]] bool is_gathered() const;
   [[nodiscard]] duration find_patience() const;
+
+  // detail/member_guarantees.hpp
+  void check_stored_guarantees();
+  awaitable<void> store_guarantees();
+  [[nodiscard]] std::optional<refusal> compare_guarantees(const peer_info& peer);
+  void show_conflict();
+  [[nodiscard]] bool would_found_second_group() const;
 
   // The node's events go to the receiver, and its messages go over the mesh.
   void deliver(const delivered& next) override { to_.deliver(next); }
@@ -190,6 +198,11 @@ class basic_member : program, order_route {
   Env& env_;
   const member_options options_;
   receiver& to_;
+  const detail::guarantees guarantees_;
+  const std::string guarantees_path_;
+  bool has_stored_guarantees_ = false;
+  std::map<node_id, std::string> conflicts_;  // why each member was refused, until it is connected
+  std::string last_stranger_;                 // the same for the last node that is no member
   mesh_type nodes_;
   std::optional<mesh_type> data_;
   std::unique_ptr<node_type> ordering_;
@@ -215,17 +228,21 @@ basic_member<Env>::basic_member(Env& env, member_options options, receiver& to)
     : env_(env),
       options_(std::move(options)),
       to_(to),
+      guarantees_{detail::guarantees::list_of(all_members()), options_.majority_gate, options_.quorum_acks},
+      guarantees_path_(absolute_path(env, options_.directory + "/order/guarantees")),
       nodes_(env, named("mesh")),
       submitter_(env),
       gathering_(env),
       gate_(env.get_executor()) {}
 
 template <environment Env>
-mesh_options basic_member<Env>::named(const char* purpose) const {
+mesh_options basic_member<Env>::named(const char* purpose) {
   mesh_options made;
   made.cluster = options_.cluster;
   made.id = options_.id;
   made.purpose = purpose;
+  made.channel.settings = guarantees_.text();
+  made.channel.admit = [this](const peer_info& peer) { return compare_guarantees(peer); };
   made.silence_limit = std::max<duration>(options_.leader_timeout, std::chrono::milliseconds(500));
   return made;
 }
@@ -259,7 +276,9 @@ awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
   const std::string parent = file_paths::parent(options_.directory);
   if (!ec) ec = co_await env_.sync_directory(parent, sync_on::disk_thread);  // D2
   if (ec) throw system_error(ec, "cannot make " + options_.directory);
+  check_stored_guarantees();
   node_options ordering = options_.ordering;
+  ordering.channel.settings = guarantees_.text();
   ordering.core.id = options_.id;
   ordering.core.quorum_acks = options_.quorum_acks;
   ordering.cluster = options_.cluster;
@@ -308,8 +327,10 @@ void basic_member<Env>::on_connections_changed() {
   quorums::id_set reachable;
   for (const auto& [id, where] : options_.members) {
     if (nodes_.connected(id) || data_->connected(id)) reachable.insert(id);
+    if (nodes_.connected(id) && data_->connected(id)) conflicts_.erase(id);
   }
-  if (needs_majority()) ordering_->set_reachable(reachable);
+  show_conflict();
+  if (guarantees_.needs_majority()) ordering_->set_reachable(reachable);
   gathering_.notify_all();
 }
 
@@ -354,7 +375,8 @@ awaitable<void> basic_member<Env>::run() {
   if (membership_) running.spawn(membership_->run());
   running.spawn(elect());
   running.spawn(follow_election());
-  if (needs_majority()) running.spawn(watch_leadership());
+  running.spawn(store_guarantees());
+  if (guarantees_.needs_majority()) running.spawn(watch_leadership());
   running.spawn(submitter_.run(*this));
   co_await running.join_passing_cancellation();
 }
@@ -404,7 +426,7 @@ awaitable<void> basic_member<Env>::elect() {
     const std::vector<node_id> before = std::exchange(missing_, find_missing());
     if (is_gathered()) break;
     const duration left = std::max<duration>(until - env_.now(), duration(0));
-    if (left == duration(0) && !(options_.must_wait && options_.must_wait())) break;
+    if (left == duration(0) && !would_found_second_group() && !(options_.must_wait && options_.must_wait())) break;
     if (options_.on_missing && missing_ != before && !missing_.empty()) options_.on_missing(missing_, left);
     // Polls, because must_wait() and hears_leader_ change without a notification.
     const time_point next = saturating_add(env_.now(), options_.heartbeat_interval);
@@ -507,3 +529,5 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
 }
 
 }  // namespace lockstep::sequencer
+
+#include "lockstep/sequencer/detail/member_guarantees.hpp"

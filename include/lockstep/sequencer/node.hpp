@@ -131,6 +131,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   error_code follow(node_id leader, epoch_t epoch);
   /// Names the members to which the program has a connection. A takeover waits for their answers.
   void set_reachable(const quorums::id_set& members) { core_->set_reachable(reachable_ = members); }
+  /// Adds a reason to node_status::not_ready while there is no leader. Empty: none.
+  void explain_no_leader(std::string why) { why_no_leader_ = std::move(why); }
 
   // --- messages
 
@@ -249,6 +251,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
   known_leaders leaders_;
   quorums::id_set reachable_;
+  std::string why_no_leader_;
   time_point log_moved_at_{};                 // the log has finished a sync, or had nothing to sync until then
   std::optional<time_point> persists_since_;  // an epoch or a truncation
   std::uint64_t repairs_ = 0;                 // besides the scrubber's

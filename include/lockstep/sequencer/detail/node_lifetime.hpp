@@ -286,7 +286,7 @@ std::string basic_node<Env>::why_not_ready() const {
     for (const node_id id : core_->awaited()) text += "; node " + std::to_string(id) + " has not answered";
     return text;
   }
-  if (core_->leader() == 0) return "no leader";
+  if (core_->leader() == 0) return why_no_leader_.empty() ? "no leader" : "no leader: " + why_no_leader_;
   if (delivered().index < mark_.index()) return "this node replays its log";
   const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();
   return lacks_order ? "this node waits for the order of node " + std::to_string(core_->leader()) : "";

@@ -1,0 +1,79 @@
+// How a sequencer member compares its guarantees with its directory and with the other members.
+#pragma once
+
+#include "lockstep/env/replace_file.hpp"
+#include "lockstep/sequencer/member.hpp"
+
+#include <array>
+
+namespace lockstep::sequencer {
+
+// --- the directory
+
+template <environment Env>
+void basic_member<Env>::check_stored_guarantees() {
+  error_code ec;
+  const auto file = env_.open(guarantees_path_, open_mode::read, ec);
+  if (ec == std::errc::no_such_file_or_directory) return;
+  std::array<std::byte, 512> bytes{};
+  const std::size_t size = ec ? 0 : file.pread(0, bytes, ec);
+  if (ec && ec != std::errc::io_error) throw system_error(ec, "cannot read " + guarantees_path_);
+  const std::string_view content = as_text(bytes_view(bytes).first(size));
+  const std::optional<detail::guarantees> stored = detail::guarantees::parse(content);
+  if (!stored || stored->file_content() != content) {
+    return warn(guarantees_path_ + " is damaged, and is rewritten when this node has a leader. Check the disk");
+  }
+  if (!guarantees_.keep(*stored)) {
+    throw system_error(errc::wrong_cluster, options_.directory + " was written with [" + stored->text() +
+                                                "], and this node has [" + guarantees_.text() +
+                                                "]. To change that on purpose, stop all members, and remove " +
+                                                guarantees_path_ + " on each");
+  }
+  has_stored_guarantees_ = *stored == guarantees_;
+}
+
+// Waits for a leader, so that a start with wrong options leaves nothing behind.
+template <environment Env>
+awaitable<void> basic_member<Env>::store_guarantees() {
+  const std::string content = guarantees_.file_content();
+  while (!has_stored_guarantees_ && !gate_.is_closed()) {
+    if (elector_->leader() != 0) {
+      const error_code ec = co_await replace_file(env_, guarantees_path_, as_bytes(content));
+      if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot write " + guarantees_path_);
+      has_stored_guarantees_ = !ec;
+    }
+    co_await rest();
+  }
+}
+
+// --- the other members
+
+// Clients and earlier releases state no guarantees.
+template <environment Env>
+std::optional<refusal> basic_member<Env>::compare_guarantees(const peer_info& peer) {
+  const std::optional<detail::guarantees> theirs = detail::guarantees::parse(peer.settings);
+  if (!theirs || guarantees_.match(*theirs)) return std::nullopt;
+  const bool is_listed = options_.members.contains(peer.node);
+  // The membership refuses a stranger, and so stops it.
+  if (options_.belonging && (!is_listed || theirs->omit(options_.id))) return std::nullopt;
+  const std::string text = "node " + std::to_string(peer.node) + " has [" + theirs->text() + "], but node " +
+                           std::to_string(options_.id) + " has [" + guarantees_.text() + "]";
+  if (std::exchange(is_listed ? conflicts_[peer.node] : last_stranger_, text) != text) {
+    warn(text + ": these must be the same on every member");
+    show_conflict();
+  }
+  return refusal(errc::remote_failure, text);  // wrong_cluster would stop a joining node, which may be the right one
+}
+
+template <environment Env>
+void basic_member<Env>::show_conflict() {
+  ordering_->explain_no_leader(conflicts_.empty() ? std::string() : conflicts_.begin()->second);
+}
+
+// The refused member may have the group's order. A conflict outlasts its process, which must restart to resolve it.
+template <environment Env>
+bool basic_member<Env>::would_found_second_group() const {
+  return !conflicts_.empty() && !has_stored_guarantees_ && !hears_leader_;
+}
+
+}  // namespace lockstep::sequencer
