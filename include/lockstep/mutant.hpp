@@ -19,6 +19,7 @@
 #include "lockstep/mutant/detail/replication.hpp"
 #include "lockstep/mutant/detail/service.hpp"
 #include "lockstep/mutant/detail/state.hpp"
+#include "lockstep/mutant/detail/takeover.hpp"
 #include "lockstep/mutant/detail/transport.hpp"
 
 #include <array>
@@ -43,7 +44,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_SERVICE_MUTANTS(X)     \
   LOCKSTEP_DETAIL_HEALING_MUTANTS(X)     \
   LOCKSTEP_DETAIL_BATCH_MUTANTS(X)       \
-  LOCKSTEP_DETAIL_HISTORY_MUTANTS(X)
+  LOCKSTEP_DETAIL_HISTORY_MUTANTS(X)     \
+  LOCKSTEP_DETAIL_TAKEOVER_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.

@@ -159,6 +159,9 @@ void all_agree(model& in) {
 std::vector<sim::node*> draw_survivors(model& in, sim::random_stream& random) {
   std::vector<sim::node*> survivors;
   std::size_t may_fail = in.quorum ? (in.nodes - 1) / 2 : 0;
+  for (const memory& each : in.programs) {
+    if (!each.has_order && may_fail != 0) --may_fail;  // it counts in no majority
+  }
   for (const auto& each : in.run.in().nodes()) {
     if (each->index < in.nodes && may_fail != 0 && random.chance(0.5))
       --may_fail;

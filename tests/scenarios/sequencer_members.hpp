@@ -40,7 +40,8 @@ struct memory {
   std::vector<message_name> messages;
   position last;
   std::map<sender_id, std::uint64_t> newest;
-  epoch_t epoch = 0;  // the node's epoch; never decreases
+  bool has_order = false;  // the node has accepted an epoch
+  epoch_t epoch = 0;       // the node's epoch; never decreases
 };
 
 // The state of the stand-in for an election.
@@ -84,6 +85,7 @@ struct model {
   sim::check::total_order order;
   std::vector<std::pair<position, message_name>> places;  // by index - 1, as first delivered
   std::map<epoch_t, node_id> leaders;
+  index_t everywhere = 0;  // all nodes have delivered this message under one leader, so no mode may lose it
   std::vector<sim::durable_view> disks;
   std::vector<std::unique_ptr<sim::check::durability_oracle<sim::durable_view>>> oracles;
 
@@ -95,6 +97,7 @@ struct model {
   void acknowledged(const message_name& what, index_t index);
   void session_ended(sender_id sender) const;
   void look();
+  void note_common_messages();
   void look_at(const member& at);
   void keep_looking() {
     look();
@@ -138,6 +141,7 @@ struct member final : program {
   }
   void truncating(index_t first, index_t last) override {
     truncated_after = first - 1;
+    sim::simulation::require(first > group.everywhere, "a message that all nodes have delivered is truncated");
     const bool is_there = node->log().last().index == last && node->log().position_at(first);
     sim::simulation::require(is_there, "truncating() names messages that are no longer in the log");
   }
@@ -310,7 +314,19 @@ inline void model::session_ended(sender_id sender) const {
                            "a session has ended before it expired");
 }
 
+inline void model::note_common_messages() {
+  index_t common = std::numeric_limits<index_t>::max();
+  for (const member* const each : live) {
+    if (!each || !each->node->settled()) return;
+    const auto& core = each->node->core();
+    if (core.hard().accepted != core.epoch() || core.hard() != live[0]->node->core().hard()) return;
+    common = std::min(common, core.delivered());
+  }
+  everywhere = std::max(everywhere, common);
+}
+
 inline void model::look() {
+  note_common_messages();
   const member* other = nullptr;
   for (const member* const each : live) {
     if (!each) continue;
@@ -333,6 +349,7 @@ inline void model::look_at(const member& at) {
   epoch_t& epoch = programs[at.id - 1].epoch;
   sim::simulation::require(core.epoch() >= epoch, name + " has forgotten an epoch");
   epoch = core.epoch();
+  programs[at.id - 1].has_order = core.hard().accepted != 0;
   if (core.role() != role::leader) return;
   const auto [leader, is_new] = leaders.try_emplace(core.epoch(), at.id);
   sim::simulation::require(leader->second == at.id, "two nodes have led epoch " + std::to_string(core.epoch()));

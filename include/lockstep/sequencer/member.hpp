@@ -446,6 +446,7 @@ awaitable<void> basic_member<Env>::follow_election() {
   for (election::leadership known;;) {
     const error_code closed = co_await elector_->changed(known);
     if (closed) co_return;
+    show_conflict();
     to_.elected(known);
     error_code refused;
     if (known.role == election::role::leader) {

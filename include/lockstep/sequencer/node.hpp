@@ -131,7 +131,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   error_code follow(node_id leader, epoch_t epoch);
   /// Names the members to which the program has a connection. A takeover waits for their answers.
   void set_reachable(const quorums::id_set& members) { core_->set_reachable(reachable_ = members); }
-  /// Adds a reason to node_status::not_ready while there is no leader. Empty: none.
+  /// Tells why the election has no leader, for node_status::not_ready. Empty: it has one, or no reason is known.
   void explain_no_leader(std::string why) { why_no_leader_ = std::move(why); }
 
   // --- messages

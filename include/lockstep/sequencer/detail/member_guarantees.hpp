@@ -67,7 +67,8 @@ std::optional<refusal> basic_member<Env>::compare_guarantees(const peer_info& pe
 
 template <environment Env>
 void basic_member<Env>::show_conflict() {
-  ordering_->explain_no_leader(conflicts_.empty() ? std::string() : conflicts_.begin()->second);
+  ordering_->explain_no_leader(conflicts_.empty() || elector_->leader() != 0 ? std::string()
+                                                                             : conflicts_.begin()->second);
 }
 
 // The refused member may have the group's order. A conflict outlasts its process, which must restart to resolve it.

@@ -278,6 +278,7 @@ duration basic_node<Env>::disk_wait() const {
 template <environment Env>
 std::string basic_node<Env>::why_not_ready() const {
   if (disk_wait() >= detail::slow_disk) return "the disk of this node does not finish a write";
+  if (!why_no_leader_.empty()) return "no leader: " + why_no_leader_;
   if (replays_) return "this node replays its log";
   if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
   if (const node_id from = transfer_.copies_from()) return "this node catches up from node " + std::to_string(from);
@@ -286,7 +287,7 @@ std::string basic_node<Env>::why_not_ready() const {
     for (const node_id id : core_->awaited()) text += "; node " + std::to_string(id) + " has not answered";
     return text;
   }
-  if (core_->leader() == 0) return why_no_leader_.empty() ? "no leader" : "no leader: " + why_no_leader_;
+  if (core_->leader() == 0) return "no leader";
   if (delivered().index < mark_.index()) return "this node replays its log";
   const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();
   return lacks_order ? "this node waits for the order of node " + std::to_string(core_->leader()) : "";

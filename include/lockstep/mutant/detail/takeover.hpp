@@ -1,0 +1,28 @@
+// The deliberate bugs in how a sequencer group survives other disks and options. See lockstep/mutant.hpp.
+#pragma once
+
+// clang-format off
+#define LOCKSTEP_DETAIL_TAKEOVER_MUTANTS(X) \
+  X(count_empty_log, "takeover-count-empty-log", "takeover", \
+    "A new leader counts an empty log in its majority, although another log has a history.") \
+  X(skip_reachable, "takeover-skip-reachable", "takeover", \
+    "A takeover does not wait for a reachable member.") \
+  X(forget_delivered, "takeover-forget-delivered", "takeover", \
+    "After a restart a node truncates messages that it has delivered.") \
+  X(truncate_unsaved, "takeover-truncate-unsaved", "takeover", \
+    "A node truncates records without saving them.") \
+  X(replay_unverified, "takeover-replay-unverified", "takeover", \
+    "A node opens without verifying the messages that it must replay.") \
+  X(ready_in_replay, "takeover-ready-in-replay", "takeover", \
+    "A node is ready before it has replayed its log.") \
+  X(lead_while_stalled, "takeover-lead-while-stalled", "takeover", \
+    "A leader stays although its disk finishes no write.") \
+  X(keep_used_epoch, "takeover-keep-used-epoch", "takeover", \
+    "A leader stays although its epoch was used before.") \
+  X(ignore_stored_guarantees, "takeover-ignore-stored-guarantees", "takeover", \
+    "A member starts with weaker guarantees than its directory has.") \
+  X(admit_other_guarantees, "takeover-admit-other-guarantees", "takeover", \
+    "A member connects to one with other members or guarantees.") \
+  X(found_second_group, "takeover-found-second-group", "takeover", \
+    "A new member that the group refuses elects a leader of its own.")
+// clang-format on
