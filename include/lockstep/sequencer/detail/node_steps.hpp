@@ -154,6 +154,7 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
   } else {
     if (last.catch_up != 0) {
       const bool is_related = co_await transfer_.catch_up(last.catch_up);
+      log_moved_at_ = env_.now();
       if (!is_related) {
         co_await save_records_after(0);
         co_await start_over();
