@@ -150,8 +150,11 @@ void files_are_removed(group& in, const std::string& path) {
   leave_first_behind(in);
   in.machine(2).crash();
   in.machine(1).crash();
+  in.machine(1).storage.lose("/data/order/delivered");  // as after a power loss
   in.places[1].loses = path;
   in.machine(1).start();
+  until(in.run, "the member knows of its loss",
+        [&] { return in.places[1].self && in.places[1].self->node().status().refills; });
   go_on_without_leader(in);
 }
 

@@ -67,6 +67,60 @@ TEST(sequencer_takeover, a_node_that_has_lost_records_counts_only_when_all_membe
   EXPECT_EQ(c[1].role(), role::leader);
 }
 
+TEST(sequencer_takeover, an_empty_log_does_not_count_beside_a_history) {
+  for (const node_id elected : {1U, 3U}) {
+    cluster c(3);
+    give(c, 1, 7, {}, {1, 3, 1});
+    give(c, 2, 7, {1, 1}, {1, 3, 1});
+    c.crash(2);
+    ASSERT_FALSE(c.appoint(elected, 2));
+    EXPECT_FALSE(c.run_until([&] { return c[elected].role() == role::leader; }, 20s));
+    c.start(2);
+    EXPECT_TRUE(c.run_until([&] { return c[3].delivered() == 2; }));
+  }
+}
+
+TEST(sequencer_takeover, an_empty_follower_counts_only_once_it_has_all_records_of_its_leader) {
+  cluster c(3);
+  c.isolate(3);
+  c.elect(1);
+  say(c, 1, 7, 1, 20);
+  c.heal();
+  ASSERT_TRUE(c.run_until([&] { return c[3].hard().accepted != 0; }));
+  EXPECT_EQ(c.last(3), 20u);
+}
+
+TEST(sequencer_takeover, it_waits_for_a_reachable_member_within_a_limit) {
+  for (const bool disconnects : {true, false}) {
+    cluster c(3);
+    c.elect(1);
+    c.isolate(1);
+    c[2].set_reachable({1, 3});
+    ASSERT_FALSE(c.appoint(2));
+    const auto leads = [&] { return c[2].role() == role::leader; };
+    EXPECT_FALSE(c.run_until(leads, 4s));
+    if (disconnects) c[2].set_reachable({3});
+    EXPECT_TRUE(c.run_until(leads, disconnects ? 200ms : 1200ms));
+  }
+}
+
+TEST(sequencer_takeover, an_emptied_node_gives_up_an_epoch_that_it_has_led) {
+  cluster c(3);
+  give(c, 2, 7, {1, 1}, {1, 3, 1});
+  c[3].set_reachable({1, 2});
+  ASSERT_FALSE(c.appoint(3, 1));
+  c.settle();
+  EXPECT_EQ(c[3].role(), role::follower);
+}
+
+TEST(sequencer_takeover, a_partly_refilled_log_is_adopted_if_it_is_the_best) {
+  cluster c(3);
+  give(c, 1, 7, {1}, {1, 3, 1});
+  give(c, 2, 7, {1, 1, 1}, {1, 3, 0, true});
+  c.elect(3);
+  EXPECT_EQ(c.last(3), 3u);
+}
+
 TEST(sequencer_takeover, a_stale_leader_is_refused_and_learns_that_it_is_deposed) {
   cluster c(3);
   c.elect(1);
@@ -289,6 +343,7 @@ TEST(sequencer_takeover, a_takeover_restarts_when_its_source_fails) {
   cluster c(5);
   give(c, 2, 7, {1, 1, 1}, {1, 2, 1});
   give(c, 3, 7, {1, 1}, {1, 2, 1});
+  for (const node_id id : {1U, 4U, 5U}) give(c, id, 7, {}, {1, 2, 1});
   ASSERT_FALSE(c.appoint(1));
   while (!c.take(message_type::fetch, 1, 2)) ASSERT_TRUE(c.deliver());
   c.crash(2);
@@ -308,6 +363,7 @@ TEST(sequencer_takeover, lost_takeover_requests_are_repeated) {
 
 TEST(sequencer_takeover, a_leader_leads_only_when_its_initial_order_is_durable) {
   cluster c(3);
+  give(c, 1, 7, {}, {1, 2, 1});
   give(c, 2, 7, {1, 1}, {1, 2, 1});
   c.crash(3);
   c.slow_disks = {1};

@@ -20,6 +20,7 @@ namespace lockstep::sequencer::members {
 using namespace std::chrono_literals;
 using member_type = basic_member<sim::env>;
 using testing::ElementsAre;
+using testing::HasSubstr;
 
 /// Machines n1, n2 and n3 with a member each.
 struct group {
@@ -77,8 +78,10 @@ struct group {
     task_group running(on.get_executor());
     running.spawn(served.run());
     running.spawn(take_part(*self, served));
-    co_await running.join();
+    first_failure failure;
+    co_await failure.of(running.join());
     co_await self->close();
+    failure.rethrow();
   }
 
   static awaitable<void> say_one(machine& by, std::string text, duration limit, said result) {
@@ -102,6 +105,17 @@ struct group {
         return self && self->elector().leader() == leader && self->node().core().leader() == leader;
       });
     });
+  }
+  [[nodiscard]] bool orders(node_id at, const std::string& text, duration limit = 30s) {
+    if (!run_until([&] { return machines.at(at).self != nullptr; })) return false;
+    const said done = say(at, text, limit);
+    const bool is_ordered = run_until([&] { return done->has_value(); }) && (*done)->ordered();
+    in.run_for(1s);
+    return is_ordered;
+  }
+  void restart(node_id id) {
+    node(id).crash();
+    start(id);
   }
   void cut_off(node_id id, bool is_cut) {
     for (const node_id other : std::set<node_id>{1, 2, 3}) {
@@ -277,6 +291,105 @@ TEST(sequencer_member, closes_all_its_parts_whenever_the_caller_is_cancelled) {
     ASSERT_TRUE(g.run_until([&] { return !g.node(1).running(); })) << "cancelled after " << events << " events";
     EXPECT_FALSE(is_cut_short) << "cancelled after " << events << " events";
   }
+}
+
+TEST(sequencer_member, a_leader_on_an_empty_or_older_disk_adopts_the_order_of_a_slow_member) {
+  for (const bool is_empty : {true, false}) {
+    group g;
+    ASSERT_TRUE(g.orders(2, "a"));
+    sim::disk other = is_empty ? sim::disk() : g.node(3).storage.process_crash();
+    g.node(1).crash();
+    ASSERT_TRUE(g.orders(2, "b"));
+    g.node(3).crash();
+    g.node(3).storage = std::move(other);
+    g.node(2).disk_time.stalled_until = g.in.elapsed() + 4s;
+    g.start(1);
+    g.start(3);
+    ASSERT_TRUE(g.orders(1, "c"));
+    for (const auto& [id, each] : g.machines) EXPECT_THAT(each.texts, ElementsAre("a", "b", "c"));
+  }
+}
+
+TEST(sequencer_member, keeps_what_it_has_delivered_when_the_others_have_founded_another_order) {
+  group g;
+  ASSERT_TRUE(g.orders(1, "only copy"));
+  for (const node_id id : {1U, 2U, 3U}) g.node(id).crash();
+  for (const node_id id : {2U, 3U}) {
+    g.node(id).storage = sim::disk();
+    g.start(id);
+  }
+  ASSERT_TRUE(g.orders(2, "other"));
+  for (int starts = 0; starts < 2; ++starts) {
+    g.start(1);
+    ASSERT_TRUE(g.run_until([&] { return !g.node(1).running(); }));
+    EXPECT_THAT(g.node(1).failure_text(), HasSubstr("record 1 was delivered"));
+  }
+}
+
+TEST(sequencer_member, a_leader_with_a_stalled_disk_steps_down_and_follows_later) {
+  group g;
+  ASSERT_TRUE(g.orders(1, "a"));
+  g.node(3).disk_time.stalled_until = g.in.elapsed() + 30s;
+  ASSERT_TRUE(g.orders(1, "b", 10s));
+  EXPECT_FALSE(g.machines[3].self->elector().leads());
+  EXPECT_TRUE(g.follow(2, {1, 2, 3}));
+}
+
+TEST(sequencer_member, a_leader_stays_while_all_disks_stall_briefly) {
+  group g;
+  ASSERT_TRUE(g.orders(1, "a"));
+  for (const node_id id : {1U, 2U, 3U}) g.node(id).disk_time.stalled_until = g.in.elapsed() + 6s;
+  ASSERT_TRUE(g.orders(1, "b"));
+  EXPECT_EQ(g.machines[1].self->elector().epoch(), 1u);
+}
+
+TEST(sequencer_member, nodes_that_are_added_to_a_group_of_one_wait_until_it_is_changed_on_purpose) {
+  group g({1}, [](member_options& options) {
+    if (options.id == 1) options.members = {{1, options.members.at(1)}};
+  });
+  ASSERT_TRUE(g.orders(1, "a"));
+  g.start(2);
+  g.start(3);
+  EXPECT_FALSE(g.orders(2, "in a second group"));
+  EXPECT_THAT(g.machines[2].self->node().status().not_ready,
+              HasSubstr("node 1 has [members 1; majority_gate on; quorum_acks on], but node 2 has [members 1,2,3;"));
+  g.change = {};
+  g.restart(1);
+  EXPECT_FALSE(g.orders(2, "in a second group"));
+  EXPECT_THAT(g.node(1).failure_text(), HasSubstr("/data was written with [members 1;"));
+  g.node(1).storage.lose("/data/order/guarantees");
+  g.start(1);
+  ASSERT_TRUE(g.orders(2, "b"));
+  EXPECT_THAT(g.machines[3].texts, ElementsAre("a", "b"));
+}
+
+TEST(sequencer_member, guarantees_can_be_strengthened_by_a_restart_but_not_weakened) {
+  bool is_safe = false;
+  group g({1, 2, 3}, [&](member_options& options) { options.majority_gate = options.quorum_acks = is_safe; });
+  ASSERT_TRUE(g.orders(1, "a"));
+  is_safe = true;
+  for (const node_id id : {1U, 2U, 3U}) {
+    g.restart(id);
+    g.in.run_for(5s);
+  }
+  ASSERT_TRUE(g.orders(1, "b"));
+  EXPECT_THAT(g.machines[2].texts, ElementsAre("a", "b"));
+  is_safe = false;
+  g.restart(1);
+  g.in.run_for(1s);
+  EXPECT_THAT(g.node(1).failure_text(),
+              HasSubstr("quorum_acks on], and this node has [members 1,2,3; majority_gate off"));
+}
+
+TEST(sequencer_member, damaged_guarantees_are_rewritten) {
+  const std::string path = "/data/order/guarantees";
+  group g;
+  ASSERT_TRUE(g.orders(1, "a"));
+  const auto intact = g.node(1).storage.bytes(path);
+  g.node(1).storage.flip_bit(path, 8);
+  g.restart(1);
+  ASSERT_TRUE(g.orders(1, "b"));
+  EXPECT_EQ(g.node(1).storage.bytes(path), intact);
 }
 
 awaitable<void> crowd_the_ports(sim::env& on, int& refused) {
