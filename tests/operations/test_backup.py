@@ -69,7 +69,11 @@ class Backup(Case):
         self.restore_group_from_one_node(Chat(self))
 
     def test_chat_with_quorum(self) -> None:
-        self.restore_group_from_one_node(Chat(self, "--majority-gate", "--quorum-acks"))
+        system = Chat(self, "--majority-gate", "--quorum-acks")
+        self.unpack_for_one_node(system)
+        system.start(1)
+        system.start(2, 3)
+        self.check(system)
 
     def test_chat_on_raft(self) -> None:
         self.restore_raft_group(Chat(self, "--election", "raft"))
