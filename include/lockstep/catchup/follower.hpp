@@ -64,6 +64,9 @@ class basic_follower {
   /// Cancellation: received records are kept. A truncation or reset that has begun is finished first. The channel may
   /// then be closed.
   awaitable<void> run(basic_channel<Env>& connection);
+  /// The same over a stream of the program's own, such as an asio::ssl::stream.
+  template <class Stream>
+  awaitable<void> run(basic_channel<Env, Stream>& connection);
 
   [[nodiscard]] follower_state state() const {
     follower_state result;
@@ -83,8 +86,14 @@ class basic_follower {
 
 template <environment Env>
 awaitable<void> basic_follower<Env>::run(basic_channel<Env>& connection) {
+  return run<typename Env::stream>(connection);
+}
+
+template <environment Env>
+template <class Stream>
+awaitable<void> basic_follower<Env>::run(basic_channel<Env, Stream>& connection) {
   assert(!progress_->running && "one run at a time");
-  detail::follower_session<Env> following(parts_, progress_, connection);
+  detail::follower_session<Env, Stream> following(parts_, progress_, connection);
   co_await following.run();
 }
 

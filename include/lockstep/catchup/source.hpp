@@ -58,6 +58,9 @@ class basic_source {
   ///
   /// Cancellation: ends the service; the channel may then be closed.
   awaitable<void> serve(basic_channel<Env>& connection);
+  /// The same over a stream of the program's own, such as an asio::ssl::stream.
+  template <class Stream>
+  awaitable<void> serve(basic_channel<Env, Stream>& connection);
 
   /// The followers connected now, in the order of their connections.
   [[nodiscard]] const std::list<follower_status>& followers() const noexcept { return *followers_; }
@@ -69,7 +72,13 @@ class basic_source {
 
 template <environment Env>
 awaitable<void> basic_source<Env>::serve(basic_channel<Env>& connection) {
-  detail::source_session<Env> serving(parts_, followers_, connection);
+  return serve<typename Env::stream>(connection);
+}
+
+template <environment Env>
+template <class Stream>
+awaitable<void> basic_source<Env>::serve(basic_channel<Env, Stream>& connection) {
+  detail::source_session<Env, Stream> serving(parts_, followers_, connection);
   try {
     co_await serving.run();
   } catch (const system_error& error) {

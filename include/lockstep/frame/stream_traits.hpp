@@ -7,10 +7,14 @@
 
 #include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/base/bytes.hpp"
+#include "lockstep/base/errors.hpp"
+
+#include LOCKSTEP_ASIO(asio/error.hpp)
 
 #include <concepts>
 #include <span>
 #include <string>
+#include <string_view>
 #include <type_traits>
 
 namespace lockstep {
@@ -45,6 +49,22 @@ void shutdown_send(S& stream, error_code& ec) {
     stream.shutdown_send(ec);
   } else if constexpr (requires { stream.lowest_layer().shutdown(S::lowest_layer_type::shutdown_send, ec); }) {
     (void)stream.lowest_layer().shutdown(S::lowest_layer_type::shutdown_send, ec);
+  }
+}
+
+/// Translates the error of a read. shutdown_send() ends the socket beneath an asio::ssl::stream, because Asio's TLS
+/// shutdown cannot end one direction. The peer's stream calls that truncated, but it is so only inside a TLS record.
+template <class S>
+error_code read_error([[maybe_unused]] S& stream, error_code ec) {
+  // Argument-dependent lookup finds OpenSSL's functions, so this header needs none of its headers.
+  if constexpr (requires { SSL_has_pending(stream.native_handle()); }) {
+    constexpr int stream_truncated = 1;  // of asio::ssl::error
+    if (ec.value() != stream_truncated || std::string_view(ec.category().name()) != "asio.ssl.stream") return ec;
+    const bool awaits_body = std::string_view(SSL_rstate_string(stream.native_handle())) == "RB";
+    if (awaits_body || SSL_has_pending(stream.native_handle()) != 0) return errc::truncated;
+    return asio::error::eof;
+  } else {
+    return ec;
   }
 }
 

@@ -12,8 +12,8 @@ namespace lockstep::detail {
 
 /// Answers a copy_request with the intact records in `directory`, up to `last`. If the channel has no room for the
 /// answer, the other end asks again later.
-template <environment Env>
-void supply_copy(Env& env, const std::string& directory, index_t last, basic_channel<Env>& to,
+template <environment Env, class Stream>
+void supply_copy(Env& env, const std::string& directory, index_t last, basic_channel<Env, Stream>& to,
                  const catchup::copy_request& asked, bool vouches) {
   const auto head = catchup::position_message{asked.before}.encode();
   const std::uint64_t limit = std::min<std::uint64_t>(asked.max_frame_bytes, to.options().max_frame_bytes);
@@ -25,8 +25,8 @@ void supply_copy(Env& env, const std::string& directory, index_t last, basic_cha
   (void)to.try_send(static_cast<std::uint8_t>(catchup::message::copy), vouches ? catchup::vouches_id : 0, parts);
 }
 
-template <environment Env>
-auto encoded_copy_request(const basic_channel<Env>& over, const position& before) {
+template <environment Env, class Stream>
+auto encoded_copy_request(const basic_channel<Env, Stream>& over, const position& before) {
   return catchup::copy_request{before, over.options().max_frame_bytes}.encode();
 }
 
@@ -41,10 +41,10 @@ inline std::optional<byte_buffer> decode_copy(bytes_view payload, const position
 }
 
 /// The log at the other end of a session. The session passes each copy message to on_copy().
-template <environment Env>
+template <environment Env, class Stream = typename Env::stream>
 class connected_copy final : public log_copy {
  public:
-  connected_copy(Env& env, const basic_channel<Env>& over)
+  connected_copy(Env& env, const basic_channel<Env, Stream>& over)
       : log_copy(over.peer().node != 0 ? "node " + std::to_string(over.peer().node) : over.peer().address),
         env_(env),
         channel_(over.share()),
@@ -78,23 +78,23 @@ class connected_copy final : public log_copy {
 
  private:
   Env& env_;
-  basic_channel<Env> channel_;
+  basic_channel<Env, Stream> channel_;
   position before_;
   std::optional<byte_buffer> records_;
   timed_waits<Env> answered_;
 };
 
 /// Lets `scrubber`, if any, ask the other end for as long as the session keeps `copy`.
-template <environment Env>
-void offer_copy(std::shared_ptr<connected_copy<Env>>& copy, Env& env, const basic_channel<Env>& over,
+template <environment Env, class Stream>
+void offer_copy(std::shared_ptr<connected_copy<Env, Stream>>& copy, Env& env, const basic_channel<Env, Stream>& over,
                 log_repairs* scrubber) {
   if (copy || !scrubber) return;
-  copy = std::make_shared<connected_copy<Env>>(env, over);
+  copy = std::make_shared<connected_copy<Env, Stream>>(env, over);
   scrubber->add(copy);
 }
 
-template <environment Env>
-void pass_copy(const std::shared_ptr<connected_copy<Env>>& to, bytes_view payload) {
+template <environment Env, class Stream>
+void pass_copy(const std::shared_ptr<connected_copy<Env, Stream>>& to, bytes_view payload) {
   if (!to) throw system_error(errc::malformed, "a copy that was not requested");
   to->on_copy(payload);
 }

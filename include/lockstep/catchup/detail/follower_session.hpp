@@ -41,11 +41,11 @@ struct follower_progress {
 
 /// Runs the coroutines receive(), acknowledge(), watch_silence() and, in pull mode, fetch().
 /// The session lives in the frame of basic_follower::run(). Its destructor touches only the shared progress.
-template <environment Env>
+template <environment Env, class Stream = typename Env::stream>
 class follower_session {
  public:
   follower_session(const follower_parts<Env>& parts, std::shared_ptr<follower_progress> progress,
-                   basic_channel<Env>& connection)
+                   basic_channel<Env, Stream>& connection)
       : env_(parts.env),
         log_(parts.log),
         events_(parts.events),
@@ -413,7 +413,7 @@ class follower_session {
   basic_append_log<Env>& log_;
   follower_events& events_;
   const follower_options& options_;
-  basic_channel<Env>& channel_;
+  basic_channel<Env, Stream>& channel_;
   const std::shared_ptr<follower_progress> progress_;
 
   phase phase_ = phase::subscribing;
@@ -429,7 +429,7 @@ class follower_session {
   position snapshot_upto_;  // this session's latest snapshot; index 0 if there was none
   std::uint64_t snapshot_bytes_left_ = 0;
 
-  std::shared_ptr<connected_copy<Env>> copy_;  // the source's log, if a scrubber may ask for it
+  std::shared_ptr<connected_copy<Env, Stream>> copy_;  // the source's log, if a scrubber may ask for it
 
   task_group tasks_;  // last, because its coroutines use the other members
 };

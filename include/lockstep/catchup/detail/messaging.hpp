@@ -6,9 +6,9 @@
 
 namespace lockstep::detail {
 
-template <environment Env, class Message>
-awaitable<void> send_catchup(basic_channel<Env>& to, catchup::message kind, Message message, std::uint64_t id = 0,
-                             std::uint8_t flags = frame_flag::none) {
+template <environment Env, class Stream, class Message>
+awaitable<void> send_catchup(basic_channel<Env, Stream>& to, catchup::message kind, Message message,
+                             std::uint64_t id = 0, std::uint8_t flags = frame_flag::none) {
   const auto bytes = message.encode();
   co_await to.send(static_cast<std::uint8_t>(kind), id, bytes_view(bytes), flags);
 }

@@ -29,13 +29,13 @@ struct source_parts {
 
 /// Runs three coroutines: receive(), ship() and send_heartbeats().
 /// The session lives in the frame of basic_source::serve(). Its destructor touches only the shared list of followers.
-template <environment Env>
+template <environment Env, class Stream = typename Env::stream>
 class source_session {
  public:
   using follower_list = std::list<follower_status>;
 
   source_session(const source_parts<Env>& parts, std::shared_ptr<follower_list> listed_in,
-                 basic_channel<Env>& connection)
+                 basic_channel<Env, Stream>& connection)
       : env_(parts.env),
         log_(parts.log),
         options_(parts.options),
@@ -448,7 +448,7 @@ class source_session {
   basic_append_log<Env>& log_;
   const source_options& options_;
   snapshot_provider* const snapshots_;
-  basic_channel<Env>& channel_;
+  basic_channel<Env, Stream>& channel_;
   const std::shared_ptr<follower_list> followers_;
   const follower_list::iterator status_;
 
@@ -464,7 +464,7 @@ class source_session {
   position common_;                                   // the highest position that agreed, when there is one
   index_t differs_from_ = 0;                          // while sending_snapshot, see snapshot_message
 
-  std::shared_ptr<connected_copy<Env>> copy_;  // the follower's log, if a scrubber may ask for it
+  std::shared_ptr<connected_copy<Env, Stream>> copy_;  // the follower's log, if a scrubber may ask for it
 
   std::optional<catchup::fetch_message> fetch_;  // pull: the unanswered fetch
   time_point fetch_deadline_{};

@@ -241,7 +241,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     reading_ = false;
     coalescing_.wrote_this_turn = false;
     if (ec) {
-      if (!errors_.receive) errors_.receive = ec;
+      if (!errors_.receive) errors_.receive = read_error(stream, ec);
     } else {
       ++liveness_.reads.count;
       decoder.commit(bytes);
