@@ -60,8 +60,8 @@ awaitable<watched<published_change>> basic_feed_watch<Env>::next() {
       const published_change& change = batch_->changes[used_++];
       if (reader_.wants(change)) co_return watched<published_change>{batch_->index, change};
     }
-    used_ = 0;
     batch_ = co_await next_batch(time_point::max());
+    used_ = 0;
     if (batch_->is_gap()) co_return watched<published_change>{batch_->index, std::nullopt};
   }
 }
