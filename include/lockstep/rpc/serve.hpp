@@ -49,7 +49,7 @@ awaitable<void> serve_member(Env& env, served_member<Env> member, address where,
 /// @param member  must outlive the call.
 /// @param options  the server's limits and events. Its `channel` is the member's.
 /// @throws the error that stopped the member, or that of listening.
-/// Cancellation: completes normally.
+/// Cancellation: completes normally. A second one ends the hand-over, but not the closing.
 template <class Env, detail::servable Member>
 awaitable<void> serve(Env& env, Member& member, address where, server_options options = server_options()) {
   detail::served_member<Env> any;
@@ -98,11 +98,17 @@ awaitable<void> serve_member(Env& env, served_member<Env> member, address where,
   if (!has_ended) (void)co_await ended.wait();  // or until this is cancelled
   co_await this_coro::reset_cancellation_state();
   co_await this_coro::throw_if_cancelled(true);
-  if (member.hand_over) (void)co_await member.hand_over(std::chrono::seconds(2));
+  try {
+    if (member.hand_over) (void)co_await member.hand_over(std::chrono::seconds(2));
+  } catch (const system_error& error) {
+    if (!is_cancelled(error.code())) throw;
+  }
+  co_await this_coro::throw_if_cancelled(false);
   first_failure failure;
   co_await failure.of(member.close());
   co_await failure.of(server.close());
   co_await failure.of(running.join());
+  co_await this_coro::throw_if_cancelled(true);
   failure.rethrow();
 }
 
