@@ -57,6 +57,7 @@ class basic_journal final : public shared_sync {
   /// Locks `root`/journal, and restores the logs below `root` from it.
   /// @param root  is created if it is missing; its parent must exist. The paths of the logs must begin with it.
   /// @throws system_error: log_locked, corrupt, or the file system's error.
+  /// Cancellation: closes what it has opened, and throws operation_aborted.
   static awaitable<std::unique_ptr<basic_journal>> open(Env& env, std::string root, journal_options options = {});
   basic_journal(const basic_journal&) = delete;
 

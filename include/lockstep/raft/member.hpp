@@ -225,7 +225,7 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
  public:
   using node_type = basic_node<Env, raft::sessions<Machine>>;
 
-  /// Opens or creates the directory, with the errors of basic_node::open().
+  /// Opens or creates the directory, with the errors and the cancellation of basic_node::open().
   /// @param env, machine  must outlive the member. The machine sees commands without their session header.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, node_options options, Machine& machine,
                                                        member_options with = member_options()) {

@@ -289,6 +289,7 @@ class basic_node : public basic_node_base<Env> {
   /// @throws refill_begun: call open() again with a new state machine. The node then starts empty, and the group
   ///   rebuilds it. Damage to the hard state, or to the disk of the only voter, cannot be repaired that way: the error
   ///   is then a plain `corrupt`, and no file is changed.
+  /// Cancellation: closes what it has opened, and throws operation_aborted. Open again with a new state machine.
   static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, Machine& machine) {
     std::unique_ptr<basic_node> made = detail::unopened_node(env, std::move(options), machine);
     co_await detail::open_node<Env>(*made);

@@ -18,6 +18,7 @@
 // lists them, so that the operator can delete them.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/config.hpp"
 #include "lockstep/raft/core.hpp"
@@ -36,7 +37,6 @@
 
 #include <algorithm>
 #include <array>
-#include <exception>
 #include <map>
 #include <string>
 #include <utility>
@@ -150,16 +150,6 @@ awaitable<index_t> copy_records(basic_append_log<Env>& from, basic_append_log<En
   co_return last_command;
 }
 
-/// A log must be closed before it is destroyed, even after a failure.
-template <environment Env>
-awaitable<void> close_after_failure(std::unique_ptr<basic_append_log<Env>>& log) {
-  if (!log) co_return;
-  try {
-    co_await log->close();
-  } catch (const system_error&) {  // the caller reports the first failure
-  }
-}
-
 inline configuration founding_members(const recovery_options& options) {
   configuration members;
   for (const auto& [id, where] : options.members) {
@@ -245,6 +235,13 @@ awaitable<void> copy_generation(Env& env, generation_files<Env>& from, generatio
   if (ec) throw system_error(ec, "cannot sync " + to.path(commit_format::file_name));
 }
 
+template <environment Env>
+awaitable<void> close_logs(generation_files<Env>& old, generation_files<Env>& next) {
+  using lockstep::detail::close_if_opened;
+  co_await lockstep::detail::close_on_failure(close_if_opened(next.log), close_if_opened(old.log));
+  co_await close_if_opened(old.log);
+}
+
 /// Fills `next` from `old`, closes their logs, and makes `next` the directory's generation.
 template <environment Env>
 awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generation_files<Env>& next,
@@ -252,20 +249,10 @@ awaitable<recovered> found_group(Env& env, generation_files<Env>& old, generatio
                                  const configuration& members, group_id group) {
   recovered made;
   made.group = group;
-  std::exception_ptr failure;
-  try {
-    co_await copy_generation(env, old, next, options, members, made.group);
-    made.last = next.log->last().index;
-    co_await next.log->close();
-    if (old.log) co_await old.log->close();
-  } catch (...) {
-    failure = std::current_exception();
-  }
-  if (failure) {
-    co_await close_after_failure(next.log);
-    co_await close_after_failure(old.log);
-    std::rethrow_exception(failure);
-  }
+  co_await lockstep::detail::close_on_failure(copy_generation(env, old, next, options, members, group),
+                                              close_logs(old, next));
+  made.last = next.log->last().index;
+  co_await close_logs(old, next);
   node_markers<Env> markers(env, next.directory);
   markers.load();
   if (!members.learners.empty()) co_await markers.set(marker::promoting, "This node promotes the group's learners.");

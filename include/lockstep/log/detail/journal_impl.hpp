@@ -1,6 +1,7 @@
 // The member functions of basic_journal. log/journal.hpp has the contract.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/log/journal.hpp"
 
 namespace lockstep {
@@ -28,11 +29,8 @@ auto basic_journal<Env>::open(Env& env, std::string root, journal_options option
   basic_append_log<Env>& log = *made->log_;
   if (log.last() == log.base()) co_return made;
 
-  first_failure steps;
-  co_await steps.of(detail::replay_journal(env, root, log));
-  if (!steps.has_failed()) co_await steps.of(log.reset(log.last()));
-  if (steps.has_failed()) co_await steps.of(log.close());
-  steps.rethrow();
+  co_await detail::close_on_failure(detail::replay_journal(env, root, log), log.close());
+  co_await detail::close_on_failure(log.reset(log.last()), log.close());
   co_return made;
 }
 

@@ -1,7 +1,7 @@
 // The client's side of a backup: see basic_client::back_up(). docs/formats.md has the directory's layout.
 #pragma once
 
-#include "lockstep/async/first_failure.hpp"
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/base/fields.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/detail/record_patch.hpp"
@@ -132,10 +132,8 @@ class backup_taker {
     const auto opened = co_await basic_append_log<Env>::open(env_, path);
     if (!opened.log) throw system_error(errc::corrupt, path + ": " + opened.report.reason);
     position received = opened.log->base();
-    first_failure steps;
-    co_await steps.of(extend(*opened.log, items, head.id.at, received));
-    co_await steps.of(opened.log->close());
-    steps.rethrow();
+    co_await lockstep::detail::close_on_failure(extend(*opened.log, items, head.id.at, received), opened.log->close());
+    co_await opened.log->close();
     if (received != head.id.at) co_return std::nullopt;
     co_await note(head);
     snapshot_info stored;

@@ -1,6 +1,7 @@
 // Opening, running and closing a Raft node. See raft/node.hpp.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/raft/node.hpp"
 
 #include <exception>
@@ -31,15 +32,10 @@ awaitable<void> basic_node_base<Env>::open_directory() {
   if (node_.markers().has(detail::marker::diverged)) throw state_diverged(node_.markers().divergence_verdict());
   std::exception_ptr failure;
   try {
-    co_await load();
+    co_await lockstep::detail::close_on_failure(load(), files.close_log());
     co_return;
   } catch (...) {
     failure = std::current_exception();
-  }
-  try {
-    if (files.has_log()) co_await files.log().close();
-  } catch (const system_error&) {
-    // The failure to open is the better report.
   }
   const std::optional<system_error> damage = detail::as_damage(failure);
   if (!damage) std::rethrow_exception(failure);

@@ -1,6 +1,7 @@
 // node_storage: the directory of a Raft node. Opens its files, and recovers the state that the core starts from.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/base/fields.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/detail/segment_files.hpp"
@@ -47,6 +48,7 @@ class node_storage {
   awaitable<void> open_identity();
   /// Opens the commit file, the snapshots and the log.
   awaitable<void> open_data();
+  awaitable<void> close_log() { return lockstep::detail::close_if_opened(log_); }
   /// Makes the log continue the `newest` snapshot, and writes the first record of a founder.
   awaitable<void> prepare_log(const std::optional<snapshot_info>& newest);
   /// Reads the core's initial state, and sets `clock`.
@@ -56,7 +58,6 @@ class node_storage {
 
   // --- files
 
-  [[nodiscard]] bool has_log() const noexcept { return log_ != nullptr; }
   [[nodiscard]] log_type& log() const noexcept { return *log_; }
   [[nodiscard]] basic_hard_state_file<Env>& hard() const noexcept { return *hard_; }
   [[nodiscard]] basic_snapshot_store<Env>& snapshots() const noexcept { return *snapshots_; }
