@@ -1,70 +1,12 @@
-// Cancels an operation after each event of the simulator in turn, so also between its wake-up and its resumption. As
-// under Asio's `||`, a result that comes after the cancellation is discarded. Each row then checks what the operation's
-// comment promises.
-#include "lockstep/log.hpp"
-#include "lockstep/rpc.hpp"
-#include "lockstep/sim.hpp"
+// The driver of cancellation.hpp, and the rows of the blocks.
+#include "cancellation.hpp"
 
-#include "scenarios/state_group.hpp"
-
-#include <gmock/gmock.h>
+#include "lockstep/catchup.hpp"
+#include "lockstep/election.hpp"
+#include "lockstep/log/journal.hpp"
 
 namespace lockstep::cancellation {
 namespace {
-
-using namespace std::chrono_literals;
-using log_type = basic_append_log<sim::env>;
-using channel_type = basic_channel<sim::env>;
-
-class trial {
- public:
-  explicit trial(sim::env& on) : env(on), beside(on.get_executor()), racing_(on.get_executor()) {}
-
-  /// Runs the operation under test. @return whether it has completed before its cancellation.
-  awaitable<bool> race(awaitable<void> operation) {
-    is_racing = true;
-    racing_.spawn(note_end(std::move(operation)));
-    co_await racing_.join();
-    co_return has_won;
-  }
-  void cancel() { racing_.cancel(); }
-
-  sim::env& env;
-  task_group beside;
-  bool is_racing = false;
-  bool has_won = false;
-  bool is_checked = false;
-
-  // A row's objects end with the process.
-  std::unique_ptr<log_type> log;
-  std::unique_ptr<channel_type> near, far;
-  template <class T, class... Arguments>
-  T& make(Arguments&&... given) {
-    const auto made = std::make_shared<T>(std::forward<Arguments>(given)...);
-    kept_.push_back(made);
-    return *made;
-  }
-
- private:
-  awaitable<void> note_end(awaitable<void> operation) {
-    co_await std::move(operation);
-    has_won = !racing_.cancelled();
-  }
-
-  task_group racing_;
-  std::vector<std::shared_ptr<void>> kept_;
-};
-
-template <class T>
-awaitable<void> drop(awaitable<T> operation) {
-  (void)co_await std::move(operation);
-}
-
-template <class T>
-awaitable<void> store(awaitable<T> operation, T& result) {
-  T got = co_await std::move(operation);
-  result = std::move(got);
-}
 
 // --- the log
 
@@ -85,6 +27,41 @@ awaitable<void> log_open(trial& in) {
   const bool won = co_await in.race(store(open_log(in), opened));
   EXPECT_EQ(opened.log != nullptr, won) << "a discarded log cannot be closed";
   if (!won) co_await fill_log(in);
+}
+
+awaitable<void> log_reopen(trial& in) {
+  co_await fill_log(in);
+  co_await in.log->close();
+  auto& opened = in.make<log_type::open_result>();
+  const bool won = co_await in.race(store(open_log(in), opened));
+  if (!won) co_await store(open_log(in), opened);
+  sim::simulation::require(opened.log != nullptr, opened.report.reason);
+  EXPECT_EQ(opened.log->last().index, 5U);
+}
+
+// A copy of a running journal's records stands for what a crash leaves.
+awaitable<void> journal_open(trial& in) {
+  using journal_type = basic_journal<sim::env>;
+  auto& journal = in.make<std::unique_ptr<journal_type>>();
+  co_await store(journal_type::open(in.env, "/all"), journal);
+  log_options options;
+  options.journal = journal.get();
+  auto opened = co_await log_type::open(in.env, "/all/log", options);
+  co_await opened.log->durable(opened.log->append(1, as_bytes("record")).index);
+  basic_file_cursor<sim::env> reader(in.env, "/all/journal", 1);
+  const record_batch written = co_await reader.next(4096);
+  std::vector<std::string> left;
+  for (const record each : written) left.emplace_back(as_text(each.payload));
+  co_await opened.log->close();
+  co_await journal->close();
+  co_await store(log_type::open(in.env, "/all/journal"), opened);
+  for (const std::string& each : left)
+    opened.log->append(opened.log->last().epoch, as_bytes(each), detail::journal_copy);
+  co_await opened.log->close();
+
+  const bool won = co_await in.race(store(journal_type::open(in.env, "/all"), journal));
+  if (!won) co_await store(journal_type::open(in.env, "/all"), journal);
+  co_await journal->close();
 }
 
 template <class Cursor>
@@ -172,6 +149,15 @@ awaitable<void> channel_send(trial& in) {
   EXPECT_THAT(sizes.front(), testing::AnyOf(large.size(), won ? large.size() : 0));
 }
 
+awaitable<void> channel_close(trial& in) {
+  co_await connect(in);
+  in.beside.spawn(in.far->close());
+  (void)co_await in.race(in.near->close());
+  EXPECT_FALSE(in.near->is_open());
+  in.near.reset();
+  co_await in.beside.join();
+}
+
 awaitable<void> echo(const rpc_request& in, rpc_reply& out) { co_return out.body().append(in.arguments); }
 awaitable<void> two_items(const rpc_request& /*in*/, rpc_item_writer& out) {
   co_await out.write(as_bytes("first"));
@@ -203,7 +189,37 @@ awaitable<void> rpc_stream_next(trial& in) {
   EXPECT_EQ(as_text(next.value()), won ? "second" : "first");
 }
 
-// --- members
+// --- catch-up
+
+struct hang_up_when_caught_up final : follower_events {
+  explicit hang_up_when_caught_up(trial& of) : in(of) {}
+  void caught_up(const position& /*at*/) override { in.near->abort(); }
+  trial& in;
+};
+
+// The next connection completes the copy.
+template <bool CancelsSource>
+awaitable<void> catch_up(trial& in) {
+  co_await fill_log(in);
+  co_await in.log->sync();
+  auto& copy = in.make<log_type::open_result>();
+  co_await store(log_type::open(in.env, "/copy"), copy);
+  auto& source = in.make<basic_source<sim::env>>(in.env, *in.log);
+  auto& follower = in.make<basic_follower<sim::env>>(in.env, *copy.log, in.make<hang_up_when_caught_up>(in));
+  const auto side = [&](bool serves) { return until_closed(serves ? source.serve(*in.far) : follower.run(*in.near)); };
+  co_await connect(in);
+  in.beside.spawn(side(!CancelsSource));
+  (void)co_await in.race(side(CancelsSource));
+  in.near->abort();
+  co_await in.beside.join();
+  EXPECT_TRUE(source.followers().empty());
+  co_await connect(in);
+  in.beside.spawn(side(true));
+  co_await side(false);
+  EXPECT_EQ(copy.log->last(), in.log->last());
+}
+
+// --- the elector
 
 awaitable<void> elector_changed(trial& in) {
   using elector_type = election::basic_elector<sim::env>;
@@ -220,35 +236,12 @@ awaitable<void> elector_changed(trial& in) {
   EXPECT_EQ(known != election::leadership(), won);
 }
 
-// The cancelled command is applied at most once, and the next one gets its own result.
-template <class Way>
-awaitable<void> member_apply(trial& in) {
-  typename Way::options options;
-  options.id = 1;
-  options.members[1] = address("n1:1");
-  options.directory = "/data";
-  auto& machine = in.make<scenarios::state_group::journal>();
-  auto& member = in.make<std::unique_ptr<typename Way::member>>();
-  co_await store(Way::member::open(in.env, options, machine), member);
-  in.beside.spawn(member->run());
-  (void)co_await member->apply(as_bytes("command 1"), 20s);
-  const bool won = co_await in.race(drop(member->apply(as_bytes("command 2"), 5s)));
-  const raft::group_answer last = co_await member->apply(as_bytes("command 3"), 5s);
-  EXPECT_THAT(machine.all.size(), testing::AnyOf(3U, won ? 3U : 2U));
-  EXPECT_EQ(read_value<std::uint64_t>(last.result.view()), machine.all.size() - 1);
-}
-
 // --- the table
-
-struct row {
-  const char* name;
-  awaitable<void> (*run)(trial&);
-
-  friend std::ostream& operator<<(std::ostream& to, const row& of) { return to << of.name; }
-};
 
 const row rows[] = {
     {"log_open", &log_open},
+    {"log_reopen", &log_reopen},
+    {"journal_open", &journal_open},
     {"log_durable", &log_change<durable, 6>},
     {"log_sync", &log_change<sync, 6>},
     {"log_truncate_suffix", &log_change<truncate, 2>},
@@ -261,15 +254,16 @@ const row rows[] = {
     {"channel_receive", &channel_receive<&channel_type::receive>},
     {"channel_receive_batch", &channel_receive<&channel_type::receive_batch>},
     {"channel_send", &channel_send},
+    {"channel_close", &channel_close},
     {"rpc_call", &rpc_call},
     {"rpc_stream_next", &rpc_stream_next},
+    {"source_serve", &catch_up<true>},
+    {"follower_run", &catch_up<false>},
     {"elector_changed", &elector_changed},
-    {"shipping_apply", &member_apply<scenarios::state_group::by_shipping>},
-    {"sequencer_apply", &member_apply<scenarios::state_group::by_sequencer>},
 };
 
-awaitable<void> run_row(sim::env& env, row tried, std::weak_ptr<trial>& shown) {
-  const auto in = std::make_shared<trial>(env);
+awaitable<void> run_row(sim::env& env, row tried, cancelled_by how, std::weak_ptr<trial>& shown) {
+  const auto in = std::make_shared<trial>(env, how);
   shown = in;
   try {
     co_await tried.run(*in);
@@ -281,27 +275,36 @@ awaitable<void> run_row(sim::env& env, row tried, std::weak_ptr<trial>& shown) {
 }
 
 // @return whether the operation has completed within so many events.
-bool cancel_after(const row& tried, int events) {
+bool cancel_after(const row& tried, cancelled_by how, int events) {
   SCOPED_TRACE("cancelled after " + std::to_string(events) + " events");
   std::weak_ptr<trial> shown;
   sim::world world(1);
-  world.add_node("n1").start([&](sim::env& env) { return run_row(env, tried, shown); });
+  world.add_node("n1").start([&](sim::env& env) { return run_row(env, tried, how, shown); });
   EXPECT_TRUE(world.run_until([&] { return !shown.expired() && shown.lock()->is_racing; }, 1min));
   trial& in = *shown.lock();
   for (int i = 0; i < events; ++i) world.step();
+  const bool has_completed = in.has_ended;
   in.cancel();
+  for (int i = 0; how == cancelled_by::repeated_signal && !in.has_ended && i < 1000; ++i) {
+    world.step();
+    in.cancel();
+  }
   EXPECT_TRUE(world.run_until([&] { return in.is_checked; }, 1min));
-  return in.has_won;
+  return has_completed;
 }
 
-struct cancelled : testing::TestWithParam<row> {};
 INSTANTIATE_TEST_SUITE_P(operations, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());
 
-TEST_P(cancelled, keeps_its_promise_at_each_wait) {
+void cancel_at_each_wait(const row& tried, cancelled_by how) {
   int events = 0;
-  while (!cancel_after(GetParam(), events) && !HasFailure()) ASSERT_LT(++events, 1000) << "it does not complete";
+  while (!cancel_after(tried, how, events) && !testing::Test::HasFailure())
+    ASSERT_LT(++events, 1000) << "it does not complete";
   EXPECT_GT(events, 0) << "it does not wait";
 }
+
+TEST_P(cancelled, keeps_its_promise_at_each_wait) { cancel_at_each_wait(GetParam(), cancelled_by::signal); }
+TEST_P(cancelled, again_and_again) { cancel_at_each_wait(GetParam(), cancelled_by::repeated_signal); }
+TEST_P(cancelled, by_a_failure_under_operator_and) { cancel_at_each_wait(GetParam(), cancelled_by::failing_branch); }
 
 }  // namespace
 }  // namespace lockstep::cancellation

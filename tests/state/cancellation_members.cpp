@@ -1,0 +1,309 @@
+// The rows of cancellation.hpp for the three kinds of member, and for Raft's clients and watches.
+#include "cancellation.hpp"
+
+#include "lockstep/raft.hpp"
+#include "lockstep/raft/recover.hpp"
+
+#include "scenarios/state_group.hpp"
+
+namespace lockstep::cancellation::members {
+namespace {
+
+using scenarios::state_group::by_sequencer;
+using scenarios::state_group::by_shipping;
+
+// It suspends while it restores, as a large state does.
+struct journal : scenarios::state_group::journal {
+  awaitable<void> restore(raft::snapshot_source& from) {
+    co_await detail::yield_to_cancellation();
+    co_await scenarios::state_group::journal::restore(from);
+  }
+};
+
+// --- any kind of member
+
+struct by_raft {
+  using member = raft::basic_member<sim::env, journal>;
+  static constexpr const char* files = "/data";
+};
+
+// A group of one member.
+template <class Way>
+struct alone {
+  explicit alone(sim::env& on) : env(on) {}
+
+  static auto options() {
+    if constexpr (std::is_same_v<Way, by_raft>) {
+      raft::node_options made;
+      made.core.id = 1;
+      made.members[1] = "n1:1";
+      made.snapshot_after_bytes = 1;
+      return made;
+    } else {
+      typename Way::options made;
+      made.id = 1;
+      made.members[1] = address("n1:1");
+      made.snapshots.snapshot_after_bytes = 1;
+      made.snapshots.keep_log_bytes = 0;
+      return made;
+    }
+  }
+  awaitable<void> open() {
+    member.reset();
+    machine.all.clear();
+    auto with = options();
+    with.directory = "/data";
+    return store(Way::member::open(env, with, machine), member);
+  }
+  /// @return how many commands came before it.
+  awaitable<std::uint64_t> apply() {
+    const raft::group_answer done = co_await member->apply(as_bytes("a command"), 20s);
+    if (!done.ok()) throw system_error(done.error);
+    ++acknowledged;
+    co_return read_value<std::uint64_t>(done.result.view()).value();
+  }
+  awaitable<void> apply_and_close() {
+    co_await until_closed(drop(apply()));
+    co_await member->close();
+  }
+  /// Runs the opened member, and expects that it works and has lost nothing.
+  awaitable<void> use_and_close(task_group& beside, duration idle = 200ms) {
+    beside.spawn(member->run());
+    const std::uint64_t before = co_await apply();
+    EXPECT_GE(before + 1, acknowledged);
+    co_await sleep_for(env, idle);
+    co_await member->close();
+    co_await beside.join();
+  }
+
+  sim::env& env;
+  journal machine;
+  std::unique_ptr<typename Way::member> member;
+  std::uint64_t acknowledged = 0;
+};
+
+template <class Way, bool HasData>
+awaitable<void> member_open(trial& in) {
+  auto& it = in.make<alone<Way>>(in.env);
+  if (HasData) {
+    co_await it.open();
+    co_await it.use_and_close(in.beside, 2s);  // long enough for a snapshot
+  }
+  const bool won = co_await in.race(it.open());
+  sim::simulation::require((it.member != nullptr) == won, "a discarded member cannot be closed");
+  if (!won) co_await it.open();
+  co_await it.use_and_close(in.beside);
+}
+
+template <class Way>
+awaitable<void> member_run(trial& in) {
+  auto& it = in.make<alone<Way>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.apply_and_close());
+  (void)co_await in.race(it.member->run());
+  co_await it.member->close();
+  co_await in.beside.join();
+  co_await it.open();
+  co_await it.use_and_close(in.beside);
+}
+
+// serve() closes the member, so its log is free at once.
+template <class Way>
+awaitable<void> member_serve(trial& in) {
+  auto& it = in.make<alone<Way>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.apply_and_close());
+  awaitable<void> serving = serve(in.env, *it.member, address("n1:1"));
+  (void)co_await in.race(std::move(serving));
+  auto opened = co_await log_type::open(in.env, Way::files + std::string("/log"));
+  co_await opened.log->close();
+  co_await in.beside.join();
+  co_await it.open();
+  co_await it.use_and_close(in.beside);
+}
+
+template <class Way>
+awaitable<void> member_close(trial& in) {
+  auto& it = in.make<alone<Way>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.member->run());
+  (void)co_await it.apply();
+  (void)co_await in.race(it.member->close());
+  co_await in.beside.join();
+  co_await it.open();
+  co_await it.use_and_close(in.beside);
+}
+
+// The cancelled command is applied at most once, and the next one gets its own result.
+template <class Way>
+awaitable<void> member_apply(trial& in) {
+  auto& it = in.make<alone<Way>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.member->run());
+  (void)co_await it.apply();
+  const bool won = co_await in.race(drop(it.member->apply(as_bytes("cancelled"), 5s)));
+  const std::uint64_t before = co_await it.apply();
+  EXPECT_THAT(before, testing::AnyOf(2U, won ? 2U : 1U));
+  EXPECT_EQ(before, it.machine.all.size() - 1);
+}
+
+awaitable<void> raft_recover(trial& in) {
+  auto& it = in.make<alone<by_raft>>(in.env);
+  co_await it.open();
+  co_await it.use_and_close(in.beside);
+  it.member.reset();
+  raft::recovery_options options;
+  options.cluster = alone<by_raft>::options().cluster;
+  options.id = 1;
+  options.directory = "/data";
+  const bool won = co_await in.race(drop(raft::recover_group(in.env, options)));
+  if (!won) (void)co_await raft::recover_group(in.env, options);
+  co_await it.open();
+  co_await it.use_and_close(in.beside);
+}
+
+// --- a Raft service
+
+struct increment {};
+struct look {};
+struct counter {
+  using change = std::uint64_t;
+  std::uint64_t value = 0;
+
+  std::uint64_t apply(const increment& /*wanted*/, const raft::context& /*now*/, raft::publisher<change>& out) {
+    out.publish(++value);
+    return value;
+  }
+  [[nodiscard]] std::uint64_t read(const look& /*wanted*/) const { return value; }
+};
+using counting = raft::service<counter, increment, look>;
+
+struct service_group {
+  using member_type = raft::service_member<sim::env, counting>;
+
+  service_group(sim::env& env, node_id size) : of(cluster_of(size)), client(env, of) {}
+
+  static raft::cluster cluster_of(node_id size) {
+    raft::cluster made{"counting", {}};
+    for (node_id id = 1; id <= size; ++id) made.members[id] = "n1:" + std::to_string(id);
+    return made;
+  }
+  awaitable<void> start(trial& in) {
+    for (node_id id = 1; id <= of.members.size(); ++id) {
+      auto opening = counting::open(in.env, of, id, states[id - 1], "/data" + std::to_string(id));
+      co_await store(std::move(opening), all[id - 1]);
+      in.beside.spawn(all[id - 1]->run());
+    }
+    (void)co_await all[0]->read(look());
+    if (all[0]->status().core.leader != 1) std::swap(all[0], all[1]);
+  }
+  member_type& leader() { return *all[0]; }
+  member_type& follower() { return *all[1]; }
+
+  raft::cluster of;
+  std::array<counter, 2> states;
+  std::array<std::unique_ptr<member_type>, 2> all;
+  counting::client<sim::env> client;
+};
+
+raft::change newcomer() { return {raft::change_type::add_learner, 9, "n1:9"}; }
+
+awaitable<void> client_apply(service_group& at) { return drop(at.client.apply(increment())); }
+awaitable<void> client_read(service_group& at) { return drop(at.client.read(look())); }
+awaitable<void> client_read_stale(service_group& at) { return drop(at.client.read_stale(look())); }
+awaitable<void> client_group(service_group& at) { return drop(at.client.untyped().group(5s)); }
+awaitable<void> client_snapshot(service_group& at) { return drop(at.client.untyped().snapshot(5s)); }
+awaitable<void> client_back_up(service_group& at) { return drop(at.client.untyped().back_up("/backup", 5s)); }
+awaitable<void> client_change(service_group& at) { return drop(at.client.untyped().change(newcomer(), 5s)); }
+awaitable<void> follower_apply(service_group& at) { return drop(at.follower().apply(increment())); }
+awaitable<void> follower_read(service_group& at) { return drop(at.follower().read(look())); }
+awaitable<void> node_snapshot(service_group& at) { return drop(at.leader().untyped().node().snapshot(5s)); }
+awaitable<void> node_hand_over(service_group& at) { return drop(at.leader().untyped().node().hand_over(5s)); }
+awaitable<void> node_change(service_group& at) {
+  return drop(at.leader().untyped().node().apply_change(newcomer(), 5s));
+}
+
+// The call can be repeated. Each adds `Adds` to the counter, a cancelled one at most that.
+template <awaitable<void> (*Call)(service_group&), node_id Size = 1, std::uint64_t Adds = 0>
+awaitable<void> service_call(trial& in) {
+  auto& group = in.make<service_group>(in.env, Size);
+  co_await group.start(in);
+  const bool won = co_await in.race(Call(group));
+  co_await Call(group);
+  const std::uint64_t value = co_await group.client.apply(increment());
+  EXPECT_THAT(value - 1, testing::AnyOf(2 * Adds, won ? 2 * Adds : Adds));
+}
+
+std::uint64_t value_of(std::uint64_t change) { return change; }
+std::uint64_t value_of(const raft::published_change& change) {
+  return read_value<std::uint64_t>(as_bytes(change.body)).value();
+}
+
+// No change is lost or repeated.
+template <class Watch>
+awaitable<void> watch_next(trial& in, service_group& group, Watch& watch, std::uint64_t earlier) {
+  for (std::uint64_t i = 0; i < earlier; ++i) {
+    (void)co_await group.leader().apply(increment());
+    (void)co_await watch.next();
+  }
+  in.beside.spawn(drop(group.leader().apply(increment())));
+  const bool won = co_await in.race(drop(watch.next()));
+  (void)co_await group.leader().apply(increment());
+  const auto next = co_await watch.next();
+  EXPECT_EQ(value_of(next.change.value()), earlier + (won ? 2 : 1));
+}
+
+awaitable<void> member_watch(trial& in) {
+  auto& group = in.make<service_group>(in.env, 1U);
+  co_await group.start(in);
+  auto watch = group.leader().untyped().watch();
+  co_await watch_next(in, group, watch, 1);
+}
+
+template <std::uint64_t Earlier>
+awaitable<void> client_watch(trial& in) {
+  auto& group = in.make<service_group>(in.env, 1U);
+  co_await group.start(in);
+  auto watch = group.client.watch("", group.leader().status().applied);
+  co_await watch_next(in, group, watch, Earlier);
+}
+
+// --- the table
+
+const row rows[] = {
+    {"raft_open", &member_open<by_raft, false>},
+    {"raft_reopen", &member_open<by_raft, true>},
+    {"raft_run", &member_run<by_raft>},
+    {"raft_serve", &member_serve<by_raft>},
+    {"raft_close", &member_close<by_raft>},
+    {"raft_apply", &member_apply<by_raft>},
+    {"raft_recover_group", &raft_recover},
+    {"shipping_run", &member_run<by_shipping>},
+    {"shipping_serve", &member_serve<by_shipping>},
+    {"shipping_close", &member_close<by_shipping>},
+    {"shipping_apply", &member_apply<by_shipping>},
+    {"sequencer_run", &member_run<by_sequencer>},
+    {"sequencer_serve", &member_serve<by_sequencer>},
+    {"sequencer_close", &member_close<by_sequencer>},
+    {"sequencer_apply", &member_apply<by_sequencer>},
+    {"client_apply", &service_call<client_apply, 1, 1>},
+    {"client_read", &service_call<client_read>},
+    {"client_read_stale", &service_call<client_read_stale>},
+    {"client_group", &service_call<client_group>},
+    {"client_snapshot", &service_call<client_snapshot>},
+    {"client_back_up", &service_call<client_back_up>},
+    {"client_change", &service_call<client_change>},
+    {"follower_apply", &service_call<follower_apply, 2, 1>},
+    {"follower_read", &service_call<follower_read, 2>},
+    {"node_snapshot", &service_call<node_snapshot>},
+    {"node_hand_over", &service_call<node_hand_over, 2>},
+    {"node_apply_change", &service_call<node_change>},
+    {"member_watch", &member_watch},
+    {"client_watch_first", &client_watch<0>},
+    {"client_watch_later", &client_watch<1>},
+};
+
+INSTANTIATE_TEST_SUITE_P(members, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());
+
+}  // namespace
+}  // namespace lockstep::cancellation::members
