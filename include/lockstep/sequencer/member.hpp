@@ -20,6 +20,7 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/election/elector.hpp"
@@ -95,6 +96,7 @@ class basic_member : program, order_route {
 
   /// @param env, to, state  outlive the member. @throws what basic_node::open() and basic_elector::open() throw;
   ///   wrong_cluster also if the directory was written with other members or stronger guarantees.
+  /// Cancellation: closes what it has opened, and throws operation_aborted.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to,
                                                        detail::kept_state<Env>* state = nullptr);
   basic_member(const basic_member&) = delete;
@@ -263,7 +265,7 @@ awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, 
   if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
   std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), to));
   co_await made->open_node(state);
-  co_await made->open_elector();
+  co_await lockstep::detail::close_on_failure(made->open_elector(), made->ordering_->close());
   made->make_data_mesh();
   if (made->options_.belonging) made->make_membership();
   co_return made;

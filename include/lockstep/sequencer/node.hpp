@@ -101,6 +101,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// @param env, around, state  outlive the node.
   /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), log_locked (the text names the
   ///   holder's pid), corrupt (no member has helped), or the file system's error.
+  /// Cancellation: closes what it has opened, and throws operation_aborted.
   static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& around,
                                                      detail::kept_state<Env>* state = nullptr);
   basic_node(const basic_node&) = delete;

@@ -34,7 +34,7 @@ template <environment Env>
 class basic_state_member final : receiver, snapshotted_state, detail::kept_state<Env> {
  public:
   /// @param env, machine  outlive the member. The machine is in its state before the first command.
-  /// @throws as basic_member::open().
+  /// @throws as basic_member::open(), also when it is cancelled.
   template <raft::state_machine Machine>
   static awaitable<std::unique_ptr<basic_state_member>> open(Env& env, state_options options, Machine& machine) {
     if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);

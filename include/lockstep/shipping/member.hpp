@@ -51,6 +51,7 @@ class basic_member final : basic_program<Env> {
   /// @param env, machine  outlive the member. The machine is in its state before the first command.
   /// @throws system_error: wrong_cluster or wrong_node for the directory of another group, way or node; log_locked,
   ///   corrupt, or the file system's error; raft::apply_failed.
+  /// Cancellation: closes what it has opened, and throws operation_aborted.
   template <raft::state_machine Machine>
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, Machine& machine) {
     if (!options.members.contains(options.id)) {

@@ -1,6 +1,7 @@
 // How a sequencer node opens, starts its tasks and closes. See sequencer/node.hpp.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/log/verified_records.hpp"
 #include "lockstep/sequencer/node.hpp"
 
@@ -68,8 +69,14 @@ auto basic_node<Env>::open(Env& env, node_options options, program& around, deta
   std::unique_ptr<basic_node> made;
   const open_attempt attempt = [&] { return try_open(env, options, around, opened, made); };
   const mend_options<Env> mending = detail::mending_of(env, options);
-  const std::uint64_t repairs = co_await open_or_mend(env, mending, attempt);
-  made->repairs_ = repairs;
+  const auto open_files = [&]() -> awaitable<void> {
+    const std::uint64_t repairs = co_await open_or_mend(env, mending, attempt);
+    made->repairs_ = repairs;
+  };
+  const auto close_log = [&]() -> awaitable<void> {
+    if (made) co_await made->log_->close();
+  };
+  co_await lockstep::detail::close_on_failure(open_files(), close_log());
   co_return made;
 }
 

@@ -1,6 +1,7 @@
 // How a shipping node starts, stops and changes its role. See shipping/node.hpp.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/shipping/node.hpp"
 
 namespace lockstep::shipping {
@@ -29,13 +30,13 @@ awaitable<void> basic_node<Env>::open(mend_options<Env> mending) {
   mending.names = {"snapshot", "log"};
   mending.on_damage = [this](const std::string& text) { program_.report({about::own_trouble, true, text}); };
   const open_attempt attempt = [this] { return store_.try_open(); };
-  const std::uint64_t repairs = co_await open_or_mend(env_, mending, attempt);
-  repairs_ = repairs;
-  following_.emplace(env_, options_, store_, state_, program_, static_cast<source_checks&>(*this));
-  first_failure failure;
-  co_await failure.of(take_role());
-  if (failure.has_failed()) co_await failure.of(store_.close());
-  failure.rethrow();
+  const auto steps = [&]() -> awaitable<void> {
+    const std::uint64_t repairs = co_await open_or_mend(env_, mending, attempt);
+    repairs_ = repairs;
+    following_.emplace(env_, options_, store_, state_, program_, static_cast<source_checks&>(*this));
+    co_await take_role();
+  };
+  co_await lockstep::detail::close_on_failure(steps(), store_.close());
 }
 
 template <environment Env>
