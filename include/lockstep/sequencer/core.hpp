@@ -187,6 +187,11 @@ class core {
   /// @param ec       stale_epoch if the epoch is old, already used, or another leader's; closed if the core has
   ///   retired.
   const effects& lead(epoch_t epoch, instant now, std::uint64_t wall_ns, error_code& ec);
+  /// Replaces that wall clock once the takeover has ended. Log time still never decreases.
+  void set_log_time(std::uint64_t time_ns, instant now) noexcept {
+    wall_ns_ = time_ns;
+    wall_at_ = now_ = std::max(now_, now);
+  }
   /// Reports that another node was elected. The call is optional if that leader's messages arrive first. If `leader` is
   /// 0, there is no leader, and this node steps down. Sets `ec` as lead() does, or to wrong_node if `leader` is this
   /// node or not a member.

@@ -1,11 +1,12 @@
 // [building material] entry: a sender's message as the log stores it. Pure.
 //
-//   payload of a data_record, little-endian; the record's index is the message's number
+//   payload of a data_record or session_record, little-endian; the record's index is the message's number
 //     | sender u64 | n u64 | time_ns u64 | the message's own bytes, up to the end |
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/base/endian.hpp"
+#include "lockstep/log/format.hpp"
 
 #include <array>
 #include <cstddef>
@@ -20,11 +21,13 @@ using sender_id = std::uint64_t;
 struct entry {
   sender_id sender = 0;
   std::uint64_t n = 0;        ///< the sender numbers its messages 1, 2, 3…
-  std::uint64_t time_ns = 0;  ///< log time: the leader's wall clock, raised if needed so that it never decreases
+  std::uint64_t time_ns = 0;  ///< the leader's wall clock, but never decreasing. Under a state_member: as raft::entry
   bytes_view payload;         ///< not owned
 };
 
 inline constexpr std::size_t entry_head_bytes = 24;
+
+constexpr bool is_message(record_kind kind) noexcept { return kind == data_record || kind == session_record; }
 
 /// Encodes the fields before the payload.
 inline std::array<std::byte, entry_head_bytes> encode_head(const entry& value) noexcept {

@@ -31,6 +31,7 @@
 #include "lockstep/sequencer/detail/guarantees.hpp"
 #include "lockstep/sequencer/node.hpp"
 #include "lockstep/sequencer/submitter.hpp"
+#include "lockstep/state/detail/member_port.hpp"
 
 #include <algorithm>
 #include <functional>
@@ -200,6 +201,7 @@ class basic_member : program, order_route {
   Env& env_;
   const member_options options_;
   receiver& to_;
+  detail::kept_state<Env>* state_ = nullptr;
   const detail::guarantees guarantees_;
   const std::string guarantees_path_;
   bool has_stored_guarantees_ = false;
@@ -264,6 +266,7 @@ awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, 
   }
   if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
   std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), to));
+  made->state_ = state;
   co_await made->open_node(state);
   co_await lockstep::detail::close_on_failure(made->open_elector(), made->ordering_->close());
   made->make_data_mesh();
@@ -360,11 +363,11 @@ void basic_member<Env>::make_membership() {
 
 template <environment Env>
 void basic_member<Env>::serve_on(basic_server<Env>& by) {
-  by.on("mesh", [this](basic_channel<Env>& from) { return nodes_.serve(from); });
-  by.on("data", [this](basic_channel<Env>& from) { return data_->serve(from); });
-  by.on(catch_up_purpose, [this](basic_channel<Env>& from) { return ordering_->serve(from); });
-  by.reserve("mesh", options_.members.size()).reserve("data", options_.members.size());
-  by.reserve(catch_up_purpose, options_.members.size());
+  using lockstep::detail::serve_members;
+  const std::size_t members = options_.members.size();
+  serve_members(by, "mesh", members, [this](basic_channel<Env>& from) { return nodes_.serve(from); });
+  serve_members(by, "data", members, [this](basic_channel<Env>& from) { return data_->serve(from); });
+  serve_members(by, catch_up_purpose, members, [this](basic_channel<Env>& from) { return ordering_->serve(from); });
 }
 
 template <environment Env>
@@ -452,6 +455,7 @@ awaitable<void> basic_member<Env>::follow_election() {
     to_.elected(known);
     error_code refused;
     if (known.role == election::role::leader) {
+      if (state_) co_await state_->prepare_to_lead();
       refused = ordering_->lead(known.epoch);
     } else {
       refused = ordering_->follow(known.leader, known.epoch);
@@ -468,7 +472,7 @@ awaitable<void> basic_member<Env>::watch_leadership() {
     if (disk_holds_up_group()) {
       warn("the disk of this node does not finish a write, so it steps down as leader. Check the disk");
       elector_->suspend();
-      while (!gate_.is_closed() && ordering_->disk_wait() >= detail::slow_disk) co_await rest();
+      while (!gate_.is_closed() && ordering_->disk_wait() >= lockstep::detail::disk_patience) co_await rest();
       elector_->resume();
     }
     if (!contradicts_election()) agreed_at = env_.now();
@@ -484,11 +488,11 @@ awaitable<void> basic_member<Env>::watch_leadership() {
 template <environment Env>
 bool basic_member<Env>::disk_holds_up_group() const {
   const duration waited = ordering_->disk_wait();
-  if (waited < detail::slow_disk || !elector_->leads() || options_.members.size() < 3) return false;
+  if (waited < lockstep::detail::disk_patience || !elector_->leads() || options_.members.size() < 3) return false;
   const node_status now = ordering_->status();
   std::size_t ahead = 0;
   for (const auto& [id, acked] : now.acked) ahead += acked > now.durable ? 1U : 0U;
-  return ahead >= all_members().quorum() || waited >= 5 * detail::slow_disk;
+  return ahead >= all_members().quorum() || waited >= 5 * lockstep::detail::disk_patience;
 }
 
 // Members that have lost their files may elect a leader for an epoch that was used before.

@@ -43,6 +43,7 @@
 #include "lockstep/sequencer/detail/node_submissions.hpp"
 #include "lockstep/sequencer/node_options.hpp"
 #include "lockstep/sequencer/program.hpp"
+#include "lockstep/state/detail/readiness.hpp"
 #include "lockstep/storage/node_directory.hpp"
 #include "lockstep/storage/state_file.hpp"
 
@@ -253,9 +254,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   known_leaders leaders_;
   quorums::id_set reachable_;
   std::string why_no_leader_;
-  time_point log_moved_at_{};                 // the log has finished a sync, or had nothing to sync until then
-  std::optional<time_point> persists_since_;  // an epoch or a truncation
-  std::uint64_t repairs_ = 0;                 // besides the scrubber's
+  lockstep::detail::disk_watch disk_;
+  std::uint64_t repairs_ = 0;  // besides the scrubber's
 
   basic_scrubber<Env> scrubber_;
   detail::outbox<Env> outbox_;

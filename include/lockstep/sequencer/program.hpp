@@ -15,6 +15,7 @@ struct delivered {
   position at;
   entry message;           ///< valid during the call
   bool held_back = false;  ///< it arrived before an earlier message
+  record_kind kind = data_record;
 };
 
 /// Receives the ordered messages, and carries the node's own messages to other nodes.

@@ -127,7 +127,7 @@ bool core<Log>::append_records(record_batch records) {
   const std::size_t before = undelivered_.size();
   for (const record& each : records) {
     const std::optional<entry> decoded = decode_entry(each.payload);
-    if (!decoded || each.kind != data_record || each.epoch < last.epoch || each.epoch > hard_.epoch) {
+    if (!decoded || !is_message(each.kind) || each.epoch < last.epoch || each.epoch > hard_.epoch) {
       for (; undelivered_.size() != before; undelivered_.pop_back()) undelivered_bytes_ -= undelivered_.back().bytes;
       return false;
     }

@@ -33,7 +33,7 @@ template <core_log Log>
 bool core<Log>::replay(const record& next) {
   assert(next.index == delivered_ + undelivered_.size() + 1);
   const std::optional<entry> decoded = decode_entry(next.payload);
-  if (!decoded || next.kind != data_record) return false;
+  if (!decoded || !is_message(next.kind)) return false;
   expect_delivery(*decoded, 0);
   return true;
 }

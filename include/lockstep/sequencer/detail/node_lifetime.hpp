@@ -12,8 +12,6 @@ namespace lockstep::sequencer {
 
 namespace detail {
 
-inline constexpr duration slow_disk = std::chrono::seconds(2);
-
 // The log must have room for all that the core may append at once: the held-back records and one more message.
 inline log_options log_options_of(const node_options& node) {
   log_options log = node.log;
@@ -190,8 +188,9 @@ awaitable<void> basic_node<Env>::start() {
   co_await deliver_all_old();
   if (driver_.stopped()) co_return;
   const auto persisted = [this]() -> const effects& {
-    log_moved_at_ = env_.now();
-    return core_->persisted(log_moved_at_.time_since_epoch());
+    const time_point now = env_.now();
+    disk_.log_moved(now);
+    return core_->persisted(now.time_since_epoch());
   };
   driver_.spawn(lockstep::detail::report_durable_records(driver_, *log_, persisted));
   driver_.spawn(lockstep::detail::stop_on_log_failure(driver_, *log_));
@@ -277,14 +276,12 @@ bool basic_node<Env>::has_complete_log() const {
 
 template <environment Env>
 duration basic_node<Env>::disk_wait() const {
-  if (persists_since_) return env_.now() - *persists_since_;
   const bool log_waits = log_->acked().index < log_->last().index && transfer_.copies_from() == 0;
-  return log_waits ? env_.now() - log_moved_at_ : duration(0);
+  return disk_.waited(log_waits, env_.now());
 }
 
 template <environment Env>
 std::string basic_node<Env>::why_not_ready() const {
-  if (disk_wait() >= detail::slow_disk) return "the disk of this node does not finish a write";
   if (!why_no_leader_.empty()) return "no leader: " + why_no_leader_;
   if (replays_) return "this node replays its log";
   if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
@@ -313,7 +310,7 @@ node_status basic_node<Env>::status() const {
   made.held_back = core_->held_bytes();
   made.catching_up = transfer_.copies_from();
   made.trouble = checkpoint_.trouble();
-  made.not_ready = why_not_ready();
+  made.not_ready = lockstep::detail::why_not_ready(env_, disk_wait() >= disk_.patience(), why_not_ready());
   made.refills = hard_->state().lost;
   made.damaged = scrubber_.damaged();
   made.repairs = repairs_ + scrubber_.repairs();

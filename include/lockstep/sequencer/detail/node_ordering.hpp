@@ -93,7 +93,7 @@ void basic_node<Env>::step_message(const message& of) {
 
 template <environment Env>
 void basic_node<Env>::perform(const effects& decided) {
-  persists_since_.reset();
+  disk_.end_write();
   if (!decided.broken.empty()) {
     throw system_error(
         errc::diverged,
@@ -113,7 +113,7 @@ void basic_node<Env>::perform(const effects& decided) {
 template <environment Env>
 void basic_node<Env>::append(const effects& decided, const std::vector<record_batch>& records) {
   if (records.empty() && !decided.append_own) return;
-  if (log_->acked().index == log_->last().index) log_moved_at_ = env_.now();
+  if (log_->acked().index == log_->last().index) disk_.log_moved(env_.now());
   for (const record_batch& each : records) {
     bytes_view rest = each.bytes();
     if (const auto verdict = log_->append_encoded(rest); verdict != log_codec::record_verdict::ok) {
@@ -125,7 +125,7 @@ void basic_node<Env>::append(const effects& decided, const std::vector<record_ba
   if (!decided.append_own) return;
   const auto head = encode_head(*decided.append_own);
   const std::array<bytes_view, 2> payload{bytes_view(head), decided.append_own->payload};
-  (void)log_->append(core_->epoch(), payload);
+  (void)log_->append(core_->epoch(), payload, state_ ? state_->choose_kind() : data_record);
 }
 
 // --- the outbox sends
@@ -255,6 +255,7 @@ void detail::deliverer<Env>::deliver_up_to(index_t end) {
       next.at = each.position();
       next.message = *decode_entry(each.payload);
       next.held_back = was_held_back(each.index);
+      next.kind = each.kind;
       last_ = next.at;
       program_.deliver(next);
     }

@@ -24,6 +24,13 @@ class kept_state {
   /// @return false if this log must be emptied first, because the two share no record.
   virtual awaitable<bool> copy(basic_channel<Env>& from) = 0;
 
+  /// The member was elected, and begins its takeover when this completes.
+  virtual awaitable<void> prepare_to_lead() = 0;
+  /// The takeover has ended. @return the log time to continue from.
+  virtual std::uint64_t begin_leading() = 0;
+  /// The kind of the record that this leader appends now.
+  virtual record_kind choose_kind() = 0;
+
  protected:
   ~kept_state() = default;
 };

@@ -60,6 +60,10 @@ template <environment Env>
 void basic_node<Env>::report_leader() {
   const leader_epoch now{core_->leader(), core_->epoch()};
   if (std::exchange(leaders_.reported, now) == now) return;
+  if (state_ && now.leader == options_.core.id) {
+    const std::uint64_t time_ns = state_->begin_leading();
+    core_->set_log_time(time_ns, driver_.now());
+  }
   program_.led_by(now.leader, now.epoch);
   if (now.leader != 0) driver_.post([this] { resubmit(); });
 }
@@ -90,7 +94,7 @@ bool basic_node<Env>::must_persist(const effects& decided) const {
 // Copies the records, which are views of a frame that ends with the step.
 template <environment Env>
 awaitable<void> basic_node<Env>::persist(const effects& decided) {
-  persists_since_ = env_.now();
+  disk_.begin_write(env_.now());
   std::vector<record_batch> records;
   records.reserve(decided.append.size());
   for (const record_batch& each : decided.append) records.push_back(each.copy());
@@ -154,7 +158,7 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
   } else {
     if (last.catch_up != 0) {
       const bool is_related = co_await transfer_.catch_up(last.catch_up);
-      log_moved_at_ = env_.now();
+      disk_.log_moved(env_.now());
       if (!is_related) {
         co_await save_records_after(0);
         co_await start_over();

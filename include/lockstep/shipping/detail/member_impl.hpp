@@ -99,11 +99,12 @@ channel_options basic_member<Env>::hello() const {
 
 template <environment Env>
 void basic_member<Env>::serve_on(basic_server<Env>& by) {
-  by.on(detail::follow_purpose, [this](basic_channel<Env>& from) { return serve_follower(from); });
-  by.on(detail::copies_purpose, [this](basic_channel<Env>& to) { return serve_copies(to); });
-  by.on(peers_purpose, node_.service());
-  by.on(lockstep::detail::checks_purpose, machine_.service());
-  for (const char* const each : {detail::follow_purpose, peers_purpose}) by.reserve(each, 2 * options_.members.size());
+  using lockstep::detail::serve_members;
+  const std::size_t members = options_.members.size();
+  serve_members(by, detail::follow_purpose, members, [this](basic_channel<Env>& from) { return serve_follower(from); });
+  serve_members(by, detail::copies_purpose, members, [this](basic_channel<Env>& to) { return serve_copies(to); });
+  serve_members(by, peers_purpose, members, node_.service());
+  machine_.serve_on(by);
 }
 
 template <environment Env>

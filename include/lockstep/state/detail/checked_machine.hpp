@@ -59,7 +59,6 @@ class checked_machine {
     counting_sink to(&initial_, ~std::uint64_t{0});
     co_await machine_->snapshot(to);
   }
-  [[nodiscard]] const rpc_service& service() const noexcept { return service_; }
   void serve_on(basic_server<Env>& server) { serve_members(server, checks_purpose, others_.size() + 1, service_); }
   /// Compares until it is cancelled. @throws raft::state_diverged.
   awaitable<void> run() {
