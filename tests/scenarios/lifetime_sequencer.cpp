@@ -4,7 +4,7 @@
 namespace lockstep::scenarios {
 namespace state_group {
 
-class sequenced_life final : public life<by_sequencer> {
+class sequenced_life : public life<by_sequencer> {
  public:
   explicit sequenced_life(sim::simulation& run) : life(run) {
     options.ordering.checkpoint_after = 1 + random_.below(200);
@@ -140,8 +140,35 @@ class sequenced_life final : public life<by_sequencer> {
   }
 };
 
+// Without quorum_acks, a change of leader may lose a message, unless all members have it.
+class hasty_life final : public sequenced_life {
+ public:
+  explicit hasty_life(sim::simulation& run) : sequenced_life(run) { options.quorum_acks = random_.chance(0.4); }
+
+ private:
+  void during_faults() override {
+    std::set<std::uint64_t> everywhere;
+    for (int looks = 0; looks < 20; ++looks) {
+      pass_up_to(1s);
+      for (const auto& [write, place] : acknowledged) {
+        const auto has_it = [&, wanted = sent.at(write).at](node_id id) {
+          if (!at(id)) return false;
+          auto& log = at(id)->member->node().log();
+          return wanted.index <= log.acked().index && log.position_at(wanted.index) == wanted;
+        };
+        if (!everywhere.contains(write) && has_it(1) && has_it(2) && has_it(3)) everywhere.insert(write);
+      }
+    }
+    if (!options.quorum_acks) excuse([everywhere](std::uint64_t write) { return !everywhere.contains(write); });
+  }
+};
+
 }  // namespace state_group
 
+sim::scenario ordered_state() {
+  return {"sequencer_state", "a state under the sequencer through faults, also without a majority",
+          &state_group::live<state_group::hasty_life, true>};
+}
 sim::scenario sequencer_lifetime() {
   return {"lifetime_sequencer", "a state under the sequencer through faults and replaced disks",
           &state_group::live<state_group::sequenced_life>};

@@ -16,6 +16,8 @@ class shipped_life final : public life<by_shipping> {
     }
     procedures_.emplace_back("handover", [this] { hand_over(any()); });
     procedures_.emplace_back("two promotions", [this] { promote_two(); });
+    if (options.min_followers == 1) procedures_.emplace_back("too few members", [this] { promote_without_best(); });
+    procedures_.emplace_back("other guarantee", [this] { start_with_other_guarantee(); });
     for (int twice = 0; twice < 2; ++twice) {
       procedures_.emplace_back("failover", [this] { fail_over(); });
       procedures_.emplace_back("dead successor", [this] { lose_successor(); });
@@ -173,12 +175,51 @@ class shipped_life final : public life<by_shipping> {
     start(lost);
   }
 
+  // The leader is down or has lost its disk, and the one follower that has all writes is down.
+  void promote_without_best() {
+    const node_id old = leader(), lagging = any_but(old), best = third(old, lagging);
+    machine(lagging).crash();
+    run_.require(takes_writes(20s), "two members take no writes");
+    machine(best).crash();
+    machine(old).crash();
+    if (random_.chance(0.6)) {
+      machine(old).storage = sim::disk();
+      start(old);
+    }
+    start(lagging);
+    pass_up_to(3s);
+    (void)promote(lagging);
+    pass_up_to(3s);
+    start(old);
+    start(best);
+    may_need_promotion_ = true;
+  }
+
+  void start_with_other_guarantee() {
+    const node_id id = any_but(leader());
+    const std::size_t right = std::exchange(options.min_followers, (options.min_followers + 1 + random_.below(2)) % 3);
+    machine(id).crash();
+    if (random_.chance(0.5)) machine(id).storage = sim::disk();
+    const auto on_end = std::exchange(run_.on_end, [](sim::node&) {});
+    start(id);
+    run_.require(!comes_true([&] { return is_ready(id); }, 3s), "a member with another min_followers is ready");
+    run_.require(!at(id) || !promote(id), "a member with another min_followers was promoted");
+    machine(id).crash();
+    run_.on_end = on_end;
+    options.min_followers = right;
+    start(id);
+  }
+
   bool may_need_promotion_ = false;  // the leader's disk was lost, or a fault may have interrupted a promotion
   bool may_need_force_ = false;      // two leaders of one epoch may both have taken writes
 };
 
 }  // namespace state_group
 
+sim::scenario shipped_state() {
+  return {"shipping", "a state on a leader with followers, and promotions in the midst of faults",
+          &state_group::live<state_group::shipped_life, true>};
+}
 sim::scenario shipping_lifetime() {
   return {"lifetime_shipping", "a state on a leader with followers through promotions and replaced disks",
           &state_group::live<state_group::shipped_life>};

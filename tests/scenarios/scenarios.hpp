@@ -36,8 +36,8 @@ sim::scenario election_cores();      // election_core.cpp
 sim::scenario elections();           // election.cpp
 sim::scenario sequencer_cores();     // sequencer_core.cpp
 sim::scenario one_order();           // sequencer.cpp
-sim::scenario shipped_state();       // state.cpp
-sim::scenario ordered_state();       // state.cpp
+sim::scenario shipped_state();       // lifetime_shipping.cpp
+sim::scenario ordered_state();       // lifetime_sequencer.cpp
 sim::scenario repairs();             // repair.cpp
 sim::scenario partitions();          // partition.cpp
 sim::scenario canary();              // canary.cpp: has a bug on purpose

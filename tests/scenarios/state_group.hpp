@@ -124,17 +124,16 @@ struct group {
     return is_equal(1) && is_equal(2) && is_equal(3);
   }
 
-  /// The first broken promise about the commands after `safe_after`, once the group agrees(). Empty: none.
-  [[nodiscard]] std::string broken_promise(std::uint64_t safe_after) const {
+  /// The first broken promise, once the group agrees(). Empty: none.
+  [[nodiscard]] std::string broken_promise() const {
     const std::vector<std::uint64_t>& all = at(1)->machine.all;
     if (at(2)->machine.all != all || at(3)->machine.all != all) return "the states differ";
     if (std::set(all.begin(), all.end()).size() != all.size()) return "a command was applied twice";
     for (const std::uint64_t each : all) {
-      if (refused.contains(each) && each > safe_after)
-        return "refused command " + std::to_string(each) + " was applied";
+      if (refused.contains(each)) return "refused command " + std::to_string(each) + " was applied";
     }
     for (const auto& [number, place] : acknowledged) {
-      if (number <= safe_after || (place < all.size() && all[place] == number)) continue;
+      if (place < all.size() && all[place] == number) continue;
       return "acknowledged command " + std::to_string(number) + " is not at its place";
     }
     return violation;

@@ -15,13 +15,14 @@ class life : public group<Way> {
 
   virtual ~life() = default;
 
-  void play() {
+  void play(bool has_only_faults) {
+    if (has_only_faults) procedures_.resize(1);
     for (node_id id = 1; id <= 3; ++id) {
       this->seats[id - 1].machine =
           &run_.add("n" + std::to_string(id), [this, id](sim::env& env) { return this->take_part(env, *this, id); });
     }
     settle();
-    for (std::uint64_t left = 2 + random_.below(4); left != 0; --left) {
+    for (std::uint64_t left = has_only_faults ? 2 : 2 + random_.below(4); left != 0; --left) {
       for (node_id id = 1; id <= 3; ++id) {
         if (!backups_.contains(id) || random_.chance(0.3)) backups_[id] = machine(id).storage.process_crash();
       }
@@ -114,7 +115,7 @@ class life : public group<Way> {
       const bool is_kept = write.second < all.size() && all[write.second] == write.first;
       return !is_kept && write.first > settled_ && std::any_of(excuses_.begin(), excuses_.end(), covers);
     });
-    run_.require(this->broken_promise(0).empty(), this->broken_promise(0));
+    run_.require(this->broken_promise().empty(), this->broken_promise());
     excuses_.clear();
     settled_ = this->commands;
     reference_ = stamps_.at(at(1)->machine.all.back());
@@ -227,11 +228,11 @@ class life : public group<Way> {
   std::map<std::uint64_t, node_id> senders_;  // by session
 };
 
-template <class Life>
+template <class Life, bool HasOnlyFaults = false>
 void live(sim::simulation& run) {
   const auto members = std::make_shared<Life>(run);
   run.keep(members);
-  members->play();
+  members->play(HasOnlyFaults);
 }
 
 }  // namespace lockstep::scenarios::state_group

@@ -62,7 +62,7 @@ struct replicated : testing::Test, group<Way> {
   }
   void expect_all_kept() {
     ASSERT_TRUE(comes_to_agree());
-    EXPECT_EQ(this->broken_promise(0), "");
+    EXPECT_EQ(this->broken_promise(), "");
   }
 };
 
