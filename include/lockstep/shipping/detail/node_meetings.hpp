@@ -27,7 +27,8 @@ summary basic_node<Env>::own_summary() {
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
   made.has_leader = following_->is_connected();
   made.rule = program_.rule_for_lost_writes();
-  made.min_followers = role_->min_followers;
+  made.min_followers = rules().has_fixed_members ? options_.min_followers : role_->min_followers;
+  if (role_->min_followers != 0 && made.min_followers > role_->min_followers) made.log.is_filled = false;
   made.others = peers_.by_name();
   return made;
 }
@@ -42,7 +43,7 @@ bool basic_node<Env>::has_forked_from(const summary& other) {
 template <environment Env>
 std::string basic_node<Env>::other_guarantee(const summary& other) const {
   return other.name + " has min_followers = " + std::to_string(other.min_followers) + ", and " + options_.name +
-         " has " + std::to_string(role_->min_followers);
+         " has " + std::to_string(options_.min_followers);
 }
 
 // --- answering
@@ -211,7 +212,7 @@ awaitable<void> basic_node<Env>::accept(const lineage& theirs) {
   const bool is_known = source_ && !source_->is_legacy(), is_fixed = options_.start == start_as::member;
   if (!is(phase::fetching)) {
     if ((is_fixed && !source_) || (is_known && !source_->leads())) throw error(fault::not_leader, "it does not lead");
-    if (is_fixed && is_known && source_->min_followers != role_->min_followers)
+    if (is_fixed && is_known && source_->min_followers != options_.min_followers)
       throw error(fault::refused, other_guarantee(*source_));
     if (const summary own = own_summary(); !succession::may_follow(own, theirs.latest)) {
       throw error(fault::refused, "it leads in epoch " + std::to_string(theirs.latest.epoch) +

@@ -96,7 +96,7 @@ awaitable<void> basic_node<Env>::take_role() {
   if (begins) co_await begin_epoch(latest().epoch + 1);
   const bool has_led = wants_to_lead() && (has_promised ? promised.leader == options_.name : owns_latest());
   was_leader_ = has_led || is_started_to_lead || (owns_latest() && start == start_as::member);
-  if (has_led || start == start_as::member) require_followers(own_min_followers());
+  if (has_led) require_followers(own_min_followers());
   co_await store_role();
 
   core_ = succession(rules(), promised, has_led);
