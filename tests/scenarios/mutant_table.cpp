@@ -40,6 +40,8 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "service") order = {"service_changes", "service_on_disk"};
   if (block == "membership" || block == "lease") order = {"election"};
   if (block == "sessions" || block == "kv") order = {"raft_sessions", "raft"};
+  if (block == "succession") order = {"lifetime_shipping", "shipping"};
+  if (block == "takeover") order = {"lifetime_sequencer", "sequencer_core"};
   if (block == "ways") order = {"lifetime_shipping", "lifetime_sequencer"};
   if (block == "hard-state" || block == "snapshots") order = {"raft_files", "raft"};
   return order;

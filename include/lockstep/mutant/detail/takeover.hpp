@@ -24,5 +24,19 @@
   X(admit_other_guarantees, "takeover-admit-other-guarantees", "takeover", \
     "A member connects to one with other members or guarantees.") \
   X(found_second_group, "takeover-found-second-group", "takeover", \
-    "A new member that the group refuses elects a leader of its own.")
+    "A new member that the group refuses elects a leader of its own.") \
+  X(succeed_without_fetch, "succession-succeed-without-fetch", "succession", \
+    "A successor keeps its own log, although a member has a better one.") \
+  X(succeed_alone, "succession-succeed-alone", "succession", \
+    "A successor needs no other member, whatever min_followers is.") \
+  X(count_emptied_member, "succession-count-emptied-member", "succession", \
+    "The promise of a member that has lost its disk counts.") \
+  X(rank_logs_by_claim, "succession-rank-logs-by-claim", "succession", \
+    "A later claim makes a log the better one, although it took no write.") \
+  X(return_without_comparing, "succession-return-without-comparing", "succession", \
+    "A leader that starts again takes writes before it has asked the others.") \
+  X(choose_epoch_alone, "succession-choose-epoch-alone", "succession", \
+    "A successor takes its epoch from its own log.") \
+  X(follow_other_guarantee, "succession-follow-other-guarantee", "succession", \
+    "A member follows a leader with another min_followers.")
 // clang-format on
