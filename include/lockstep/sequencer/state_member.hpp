@@ -106,10 +106,13 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
       is_unrelated = snapshot == 0 && !is_certain && self.node().log().base().index != 0;
       return snapshot > (is_certain ? self.at().index : 0) ? repair::save_and_truncate : repair::stop;
     }
-    awaitable<void> diverged(position common, index_t, index_t, std::string saved_to) override {
-      error_code ignored;
-      if (!saved_to.empty()) self.env_.remove(saved_to, ignored);
-      if (common.index != 0) throw system_error(errc::diverged, "after record " + std::to_string(common.index));
+    awaitable<void> diverged(position common, index_t first, index_t last, std::string saved_to) override {
+      if (common.index != 0) {
+        error_code ignored;
+        if (!saved_to.empty()) self.env_.remove(saved_to, ignored);  // the log keeps them
+        throw system_error(errc::diverged, "after record " + std::to_string(common.index));
+      }
+      if (!saved_to.empty()) self.saved_records(first, last, saved_to);
       co_return;
     }
     awaitable<void> snapshot_begin(position last, std::uint64_t size) override {
@@ -158,6 +161,10 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   void led_by(node_id leader, epoch_t epoch) override {
     if (leader == 0) return report(about::leader, true, "no leader");
     report(about::leader, false, "node " + std::to_string(leader) + " leads in epoch " + std::to_string(epoch));
+  }
+  void saved_records(index_t first, index_t last, const std::string& path) override {
+    report(about::divergence, false,
+           "records " + std::to_string(first) + " to " + std::to_string(last) + " are saved in " + path);
   }
   void truncating(index_t first, index_t /*last*/) override {
     if (first > at().index) return;
