@@ -81,7 +81,7 @@ class chain {
     require_kept(self);
     basic_source<sim::env> source(on, *log, serving_);
     basic_server<sim::env> copies(on, address(self.machine->name, 1), server_options());
-    copies.on("log", [&source](basic_channel<sim::env>& to) { return source.serve(to); });
+    copies.on("log", std::bind_front(&basic_source<sim::env>::serve, &source));
     task_group running(on.get_executor());
     running.spawn(copies.run());
     running.spawn(&self == line_.front() ? write(on, self) : follow(on, self));

@@ -28,6 +28,7 @@
 // - An interrupted snapshot restarts from its beginning.
 #pragma once
 
+#include "lockstep/catchup/detail/channel_argument.hpp"
 #include "lockstep/catchup/detail/follower_session.hpp"
 #include "lockstep/catchup/follower_options.hpp"
 
@@ -63,10 +64,8 @@ class basic_follower {
   ///
   /// Cancellation: received records are kept. A truncation or reset that has begun is finished first. The channel may
   /// then be closed.
-  awaitable<void> run(basic_channel<Env>& connection);
-  /// The same over a stream of the program's own, such as an asio::ssl::stream.
-  template <class Stream>
-  awaitable<void> run(basic_channel<Env, Stream>& connection);
+  /// @param connection  a basic_channel, also on a stream of the program's own, such as an asio::ssl::stream.
+  awaitable<void> run(detail::channel_argument<Env, basic_follower> connection);
 
   [[nodiscard]] follower_state state() const {
     follower_state result;
@@ -80,18 +79,22 @@ class basic_follower {
   }
 
  private:
+  friend class detail::channel_argument<Env, basic_follower>;
+  template <class Stream>
+  awaitable<void> use(basic_channel<Env, Stream>& connection);
+
   const detail::follower_parts<Env> parts_;
   const std::shared_ptr<detail::follower_progress> progress_;
 };
 
 template <environment Env>
-awaitable<void> basic_follower<Env>::run(basic_channel<Env>& connection) {
-  return run<typename Env::stream>(connection);
+awaitable<void> basic_follower<Env>::run(detail::channel_argument<Env, basic_follower> connection) {
+  return connection.pass_to(*this);
 }
 
 template <environment Env>
 template <class Stream>
-awaitable<void> basic_follower<Env>::run(basic_channel<Env, Stream>& connection) {
+awaitable<void> basic_follower<Env>::use(basic_channel<Env, Stream>& connection) {
   assert(!progress_->running && "one run at a time");
   detail::follower_session<Env, Stream> following(parts_, progress_, connection);
   co_await following.run();

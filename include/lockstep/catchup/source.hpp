@@ -24,6 +24,7 @@
 //   or until the program disconnects it.
 #pragma once
 
+#include "lockstep/catchup/detail/channel_argument.hpp"
 #include "lockstep/catchup/detail/source_session.hpp"
 #include "lockstep/catchup/source_options.hpp"
 
@@ -57,27 +58,29 @@ class basic_source {
   ///   - frame_too_large: a record exceeds one side's frame limit.
   ///
   /// Cancellation: ends the service; the channel may then be closed.
-  awaitable<void> serve(basic_channel<Env>& connection);
-  /// The same over a stream of the program's own, such as an asio::ssl::stream.
-  template <class Stream>
-  awaitable<void> serve(basic_channel<Env, Stream>& connection);
+  /// @param connection  a basic_channel, also on a stream of the program's own, such as an asio::ssl::stream.
+  awaitable<void> serve(detail::channel_argument<Env, basic_source> connection);
 
   /// The followers connected now, in the order of their connections.
   [[nodiscard]] const std::list<follower_status>& followers() const noexcept { return *followers_; }
 
  private:
+  friend class detail::channel_argument<Env, basic_source>;
+  template <class Stream>
+  awaitable<void> use(basic_channel<Env, Stream>& connection);
+
   const std::shared_ptr<std::list<follower_status>> followers_;
   const detail::source_parts<Env> parts_;
 };
 
 template <environment Env>
-awaitable<void> basic_source<Env>::serve(basic_channel<Env>& connection) {
-  return serve<typename Env::stream>(connection);
+awaitable<void> basic_source<Env>::serve(detail::channel_argument<Env, basic_source> connection) {
+  return connection.pass_to(*this);
 }
 
 template <environment Env>
 template <class Stream>
-awaitable<void> basic_source<Env>::serve(basic_channel<Env, Stream>& connection) {
+awaitable<void> basic_source<Env>::use(basic_channel<Env, Stream>& connection) {
   detail::source_session<Env, Stream> serving(parts_, followers_, connection);
   try {
     co_await serving.run();
