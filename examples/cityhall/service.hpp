@@ -40,7 +40,7 @@ class service {
   [[nodiscard]] std::string health() const {
     shipping::basic_store<env>& files = node_.store();
     if (files.log().failure()) return "failed: " + files.log().failure().message();
-    if (node_.is_fenced()) return node_.not_ready();
+    if (node_.is_fenced() || !node_.own_trouble().empty()) return node_.not_ready();
     if (const auto failed = node_.write_failure()) {
       return (is_disk_full(failed->code()) ? "disk full: " : "") + ("changes are refused: " + failed->code().message());
     }
@@ -150,8 +150,7 @@ class service {
   }
 
   void require_copy() const {
-    if (node_.log().last().index == 0)
-      throw rpc_error(refused_not_leader, "this replica has no copy of the data yet: " + health());
+    if (!node_.has_copy()) throw rpc_error(refused_not_leader, "this replica has no copy of the data yet: " + health());
   }
 
   awaitable<void> wait_for(position wanted) {

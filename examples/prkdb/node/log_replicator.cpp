@@ -162,7 +162,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     if (const auto failed = shipping_.write_failure())
       into.health.error = std::string("cannot write: ") + failed->what();
     if (!shipping_.store().trouble().empty()) into.health.error = applying_.last_error;
-    if (into.fenced) into.health.error = shipping_.not_ready();
+    if (into.fenced || !shipping_.own_trouble().empty()) into.health.error = shipping_.not_ready();
   }
 
  private:

@@ -106,8 +106,6 @@ class basic_member final : basic_program<Env> {
   awaitable<void> serve_follower(basic_channel<Env>& from);
   awaitable<void> serve_copies(basic_channel<Env>& to);
   awaitable<raft::group_answer> apply_here(bytes_view command, std::uint64_t session, time_point deadline);
-  struct commit_call;
-  awaitable<void> commit(commit_call& call);
   [[nodiscard]] std::size_t max_command_bytes() const;
   awaitable<raft::group_answer> forward(bytes_view command, duration limit);
   awaitable<void> answer_forwarded(const rpc_request& in, rpc_reply& out);

@@ -8,10 +8,12 @@
 
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/recycled_frames.hpp"
+#include "lockstep/shipping/detail/disk_waits.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
 #include "lockstep/shipping/detail/peers.hpp"
 #include "lockstep/shipping/succession.hpp"
+#include "lockstep/state/detail/readiness.hpp"
 
 #include <set>
 #include <vector>
@@ -42,7 +44,11 @@ class basic_node : detail::source_checks {
 
   /// Completes when the record is acknowledged, and applied here. @param payload  is copied.
   /// @throws error: not_leader, unavailable, outcome_unknown. Cancellation: the outcome is unknown.
-  awaitable<position> commit(std::span<const bytes_view> payload, record_kind kind = data_record);
+  awaitable<position> commit(std::span<const bytes_view> payload) {
+    return commit_until(time_point::max(), payload, data_record);
+  }
+  /// The same, but it ends at `deadline` even if the disk stalls.
+  awaitable<position> commit_until(time_point deadline, std::span<const bytes_view> payload, record_kind kind);
   /// Commits a record for each payload with one wait, up to the first that commit() would refuse or wait for.
   /// @param appended  gets their positions, also if this throws. @throws error: outcome_unknown, for all of them.
   awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);
@@ -96,7 +102,13 @@ class basic_node : detail::source_checks {
   /// Why the last write failed, for as long as the next one would fail too.
   [[nodiscard]] std::optional<system_error> write_failure();
   /// Why clients should use another node. Empty: this one is ready.
-  [[nodiscard]] std::string not_ready();
+  [[nodiscard]] std::string not_ready() {
+    return lockstep::detail::why_not_ready(env_, is_stalled(), why_not_in_role());
+  }
+  /// The part of that which no role explains: a stalled disk, or an expired certificate.
+  [[nodiscard]] std::string own_trouble() { return lockstep::detail::why_not_ready(env_, is_stalled(), {}); }
+  /// False until a node that began empty has what its leader had then.
+  [[nodiscard]] bool has_copy() const;
   [[nodiscard]] std::uint64_t repairs() {
     return repairs_ + store_.scrubber().repairs() + store_.snapshots().repairs();
   }
@@ -132,11 +144,13 @@ class basic_node : detail::source_checks {
   void note_change();
   awaitable<void> store_role();
   [[nodiscard]] error not_leader() const;
+  [[nodiscard]] bool is_stalled() const { return disk_.is_stalled(/*log_waits=*/false, env_.now()); }
+  [[nodiscard]] std::string why_not_in_role();
   awaitable<void> close_parts();
 
   // detail/node_writes.hpp
   void require_writable() const;
-  awaitable<void> acknowledged(position at, std::size_t bytes);
+  awaitable<void> acknowledged(position at, std::size_t bytes, time_point deadline);
   std::string note_write_failure(const system_error& why, std::size_t bytes);
 
   // detail/node_succession.hpp
@@ -212,6 +226,8 @@ class basic_node : detail::source_checks {
   std::optional<summary> source_;
   std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
+  lockstep::detail::disk_watch disk_;
+  detail::disk_waits<Env> disk_waits_{env_};
   std::optional<system_error> write_failure_;
   time_point write_failed_at_{};
   std::size_t refused_bytes_ = 0;

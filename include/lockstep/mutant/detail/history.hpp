@@ -75,7 +75,7 @@
   X(hide_stalled_disk, "ways-hide-stalled-disk", "ways", \
     "Outside Raft, a member whose disk has stalled is ready.") \
   X(apply_without_limit, "ways-apply-without-limit", "ways", \
-    "A leader with followers waits for its disk and its followers beyond the limit of apply().") \
+    "A leader with followers waits for its disk beyond the limit of apply().") \
   X(adopt_foreign_directory, "ways-adopt-foreign-directory", "ways", \
     "A shipping member starts on the directory of another node.")
 // clang-format on

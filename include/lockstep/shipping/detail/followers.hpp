@@ -79,8 +79,7 @@ class followers {
   }
 
   /// @return whether the required followers have acknowledged the record in time, and before the next dismissal.
-  awaitable<bool> acknowledge(index_t index, duration limit) {
-    const time_point deadline = saturating_add(env_.now(), limit);
+  awaitable<bool> acknowledge(index_t index, time_point deadline) {
     const std::uint64_t dismissals = dismissals_;
     while (dismissals == dismissals_ && needed_ != 0 && confirmed_ < index && env_.now() < deadline) {
       (void)co_await acks_.wait(deadline);

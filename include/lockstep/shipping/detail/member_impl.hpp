@@ -83,7 +83,6 @@ awaitable<void> basic_member<Env>::open_files() {
     };
   }
   co_await node_.open(mending);
-  machine_.watch(node_.log());
 }
 
 template <environment Env>
@@ -239,49 +238,28 @@ awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, durat
 }
 
 template <environment Env>
-struct basic_member<Env>::commit_call {
-  bytes_view command;
-  std::uint64_t session;
-  time_point deadline;
-  task_group work;
-  std::optional<raft::group_answer> answer;  // none if the work was cancelled
-};
-
-template <environment Env>
 awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, std::uint64_t session,
                                                             time_point deadline) {
   if (command.size() > max_command_bytes()) {
     co_return lockstep::detail::too_large_answer(command.size(), max_command_bytes());
   }
   if (machine_.sessions().is_new() && node_.leads()) co_await machine_.sessions().ask_founders(deadline);
-  commit_call call{command, session, deadline, task_group(env_.get_executor()), std::nullopt};
-  call.work.spawn(commit(call));
-  co_await call.work.join_passing_cancellation();
-  if (call.answer) co_return std::move(*call.answer);
-  if (env_.now() < deadline) throw system_error(asio::error::operation_aborted);
-  co_return lockstep::detail::timed_out_answer();
-}
-
-template <environment Env>
-awaitable<void> basic_member<Env>::commit(commit_call& call) {
-  const typename lockstep::detail::deadlines<Env>::limit limited(machine_.time_limits(), call.work, call.deadline);
   const record_kind kind = machine_.sessions().kind_of_next();
-  std::array<std::byte, sizeof(std::uint64_t)> time{}, session{};
-  if (node_.leads()) time = state_.stamp(node_.log().last().index + 1);
-  store_le(session.data(), call.session);
+  std::array<std::byte, sizeof(std::uint64_t)> time{}, sender{};
+  if (node_.is(phase::leading)) time = state_.stamp(node_.log().last().index + 1);
+  store_le(sender.data(), session);
   const std::array<bytes_view, 3> payload{
-      bytes_view(time), bytes_view(session).first(kind == session_record ? session.size() : 0), call.command};
+      bytes_view(time), bytes_view(sender).first(kind == session_record ? sender.size() : 0), command};
   const auto results = machine_.claim_results();
   try {
-    const position at = co_await node_.commit(payload, kind);
-    call.answer = machine_.take_result(results, at.index);
+    const position at = co_await node_.commit_until(deadline, payload, kind);
+    co_return machine_.take_result(results, at.index);
   } catch (const error& why) {
-    if (why.kind() == fault::outcome_unknown) {
-      call.answer = lockstep::detail::timed_out_answer();
-    } else {
-      call.answer.emplace().error = errc::not_leader;
-      call.answer->text = why.kind() == fault::not_leader ? node_.not_ready() : why.what();
-    }
+    if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();
+    raft::group_answer refused;
+    refused.error = errc::not_leader;
+    refused.text = why.kind() == fault::not_leader ? node_.not_ready() : why.what();
+    co_return refused;
   }
 }
 

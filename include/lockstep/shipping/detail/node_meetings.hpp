@@ -20,8 +20,7 @@ summary basic_node<Env>::own_summary() {
   made.address = options_.address;
   made.is = core_.is();
   made.log = store_.summarize();
-  const position &last = made.log.last, &needed = role_->must_reach;
-  made.log.is_filled = last.index != 0 && std::tie(last.epoch, last.index) >= std::tie(needed.epoch, needed.index);
+  made.log.is_filled = role_->is_filled_at(made.log.last);
   if (latest().database == 0 || latest().database == core_.promised().database) made.promised = core_.promised();
   made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.count() >= role_->min_followers,
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
@@ -85,7 +84,7 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
       const index_t last = log().last().index;
       co_await log().durable(last);
       if (followers_.count() >= role_->min_followers)
-        (void)co_await followers_.acknowledge(last, options_.request_timeout / 2);
+        (void)co_await followers_.acknowledge(last, saturating_add(env_.now(), options_.request_timeout / 2));
     }
   } catch (const system_error& why) {
     role_->promised = core_.promised();

@@ -136,6 +136,8 @@ awaitable<void> basic_node<Env>::run() {
   tasks_.spawn(store_.snapshots().run([this] { return followers_.needed_after(); },
                                       [this] { return program_.cannot_snapshot(*store_.snapshots().failure()); }));
   tasks_.spawn(store_.scrubber().run());
+  tasks_.spawn(disk_.sample(env_, log()));
+  tasks_.spawn(disk_waits_.run(log()));
   tasks_.spawn(following_->run());
   tasks_.spawn(govern());
   tasks_.spawn(patrol());
@@ -255,7 +257,13 @@ std::string basic_node<Env>::why_fenced() const {
 }
 
 template <environment Env>
-std::string basic_node<Env>::not_ready() {
+bool basic_node<Env>::has_copy() const {
+  const bool is_filled = role_->is_filled_at(state_.at()) || role_->must_reach == detail::role::not_known;
+  return is_filled || following_->has_caught_up();
+}
+
+template <environment Env>
+std::string basic_node<Env>::why_not_in_role() {
   if (is_fenced()) return "fenced: " + why_fenced();
   if (!store_.trouble().empty()) return store_.trouble();
   if (const auto failed = write_failure()) return std::string("cannot write: ") + failed->what();

@@ -19,19 +19,28 @@ void basic_node<Env>::require_writable() const {
 }
 
 template <environment Env>
-awaitable<position> basic_node<Env>::commit(std::span<const bytes_view> payload, record_kind kind) {
+awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span<const bytes_view> payload,
+                                                  record_kind kind) {
   std::size_t bytes = 0;
   for (const bytes_view each : payload) bytes += each.size();
   if (is(phase::comparing) && options_.start != start_as::member) co_await comparison();
   position at;
   try {
-    while (!log().has_room_for(log_format::record_bytes(bytes))) co_await log().make_room();
+    while (!log().has_room_for(log_format::record_bytes(bytes))) {
+      require_writable();
+      if (env_.now() >= deadline) throw error(fault::unavailable, lockstep::detail::stalled_disk_text);
+      if (disk_waits_.is_running()) {
+        (void)co_await disk_waits_.wait_for_room(deadline);
+      } else {
+        co_await log().make_room();
+      }
+    }
     require_writable();
     at = log().append(latest().epoch, payload, kind);
   } catch (const system_error& why) {
     throw error(fault::unavailable, note_write_failure(why, bytes));
   }
-  co_await acknowledged(at, bytes);
+  co_await acknowledged(at, bytes, deadline);
   co_return at;
 }
 
@@ -44,7 +53,7 @@ awaitable<void> basic_node<Env>::commit_many(std::span<const bytes_view> payload
   } catch (const std::runtime_error&) {
     // commit() waits for room, or reports the reason.
   }
-  if (!appended.empty()) co_await acknowledged(appended.back(), payloads.front().size());
+  if (!appended.empty()) co_await acknowledged(appended.back(), payloads.front().size(), time_point::max());
 }
 
 /// Call it in the handler of `why`. @return the text for the caller.
@@ -58,17 +67,25 @@ std::string basic_node<Env>::note_write_failure(const system_error& why, std::si
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes) {
+awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, time_point deadline) {
   const bool needs_followers = min_followers() != 0;
   const std::uint64_t rewinds = log().rewinds(), tenure = tenures_;
   try {
+    while (deadline != time_point::max() && disk_waits_.is_running() &&
+           log().acked().index < std::min(at.index, log().last().index)) {
+      if (env_.now() >= deadline) throw error(fault::outcome_unknown, "the write is not durable yet; outcome unknown");
+      (void)co_await disk_waits_.wait(deadline);
+    }
     co_await log().durable(at.index);
   } catch (const system_error& why) {
     throw error(fault::outcome_unknown, note_write_failure(why, bytes) + "; outcome unknown");
   }
   write_failure_.reset();
   bool is_acknowledged = true;
-  if (needs_followers) is_acknowledged = co_await followers_.acknowledge(at.index, options_.request_timeout);
+  if (needs_followers) {
+    const time_point end = std::min(deadline, saturating_add(env_.now(), options_.request_timeout));
+    is_acknowledged = co_await followers_.acknowledge(at.index, end);
+  }
   try {
     while (state_.at().index < at.index && store_.apply_some()) continue;
   } catch (const system_error& why) {  // keep_applying() meets it too

@@ -23,6 +23,10 @@ struct role {
   std::uint64_t min_followers = 0;
   std::string address;                        ///< its own. A copy that runs elsewhere does not call the others
   std::map<std::string, std::string> others;  ///< the members that it has learned of, and their addresses
+
+  [[nodiscard]] bool is_filled_at(const position& last) const {
+    return last.index != 0 && std::tie(last.epoch, last.index) >= std::tie(must_reach.epoch, must_reach.index);
+  }
 };
 
 template <environment Env>

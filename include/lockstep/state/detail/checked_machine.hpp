@@ -11,7 +11,6 @@
 #include "lockstep/state/detail/limits.hpp"
 #include "lockstep/state/detail/log_clock.hpp"
 #include "lockstep/state/detail/member_port.hpp"
-#include "lockstep/state/detail/readiness.hpp"
 #include "lockstep/state/detail/session_upgrade.hpp"
 #include "lockstep/state/snapshots.hpp"
 
@@ -64,23 +63,15 @@ class checked_machine {
   awaitable<void> run() {
     if (compares()) tasks_.spawn(keep_comparing());
     tasks_.spawn(sessions_.run());
-    if (watched_log_) tasks_.spawn(disk_.sample(env_, *watched_log_));
-    first_failure failure;
-    co_await failure.of(tasks_.join_passing_cancellation());
-    deadlines_.stop();
-    failure.rethrow();
+    co_await tasks_.join_passing_cancellation();
   }
 
-  /// For a node that does not watch its disk. Call it before run().
-  void watch(basic_append_log<Env>& log) noexcept { watched_log_ = &log; }
   /// @param of_node  the node's own reason, or empty.
-  [[nodiscard]] std::string not_ready(std::string of_node) const {
-    if (!trouble().empty()) return trouble();
-    return why_not_ready(env_, disk_.is_stalled(/*log_waits=*/false, env_.now()), std::move(of_node));
+  [[nodiscard]] std::string not_ready(const std::string& of_node) const {
+    return trouble().empty() ? of_node : trouble();
   }
   [[nodiscard]] log_clock<Env>& clock() noexcept { return clock_; }
   [[nodiscard]] session_upgrade<Env>& sessions() noexcept { return sessions_; }
-  [[nodiscard]] deadlines<Env>& time_limits() noexcept { return deadlines_; }
 
   /// @param next  its session is the sender, which the machine sees only for a session_record.
   void apply(raft::entry next, record_kind kind) {
@@ -276,9 +267,6 @@ class checked_machine {
   rpc_service service_;
   session_upgrade<Env> sessions_{env_, service_};
   log_clock<Env> clock_{env_, /*follows_calendar=*/false};
-  deadlines<Env> deadlines_{env_};
-  disk_watch disk_;
-  basic_append_log<Env>* watched_log_ = nullptr;
   gate& lock_;
   task_group tasks_;
 };
