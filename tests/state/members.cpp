@@ -189,7 +189,19 @@ TYPED_TEST(replicated, is_not_ready_alone_and_stops_without_an_error_when_it_is_
 }
 
 struct shipping_member : replicated<by_shipping> {
-  std::string promote(node_id id) { return finish(id, at(id)->member->promote()); }
+  static awaitable<std::string> or_refusal(awaitable<std::string> promotion) {
+    try {
+      co_return co_await std::move(promotion);
+    } catch (const shipping::error& why) {
+      co_return why.what();
+    }
+  }
+  std::string promote(node_id id, bool forces = false) {
+    return finish(id, or_refusal(at(id)->member->promote(forces)));
+  }
+  bool comes_to_say(node_id id, const std::string& text) {
+    return comes_true([&] { return at(id) && at(id)->member->not_ready().find(text) != std::string::npos; });
+  }
 };
 
 TEST_F(shipping_member, a_leader_that_answers_hands_over_without_a_loss_and_then_follows) {
@@ -298,12 +310,98 @@ TEST_F(shipping_member, a_follower_keeps_its_data_if_its_leader_has_another_hist
   EXPECT_EQ(at(2)->machine.all.size(), 3U);
 }
 
+TEST_F(shipping_member, two_leaders_of_one_epoch_that_both_took_writes_stop_until_one_is_forced) {
+  start_all();
+  machine(1).crash();
+  world.net().isolate(machine(3));
+  for (const node_id id : {2U, 3U}) (void)promote(id);
+  write_at(2, 2);
+  write_at(3, 3);
+  world.net().rejoin(machine(3));
+  ASSERT_TRUE(comes_to_say(2, "two histories") && comes_to_say(3, "two histories"));
+  EXPECT_THAT(promote(2), HasSubstr("was not promoted"));
+  EXPECT_THAT(promote(2, true), HasSubstr("was forced"));
+  start(1);
+  ASSERT_TRUE(comes_to_agree());
+  EXPECT_EQ(at(3)->machine.all, (std::vector<std::uint64_t>{1, 2}));
+  EXPECT_THAT(events(3), HasSubstr("they are saved in"));
+}
+
+TEST_F(shipping_member, a_successor_that_returns_with_writes_does_not_displace_a_leader_that_has_gone_on) {
+  start_all();
+  world.net().isolate(machine(3));
+  (void)promote(3);
+  write_at(3);
+  machine(3).crash();
+  world.net().rejoin(machine(3));
+  write_at(1, 3);
+  start(3);
+  ASSERT_TRUE(comes_to_say(3, "two histories"));
+  EXPECT_TRUE(write_at(2).ok());
+  EXPECT_THAT(promote(1, true), HasSubstr("was forced"));
+  ASSERT_TRUE(comes_to_agree());
+  EXPECT_EQ(at(3)->machine.all, (std::vector<std::uint64_t>{2, 3, 4, 5}));
+}
+
+TEST_F(shipping_member, a_leader_that_has_written_on_an_older_copy_stops_and_its_followers_keep_their_writes) {
+  start_all();
+  sim::disk older = machine(1).storage.process_crash();
+  write_at(1, 3);
+  ASSERT_TRUE(comes_to_agree());
+  machine(1).crash();
+  machine(1).storage = std::move(older);
+  world.net().isolate(machine(1));
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return is_ready(1); }));
+  write_at(1, 5);
+  world.net().rejoin(machine(1));
+  ASSERT_TRUE(comes_to_say(1, "two histories"));
+  EXPECT_THAT(promote(2, true), HasSubstr("was forced"));
+  ASSERT_TRUE(comes_to_agree());
+  EXPECT_EQ(at(1)->machine.all, (std::vector<std::uint64_t>{1, 2, 3}));
+}
+
+TEST_F(shipping_member, a_leader_that_pauses_for_seconds_still_hands_over) {
+  start_all();
+  machine(1).pause();
+  world.at(world.elapsed() + 3s, [this] { machine(1).resume(); });
+  EXPECT_EQ(promote(2), "");
+}
+
+TEST_F(shipping_member, a_leader_whose_role_is_damaged_waits_for_a_promotion) {
+  start_all();
+  write_at(1, 3);
+  world.run_for(2s);
+  machine(1).crash();
+  machine(1).storage.flip_bit("/data/role", 8);
+  start(1);
+  ASSERT_TRUE(comes_to_say(1, "promote a node"));
+  EXPECT_EQ(promote(1), "");
+  expect_all_kept();
+}
+
+TEST_F(shipping_member, min_followers_is_lowered_only_on_request) {
+  options.min_followers = 1;
+  start_all();
+  world.run_for(2s);
+  for (node_id id = 1; id <= 3; ++id) machine(id).crash();
+  options.min_followers = 0;
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return !machine(1).running(); }));
+  EXPECT_THAT(machine(1).failure_text(), HasSubstr("has min_followers = 1, not 0"));
+  options.lowers_min_followers = true;
+  start_all();
+  world.net().isolate(machine(1));
+  EXPECT_TRUE(write_at(1).ok());
+}
+
 TEST_F(shipping_member, a_write_waits_for_min_followers) {
   options.min_followers = 2;
   start_all();
   EXPECT_TRUE(write_at(1).ok());
   world.net().isolate(machine(3));
   EXPECT_TRUE(write_at(1).outcome_unknown);
+  EXPECT_EQ(at(1)->machine.all.size(), 1U) << "readers must not see it";
   world.run_for(10s);
   EXPECT_THAT(write_at(1).message(), HasSubstr("a write needs 2 followers"));
   EXPECT_FALSE(is_ready(1));

@@ -72,12 +72,12 @@ TEST_F(prkdb_promotion, two_leaders_that_meet_count_it_and_the_older_stays_fence
   EXPECT_THAT(a.status().health.error, Optional(HasSubstr("fenced: n2 leads")));
 }
 
-TEST_F(prkdb_promotion, of_two_followers_that_are_promoted_at_once_one_is_fenced) {
+TEST_F(prkdb_promotion, of_two_followers_that_are_promoted_at_once_one_follows_the_other) {
   split();
   isolate(c);
   c.promote();
   rejoin(c);
-  EXPECT_TRUE(comes_true([&] { return b.status().fenced; }));
+  EXPECT_TRUE(comes_true([&] { return !b.leads() && b.is_healthy(); }));
   EXPECT_TRUE(c.leads());
 }
 

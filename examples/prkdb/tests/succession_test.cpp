@@ -40,7 +40,7 @@ TEST_F(prkdb_succession, a_promotion_fences_a_leader_that_answers_and_fetches_it
 
 TEST_F(prkdb_succession, a_client_that_writes_throughout_a_promotion_loses_nothing_and_sees_no_error) {
   a.config.min_followers = 1;
-  b.config.mode = delivery::push;
+  a.config.mode = b.config.mode = delivery::push;
   start_all();
   std::vector<std::uint64_t> acknowledged;
   bool is_stopped = false;
@@ -95,19 +95,82 @@ TEST_F(prkdb_succession, a_follower_that_began_empty_still_has_its_copy_after_it
   isolate(b);
   a.promote();
   rejoin(b);
-  ASSERT_TRUE(comes_true([&] { return b.status().fenced; }));
+  ASSERT_TRUE(comes_true([&] { return !b.leads(); }));
   EXPECT_TRUE(b.get(1));
 }
 
-TEST_F(prkdb_succession, no_node_is_promoted_past_a_successor_that_leads) {
+TEST_F(prkdb_succession, a_follower_finds_a_successor_that_its_flags_do_not_name_and_succeeds_it_in_turn) {
   start_with_unsent_writes();
   b.promote();
-  EXPECT_FAULT(a.promote(), refused, "n2:1 leads");
-  EXPECT_FAULT(c.promote(), refused, "n2:1 leads");
-  b.machine->crash();
+  b.put_orders(251, 260);
   c.promote();
-  EXPECT_EQ(c.all().size(), 250u) << "from the fenced leader";
+  EXPECT_EQ(c.all().size(), 260u);
   EXPECT_EQ(c.status().epoch, 3u);
+}
+
+struct prkdb_roles : simulated_test {
+  prkdb_roles() {
+    b.config.leader_address = c.config.leader_address = "n1:1";
+    for (site& each : sites) each.config.timing.backoff_max = 2s;
+  }
+  void start_with_one_order() {
+    start_all();
+    world.run_for(3s);
+    a.put_orders(1, 1);
+    ASSERT_TRUE(become_equal(a, b) && become_equal(a, c));
+  }
+};
+
+TEST_F(prkdb_roles, after_a_promotion_each_node_restarts_with_its_old_configuration) {
+  start_with_one_order();
+  b.promote();
+  EXPECT_TRUE(a.get(2, after(b.put_orders(2, 2))));
+  for (site& each : sites) each.machine->crash();
+  start_all();
+  const write_token written = b.put_orders(3, 3);
+  EXPECT_TRUE(a.get(3, after(written)) && c.get(3, after(written)));
+  EXPECT_FAULT(a.put_orders(4, 4), not_leader, "n2:1");
+}
+
+TEST_F(prkdb_roles, min_followers_outlives_a_promotion_and_a_restart_until_it_is_lowered) {
+  a.config.min_followers = 1;
+  start_with_one_order();
+  b.promote();
+  b.put_orders(2, 2);
+  a.machine->crash();
+  c.machine->crash();
+  b.restart();
+  EXPECT_FAULT(b.put_orders(3, 3), unavailable, "needs 1 followers");
+  EXPECT_FALSE(b.is_healthy());
+  b.config.lowers_min_followers = true;
+  b.restart();
+  EXPECT_NO_THROW(b.put_orders(3, 3));
+}
+
+TEST_F(prkdb_roles, a_lagging_follower_needs_the_other_one_and_fetches_its_writes) {
+  a.config.min_followers = 1;
+  start_with_one_order();
+  c.machine->crash();
+  a.put_orders(2, 5);
+  a.machine->crash();
+  b.machine->crash();
+  c.start();
+  EXPECT_FAULT(c.promote(), unavailable, "needs 2 members");
+  b.start();
+  c.promote();
+  EXPECT_EQ(c.all().size(), 5u);
+}
+
+TEST_F(prkdb_roles, a_leader_that_cannot_store_its_promise_goes_on_leading) {
+  start_with_one_order();
+  sim::fault no_room;
+  no_room.kinds = {sim::op_kind::pwrite};
+  no_room.path_contains = "role";
+  no_room.error = sim::disk_error(ENOSPC);
+  no_room.how_often = sim::times::from_then_on;
+  a.machine->storage.inject(no_room);
+  EXPECT_FAULT(b.promote(), refused, "cannot store");
+  EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));
 }
 
 TEST_F(prkdb_succession, a_version_that_a_lost_leader_gave_out_matches_no_later_write) {

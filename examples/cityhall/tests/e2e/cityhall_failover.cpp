@@ -58,6 +58,74 @@ TEST_F(cityhall_failover, a_replica_without_a_replication_port_is_not_promoted) 
   (void)put(leader.clients(), "second", "2");
 }
 
+/// Two nodes that keep their addresses and their first command lines.
+struct cityhall_pair : testing::Test {
+  const temp_dir dir;
+  std::optional<node> first{leader_on(dir / "first", {"--host", own_host()})};
+  std::optional<node> second{
+      replica_of(*first, dir / "second", {"--host", own_host(), "--port", "0", "--replication-port", "0"})};
+  const arguments as_leader = joined({"leader", "--data-dir", dir / "first"}, ports_of(*first));
+  const arguments as_replica = replica_of(*first, dir / "second", ports_of(*second));
+
+  cityhall_pair() { expect_to_follow(*second, *first); }
+  static arguments ports_of(const node& of) {
+    return {"--host",
+            own_host(),
+            "--port",
+            std::to_string(of.ready().port("clients")),
+            "--replication-port",
+            std::to_string(of.ready().port("replication"))};
+  }
+  static void expect_to_follow(const node& follower, const node& leader, const std::string& key = "key") {
+    EXPECT_EQ(get_at(follower.clients(), key, put(leader.clients(), key, "value")).out, "value\n");
+  }
+};
+
+TEST_F(cityhall_pair, both_keep_their_new_roles_under_their_old_command_lines) {
+  ASSERT_EQ(client(second->clients(), {"promote"}).code, 0);
+  expect_to_follow(*first, *second);
+  first.emplace(as_leader);
+  second.emplace(as_replica);
+  expect_to_follow(*first, *second);
+  EXPECT_EQ(client(first->clients(), {"put", "late", "x"}).code, 3);
+}
+
+TEST_F(cityhall_pair, a_leader_on_an_older_copy_fetches_what_it_has_lost) {
+  first.reset();
+  std::filesystem::copy(dir / "first", dir / "older", std::filesystem::copy_options::recursive);
+  first.emplace(as_leader);
+  expect_to_follow(*second, *first, "later");
+  first.reset();
+  std::filesystem::remove_all(dir / "first");
+  std::filesystem::rename(dir / "older", dir / "first");
+  first.emplace(as_leader);
+  first->log().wait_for("leading with epoch 1000");
+  EXPECT_EQ(get(first->clients(), "later"), "value\n");
+}
+
+TEST_F(cityhall_pair, an_old_leader_saves_its_last_writes_before_it_takes_a_snapshot) {
+  second.reset();
+  (void)put(first->clients(), "invoice", "only here");
+  for (int starts = 0; starts < 2; ++starts) first.emplace(as_leader);
+  first.reset();
+  second.emplace(joined(as_replica, {"--snapshot-every", "5", "--retain-bytes", "1", "--log-segment-bytes", "1"}));
+  ASSERT_EQ(client(second->clients(), {"promote"}).code, 0);
+  for (int i = 0; i < 20; ++i) (void)put(second->clients(), "key", "value");
+  first.emplace(as_leader);
+  std::ifstream saved(first->log().wait_for("saved to (.*) and cut off").groups[1]);
+  EXPECT_THAT(std::string(std::istreambuf_iterator<char>(saved), {}), testing::HasSubstr("only here"));
+  expect_to_follow(*first, *second);
+}
+
+TEST_F(cityhall_pair, a_replica_without_a_copy_answers_no_read) {
+  first.reset();
+  second.reset();
+  std::filesystem::remove_all(dir / "second");
+  second.emplace(as_replica);
+  EXPECT_EQ(client(second->clients(), {"get", "key"}).code, 3);
+  EXPECT_EQ(client(second->clients(), {"scan"}).code, 3);
+}
+
 TEST(cityhall_damaged_snapshot, a_whole_log_replaces_it) {
   const temp_dir dir;
   const std::string snapshot = dir / "leader/snapshot";

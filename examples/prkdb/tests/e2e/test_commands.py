@@ -64,7 +64,7 @@ class Commands(Test):
         subprocess.run([BIN / "prkdb", "scan", "order", "--addr", leader.address], stdout=terminal, check=True)
         self.assertEqual(os.read(screen, 1000).strip(), b'\\x1b[2J\t{"note":"\\u009b2J"}')
 
-    def test_after_a_promotion_the_old_leader_is_fenced_and_saves_what_only_it_had(self):
+    def test_after_a_promotion_the_old_leader_follows_and_saves_what_only_it_had(self):
         old = self.leader()
         new = self.follower(old)
         new.records(after=old.put(1))
@@ -74,9 +74,9 @@ class Commands(Test):
         self.assertRegex(new.start().cli("promote"), "Role: +leader")
         self.assertIn("promoted with a possible loss", new.log.read_text())
         written = new.put(3)
-        old.start().complains("fenced")
+        self.assertEqual(list(old.start().records(after=written)), ["1", "3"])
         self.assertIn(new.address, old.cli("put", "order", "4", "{}", code=3))
-        self.assertEqual((old.metric("fenced"), old.metric("split_brain_total")), (1, 1))
+        self.assertEqual((old.metric("fenced"), old.metric("split_brain_total")), (0, 1))
         old.stop()
         self.assertEqual(list(old.start("follower", "--leader", new.address).records(after=written)), ["1", "3"])
         (saved,) = old.data.glob("lost-*.jsonl")
