@@ -20,6 +20,7 @@
 // see election/failure_detector.hpp.
 #pragma once
 
+#include "lockstep/async/detail/cancellation_point.hpp"
 #include "lockstep/async/wait_list.hpp"
 #include "lockstep/driver/driver.hpp"
 #include "lockstep/election/codec.hpp"
@@ -84,8 +85,8 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Opens or creates the directory, and passes stored_state::life to the mesh.
   /// @param mesh  has no connection yet, and its hello() was not called. Close it before the elector is destroyed.
   /// @throws system_error: wrong_cluster, wrong_node (the directory belongs to another node), log_locked (the text
-  /// names
-  ///   the holder's pid), corrupt (nothing was changed), or the file system's error.
+  ///   names the holder's pid), corrupt (nothing was changed), or the file system's error.
+  /// Cancellation: throws operation_aborted, and leaves the mesh unchanged.
   static awaitable<std::unique_ptr<basic_elector>> open(Env& env, elector_options options, mesh_type& mesh);
   basic_elector(const basic_elector&) = delete;
   basic_elector& operator=(const basic_elector&) = delete;
@@ -234,6 +235,7 @@ auto basic_elector<Env>::open(Env& env, elector_options options, mesh_type& mesh
   if (stored.hard.epoch < self.options_.known_epoch) stored.hard = {self.options_.known_epoch, 0};
   while (stored.life == 0) stored.life = env.random();
   if (stored != self.file_->state()) co_await self.file_->write(stored);
+  co_await lockstep::detail::cancellation_point();  // or the mesh would keep the handlers of a discarded elector
   mesh.set_life(stored.life);
 
   core_options core = self.options_.core;
