@@ -167,8 +167,16 @@ struct service {
   static awaitable<void> run_incarnation(Env& env, const detail::member_setup& setup) {
     machine state;
     state.start(setup.warnings());
+    const address listen(setup.with.listen);
     const auto opened = co_await basic_member<Env, machine>::open(env, setup.options, state, setup.with);
-    co_await detail::serve_service(env, *opened, address(setup.with.listen), setup.certain_address);
+    first_failure failure;
+    co_await failure.of(detail::serve_service(env, *opened, listen, setup.certain_address));
+    if (!failure.has_failed()) co_return;
+    const bool throws = co_await this_coro::throw_if_cancelled();
+    co_await this_coro::throw_if_cancelled(false);
+    co_await failure.of(opened->close());  // it is still open if serve() could not listen
+    co_await this_coro::throw_if_cancelled(throws);
+    failure.rethrow();
   }
 };
 

@@ -138,6 +138,7 @@ class service_member {
   using untyped_member = basic_member<Env, typename Service::machine>;
 
   /// Listens and takes part in the group; see serve(). Call it once. Cancel it to stop the member.
+  /// If it cannot listen, call it again or await untyped().close().
   /// @param options  the limits and events of the server.
   awaitable<void> run(server_options options = server_options()) {
     return detail::serve_service(env_, *member_, listen_, certain_address_, std::move(options));

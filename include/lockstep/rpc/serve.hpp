@@ -48,7 +48,8 @@ awaitable<void> serve_member(Env& env, served_member<Env> member, address where,
 /// which takes at most two seconds, and closes the member and the server. Call it once, instead of the member's run().
 /// @param member  must outlive the call.
 /// @param options  the server's limits and events. Its `channel` is the member's.
-/// @throws the error that stopped the member, or that of listening.
+/// @throws the error that stopped the member, or that of listening. If it cannot listen, the member stays open and has
+///   not run: call serve() again, or close the member.
 /// Cancellation: completes normally. A second one ends the hand-over, but not the closing.
 template <class Env, detail::servable Member>
 awaitable<void> serve(Env& env, Member& member, address where, server_options options = server_options()) {
