@@ -132,6 +132,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// periods of node_options::checks, plus the time to hash it.
   /// @return no error: they are equal; diverged (see status()), timed_out (a member is down or has another version),
   ///   closed, witness, wrong_node (the checks are off).
+  /// Cancellation: withdraws the request for hashes, and throws operation_aborted.
   awaitable<error_code> check_state(duration limit);
 
   // --- leadership

@@ -96,12 +96,15 @@ awaitable<error_code> basic_node_base<Env>::check_state(duration limit) {
   const index_t wanted = applied();
   applier_.ask_for_states();
   const auto differs = [this] { return node_.checks().found().is != detail::divergence::whose::none; };
-  while (!differs() && node_.checks().equal_at() < wanted && !node_.expired(until)) {
+  const asio::cancellation_state caller = co_await this_coro::cancellation_state;
+  const auto is_abandoned = [&caller] { return caller.cancelled() != asio::cancellation_type::none; };
+  while (!differs() && node_.checks().equal_at() < wanted && !node_.expired(until) && !is_abandoned()) {
     if (!node_.checks().is_asking()) applier_.ask_for_states();  // another call has ended
     (void)co_await node_.wait_for_change(until);
   }
   node_.checks().stop_asking();
   node_.notify_changed();
+  if (is_abandoned()) throw system_error(asio::error::operation_aborted, "check_state");
   if (differs()) co_return errc::diverged;
   co_return node_.checks().equal_at() >= wanted ? error_code() : node_.expired(until);
 }
