@@ -169,6 +169,7 @@ class basic_client {
   /// Ends the session without waiting for it to expire, which takes at most two seconds, and closes the connections.
   /// Watches end as `closed`.
   /// @pre no command is in flight.
+  /// Cancellation: may leave the session to expire, and connections open until the next call or the destructor.
   awaitable<void> close();
 
  private:

@@ -79,6 +79,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options);
 ///   and their addresses are those of the backup's snapshot, and each of them restores that same backup.
 /// @throws system_error: invalid_argument (the backup is incomplete, or the directory has data), and as
 /// recover_group().
+/// Cancellation: as a crash. If the next call finds that the directory has data, the group is restored.
 template <environment Env>
 awaitable<recovered> restore_group(Env& env, std::string backup, recovery_options options);
 
