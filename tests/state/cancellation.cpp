@@ -296,9 +296,10 @@ bool cancel_after(const row& tried, cancelled_by how, int events) {
 INSTANTIATE_TEST_SUITE_P(operations, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());
 
 void cancel_at_each_wait(const row& tried, cancelled_by how) {
-  int events = 0;
+  const int stride = tried.events == sweep::shared ? 3 : 1;
+  int events = static_cast<int>(how) % stride;
   while (!cancel_after(tried, how, events) && !testing::Test::HasFailure())
-    ASSERT_LT(++events, 1000) << "it does not complete";
+    ASSERT_LT(events += stride, 1000) << "it does not complete";
   EXPECT_GT(events, 0) << "it does not wait";
 }
 

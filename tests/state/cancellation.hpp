@@ -116,9 +116,23 @@ inline awaitable<void> until_closed(awaitable<void> work) {
   }
 }
 
+inline awaitable<void> after(sim::env& env, duration delay, awaitable<void> work) {
+  co_await sleep_for(env, delay);
+  co_await std::move(work);
+}
+
+/// All nodes of a row run in one process.
+inline address address_of(node_id id) { return address("n1:" + std::to_string(id)); }
+
+enum class sweep {
+  full,    ///< each way of cancelling is tried after each event
+  shared,  ///< for a costly row: the three ways take turns
+};
+
 struct row {
   const char* name;
   awaitable<void> (*run)(trial&);
+  sweep events = sweep::full;
 
   friend std::ostream& operator<<(std::ostream& to, const row& of) { return to << of.name; }
 };
