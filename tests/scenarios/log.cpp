@@ -255,6 +255,28 @@ void verify(const record_batch& batch, position& last, Visit visit) {
   }
 }
 
+// Stands for the loser of Asio's `||`, whose result is discarded.
+awaitable<void> read_unless_cancelled(basic_cursor<sim::env>& reader) {
+  (void)co_await reader.next(4096);
+  const asio::cancellation_state state = co_await this_coro::cancellation_state;
+  must(state.cancelled() == asio::cancellation_type::none, "a cancelled cursor consumed a batch");
+}
+
+awaitable<void> cancel_at_record(log_type& log, index_t next, task_group& racing) {
+  (void)co_await log.readable(next, visibility::staged);
+  racing.cancel();
+}
+
+// The next record wakes both coroutines, so the cursor can be cancelled between its wake-up and its resumption.
+awaitable<void> cancel_woken_cursor(sim::env& on, log_type& log) {
+  const index_t next = log.last().index + 1;
+  basic_cursor<sim::env> reader(log, next, visibility::staged);
+  task_group racing(on.get_executor());
+  racing.spawn(cancel_at_record(log, next, racing));
+  racing.spawn(read_unless_cancelled(reader));
+  co_await racing.join_passing_cancellation();
+}
+
 // Reads with a cursor and checks that each record follows the previous one.
 awaitable<void> read_on(sim::env& on, log_type& log, model& know, std::uint64_t seed) {
   sim::random_stream random(seed);
@@ -276,6 +298,7 @@ awaitable<void> read_on(sim::env& on, log_type& log, model& know, std::uint64_t 
         must(last.index <= log.acked().index, "a reader of durable records was given one that is not");
         if (know.options.sync == sync_policy::always && know.looks(random, log)) must(know.oracle->must_hold(last));
       }
+      co_await cancel_woken_cursor(on, log);
     } catch (const system_error& error) {
       damage_found = error.code() == errc::corrupt && know.damaged;
       if (!damage_found && error.code() != errc::compacted && error.code() != errc::diverged) throw;
