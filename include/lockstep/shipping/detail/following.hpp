@@ -65,7 +65,6 @@ class following final : follower_events {
   /// Completes when all that the ended connection has brought is durable and applied.
   awaitable<void> come_to_rest() {
     while (is_interrupted_) co_await store_.wait_for_change();
-    if (is_stopped_) co_await store_.settle();
   }
 
   /// Tries this address first, also if it is none of node_options::leaders.

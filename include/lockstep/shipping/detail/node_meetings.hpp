@@ -105,6 +105,7 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
   take({});
   supplies_ ? following_->start(std::chrono::seconds(1)) : following_->stop();
   co_await following_->come_to_rest();
+  if (is(phase::fencing)) co_await store_.settle();
 }
 
 // @return whether the role's file has changed.
