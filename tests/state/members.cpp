@@ -361,6 +361,20 @@ TEST_F(shipping_member, a_leader_that_has_written_on_an_older_copy_stops_and_its
   EXPECT_EQ(at(1)->machine.all, (std::vector<std::uint64_t>{1, 2, 3}));
 }
 
+TEST_F(shipping_member, a_leader_on_an_older_copy_waits_for_distant_followers) {
+  start_all();
+  sim::disk older = machine(1).storage.process_crash();
+  write_at(1, 3);
+  ASSERT_TRUE(comes_to_agree());
+  machine(1).crash();
+  machine(1).storage = std::move(older);
+  for (const node_id id : {2U, 3U}) world.net().delay(machine(1), machine(id), 400ms);
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return is_ready(1); }));
+  EXPECT_TRUE(write_at(1).ok());
+  expect_all_kept();
+}
+
 TEST_F(shipping_member, a_leader_that_pauses_for_seconds_still_hands_over) {
   start_all();
   machine(1).pause();

@@ -53,7 +53,7 @@ class basic_node : detail::source_checks {
   /// @param appended  gets their positions, also if this throws. @throws error: outcome_unknown, for all of them.
   awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);
   /// Waits while a leader asks the other members whether it still leads, as after its start.
-  awaitable<void> comparison();
+  awaitable<void> comparison() { return comparison_within(duration::max()); }
   /// Call it for a follower that has connected. @param theirs  its latest claim, if it tells that. @throws error.
   awaitable<void> admit(std::string name, claim theirs);
   /// Ships the log to an admitted follower until its connection ends.
@@ -143,6 +143,7 @@ class basic_node : detail::source_checks {
   void note_obstacle(const std::string& text);
   void note_change();
   awaitable<void> store_role();
+  awaitable<void> comparison_within(duration limit);
   [[nodiscard]] error not_leader() const;
   [[nodiscard]] bool is_stalled() const { return disk_.is_stalled(/*log_waits=*/false, env_.now()); }
   [[nodiscard]] std::string why_not_in_role();
@@ -156,7 +157,7 @@ class basic_node : detail::source_checks {
   // detail/node_succession.hpp
   awaitable<void> govern();
   awaitable<void> found_history();
-  awaitable<detail::replies> survey(bool waits_for_all);
+  awaitable<detail::replies> survey(bool doubts_own_log);
   awaitable<void> compare();
   awaitable<void> carry_out(promotion& order);
   void overrule(promotion& order, const std::runtime_error& why);

@@ -57,10 +57,10 @@ awaitable<summary> basic_node<Env>::answer(question asked, std::string seen_at) 
   if (asked.wanted.epoch != 0) {
     co_await promise(asked.wanted);
   } else {
-    if (other.is == phase::following) co_await comparison();
+    if (other.is == phase::following) co_await comparison_within(options_.request_timeout / 4);
     const bool must_store = note_meeting(other);
     if (must_store) co_await store_role();
-    if (other.is == phase::following) co_await comparison();
+    if (other.is == phase::following) co_await comparison_within(options_.request_timeout / 4);
   }
   if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
   if (!own.leads() || !other.leads()) own = own_summary();  // two leaders decide by the same facts

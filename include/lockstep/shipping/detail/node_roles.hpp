@@ -220,8 +220,8 @@ awaitable<void> basic_node<Env>::store_role() {
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::comparison() {
-  const time_point deadline = saturating_add(env_.now(), options_.request_timeout);
+awaitable<void> basic_node<Env>::comparison_within(duration limit) {
+  const time_point deadline = saturating_add(env_.now(), limit);
   while (is(phase::comparing) && !closing_.has_begun() && env_.now() < deadline)
     co_await store_.wait_for_change(deadline);
 }

@@ -57,11 +57,14 @@ awaitable<void> basic_node<Env>::found_history() {
 
 // The answers may name members that this node has not heard of.
 template <environment Env>
-awaitable<detail::replies> basic_node<Env>::survey(bool waits_for_all) {
+awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   detail::replies got;
   const question asked{own_summary(), {}};
   const typename detail::peers<Env>::enough is_enough = [&](const std::vector<summary>& so_far) {
-    return !waits_for_all || core_.suffice(asked.from, so_far);
+    const auto is_successor = [&asked](const summary& each) {
+      return each.leads() && each.latest().outranks(asked.from.latest());
+    };
+    return doubts_own_log ? std::any_of(so_far.begin(), so_far.end(), is_successor) : core_.suffice(asked.from, so_far);
   };
   const std::set<std::string> known = peers_.addresses();
   co_await peers_.ask_all(known, asked, is_enough, got);
@@ -82,7 +85,7 @@ awaitable<detail::replies> basic_node<Env>::survey(bool waits_for_all) {
 template <environment Env>
 awaitable<void> basic_node<Env>::compare() {
   co_await following_->come_to_rest();
-  const detail::replies found = co_await survey(is(phase::waiting));
+  const detail::replies found = co_await survey(/*doubts_own_log=*/true);
   const summary own = own_summary();
   const step next = core_.compared(own, found.all);
   take(next);
@@ -134,11 +137,11 @@ void basic_node<Env>::overrule(promotion& order, const std::runtime_error& why) 
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const auto ships_its_last = [](const summary& each) { return each.leads() && each.leader.is_stopping; };
-  detail::replies found = co_await survey(true);
+  detail::replies found = co_await survey(/*doubts_own_log=*/false);
   const time_point end = env_.now() + std::chrono::minutes(1);
   while (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end) {
     co_await sleep_for(env_, std::chrono::milliseconds(100));
-    found = co_await survey(true);
+    found = co_await survey(/*doubts_own_log=*/false);
   }
   try {
     if (found.refusal) std::rethrow_exception(found.refusal);
