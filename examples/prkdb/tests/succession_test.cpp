@@ -154,11 +154,37 @@ TEST_F(prkdb_roles, a_lagging_follower_needs_the_other_one_and_fetches_its_write
   a.put_orders(2, 5);
   a.machine->crash();
   b.machine->crash();
+  c.config.self_node.address = "n3:2";
   c.start();
   EXPECT_FAULT(c.promote(), unavailable, "needs 2 members");
   b.start();
   c.promote();
   EXPECT_EQ(c.all().size(), 5u);
+}
+
+TEST_F(prkdb_roles, a_former_leader_with_an_empty_disk_and_a_new_follower_both_find_the_successor) {
+  a.config.followers = {b.config.self_node};
+  start_with_one_order();
+  b.promote();
+  for (site* const each : {&a, &c}) {
+    each->machine->crash();
+    each->machine->storage = sim::disk();
+    each->start();
+    EXPECT_TRUE(each->get(2, after(b.put_orders(2, 2), 20s)));
+  }
+}
+
+TEST_F(prkdb_roles, a_copy_of_the_leader_on_another_machine_takes_no_follower_from_it) {
+  a.config.self_node.address = "0.0.0.0:1";
+  start_with_one_order();
+  c.machine->crash();
+  c.machine->storage = a.machine->storage.process_crash();
+  ASSERT_TRUE(b.get(2, after(a.put_orders(2, 2))));
+  c.config = a.config;
+  c.start();
+  world.run_for(10s);
+  EXPECT_THAT(c.status().health.error, Optional(HasSubstr("may be a copy")));
+  EXPECT_TRUE(b.get(3, after(a.put_orders(3, 3))));
 }
 
 TEST_F(prkdb_roles, a_leader_that_cannot_store_its_promise_goes_on_leading) {

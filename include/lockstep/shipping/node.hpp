@@ -130,11 +130,13 @@ class basic_node : detail::source_checks {
 
   // detail/node_roles.hpp
   [[nodiscard]] succession::options rules() const {
-    return {options_.promotion_step, options_.start == start_as::member};
+    return {options_.promotion_step, options_.start == start_as::member, options_.leaders.size()};
   }
   [[nodiscard]] bool wants_to_lead() const;
   [[nodiscard]] std::size_t own_min_followers() const;
   void require_followers(std::uint64_t count);
+  void check_stored_role();
+  awaitable<void> look_for_successor();
   awaitable<void> take_role();
   awaitable<void> begin_epoch(epoch_t epoch);
   void take(const step& next);
@@ -174,6 +176,7 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool has_forked_from(const summary& other);
   [[nodiscard]] std::string other_guarantee(const summary& other) const;
   awaitable<void> promise(claim wanted);
+  void note_stranger(const summary& other);
   bool note_meeting(summary& other);
   void hear_of_leader(const summary& leader);
   void note_successor(const claim& next);

@@ -27,6 +27,7 @@ enum class obstacle : std::uint8_t {
   conflict,         ///< `about` has writes that the best log lacks, and no epoch decides
   other_guarantee,  ///< `about` has another min_followers
   other_candidate,  ///< another promotion is under way, or has succeeded
+  other_leader,     ///< `about` follows a leader that does not answer; this node may be a copy of it
   not_fenced,       ///< `about` leads or has the best log, and gave no promise
 };
 
@@ -55,6 +56,7 @@ class succession {
   struct options {
     epoch_t promotion_step = 1;      ///< see node_options
     bool has_fixed_members = false;  ///< otherwise any node may follow, and a member may not know them all
+    std::size_t least_members = 0;
   };
 
   /// @param has_led  it has led last, and has not stepped down.

@@ -68,6 +68,8 @@ struct summary {
   claim promised;  ///< it follows no leader of an earlier epoch, and no other one of this epoch
   leadership leader;
   bool has_leader = false;
+  std::uint64_t leader_instance = 0;  ///< if it has one
+  std::string referral;               ///< of a deposed leader: where its successor is
   lost_writes rule = lost_writes::kept;
   std::uint64_t min_followers = 0;
   std::map<std::string, std::string> others;  ///< the members that it knows, and their addresses

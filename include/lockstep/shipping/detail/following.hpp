@@ -164,8 +164,8 @@ class following final : follower_events {
       reconnects_at_once_from_ = env_.now() + std::chrono::seconds(2);
       is_hurried_ = true;
     }
-    // A leader must learn why it is refused, also if the program has done that in the handshake.
-    const bool must_tell = now.code == errc::stale_epoch || now.code == errc::diverged;
+    // After a refusal in the handshake, the two have not heard of each other yet.
+    const bool must_tell = now.code == errc::stale_epoch || now.code == errc::diverged || now.code == errc::not_leader;
     if (is_connected_) failures_.clear();  // those before this connection are history
     if (is_connected_) reasons_.clear();
     if (!is_interrupted_) note_reason(now);

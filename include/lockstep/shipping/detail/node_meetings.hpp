@@ -25,6 +25,9 @@ summary basic_node<Env>::own_summary() {
   made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.count() >= role_->min_followers,
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
   made.has_leader = following_->is_connected();
+  if (made.has_leader && source_) made.leader_instance = source_->instance;
+  if (made.has_leader && role_->is == last_role::deposed && !rules().has_fixed_members)
+    made.referral = leader_address();
   made.rule = program_.rule_for_lost_writes();
   made.min_followers = rules().has_fixed_members ? options_.min_followers : role_->min_followers;
   if (role_->min_followers != 0 && made.min_followers > role_->min_followers) made.log.is_filled = false;
@@ -53,6 +56,7 @@ awaitable<summary> basic_node<Env>::answer(question asked, std::string seen_at) 
   summary& other = asked.from;
   asked.wanted.address = other.address = detail::reachable_address(other.address, seen_at);
   summary own = own_summary();
+  note_stranger(other);
   if (other.instance == instance_ || !own.may_share_database(other)) co_return own;
   if (asked.wanted.epoch != 0) {
     co_await promise(asked.wanted);
@@ -106,6 +110,16 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
   supplies_ ? following_->start(std::chrono::seconds(1)) : following_->stop();
   co_await following_->come_to_rest();
   if (is(phase::fencing)) co_await store_.settle();
+}
+
+template <environment Env>
+void basic_node<Env>::note_stranger(const summary& other) {
+  if (!leads() || !other.leads() || other.latest().database == latest().database) return;
+  const bool is_member = other.others.contains(options_.name) || peers_.by_name().contains(other.name);
+  if (!is_member || !rivals_.emplace(other.latest().database, other.name).second) return;
+  program_.split_brain(
+      other.name +
+      " leads another database. If a former leader has lost its disk, empty it again, and start it as a follower");
 }
 
 // @return whether the role's file has changed.
@@ -178,6 +192,7 @@ awaitable<void> basic_node<Env>::visit(std::string where) {
     } catch (const std::runtime_error&) {
       // That node does not take part.
     }
+    if (theirs) note_stranger(*theirs);
     if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;
     const bool is_self = theirs->instance == instance_;
     if (round == rounds_ && (is_self || (theirs->has_leader && theirs->latest().is(latest())))) loyal_.insert(where);
@@ -204,7 +219,12 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
   } catch (const std::runtime_error&) {
     // The greeting meets the same refusal.
   }
-  if (source_) source_->address = where;
+  if (!source_) co_return;
+  source_->address = where;
+  const std::string& next = source_->referral;
+  if (next.empty() || next == options_.address || next == leader_address() || !asked.from.may_share_database(*source_))
+    co_return;
+  following_->prefer(next);
 }
 
 template <environment Env>

@@ -67,21 +67,57 @@ void basic_node<Env>::require_followers(std::uint64_t count) {
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::take_role() {
+void basic_node<Env>::check_stored_role() {
   const start_as start = options_.start;
   if (role_.was_damaged()) {
     program_.report(
         {about::own_trouble, true, role_.path() + " is damaged, so this node follows until it is promoted"});
   }
-  co_await sync_names(env_, options_.directory);  // the last process may have died right after a rename
   if (start == start_as::member && own_min_followers() != options_.min_followers) {
     throw error(fault::invalid, options_.directory + " has min_followers = " + std::to_string(min_followers()) +
                                     ", not " + std::to_string(options_.min_followers) +
                                     "; to change that, set lowers_min_followers on all members");
   }
-  if (std::exchange(role_->address, options_.address) != options_.address) role_->others.clear();
+  if (options_.min_followers < min_followers() && options_.lowers_min_followers && wants_to_lead()) {
+    program_.report({about::own_trouble, true,
+                     "min_followers is lowered from " + std::to_string(min_followers()) + " to " +
+                         std::to_string(options_.min_followers)});
+  }
+  const std::string owner = std::exchange(role_->name, options_.name);
+  if (!owner.empty() && owner != options_.name && options_.promotion_step == 1) {
+    program_.report({about::own_trouble, true,
+                     options_.directory + " was the directory of " + owner + ", not of " + options_.name});
+  }
   if (start == start_as::follower && role_->is == last_role::deposed) role_->is = last_role::given;
+  if (std::exchange(role_->address, options_.address) == options_.address || role_.was_damaged()) return;
+  if (start == start_as::new_leader && role_->is == last_role::deposed && !owns_latest()) role_->is = last_role::given;
+  if (!wants_to_lead()) return;
+  if (min_followers() == 0) role_->others.clear();
+  for (auto& [name, where] : role_->others) where.clear();  // they still count
+}
 
+// A former leader that has lost its disk must not found a second database.
+template <environment Env>
+awaitable<void> basic_node<Env>::look_for_successor() {
+  const question asked{own_summary(), {}};
+  const std::set<std::string> known = peers_.addresses();
+  const typename detail::peers<Env>::enough any = [](const std::vector<summary>&) { return true; };
+  detail::replies found;
+  co_await peers_.ask_all(known, asked, any, found);
+  for (const summary& each : found.all) {
+    if (each.is == phase::following) continue;
+    role_->is = last_role::deposed;
+    role_->successor = each.latest();
+    role_->successor.address = each.address;
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::take_role() {
+  const start_as start = options_.start;
+  co_await sync_names(env_, options_.directory);  // the last process may have died right after a rename
+  check_stored_role();
+  if (latest().database == 0 && start == start_as::leader && wants_to_lead()) co_await look_for_successor();
   const claim& promised = role_->promised;
   const bool is_new = latest().database == 0;
   const bool has_promised = promised.epoch > latest().epoch && (is_new || promised.database == latest().database);
@@ -117,7 +153,9 @@ awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch) {
   if (role_->is == last_role::deposed) role_->is = last_role::given;
   role_->led_as = options_.name;
   role_->must_reach = {};
-  role_->min_followers = own_min_followers();
+  if (is_candidate) role_->successor = {};
+  role_->min_followers =
+      rules().has_fixed_members ? options_.min_followers : std::max(options_.min_followers, min_followers());
   if (is_candidate) co_await role_.store();
   if (is_candidate && !is(phase::fetching)) require({step::to::refuse, obstacle::other_candidate});
   const claim own{latest().database != 0 ? latest().database : env_.random() | 1, epoch, options_.name,

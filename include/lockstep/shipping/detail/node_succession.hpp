@@ -74,7 +74,9 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   }
   for (const summary& each : got.all) {
     for (const auto& [name, where] : each.others) {
-      if (!role_->others.contains(name) && peers_.learn(name, where) && !known.contains(where)) more.insert(where);
+      if ((!role_->others.contains(name) || role_->others[name].empty()) && peers_.learn(name, where) &&
+          !known.contains(where))
+        more.insert(where);
     }
   }
   if (!more.empty()) co_await peers_.ask_all(more, asked, is_enough, got);
@@ -207,6 +209,11 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     std::erase_if(promised.all, [&source](const summary& each) { return each.address == source.address; });
     for (summary& each : promised.all) each.has_forked = has_forked_from(each);
   }
+  try {
+    if (order.forces && promised.refusal) std::rethrow_exception(promised.refusal);
+  } catch (const std::runtime_error& why) {
+    overrule(order, why);
+  }
   if (const std::optional<claim>& unheard = core_.unheard(); unheard && order.loss.empty()) {
     order.loss = "the last leader did not answer, so any writes that only it has are missing; it is " + unheard->leader;
   }
@@ -249,18 +256,22 @@ awaitable<void> basic_node<Env>::fetch_up_to(position last) {
 template <environment Env>
 std::string basic_node<Env>::explain(const step& refused) const {
   const std::string other = refused.about ? refused.about->name : std::string("another node");
+  std::string known = options_.name;
+  for (const auto& [name, where] : peers_.by_name()) known += ", " + name;
   switch (refused.why) {
     case obstacle::none: break;
     case obstacle::no_copy: return options_.name + " has no copy of the database yet; promote another follower";
     case obstacle::too_few:
       return "it needs " + std::to_string(refused.needed) + " members that have their data, and reaches " +
-             std::to_string(refused.counted);
+             std::to_string(refused.counted) + " (it knows " + known + ")";
     case obstacle::conflict:
       return "two histories have writes that the other lacks, one of them at " + other +
              "; a forced promotion keeps that of its node";
     case obstacle::other_guarantee: return other_guarantee(*refused.about);
     case obstacle::other_candidate: return "another promotion is under way";
-    case obstacle::not_fenced: return other + " has not handed over";
+    case obstacle::other_leader: return other + " is or follows another leader, of which this node may be a copy";
+    case obstacle::not_fenced:
+      return other + " has not handed over" + (refused.about->is_legacy() ? ", and runs an earlier version" : "");
   }
   return {};
 }

@@ -21,7 +21,8 @@ struct role {
   claim successor;      ///< the last other leader or candidate that it has heard of
   position must_reach;  ///< until then its log is not filled. not_known: what its next leader has
   std::uint64_t min_followers = 0;
-  std::string address;                        ///< its own. A copy that runs elsewhere does not call the others
+  std::string name;
+  std::string address;                        ///< its own. A leader's copy that runs elsewhere does not call the others
   std::map<std::string, std::string> others;  ///< the members that it has learned of, and their addresses
 
   [[nodiscard]] bool is_filled_at(const position& last) const {

@@ -111,6 +111,7 @@ inline step succession::met(const summary& own, const summary& other) {
 inline step succession::compare_with(const summary& own, const summary& other) const {
   using to = step::to;
   const step follow{to::follow, {}, &other}, dispute{to::refuse, obstacle::conflict, &other};
+  if (other.name == own.name && options_.promotion_step == 1) return {to::refuse, obstacle::other_leader, &other};
   if (other.is_candidate()) {
     return promised_.leader == other.name ? follow : step{to::refuse, obstacle::other_candidate, &other};
   }
@@ -140,6 +141,12 @@ inline step succession::compared(const summary& own, answers others) {
   if (!has_epoch && !has_promise(own) && std::none_of(others.begin(), others.end(), has_promise)) {
     return enter({to::follow, {}, &own});
   }
+  for (const summary& each : others) {
+    const auto leads_it = [&each](const summary& one) { return one.instance == each.leader_instance; };
+    const bool is_led_elsewhere =
+        each.has_leader && !leads_it(own) && std::none_of(others.begin(), others.end(), leads_it);
+    if (is_led_elsewhere) return enter({to::refuse, obstacle::other_leader, &each});
+  }
   result = prospects(own, others, false);
   if (result.next == to::fence) return stand(own, others, false);
   return enter(has_epoch && &best_of(own, others, false) == &own ? step{to::lead} : result);
@@ -165,7 +172,7 @@ inline step succession::count(const summary& own, answers others) const {
     const bool has_lost = shows_loss(own) || std::any_of(others.begin(), others.end(), shows_loss);
     return member.log.is_filled && !(member.leader.owns_latest && !member.leads() && has_lost);
   };
-  std::size_t members = own.others.size() + 1;
+  std::size_t members = std::max(own.others.size() + 1, options_.least_members);
   std::uint64_t min_followers = own.min_followers;
   for (const summary& each : others) {
     members = std::max(members, each.others.size() + 1);
