@@ -106,6 +106,10 @@ awaitable<void> serve_node(env& on, stop_signal& signal, const node_command& com
   const env::file_lock lock = on.lock(file_paths::join(data.path, file_paths::lock), ec);
   if (ec == errc::log_locked) throw data_dir_locked(command.data_dir, lock.holder_pid());
   if (ec) throw std::system_error(ec, "cannot lock data directory " + command.data_dir);
+  for (const char* const foreign : {"layout", "identity", "order", "hard_state"}) {
+    if (!std::filesystem::exists(file_paths::join(data.path, foreign))) continue;
+    throw usage_error(command.data_dir + " holds another program's data; choose an empty directory");
+  }
   co_await sync_names(on, file_paths::parent(data.path));
   node_settings settings = settings_of(on, command);
   std::vector<listening> ports;

@@ -117,12 +117,13 @@ class replica final : public shipping::basic_program<env> {
     return std::max(announced_.epoch, theirs_.latest.epoch) / promotion_step > own.epoch / promotion_step;
   }
 
-  // Without a promotion, a leader may lack the tail of an epoch, or one that began on the same copy as its own.
+  // Without a promotion, another leader may lack the tail of an epoch, or one that began on the same copy as its own.
   [[nodiscard]] kinship kinship_after(const position& parted, index_t shared) const {
     const bool is_named = store_.history() != 0 && store_.history() == announced_.history;
     if (shared == 0 && !is_named) return kinship::foreign;
     const shipping::history own = node_.store().summarize();
     if (own.last_write.index <= shared || was_promoted_after(own.last_write)) return kinship::same;
+    if (theirs_.latest.leader == own.leaders.latest.leader) return kinship::older;  // it has lost its own writes
     epoch_t common = parted.epoch;
     for (const position& each : own.leaders.epochs) common = each.index <= shared ? each.epoch : common;
     return own.last.epoch > common + 1 ? kinship::older : kinship::same;
