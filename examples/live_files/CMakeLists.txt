@@ -25,3 +25,15 @@ if(LOCKSTEP_SANITIZE)  # optimizing it would take longer than its few seeds do
   target_compile_options(simulated_files PRIVATE -O0)
 endif()
 lockstep_join_files(simulated_files)
+
+# The same with the bug of tests/mutants/live_files.mutants. `./dev release` expects it to fail.
+if(LOCKSTEP_BUILD_TESTS)
+  list(TRANSFORM replica REPLACE "^doubts.cpp$" "${lockstep_hooked}/examples/live_files/doubts.cpp")
+  add_executable(simulated_files_mutant EXCLUDE_FROM_ALL ${replica} simulation/memory_disk.cpp
+                                        simulation/simulated_files.cpp)
+  set_target_properties(simulated_files_mutant PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
+  target_compile_definitions(simulated_files_mutant PRIVATE LOCKSTEP_SIMULATED)
+  target_compile_options(simulated_files_mutant PRIVATE -O0 -w)  # the copy has a pragma for headers
+  target_link_libraries(simulated_files_mutant PRIVATE live_files lockstep_compiled_sim_raft)
+  lockstep_join_files(simulated_files_mutant)
+endif()
