@@ -64,7 +64,7 @@ class basic_follower {
   ///
   /// Cancellation: received records are kept. A truncation or reset that has begun is finished first. The channel may
   /// then be closed.
-  /// @param connection  a basic_channel, also on a stream of the program's own, such as an asio::ssl::stream.
+  /// The connection is a basic_channel, also on a stream of the program's own, such as an asio::ssl::stream.
   awaitable<void> run(detail::channel_argument<Env, basic_follower> connection);
 
   [[nodiscard]] follower_state state() const {

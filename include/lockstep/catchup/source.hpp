@@ -58,7 +58,7 @@ class basic_source {
   ///   - frame_too_large: a record exceeds one side's frame limit.
   ///
   /// Cancellation: ends the service; the channel may then be closed.
-  /// @param connection  a basic_channel, also on a stream of the program's own, such as an asio::ssl::stream.
+  /// The connection is a basic_channel, also on a stream of the program's own, such as an asio::ssl::stream.
   awaitable<void> serve(detail::channel_argument<Env, basic_source> connection);
 
   /// The followers connected now, in the order of their connections.

@@ -84,6 +84,7 @@ class basic_member final : basic_program<Env> {
   /// Makes this member the leader. It fences the members that it reaches, and fetches the best of their logs.
   /// @param forces  goes on if too few answer, or if their writes cannot be fetched.
   /// @return why writes may be missing; empty: none is. @throws shipping::error; it may be repeated.
+  /// Cancellation: ends the wait only; a promotion that has begun goes on.
   awaitable<std::string> promote(bool forces = false) { return node_.promote(forces); }
 
   [[nodiscard]] bool leads() const { return node_.leads(); }

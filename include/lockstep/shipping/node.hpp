@@ -64,6 +64,7 @@ class basic_node : detail::source_checks {
   /// Makes this node the leader, with the best log of the members that it reaches.
   /// @param forces  goes on if too few answer, or if their writes cannot be fetched. A leader too begins a new epoch.
   /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated.
+  /// Cancellation: ends the wait only; a promotion that has begun goes on.
   awaitable<std::string> promote(bool forces);
   /// For start_as::member: begins a history, with this node as its leader.
   void found() {

@@ -179,7 +179,8 @@ class following final : follower_events {
     reasons_[now.leader.to_string()] = now.text;
     trouble_.clear();
     for (const auto& [where, text] : reasons_) {
-      trouble_ += (trouble_.empty() ? "" : "; ") + (reasons_.size() == 1 ? text : where + ": " + text);
+      if (reasons_.size() > 1) trouble_.append(trouble_.empty() ? "" : "; ").append(where).append(": ");
+      trouble_ += text;
     }
   }
 
