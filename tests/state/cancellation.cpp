@@ -149,6 +149,35 @@ awaitable<void> channel_send(trial& in) {
   EXPECT_THAT(sizes.front(), testing::AnyOf(large.size(), won ? large.size() : 0));
 }
 
+awaitable<void> channel_flush(trial& in) {
+  co_await connect(in);
+  std::vector<std::size_t> sizes;
+  in.beside.spawn(collect_sizes(*in.far, sizes));
+  co_await in.near->send(1, 1, as_bytes("first"));
+  (void)co_await in.race(in.near->flush());
+  co_await in.near->send(1, 2, bytes_view());
+  co_await in.beside.join();
+  EXPECT_THAT(sizes, testing::ElementsAre(5U, 0U));
+}
+
+// The peer learns of it at once, during its own handshake or after it.
+awaitable<void> channel_handshake(trial& in) {
+  const address where("n1:1");
+  error_code ec;
+  sim::env::acceptor listening = in.env.listen(where, ec);
+  in.beside.spawn(accept_far(in, listening));
+  sim::env::stream dialled = co_await in.env.connect(where, 1s);
+  in.near = std::make_unique<channel_type>(in.env, std::move(dialled), channel_options());
+  const bool won = co_await in.race(drop(in.near->handshake()));
+  EXPECT_TRUE(in.near->is_open() || !won);
+  in.near.reset();
+  try {
+    co_await in.beside.join();
+  } catch (const system_error& ended) {
+    EXPECT_NE(ended.code(), errc::timed_out);
+  }
+}
+
 awaitable<void> channel_close(trial& in) {
   co_await connect(in);
   in.beside.spawn(in.far->close());
@@ -254,6 +283,8 @@ const row rows[] = {
     {"channel_receive", &channel_receive<&channel_type::receive>},
     {"channel_receive_batch", &channel_receive<&channel_type::receive_batch>},
     {"channel_send", &channel_send},
+    {"channel_flush", &channel_flush},
+    {"channel_handshake", &channel_handshake},
     {"channel_close", &channel_close},
     {"rpc_call", &rpc_call},
     {"rpc_stream_next", &rpc_stream_next},

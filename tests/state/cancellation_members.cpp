@@ -213,6 +213,18 @@ struct duo {
   std::map<node_id, std::unique_ptr<typename Way::member>> all;
 };
 
+awaitable<void> shipping_applied(trial& in) {
+  auto& it = in.make<alone<by_shipping>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.member->run());
+  (void)co_await it.apply();
+  const position written = it.member->at(), never{written.epoch, written.index + 5, 1};
+  in.beside.spawn(drop(it.apply()));
+  (void)co_await in.race(drop(it.member->applied(never, 100ms)));
+  const error_code ended = co_await it.member->applied(written, 1s);
+  EXPECT_EQ(ended, error_code());
+}
+
 // The promotion goes on, so the fenced leader has a successor.
 awaitable<void> shipping_promote(trial& in) {
   auto& group = in.make<duo<by_shipping>>(in);
@@ -553,6 +565,7 @@ const row rows[] = {
     {"shipping_serve", &member_serve<by_shipping>},
     {"shipping_close", &member_close<by_shipping>},
     {"shipping_apply", &member_apply<by_shipping>},
+    {"shipping_applied", &shipping_applied},
     {"shipping_promote", &shipping_promote, sweep::shared},
     {"shipping_mend", &member_mend<by_shipping>, sweep::shared},
     {"sequencer_open", &member_open<by_sequencer, false>},
