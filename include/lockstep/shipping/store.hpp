@@ -254,8 +254,8 @@ awaitable<error_code> basic_store<Env>::wait_applied(position wanted, time_point
       const bool is_known = wanted.index != 0 && wanted.index >= log_->base().index && wanted.index <= at.index;
       const held found = holds(wanted, log_->base(), at, is_known ? log_->position_at(wanted.index) : std::nullopt);
       const bool was_replaced = wanted.index < log_->base().index && state_.leaders().contradicts(wanted);
-      if (found == held::never || was_replaced) co_return errc::diverged;
-      if (found == held::yes) co_return error_code();
+      if (found == held::never || (was_replaced && at.epoch > wanted.epoch)) co_return errc::diverged;
+      if (found == held::yes && !was_replaced) co_return error_code();
     }
     const error_code ended = co_await changed_.wait(deadline);
     if (ended) co_return ended;
