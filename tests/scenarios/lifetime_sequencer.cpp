@@ -154,7 +154,11 @@ class hasty_life final : public sequenced_life {
         const auto has_it = [&, wanted = sent.at(write).at](node_id id) {
           if (!at(id)) return false;
           auto& log = at(id)->member->node().log();
-          return !log.failure() && wanted.index <= log.acked().index && log.position_at(wanted.index) == wanted;
+          try {
+            return wanted.index <= log.acked().index && log.position_at(wanted.index) == wanted;
+          } catch (const system_error&) {
+            return false;  // the member is stopping
+          }
         };
         if (!everywhere.contains(write) && has_it(1) && has_it(2) && has_it(3)) everywhere.insert(write);
       }
