@@ -88,6 +88,8 @@ TEST_F(cityhall_pair, both_keep_their_new_roles_under_their_old_command_lines) {
   second.emplace(as_replica);
   expect_to_follow(*first, *second);
   EXPECT_EQ(client(first->clients(), {"put", "late", "x"}).code, 3);
+  const node referred(replica_of(*first, dir / "third", {"--port", "0"}));
+  expect_to_follow(referred, *second);
 }
 
 TEST_F(cityhall_pair, a_leader_on_an_older_copy_fetches_what_it_has_lost) {

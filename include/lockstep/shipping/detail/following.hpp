@@ -165,7 +165,8 @@ class following final : follower_events {
       is_hurried_ = true;
     }
     // After a refusal in the handshake, the two have not heard of each other yet.
-    const bool must_tell = now.code == errc::stale_epoch || now.code == errc::diverged || now.code == errc::not_leader;
+    const bool must_tell =
+        now.code == errc::stale_epoch || now.code == errc::diverged || now.code == errc::remote_failure;
     if (is_connected_) failures_.clear();  // those before this connection are history
     if (is_connected_) reasons_.clear();
     if (!is_interrupted_) note_reason(now);
