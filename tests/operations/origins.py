@@ -46,9 +46,13 @@ DAMAGE = [
     Origin("include/lockstep/state/detail/snapshots_impl.hpp", r"on_damage_\(", section="All programs"),
 ]
 SHIPPING = [
-    Origin("include/lockstep/shipping/detail/node_succession.hpp", r"about::\w+, true, ", section=FOLLOWERS),
-    Origin("include/lockstep/shipping/detail/node_succession.hpp", r"split_brain\(theirs", "split brain: {}", FOLLOWERS),
-    Origin("include/lockstep/shipping/detail/node_roles.hpp", r'fact \+ "; restart', "split brain: {}", FOLLOWERS),
+    Origin("include/lockstep/shipping/detail/node_*.hpp", r"about::\w+, true,\s", section=FOLLOWERS),
+    Origin(
+        "include/lockstep/shipping/detail/node_*.hpp",
+        r'theirs.leader \+ " was|return successor\(\).leader|return "two histories|other.name \+\s+" leads another',
+        "split brain: {}",
+        FOLLOWERS,
+    ),
     Origin("include/lockstep/shipping/detail/followers.hpp", r"report\(true, ", section=FOLLOWERS),
     Origin("include/lockstep/shipping/program.hpp", r'true, std::string\(', section=FOLLOWERS),
     *DAMAGE,
@@ -71,7 +75,10 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("chat/conversation.cpp", "is_up ?"): [
         Origin("examples/chat/conversation.cpp", r'return (in_short \? "no connection"|"connect)')
     ],
-    ("chat/narrator.cpp", '"{}", text'): UNREACHABLE,
+    ("chat/narrator.cpp", '"{}", text'): [
+        *UNREACHABLE,
+        Origin("include/lockstep/sequencer/member.hpp", r'warn\((guarantees_path_|text|")'),
+    ],
     ("chat/raft_order.cpp", '"{}", examples::escape(what.text)'): UNREACHABLE,
     ("chat/neighbours.cpp", '"{}", examples::escape(each)'): [
         Origin("examples/chat/neighbours.cpp", r"\b(found|now)\.push_back\(")
@@ -96,7 +103,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
         Origin("examples/live_files/status.cpp", r"return escape\(users_"),
         Origin(*RAFT_TROUBLE, "No space left on device"),
         Origin(*RAFT_TROUBLE, "Disk quota exceeded"),
-        Origin("include/lockstep/raft/detail/node/calls.hpp", r'made.trouble = "the disk'),
+        Origin("include/lockstep/state/detail/readiness.hpp", r"stalled_disk_text ="),
     ],
 }
 

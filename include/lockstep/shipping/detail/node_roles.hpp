@@ -85,6 +85,7 @@ void basic_node<Env>::check_stored_role() {
   }
   const std::string owner = std::exchange(role_->name, options_.name);
   if (!owner.empty() && owner != options_.name && options_.promotion_step == 1) {
+    role_->is = last_role::given;
     program_.report({about::own_trouble, true,
                      options_.directory + " was the directory of " + owner + ", not of " + options_.name});
   }
@@ -253,7 +254,13 @@ awaitable<void> basic_node<Env>::store_role() {
     role_is_unstored_ = false;
   } catch (const system_error& why) {
     if (is_cancelled(why.code())) throw;
-    if (!std::exchange(role_is_unstored_, true)) program_.report({about::own_trouble, true, why.what()});
+    if (std::exchange(role_is_unstored_, true)) co_return;
+    const std::string reason = why.what();
+    if (is_fenced()) {
+      program_.report({about::own_trouble, true, "cannot store that this node is fenced: " + reason});
+    } else {
+      program_.report({about::own_trouble, true, "cannot store this node's role: " + reason});
+    }
   }
 }
 
