@@ -77,7 +77,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ],
     ("chat/narrator.cpp", '"{}", text'): [
         *UNREACHABLE,
-        Origin("include/lockstep/sequencer/member.hpp", r'warn\((guarantees_path_|text|")'),
+        Origin("include/lockstep/sequencer/**/member*.hpp", r'(?<=warn\()(guarantees_path_|text|")'),
     ],
     ("chat/raft_order.cpp", '"{}", examples::escape(what.text)'): UNREACHABLE,
     ("chat/neighbours.cpp", '"{}", examples::escape(each)'): [

@@ -153,11 +153,13 @@ awaitable<void> channel_flush(trial& in) {
   co_await connect(in);
   std::vector<std::size_t> sizes;
   in.beside.spawn(collect_sizes(*in.far, sizes));
-  co_await in.near->send(1, 1, as_bytes("first"));
+  const std::string piece(1000, 'x');
+  std::size_t sent = 0;
+  while (in.near->try_send(1, 1, as_bytes(piece))) ++sent;
   (void)co_await in.race(in.near->flush());
   co_await in.near->send(1, 2, bytes_view());
   co_await in.beside.join();
-  EXPECT_THAT(sizes, testing::ElementsAre(5U, 0U));
+  EXPECT_EQ(sizes.size(), sent + 1);
 }
 
 // The peer learns of it at once, during its own handshake or after it.

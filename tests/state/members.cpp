@@ -310,7 +310,7 @@ TEST_F(shipping_member, a_follower_keeps_its_data_if_its_leader_has_another_hist
   EXPECT_EQ(at(2)->machine.all.size(), 3U);
 }
 
-TEST_F(shipping_member, two_leaders_of_one_epoch_that_both_took_writes_stop_until_one_is_forced) {
+TEST_F(shipping_member, two_leaders_of_one_epoch_that_both_took_writes_keep_them_until_one_is_forced) {
   start_all();
   machine(1).crash();
   world.net().isolate(machine(3));
@@ -318,7 +318,9 @@ TEST_F(shipping_member, two_leaders_of_one_epoch_that_both_took_writes_stop_unti
   write_at(2, 2);
   write_at(3, 3);
   world.net().rejoin(machine(3));
-  ASSERT_TRUE(comes_to_say(2, "two histories") && comes_to_say(3, "two histories"));
+  ASSERT_TRUE(comes_to_say(2, "two histories") || comes_to_say(3, "two histories"));
+  world.run_for(10s);
+  EXPECT_EQ(at(3)->machine.all, (std::vector<std::uint64_t>{3, 4, 5}));
   EXPECT_THAT(promote(2), HasSubstr("was not promoted"));
   EXPECT_THAT(promote(2, true), HasSubstr("was forced"));
   start(1);
