@@ -207,6 +207,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> restore();
   awaitable<void> reload_state(stored_state& stored);
   awaitable<void> verify_old(index_t end);
+  void mark_if_damaged(std::exception_ptr failure);
   awaitable<void> start();
   awaitable<void> deliver_all_old();
   awaitable<void> deliver_old(index_t end);

@@ -21,6 +21,8 @@ inline log_options log_options_of(const node_options& node) {
   return log;
 }
 
+inline constexpr const char* suspect_marker = "suspect";  ///< the next start verifies the whole log
+
 }  // namespace detail
 
 template <environment Env>
@@ -134,10 +136,28 @@ awaitable<void> basic_node<Env>::restore() {
 template <environment Env>
 awaitable<void> basic_node<Env>::verify_old(index_t end) {
   typename log_type::read_place place;
-  place.next = delivered().index + 1;
+  const std::string marker = file_paths::join(options_.directory, detail::suspect_marker);
+  error_code is_unmarked;
+  (void)env_.open(marker, open_mode::read, is_unmarked);
+  place.next = is_unmarked ? delivered().index + 1 : log_->first_index();
   while (place.next <= end) {
     (void)log_->read(place, std::size_t{1} << 20, visibility::staged);
     co_await asio::post(env_.get_executor(), use_awaitable);  // yields
+  }
+  if (!is_unmarked) (void)lockstep::detail::remove_if_present(env_, marker);
+}
+
+// The core cannot wait for the repair of a record that it compares, and would meet it again after each start.
+template <environment Env>
+void basic_node<Env>::mark_if_damaged(std::exception_ptr failure) {
+  try {
+    std::rethrow_exception(std::move(failure));
+  } catch (const system_error& why) {
+    if (why.code() != errc::corrupt || options_.members.size() == 1) return;
+    error_code ignored;
+    (void)env_.open(file_paths::join(options_.directory, detail::suspect_marker), open_mode::truncate, ignored);
+  } catch (...) {
+    // run() reports it.
   }
 }
 
@@ -263,6 +283,7 @@ awaitable<void> basic_node<Env>::release() {
     co_await of_checkpoint.of(checkpoint_.write(core_->delivered(), core_->senders()));
   }
   if (driver_.failure() && !log_->failure()) co_await mark_.try_sync();
+  if (driver_.failure()) mark_if_damaged(driver_.failure());
   co_await of_log.of(log_->close());
   lock_ = {};
   of_log.rethrow();  // the more serious one
