@@ -28,7 +28,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "frame") order = {"frames", "rpc", "catchup", "cityhall"};
   if (block == "rpc") order = {"rpc", "crowd", "frames", "catchup", "cityhall"};
   if (block == "catchup") order = {"catchup", "repair", "cityhall"};
-  if (block == "cityhall") order = {"cityhall", "shipping"};
+  if (block == "cityhall") order = {"cityhall", "lifetime_shipping"};
   if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
   if (block == "upkeep") order = {"raft_upkeep"};
   if (block == "history") order = {"lifetime"};

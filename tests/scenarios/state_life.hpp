@@ -145,10 +145,9 @@ class life : public group<Way> {
   // A session names one sender. Log time never decreases, and is no faster than the fastest clock.
   void check_entry(const raft::entry& next) {
     const auto number = load_le<std::uint64_t>(next.payload.data());
-    if (number <= settled_) return;
     const auto& sent = this->sent.at(number);
     stamps_[number] = {sent.when, duration(next.time_ns)};
-    if (!reference_) return;
+    if (!reference_ || number <= settled_) return;
     const duration passed = duration(next.time_ns) - reference_->log_time;
     if (next.session == 0 || senders_.try_emplace(next.session, sent.by).first->second != sent.by) {
       this->violation = "the session of command " + std::to_string(number) + " does not name its sender";
