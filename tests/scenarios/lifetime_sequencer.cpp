@@ -70,6 +70,7 @@ class sequenced_life : public life<by_sequencer> {
     is_writing = true;
     run_.require(comes_true([&] { return node(keeper).delivered().index > end; }, 25s), "the group takes no writes");
     pass_up_to(3s);
+    const index_t kept = node(keeper).log().last().index;
     for (node_id id = 1; id <= 3; ++id) machine(id).crash();
     excuse([copied, last = commands](std::uint64_t write) { return write <= last && !copied.contains(write); });
     for (auto& [id, copy] : copies) {
@@ -77,6 +78,10 @@ class sequenced_life : public life<by_sequencer> {
       start(id);
     }
     write_some();
+    const auto is_compacted = [&] {
+      return std::min(node(one).log().base().index, node(other).log().base().index) > kept;
+    };
+    if (random_.chance(0.5) && comes_true(is_compacted, 30s)) run_.cover("snapshot without delivered messages");
     for (int starts = 0; starts < 2; ++starts) {
       run_.require(ends_at_start_with(keeper, "was delivered"), "a member has given up delivered messages");
     }

@@ -45,6 +45,31 @@ TEST(sequencer_senders, the_numbers_of_a_window_are_remembered) {
   }
 }
 
+TEST(sequencer_senders, a_message_is_lost_if_a_later_table_lacks_it_or_gives_it_another_number) {
+  table own;
+  own.say(7, 1);
+  table other = own;
+  own.say(8, 1);
+  other.say(7, 2);
+  EXPECT_EQ(other.find_lost(own), 2U);
+  other.say(8, 1);
+  EXPECT_EQ(other.find_lost(own), 2U);
+}
+
+TEST(sequencer_senders, a_table_that_forgets_senders_and_numbers_has_lost_no_message_of_its_past) {
+  std::mt19937_64 random(1);
+  table now({.expiry_ns = 20, .max_senders = 4, .window = 2});
+  std::deque<table> past;
+  std::map<sender_id, std::uint64_t> last;
+  while (past.size() < 300) {
+    const sender_id sender = 1 + random() % 6;
+    if (now.is(sender, last[sender] + 1) != what::next) last[sender] = 0;
+    now.say(sender, ++last[sender], now.time_ns() + random() % 10);
+    past.push_back(now);
+    for (const table& each : past) ASSERT_EQ(now.find_lost(each), 0U);
+  }
+}
+
 TEST(sequencer_senders, a_numbered_message_is_pending_until_it_is_delivered) {
   table of;
   of.say(7, 1);

@@ -218,6 +218,8 @@ class core {
   /// Returns 0 if no leader is known.
   [[nodiscard]] node_id leader() const noexcept;
   [[nodiscard]] index_t delivered() const noexcept { return delivered_; }
+  /// The same, but it includes the deliveries before a restart: see stored_state::certain.
+  [[nodiscard]] index_t ever_delivered() const noexcept { return std::max(delivered_, certain_); }
   /// The log time of the last message that this node delivered.
   [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return senders_.time_ns(); }
   [[nodiscard]] const sender_table& senders() const noexcept { return senders_; }

@@ -67,6 +67,8 @@ class sender_table {
   /// The log time of the last delivered message, raised if needed so that it increases with every message.
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
   [[nodiscard]] std::size_t size() const noexcept { return by_use_.size(); }
+  /// A message of `earlier` that this table's order certainly lacks; 0: none. A forgotten sender proves nothing.
+  [[nodiscard]] index_t find_lost(const sender_table& earlier) const;
   /// Compares the records of delivered messages, and ignores pending ones.
   friend bool operator==(const sender_table& a, const sender_table& b) {
     auto left = a.by_use_.begin();

@@ -122,7 +122,10 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
       co_return;
     }
     awaitable<void> snapshot_chunk(bytes_view bytes) override { return self.snapshots_.receive(bytes); }
-    awaitable<void> snapshot_end() override { return self.snapshots_.install(upto); }
+    awaitable<void> snapshot_end() override {
+      return self.snapshots_.install_if_accepted(upto,
+                                                 [this](bytes_view state) { self.require_delivered(state, upto); });
+    }
 
     basic_state_member& self;
     position upto;
@@ -184,14 +187,39 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   }
   awaitable<void> restore(snapshot_reader& from, position upto) override {
     const auto parts = machine_.split(from.rest());
-    field_reader senders(parts.head);
-    restored_ = sender_table::decode(senders, options_.ordering.core.senders);
-    if (!restored_) throw system_error(errc::corrupt);
+    restored_ = senders_in(parts.head);
     co_await machine_.restore(parts, upto, restored_->time_ns());
   }
   awaitable<void> clear() override {
     restored_.reset();
     return machine_.clear();
+  }
+
+  [[nodiscard]] sender_table senders_in(bytes_view head) const {
+    field_reader from(head);
+    std::optional<sender_table> found = sender_table::decode(from, options_.ordering.core.senders);
+    if (!found) throw system_error(errc::corrupt);
+    return std::move(*found);
+  }
+  // Logs cannot be compared once the source has compacted this one's end, but the tables of senders can.
+  void require_delivered(bytes_view snapshot, const position& upto) {
+    const index_t last = node().core().ever_delivered();
+    if (!options_.quorum_acks || upto.index < last) return;
+    sender_table own = node().core().senders();
+    if (last > std::max(node().core().delivered(), node().log().base().index) &&
+        lockstep::detail::is_intact(node().log(), last)) {
+      const record_batch tail = read_from(last);
+      own.deliver(decode_entry((*tail.begin()).payload).value(), last);
+    }
+    const index_t lost = senders_in(machine_.split(snapshot).head).find_lost(own);
+    if (lost == 0) return;
+    throw detail::lost_delivery("record " + std::to_string(lost) + " was delivered, but the group's snapshot lacks it",
+                                node().log().directory());
+  }
+  record_batch read_from(index_t first) {
+    typename basic_append_log<Env>::read_place place;
+    place.next = first;
+    return node().log().read(place, 1, visibility::staged);
   }
 
   // --- kept_state
@@ -232,10 +260,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   // The adopted order may end with messages that are not delivered yet.
   std::uint64_t begin_leading() override {
     last_kind_.reset();
-    typename basic_append_log<Env>::read_place place;
-    place.next = node().log().last().index;
-    if (place.next > at().index) {
-      const record_batch tail = node().log().read(place, 1, visibility::staged);
+    if (const index_t end = node().log().last().index; end > at().index) {
+      const record_batch tail = read_from(end);
       const record last = *tail.begin();
       machine_.clock().set(last.index, decode_entry(last.payload).value().time_ns);
       last_kind_ = last.kind;

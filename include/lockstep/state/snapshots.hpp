@@ -102,7 +102,9 @@ class basic_snapshots final : public snapshot_provider {
   /// These receive another node's snapshot, as follower_events. The log is reset after install(), or by settle().
   void begin_install(std::uint64_t size) { received_.emplace(env_, path_ + ".arriving").reserve(size); }
   awaitable<void> receive(bytes_view bytes) { return received_->write(bytes); }
-  awaitable<void> install(position upto);
+  awaitable<void> install(position upto) { return install_if_accepted(upto, nullptr); }
+  /// @param accept  gets the verified bytes that the other state has written, and throws to refuse them.
+  awaitable<void> install_if_accepted(position upto, std::function<void(bytes_view)> accept);
   /// Call these two after a follower's connection has ended.
   void abandon_install() {
     if (received_) received_->remove();
@@ -134,6 +136,9 @@ class basic_snapshots final : public snapshot_provider {
   using mapped = std::shared_ptr<const typename Env::mapping>;
   static constexpr std::size_t head_bytes = 32, check_bytes = 8;
 
+  [[nodiscard]] bytes_view state_in(bytes_view file) const {
+    return options_.read_own_format ? file : file.subspan(head_bytes, file.size() - head_bytes - check_bytes);
+  }
   awaitable<std::optional<position>> inspect(mapped file, bool whole, duration pause = duration(0));
   awaitable<position> read_position(snapshot_reader& from, bool whole);
   awaitable<void> rest_after(const typename Env::mapping& file, bytes_view piece, duration pause);

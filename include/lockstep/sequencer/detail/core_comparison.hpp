@@ -63,7 +63,7 @@ void core<Log>::truncate_conflict() {
 
 template <core_log Log>
 bool core<Log>::must_keep(index_t index) const noexcept {
-  return options_.quorum_acks && index <= std::max(delivered_, certain_);
+  return options_.quorum_acks && index <= ever_delivered();
 }
 
 template <core_log Log>

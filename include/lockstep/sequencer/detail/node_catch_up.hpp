@@ -103,6 +103,8 @@ awaitable<bool> log_transfer<Env>::catch_up(node_id from) {
   try {
     is_related = co_await copy_log_of(from);
     waits_.reset();
+  } catch (const lost_delivery&) {
+    throw;
   } catch (const system_error& error) {
     if (caller.cancelled() != asio::cancellation_type::none || log_.failure()) throw;
     trouble = error.what();

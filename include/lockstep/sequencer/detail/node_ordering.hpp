@@ -94,12 +94,7 @@ void basic_node<Env>::step_message(const message& of) {
 template <environment Env>
 void basic_node<Env>::perform(const effects& decided) {
   disk_.end_write();
-  if (!decided.broken.empty()) {
-    throw system_error(
-        errc::diverged,
-        decided.broken + ". Other members have lost data, and " + log_->directory() +
-            " may be the last copy. Read it with lockstep-log. To give it up, start this node with an empty directory");
-  }
+  if (!decided.broken.empty()) throw detail::lost_delivery(decided.broken, log_->directory());
   if (!must_persist(decided)) append(decided, decided.append);  // otherwise persist() has appended them
   if (core_->role() == role::retired || log_lacks_records_) return driver_.exclusively(replace_core(decided));
   outbox_.send(decided);

@@ -8,6 +8,14 @@
 
 namespace lockstep::sequencer::detail {
 
+/// Stops a node whose group lacks a message that it has delivered.
+struct lost_delivery : system_error {
+  lost_delivery(const std::string& finding, const std::string& log)
+      : system_error(errc::diverged, finding + ". Other members have lost data, and " + log +
+                                         " may be the last copy. Read it with lockstep-log. To give it up, start this "
+                                         "node with an empty directory") {}
+};
+
 template <environment Env>
 class kept_state {
  public:
@@ -21,7 +29,7 @@ class kept_state {
   [[nodiscard]] virtual bool can_rewind_to(index_t keep) const = 0;
   virtual awaitable<void> truncate(index_t keep) = 0;
   /// Copies another member's log, and its snapshot if necessary.
-  /// @return false if this log must be emptied first, because the two share no record.
+  /// @return false if this log must be emptied first, because the two share no record. @throws lost_delivery.
   virtual awaitable<bool> copy(basic_channel<Env>& from) = 0;
 
   /// The member was elected, and begins its takeover when this completes.

@@ -123,6 +123,16 @@ LOCKSTEP_SEQUENCER_DECL sender_table::verdict sender_table::check(sender_id send
   return {what::ordered, known.numbers[known.numbers.size() - 1 - (known.last - n)]};
 }
 
+LOCKSTEP_SEQUENCER_DECL index_t sender_table::find_lost(const sender_table& earlier) const {
+  for (const session& each : earlier.by_use_) {
+    if (each.numbers.size() == 0 || each.used_ns <= forgotten_ns_) continue;
+    const index_t index = each.numbers[each.numbers.size() - 1];
+    const verdict here = check(each.sender, each.last, 0);
+    if (here.is != what::forgotten && here.index != index) return index;
+  }
+  return 0;
+}
+
 LOCKSTEP_SEQUENCER_DECL void sender_table::number(sender_id sender, std::uint64_t n) {
   session& known = find_or_open(sender);
   known.pending = known.pending != 0 && n == known.pending_last + 1 ? known.pending + 1 : 1;

@@ -114,8 +114,7 @@ awaitable<void> basic_snapshots<Env>::reload() {
     const std::optional<position> found = co_await inspect(file, !is_own);
     try {
       if (found != at_) throw system_error(errc::corrupt);
-      const bytes_view all = file->bytes();
-      snapshot_reader from(is_own ? all : all.subspan(head_bytes, all.size() - head_bytes - check_bytes));
+      snapshot_reader from(state_in(file->bytes()));
       co_await state_.restore(from, at_);
     } catch (const system_error& error) {
       if (!detail::is_damage(error)) throw;
@@ -272,11 +271,12 @@ awaitable<void> basic_snapshots<Env>::copy_state_to(std::string directory) {
 // --- following another history
 
 template <environment Env>
-awaitable<void> basic_snapshots<Env>::install(position upto) {
+awaitable<void> basic_snapshots<Env>::install_if_accepted(position upto, std::function<void(bytes_view)> accept) {
   co_await received_->flush();
   const mapped file = map_file(env_, path_ + ".arriving");
   const std::optional<position> found = co_await inspect(file, true);
   if (found != upto) throw system_error(errc::corrupt, "the snapshot that was received");
+  if (accept) accept(state_in(file->bytes()));
   co_await wait_for_lock();
   const gate::holder locked(lock_);
   first_failure failure;
