@@ -318,8 +318,9 @@ TEST_F(shipping_member, two_leaders_of_one_epoch_that_both_took_writes_keep_them
   write_at(2, 2);
   write_at(3, 3);
   world.net().rejoin(machine(3));
-  ASSERT_TRUE(comes_to_say(2, "two histories") || comes_to_say(3, "two histories"));
+  ASSERT_TRUE(comes_to_say(2, "two histories") && comes_to_say(3, "two histories"));
   world.run_for(10s);
+  EXPECT_FALSE(at(2)->member->leads() || at(3)->member->leads());
   EXPECT_EQ(at(3)->machine.all, (std::vector<std::uint64_t>{3, 4, 5}));
   EXPECT_THAT(promote(2), HasSubstr("was not promoted"));
   EXPECT_THAT(promote(2, true), HasSubstr("was forced"));

@@ -93,6 +93,13 @@ inline bool succession::needs_new_epoch(const summary& own, const summary& other
 
 inline step succession::met(const summary& own, const summary& other) {
   using to = step::to;
+  // The summary by which the other leader has stopped may be newer than any that this one has seen of it.
+  const bool is_stopped_rival = other.is == phase::waiting && other.name != own.name &&
+                                other.log.last_write.epoch == own.latest().epoch &&
+                                own.log.last_write.epoch == own.latest().epoch;
+  if (phase_ == phase::leading && is_stopped_rival && conflict(own, own, other)) {
+    return enter({to::refuse, obstacle::conflict, &other});
+  }
   if (other.is_returning() || other.is_candidate()) return {};  // that node decides
   if (phase_ == phase::following) {
     const bool is_abandoned = promised_.leader == other.name && !other.leads() && !other.has_leader &&
