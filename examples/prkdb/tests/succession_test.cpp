@@ -174,6 +174,29 @@ TEST_F(prkdb_roles, a_former_leader_with_an_empty_disk_and_a_new_follower_both_f
   }
 }
 
+TEST_F(prkdb_roles, an_emptied_former_leader_learns_of_the_successor_from_a_distant_follower) {
+  a.config.followers = {c.config.self_node};
+  start_with_one_order();
+  b.promote();
+  ASSERT_TRUE(c.get(2, after(b.put_orders(2, 2))));
+  a.machine->crash();
+  a.machine->storage = sim::disk();
+  world.net().delay(*a.machine, *c.machine, 600ms);
+  a.start();
+  EXPECT_FALSE(a.leads());
+  EXPECT_TRUE(become_equal(a, b));
+}
+
+TEST_F(prkdb_roles, an_emptied_former_leader_that_knows_no_node_is_reported_on_both_sides) {
+  start_with_one_order();
+  b.promote();
+  a.machine->crash();
+  a.machine->storage = sim::disk();
+  a.start();
+  EXPECT_TRUE(comes_true([&] { return a.status().counted.split_brains == 1 && b.status().counted.split_brains == 1; }));
+  EXPECT_TRUE(c.get(1, after(b.put_orders(2, 2))));
+}
+
 TEST_F(prkdb_roles, a_copy_of_the_leader_on_another_machine_takes_no_follower_from_it) {
   a.config.self_node.address = "0.0.0.0:1";
   start_with_one_order();

@@ -102,14 +102,20 @@ template <environment Env>
 awaitable<void> basic_node<Env>::look_for_successor() {
   const question asked{own_summary(), {}};
   const std::set<std::string> known = peers_.addresses();
-  const typename detail::peers<Env>::enough any = [](const std::vector<summary>&) { return true; };
+  const auto shows_successor = [this](const summary& each) {
+    const bool follows_other = each.latest().database != 0 && each.has_leader && each.latest().leader != options_.name;
+    return each.is != phase::following || follows_other;
+  };
+  const typename detail::peers<Env>::enough any = [&](const std::vector<summary>& so_far) {
+    return std::any_of(so_far.begin(), so_far.end(), shows_successor);
+  };
   detail::replies found;
   co_await peers_.ask_all(known, asked, any, found);
   for (const summary& each : found.all) {
-    if (each.is == phase::following) continue;
+    if (!shows_successor(each)) continue;
     role_->is = last_role::deposed;
-    role_->successor = each.latest();
-    role_->successor.address = each.address;
+    role_->successor = detail::locate(each.latest(), each);
+    if (each.is_candidate()) role_->successor.address = each.address;
   }
 }
 
@@ -208,10 +214,7 @@ void basic_node<Env>::take(const step& next) {
     if (options_.start != start_as::follower || role_->is == last_role::promoted) role_->is = last_role::deposed;
     if (next.next == step::to::follow && next.about->instance != instance_) {
       const summary& witness = *next.about;
-      claim by = witness.is_candidate() ? core_.promised() : witness.latest();
-      if (witness.others.contains(by.leader)) by.address = witness.others.at(by.leader);
-      if (witness.leader.owns_latest) by.address = witness.address;
-      note_successor(by);
+      note_successor(detail::locate(witness.is_candidate() ? core_.promised() : witness.latest(), witness));
       if (!witness.is_candidate()) program_.split_brain(why_fenced());
     }
     following_->start();

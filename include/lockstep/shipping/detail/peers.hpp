@@ -14,6 +14,13 @@ inline std::string reachable_address(const std::string& announced, const std::st
   return address(seen->host, own->port).to_string();
 }
 
+/// The claim with the address that `witness` has for its leader. The one in the log may be old, or a wildcard.
+inline claim locate(claim leader, const summary& witness) {
+  if (witness.others.contains(leader.leader)) leader.address = witness.others.at(leader.leader);
+  if (witness.leader.owns_latest) leader.address = witness.address;
+  return leader;
+}
+
 /// What a node of an earlier version has told.
 inline summary legacy_summary(const standing& told, const std::string& where) {
   summary made;
