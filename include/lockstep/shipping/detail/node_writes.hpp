@@ -23,7 +23,7 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
                                                   record_kind kind) {
   std::size_t bytes = 0;
   for (const bytes_view each : payload) bytes += each.size();
-  if (is(phase::comparing) && options_.start != start_as::member) co_await comparison();
+  if (is(phase::comparing) && options_.start != start_as::member) co_await comparison_within(deadline - env_.now());
   position at;
   try {
     while (!log().has_room_for(log_format::record_bytes(bytes))) {
