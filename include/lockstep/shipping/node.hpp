@@ -213,6 +213,7 @@ class basic_node : detail::source_checks {
   std::shared_ptr<promotion> promotion_;  // until it has ended
   gate promising_{env_.get_executor()};
   bool role_is_unstored_ = false;
+  bool knows_min_followers_ = role_.existed();  // 0.3.0 did not store it
 
   // As a leader:
   bool was_leader_ = false;    // until it follows another

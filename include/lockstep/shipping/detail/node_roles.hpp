@@ -63,7 +63,8 @@ std::size_t basic_node<Env>::own_min_followers() const {
 template <environment Env>
 void basic_node<Env>::require_followers(std::uint64_t count) {
   const bool rises = count > std::exchange(role_->min_followers, count);
-  if (rises && role_.existed() && !was_leader_) role_->must_reach = detail::role::not_known;
+  const bool was_known = std::exchange(knows_min_followers_, true);
+  if (rises && was_known && !was_leader_) role_->must_reach = detail::role::not_known;
 }
 
 template <environment Env>
