@@ -141,6 +141,7 @@ class basic_node : detail::source_checks {
   awaitable<void> take_role();
   awaitable<void> begin_epoch(epoch_t epoch);
   void take(const step& next);
+  void note_deposed();
   void start_writing();
   void stop_writing();
   void note_obstacle(const std::string& text);

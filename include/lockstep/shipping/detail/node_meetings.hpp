@@ -241,7 +241,7 @@ awaitable<void> basic_node<Env>::accept(const lineage& theirs) {
     }
     supplies_ = was_leader_ = false;
     followers_.dismiss_all();
-    if (options_.start != start_as::follower || role_->is == last_role::promoted) role_->is = last_role::deposed;
+    note_deposed();
     if (is_known) {
       tried_ = {source_->instance, theirs.latest.epoch};
       peers_.adopt(*source_);

@@ -212,7 +212,7 @@ void basic_node<Env>::take(const step& next) {
   if (is(before)) return;
   if (is(phase::following)) {
     stop_writing();
-    if (options_.start != start_as::follower || role_->is == last_role::promoted) role_->is = last_role::deposed;
+    note_deposed();
     if (next.next == step::to::follow && next.about->instance != instance_) {
       const summary& witness = *next.about;
       note_successor(detail::locate(witness.is_candidate() ? core_.promised() : witness.latest(), witness));
@@ -226,6 +226,11 @@ void basic_node<Env>::take(const step& next) {
   if (is(phase::leading) || is(phase::following)) obstacle_.clear();
   store_.apply_before_sync(is(phase::following) && options_.applies_before_sync);
   note_change();
+}
+
+template <environment Env>
+void basic_node<Env>::note_deposed() {
+  if (options_.start != start_as::follower || role_->is == last_role::promoted) role_->is = last_role::deposed;
 }
 
 template <environment Env>
