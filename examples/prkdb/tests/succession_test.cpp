@@ -197,6 +197,24 @@ TEST_F(prkdb_roles, an_emptied_former_leader_that_knows_no_node_is_reported_on_b
   EXPECT_TRUE(c.get(1, after(b.put_orders(2, 2))));
 }
 
+TEST_F(prkdb_roles, a_successor_fetches_from_a_follower_that_has_joined_while_it_was_down) {
+  a.config.min_followers = 1;
+  a.start();
+  b.start();
+  ASSERT_TRUE(become_equal(a, b));
+  a.put_orders(1, 1);
+  b.machine->crash();
+  c.start();
+  ASSERT_TRUE(become_equal(a, c));
+  a.put_orders(2, 5);
+  a.machine->crash();
+  world.run_for(30s);
+  b.start();
+  b.promote();
+  EXPECT_EQ(b.all().size(), 5u);
+  EXPECT_TRUE(c.get(6, after(b.put_orders(6, 6))));
+}
+
 TEST_F(prkdb_roles, a_copy_of_the_leader_on_another_machine_takes_no_follower_from_it) {
   a.config.self_node.address = "0.0.0.0:1";
   start_with_one_order();

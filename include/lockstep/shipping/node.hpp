@@ -123,6 +123,7 @@ class basic_node : detail::source_checks {
  private:
   using about = raft::member_event::about;
   using last_role = detail::last_role;
+  static constexpr duration patrol_interval = std::chrono::seconds(1);
   struct promotion {
     bool forces = false;
     std::exception_ptr refusal;
@@ -184,6 +185,7 @@ class basic_node : detail::source_checks {
   void note_successor(const claim& next);
   awaitable<void> patrol();
   awaitable<void> visit(std::string where);
+  awaitable<void> announce(std::string where);
   void ask_all_again();
   awaitable<void> introduce(std::string where) override;
   awaitable<void> accept(const lineage& theirs) override;
@@ -205,6 +207,7 @@ class basic_node : detail::source_checks {
   rpc_service service_;
   const std::uint64_t instance_ = env_.random() | 1;
   std::uint64_t repairs_ = 0;  // in open()
+  time_point started_at_{};
   bool is_closed_ = false;
 
   succession core_{rules(), {}, false};
@@ -231,6 +234,7 @@ class basic_node : detail::source_checks {
   // As a follower:
   bool supplies_ = false;  // from a promise until it follows
   std::optional<summary> source_;
+  std::set<std::string> announced_to_;       // addresses: of the members that know this node, or are being told
   std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
   lockstep::detail::disk_watch disk_;

@@ -178,6 +178,7 @@ awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch) {
 
 template <environment Env>
 awaitable<void> basic_node<Env>::run() {
+  started_at_ = env_.now();
   tasks_.spawn(store_.keep_applying());
   tasks_.spawn(store_.snapshots().run([this] { return followers_.needed_after(); },
                                       [this] { return program_.cannot_snapshot(*store_.snapshots().failure()); }));

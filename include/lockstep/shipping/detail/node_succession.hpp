@@ -55,7 +55,7 @@ awaitable<void> basic_node<Env>::found_history() {
   take(core_.compared(own_summary(), {}));
 }
 
-// The answers may name members that this node has not heard of.
+// The answers may name members that this node has not heard of, and others may call it meanwhile.
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   detail::replies got;
@@ -68,17 +68,16 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   };
   const std::set<std::string> known = peers_.addresses();
   co_await peers_.ask_all(known, asked, is_enough, got);
-  std::set<std::string> more;
   for (const summary& each : got.all) {
     if (each.latest().database != 0 && !each.is_legacy()) peers_.learn(each.name, each.address);
   }
   for (const summary& each : got.all) {
     for (const auto& [name, where] : each.others) {
-      if ((!role_->others.contains(name) || role_->others[name].empty()) && peers_.learn(name, where) &&
-          !known.contains(where))
-        more.insert(where);
+      if (!role_->others.contains(name) || role_->others[name].empty()) peers_.learn(name, where);
     }
   }
+  std::set<std::string> more = peers_.addresses();
+  for (const std::string& where : known) more.erase(where);
   if (!more.empty()) co_await peers_.ask_all(more, asked, is_enough, got);
   for (summary& each : got.all) each.has_forked = each.has_forked || has_forked_from(each);
   co_return got;
@@ -141,7 +140,12 @@ awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const auto ships_its_last = [](const summary& each) { return each.leads() && each.leader.is_stopping; };
   detail::replies found = co_await survey(/*doubts_own_log=*/false);
   const time_point end = env_.now() + std::chrono::minutes(1);
-  while (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end) {
+  const auto awaits_announcements = [&] {
+    return !rules().has_fixed_members && env_.now() < started_at_ + patrol_interval * 3 / 2 &&
+           std::none_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads));
+  };
+  while (awaits_announcements() ||
+         (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end)) {
     co_await sleep_for(env_, std::chrono::milliseconds(100));
     found = co_await survey(/*doubts_own_log=*/false);
   }
