@@ -438,6 +438,65 @@ TEST_F(prkdb_upgrade, one_follower_before_its_leader_and_one_after) {
   for (int id = 1; id <= 3; ++id) expect_keys_at(id, written);
 }
 
+// Node 3 is upgraded first, and node 1 last. Node 2 stays a released follower throughout.
+TEST_F(prkdb_upgrade, promotions_in_both_directions_between_the_versions) {
+  if (is_from("98dccab")) GTEST_SKIP() << "a leader of that release cannot hand over";
+  const auto start_follower = [&](const std::string& program, int id) {
+    start_node(program, id, {"follower", "--leader", at_[id % 3 + 1] + "," + at_[(id + 1) % 3 + 1]});
+  };
+  start_node(released("prkdb"), 1, {"leader"});
+  start_follower(released("prkdb"), 2);
+  start_follower(today("prkdb"), 3);
+  writer clients(put_at(endpoints()));
+  const auto promote = [&](int id) {
+    clients.wait_for(keys_per_step);
+    expect_keys_at(id, clients.acknowledged());
+    const run_result done = run({today("prkdb"), "promote", "--addr", at_[id]});
+    ASSERT_EQ(done.code, 0) << done.err;
+    clients.wait_for(keys_per_step);
+  };
+  ASSERT_NO_FATAL_FAILURE(promote(3));
+  stop(nodes_[1]);
+  start_follower(released("prkdb"), 1);
+  ASSERT_NO_FATAL_FAILURE(promote(1));
+  stop(nodes_[1]);
+  start_node(today("prkdb"), 1, {"leader"});
+  clients.wait_for(keys_per_step);
+  const int written = clients.stop();
+  for (int id = 1; id <= 3; ++id) expect_keys_at(id, written);
+}
+
+class cityhall_upgrade : public later_upgrade {};
+
+TEST_F(cityhall_upgrade, promotions_in_both_directions_between_the_versions) {
+  if (is_from("98dccab")) GTEST_SKIP() << "that release has no promotion";
+  const auto start_node = [&](const std::string& program, const std::string& role, int id) {
+    std::vector<std::string> argv{program, role, "--host", host_, "--port", "0", "--data-dir", std::to_string(id)};
+    argv.insert(argv.end(), {"--replication-port", at_[id].substr(host_.size() + 1)});
+    if (role == "replica") argv.insert(argv.end(), {"--leader", at_[3 - id]});
+    nodes_[id] = start(std::move(argv));
+  };
+  const auto succeeds_at = [&](int id, std::vector<std::string> command) {
+    const std::string where = ready_line(nodes_[id]->out().wait_for("^ready: ").text).at("clients");
+    command.insert(command.begin(), {today("cityhall"), "client", "--addr", where});
+    return run(std::move(command)).code == 0;
+  };
+  const auto arrives = [&](const std::string& key, int from, int to) {
+    return succeeds_at(from, {"put", key, "value"}) && eventually([&] { return succeeds_at(to, {"get", key}); });
+  };
+  start_node(released("cityhall"), "leader", 1);
+  start_node(today("cityhall"), "replica", 2);
+  ASSERT_TRUE(arrives("first", 1, 2));
+  ASSERT_TRUE(succeeds_at(2, {"promote"}));
+  EXPECT_FALSE(succeeds_at(1, {"put", "fenced", "value"}));
+  stop(nodes_[1]);
+  start_node(released("cityhall"), "replica", 1);
+  ASSERT_TRUE(arrives("second", 2, 1));
+  ASSERT_TRUE(succeeds_at(1, {"promote"}));
+  ASSERT_TRUE(arrives("third", 1, 2));
+  for (const int id : {1, 2}) EXPECT_TRUE(succeeds_at(id, {"get", "first"}) && succeeds_at(id, {"get", "second"}));
+}
+
 class live_files_upgrade : public later_upgrade {
  protected:
   [[nodiscard]] std::string folder(int id) const { return path("node" + std::to_string(id)); }
