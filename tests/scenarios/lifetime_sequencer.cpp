@@ -81,7 +81,12 @@ class sequenced_life : public life<by_sequencer> {
     const auto is_compacted = [&] {
       return std::min(node(one).log().base().index, node(other).log().base().index) > kept;
     };
-    if (random_.chance(0.5) && comes_true(is_compacted, 30s)) run_.cover("snapshot without delivered messages");
+    if (random_.chance(0.5) && comes_true(is_compacted, 30s)) {
+      run_.cover("snapshot without delivered messages");
+      for (const node_id id : {one, other}) machine(id).crash();  // the start of their epoch would show the loss
+      for (const node_id id : {one, other}) start(id);
+      write_some();
+    }
     for (int starts = 0; starts < 2; ++starts) {
       run_.require(ends_at_start_with(keeper, "was delivered"), "a member has given up delivered messages");
     }
