@@ -166,6 +166,8 @@ inline awaitable<frame_view> subchannel::receive() {
     wait_list::place waiting;
     co_await has_input_.wait_at(waiting);
     throw_if_ended(waiting.result());
+    const asio::cancellation_state caller = co_await this_coro::cancellation_state;
+    if (caller.cancelled() != asio::cancellation_type::none) throw_if_ended(asio::error::operation_aborted);
   }
   const segment next = *take_segment(unread_);
   consumed_ += next.encoded.size();
