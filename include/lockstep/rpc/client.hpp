@@ -407,8 +407,11 @@ void basic_rpc_client<Env>::set_servers(const std::vector<address>& where) {
 template <class Env>
 awaitable<void> basic_rpc_client<Env>::close() {
   const std::shared_ptr<state> self = state_;
+  const bool throws = co_await this_coro::throw_if_cancelled();
+  co_await this_coro::throw_if_cancelled(false);
   if (const std::shared_ptr<peer_type> peer = self->peer) co_await peer->close();
   co_await self->outgoing.close();
+  co_await this_coro::throw_if_cancelled(throws);
 }
 
 }  // namespace lockstep
