@@ -65,6 +65,20 @@ awaitable<void> channel_send_until(trial& in) {
   EXPECT_THAT(first.id, testing::AnyOf(1U, won || begun ? 1U : 2U));
 }
 
+// A simulated stream sends the payload from memory.
+awaitable<void> channel_send_from_file(trial& in) {
+  co_await connect(in);
+  frame_view first;
+  in.beside.spawn(store(in.far->receive(), first));
+  std::string large(600'000, 'x');
+  const place_in_file place{"/file", 0};
+  const bool won = co_await in.race(in.near->send_from_file(1, 1, as_bytes(large), place));
+  large.assign(large.size(), 'y');
+  co_await in.near->send(1, 2, bytes_view());
+  co_await in.beside.join();
+  EXPECT_THAT(first.id, testing::AnyOf(1U, won ? 1U : 2U));
+}
+
 struct calling {
   explicit calling(trial& in)
       : env(in.env), handlers(env.get_executor()), client(env, rpc_client_options({address_of(1)}, "rpc")) {
@@ -117,6 +131,90 @@ awaitable<void> rpc_choose(trial& in) {
   (void)co_await in.race(drop(client.choose(&refuse, in.env.now() + 5s)));
   const auto peer = co_await client.connection(in.env.now() + 5s);
   EXPECT_NE(peer, nullptr);
+}
+
+// Both ends of a connection. The client runs; the handler of stream 1 ends only by cancellation.
+struct streaming {
+  explicit streaming(trial& of) : in(of), handlers(in.env.get_executor()) {
+    service.on_stream(1, [this](const rpc_request&, rpc_item_writer& out) { return hold(out); });
+  }
+  awaitable<void> hold(rpc_item_writer& out) {
+    const gate::holder inside(handlers);
+    writer = &out;
+    co_await out.write(as_bytes("first"));
+    co_await sleep_for(in.env, 1h);
+  }
+  awaitable<void> start() {
+    co_await connect(in);
+    rpc_options options;
+    options.stream_window_bytes = 1;
+    server.emplace(std::move(*in.far), service, options);
+    client.emplace(std::move(*in.near), service, options);
+    in.beside.spawn(until_closed(client->run()));
+  }
+
+  trial& in;
+  gate handlers;
+  rpc_service service;
+  rpc_item_writer* writer = nullptr;
+  std::optional<basic_rpc_peer<sim::env>> server, client;
+};
+
+// No handler is left, and the connection stays usable.
+awaitable<void> rpc_open_stream(trial& in) {
+  auto& it = in.make<streaming>(in);
+  co_await it.start();
+  in.beside.spawn(it.server->run());
+  std::string large(600'000, 'x');
+  (void)co_await in.race(drop(it.client->open_stream(1, as_bytes(large))));
+  large.assign(large.size(), 'y');
+  co_await sleep_for(in.env, 1s);
+  EXPECT_TRUE(it.handlers.empty());
+  auto items = co_await it.client->open_stream(1, bytes_view());
+  const std::optional<bytes_view> item = co_await items.next();
+  EXPECT_EQ(as_text(item.value()), "first");
+}
+
+awaitable<void> rpc_peer_run(trial& in) {
+  auto& it = in.make<streaming>(in);
+  co_await it.start();
+  const auto items = co_await it.client->open_stream(1, bytes_view());
+  in.beside.spawn(after(in.env, 20ms, it.client->close()));
+  (void)co_await in.race(it.server->run());
+  EXPECT_TRUE(it.handlers.empty());
+  EXPECT_FALSE(it.server->is_open());
+  co_await in.beside.join();
+}
+
+awaitable<void> read_sizes(basic_rpc_peer<sim::env>& over, std::vector<std::size_t>& sizes) {
+  auto items = co_await over.open_stream(1, bytes_view());
+  while (sizes.empty() || sizes.back() != 1) {
+    const std::optional<bytes_view> item = co_await items.next();
+    sizes.push_back(item.value().size());
+  }
+}
+
+// The item waits for credit, then for the channel. It is sent whole or not at all, and no credit is lost.
+template <bool IsQueued>
+awaitable<void> rpc_item_write(trial& in) {
+  auto& it = in.make<streaming>(in);
+  co_await it.start();
+  in.beside.spawn(it.server->run());
+  std::vector<std::size_t> sizes;
+  auto& reading = in.make<task_group>(in.env.get_executor());
+  reading.spawn(read_sizes(*it.client, sizes));
+  while (!it.writer) co_await sleep_for(in.env, 10us);
+  std::string large(300'000, 'x');
+  if (IsQueued) {
+    co_await sleep_for(in.env, 100ms);  // until it has credit
+    in.beside.spawn(
+        drop(it.server->call(2, as_bytes(in.make<std::string>(600'000U, 'x')), in.make<byte_buffer>(), 5s)));
+  }
+  const bool won = co_await in.race(it.writer->write(as_bytes(large)));
+  large.assign(large.size(), 'y');
+  co_await it.writer->write(as_bytes("."));
+  co_await reading.join();
+  EXPECT_THAT(sizes.at(1), testing::AnyOf(large.size(), won ? large.size() : 1));
 }
 
 // --- the multiplexer
@@ -335,6 +433,11 @@ const row rows[] = {
     {"mesh_member_close", &mesh_member_close},
     {"mesh_member_ask_leader", &proposal<ask_leader>},
     {"node_propose_many", &proposal<propose_many>},
+    {"channel_send_from_file", &channel_send_from_file, sweep::shared},
+    {"rpc_open_stream", &rpc_open_stream, sweep::shared},
+    {"rpc_peer_run", &rpc_peer_run},
+    {"rpc_item_write", &rpc_item_write<false>, sweep::shared},
+    {"rpc_item_write_queued", &rpc_item_write<true>, sweep::shared},
 };
 
 INSTANTIATE_TEST_SUITE_P(transports, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());

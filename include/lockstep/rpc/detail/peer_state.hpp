@@ -276,8 +276,17 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
         co_await waiter.wait(of.executor, waiting_for_credit);
         if (waiter.result()) throw system_error(waiter.result(), "write item");
       }
-      credit -= static_cast<std::int64_t>(item.size() + rpc_item_overhead);
-      co_await of.channel.send(static_cast<std::uint8_t>(rpc_kind::item), id, item);
+      const auto cost = static_cast<std::int64_t>(item.size() + rpc_item_overhead);
+      const std::span<const bytes_view> parts(&item, 1);
+      bool begun = false;
+      credit -= cost;
+      try {
+        (void)co_await of.channel.send_until(time_point::max(), static_cast<std::uint8_t>(rpc_kind::item), id, parts,
+                                             frame_flag::none, &begun);
+      } catch (...) {
+        if (!begun) credit += cost;  // the reader returns credit only for items that arrive
+        throw;
+      }
     }
   };
 
