@@ -46,6 +46,7 @@ class stop_signal {
 
   /// Runs `serving` to completion; the signal calls `close` to end it. Does nothing if the signal has already arrived.
   /// After both have ended, rethrows the exception of `serving`, or else that of `close`.
+  /// Cancellation: cancels `serving`, and still waits for a `close` that has begun.
   awaitable<void> run_until(awaitable<void> serving, std::function<awaitable<void>()> close);
 
   /// Like run_until(), for a block with run() and close(), such as a server, an uplink or a node.

@@ -81,6 +81,26 @@ TEST_F(stop_signal_test, a_program_may_stop_itself_and_learns_why_its_server_end
   EXPECT_EQ(steps, "run close ended ");
 }
 
+TEST_F(stop_signal_test, cancelled_serving_still_waits_for_close) {
+  for (int events = 0; events < 8; ++events) {
+    stop_signal signal(io.get_executor());
+    std::string unused;
+    fake_server drain(io, unused);
+    task_group serving(io.get_executor());
+    serving.spawn(signal.run_until(server.run(), [&drain] { return drain.run(); }));
+    auto joined = test::start(io, serving.join());
+    test::poll(io);
+    signal.stop();
+    if (events > 0) server.closed.notify_all();
+    for (int i = 1; i < events; ++i) io.poll_one();
+    serving.cancel();
+    test::poll(io);
+    EXPECT_FALSE(joined.done()) << "cancelled after " << events << " events";
+    drain.closed.notify_all();
+    ASSERT_TRUE(test::run_until(io, [&] { return joined.done(); }));
+  }
+}
+
 TEST_F(stop_signal_test, may_go_at_every_moment_of_a_signals_way) {
   for (int turns = 0; turns < 4; ++turns) {
     int told = 0;

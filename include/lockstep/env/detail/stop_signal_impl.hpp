@@ -48,7 +48,10 @@ LOCKSTEP_DECL awaitable<void> stop_signal::run_until(awaitable<void> serving, st
   first_failure failure;
   co_await failure.of(std::move(serving));
   close_ = nullptr;
+  const bool throws = co_await this_coro::throw_if_cancelled();
+  co_await this_coro::throw_if_cancelled(false);
   co_await failure.of(closing_.join());
+  co_await this_coro::throw_if_cancelled(throws);
   failure.rethrow();
 }
 
