@@ -121,6 +121,16 @@ inline awaitable<void> after(sim::env& env, duration delay, awaitable<void> work
   co_await std::move(work);
 }
 
+inline awaitable<void> hang_up(channel_type& on) { co_return on.abort(); }
+
+/// For a server's handler: races `session`, and ends its connection `over` soon.
+inline awaitable<void> race_session(trial& in, channel_type& over, awaitable<void> session) {
+  auto& ending = in.make<task_group>(in.env.get_executor());
+  ending.spawn(after(in.env, 10ms, hang_up(over)));
+  (void)co_await in.race(until_closed(std::move(session)));
+  co_await ending.join();
+}
+
 /// All nodes of a row run in one process.
 inline address address_of(node_id id) { return address("n1:" + std::to_string(id)); }
 

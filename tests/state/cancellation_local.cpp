@@ -37,6 +37,12 @@ awaitable<void> timed_wait(trial& in) {
   list.notify_all();
 }
 
+awaitable<void> sleeping(trial& in) {
+  const time_point due = in.env.now() + 1h;
+  const bool won = co_await in.race(sleep_for(in.env, 1h));
+  EXPECT_TRUE(!won || in.env.now() >= due);
+}
+
 awaitable<void> hold(sim::env& env, gate::holder entered) {
   const gate::holder inside(std::move(entered));
   co_await sleep_for(env, 1ms);
@@ -73,6 +79,14 @@ awaitable<void> file_replace(trial& in) {
   error_code ec;
   EXPECT_THAT(in.env.open("/file", open_mode::read_write, ec).size(ec), testing::AnyOf(5U, won ? 5U : 3U));
   EXPECT_THAT(in.env.list("/", ec), testing::Not(testing::Contains("file.tmp")));
+}
+
+// The rename comes before the only wait.
+awaitable<void> file_publish(trial& in) {
+  (void)co_await replace_file(in.env, "/draft", as_bytes("new"));
+  co_await race_wait(in, publish_file(in.env, "/draft", "/file"));
+  error_code ec;
+  EXPECT_THAT(in.env.list("/", ec), testing::ElementsAre("file"));
 }
 
 using state_file = raft::basic_hard_state_file<sim::env>;
@@ -114,6 +128,13 @@ awaitable<void> log_readable(trial& in) {
   co_await open_and_append(in);
   co_await race_wait(in, in.log->readable(1, visibility::durable));
   co_await in.log->durable(1);
+}
+
+awaitable<void> log_make_room(trial& in) {
+  co_await open_and_append(in);
+  const bool won = co_await in.race(in.log->make_room());
+  if (!won) co_await in.log->make_room();
+  EXPECT_EQ(in.log->acked().index, 1U);
 }
 
 awaitable<void> log_failed(trial& in) {
@@ -206,6 +227,9 @@ const row rows[] = {
     {"log_sync_watermark", &log_sync_watermark},
     {"scrubber_repair", &with_damage<scrubber_repair>},
     {"scrubber_run", &with_damage<scrubber_run>},
+    {"publish_file", &file_publish},
+    {"log_make_room", &log_make_room},
+    {"sleep_for", &sleeping},
 };
 
 INSTANTIATE_TEST_SUITE_P(local, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());

@@ -179,6 +179,58 @@ awaitable<void> raft_serve_again(trial& in) {
   co_await in.beside.join();
 }
 
+// The addresses are written whole or not at all, and the lock is free at once.
+awaitable<void> raft_move_members(trial& in) {
+  auto& it = in.make<alone<by_raft>>(in.env);
+  co_await it.open();
+  co_await it.member->close();
+  it.member.reset();
+  const std::map<node_id, std::string> moved{{1, "n1:2"}};
+  const bool won = co_await in.race(raft::move_members(in.env, "/data", moved));
+  const auto found = raft::read_moved_members(in.env, "/data");
+  EXPECT_TRUE(found == moved || (!won && found.empty()));
+  co_await raft::move_members(in.env, "/data", moved);
+}
+
+// --- the sequencer's node
+
+// A retry gets its own answer, and the message is ordered once.
+awaitable<void> sequencer_submit(trial& in) {
+  auto& it = in.make<alone<by_sequencer>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.member->run());
+  (void)co_await it.apply();
+  auto& node = it.member->node();
+  const sequencer::submission message{77, 1, node.log_time_ns(), as_bytes("a command")};
+  (void)co_await in.race(drop(node.submit(message, 5s)));
+  const sequencer::outcome again = co_await node.submit(message, 5s);
+  EXPECT_TRUE(again.ordered());
+  const std::uint64_t before = co_await it.apply();
+  EXPECT_EQ(before, 2U);
+  co_await it.member->close();
+}
+
+// No session is left for close() to wait for.
+awaitable<void> sequencer_node_serve(trial& in) {
+  auto& it = in.make<alone<by_sequencer>>(in.env);
+  co_await it.open();
+  in.beside.spawn(it.member->run());
+  (void)co_await it.apply();
+  auto& server = in.make<basic_server<sim::env>>(in.env, address_of(1), server_options());
+  server.on("copy", [&](channel_type& from) { return race_session(in, from, it.member->node().serve(from)); });
+  in.beside.spawn(server.run());
+  auto& copy = in.make<log_type::open_result>();
+  co_await store(log_type::open(in.env, "/copy"), copy);
+  auto& follower = in.make<basic_follower<sim::env>>(in.env, *copy.log, in.make<follower_events>());
+  channel_options hello;
+  hello.purpose = "copy";
+  const address where = address_of(1);
+  in.near = co_await dial_channel(in.env, where, hello, 1s);
+  co_await until_closed(follower.run(*in.near));
+  (void)co_await it.apply();
+  co_await it.member->close();
+}
+
 // --- promotion and repair
 
 template <class Way>
@@ -420,6 +472,9 @@ const row rows[] = {
     {"sequencer_close", &member_close<by_sequencer>},
     {"sequencer_apply", &member_apply<by_sequencer>},
     {"sequencer_mend", &member_mend<by_sequencer>, sweep::shared},
+    {"raft_move_members", &raft_move_members},
+    {"sequencer_submit", &sequencer_submit},
+    {"sequencer_node_serve", &sequencer_node_serve},
 };
 
 INSTANTIATE_TEST_SUITE_P(members, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());

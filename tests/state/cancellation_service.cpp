@@ -42,6 +42,7 @@ struct service_group {
     if (all[0]->status().core.leader != 1) std::swap(all[0], all[1]);
   }
   member_type& leader() { return *all[0]; }
+  auto& node() { return leader().untyped().node(); }
   member_type& follower() { return *all[1]; }
 
   raft::cluster of;
@@ -62,13 +63,28 @@ awaitable<void> client_back_up(service_group& at) { return drop(at.client.untype
 awaitable<void> client_change(service_group& at) { return drop(at.client.untyped().change(newcomer(), 5s)); }
 awaitable<void> follower_apply(service_group& at) { return drop(at.follower().apply(increment())); }
 awaitable<void> follower_read(service_group& at) { return drop(at.follower().read(look())); }
-awaitable<void> node_snapshot(service_group& at) { return drop(at.leader().untyped().node().snapshot(5s)); }
-awaitable<void> node_hand_over(service_group& at) { return drop(at.leader().untyped().node().hand_over(5s)); }
+awaitable<void> node_snapshot(service_group& at) { return drop(at.node().snapshot(5s)); }
+awaitable<void> node_hand_over(service_group& at) { return drop(at.node().hand_over(5s)); }
 awaitable<void> client_transfer(service_group& at) {
   return drop(at.client.untyped().transfer(at.follower().status().core.id, 5s));
 }
-awaitable<void> node_change(service_group& at) {
-  return drop(at.leader().untyped().node().apply_change(newcomer(), 5s));
+awaitable<void> node_change(service_group& at) { return drop(at.node().apply_change(newcomer(), 5s)); }
+
+awaitable<void> client_ask(service_group& at) { return drop(at.client.untyped().ask(raft::shape_method, {}, 5s)); }
+awaitable<void> follower_change(service_group& at) { return drop(at.follower().untyped().change(newcomer(), 5s)); }
+awaitable<void> follower_transfer(service_group& at) {
+  return drop(at.follower().untyped().transfer(at.follower().status().core.id, 5s));
+}
+awaitable<void> follower_call(service_group& at) {
+  byte_buffer result;
+  const rpc_status ended =
+      co_await at.follower().untyped().call(at.node().core().id(), raft::shape_method, bytes_view(), result, 5s);
+  ended.throw_if_failed();
+}
+awaitable<void> node_open_snapshot(service_group& at) {
+  std::uint64_t time_ns = 0;
+  const auto reader = co_await at.node().open_snapshot(time_ns);
+  EXPECT_NE(reader, nullptr);
 }
 
 // The call can be repeated. Each adds `Adds` to the counter, a cancelled one at most that.
@@ -161,6 +177,130 @@ awaitable<void> client_watch(trial& in) {
   co_await watch_next(in, group, watch, Earlier);
 }
 
+// --- the node
+
+using node_type = raft::basic_node_base<sim::env>;
+
+awaitable<error_code> applied(node_type& node) { return node.applied(node.applied() + 1, 1h); }
+awaitable<error_code> changed(node_type& node) { return node.changed(time_point::max()); }
+
+// Another waiter is still woken, and none is left for close() to wait for.
+template <auto Wait>
+awaitable<void> node_wait(trial& in) {
+  auto& group = in.make<service_group>(in.env, 1U);
+  co_await group.start(in);
+  auto& others = in.make<task_group>(in.env.get_executor());
+  others.spawn(drop(Wait(group.node())));
+  others.spawn(after(in.env, 1ms, drop(group.leader().apply(increment()))));
+  (void)co_await in.race(drop(Wait(group.node())));
+  co_await others.join();
+  co_await group.leader().untyped().close();
+}
+
+// The other member reconnects, and the group commits.
+awaitable<void> node_serve(trial& in) {
+  auto& group = in.make<service_group>(in.env, 2U);
+  co_await store(counting::open(in.env, group.of, 1, group.states[0], "/data1"), group.all[0]);
+  co_await store(counting::open(in.env, group.of, 2, group.states[1], "/data2"), group.all[1]);
+  auto& member = group.all[0]->untyped();
+  server_options options;
+  options.channel = member.hello();
+  auto& server = in.make<basic_server<sim::env>>(in.env, address_of(1), options);
+  server.on(raft::raft_purpose, [&](channel_type& from) {
+    return in.is_racing ? member.node().serve(from) : race_session(in, from, member.node().serve(from));
+  });
+  in.beside.spawn(server.run());
+  in.beside.spawn(member.run());
+  in.beside.spawn(group.all[1]->run());
+  while (!in.has_ended) co_await sleep_for(in.env, 50ms);
+  (void)co_await group.all[0]->apply(increment());
+  co_await member.close();
+}
+
+// --- membership
+
+awaitable<error_code> add(node_type& node, raft::change_error& why) { return node.add(9, "n1:9", 5s, why); }
+awaitable<error_code> promote(node_type& node, raft::change_error& why) { return node.promote(2, 5s, why); }
+awaitable<error_code> expel(node_type& node, raft::change_error& why) { return node.remove(9, 5s, why); }
+awaitable<error_code> relocate(node_type& node, raft::change_error& why) {
+  return node.change_address(9, "n1:8", 5s, why);
+}
+awaitable<error_code> leave_joint(node_type& node, raft::change_error& why) { return node.leave_joint(5s, why); }
+template <raft::transition How = raft::transition::joint_auto_leave>
+awaitable<error_code> enter_joint(node_type& node, raft::change_error& why) {
+  return node.change_members({How, {newcomer()}}, 5s, why);
+}
+
+using membership_call = awaitable<error_code> (*)(node_type&, raft::change_error&);
+
+// A cancelled change blocks neither its repetition nor later commands.
+awaitable<void> race_change(trial& in, service_group& group, membership_call call) {
+  raft::change_error why{};
+  error_code ended;
+  const bool won = co_await in.race(store(call(group.node(), why), ended));
+  co_await sleep_for(in.env, 100ms);  // until a change that has begun is committed
+  if (!won) ended = co_await call(group.node(), why);
+  EXPECT_TRUE(!ended || (!won && why == raft::change_error::not_joint)) << ended.message();
+  (void)co_await group.leader().apply(increment());
+  co_await group.leader().untyped().close();
+}
+
+template <membership_call Call, membership_call... Earlier>
+awaitable<void> membership_change(trial& in) {
+  auto& group = in.make<service_group>(in.env, 1U);
+  co_await group.start(in);
+  const std::vector<membership_call> earlier{Earlier...};
+  raft::change_error why{};
+  for (const membership_call each : earlier) (void)co_await each(group.node(), why);
+  co_await race_change(in, group, Call);
+}
+
+awaitable<void> join_as_second(sim::env& env) { return counting::join(env, service_group::cluster_of(2), 2, "/data2"); }
+
+awaitable<void> node_promote(trial& in) {
+  auto& group = in.make<service_group>(in.env, 1U);
+  co_await group.start(in);
+  in.beside.spawn(join_as_second(in.env));
+  raft::change_error why{};
+  (void)co_await group.node().add(2, "n1:2", 5s, why);
+  co_await race_change(in, group, &promote);
+}
+
+awaitable<void> open_second(trial& in, service_group& group) {
+  return store(counting::open_to_join(in.env, group.of, 2, group.states[1], "/data2"), group.all[1]);
+}
+
+awaitable<void> service_open_to_join(trial& in) {
+  auto& group = in.make<service_group>(in.env, 2U);
+  const bool won = co_await in.race(open_second(in, group));
+  sim::simulation::require((group.all[1] != nullptr) == won, "a discarded member cannot be closed");
+  if (!won) co_await open_second(in, group);
+}
+
+awaitable<void> cancel_race(trial& in) { co_return in.cancel(); }
+
+// Only a cancellation ends join(). Its directory and its address are free at once.
+awaitable<void> service_join(trial& in) {
+  in.beside.spawn(after(in.env, 100ms, cancel_race(in)));
+  (void)co_await in.race(join_as_second(in.env));
+  in.make<basic_server<sim::env>>(in.env, address_of(2), server_options());
+  co_await open_second(in, in.make<service_group>(in.env, 2U));
+}
+
+awaitable<void> start_damaged_once(sim::env& env, int& starts) {
+  const asio::cancellation_state state = co_await this_coro::cancellation_state;
+  EXPECT_EQ(state.cancelled(), asio::cancellation_type::none) << "a cancelled node starts over";
+  co_await sleep_for(env, 1ms);
+  if (++starts == 1) throw raft::refill_begun(system_error(errc::corrupt));
+}
+
+awaitable<void> raft_heal(trial& in) {
+  int starts = 0;
+  awaitable<void> healing = raft::heal([&] { return start_damaged_once(in.env, starts); }, [](const std::string&) {});
+  const bool won = co_await in.race(std::move(healing));
+  EXPECT_TRUE(starts == 2 || !won);
+}
+
 // --- the table
 
 const row rows[] = {
@@ -184,6 +324,23 @@ const row rows[] = {
     {"member_watch", &member_watch},
     {"client_watch_first", &client_watch<0>},
     {"client_watch_later", &client_watch<1>},
+    {"client_ask", &service_call<client_ask>},
+    {"follower_change", &service_call<follower_change, 2>, sweep::shared},
+    {"follower_transfer", &service_call<follower_transfer, 2>, sweep::shared},
+    {"follower_call", &service_call<follower_call, 2>, sweep::shared},
+    {"node_open_snapshot", &service_call<node_open_snapshot>},
+    {"node_applied", &node_wait<applied>},
+    {"node_changed", &node_wait<changed>},
+    {"node_serve", &node_serve, sweep::shared},
+    {"node_add", &membership_change<add>},
+    {"node_remove", &membership_change<expel, add>},
+    {"node_change_address", &membership_change<relocate, add>},
+    {"node_change_members", &membership_change<enter_joint<>>},
+    {"node_leave_joint", &membership_change<leave_joint, enter_joint<raft::transition::joint_explicit>>},
+    {"node_promote", &node_promote, sweep::shared},
+    {"service_open_to_join", &service_open_to_join},
+    {"service_join", &service_join},
+    {"raft_heal", &raft_heal},
 };
 
 INSTANTIATE_TEST_SUITE_P(services, cancelled, testing::ValuesIn(rows), testing::PrintToStringParamName());
