@@ -17,6 +17,7 @@ class shipped_life final : public life<by_shipping> {
     procedures_.emplace_back("handover", [this] { hand_over(any()); });
     procedures_.emplace_back("two promotions", [this] { promote_two(); });
     if (options.min_followers == 1) procedures_.emplace_back("too few members", [this] { promote_without_best(); });
+    if (options.min_followers == 0) procedures_.emplace_back("lone successor", [this] { promote_beside_paused(); });
     procedures_.emplace_back("other guarantee", [this] { start_with_other_guarantee(); });
     for (int twice = 0; twice < 2; ++twice) {
       procedures_.emplace_back("failover", [this] { fail_over(); });
@@ -173,6 +174,26 @@ class shipped_life final : public life<by_shipping> {
     is_writing = true;
     pass_up_to(8s);
     start(lost);
+  }
+
+  // Two leaders meet while the earlier one's follower leaves it, so each may see a reason to give way.
+  void promote_beside_paused() {
+    const node_id old = leader(), lagging = any_but(old), other = third(old, lagging);
+    std::set<std::uint64_t> held = held_by({lagging});
+    machine(lagging).crash();
+    run_.require(takes_writes(20s), "two members take no writes");
+    is_writing = false;
+    pass_up_to(2s);
+    excuse_all_but(std::move(held));
+    for (const node_id id : {old, other}) machine(id).pause();
+    start(lagging);
+    run_.require(promote(lagging).has_value(), "a promotion without min_followers needs another member");
+    pass_up_to(2s);
+    for (const node_id id : {old, other}) machine(id).resume();
+    pass_up_to(random_.chance(0.5) ? 5ms : 1000ms);
+    if (random_.chance(0.5)) machine(other).crash();
+    pass_up_to(5s);
+    start(other);
   }
 
   // The leader is down or has lost its disk, and the one follower that has all writes is down.

@@ -142,6 +142,7 @@ class basic_node : detail::source_checks {
   awaitable<void> take_role();
   awaitable<void> begin_epoch(epoch_t epoch);
   void take(const step& next);
+  void note_leading();
   void note_deposed();
   void start_writing();
   void stop_writing();

@@ -67,6 +67,8 @@ class succession {
   [[nodiscard]] const claim& promised() const noexcept { return promised_; }
   [[nodiscard]] const claim& bid() const noexcept { return bid_; }
   [[nodiscard]] mandate authority() const noexcept { return mandate_; }
+  /// The other leader, if news of one has deposed this node.
+  [[nodiscard]] const claim& gave_way_to() const noexcept { return gave_way_to_; }
   [[nodiscard]] epoch_t epoch_after(epoch_t last) const { return options_.promotion_step * (reign(last) + 1); }
 
   // --- any member
@@ -116,6 +118,7 @@ class succession {
   [[nodiscard]] bool is_disputed(const summary& own, const summary& one, const summary& other) const;
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
   [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
+  [[nodiscard]] bool has_stepped_down_in_vain(const summary& own, const summary& other) const;
   [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
   [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
   [[nodiscard]] step count(const summary& own, answers others) const;
@@ -129,6 +132,7 @@ class succession {
   phase phase_;
   claim promised_;
   mandate mandate_ = mandate::none;
+  claim gave_way_to_;
 
   // Of a candidate:
   claim bid_;

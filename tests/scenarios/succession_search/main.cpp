@@ -263,8 +263,8 @@ class search {
       if (now == phase::following || now == phase::waiting) each.acked = {};
       if (now != phase::fencing && now != phase::fetching)
         each = {each.log, succession(each.core), now != phase::following, each.acked, 0, 0, {}, {}};
-      write_value(key, std::tuple(each.log, now, each.core.promised(), each.core.authority(), each.has_led, each.acked,
-                                  each.unasked, each.survey, each.promised_logs));
+      write_value(key, std::tuple(each.log, now, each.core.promised(), each.core.authority(), each.core.gave_way_to(),
+                                  each.has_led, each.acked, each.unasked, each.survey, each.promised_logs));
     }
     write_value(key, std::tuple(next.acknowledged_in, next.candidacies, next.writes, next.restarts));
     if (!seen_.insert(xxh3_64(key.view())).second) return;

@@ -157,8 +157,7 @@ awaitable<void> basic_node<Env>::take_role() {
 template <environment Env>
 awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch) {
   const bool is_candidate = is(phase::fetching);
-  if (options_.start == start_as::follower) role_->is = last_role::promoted;
-  if (role_->is == last_role::deposed) role_->is = last_role::given;
+  note_leading();
   role_->led_as = options_.name;
   role_->must_reach = {};
   if (is_candidate) role_->successor = {};
@@ -230,12 +229,19 @@ void basic_node<Env>::take(const step& next) {
 }
 
 template <environment Env>
+void basic_node<Env>::note_leading() {
+  if (options_.start == start_as::follower) role_->is = last_role::promoted;
+  if (role_->is == last_role::deposed) role_->is = last_role::given;
+}
+
+template <environment Env>
 void basic_node<Env>::note_deposed() {
   if (options_.start != start_as::follower || role_->is == last_role::promoted) role_->is = last_role::deposed;
 }
 
 template <environment Env>
 void basic_node<Env>::start_writing() {
+  note_leading();
   was_leader_ = is_writer_ = true;
   ++tenures_;
   supplies_ = is_challenged_ = false;

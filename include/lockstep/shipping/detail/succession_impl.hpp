@@ -91,6 +91,14 @@ inline bool succession::needs_new_epoch(const summary& own, const summary& other
   return is_its_own || reign(highest.epoch) == reign(own.latest().epoch);
 }
 
+// Its candidate has failed. Or two leaders have judged by summaries of different ages, and both have given way.
+inline bool succession::has_stepped_down_in_vain(const summary& own, const summary& other) const {
+  if (!own.leader.owns_latest || other.is_legacy() || other.leads() || other.has_leader) return false;
+  if (promised_.epoch > std::max(own.latest().epoch, other.latest().epoch)) return promised_.leader == other.name;
+  return !own.has_leader && other.leader.owns_latest && gave_way_to_.is(other.highest()) &&
+         own.latest().outranks(gave_way_to_);
+}
+
 inline step succession::met(const summary& own, const summary& other) {
   using to = step::to;
   // The summary by which the other leader has stopped may be newer than any that this one has seen of it.
@@ -101,11 +109,7 @@ inline step succession::met(const summary& own, const summary& other) {
     return enter({to::refuse, obstacle::conflict, &other});
   }
   if (other.is_returning() || other.is_candidate()) return {};  // that node decides
-  if (phase_ == phase::following) {
-    const bool is_abandoned = promised_.leader == other.name && !other.leads() && !other.has_leader &&
-                              promised_.epoch > std::max(own.latest().epoch, other.latest().epoch);
-    return own.leader.owns_latest && is_abandoned && !other.is_legacy() ? enter({to::compare}) : step();
-  }
+  if (phase_ == phase::following) return has_stepped_down_in_vain(own, other) ? enter({to::compare}) : step();
   if (phase_ != phase::leading) return {};
   const bool has_lost_records = other.has_forked && other.log.last_write.epoch == own.latest().epoch;
   if ((other.leads() || (has_lost_records && other.rule == lost_writes::kept)) && conflict(own, own, other)) {
@@ -165,6 +169,7 @@ inline step succession::enter(step next) {
   if (next.next == step::to::refuse) phase_ = phase::waiting;
   if (next.next == step::to::follow) phase_ = phase::following;
   if (phase_ == phase::following || phase_ == phase::waiting) mandate_ = mandate::none;
+  gave_way_to_ = next.next == step::to::follow && next.about ? next.about->latest() : claim();
   return next;
 }
 
