@@ -207,8 +207,7 @@ TEST_F(prkdb_roles, a_successor_fetches_from_a_follower_that_has_joined_while_it
   c.start();
   ASSERT_TRUE(become_equal(a, c));
   a.put_orders(2, 5);
-  a.machine->crash();
-  world.run_for(30s);
+  a.machine->pause();
   b.start();
   b.promote();
   EXPECT_EQ(b.all().size(), 5u);

@@ -235,7 +235,7 @@ class basic_node : detail::source_checks {
   // As a follower:
   bool supplies_ = false;  // from a promise until it follows
   std::optional<summary> source_;
-  std::set<std::string> announced_to_;       // addresses: of the members that know this node, or are being told
+  std::set<std::string> announced_to_;       // addresses: of the members that have answered, or are being called
   std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
   lockstep::detail::disk_watch disk_;

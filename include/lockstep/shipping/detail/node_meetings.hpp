@@ -127,7 +127,7 @@ template <environment Env>
 bool basic_node<Env>::note_meeting(summary& other) {
   other.has_forked = other.has_forked || has_forked_from(other);
   const summary own = own_summary();
-  const bool has_joined_unseen = !own.has_leader && other.is == phase::following && latest().database != 0 &&
+  const bool has_joined_unseen = other.is == phase::following && latest().database != 0 &&
                                  other.others.contains(own.name) && !own.others.contains(other.name);
   const bool is_new =
       (own.leads() || has_joined_unseen) && !other.is_legacy() && peers_.learn(other.name, other.address);
@@ -179,9 +179,8 @@ awaitable<void> basic_node<Env>::patrol() {
     for (const std::string& where : is(phase::leading) ? peers_.addresses() : std::set<std::string>()) {
       if (!loyal_.contains(where) && visited_.insert(where).second) tasks_.spawn(visit(where));
     }
-    const bool lacks_leader = is(phase::following) && !following_->is_connected() && !following_->trouble().empty();
     for (const auto& [name, where] : role_->others) {
-      if (!lacks_leader || where.empty() || where == leader_address()) continue;
+      if (!is(phase::following) || where.empty() || where == leader_address()) continue;
       if (announced_to_.insert(where).second) tasks_.spawn(announce(where));
     }
     const std::uint64_t round = rounds_;
@@ -215,7 +214,7 @@ awaitable<void> basic_node<Env>::announce(std::string where) {
   const question asked{own_summary(), {}};
   try {
     const std::optional<summary> theirs = co_await program_.consult(where, asked);
-    if (!theirs || (!theirs->is_legacy() && !theirs->others.contains(options_.name))) announced_to_.erase(where);
+    if (!theirs) announced_to_.erase(where);
   } catch (const std::runtime_error&) {
     // It refuses this node.
   }
@@ -260,7 +259,6 @@ awaitable<void> basic_node<Env>::accept(const lineage& theirs) {
                                       std::to_string(own.highest().epoch) + "; if that one is gone, promote a node");
     }
     supplies_ = was_leader_ = false;
-    announced_to_.clear();
     followers_.dismiss_all();
     note_deposed();
     if (is_known) {
