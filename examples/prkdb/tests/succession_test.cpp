@@ -214,6 +214,21 @@ TEST_F(prkdb_roles, a_successor_fetches_from_a_follower_that_has_joined_while_it
   EXPECT_TRUE(c.get(6, after(b.put_orders(6, 6))));
 }
 
+TEST_F(prkdb_roles, a_successor_learns_that_min_followers_has_risen_while_it_was_down) {
+  start_with_one_order();
+  c.machine->crash();
+  a.config.min_followers = 1;
+  a.restart();
+  ASSERT_TRUE(become_equal(a, b));
+  a.put_orders(2, 2);
+  a.machine->crash();
+  c.start();
+  c.promote();
+  b.machine->crash();
+  ASSERT_TRUE(comes_true([&] { return !c.is_healthy(); }));
+  EXPECT_FAULT(c.put_orders(3, 3), unavailable, "needs 1 followers");
+}
+
 TEST_F(prkdb_roles, a_copy_of_the_leader_on_another_machine_takes_no_follower_from_it) {
   a.config.self_node.address = "0.0.0.0:1";
   start_with_one_order();

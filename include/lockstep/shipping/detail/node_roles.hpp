@@ -62,6 +62,11 @@ std::size_t basic_node<Env>::own_min_followers() const {
 // A higher number lets a successor ask fewer members, which is safe only once they have the earlier writes.
 template <environment Env>
 void basic_node<Env>::require_followers(std::uint64_t count) {
+  if (count < min_followers()) {
+    program_.report(
+        {about::own_trouble, true,
+         "min_followers is lowered from " + std::to_string(min_followers()) + " to " + std::to_string(count)});
+  }
   const bool rises = count > std::exchange(role_->min_followers, count);
   const bool was_known = std::exchange(knows_min_followers_, true);
   if (rises && was_known && !was_leader_) role_->must_reach = detail::role::not_known;
@@ -78,11 +83,6 @@ void basic_node<Env>::check_stored_role() {
     throw error(fault::invalid, options_.directory + " has min_followers = " + std::to_string(min_followers()) +
                                     ", not " + std::to_string(options_.min_followers) +
                                     "; to change that, set lowers_min_followers on all members");
-  }
-  if (options_.min_followers < min_followers() && options_.lowers_min_followers && wants_to_lead()) {
-    program_.report({about::own_trouble, true,
-                     "min_followers is lowered from " + std::to_string(min_followers()) + " to " +
-                         std::to_string(options_.min_followers)});
   }
   const std::string owner = std::exchange(role_->name, options_.name);
   if (!owner.empty() && owner != options_.name && options_.promotion_step == 1) {

@@ -188,7 +188,9 @@ inline step succession::count(const summary& own, answers others) const {
   std::uint64_t min_followers = own.min_followers;
   for (const summary& each : others) {
     members = std::max(members, each.others.size() + 1);
-    if (min_followers == 0) min_followers = each.min_followers;
+    // A member that was down may have missed a change of the number. The lower one needs more promises.
+    if (each.min_followers != 0 && (min_followers == 0 || each.min_followers < min_followers))
+      min_followers = each.min_followers;
   }
   step made{step::to::fence};
   made.counted = (counts(own) ? 1 : 0) + static_cast<std::size_t>(std::count_if(others.begin(), others.end(), counts));
