@@ -298,6 +298,7 @@ void basic_node<Env>::note_change() {
 
 template <environment Env>
 std::string basic_node<Env>::leader_address() const {
+  if (is(phase::waiting)) return {};
   return leads() ? options_.address : following_->leader_address();
 }
 
