@@ -46,6 +46,7 @@ class shipped_life final : public life<by_shipping> {
       result->loss = co_await self.member->promote(forces);
     } catch (const shipping::error& why) {
       run_.tell(why.what());
+      has_conflict_ = std::string_view(why.what()).find("two histories") != std::string_view::npos;
     }
     result->has_ended = true;
   }
@@ -104,7 +105,7 @@ class shipped_life final : public life<by_shipping> {
 
   bool help() override {
     if (!may_need_promotion_ || beside) return false;
-    return promote(any()) || (may_need_force_ && promote(any(), true));
+    return promote(any()) || (may_need_force_ && has_conflict_ && promote(any(), true));
   }
   void has_settled() override { may_need_promotion_ = may_need_force_ = false; }
   void has_lost_disk(node_id of) override { may_need_promotion_ = of == leader(); }
@@ -113,7 +114,7 @@ class shipped_life final : public life<by_shipping> {
     for (std::uint64_t left = beside ? 0 : random_.below(4); left != 0; --left) {
       pass_up_to(5s);
       const node_id next = any();
-      may_need_force_ = acknowledges_alone() && may_need_promotion_;
+      may_need_force_ = acknowledges_alone();
       may_need_promotion_ = true;
       if (acknowledges_alone()) excuse_all_but(held_by({next}));
       ask(next);
@@ -232,7 +233,8 @@ class shipped_life final : public life<by_shipping> {
   }
 
   bool may_need_promotion_ = false;  // the leader's disk was lost, or a fault may have interrupted a promotion
-  bool may_need_force_ = false;      // two leaders of one epoch may both have taken writes
+  bool may_need_force_ = false;      // two leaders may both have taken writes
+  bool has_conflict_ = false;        // the reason for the last refusal
 };
 
 }  // namespace state_group
