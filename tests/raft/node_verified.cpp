@@ -125,6 +125,24 @@ TEST_F(raft_verified, a_node_that_has_lost_its_refill_file_waits_for_a_leader) {
   EXPECT_TRUE(of.agrees());
 }
 
+TEST_F(raft_verified, the_loss_of_a_new_refill_file_is_noticed_although_the_old_log_looks_whole) {
+  ASSERT_TRUE(of.goes_on(30));
+  crash_all(of);
+  cut_at(0, 20, false);
+  of.start(0);
+  of.world.run_for(1s);
+  machine(0).lose_power(sim::power_cut::seeded(1));
+  for (const std::string name : {"refill", "committed", "log/watermark"}) {
+    if (disk(0).exists("/data/" + name)) disk(0).lose("/data/" + name);
+  }
+  of.start(0);
+  of.world.run_for(1s);
+  ASSERT_FALSE(machine(0).running());
+  EXPECT_THAT(machine(0).failure_text(), HasSubstr("refill is missing"));
+  ASSERT_TRUE(recovers(of));
+  EXPECT_TRUE(of.agrees());
+}
+
 TEST_F(raft_verified, a_sole_voter_that_has_lost_its_refill_file_is_recovered_from_its_newest_log) {
   ASSERT_TRUE(of.goes_on(10));
   crash_all(of);

@@ -339,6 +339,11 @@ awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
   const refill_state next{used + 1, std::max({rebuild_.index, found.last, lost_}), true,
                           may_mend && used == rebuild_.generation};
   co_await write_refill(env_, options_.directory, next);
+  // The new commit file shows a loss of `refill`. The old files may not: a power loss can undo their watermark.
+  error_code left_to_next_start;
+  (void)env_.open(path_in_generation(options_.directory, commit_format::file_name, next.generation), open_mode::create,
+                  left_to_next_start);
+  (void)co_await env_.sync_directory(options_.directory, sync_on::disk_thread);
 }
 
 template <environment Env>
