@@ -33,8 +33,9 @@ struct machine {
   std::optional<duration> paused;               // since when
   duration resumed{0};                          // the end of its last pause
   duration long_pause_end{0};                   // the end of its last pause that was long enough to notice
-  bool gone = false;                            // it has left for good
-  epoch_t list_epoch = 0;                       // of this incarnation's member list
+  bool has_led = false;
+  bool gone = false;       // it has left for good
+  epoch_t list_epoch = 0;  // of this incarnation's member list
 };
 
 // The scenario's model of the cluster, and its invariants.
@@ -80,6 +81,7 @@ struct known {
   }
   void happened(node_id at_node, const event& of) {
     if (of.is != event::what::became_leader) return;
+    at(at_node).has_led = true;
     note(at_node, "leads epoch " + std::to_string(of.epoch));
     for (node_id id = 1; id <= size(); ++id) at(at_node).confirms[id] = now();
     if (!with_gate) return;
@@ -299,7 +301,7 @@ void leader_fails(known& in) {
   std::map<node_id, std::set<node_id>> suspected_by;
   for (const node_id id : in.all()) {
     for (const auto& peer : in.at(id).process->elector->status().peers) {
-      if (!peer.reachable) suspected_by[id].insert(peer.id);
+      if (!peer.reachable && in.at(peer.id).has_led) suspected_by[id].insert(peer.id);
     }
   }
   in.node(before).crash();
