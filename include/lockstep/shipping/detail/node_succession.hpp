@@ -135,17 +135,25 @@ void basic_node<Env>::overrule(promotion& order, const std::runtime_error& why) 
   order.loss = std::string("the promotion was forced, so writes may be missing: ") + why.what();
 }
 
+// Until a leader has named the members, only silence shows that no follower has joined while this node was down.
+template <environment Env>
+duration basic_node<Env>::time_for_announcements() const {
+  if (rules().has_fixed_members) return duration::zero();
+  const bool has_old_list = is(phase::following) && tried_.first == 0;
+  return has_old_list ? patrol_interval * 5 : patrol_interval * 3 / 2;
+}
+
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const auto ships_its_last = [](const summary& each) { return each.leads() && each.leader.is_stopping; };
   detail::replies found = co_await survey(/*doubts_own_log=*/false);
   const time_point end = env_.now() + std::chrono::minutes(1);
-  const auto awaits_announcements = [&] {
-    return !rules().has_fixed_members && env_.now() < started_at_ + patrol_interval * 3 / 2 &&
-           std::none_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads));
-  };
-  while (awaits_announcements() ||
-         (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end)) {
+  const time_point all_have_called = started_at_ + time_for_announcements();
+  if (env_.now() < all_have_called && std::none_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads))) {
+    co_await sleep_for(env_, all_have_called - env_.now());
+    found = co_await survey(/*doubts_own_log=*/false);
+  }
+  while (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end) {
     co_await sleep_for(env_, std::chrono::milliseconds(100));
     found = co_await survey(/*doubts_own_log=*/false);
   }
