@@ -229,6 +229,77 @@ TEST_F(prkdb_roles, a_successor_learns_that_min_followers_has_risen_while_it_was
   EXPECT_FAULT(c.put_orders(3, 3), unavailable, "needs 1 followers");
 }
 
+// The follower b is down while the group changes, and lacks four acknowledged writes.
+struct prkdb_missed_change : prkdb_roles {
+  void miss_new_follower() {
+    a.config.min_followers = 1;
+    a.start();
+    b.start();
+    ASSERT_TRUE(become_equal(a, b));
+    a.put_orders(1, 1);
+    b.machine->crash();
+    c.start();
+    ASSERT_TRUE(become_equal(a, c));
+    a.put_orders(2, 5);
+  }
+  void miss_higher_number() {
+    start_with_one_order();
+    b.machine->crash();
+    a.config.min_followers = 1;
+    a.restart();
+    ASSERT_TRUE(become_equal(a, c));
+    a.put_orders(2, 5);
+  }
+  void promote_alone_and_meet(site& returning) {
+    a.machine->crash();
+    c.machine->crash();
+    b.start();
+    b.promote();
+    returning.start();
+    ASSERT_TRUE(become_equal(b, returning));
+    EXPECT_EQ(b.all().size(), 5u);
+    EXPECT_TRUE(returning.get(6, after(b.put_orders(6, 6))));
+    returning.machine->crash();
+    ASSERT_TRUE(comes_true([&] { return !b.is_healthy(); }));
+    EXPECT_FAULT(b.put_orders(7, 7), unavailable, "needs 1 followers");
+  }
+};
+
+TEST_F(prkdb_missed_change, a_successor_waits_for_the_call_of_a_distant_new_follower) {
+  miss_new_follower();
+  a.machine->crash();
+  world.net().delay(*c.machine, *b.machine, 600ms);
+  b.start();
+  b.promote();
+  EXPECT_EQ(b.all().size(), 5u);
+}
+
+TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_the_new_follower_returns) {
+  miss_new_follower();
+  promote_alone_and_meet(c);
+}
+
+TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_the_old_leader_names_the_new_follower) {
+  miss_new_follower();
+  promote_alone_and_meet(a);
+}
+
+TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_it_hears_of_the_higher_number) {
+  miss_higher_number();
+  promote_alone_and_meet(c);
+}
+
+TEST_F(prkdb_missed_change, a_forced_successor_keeps_its_own_history) {
+  miss_new_follower();
+  a.machine->crash();
+  c.machine->crash();
+  b.start();
+  b.finish(b.live().manager.force_promotion());
+  c.start();
+  ASSERT_TRUE(become_equal(b, c));
+  EXPECT_EQ(c.all().size(), 1u);
+}
+
 TEST_F(prkdb_roles, a_copy_of_the_leader_on_another_machine_takes_no_follower_from_it) {
   a.config.self_node.address = "0.0.0.0:1";
   start_with_one_order();

@@ -105,6 +105,8 @@ class succession {
   void abandon();
   /// After begin: the leader whose writes may be missing, if any.
   [[nodiscard]] const std::optional<claim>& unheard() const noexcept { return unheard_; }
+  /// After begin: the least number for the new epoch. It may have risen while this node was down.
+  [[nodiscard]] std::uint64_t inherited_min_followers() const;
 
  private:
   // The epochs between two promotions.
@@ -119,6 +121,7 @@ class succession {
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
   [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
   [[nodiscard]] bool has_stepped_down_in_vain(const summary& own, const summary& other) const;
+  [[nodiscard]] bool has_miscounted(const summary& other) const;
   [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
   [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
   [[nodiscard]] step count(const summary& own, answers others) const;

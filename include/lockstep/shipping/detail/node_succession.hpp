@@ -200,8 +200,6 @@ awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<s
 
 template <environment Env>
 awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, promotion& order) {
-  const auto own_rank = store_.summarize().rank();
-  const bool was_follower = !owns_latest();
   detail::replies promised = co_await collect_promises(members);
   for (;;) {
     const summary own = own_summary();
@@ -235,10 +233,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     role_->others.clear();
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
-  for (const summary& each : members) {  // the number may have risen while this node was down
-    if (was_follower && each.log.rank() >= own_rank)
-      role_->min_followers = std::max(role_->min_followers, each.min_followers);
-  }
+  role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
   co_await begin_epoch(core_.bid().epoch);
   core_.begun();
   take({});

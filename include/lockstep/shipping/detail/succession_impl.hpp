@@ -79,11 +79,24 @@ inline bool succession::knows_successor(const summary& own, const summary& other
   return !other.leader.owns_latest || (is_better(own, other, own) && diverge(own, own, other));
 }
 
+// `other` shows that this leader's promotion knew too few members, or too low a min_followers.
+inline bool succession::has_miscounted(const summary& other) const {
+  if (options_.has_fixed_members || forces_ || surveyed_.empty() || other.is_legacy()) return false;
+  const auto was_known = [this](const std::string& name) {
+    const auto knows = [&name](const summary& each) { return each.name == name || each.others.contains(name); };
+    return std::any_of(surveyed_.begin(), surveyed_.end(), knows);
+  };
+  return other.min_followers > surveyed_.back().min_followers || !was_known(other.name) ||
+         std::any_of(other.others.begin(), other.others.end(),
+                     [&](const auto& each) { return !was_known(each.first); });
+}
+
 // `other` does not lead. It has writes for this leader to fetch, or a claim that leads nowhere keeps it from following.
 inline bool succession::needs_new_epoch(const summary& own, const summary& other) const {
   if (other.address.empty() || other.rule == lost_writes::unwanted || conflict(own, own, other)) return false;
   const bool is_of_this_reign = reign(other.log.last_write.epoch) >= reign(own.latest().epoch);
-  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign)) return true;
+  const bool is_overruled = own.leader.by != mandate::none && !is_of_this_reign && !has_miscounted(other);
+  if (is_better(own, other, own) && !is_overruled) return true;
   if (other.is_legacy() || other.has_leader) return false;
   if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
   const claim& highest = other.highest();
@@ -331,6 +344,17 @@ inline step succession::fenced(const summary& own, answers others) {
   if (own.latest().database != 0) return {step::to::begin};
   abandon();
   return {step::to::refuse, obstacle::no_copy};
+}
+
+inline std::uint64_t succession::inherited_min_followers() const {
+  const summary& own = surveyed_.back();
+  std::uint64_t most = 0;
+  for (const summary& each : surveyed_) {
+    // A leader may just have lowered the number, which its followers do not know yet.
+    const bool may_know_more = own.leader.owns_latest ? is_better(own, each, own) : each.log.rank() >= own.log.rank();
+    if (may_know_more) most = std::max(most, each.min_followers);
+  }
+  return most;
 }
 
 inline void succession::begun() {
