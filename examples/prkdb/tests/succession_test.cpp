@@ -1,6 +1,9 @@
 // What outlives a leader: its writes, the meaning of its versions, and the database's settings.
 
+#include "kit/logging.hpp"
 #include "prkdb/tests/sites.hpp"
+
+#include <spdlog/sinks/ringbuffer_sink.h>
 
 namespace lockstep::prkdb {
 namespace {
@@ -231,6 +234,20 @@ TEST_F(prkdb_roles, a_successor_learns_that_min_followers_has_risen_while_it_was
 
 // The follower b is down while the group changes, and lacks four acknowledged writes.
 struct prkdb_missed_change : prkdb_roles {
+  const std::shared_ptr<spdlog::logger> leaders_log = examples::component_logger("n1");
+  const std::shared_ptr<spdlog::sinks::ringbuffer_sink_mt> lines =
+      std::make_shared<spdlog::sinks::ringbuffer_sink_mt>(1000);
+
+  prkdb_missed_change() {
+    leaders_log->sinks().push_back(lines);
+    leaders_log->set_level(spdlog::level::warn);
+  }
+  void TearDown() override { leaders_log->sinks().pop_back(); }
+  void expect_one_warning() {
+    world.run_for(10s);
+    EXPECT_THAT(lines->last_formatted(), ::testing::Contains(HasSubstr("has missed a new")).Times(1));
+    EXPECT_THAT(lines->last_formatted(), ::testing::Contains(HasSubstr("n2:1 has missed a new")));
+  }
   void miss_new_follower() {
     a.config.min_followers = 1;
     a.start();
@@ -264,6 +281,16 @@ struct prkdb_missed_change : prkdb_roles {
     EXPECT_FAULT(b.put_orders(7, 7), unavailable, "needs 1 followers");
   }
 };
+
+TEST_F(prkdb_missed_change, the_leader_warns_when_a_follower_joins) {
+  miss_new_follower();
+  expect_one_warning();
+}
+
+TEST_F(prkdb_missed_change, the_leader_warns_when_the_number_rises) {
+  miss_higher_number();
+  expect_one_warning();
+}
 
 TEST_F(prkdb_missed_change, a_successor_waits_for_the_call_of_a_distant_new_follower) {
   miss_new_follower();

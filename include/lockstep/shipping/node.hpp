@@ -188,6 +188,7 @@ class basic_node : detail::source_checks {
   awaitable<void> patrol();
   awaitable<void> visit(std::string where);
   awaitable<void> announce(std::string where);
+  void note_news_for_all_but(const std::string& newcomer);
   void ask_all_again();
   awaitable<void> introduce(std::string where) override;
   awaitable<void> accept(const lineage& theirs) override;
@@ -230,6 +231,7 @@ class basic_node : detail::source_checks {
   index_t inherited_ = 0;       // the last record when it began to lead
   gate draining_{env_.get_executor()};
   std::set<std::string> loyal_, visited_;             // addresses: of those known to follow, and of those being asked
+  std::set<std::string> uninformed_;                  // addresses: of those that would count too few promises
   std::uint64_t rounds_ = 1;                          // rises when loyal_ is emptied
   std::set<std::pair<epoch_t, std::string>> rivals_;  // that it has reported
 

@@ -131,6 +131,8 @@ bool basic_node<Env>::note_meeting(summary& other) {
                                  other.others.contains(own.name) && !own.others.contains(other.name);
   const bool is_new =
       (own.leads() || has_joined_unseen) && !other.is_legacy() && peers_.learn(other.name, other.address);
+  if (is_new && own.leads() && min_followers() != 0 && !own.others.contains(other.name))
+    note_news_for_all_but(other.name);
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
@@ -199,6 +201,12 @@ awaitable<void> basic_node<Env>::visit(std::string where) {
     } catch (const std::runtime_error&) {
       // That node does not take part.
     }
+    if (uninformed_.erase(where) != 0 && !theirs && !is_closed_) {
+      program_.report(
+          {about::peer, true,
+           "the node at " + where +
+               " has missed a new follower or a higher min_followers; do not promote it before it has reconnected"});
+    }
     if (theirs) note_stranger(*theirs);
     if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;
     const bool is_self = theirs->instance == instance_;
@@ -217,6 +225,13 @@ awaitable<void> basic_node<Env>::announce(std::string where) {
     if (!theirs) announced_to_.erase(where);
   } catch (const std::runtime_error&) {
     // It refuses this node.
+  }
+}
+
+template <environment Env>
+void basic_node<Env>::note_news_for_all_but(const std::string& newcomer) {
+  for (const auto& [name, where] : role_->others) {
+    if (name != newcomer) uninformed_.insert(where);
   }
 }
 

@@ -69,6 +69,7 @@ void basic_node<Env>::require_followers(std::uint64_t count) {
   }
   const bool rises = count > std::exchange(role_->min_followers, count);
   const bool was_known = std::exchange(knows_min_followers_, true);
+  if (rises && was_leader_) note_news_for_all_but({});
   if (rises && was_known && !was_leader_) role_->must_reach = detail::role::not_known;
 }
 
