@@ -267,11 +267,14 @@ struct prkdb_missed_change : prkdb_roles {
     ASSERT_TRUE(become_equal(a, c));
     a.put_orders(2, 5);
   }
-  void promote_alone_and_meet(site& returning) {
+  void promote_alone() {
     a.machine->crash();
     c.machine->crash();
     b.start();
     b.promote();
+  }
+  void promote_alone_and_meet(site& returning) {
+    promote_alone();
     returning.start();
     ASSERT_TRUE(become_equal(b, returning));
     EXPECT_EQ(b.all().size(), 5u);
@@ -314,6 +317,50 @@ TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_the_old_leader_names_t
 TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_it_hears_of_the_higher_number) {
   miss_higher_number();
   promote_alone_and_meet(c);
+}
+
+TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_it_hears_of_a_lower_number) {
+  a.config.min_followers = 2;
+  start_with_one_order();
+  b.machine->crash();
+  a.config.min_followers = 1;
+  a.config.lowers_min_followers = true;
+  a.restart();
+  ASSERT_TRUE(become_equal(a, c));
+  a.put_orders(2, 5);
+  expect_one_warning();
+  promote_alone();
+  c.start();
+  a.start();
+  ASSERT_TRUE(become_equal(b, c));
+  EXPECT_EQ(b.all().size(), 5u);
+}
+
+TEST_F(prkdb_missed_change, a_lone_successor_takes_no_write_until_it_has_enough_of_the_new_members) {
+  site d;
+  d.machine = &world.add_node("n4");
+  d.config = c.config;
+  d.config.self_node = {"n4", "n4:1"};
+  a.config.min_followers = 1;
+  a.start();
+  b.start();
+  ASSERT_TRUE(become_equal(a, b));
+  b.machine->crash();
+  c.start();
+  EXPECT_TRUE(become_equal(a, c));
+  d.start();
+  EXPECT_TRUE(become_equal(a, d));
+  d.machine->crash();
+  a.put_orders(1, 5);
+  promote_alone();
+  d.start();
+  EXPECT_FALSE(comes_true([&] { return b.is_healthy(); }, 20s));
+  EXPECT_THROW(b.put_orders(6, 6), error);
+  EXPECT_THAT(b.status().health.error, Optional(HasSubstr("needs 3 members")));
+  c.start();
+  EXPECT_TRUE(become_equal(b, d));
+  EXPECT_EQ(d.all().size(), 5u);
+  d.machine->crash();
 }
 
 TEST_F(prkdb_missed_change, a_forced_successor_keeps_its_own_history) {

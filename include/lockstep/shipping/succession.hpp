@@ -121,7 +121,9 @@ class succession {
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
   [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
   [[nodiscard]] bool has_stepped_down_in_vain(const summary& own, const summary& other) const;
-  [[nodiscard]] bool has_miscounted(const summary& other) const;
+  [[nodiscard]] bool may_recount(const summary& own, const summary& other) const;
+  [[nodiscard]] bool has_news(const summary& other) const;
+  [[nodiscard]] bool has_miscounted(const summary& own, const summary& other) const;
   [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
   [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
   [[nodiscard]] step count(const summary& own, answers others) const;

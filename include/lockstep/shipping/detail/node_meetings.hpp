@@ -131,7 +131,8 @@ bool basic_node<Env>::note_meeting(summary& other) {
                                  other.others.contains(own.name) && !own.others.contains(other.name);
   const bool is_new =
       (own.leads() || has_joined_unseen) && !other.is_legacy() && peers_.learn(other.name, other.address);
-  if (is_new && own.leads() && min_followers() != 0 && !own.others.contains(other.name))
+  const bool joins_now = other.latest().database == 0 || other.latest().is(latest());
+  if (is_new && joins_now && own.leads() && min_followers() != 0 && !own.others.contains(other.name))
     note_news_for_all_but(other.name);
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();
@@ -205,7 +206,7 @@ awaitable<void> basic_node<Env>::visit(std::string where) {
       program_.report(
           {about::peer, true,
            "the node at " + where +
-               " has missed a new follower or a higher min_followers; do not promote it before it has reconnected"});
+               " has missed a new follower or a new min_followers; do not promote it before it has reconnected"});
     }
     if (theirs) note_stranger(*theirs);
     if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;

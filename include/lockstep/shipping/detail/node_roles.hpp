@@ -67,9 +67,9 @@ void basic_node<Env>::require_followers(std::uint64_t count) {
         {about::own_trouble, true,
          "min_followers is lowered from " + std::to_string(min_followers()) + " to " + std::to_string(count)});
   }
+  if (count != min_followers() && was_leader_) note_news_for_all_but({});
   const bool rises = count > std::exchange(role_->min_followers, count);
   const bool was_known = std::exchange(knows_min_followers_, true);
-  if (rises && was_leader_) note_news_for_all_but({});
   if (rises && was_known && !was_leader_) role_->must_reach = detail::role::not_known;
 }
 

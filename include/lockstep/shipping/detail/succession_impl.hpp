@@ -79,24 +79,36 @@ inline bool succession::knows_successor(const summary& own, const summary& other
   return !other.leader.owns_latest || (is_better(own, other, own) && diverge(own, own, other));
 }
 
-// `other` shows that this leader's promotion knew too few members, or too low a min_followers.
-inline bool succession::has_miscounted(const summary& other) const {
-  if (options_.has_fixed_members || forces_ || surveyed_.empty() || other.is_legacy()) return false;
+// With learned members, a promotion may have missed some. Until its first write the successor can make up for that.
+inline bool succession::may_recount(const summary& own, const summary& other) const {
+  if (options_.has_fixed_members || forces_ || surveyed_.empty()) return false;
+  if (own.log.last_write.epoch == own.latest().epoch || other.is_legacy() || other.latest().database == 0) return false;
+  return other.highest().epoch < own.latest().epoch && other.leader_instance != own.instance;
+}
+
+// Whether `other` knows a member or a min_followers that the last promotion did not.
+inline bool succession::has_news(const summary& other) const {
   const auto was_known = [this](const std::string& name) {
     const auto knows = [&name](const summary& each) { return each.name == name || each.others.contains(name); };
     return std::any_of(surveyed_.begin(), surveyed_.end(), knows);
   };
-  return other.min_followers > surveyed_.back().min_followers || !was_known(other.name) ||
+  const auto has_its_number = [&other](const summary& each) { return each.min_followers == other.min_followers; };
+  return std::none_of(surveyed_.begin(), surveyed_.end(), has_its_number) || !was_known(other.name) ||
          std::any_of(other.others.begin(), other.others.end(),
                      [&](const auto& each) { return !was_known(each.first); });
+}
+
+inline bool succession::has_miscounted(const summary& own, const summary& other) const {
+  return other.min_followers != 0 && may_recount(own, other) && has_news(other);
 }
 
 // `other` does not lead. It has writes for this leader to fetch, or a claim that leads nowhere keeps it from following.
 inline bool succession::needs_new_epoch(const summary& own, const summary& other) const {
   if (other.address.empty() || other.rule == lost_writes::unwanted || conflict(own, own, other)) return false;
   const bool is_of_this_reign = reign(other.log.last_write.epoch) >= reign(own.latest().epoch);
-  const bool is_overruled = own.leader.by != mandate::none && !is_of_this_reign && !has_miscounted(other);
-  if (is_better(own, other, own) && !is_overruled) return true;
+  const bool was_missed = may_recount(own, other) && (other.min_followers != 0 || has_news(other));
+  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign || was_missed)) return true;
+  if (has_miscounted(own, other)) return true;
   if (other.is_legacy() || other.has_leader) return false;
   if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
   const claim& highest = other.highest();
@@ -173,6 +185,8 @@ inline step succession::compared(const summary& own, answers others) {
   }
   result = prospects(own, others, false);
   if (result.next == to::fence) return stand(own, others, false);
+  const auto shows_miscount = [&](const summary& each) { return has_miscounted(own, each); };
+  if (std::any_of(others.begin(), others.end(), shows_miscount)) return enter(result);
   return enter(has_epoch && &best_of(own, others, false) == &own ? step{to::lead} : result);
 }
 
