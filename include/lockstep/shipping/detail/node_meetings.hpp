@@ -26,8 +26,8 @@ summary basic_node<Env>::own_summary() {
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
   made.has_leader = following_->is_connected();
   if (made.has_leader && source_) made.leader_instance = source_->instance;
-  if (made.has_leader && role_->is == last_role::deposed && !rules().has_fixed_members)
-    made.referral = leader_address();
+  const bool has_ever_led = role_->is == last_role::deposed || !role_->led_as.empty();
+  if (made.has_leader && has_ever_led && !rules().has_fixed_members) made.referral = leader_address();
   made.rule = program_.rule_for_lost_writes();
   made.min_followers = rules().has_fixed_members ? options_.min_followers : role_->min_followers;
   if (role_->min_followers != 0 && made.min_followers > role_->min_followers) made.log.is_filled = false;
