@@ -1,5 +1,5 @@
 // Each topology under the simulator's faults: crashes, power losses, partitions, wrong clocks, full and failing disks.
-// Afterwards all nodes are equal and have every acknowledged write. SEEDS=1000 searches longer; SEED=7 runs one.
+// Afterwards all nodes are equal and have every acknowledged write.
 
 #include "prkdb/tests/sites.hpp"
 
@@ -148,24 +148,8 @@ class chaos_run {
   std::optional<std::string> violation_;
 };
 
-void explore_seeds(void (*scenario)(chaos_run&), std::uint64_t cost = 1) {
-  sim::explore_options options;
-  const char* const count = std::getenv("SEEDS");
-  const char* const only = std::getenv("SEED");
-  options.seeds = only != nullptr ? 1 : ((count != nullptr ? std::stoull(count) : 40) + cost - 1) / cost;
-  options.first_seed = only != nullptr ? std::stoull(only) : 1;
-  options.shrink = false;
-  const auto play = [scenario](sim::simulation& run) {
-    const auto all = std::make_shared<chaos_run>(run);
-    run.keep(all);
-    scenario(*all);
-  };
-  const auto found = sim::explore({"prkdb", "", play}, options);
-  EXPECT_EQ(found.failures, 0u) << sim::explain(*found.failure, {});
-}
-
 TEST(prkdb_faults, followers_end_with_all_that_their_leader_has_acknowledged) {
-  explore_seeds([](chaos_run& run) {
+  explore_seeds<chaos_run>([](chaos_run& run) {
     run.add_trio().as_leader_and_followers();
     run.play();
     run.check_counter();
@@ -173,7 +157,7 @@ TEST(prkdb_faults, followers_end_with_all_that_their_leader_has_acknowledged) {
 }
 
 TEST(prkdb_faults, with_a_strategy_no_write_is_lost_by_promotions_at_any_time) {
-  explore_seeds([](chaos_run& run) {
+  explore_seeds<chaos_run>([](chaos_run& run) {
     trio& all = run.add_trio();
     all.resolve_by(run.any_strategy());
     for (site& each : all.sites) each.config.followers = all.others(each);
@@ -185,7 +169,7 @@ TEST(prkdb_faults, with_a_strategy_no_write_is_lost_by_promotions_at_any_time) {
 }
 
 TEST(prkdb_faults, a_cluster_loses_no_acknowledged_write) {
-  explore_seeds([](chaos_run& run) {
+  explore_seeds<chaos_run>([](chaos_run& run) {
     run.add_trio().as_cluster();
     run.play();
     run.check_counter();
@@ -205,7 +189,7 @@ TEST(prkdb_faults, three_leaders_and_a_cluster_end_equal_as_regions) {
     for (site& each : cluster.sites) each.config.regions = {leaders.b.config.self_node};
     run.play();
   };
-  explore_seeds(scenario, 5);
+  explore_seeds<chaos_run>(scenario, 5);
 }
 
 }  // namespace

@@ -172,6 +172,24 @@ struct trio {
   }
 };
 
+/// SEEDS=1000 in the environment searches longer; SEED=7 runs one.
+template <class Run>
+void explore_seeds(void (*scenario)(Run&), std::uint64_t cost = 1) {
+  sim::explore_options options;
+  const char* const count = std::getenv("SEEDS");
+  const char* const only = std::getenv("SEED");
+  options.seeds = only != nullptr ? 1 : ((count != nullptr ? std::stoull(count) : 40) + cost - 1) / cost;
+  options.first_seed = only != nullptr ? std::stoull(only) : 1;
+  options.shrink = false;
+  const auto play = [scenario](sim::simulation& run) {
+    const auto all = std::make_shared<Run>(run);
+    run.keep(all);
+    scenario(*all);
+  };
+  const auto found = sim::explore({"prkdb", "", play}, options);
+  EXPECT_EQ(found.failures, 0u) << sim::explain(*found.failure, {});
+}
+
 struct simulated_test : ::testing::Test, trio {
   sim::world world{1};
 
