@@ -157,6 +157,7 @@ TYPED_TEST(replicated, goes_on_without_a_snapshot_that_does_not_fit_and_takes_it
 }
 
 TYPED_TEST(replicated, stops_the_member_whose_state_differs_from_the_majority) {
+  this->options.checks.stops_without_majority = false;  // or the first two members that compare may stop
   this->seats[1].error = 1;
   this->start_all();
   this->write_at(1, 3);
