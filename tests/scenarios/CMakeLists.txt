@@ -87,3 +87,8 @@ if(NOT LOCKSTEP_SANITIZE AND NOT CMAKE_BUILD_TYPE STREQUAL "Quick")
   add_test(NAME sim.succession_search COMMAND succession_search)
   set_tests_properties(sim.succession_search PROPERTIES LABELS "sim.scenarios;search" TIMEOUT 600)
 endif()
+
+if(CMAKE_CROSSCOMPILING AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  # At -O1 for ARM, g++ 12 reports the copy of an empty std::optional<bool>.
+  target_compile_options(sim_run PRIVATE -Wno-maybe-uninitialized)
+endif()
