@@ -200,23 +200,6 @@ TEST_F(prkdb_roles, an_emptied_former_leader_that_knows_no_node_is_reported_on_b
   EXPECT_TRUE(c.get(1, after(b.put_orders(2, 2))));
 }
 
-TEST_F(prkdb_roles, a_successor_fetches_from_a_follower_that_has_joined_while_it_was_down) {
-  a.config.min_followers = 1;
-  a.start();
-  b.start();
-  ASSERT_TRUE(become_equal(a, b));
-  a.put_orders(1, 1);
-  b.machine->crash();
-  c.start();
-  ASSERT_TRUE(become_equal(a, c));
-  a.put_orders(2, 5);
-  a.machine->pause();
-  b.start();
-  b.promote();
-  EXPECT_EQ(b.all().size(), 5u);
-  EXPECT_TRUE(c.get(6, after(b.put_orders(6, 6))));
-}
-
 TEST_F(prkdb_roles, a_successor_learns_that_min_followers_has_risen_while_it_was_down) {
   start_with_one_order();
   c.machine->crash();
@@ -293,6 +276,15 @@ TEST_F(prkdb_missed_change, the_leader_warns_when_a_follower_joins) {
 TEST_F(prkdb_missed_change, the_leader_warns_when_the_number_rises) {
   miss_higher_number();
   expect_one_warning();
+}
+
+TEST_F(prkdb_missed_change, a_successor_fetches_from_a_follower_that_has_joined_while_it_was_down) {
+  miss_new_follower();
+  a.machine->pause();
+  b.start();
+  b.promote();
+  EXPECT_EQ(b.all().size(), 5u);
+  EXPECT_TRUE(c.get(6, after(b.put_orders(6, 6))));
 }
 
 TEST_F(prkdb_missed_change, a_successor_waits_for_the_call_of_a_distant_new_follower) {
