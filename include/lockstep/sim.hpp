@@ -12,6 +12,7 @@
 #include "lockstep/sim/check/prefix.hpp"
 #include "lockstep/sim/check/read_your_writes.hpp"
 #include "lockstep/sim/check/total_order.hpp"
+#include "lockstep/sim/compute.hpp"
 #include "lockstep/sim/durable_view.hpp"
 #include "lockstep/sim/explore.hpp"
 #include "lockstep/sim/trace.hpp"

@@ -39,7 +39,7 @@ class env {
   env& operator=(const env&) = delete;
 
   [[nodiscard]] const asio::any_io_executor& get_executor() const noexcept { return executor_; }
-  [[nodiscard]] time_point now() const noexcept { return local_time(process_.in().elapsed()); }
+  [[nodiscard]] time_point now() const noexcept { return local_time(elapsed()); }
   [[nodiscard]] wall_time wall_now() const noexcept;
   std::uint64_t random() noexcept { return random_(); }
 
@@ -77,6 +77,10 @@ class env {
     return process_.dead();
   }
 
+  // The world's time, plus what the running handler has computed.
+  [[nodiscard]] duration elapsed() const noexcept {
+    return std::max(process_.in().elapsed(), duration(process_.computes_until));
+  }
   [[nodiscard]] time_point local_time(duration world_time) const noexcept;
   // The first world time at which now() is not before `local`.
   [[nodiscard]] duration world_time(time_point local) const noexcept;

@@ -88,6 +88,10 @@ class network {
   /// Resets all connections between two machines and returns their number. Bytes in flight are lost.
   std::size_t reset(const machine& a, const machine& b);
 
+  /// The bytes that all connections have carried in that direction, with retransmissions.
+  [[nodiscard]] std::uint64_t bytes_sent(const machine& from, const machine& to) const {
+    return path(from, to).bytes_sent;
+  }
   [[nodiscard]] std::size_t open_connections() const { return connections_.size(); }
   /// Whether a process can open `count` more files and connections.
   [[nodiscard]] bool descriptors_left(const process& of, std::size_t count) const;
@@ -99,6 +103,7 @@ class network {
     duration extra{0};
     std::uint64_t bytes_per_second = 0;
     double corrupted = 0.0;
+    std::uint64_t bytes_sent = 0;
   };
   [[nodiscard]] path_state& path(const machine& from, const machine& to) { return paths_[from.index][to.index]; }
   [[nodiscard]] const path_state& path(const machine& from, const machine& to) const {

@@ -196,6 +196,10 @@ LOCKSTEP_SIM_DECL void connection::transmit(unsigned side) {
   if (from.stopped || net_.blocked(from, to)) return hold_up(side);
   const std::int64_t now = net_.in().elapsed().count();
   const std::uint64_t rate = net_.rate(from, to);
+  if (const process* const writer = ends_[side].owner; writer && writer == net_.in().current()) {
+    out.busy_until = std::max(rate == 0 ? now : out.busy_until, writer->computes_until);
+    if (writer->computes_until > now) return transmit_later(side);
+  }
   if (rate != 0 && out.busy_until > now) return transmit_later(side);
   out.busy_until = now;
   std::uint64_t up_to = out.written;
@@ -203,6 +207,7 @@ LOCKSTEP_SIM_DECL void connection::transmit(unsigned side) {
     up_to = std::min(up_to, out.transmitted + std::max<std::uint64_t>(packet_bytes, rate / 50));
     out.busy_until += static_cast<std::int64_t>((up_to - out.transmitted) * 1'000'000'000u / rate);
   }
+  net_.path(from, to).bytes_sent += up_to - out.transmitted;
   out.transmitted = up_to;
   out.end_transmitted = out.ended && up_to == out.written;
   const std::int64_t arrives = net_.arrival(from, to) + out.busy_until - now + resend_delay_.count();

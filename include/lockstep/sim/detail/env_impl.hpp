@@ -22,7 +22,7 @@ LOCKSTEP_SIM_DECL bool env::descriptors_left(std::size_t count) const {
 }
 
 LOCKSTEP_SIM_DECL wall_time env::wall_now() const noexcept {
-  return wall_time(wall_begin) + process_.in().elapsed() + on_.clock.wall_offset;
+  return wall_time(wall_begin) + elapsed() + on_.clock.wall_offset;
 }
 
 LOCKSTEP_SIM_DECL void env::note(std::string text) const {

@@ -41,12 +41,13 @@ class block_pool {
 
 class event;
 
-/// The process that an event belongs to. While it is paused or blocked, its events are held. They run afterwards in
-/// their order, before any later event.
+/// The process that an event belongs to. While it is paused, blocked or computing, its events are held. They run
+/// afterwards in their order, before any later event.
 struct event_owner {
   std::uint32_t number = 0;
   bool paused = false;
   const event* blocked_until = nullptr;  ///< during a blocking call, the only event that may run
+  std::int64_t computes_until = 0;       ///< see sim/compute.hpp
   std::deque<event*> held;
   const event* releasing = nullptr;  ///< the queued event that runs the first held one
 };

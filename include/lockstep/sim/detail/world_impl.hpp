@@ -47,19 +47,22 @@ LOCKSTEP_SIM_DECL void world::drop_events_of(detail::event_owner& owner) {
 
 LOCKSTEP_SIM_DECL void world::release_held(detail::event_owner& owner) {
   if (owner.releasing || owner.held.empty()) return;
-  owner.releasing = schedule(now_, &owner, detail::event_kind::handler, [] {});
+  owner.releasing = schedule(owner.computes_until, &owner, detail::event_kind::handler, [] {});
 }
 
 LOCKSTEP_SIM_DECL detail::event* world::turn_of(detail::event_owner& owner, detail::event* what) {
+  const bool computes = owner.computes_until > now_;
   if (what != owner.releasing) {
     const bool waits_for_none = owner.held.empty() && !owner.blocked_until;
-    if (!owner.paused && (waits_for_none || what == owner.blocked_until)) return what;
+    if (!owner.paused && !computes && (waits_for_none || what == owner.blocked_until)) return what;
     owner.held.push_back(what);
+    if (computes) release_held(owner);
     return nullptr;
   }
   owner.releasing = nullptr;
   what->finish(false);
-  if (owner.paused) return nullptr;
+  if (computes) release_held(owner);
+  if (owner.paused || computes) return nullptr;
   while (!owner.held.empty() && owner.held.front()->kind == detail::event_kind::cancelled) {
     owner.held.front()->finish(false);
     owner.held.pop_front();
