@@ -29,6 +29,7 @@ class any_channel {
   virtual awaitable<frame_view> receive() = 0;
   /// May be null.
   [[nodiscard]] virtual buffer_donor* read_buffer() noexcept { return nullptr; }
+  [[nodiscard]] virtual time_point flowed_at() const noexcept { return {}; }
   virtual void abort() noexcept = 0;
   [[nodiscard]] virtual const peer_info& peer() const noexcept = 0;
 };
@@ -51,6 +52,7 @@ class channel_adaptor final : public any_channel {
   }
   awaitable<frame_view> receive() override { return channel_.receive(); }
   [[nodiscard]] buffer_donor* read_buffer() noexcept override { return channel_.read_buffer(); }
+  [[nodiscard]] time_point flowed_at() const noexcept override { return channel_.flowed_at(); }
   void abort() noexcept override { channel_.abort(); }
   [[nodiscard]] const peer_info& peer() const noexcept override { return channel_.peer(); }
 

@@ -164,6 +164,12 @@ class basic_channel {
   /// Returns a counter that shows the peer is alive. It rises when bytes arrive or a blocked stream makes progress.
   [[nodiscard]] std::uint64_t signs_of_life() const noexcept { return state_->signs_of_life(); }
 
+  /// From now on, sends receipts while a frame arrives slowly. The system's buffers can hide many seconds of a transfer
+  /// from its sender, who would take them for silence. Call it after the handshake, if the peer keeps receiving.
+  void track_flow() noexcept { state_->tracks_flow = true; }
+  /// When a long frame last made progress: a part of it arrived here, or the peer's receipt did. Unlike
+  /// signs_of_life(), this ignores keepalives, so it shows that messages wait behind a transfer. Needs track_flow().
+  [[nodiscard]] time_point flowed_at() const noexcept { return state_->flowed_at; }
   /// Returns the peer's identity from the handshake. Before the handshake, only the address is set.
   [[nodiscard]] const peer_info& peer() const noexcept { return state_->peer; }
 

@@ -42,4 +42,7 @@ namespace frame_kind {
 inline constexpr std::uint8_t keepalive = 0;
 }  // namespace frame_kind
 
+/// A keepalive with this id is a receipt: its sender is receiving a frame, and more of it has just arrived.
+inline constexpr std::uint64_t frame_receipt_id = 1;
+
 }  // namespace lockstep

@@ -78,4 +78,15 @@ inline bool channel_state<Env, Stream>::check_silence(time_point now) {
   return true;
 }
 
+template <class Env, class Stream>
+inline void channel_state<Env, Stream>::note_partial_frame() {
+  flowed_at = env.now();
+  if (liveness_.receipt_at == time_point()) liveness_.receipt_at = flowed_at;
+  // With bytes in the queue, the peer hears from this side anyway.
+  if (flowed_at - liveness_.receipt_at < receipt_interval || !queue_.empty() || closing || errors_.send) return;
+  liveness_.receipt_at = flowed_at;
+  queue_.copy_frame({frame_kind::keepalive, frame_flag::none, frame_receipt_id}, {}, 0);
+  write();
+}
+
 }  // namespace lockstep::detail

@@ -55,6 +55,8 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   wait_list ended;                ///< notified when the channel fails and when its last operation completes
   bool closing = false;           ///< close() has begun and is the only receiver
   bool retired = false;           ///< see basic_channel::retire()
+  bool tracks_flow = false;       ///< see basic_channel::track_flow()
+  time_point flowed_at{};         ///< see basic_channel::flowed_at()
 
   // --- receiving
 
@@ -65,8 +67,9 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     while (!errors_.closed && !closing) {
       const verdict found = decoder.next(frame);
       if (found == verdict::ok) {
-        if (frame.kind == frame_kind::keepalive) continue;
-        return arrival::frame;
+        if (frame.kind != frame_kind::keepalive) return arrival::frame;
+        if (frame.id == frame_receipt_id) flowed_at = env.now();
+        continue;
       }
       if (found == verdict::need_more) return errors_.receive ? arrival::failure : arrival::nothing;
       fail(decoder.reason(), describe_bad_frame());
@@ -78,6 +81,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   void start_read() {
     assert((!receiver || sink) && "one receive at a time");
     if (reading_) return;
+    if (tracks_flow && decoder.unread().size() >= least_flow_bytes) note_partial_frame();
     reading_ = true;
     const mutable_bytes room = decoder.prepare();
     stream.async_read_some(asio::mutable_buffer(room.data(), room.size()), read_handler(this->shared_from_this()));
@@ -300,6 +304,10 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   time_point sweep(time_point now);
   time_point sweep_senders(time_point now);
   bool check_silence(time_point now);
+  void note_partial_frame();
+
+  static constexpr std::size_t least_flow_bytes = 256;  // a split vote or heartbeat is no transfer
+  static constexpr duration receipt_interval = std::chrono::milliseconds(50);
 
   [[nodiscard]] std::string describe_too_large(const char* direction, std::size_t payload_bytes) const {
     return "a frame of " + std::to_string(payload_bytes) + " bytes, of " + std::to_string(options.max_frame_bytes) +
@@ -347,6 +355,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   struct liveness {
     duration interval{0};
     time_point next_check = never;
+    time_point receipt_at{};  // of the last receipt, or of the first partial frame
     activity reads;
     activity writes;
     std::uint64_t resumed_writes = 0;  // times that a blocked stream took a part of the queue

@@ -39,7 +39,9 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
         executor(channel.get_executor()),
         work_ended(executor),
         running(executor),
-        alarm_(channel.environment(), [this](time_point now) { return sweep(now); }) {}
+        alarm_(channel.environment(), [this](time_point now) { return sweep(now); }) {
+    channel.track_flow();
+  }
 
   channel_type channel;
   const rpc_service& service;
