@@ -108,6 +108,7 @@ concept environment_timer = requires(T timer, time_point when, duration after) {
 /// - `bool descriptors_left(std::size_t count)`: whether `count` more files and connections can be opened now
 /// - `std::size_t descriptor_limit()`: how many can be open at once
 /// - `std::string absolute(const std::string& path)`: the absolute form of `path`
+/// - `time_point coarse_now()`: a cheaper clock, for flow/time_slice.hpp
 /// - `free_space(path)` and `encrypted_by()`: see env/vitals.hpp
 template <class E>
 concept environment = environment_file<typename E::file> && environment_stream<typename E::stream> &&

@@ -15,6 +15,7 @@
 #include "lockstep/env/space_reclaimer.hpp"
 
 #include <sys/random.h>
+#include <ctime>
 #include LOCKSTEP_ASIO(asio/ip/tcp.hpp)
 #include LOCKSTEP_ASIO(asio/local/stream_protocol.hpp)
 #include LOCKSTEP_ASIO(asio/steady_timer.hpp)
@@ -57,6 +58,16 @@ class env {
     const void* const checked = checked_thread_.load(std::memory_order_relaxed);
     if (checked != &thread_mark && checked != this) check_thread();
     return std::chrono::steady_clock::now();
+  }
+  /// A clock that costs a fraction of now(), and advances in steps of a few milliseconds. Compare it only with itself.
+  [[nodiscard]] time_point coarse_now() const noexcept {
+#ifdef CLOCK_MONOTONIC_COARSE
+    timespec read{};
+    (void)::clock_gettime(CLOCK_MONOTONIC_COARSE, &read);
+    return time_point(std::chrono::seconds(read.tv_sec) + duration(read.tv_nsec));
+#else
+    return now();
+#endif
   }
   [[nodiscard]] wall_time wall_now() const noexcept { return std::chrono::system_clock::now(); }
 

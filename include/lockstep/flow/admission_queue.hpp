@@ -1,0 +1,143 @@
+// [building material] admission_queue: makes calls wait before they have any effect, so that they can still be refused.
+//
+//   typename admission_queue<Env>::pass pass(admission, {1, command.size()}, deadline);
+//   if (!pass.try_enter(env.now())) co_await pass.wait(client_id);
+//   if (!pass.is_admitted()) co_return errc::overloaded;       // nothing was changed
+//   co_await replicate_and_apply(command);
+//   pass.finish();
+//
+// An admission_window decides how much work is under way. The other calls wait: those of one client in their order, and
+// the clients with equal shares. A call is refused when it could no longer finish by its deadline, and never without
+// one. Once a client's calls have waited in vain, a call that would do so too is refused when it arrives.
+//
+// The queue owns no requests, so whatever holds them bounds their bytes.
+#pragma once
+
+#include "lockstep/async/detail/parked.hpp"
+#include "lockstep/async/gate.hpp"
+#include "lockstep/base/errors.hpp"
+#include "lockstep/env/sleep.hpp"
+#include "lockstep/flow/admission_window.hpp"
+
+#include <exception>
+#include <list>
+#include <map>
+#include <utility>
+
+namespace lockstep {
+
+/// The text that goes with errc::overloaded after a refusal.
+inline constexpr const char* overloaded_text =
+    "overloaded: the request could not have finished within its limit; nothing was changed";
+
+/// Destroying it destroys the coroutines that wait, as a wait_list does.
+/// Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class admission_queue {
+ public:
+  using ticket = admission_window::ticket;
+
+  /// One call, or one batch of calls. A local variable of the caller. Its work is under way until it is destroyed.
+  class pass {
+   public:
+    pass(admission_queue& in, work_load own, time_point deadline) noexcept
+        : of_(in), inside_(in.users_), deadline_(deadline), ticket_{own, {}, {}} {}
+    pass(const pass&) = delete;
+    ~pass() {
+      if (is_admitted()) of_.leave(release());
+    }
+
+    /// @return false if the call must wait().
+    bool try_enter(time_point now) { return of_.turns_.empty() && of_.admit(*this, now); }
+    /// Completes when the call is admitted or refused. Admitted calls resume in the order of their admission.
+    /// @param client  any number that is the same for the calls of one client.
+    /// Cancellation: throws operation_aborted.
+    awaitable<void> wait(std::uint64_t client) { return of_.wait(*this, client); }
+
+    [[nodiscard]] bool is_admitted() const noexcept { return is_admitted_ && !inside_.owner_is_gone(); }
+    [[nodiscard]] time_point admitted_at() const noexcept { return time_point(ticket_.since); }
+    /// Call it when the work has ended without a retry or an early error. The window learns from its duration.
+    void finish() {
+      if (is_admitted()) of_.finish(release());
+    }
+    /// For work that goes on after its caller has left. Give the ticket to the queue's finish() or leave() later.
+    /// @pre is_admitted()
+    [[nodiscard]] ticket release() noexcept {
+      is_admitted_ = false;
+      return ticket_;
+    }
+
+   private:
+    friend admission_queue;
+
+    admission_queue& of_;
+    const gate::holder inside_;
+    const time_point deadline_;
+    ticket ticket_;
+    bool is_admitted_ = false;
+  };
+
+  /// @param env  must exist for as long as its executor runs.
+  explicit admission_queue(Env& env) : env_(env), executor_(env.get_executor()), users_(executor_) {}
+  admission_queue(const admission_queue&) = delete;
+  ~admission_queue();
+
+  void finish(const ticket& done);
+  void leave(const ticket& gone);
+  /// While it is bypassed, all calls are admitted, also those that wait. Use it while they fail at once anyway, for
+  /// example on a node that has stopped or no longer leads.
+  void set_bypassed(bool is) {
+    if (std::exchange(is_bypassed_, is) != is) wake_usher();
+  }
+
+  [[nodiscard]] work_load waiting() const noexcept { return waiting_; }
+  [[nodiscard]] const admission_window& window() const noexcept { return window_; }
+
+ private:
+  struct waiter;
+  struct usher_mark;
+
+  // The waiting calls of one client.
+  struct line {
+    std::list<waiter*> waiters;
+    std::multimap<std::uint64_t, std::uint64_t>::iterator turn;
+    std::uint64_t admitted = 0;
+    duration pace{};  // between two of its admissions, as the last admitted call has seen it
+    bool has_waited_in_vain = false;
+  };
+
+  bool admit(pass& which, time_point now);
+  awaitable<void> wait(pass& which, std::uint64_t client);
+  [[nodiscard]] time_point last_chance(const pass& of, time_point arrived) const;
+  [[nodiscard]] bool is_hopeless(const pass& which, std::uint64_t client, time_point now) const;
+  void enqueue(waiter& added);
+  void dequeue(waiter& gone);
+  void take_turn(std::uint64_t client, line& of);
+  static awaitable<void> usher(usher_mark given);
+  waiter* next_to_resume(time_point now);
+  void wake_usher() {
+    if (usher_timer_) std::exchange(usher_timer_, nullptr)->cancel();
+  }
+  [[nodiscard]] detail::parked::batch take_waiters();
+
+  Env& env_;
+  const asio::any_io_executor executor_;
+  admission_window window_;
+  unsigned unmeasured_ = 0;
+  bool is_bypassed_ = false;
+
+  std::map<std::uint64_t, line> lines_;
+  // The clients, by the virtual time at which their next call would end (self-clocked fair queueing).
+  std::multimap<std::uint64_t, std::uint64_t> turns_;
+  std::uint64_t virtual_time_ = 0;
+  std::multimap<time_point, waiter*> last_chances_;
+  work_load waiting_;
+
+  bool has_usher_ = false;  // the coroutine that resumes the waiters, while there are some
+  typename Env::timer* usher_timer_ = nullptr;
+  gate users_;
+};
+
+}  // namespace lockstep
+
+#include "lockstep/flow/detail/admission_queue_impl.hpp"

@@ -1,0 +1,167 @@
+// [building material] admission_window: how much work may be under way, learned from how long calls take. Pure.
+//
+// The window keeps the slowest resource busy, and the queue before it short. It need not know whether that resource is
+// a link, a disk or a processor. A call that is alone takes the base latency. The target is twice that, plus 200 ms.
+// A call that ends sooner widens the window, and a later one narrows it in proportion (Little's law).
+#pragma once
+
+#include "lockstep/base/time.hpp"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <utility>
+
+namespace lockstep {
+
+/// An amount of work. A link is limited by its bytes, and a state machine often by its calls.
+struct work_load {
+  std::uint64_t calls = 0;
+  std::uint64_t bytes = 0;
+
+  friend work_load operator+(work_load a, work_load b) noexcept { return {a.calls + b.calls, a.bytes + b.bytes}; }
+  friend work_load operator-(work_load a, work_load b) noexcept { return {a.calls - b.calls, a.bytes - b.bytes}; }
+};
+
+class admission_window {
+ public:
+  /// Admitted work.
+  struct ticket {
+    work_load own;
+    work_load ahead;  ///< what was under way when it entered
+    instant since{};
+  };
+
+  [[nodiscard]] work_load under_way() const noexcept { return under_way_; }
+  [[nodiscard]] work_load size() const noexcept { return size_; }
+
+  /// Whether work may enter that must end within `time_left`. With nothing under way, any work may.
+  [[nodiscard]] bool has_room(work_load own, instant now, instant time_left) noexcept {
+    if (now >= period_ends_) begin_period(now);
+    if (under_way_.calls == 0) return true;
+    if (under_way_.calls >= size_.calls || under_way_.bytes >= size_.bytes) return false;
+    return time_left - time_left / 5 >= expected_time(own) + (now - moved_at_);
+  }
+  /// How long this work takes without other work; 0 if that is not known yet.
+  [[nodiscard]] instant time_alone(work_load own) const noexcept {
+    return scaled(base_, std::min(1.0, smaller_ratio(own, base_load_)));
+  }
+  /// The base latency rises when a link or a disk becomes slower, but only a call that is alone shows that.
+  [[nodiscard]] bool must_drain(instant now) const noexcept {
+    return under_way_.calls != 0 && now - base_at_ > 16 * target();
+  }
+
+  ticket enter(work_load own, instant now) noexcept {
+    if (under_way_.calls == 0) moved_at_ = now;
+    return {own, std::exchange(under_way_, under_way_ + own), now};
+  }
+  void leave(const ticket& gone) noexcept { under_way_ = under_way_ - gone.own; }
+
+  /// Learns from work that has ended in the ordinary way.
+  void on_finished(const ticket& done, instant now) noexcept;
+  /// Learns from work that was given up, or took a detour. That shows only that the window may be too wide.
+  void on_unfinished(const ticket& gone, instant now) noexcept {
+    if (gone.ahead.calls != 0 && now - gone.since > target()) narrow(gone, now - gone.since);
+  }
+
+ private:
+  static constexpr work_load first_size{16, 128 << 10};
+  static constexpr std::uint64_t most_bytes = 32 << 20;
+  static constexpr double most_growth = 4;  // in one round trip
+
+  static double ratio(std::uint64_t a, std::uint64_t b) noexcept {
+    return b == 0 ? 1e9 : static_cast<double>(a) / static_cast<double>(b);
+  }
+  static double ratio(instant a, instant b) noexcept {
+    return ratio(static_cast<std::uint64_t>(a.count()), static_cast<std::uint64_t>(b.count()));
+  }
+  // It is not known whether calls or bytes cost the time. The smaller guess refuses no call that could finish.
+  static double smaller_ratio(work_load a, work_load b) noexcept {
+    return std::min(ratio(a.calls, b.calls), ratio(a.bytes, b.bytes));
+  }
+  static std::uint64_t scaled(std::uint64_t count, double by) noexcept {
+    return static_cast<std::uint64_t>(std::min(static_cast<double>(count) * by, 1e17));
+  }
+  static instant scaled(instant time, double by) noexcept {
+    return instant(static_cast<instant::rep>(scaled(static_cast<std::uint64_t>(time.count()), by)));
+  }
+  static work_load scaled(work_load load, double by) noexcept {
+    return {scaled(load.calls, by) + 1, std::min(scaled(load.bytes, by) + 1, most_bytes)};
+  }
+  static work_load larger(work_load a, work_load b) noexcept {
+    return {std::max(a.calls, b.calls), std::max(a.bytes, b.bytes)};
+  }
+
+  [[nodiscard]] instant target() const noexcept { return 2 * base_ + std::chrono::milliseconds(200); }
+  [[nodiscard]] instant expected_time(work_load own) const noexcept;
+
+  void learn_base(const ticket& done, instant took, instant now) noexcept;
+  void narrow(const ticket& late, instant took) noexcept {
+    const work_load fitting = scaled(late.ahead + late.own, ratio(target(), took));
+    size_ = proven_ = {std::min(size_.calls, fitting.calls), std::min(size_.bytes, fitting.bytes)};
+  }
+  void begin_period(instant now) noexcept;
+
+  work_load size_ = first_size;
+  work_load under_way_;
+  instant moved_at_{};  // when work last ended, or began after a pause
+
+  work_load proven_;  // the size that the calls of this period justify
+  instant period_ends_{};
+
+  instant base_{};
+  work_load base_load_;
+  instant base_at_{};
+  instant last_alone_{};
+
+  instant waited_{};  // by the last call that was not alone, beyond the base latency
+  work_load waited_for_;
+};
+
+// --- implementation
+
+// A long link hides the first calls in its round trip, and shows no wait. Beyond them, only the rate that was seen is
+// sure.
+inline instant admission_window::expected_time(work_load own) const noexcept {
+  const work_load seen{std::max(waited_for_.calls, first_size.calls), waited_for_.bytes};
+  return std::max(time_alone(own) + scaled(waited_, smaller_ratio(under_way_, waited_for_)),
+                  scaled(base_ + waited_, smaller_ratio(under_way_, seen)));
+}
+
+inline void admission_window::on_finished(const ticket& done, instant now) noexcept {
+  const instant took = now - done.since;
+  moved_at_ = now;
+  learn_base(done, took, now);
+  if (done.ahead.calls != 0) {
+    waited_ = took - base_;
+    waited_for_ = done.ahead;
+  }
+  if (took > target()) return narrow(done, took);
+  // The base latency of a few large calls may be all work, and no round trip.
+  const double growth = done.ahead.calls == 0 ? ratio(target(), took) : ratio(target() - base_, took - base_);
+  proven_ = larger(proven_, scaled(done.ahead + done.own, std::min(growth, most_growth)));
+  size_ = larger(size_, proven_);
+}
+
+// One slow call may be an accident, so it takes two to raise the base latency.
+inline void admission_window::learn_base(const ticket& done, instant took, instant now) noexcept {
+  if (done.ahead.calls != 0 && took > base_) return;
+  const instant before = done.ahead.calls == 0 ? std::exchange(last_alone_, took) : took;
+  const bool is_first = base_load_.calls == 0;
+  base_ = is_first ? took : std::min(took, before);
+  base_load_ = done.own;
+  if (took <= 2 * base_) base_at_ = now;
+}
+
+// The next burst may cost more than the last one, so a window that is no longer used starts over.
+inline void admission_window::begin_period(instant now) noexcept {
+  const instant length = 4 * target();
+  const bool was_idle = under_way_.calls == 0 && now - moved_at_ >= length;
+  const work_load most = was_idle ? first_size : larger(first_size, proven_);
+  size_ = was_idle ? first_size : work_load{std::min(size_.calls, most.calls), std::min(size_.bytes, most.bytes)};
+  if (was_idle) waited_ = {};
+  proven_ = {};
+  period_ends_ = now + length;
+}
+
+}  // namespace lockstep

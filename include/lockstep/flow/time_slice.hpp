@@ -1,0 +1,48 @@
+// [building material] time_slice: lets long work share its thread with heartbeats and clients.
+//
+//   time_slice slice(env);
+//   for (const item& each : backlog) {
+//     work_on(each);
+//     if (slice.is_over()) co_await slice.yield();
+//   }
+#pragma once
+
+#include "lockstep/env/sleep.hpp"
+
+#include <algorithm>
+
+namespace lockstep {
+
+/// Begins when it is constructed. Thread safety: none.
+template <environment Env>
+class time_slice {
+ public:
+  static constexpr duration length = std::chrono::milliseconds(5);
+
+  explicit time_slice(Env& env) : env_(env), began_(now()) {}
+
+  /// Cheap enough to ask after each record.
+  [[nodiscard]] bool is_over() const { return now() - began_ >= length; }
+
+  /// Pauses for a small part of the time spent, and begins the next slice. One turn of the loop would not do: a request
+  /// passes through a dozen handlers, and would wait for a whole slice before each.
+  /// Cancellation: throws operation_aborted.
+  awaitable<void> yield() {
+    co_await sleep_for(env_, std::min<duration>((now() - began_) / 50, std::chrono::milliseconds(3)));
+    began_ = now();
+  }
+
+ private:
+  [[nodiscard]] time_point now() const {
+    if constexpr (requires { env_.coarse_now(); }) {
+      return env_.coarse_now();
+    } else {
+      return env_.now();
+    }
+  }
+
+  Env& env_;
+  time_point began_;
+};
+
+}  // namespace lockstep
