@@ -22,13 +22,14 @@ class time_slice {
   explicit time_slice(Env& env) : env_(env), began_(now()) {}
 
   /// Cheap enough to ask after each record.
-  [[nodiscard]] bool is_over() const { return now() - began_ >= length; }
+  [[nodiscard]] bool is_over() const { return spent() >= length; }
+  [[nodiscard]] duration spent() const { return now() - began_; }
 
   /// Pauses for a small part of the time spent, and begins the next slice. One turn of the loop would not do: a request
   /// passes through a dozen handlers, and would wait for a whole slice before each.
   /// Cancellation: throws operation_aborted.
   awaitable<void> yield() {
-    co_await sleep_for(env_, std::min<duration>((now() - began_) / 50, std::chrono::milliseconds(3)));
+    co_await sleep_for(env_, std::min<duration>(spent() / 50, std::chrono::milliseconds(3)));
     began_ = now();
   }
 

@@ -111,6 +111,12 @@ class core {
   /// soon, and the pre-vote protects a leader that the others still hear. With leases it waits for the timeout.
   const effects& refused_by(node_id other, instant now);
 
+  /// Reports that a long message to or from `other` made progress at `at`. Heartbeats may wait behind it, so it counts
+  /// as contact between a leader and its follower. It confirms no read and no lease. This input has no effects.
+  void note_transfer(node_id other, instant at);
+  /// Reports that this node could not listen for this long, which is not the others' silence. It has no effects.
+  void note_absence(instant length);
+
   // --- shipping: a leader's driver calls these for each other member
 
   [[nodiscard]] append_plan next_append(node_id to);

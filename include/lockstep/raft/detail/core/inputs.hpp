@@ -129,6 +129,24 @@ const effects& core<Log>::refused_by(node_id other, instant now) {
 }
 
 template <core_log Log>
+void core<Log>::note_transfer(node_id other, instant at) {
+  if (peer* const follower = find_peer(other)) {
+    follower->heard = std::max(follower->heard, at);
+  } else if (leader() == other && heard_leader_ && at > *heard_leader_) {
+    election_deadline_ += at - std::exchange(*heard_leader_, at);
+  }
+}
+
+template <core_log Log>
+void core<Log>::note_absence(instant length) {
+  if (leading* const lead = as_leader()) {
+    for (peer& each : lead->peers) each.heard += length;
+  } else if (leader() != 0) {
+    election_deadline_ += length;
+  }
+}
+
+template <core_log Log>
 message& core<Log>::send(node_id to, message_type type) {
   message& sent = effects_.send.emplace_back();
   sent.type = type;

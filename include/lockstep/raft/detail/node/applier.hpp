@@ -3,6 +3,7 @@
 // other members in node/checks.hpp, and the handling of a state on disk in node/stored.hpp.
 #pragma once
 
+#include "lockstep/flow/time_slice.hpp"
 #include "lockstep/raft/detail/crash_note.hpp"
 #include "lockstep/raft/detail/node/context.hpp"
 #include "lockstep/raft/detail/node/machine.hpp"
@@ -92,7 +93,7 @@ class node_applier {
   class hashing_sink;
 
   void note_idle_time();
-  void apply_batch();
+  void apply_batch(const time_slice<Env>& slice);
   void apply_members(configuration next);
   void unread(const record& next, const record_batch& in) noexcept;
   void apply(const record& next, std::optional<std::uint64_t> time_ns);

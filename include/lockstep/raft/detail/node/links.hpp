@@ -1,8 +1,9 @@
 // node_links: the connections of a Raft node with the other members.
 //
 // Every node dials every other member, so a pair usually has two connections, and one is enough. A node receives on
-// all of them. It sends on the primary: the one that it opened itself, if there is one. Over node_options::connect a
-// pair keeps only one connection, to save memory. If both have dialled, that of the lower id stays.
+// all of them. It sends on the primary: the one that it opened itself, if there is one. While that carries many bytes,
+// heartbeats and votes go over both. Over node_options::connect a pair keeps only one connection, to save memory. If
+// both have dialled, that of the lower id stays.
 //
 // This file opens and closes connections. node/replication.hpp sends and receives on them.
 #pragma once
@@ -47,6 +48,8 @@ class node_links {
   /// Sends one of the core's messages. Drops it if its receiver is not connected.
   void send(const message& out);
 
+  /// Tells the core of long frames that make progress. Call it before the core judges silence.
+  void report_transfers();
   [[nodiscard]] bool connected(node_id id) const;
   /// Fills in the fields that concern other nodes.
   void describe(node_status& status) const;
@@ -79,6 +82,8 @@ class node_links {
  private:
   using connection = node_connection<Env>;
 
+  static constexpr std::size_t brief_bytes = 8 << 10;  // less than a heartbeat interval at 1 Mbit/s
+
   struct remote {
     remote(node_links& of, node_id its_id) : id(its_id), snapshot(of.node_, of.snapshots_, its_id) {}
 
@@ -95,6 +100,7 @@ class node_links {
     std::string trouble;  // see member_status::trouble
     std::string refusal;  // see refusal_of()
     bool catches_up = false;
+    bool is_backlogged = false;                        // many bytes were on their way to it when this node last led
     typename basic_append_log<Env>::read_place place;  // the next record to ship
     position shipped;                                  // the record before that
     index_t ever_shipped = 0;                          // the greatest index so far
@@ -141,6 +147,7 @@ class node_links {
 
   // node/replication.hpp
   awaitable<void> ship(remote& peer, connection& via);
+  bool must_overtake(remote& peer, const message& out);
   bool delays_commit(remote& peer, const append_plan& plan);
   time_point wake_for_delayed_commits(time_point now);
   std::optional<message> read_append(remote& peer, const append_plan& plan);
@@ -283,6 +290,7 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, 
   auto stream = co_await node_.env().connect(*where, node_.options().connect_timeout);
   basic_channel<Env> over(node_.env(), std::move(stream), hello_to(id));
   (void)co_await over.handshake();
+  over.track_flow();
   co_return std::make_unique<channel_adaptor<basic_channel<Env>>>(std::move(over));
 }
 
@@ -375,6 +383,7 @@ void node_links<Env>::require_admitted(const peer_info& peer) const {
 
 template <environment Env>
 awaitable<void> node_links<Env>::serve(basic_channel<Env>& from) {
+  from.track_flow();
   channel_adaptor<basic_channel<Env>&> adapted(from);
   co_await serve(adapted);
 }

@@ -17,6 +17,28 @@ void node_links<Env>::after_message(remote& peer, connection& via, const message
   }
 }
 
+// The core takes these messages twice, and in any order. The copy on the primary stays, because nothing shows soon
+// enough that an accepted connection is dead.
+template <environment Env>
+bool node_links<Env>::must_overtake(remote& peer, const message& out) {
+  if (out.type == message_type::append_response || out.type == message_type::heartbeat_response) {
+    return peer.is_backlogged = false;
+  }
+  if (const progress* const known = node_.core().progress_of(peer.id)) {
+    peer.is_backlogged = known->state() == progress::state_t::snapshot || known->in_flight().bytes() > brief_bytes;
+  }
+  return peer.is_backlogged && !out.quiet && out.type != message_type::timeout_now;
+}
+
+template <environment Env>
+void node_links<Env>::report_transfers() {
+  for (const auto& [id, peer] : remotes_) {
+    for (const connection& each : peer.connections) {
+      if (!each.refused()) node_.core_for_step().note_transfer(id, each.channel().flowed_at().time_since_epoch());
+    }
+  }
+}
+
 // The record of a removal need not reach the removed node, which keeps connecting to the members that it knows.
 template <environment Env>
 void node_links<Env>::tell_if_removed(const remote& peer, connection& via) {

@@ -259,6 +259,12 @@ std::optional<message> node_links<Env>::read_append(remote& peer, const append_p
   out.at = peer.shipped;
   if (plan.send == append_plan::what::records) {
     out.records = log.read_unverified(peer.place, node_.options().max_batch_bytes, visibility::staged).up_to(plan.last);
+    // A probe is repeated after each heartbeat, so a long one would fill a slow link with copies.
+    const bool probes = node_.core().progress_of(peer.id)->state() == progress::state_t::probe;
+    if (probes && out.records.bytes().size() > brief_bytes) {
+      out.records = {};
+      return out;
+    }
     // The follower verifies the records, and ends the connection if one is damaged. Only a repetition is verified here,
     // and what gets new checksums for a witness.
     if ((plan.next <= peer.ever_shipped || !plan.payloads) && !is_intact(out.records, out.at)) {
@@ -315,6 +321,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
     // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.
     if (!peer.connections.front().is_outbound() && !node_.options().connect) in->quiet = false;
 
+    if (in->type == message_type::vote_request) report_transfers();
     admission_.on_message(*in);
     if (node_.driver().busy()) co_await node_.wait_while_busy();
     step_result result;
@@ -359,7 +366,10 @@ void node_links<Env>::send(const message& out) {
     return send(plain);
   }
   const auto found = remotes_.find(out.to);
-  if (found != remotes_.end() && !found->second.connections.empty()) found->second.connections.front().send(out);
+  if (found == remotes_.end() || found->second.connections.empty()) return;
+  remote& peer = found->second;
+  peer.connections.front().send(out);
+  if (peer.connections.size() > 1 && must_overtake(peer, out)) peer.connections.back().send(out);
 }
 
 // --- both apply the record
@@ -373,12 +383,17 @@ awaitable<void> node_applier<Env>::run() {
     if (node_.must_store_group()) {
       co_await node_.store_group();
     } else if (applied_.index < limit_ && !is_torn_ && !is_held_) {
-      apply_batch();
+      time_slice slice(node_.env());
+      apply_batch(slice);
       if (is_on_disk_) commit_if_due();
       idle_at_ = node_.deadline_after(node_.check_period());
       node_.note_commit(applied_);
       node_.notify_changed();
       node_.callers().wake_up_to(applied_.index);
+      if (const duration spent = slice.spent(); spent >= node_.options().core.heartbeat_interval) {
+        node_.core_for_step().note_absence(spent);
+      }
+      if (slice.is_over()) co_await slice.yield();
       co_await asio::post(node_.env().get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
       check_while_idle();
@@ -397,13 +412,14 @@ void node_applier<Env>::note_idle_time() {
 }
 
 template <environment Env>
-void node_applier<Env>::apply_batch() {
+void node_applier<Env>::apply_batch(const time_slice<Env>& slice) {
   const record_batch batch = node_.log().read_unverified(place_, std::size_t{64} << 10);
   const index_t last_from_disk = place_.reader ? batch.last() : node_.storage().last_at_open();
   const index_t verify_up_to = node_.options().witness ? 0 : last_from_disk;
   lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
   for (const record each : batch) {
     if (each.index > limit_) return unread(each, batch);
+    if (each.index != batch.first() && slice.is_over()) return unread(each, batch);
     verifier.verify(each, node_.log().directory());
     const bool is_command = each.kind == data_record && !node_.options().witness;
     const std::optional<std::uint64_t> time_ns = is_command ? timestamp_of(each.payload) : std::nullopt;

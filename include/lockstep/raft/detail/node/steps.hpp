@@ -100,6 +100,7 @@ instant basic_node_base<Env>::deadline() const {
 
 template <environment Env>
 const effects& basic_node_base<Env>::tick() {
+  links_.report_transfers();
   if (node_.leads()) hand_over_if_slow();
   return node_.core_for_step().tick(node_.now());
 }
