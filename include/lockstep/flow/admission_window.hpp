@@ -5,11 +5,13 @@
 // A call that ends sooner widens the window, and a later one narrows it in proportion (Little's law).
 #pragma once
 
+#include "lockstep/base/bytes.hpp"
 #include "lockstep/base/time.hpp"
 
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <span>
 #include <utility>
 
 namespace lockstep {
@@ -22,6 +24,12 @@ struct work_load {
   friend work_load operator+(work_load a, work_load b) noexcept { return {a.calls + b.calls, a.bytes + b.bytes}; }
   friend work_load operator-(work_load a, work_load b) noexcept { return {a.calls - b.calls, a.bytes - b.bytes}; }
 };
+
+inline work_load load_of(std::span<const bytes_view> requests) noexcept {
+  work_load all{requests.size(), 0};
+  for (const bytes_view each : requests) all.bytes += each.size();
+  return all;
+}
 
 class admission_window {
  public:

@@ -37,7 +37,7 @@ class call_error : public lockstep::detail::worded_error {
 ///   timed_out         true              the request was sent, and may or may not be applied
 ///   session_lost      true              likewise: its session has ended
 ///   answer_lost       true              the command was applied, but its answer is too large; see effect()
-///   overloaded        false             too many commands of this client are in flight, or too many sessions open
+///   overloaded        false             the request could not have finished in time, or too many sessions are open
 ///   invalid_argument  false             the request is invalid; the text gives the reason
 ///   others            false             the leader rejected it, or its disk failed: nothing was changed
 struct group_answer {
@@ -51,6 +51,8 @@ struct group_answer {
   bool was_doubtful = false;
   /// With remote_failure: the leader of a service has refused the request, because not all members can apply it.
   bool is_unsupported = false;
+  /// With overloaded: the group has more work than it can do, so a later attempt may succeed.
+  bool is_busy = false;
 
   [[nodiscard]] bool ok() const noexcept { return !error; }
   /// With answer_lost, outcome_unknown is set only so that a caller which tests that flag does not repeat the command.

@@ -8,17 +8,28 @@
 #include "lockstep/base/fields.hpp"
 #include "lockstep/base/ids.hpp"
 #include "lockstep/env/env.hpp"
+#include "lockstep/flow/admission_queue.hpp"
 #include "lockstep/raft/confchange.hpp"
 #include "lockstep/raft/group_answer.hpp"
 #include "lockstep/raft/group_calls.hpp"
 
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <utility>
 
 namespace lockstep::raft {
+
+/// For a request that an admission_queue has refused.
+inline group_answer busy_answer() {
+  group_answer busy;
+  busy.error = errc::overloaded;
+  busy.text = overloaded_text;
+  busy.is_busy = true;
+  return busy;
+}
 
 /// See the top of this file. Thread safety: none; use it on the environment's executor only.
 template <environment Env>

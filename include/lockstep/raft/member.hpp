@@ -125,7 +125,7 @@ class basic_member_base : basic_leader_route<Env> {
   /// The reason why call() cannot connect to `to`. Empty while connected, and during the first few attempts.
   [[nodiscard]] std::string trouble_with(node_id to) const;
 
-  /// The number of this member's commands that wait for room in the session's window.
+  /// The number of this member's commands that wait for their turn.
   [[nodiscard]] std::size_t queued_commands() const noexcept { return commands_.queued(); }
 
  protected:
@@ -143,6 +143,10 @@ class basic_member_base : basic_leader_route<Env> {
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
  private:
+  using intake_pass = typename detail::node_intake<Env>::pass;
+  using seat = typename request_batches<Env>::seat;
+  enum class sent_by : std::uint8_t { single_calls, this_member, client };
+
   struct member_connection {
     std::unique_ptr<basic_rpc_client<Env>> rpc;
     std::string aimed_at;  // the member's address, as the configuration spelled it
@@ -154,13 +158,16 @@ class basic_member_base : basic_leader_route<Env> {
   awaitable<bool> find_leader(time_point deadline) override;
   awaitable<group_answer> forward(node_id leader, std::uint32_t method, bytes_view arguments, duration limit);
   awaitable<group_answer> execute(std::uint32_t method, bytes_view arguments, duration limit);
+  awaitable<group_answer> execute_command(bytes_view request, time_point deadline, sent_by origin);
   awaitable<group_answer> wait_until_ready(duration limit);
   awaitable<group_answer> execute_other(std::uint32_t method, bytes_view arguments, duration limit);
 
   // member/batches.hpp
   void serve_batches();
   awaitable<void> answer_batch(const rpc_request& in, rpc_item_writer& out);
-  awaitable<call_effect> execute_batch(bytes_view arguments, byte_buffer& answers, duration limit);
+  awaitable<call_effect> execute_batch(sent_by origin, bytes_view arguments, byte_buffer& answers, duration limit);
+  awaitable<std::size_t> propose_batch(sent_by origin, std::span<const bytes_view> commands, byte_buffer& results,
+                                       duration limit);
   [[nodiscard]] std::size_t count_admitted(std::span<const bytes_view> commands);
   std::size_t read_many(std::span<const bytes_view> queries, batch_answers& answers);
 

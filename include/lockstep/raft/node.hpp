@@ -50,6 +50,8 @@ class basic_node;
 
 template <environment Env>
 class basic_node_base;
+template <environment Env>
+class basic_member_base;
 
 namespace detail {
 
@@ -100,21 +102,28 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   /// Replicates `command`, and waits until this node has applied it. Only the leader accepts proposals.
   /// @param command  must stay valid until this completes.
-  /// @param limit    how long to wait for the outcome.
+  /// @param limit    how long to wait for the outcome. Under load the command first waits for its turn, and is
+  ///   refused as overloaded if it could not finish in time (flow/admission_queue.hpp).
+  /// @param client   callers with different numbers get equal shares of a busy group.
   /// Cancellation: as after a timeout, the command may still be applied.
-  awaitable<outcome> propose(bytes_view command, duration limit);
+  awaitable<outcome> propose(bytes_view command, duration limit, std::uint64_t client = 0) {
+    return propose_for(detail::called_by::program, command, limit, client);
+  }
   /// Replicates several commands in one step, each as its own record, and waits until this node has applied them.
   /// @param commands  must stay valid until this completes.
   /// @param results  for each command that was applied, in order, the call appends its position and then its result as
   ///   a text (base/fields.hpp). A command that was taken and has no result may still be applied.
   /// @return how many commands were taken, from the first on. The others have changed nothing; propose() says why.
   /// Cancellation: as propose().
-  awaitable<std::size_t> propose_many(std::span<const bytes_view> commands, byte_buffer& results, duration limit);
+  awaitable<std::size_t> propose_many(std::span<const bytes_view> commands, byte_buffer& results, duration limit,
+                                      std::uint64_t client = 0) {
+    return propose_many_for(detail::called_by::program, commands, results, limit, client);
+  }
 
   /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
   /// state machine is then linearizable. A follower asks its leader.
   /// @return no error; not_leader (there is no leader, or it was deposed), timed_out, closed, witness.
-  awaitable<error_code> read_barrier(duration limit);
+  awaitable<error_code> read_barrier(duration limit) { return read_barrier_for(detail::called_by::program, limit); }
 
   /// Waits until this node has applied the record at `index`. @return no error; timed_out, closed.
   awaitable<error_code> applied(index_t index, duration limit);
@@ -208,6 +217,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   template <environment E>
   friend awaitable<void> detail::open_node(basic_node_base<E>& unopened);
   friend class detail::member_leading<Env>;
+  friend class basic_member_base<Env>;
+
+  using intake_pass = typename detail::node_intake<Env>::pass;
 
   // node/lifetime.hpp
   awaitable<void> open_directory();
@@ -216,6 +228,12 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<void> release() override;
 
   // node/replication.hpp
+  awaitable<outcome> propose_for(detail::called_by caller, bytes_view command, duration limit,
+                                 std::uint64_t client = 0);
+  awaitable<std::size_t> propose_many_for(detail::called_by caller, std::span<const bytes_view> commands,
+                                          byte_buffer& results, duration limit, std::uint64_t client = 0);
+  [[nodiscard]] bool must_wait_to_append(bytes_view command) const;
+  awaitable<void> wait_to_append(detail::called_by caller, bytes_view command, time_point until);
   [[nodiscard]] error_code check_room(bytes_view command) const;
   [[nodiscard]] error_code step_proposal(bytes_view command);
   [[nodiscard]] std::size_t step_proposals(std::span<const bytes_view> commands);
@@ -235,6 +253,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   void follow_time(const record_batch& records);
 
   // node/calls.hpp
+  awaitable<error_code> read_barrier_for(detail::called_by caller, duration limit);
   [[nodiscard]] node_id successor(std::size_t attempt) const;
 
   // node/membership.hpp

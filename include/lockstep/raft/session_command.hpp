@@ -129,6 +129,11 @@ inline std::optional<bytes_view> command_in(bytes_view request) noexcept {
   return request.subspan(command_header_bytes);
 }
 
+/// The session of a session_command; 0 for other requests.
+inline session_id session_of(bytes_view request) noexcept {
+  return command_in(request) ? load_le<session_id>(request.data() + 1) : 0;
+}
+
 }  // namespace detail
 
 /// Appends `request` to `to`. Its fields must meet the constraints above.

@@ -82,6 +82,8 @@ class session_table {
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
   [[nodiscard]] std::size_t size() const noexcept { return sessions_.size(); }
   [[nodiscard]] bool contains(session_id id) const;
+  /// The answer to a command that was applied and is not acknowledged yet. Unlike answer_to(), this changes nothing.
+  [[nodiscard]] std::optional<known_answer> kept_answer(const session_command& command) const;
 
   /// The group of the last begin_history(), or 0.
   [[nodiscard]] std::uint32_t group() const noexcept { return group_; }

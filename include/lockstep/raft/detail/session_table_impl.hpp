@@ -127,6 +127,14 @@ LOCKSTEP_DECL std::optional<session_table::known_answer> session_table::answer_t
   return std::nullopt;
 }
 
+LOCKSTEP_DECL auto session_table::kept_answer(const session_command& command) const -> std::optional<known_answer> {
+  const auto owner = sessions_.find(command.session);
+  if (owner == sessions_.end() || owner->second.used < lost_before_) return std::nullopt;
+  const response* const kept = owner->second.responses.find(command.sequence);
+  if (!kept) return std::nullopt;
+  return kept->bytes ? known_answer{session_status::done, *kept->bytes} : known_answer{session_status::forgotten, {}};
+}
+
 LOCKSTEP_DECL void session_table::keep_response(const session_command& command, bytes_view answer) {
   session& owner = sessions_.at(command.session);
   kept_response& kept = owner.responses.add(command.sequence);

@@ -9,13 +9,13 @@ namespace lockstep::raft {
 template <environment Env>
 void basic_member_base<Env>::serve_batches() {
   const batch_call here = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
-    return execute_batch(arguments, answers, limit);
+    return execute_batch(sent_by::single_calls, arguments, answers, limit);
   };
   served_commands_.send_by(here, batch_target::this_node);
   served_reads_.send_by(here, batch_target::this_node);
   const batch_call at_leader = [this](bytes_view arguments, byte_buffer& answers, duration limit) {
     const node_id leader = node_->core().leader();
-    if (leader == id()) return execute_batch(arguments, answers, limit);
+    if (leader == id()) return execute_batch(sent_by::this_member, arguments, answers, limit);
     const basic_rpc_client<Env>* const rpc = connection_to(leader);
     return call_batch(rpc ? rpc->open_connection() : nullptr, arguments, answers, limit);
   };
@@ -27,15 +27,10 @@ void basic_member_base<Env>::serve_batches() {
 // A stream, because the answers together may exceed a frame.
 template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_item_writer& out) {
-  if (field_reader(in.arguments).number<std::uint32_t>() == propose_method) {
-    // A single command of the same client may have arrived just before.
-    group_answer unused;
-    typename request_batches<Env>::seat place(served_commands_, time_point::max(), unused);
-    place.enter_alone();
-    while (place.must_wait()) co_await place.wait();
-  }
+  const time_point now = this->env().now();
   byte_buffer answers(lockstep::detail::block_cache::max_block_bytes);
-  const call_effect effect = co_await execute_batch(in.arguments, answers, limit_of(in));
+  const call_effect effect =
+      co_await execute_batch(sent_by::client, in.arguments, answers, detail::answer_by(in.deadline, now) - now);
   if (effect != call_effect::applied) throw rpc_error(refused_malformed, "malformed request");
   constexpr std::size_t item_bytes = std::size_t{64} << 10;
   for (bytes_view rest = answers.view(); !rest.empty();) {
@@ -47,23 +42,48 @@ awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_
 
 /// @return applied; not_applied: `arguments` are malformed.
 template <environment Env>
-awaitable<call_effect> basic_member_base<Env>::execute_batch(bytes_view arguments, byte_buffer& answers,
+awaitable<call_effect> basic_member_base<Env>::execute_batch(sent_by origin, bytes_view arguments, byte_buffer& answers,
                                                              duration limit) {
   const std::optional<batch_requests> requests = batch_requests::decode(arguments);
   if (!requests) co_return call_effect::not_applied;
   const std::span<const bytes_view> all = requests->all;
   batch_answers result(answers);
   std::size_t taken = 0;
-  if (requests->method == propose_method) {
-    taken = co_await node_->propose_many(all.first(count_admitted(all)), result.bytes(), limit);
+  if (requests->method == propose_method && !all.empty()) {
+    taken = co_await propose_batch(origin, all, result.bytes(), limit);
   } else if (requests->method == read_method && machine_.read && !node_->is_stalled()) {
-    const error_code late = co_await node_->read_barrier(limit);
+    const error_code late = co_await node_->read_barrier_for(detail::called_by::member, limit);
     if (!late) taken = read_many(all, result);
   } else if (requests->method == stale_read_method && machine_.read) {
     taken = read_many(all, result);
   }
   result.set_taken(taken);
   co_return call_effect::applied;
+}
+
+template <environment Env>
+awaitable<std::size_t> basic_member_base<Env>::propose_batch(sent_by origin, std::span<const bytes_view> commands,
+                                                             byte_buffer& results, duration limit) {
+  const time_point now = this->env().now();
+  const time_point deadline = saturating_add(now, limit);
+  intake_pass pass(node_->node_.intake(), load_of(commands), deadline);
+  if (origin != sent_by::single_calls && !pass.try_enter(now)) {  // each of those has its own pass
+    co_await pass.wait(detail::session_of(commands.front()));
+    if (!pass.is_admitted()) co_return 0;
+    limit = deadline - this->env().now();
+  }
+  if (origin == sent_by::client) {
+    // A single command of the same client may have arrived just before.
+    group_answer unused;
+    seat place(served_commands_, time_point::max(), unused);
+    place.enter_alone();
+    while (place.must_wait()) co_await place.wait();
+  }
+  const index_t before = node_->log().last().index;
+  commands = commands.first(count_admitted(commands));
+  const std::size_t taken = co_await node_->propose_many_for(detail::called_by::member, commands, results, limit);
+  if (taken != 0 && node_->applied() >= before + taken) pass.finish();
+  co_return taken;
 }
 
 template <environment Env>

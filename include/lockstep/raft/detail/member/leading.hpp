@@ -51,6 +51,8 @@ class member_leading {
   /// Decides whether a client's session_request may enter the log, and may replace it by a view of `rewritten`.
   /// @return false, with the reason in `refusal`.
   bool admit(bytes_view& request, byte_buffer& rewritten, group_answer& refusal);
+  /// Answers a long command that was applied already, so that its copy does not take the links again.
+  bool answer_repetition(bytes_view request, group_answer& answer) const;
   /// The requests that a service's clients may send. Empty if the machine is no service.
   [[nodiscard]] std::string allowed() const { return sessions_.service ? plan_.allowed.text() : std::string(); }
   [[nodiscard]] const std::string& blocked() const noexcept { return plan_.blocked; }
@@ -214,7 +216,7 @@ std::optional<std::uint64_t> member_leading<Env>::next_deadline_ns(std::uint64_t
 template <environment Env>
 awaitable<void> member_leading<Env>::write(std::string record) {
   using std::chrono::milliseconds;
-  const outcome done = co_await node_.propose(as_bytes(record), duration::max());
+  const outcome done = co_await node_.propose_for(called_by::member, as_bytes(record), duration::max());
   is_writing_ = false;
   ++writes_;
   write_again_at_ = node_.node_.deadline_after(done.ok() ? milliseconds(1) : milliseconds(100));
@@ -222,6 +224,20 @@ awaitable<void> member_leading<Env>::write(std::string record) {
 }
 
 // --- requests of clients
+
+template <environment Env>
+bool member_leading<Env>::answer_repetition(bytes_view request, group_answer& answer) const {
+  constexpr std::size_t long_bytes = 4096;
+  if (request.size() < long_bytes || !is_established() || must_name_history()) return false;
+  const std::optional<session_request> asked = decode_session_request(request);
+  const auto* const command = asked ? std::get_if<session_command>(&*asked) : nullptr;
+  const auto kept = command ? sessions_.table->kept_answer(*command) : std::nullopt;
+  if (!kept) return false;
+  answer.at = node_.applier_.applied();
+  field_writer(answer.result).number(static_cast<std::uint8_t>(kept->status));
+  answer.result.append(as_bytes(kept->response));
+  return true;
+}
 
 template <environment Env>
 bool member_leading<Env>::admit(bytes_view& request, byte_buffer& rewritten, group_answer& refusal) {

@@ -172,7 +172,9 @@ awaitable<group_answer> basic_member_base<Env>::ask_once(std::uint32_t method, b
   // A closed node still reports its last leader.
   if (closing_.has_begun()) throw system_error(errc::closed, "this node is stopping");
   const node_id leader = node_->core().leader();
-  return leader == id() ? execute(method, arguments, limit) : forward(leader, method, arguments, limit);
+  if (leader != id()) return forward(leader, method, arguments, limit);
+  if (method != propose_method || !detail::command_in(arguments)) return execute(method, arguments, limit);
+  return execute_command(arguments, saturating_add(this->env().now(), limit), sent_by::this_member);
 }
 
 template <environment Env>
@@ -209,18 +211,43 @@ awaitable<bool> basic_member_base<Env>::find_leader(time_point deadline) {
   co_return true;
 }
 
+// Only commands wait for their turn. The requests that open and keep sessions pass them.
+template <environment Env>
+awaitable<group_answer> basic_member_base<Env>::execute_command(bytes_view request, time_point deadline,
+                                                                sent_by origin) {
+  group_answer done;
+  if (leading_.answer_repetition(request, done)) co_return done;
+  const time_point now = this->env().now();
+  intake_pass pass(node_->node_.intake(), {1, request.size()}, detail::answer_by(deadline, now));
+  if (request.size() <= leading_.max_command_bytes() && !pass.try_enter(now)) {
+    co_await pass.wait(detail::session_of(request));
+    if (leading_.answer_repetition(request, done)) co_return done;
+    if (!pass.is_admitted()) co_return busy_answer();
+  }
+  std::optional<seat> place;
+  if (origin == sent_by::client) {
+    place.emplace(served_commands_, deadline, done);
+    place->enter(request);
+    while (place->must_wait()) co_await place->wait();
+    if (place->is_doubtful()) co_return detail::answer_of_node(errc::timed_out);
+  }
+  if (!place || !place->is_answered()) done = co_await execute(propose_method, request, deadline - this->env().now());
+  if (done.ok()) pass.finish();
+  co_return done;
+}
+
 template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::execute(std::uint32_t method, bytes_view arguments, duration limit) {
   if (method != propose_method) co_return co_await execute_other(method, arguments, limit);
   group_answer answer;
   if (!leading_.is_ready()) {
     const time_point began = this->env().now();
-    answer = co_await wait_until_ready(limit);
+    answer = co_await wait_until_ready(limit - limit / 8);
     limit -= this->env().now() - began;
   }
   byte_buffer rewritten;
   if (!answer.ok() || !leading_.admit(arguments, rewritten, answer)) co_return answer;
-  outcome done = co_await node_->propose(arguments, limit);
+  outcome done = co_await node_->propose_for(detail::called_by::member, arguments, limit);
   if (done.error) answer = detail::answer_of_node(done.error);
   if (done.error == errc::record_too_large) {
     answer = lockstep::detail::too_large_answer(arguments.size(), leading_.max_command_bytes());
@@ -338,18 +365,13 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
   }
   try {
     group_answer done;
-    duration limit = limit_of(in);
-    std::optional<typename request_batches<Env>::seat> place;
-    if (method == propose_method && detail::command_in(in.arguments)) {
-      const time_point deadline = this->env().now() + limit;
-      place.emplace(served_commands_, deadline, done);
-      place->enter(in.arguments);
-      while (place->must_wait()) co_await place->wait();
-      if (place->is_doubtful()) co_return detail::reply_with(detail::answer_of_node(errc::timed_out), out);
-      if (place->is_answered()) co_return detail::reply_with(done, out);
-      limit = deadline - this->env().now();
+    if (method != propose_method) {
+      done = co_await execute_other(method, in.arguments, limit_of(in));
+    } else if (detail::command_in(in.arguments)) {
+      done = co_await execute_command(in.arguments, in.deadline, sent_by::client);
+    } else {
+      done = co_await execute(method, in.arguments, in.deadline - this->env().now());
     }
-    done = co_await execute(method, in.arguments, limit);
     detail::reply_with(done, out);
   } catch (const system_error& error) {
     if (error.code() != errc::closed) throw;
@@ -361,13 +383,13 @@ template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_reply& out) {
   if (!machine_.read) co_return answer_from_state(in, out);
   if (node_->is_stalled()) co_return out.fail(refused_not_leader, node_->status().trouble);
-  const time_point deadline = this->env().now() + limit_of(in);
+  const time_point deadline = detail::answer_by(in.deadline, this->env().now());
   group_answer done;
-  typename request_batches<Env>::seat place(served_reads_, deadline, done);
+  seat place(served_reads_, deadline, done);
   place.enter(in.arguments);
   while (place.must_wait()) co_await place.wait();
   if (place.is_answered()) co_return detail::reply_with(done, out);
-  const error_code late = co_await node_->read_barrier(deadline - this->env().now());
+  const error_code late = co_await node_->read_barrier_for(detail::called_by::member, deadline - this->env().now());
   if (late) {
     out.fail(refused_not_leader, "this node has no leader");
     co_return;

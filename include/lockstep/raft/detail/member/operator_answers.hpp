@@ -23,6 +23,11 @@ inline duration limit_of(const rpc_request& in, time_point now) {
   return std::max<duration>(in.deadline - now, std::chrono::milliseconds(1)) * 9 / 10;
 }
 
+/// The deadline for a refusal of a command or a read, which must still reach its caller. None if the call has none.
+inline time_point answer_by(time_point deadline, time_point now) {
+  return deadline == time_point::max() || deadline <= now ? deadline : deadline - (deadline - now) / 8;
+}
+
 /// @throws system_error: closed.
 inline group_answer answer_of_node(const error_code& error) {
   if (error == errc::closed) throw system_error(error, "this node is stopping");
@@ -44,7 +49,7 @@ inline void reply_with(const group_answer& done, rpc_reply& out) {
   } else if (done.is_unsupported) {
     out.fail(refused_shape, done.text);
   } else if (done.error == errc::overloaded) {
-    out.fail(refused_session, done.text);
+    out.fail(done.is_busy ? refused_overloaded : refused_session, done.text);
   } else if (done.error == errc::malformed) {
     out.fail(refused_malformed, "malformed request");
   } else {

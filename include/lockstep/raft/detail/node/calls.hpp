@@ -12,17 +12,18 @@ namespace lockstep::raft {
 // --- reads and snapshots
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::read_barrier(duration limit) {
+awaitable<error_code> basic_node_base<Env>::read_barrier_for(detail::called_by caller, duration limit) {
   if (node_.options().witness) co_return errc::witness;
   const gate::holder inside(node_.driver().callers());
-  const time_point until = node_.deadline_after(limit);
+  time_point until = node_.deadline_after(limit);
+  node_.refer_soon(caller, until);
   if (node_.driver().busy()) co_await node_.wait_while_busy(until);
   if (!node_.driver().ready()) co_return node_.expired(until);
   detail::pending_reads::read pending(applier_.reads(), inside);
   error_code refused;
   node_.driver().step([&]() -> const effects& { return node_.core_for_step().read(pending.id, node_.now(), refused); });
   if (refused) co_return refused;
-  for (;;) {
+  for (;; node_.refer_soon(caller, until)) {
     if (const error_code ec = node_.expired(until)) co_return ec;
     if (!pending.index) {
       (void)co_await node_.callers().wait_for_read(until);

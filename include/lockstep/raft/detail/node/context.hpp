@@ -9,6 +9,7 @@
 #include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
+#include "lockstep/raft/detail/node/intake.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
 
 #include <functional>
@@ -76,6 +77,7 @@ class node_context {
   [[nodiscard]] node_health& health() noexcept { return health_; }
   [[nodiscard]] const node_health& health() const noexcept { return health_; }
   [[nodiscard]] waiting_callers<Env>& callers() noexcept { return callers_; }
+  [[nodiscard]] node_intake<Env>& intake() noexcept { return intake_; }
 
   /// What a member must announce, because it would otherwise misread records of the log. Empty: nothing.
   [[nodiscard]] std::string_view needed_features() const noexcept { return needed_features_; }
@@ -141,6 +143,15 @@ class node_context {
   void notify_changed() { driver_.stepped().notify_all(); }
   /// Makes every pending call check its deadline, and whether the node has stopped.
   void wake_callers();
+  /// Call it after each input, and when the node stops.
+  void follow_role() {
+    if (intake_.set_leading(!stopped() && leads())) wake_callers();
+  }
+  /// Shortens the deadline of a call that should go to the leader instead.
+  void refer_soon(called_by caller, time_point& until) const {
+    if (caller == called_by::member && !leads())
+      until = std::min(until, deadline_after(options_.core.election_timeout * 3 / 4));
+  }
 
   [[nodiscard]] time_point deadline_after(duration limit) const { return saturating_add(env_.now(), limit); }
   /// Returns why a call must stop waiting: closed or timed_out. No error: it may go on.
@@ -186,6 +197,7 @@ class node_context {
   divergence_check checks_;
   node_health health_;
   waiting_callers<Env> callers_;
+  node_intake<Env> intake_;
   node_log_view<Env> log_view_;
   step_result* result_ = nullptr;
   std::string_view needed_features_;
@@ -201,7 +213,8 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       clock_(on, options_.log_time_follows_calendar),
       checks_(options_.core.id, static_cast<std::uint64_t>(check_period().count())),
       health_(options_.core),
-      callers_(on, [this] { wake_callers(); }) {
+      callers_(on, [this] { wake_callers(); }),
+      intake_(on) {
   checks_.set_ability(ability::supplies_records, true);
   checks_.set_ability(ability::has_full_priority, options_.core.priority >= 100);
 }

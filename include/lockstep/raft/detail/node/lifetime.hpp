@@ -126,6 +126,7 @@ template <environment Env>
 void basic_node_base<Env>::on_stop() {
   node_.callers().deadlines().stop();
   node_.wake_callers();
+  node_.follow_role();
   if (!node_.driver().failure() || !admission_.catches_up()) return;
   try {
     std::rethrow_exception(node_.driver().failure());

@@ -27,34 +27,66 @@ namespace lockstep::raft {
 // --- the leader takes a proposal
 
 template <environment Env>
-awaitable<outcome> basic_node_base<Env>::propose(bytes_view command, duration limit) {
+awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, bytes_view command, duration limit,
+                                                     std::uint64_t client) {
   const gate::holder inside(node_.driver().callers());
-  const time_point until = node_.deadline_after(limit);
+  const time_point now = node_.env().now();
+  time_point until = saturating_add(now, limit);
   outcome result;
   result.error = check_room(command);
-  if (result.error) co_return result;
-
-  if (node_.driver().busy()) co_await node_.wait_while_busy(until);
-  result.error = node_.driver().busy() && !node_.stopped() ? make_error_code(errc::overloaded) : step_proposal(command);
+  if (result.error == errc::record_too_large) co_return result;
+  intake_pass pass(node_.intake(), {1, command.size()}, until);
+  if (caller == detail::called_by::program && !pass.try_enter(now)) co_await pass.wait(client);
+  const bool is_admitted = caller == detail::called_by::member || pass.is_admitted();
+  if (is_admitted && must_wait_to_append(command)) co_await wait_to_append(caller, command, until);
+  result.error =
+      !is_admitted || must_wait_to_append(command) ? make_error_code(errc::overloaded) : step_proposal(command);
   if (!result.error) {
     detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
-    while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
+    for (; !pending.done() && !node_.expired(until); node_.refer_soon(caller, until))
+      co_await applier_.wait_for(pending.index(), until);
     if (!pending.done()) result.error = errc::timed_out;  // also if the node has stopped: the record is in the log
   }
+  if (!result.error) pass.finish();
   result.leader = core().leader();
   co_return result;
 }
 
 template <environment Env>
-awaitable<std::size_t> basic_node_base<Env>::propose_many(std::span<const bytes_view> commands, byte_buffer& results,
-                                                          duration limit) {
+awaitable<std::size_t> basic_node_base<Env>::propose_many_for(detail::called_by caller,
+                                                              std::span<const bytes_view> commands,
+                                                              byte_buffer& results, duration limit,
+                                                              std::uint64_t client) {
   const gate::holder inside(node_.driver().callers());
-  const time_point until = node_.deadline_after(limit);
+  const time_point now = node_.env().now();
+  time_point until = saturating_add(now, limit);
+  intake_pass pass(node_.intake(), load_of(commands), until);
+  if (caller == detail::called_by::program && !commands.empty()) {
+    if (!pass.try_enter(now)) co_await pass.wait(client);
+    if (!pass.is_admitted()) co_return 0;
+  }
   const std::size_t taken = node_.driver().ready() ? step_proposals(commands) : 0;
   if (taken == 0) co_return 0;
   detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), taken, results);
-  while (!pending.done() && !node_.expired(until)) co_await applier_.wait_for(pending.index(), until);
+  for (; !pending.done() && !node_.expired(until); node_.refer_soon(caller, until))
+    co_await applier_.wait_for(pending.index(), until);
+  if (pending.done() && node_.leads()) pass.finish();
   co_return taken;
+}
+
+template <environment Env>
+bool basic_node_base<Env>::must_wait_to_append(bytes_view command) const {
+  return !node_.stopped() && (node_.driver().busy() || (node_.leads() && check_room(command)));
+}
+
+// Ends early if the disk does not move, because another node may lead by then.
+template <environment Env>
+awaitable<void> basic_node_base<Env>::wait_to_append(detail::called_by caller, bytes_view command, time_point until) {
+  const bool minds_stall = caller == detail::called_by::member || !node_.driver().busy();
+  while (must_wait_to_append(command) && !node_.expired(until) && !(minds_stall && node_.is_stalled())) {
+    (void)co_await node_.wait_for_change(
+        std::min(until, node_.deadline_after(node_.options().core.heartbeat_interval)));
+  }
 }
 
 // Returns how many of the commands are the last records of the log now.
@@ -101,6 +133,7 @@ void basic_node_base<Env>::perform(const effects& decided) {
   detail::step_result unused;
   detail::step_result* const wanted = node_.take_result();
   detail::step_result& result = wanted ? *wanted : unused;
+  node_.follow_role();
   stop_if_broken(decided);
   applier_.release_reads(decided.reads);
   applier_.apply_up_to(decided.apply);
@@ -141,6 +174,7 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
       }
     }
     node_.health().on_written();
+    node_.intake().on_appended(log().last().index);
   } catch (const system_error& error) {
     result.append_error = error;
   }
@@ -390,6 +424,7 @@ awaitable<void> node_applier<Env>::run() {
       node_.note_commit(applied_);
       node_.notify_changed();
       node_.callers().wake_up_to(applied_.index);
+      node_.intake().on_applied(applied_.index);
       if (const duration spent = slice.spent(); spent >= node_.options().core.heartbeat_interval) {
         node_.core_for_step().note_absence(spent);
       }

@@ -71,6 +71,7 @@ bool basic_node_base<Env>::must_persist(const effects& decided) const {
 
 template <environment Env>
 awaitable<void> basic_node_base<Env>::persist(const effects& decided) {
+  node_.follow_role();
   node_.notify_changed();  // a deposed leader ends its work without waiting for the disk
   return uncancellable(write_and_truncate(decided));
 }
