@@ -38,13 +38,17 @@ namespace lockstep::raft {
 
 struct client_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
-  client_options() { session.window = detail::default_client_window; }
+  client_options() {
+    session.window = detail::default_client_window;
+    connection.rpc.silence_limit = std::chrono::seconds(2);
+  }
 
   std::vector<address> members;  ///< at least one
   std::string cluster;           ///< the group's name
   std::string purpose = client_purpose;
   session_limits session;  ///< its window is 1,024
-  /// The connection's limits and timeouts. Its `where`, cluster and purpose are filled in.
+  /// The connection's limits and timeouts. Its `where`, cluster and purpose are filled in. The client leaves a member
+  /// that is silent for `rpc.silence_limit`, here 2 s.
   rpc_client_options connection;
 };
 
@@ -71,6 +75,7 @@ class client_route final : public basic_leader_route<Env> {
 
   [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
   [[nodiscard]] group_id group() const noexcept { return check_.group(); }
+  [[nodiscard]] bool is_leaderless() const noexcept { return is_leaderless_; }
   /// Null unless a connection is open, and known to be to the client's group.
   [[nodiscard]] std::shared_ptr<basic_rpc_peer<Env>> checked_connection() {
     std::shared_ptr<basic_rpc_peer<Env>> peer = rpc_.open_connection();
@@ -83,10 +88,9 @@ class client_route final : public basic_leader_route<Env> {
  private:
   static constexpr duration least_pause = std::chrono::milliseconds(10);
   static constexpr duration longest_pause = std::chrono::milliseconds(200);
-  static constexpr duration view_limit = std::chrono::milliseconds(500);
 
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration limit);
-  awaitable<void> locate_leader();
+  awaitable<void> locate_leader(time_point deadline);
   static std::optional<address> leader_of(const group_view& group) {
     const auto found = group.members.find(group.leader);
     return found == group.members.end() ? std::nullopt : address::parse(found->second);
@@ -96,6 +100,7 @@ class client_route final : public basic_leader_route<Env> {
   basic_rpc_client<Env> rpc_;
   single_flight<Env> search_;
   bool was_redirected_ = false;  // since the last successful answer
+  bool is_leaderless_ = false;   // as the last member that was asked has said
   backoff pause_;
 };
 
@@ -116,7 +121,7 @@ class basic_client {
   /// Applies `command` exactly once. Any number of calls may overlap, and then share messages. Their commands are
   /// applied in the order of the calls, but one that is retried, or waits for the session or its window, may be later.
   /// @param command  must stay valid until this completes.
-  /// @param limit  how long to retry.
+  /// @param limit  how long to wait. A command that could not finish by then is refused as overloaded.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
   awaitable<group_answer> apply(bytes_view command, duration limit = duration::max()) {
     return state_->commands.apply(command, limit, state_);
@@ -180,7 +185,9 @@ class basic_client {
           route(in, std::move(with)),
           commands(in, route, options.session),
           reads(in, read_method),
-          stale_reads(in, stale_read_method) {}
+          stale_reads(in, stale_read_method),
+          read_admission(in),
+          stale_admission(in) {}
     [[nodiscard]] std::array<request_batches<Env>*, 3> batches() { return {&commands.batches(), &reads, &stale_reads}; }
 
     Env& env;
@@ -189,10 +196,13 @@ class basic_client {
     basic_command_session<Env> commands;
     request_batches<Env> reads;
     request_batches<Env> stale_reads;
+    admission_queue<Env> read_admission;
+    admission_queue<Env> stale_admission;             // these must not wait behind reads that lack a quorum
     std::shared_ptr<basic_rpc_client<Env>> watching;  // null until there is a watch
     std::pair<index_t, group_id> last_read;           // a watch from there needs no gap
   };
   static awaitable<void> keep_session(std::shared_ptr<state> self);
+  static awaitable<group_answer> pass_transfer(state& self, bytes_view request, time_point deadline);
   awaitable<group_answer> read_by(std::uint32_t method, bytes_view query, duration limit);
   void stop_batches();
 
@@ -238,8 +248,8 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
   }
   answer.is_unsupported = status.remote_code() == refused_shape;
   switch (status.remote_code()) {
-    case refused_not_leader:
-    case refused_overloaded: answer.error = errc::not_leader; break;
+    case refused_not_leader: answer.error = errc::not_leader; break;
+    case refused_overloaded: return busy_answer();
     case refused_unknown:
       answer.error = errc::timed_out;
       answer.outcome_unknown = true;
@@ -261,6 +271,7 @@ awaitable<rpc_status> client_route<Env>::call(std::uint32_t method, bytes_view a
     const auto left = [this, deadline] {
       return std::max<duration>(deadline - this->env().now(), std::chrono::milliseconds(1));
     };
+    this->note_detour(rpc_.why_down());
     peer = co_await rpc_.connection(deadline);
     if (!peer) co_return rpc_status(errc::closed, 0, rpc_.why_down());
     status = co_await check_.check(rpc_, peer, left());
@@ -274,7 +285,13 @@ awaitable<rpc_status> client_route<Env>::call(std::uint32_t method, bytes_view a
 template <environment Env>
 awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   byte_buffer result;
-  const rpc_status status = co_await call(method, arguments, result, limit);
+  // The search leaves each member in turn, and a command on such a connection would end with an unknown outcome.
+  rpc_status status;
+  if (is_leaderless_ && method == propose_method) {
+    status = rpc_status(errc::remote_failure, refused_not_leader, "the group has no leader");
+  } else {
+    status = co_await call(method, arguments, result, limit);
+  }
   group_answer answer = answer_of(method, status, result.view());
   if (answer.ok()) {
     pause_.reset();
@@ -294,19 +311,23 @@ awaitable<bool> client_route<Env>::find_leader(time_point deadline) {
     co_return true;
   }
   const typename single_flight<Env>::turn mine(search_);
-  co_await locate_leader();
+  co_await locate_leader(deadline);
   co_return true;
 }
 
 template <environment Env>
-awaitable<void> client_route<Env>::locate_leader() {
+awaitable<void> client_route<Env>::locate_leader(time_point deadline) {
   byte_buffer result;
   const address asked = rpc_.where();
-  const rpc_status status = co_await call(find_leader_method, {}, result, view_limit);
+  const rpc_status status =
+      co_await call(find_leader_method, {}, result, std::max(deadline - this->env().now(), duration(1)));
+  if (!status.ok() && this->env().now() >= deadline) co_return;  // other calls may have more patience with this member
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
   if (group) rpc_.set_servers(check_.members_of(*group));
   std::optional<address> leader = group ? leader_of(*group) : std::nullopt;
   if (leader && check_.is_foreign(*leader)) leader.reset();
+  const bool was_leaderless = std::exchange(is_leaderless_, group && group->leader == 0);
+  if (was_leaderless && leader == asked) co_return;
   if (leader && *leader != asked) {
     rpc_.prefer(*leader);
     if (!std::exchange(was_redirected_, true)) co_return;
@@ -315,7 +336,7 @@ awaitable<void> client_route<Env>::locate_leader() {
   }
   // Back off: the reported leader may be not ready yet, or already deposed.
   typename Env::timer pause(this->env());
-  pause.expires_after(pause_.next(this->env().random()));
+  pause.expires_at(std::min(deadline, this->env().now() + pause_.next(this->env().random())));
   if (const error_code cancelled = co_await pause.wait()) throw system_error(cancelled, "raft client");
 }
 
@@ -328,7 +349,8 @@ basic_client<Env>::basic_client(Env& env, client_options options)
     if (!std::exchange(keeps_session_, true)) tasks_.spawn(keep_session(state_));
   });
   const batch_call call = [&route = state_->route](bytes_view arguments, byte_buffer& answers, duration limit) {
-    return call_batch(route.checked_connection(), arguments, answers, limit);
+    const bool is_futile = route.is_leaderless() && field_reader(arguments).number<std::uint32_t>() == propose_method;
+    return call_batch(is_futile ? nullptr : route.checked_connection(), arguments, answers, limit);
   };
   for (auto* const each : state_->batches()) each->send_by(call, batch_target::maybe_remote, state_);
 }
@@ -342,7 +364,25 @@ void basic_client<Env>::stop_batches() {
 
 template <environment Env>
 awaitable<void> basic_client<Env>::keep_session(std::shared_ptr<state> self) {
-  co_await self->commands.keep_alive();
+  const typename basic_command_session<Env>::keepalive_call bypass =
+      [&of = *self](bytes_view request, time_point deadline) { return pass_transfer(of, request, deadline); };
+  co_await self->commands.keep_alive(bypass);
+}
+
+// While a long request or answer takes the connection, a keepalive gets one of its own to the same member.
+template <environment Env>
+awaitable<group_answer> basic_client<Env>::pass_transfer(state& self, bytes_view request, time_point deadline) {
+  const std::shared_ptr<basic_rpc_peer<Env>> usual = self.route.checked_connection();
+  const time_point now = self.env.now();
+  if (!usual || now - usual->flowed_at() > std::chrono::seconds(1)) co_return busy_answer();
+  rpc_client_options options = detail::connection_options(self.options);
+  options.where = {self.route.rpc().where()};
+  options.waits_for_server = false;
+  options.on_change = nullptr;
+  basic_rpc_client<Env> aside(self.env, std::move(options));
+  byte_buffer result;
+  const rpc_status status = co_await aside.call(propose_method, request, result, deadline - now);
+  co_return detail::answer_of(propose_method, status, result.view());
 }
 
 template <environment Env>
@@ -366,7 +406,13 @@ awaitable<group_answer> basic_client<Env>::read_stale(bytes_view query, duration
 template <environment Env>
 awaitable<group_answer> basic_client<Env>::read_by(std::uint32_t method, bytes_view query, duration limit) {
   const std::shared_ptr<state> self = state_;
-  const time_point deadline = saturating_add(self->env.now(), limit);
+  const time_point now = self->env.now();
+  const time_point deadline = saturating_add(now, limit);
+  admission_queue<Env>& admission = method == read_method ? self->read_admission : self->stale_admission;
+  typename admission_queue<Env>::pass pass(admission, {1, query.size() + 1}, deadline);
+  if (!pass.try_enter(now)) co_await pass.wait(0);
+  if (!pass.is_admitted()) co_return self->route.unsent_answer();
+  const std::uint64_t detours = self->route.detours();
   group_answer answer;
   typename request_batches<Env>::seat place(method == read_method ? self->reads : self->stale_reads, deadline, answer);
   place.enter(query);
@@ -376,6 +422,7 @@ awaitable<group_answer> basic_client<Env>::read_by(std::uint32_t method, bytes_v
     answer = co_await self->route.keep_asking(method, query, deadline, earlier);
     answer.outcome_unknown = false;  // it changes nothing
   }
+  if (answer.ok() && self->route.detours() == detours) pass.finish();
   if (answer.ok()) self->last_read = {answer.at.index, self->route.group()};
   co_return answer;
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/env/sleep.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/raft/detail/command_window.hpp"
@@ -21,16 +22,19 @@
 namespace lockstep::raft {
 
 /// Opens a session on first use, and a new one if the group has dropped it. Any number of commands may overlap; those
-/// beyond the session's window wait.
+/// beyond the session's window, or beyond what the group can take now, wait here.
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_command_session {
  public:
+  using keepalive_call = std::function<awaitable<group_answer>(bytes_view request, time_point deadline)>;
+
   /// @param env, to  must outlive this.
   basic_command_session(Env& env, basic_leader_route<Env>& to, session_limits limits)
       : env_(env),
         route_(to),
         limits_(limits),
+        admission_(env),
         window_(env, limits.window),
         ended_(env),
         opening_(env),
@@ -53,7 +57,8 @@ class basic_command_session {
   [[nodiscard]] request_batches<Env>& batches() noexcept { return batches_; }
 
   /// Keeps an idle session from expiring. Runs until it is cancelled.
-  awaitable<void> keep_alive();
+  /// @param bypass  is tried first, and may carry a keepalive past this client's other requests.
+  awaitable<void> keep_alive(keepalive_call bypass = {});
 
   /// Completes when the session `watched` has ended, or may have: the group has not confirmed it for its whole expiry.
   /// It is then given up, and the next command opens a new one. Needs keep_alive().
@@ -65,8 +70,8 @@ class basic_command_session {
 
   /// The current session; 0 if none was opened yet, or it was lost.
   [[nodiscard]] session_id id() const noexcept { return session_; }
-  /// The number of commands that wait for room in the window.
-  [[nodiscard]] std::size_t queued() const noexcept { return window_.queued(); }
+  /// The number of commands that wait for their turn.
+  [[nodiscard]] std::size_t queued() const noexcept { return window_.queued() + admission_.waiting().calls; }
 
  private:
   using seat = typename request_batches<Env>::seat;
@@ -78,6 +83,8 @@ class basic_command_session {
   awaitable<group_answer> ensure_session(time_point deadline);
   awaitable<group_answer> open(time_point deadline);
   awaitable<group_answer> send(const session_request& what, time_point deadline);
+  awaitable<void> start_keepalives(task_group& tasks, const keepalive_call& bypass);
+  awaitable<void> send_keepalive(session_id of, const keepalive_call& bypass);
   void check(group_answer& answer, time_point began);
   [[nodiscard]] group_answer window_full(std::size_t queued_before) const;
   void forget(session_id gone) {
@@ -92,6 +99,7 @@ class basic_command_session {
   Env& env_;
   basic_leader_route<Env>& route_;
   const session_limits limits_;
+  admission_queue<Env> admission_;
   detail::command_window<Env> window_;
   session_id session_ = 0;
   std::uint64_t base_ = 0;  // of this session; it is added to the window's numbers
@@ -181,8 +189,13 @@ template <environment Env>
 awaitable<group_answer> basic_command_session<Env>::apply_until(bytes_view command, time_point deadline, duration limit,
                                                                 std::shared_ptr<void> owner) {
   const std::shared_ptr<void> kept = std::move(owner);
-  const time_point began = env_.now();
-  deadline = std::min(deadline, saturating_add(began, limit));
+  const time_point called = env_.now();
+  deadline = std::min(deadline, saturating_add(called, limit));
+  typename admission_queue<Env>::pass pass(admission_, {1, command.size()}, deadline);
+  if (!pass.try_enter(called)) co_await pass.wait(0);
+  if (!pass.is_admitted()) co_return route_.unsent_answer();
+  const time_point began = pass.admitted_at();
+  const std::pair direct(session_, route_.detours());
   const std::size_t before = window_.queued();
   std::uint64_t number = window_.try_enter();
   if (number == 0) number = co_await window_.enter(deadline);
@@ -210,6 +223,7 @@ awaitable<group_answer> basic_command_session<Env>::apply_until(bytes_view comma
     }
     check(answer, began);
     const next_step next = judge(answer, used, deadline);
+    if (next == next_step::finish && answer.ok() && direct == std::pair(used, route_.detours())) pass.finish();
     if (next == next_step::finish) co_return answer;
     if (next == next_step::repeat_later) co_await sleep_for(env_, std::chrono::milliseconds(5));
   }
@@ -252,7 +266,28 @@ auto basic_command_session<Env>::judge(group_answer& answer, session_id used, ti
 }
 
 template <environment Env>
-awaitable<void> basic_command_session<Env>::keep_alive() {
+awaitable<void> basic_command_session<Env>::keep_alive(keepalive_call bypass) {
+  task_group tasks(env_.get_executor());
+  tasks.spawn(start_keepalives(tasks, bypass));
+  co_await tasks.join_passing_cancellation();
+}
+
+template <environment Env>
+awaitable<void> basic_command_session<Env>::send_keepalive(session_id of, const keepalive_call& bypass) {
+  byte_buffer request;
+  encode_session_request(request, keep_session_alive{of, base_ + window_.acknowledged()});
+  const time_point began = env_.now();
+  const time_point deadline = saturating_add(began, expiry());
+  group_answer answer;
+  if (bypass) answer = co_await bypass(request.view(), deadline);
+  if (!bypass || !answer.ok()) answer = co_await route_.ask(propose_method, request.view(), deadline);
+  check(answer, began);
+  if (answer.ok() && decode_session_response(answer.result.view())->status != session_status::done) forget(of);
+}
+
+// They may overlap. One that waits behind a long record has kept the session already, because its time is in the log.
+template <environment Env>
+awaitable<void> basic_command_session<Env>::start_keepalives(task_group& tasks, const keepalive_call& bypass) {
   const duration pause = std::max<duration>(expiry() / 3, std::chrono::milliseconds(1));
   typename Env::timer timer(env_);
   for (time_point tried{};;) {
@@ -260,14 +295,7 @@ awaitable<void> basic_command_session<Env>::keep_alive() {
     const time_point now = env_.now();
     if (session_ != 0 && due <= now) {
       tried = now;
-      keep_session_alive kept;
-      kept.session = session_;
-      kept.acknowledged = base_ + window_.acknowledged();
-      const session_request request = kept;
-      const group_answer answer = co_await send(request, saturating_add(now, pause));
-      if (answer.ok() && decode_session_response(answer.result.view())->status != session_status::done) {
-        forget(kept.session);
-      }
+      tasks.spawn(send_keepalive(session_, bypass));
       continue;
     }
     timer.expires_at(session_ == 0 ? saturating_add(now, pause) : due);

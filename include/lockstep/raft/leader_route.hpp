@@ -57,22 +57,39 @@ class basic_leader_route {
   /// Transfers leadership to `to`. Completes when the transfer has begun.
   awaitable<group_answer> transfer(node_id to, duration limit);
 
+  /// Rises with each retry, and whenever a request waits for a connection.
+  [[nodiscard]] std::uint64_t detours() const noexcept { return detours_; }
+  /// The answer to a request whose time has run out while it waited behind others of this client.
+  [[nodiscard]] group_answer unsent_answer() const;
+
  protected:
-  /// Makes one attempt at the presumed leader.
+  /// Makes one attempt at the presumed leader. It must end when that node is silent, or no longer leads.
   virtual awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) = 0;
   /// Waits after a failed attempt until a retry makes sense. @return false to give up.
   virtual awaitable<bool> find_leader(time_point deadline) = 0;
 
   [[nodiscard]] Env& env() const noexcept { return env_; }
+  void note_detour(std::string why) {
+    ++detours_;
+    why_lost_ = std::move(why);
+  }
 
  private:
-  // After this time the request is retried at the current leader.
-  static constexpr duration longest_attempt = std::chrono::seconds(2);
-
   Env& env_;
+  std::uint64_t detours_ = 0;
+  std::optional<std::string> why_lost_;
 };
 
 // --- implementation
+
+template <environment Env>
+group_answer basic_leader_route<Env>::unsent_answer() const {
+  if (!why_lost_) return busy_answer();
+  group_answer lost;
+  lost.error = errc::not_leader;
+  lost.text = *why_lost_;
+  return lost;
+}
 
 template <environment Env>
 awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t method, bytes_view arguments,
@@ -82,17 +99,20 @@ awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t metho
     group_answer answer;
     if (std::exchange(earlier, call_effect::not_applied) == call_effect::not_applied) {
       const duration left = std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1));
-      answer = co_await ask_once(method, arguments, std::min<duration>(left, longest_attempt));
+      answer = co_await ask_once(method, arguments, left);
     } else {
       answer.error = errc::timed_out;
       answer.outcome_unknown = true;
     }
     answer.was_doubtful = doubtful;
     doubtful = doubtful || answer.outcome_unknown;
-    const bool is_final = answer.error != errc::not_leader && answer.error != errc::timed_out;
-    bool retries = !is_final && env_.now() < deadline;
+    const bool is_lost = answer.error == errc::not_leader || answer.error == errc::timed_out;
+    const bool insists = answer.is_busy && (doubtful || deadline == time_point::max());
+    bool retries = (is_lost || insists) && env_.now() < deadline;
+    if (retries) note_detour(answer.text);
+    if (!is_lost) why_lost_.reset();
     if (retries) retries = co_await find_leader(deadline);
-    if (retries) continue;
+    if (retries && env_.now() < deadline) continue;
     // An earlier attempt may have taken effect and caused this rejection.
     if (!answer.ok() && doubtful && !answer.outcome_unknown && answer.error != errc::unknown_method) {
       answer.error = errc::timed_out;

@@ -95,9 +95,8 @@ class request_batches {
 
   /// Until send_by(), every request goes alone.
   /// @param env  must outlive this.
-  /// @param longest_call  limits a batch, besides its callers' deadlines. Pass duration::max() if they cannot repeat a
-  ///   doubtful request.
-  request_batches(Env& env, std::uint32_t method, duration longest_call = std::chrono::seconds(2))
+  /// @param longest_call  limits a batch, besides its callers' deadlines.
+  request_batches(Env& env, std::uint32_t method, duration longest_call = duration::max())
       : env_(env),
         method_(method),
         longest_call_(longest_call),

@@ -150,6 +150,8 @@ class basic_rpc_peer {
   /// False once calls are refused: after close(), abort(), the peer's goodbye, or the connection's end.
   [[nodiscard]] bool is_open() const { return state_->reason_to_refuse().code() != errc::closed; }
   [[nodiscard]] const peer_info& peer() const noexcept { return state_->channel.peer(); }
+  /// See basic_channel::flowed_at().
+  [[nodiscard]] time_point flowed_at() const noexcept { return state_->channel.flowed_at(); }
   [[nodiscard]] std::size_t calls_under_way() const noexcept { return state_->calls(); }
   [[nodiscard]] std::size_t requests_under_way() const noexcept { return state_->requests(); }
 
