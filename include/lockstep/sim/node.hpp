@@ -18,8 +18,9 @@ class env;
 struct disk_timing {
   duration least = std::chrono::microseconds(100);
   duration jitter = std::chrono::microseconds(400);
-  duration extra{0};          ///< of a slow disk
-  duration stalled_until{0};  ///< world time before which no sync begins
+  duration extra{0};                   ///< of a slow disk
+  duration stalled_until{0};           ///< world time before which no sync begins
+  std::uint64_t bytes_per_second = 0;  ///< a sync also pays for the bytes written since the last one; 0: unlimited
 };
 
 /// The errors of a machine's clocks.
@@ -76,6 +77,9 @@ class node : public machine {
     duration end;
   };
   sync_times next_sync();
+  void note_written(std::span<const bytes_view> pieces) noexcept {
+    for (const bytes_view each : pieces) unsynced_bytes_ += each.size();
+  }
   long next_pid() noexcept { return ++last_pid_; }
 
  private:
@@ -91,6 +95,7 @@ class node : public machine {
   bool ended_ = false;
   std::exception_ptr failure_;
   duration disk_free_{0};
+  std::uint64_t unsynced_bytes_ = 0;
   std::optional<random_stream> disk_random_;
   long last_pid_ = 1000;
 };

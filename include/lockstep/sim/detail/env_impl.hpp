@@ -187,6 +187,7 @@ LOCKSTEP_SIM_DECL std::size_t env::file::pread(std::uint64_t offset, mutable_byt
 
 LOCKSTEP_SIM_DECL void env::file::pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec) {
   if (!env_->dead(ec)) ec = env_->disk_->pwrite(*file_->node, path_, offset, from, writable_);
+  if (!ec) env_->on_.note_written(from);
 }
 
 LOCKSTEP_SIM_DECL awaitable<error_code> env::file::datasync(sync_on where) {
@@ -198,6 +199,7 @@ LOCKSTEP_SIM_DECL awaitable<error_code> env::file::datasync(sync_on where) {
 
 LOCKSTEP_SIM_DECL awaitable<error_code> env::file::pwrite_datasync(std::uint64_t offset,
                                                                    std::span<const bytes_view> from, sync_on where) {
+  env_->on_.note_written(from);
   return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_, offset, from,
                                 writable = writable_](disk_state::sync& sync) {
     const error_code ec = disk->pwrite(*file->node, path, offset, from, writable);

@@ -16,6 +16,9 @@ LOCKSTEP_SIM_DECL node::sync_times node::next_sync() {
   const auto jitter = static_cast<std::uint64_t>(disk_time.jitter.count());
   times.end = times.begin + disk_time.least + disk_time.extra +
               duration(static_cast<std::int64_t>(disk_random_->below(jitter + 1)));
+  const std::uint64_t bytes = std::exchange(unsynced_bytes_, 0);
+  if (disk_time.bytes_per_second != 0)
+    times.end += duration(static_cast<std::int64_t>(bytes * 1'000'000'000u / disk_time.bytes_per_second));
   disk_free_ = times.end;
   return times;
 }
