@@ -61,6 +61,7 @@ class admission_window {
 
   ticket enter(work_load own, instant now) noexcept {
     if (under_way_.calls == 0) moved_at_ = now;
+    longest_bytes_ = std::max(longest_bytes_, own.bytes);
     return {own, std::exchange(under_way_, under_way_ + own), now};
   }
   void leave(const ticket& gone) noexcept { under_way_ = under_way_ - gone.own; }
@@ -104,17 +105,15 @@ class admission_window {
   [[nodiscard]] instant expected_time(work_load own) const noexcept;
 
   void learn_base(const ticket& done, instant took, instant now) noexcept;
-  void narrow(const ticket& late, instant took) noexcept {
-    const work_load fitting = scaled(late.ahead + late.own, ratio(target(), took));
-    size_ = proven_ = {std::min(size_.calls, fitting.calls), std::min(size_.bytes, fitting.bytes)};
-  }
+  void narrow(const ticket& late, instant took) noexcept;
   void begin_period(instant now) noexcept;
 
   work_load size_ = first_size;
   work_load under_way_;
   instant moved_at_{};  // when work last ended, or began after a pause
 
-  work_load proven_;  // the size that the calls of this period justify
+  work_load proven_;                 // the size that the calls of this period justify
+  std::uint64_t longest_bytes_ = 0;  // of a recent call
   instant period_ends_{};
 
   instant base_{};
@@ -151,6 +150,14 @@ inline void admission_window::on_finished(const ticket& done, instant now) noexc
   size_ = larger(size_, proven_);
 }
 
+inline void admission_window::narrow(const ticket& late, instant took) noexcept {
+  const work_load fitting = scaled(late.ahead + late.own, ratio(target(), took));
+  size_ = {std::min(size_.calls, fitting.calls), std::min(size_.bytes, fitting.bytes)};
+  // One large call at a time would leave the link idle for a round trip after each.
+  if (took < 20 * base_) size_ = larger(size_, {4, std::min(longest_bytes_ + 1024, most_bytes)});
+  proven_ = size_;
+}
+
 // One slow call may be an accident, so it takes two to raise the base latency.
 inline void admission_window::learn_base(const ticket& done, instant took, instant now) noexcept {
   if (done.ahead.calls != 0 && took > base_) return;
@@ -169,6 +176,7 @@ inline void admission_window::begin_period(instant now) noexcept {
   size_ = was_idle ? first_size : work_load{std::min(size_.calls, most.calls), std::min(size_.bytes, most.bytes)};
   if (was_idle) waited_ = {};
   proven_ = {};
+  longest_bytes_ = std::min(longest_bytes_ / 2, under_way_.bytes);
   period_ends_ = now + length;
 }
 
