@@ -8,14 +8,14 @@ using namespace std::chrono_literals;
 awaitable<void> replica::answer_ask(const rpc_request& in, rpc_reply& out) {
   field_reader from(in.arguments);
   const auto limit = std::chrono::milliseconds(from.number<std::uint32_t>());
-  const reply answer = co_await carry_out_encoded(from.rest(), limit);
+  const reply answer = co_await carry_out_encoded(from.rest(), limit, reinterpret_cast<std::uintptr_t>(in.peer));
   encode(out.body(), answer);
 }
 
 // A write works on the bytes themselves, which must stay valid until it completes.
-awaitable<reply> replica::carry_out_encoded(bytes_view bytes, duration limit) {
+awaitable<reply> replica::carry_out_encoded(bytes_view bytes, duration limit, std::uint64_t client) {
   if (const std::optional<write_view> asked = decode_write(bytes)) {
-    return finish(asked->what, /*changes=*/true, write(*asked, env_.now() + limit));
+    return finish(asked->what, /*changes=*/true, write(*asked, env_.now() + limit, client));
   }
   std::optional<request> asked = decode_request(bytes);
   if (!asked) throw rpc_error(refused_malformed, "malformed request");

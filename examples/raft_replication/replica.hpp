@@ -103,10 +103,10 @@ class replica {
  private:
   replica(real::env& env, replica_options options, event_handler on_event);
 
-  awaitable<reply> carry_out_encoded(bytes_view bytes, duration limit);
+  awaitable<reply> carry_out_encoded(bytes_view bytes, duration limit, std::uint64_t client);
   awaitable<reply> finish(verb what, bool changes, awaitable<reply> work);
   awaitable<reply> dispatch(request asked, time_point deadline);
-  awaitable<reply> write(write_view asked, time_point deadline);
+  awaitable<reply> write(write_view asked, time_point deadline, std::uint64_t client = 0);
   awaitable<reply> read(const request& asked, time_point deadline);
   awaitable<reply> catch_up(time_point deadline);
   awaitable<reply> list_some(std::string prefix, time_point deadline);

@@ -96,7 +96,7 @@ reply replica::to_reply(const raft::group_answer& answer) const {
   return made;
 }
 
-awaitable<reply> replica::write(write_view asked, time_point deadline) {
+awaitable<reply> replica::write(write_view asked, time_point deadline, std::uint64_t client) {
   reply answer;
   if (!asked.wanted.sound()) {
     answer.code = reply_code::refused;
@@ -105,7 +105,7 @@ awaitable<reply> replica::write(write_view asked, time_point deadline) {
   }
   byte_buffer command;
   encode(command, asked.wanted);
-  const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()));
+  const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()), client);
   answer = to_reply(done);
   if (!done.ok()) co_return answer;
   // The leader has applied it. Wait until this node has too, if it can, before replying.

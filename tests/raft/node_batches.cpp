@@ -185,8 +185,10 @@ class raft_batches : public testing::Test {
 
 TEST_F(raft_batches, overlapping_commands_share_steps_and_keep_their_order) {
   start();
-  visit([](client_type& client) -> awaitable<void> {
+  visit([this](client_type& client) -> awaitable<void> {
     const ask apply = commands_of(client);
+    co_await expect_own_answers(apply, counting(1, 500));  // widens the admission windows
+    EXPECT_EQ(std::exchange(machines[1], numbers()).applied, counting(1, 500));
     co_await expect_own_answers(apply, counting(1, 500));
   });
   EXPECT_EQ(machines[1].applied, counting(1, 500));
@@ -197,7 +199,7 @@ TEST_F(raft_batches, a_member_batches_its_own_commands_whether_it_leads_or_not) 
   start();
   for (const node_id id : {1U, 2U}) {
     const ask apply = [this, id](bytes_view command) { return members[id]->apply(command, 5s); };
-    for (const std::size_t count : {1U, 200U}) {
+    for (const std::size_t count : {1U, 200U, 200U}) {  // opens the session, widens the windows, and is counted
       machines[1] = numbers();
       bool ended = false;
       asio::co_spawn(envs[id]->get_executor(), expect_own_answers(apply, counting(1, count)),

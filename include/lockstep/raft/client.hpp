@@ -331,7 +331,7 @@ awaitable<void> client_route<Env>::locate_leader(time_point deadline) {
   if (leader && *leader != asked) {
     rpc_.prefer(*leader);
     if (!std::exchange(was_redirected_, true)) co_return;
-  } else if (!leader && rpc_.where() == asked) {
+  } else if (!leader && rpc_.where() == asked && status.code() != errc::overloaded) {
     rpc_.go_on();
   }
   // Back off: the reported leader may be not ready yet, or already deposed.

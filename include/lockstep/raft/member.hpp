@@ -49,7 +49,10 @@ concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& a
 };
 
 struct member_options {
-  member_options() { session.window = detail::default_client_window; }
+  member_options() {
+    session.window = detail::default_client_window;
+    clients.max_requests = 2 * clients.max_calls;  // a released client leaves a member that refuses to name its leader
+  }
 
   /// How many bytes of published changes are kept for watches.
   std::size_t kept_changes = change_feed::default_kept_bytes;
@@ -95,9 +98,10 @@ class basic_member_base : basic_leader_route<Env> {
 
   /// Applies `command` exactly once, through the current leader.
   /// @param command  must stay valid until this completes.
+  /// @param client  callers with different numbers get equal shares of a busy group.
   /// @throws system_error: closed.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, duration limit);
+  awaitable<group_answer> apply(bytes_view command, duration limit, std::uint64_t client = 0);
   /// Waits until the local state machine has applied everything that the group had committed before the call. A local
   /// read is then linearizable.
   /// @return no error; not_leader if no leader answered in time; closed.
