@@ -100,6 +100,9 @@ byte_buffer payload(fuzz_input& from, index_t index) {
     const auto has_predecessor = static_cast<std::uint8_t>(number % 2);
     made.append(as_bytes(raft::detail::history_request));
     field_writer(made).number(group).number(index).number(has_predecessor);
+  } else if (kind == 27) {
+    made.append(as_bytes(raft::detail::grace_request));
+    field_writer(made).number(static_cast<std::uint8_t>(number % 2));
   } else if (kind == 3) {
     encode_session_request(made, raft::close_session{session});
   } else {
@@ -120,7 +123,7 @@ void run_log(fuzz_input& from) {
   for (index_t index = 1; !from.empty() && index < 256; ++index) {
     const std::size_t options = from.number(1);
     const byte_buffer command = payload(from, index);
-    const raft::entry next{{1, index, 0}, options / 2, command.view()};
+    const raft::entry next{{1 + index / 8, index, 0}, options / 2, command.view()};
     byte_buffer one;
     byte_buffer other;
     steady.machine.apply(next, one);
@@ -131,7 +134,8 @@ void run_log(fuzz_input& from) {
     const auto request = raft::decode_session_request(command.view());
     const std::string_view text = as_text(command.view());
     const bool is_of_leader = text == raft::detail::tick_request || text.starts_with(raft::detail::upgrade_request) ||
-                              text.starts_with(raft::detail::history_request);
+                              text.starts_with(raft::detail::history_request) ||
+                              (text.starts_with(raft::detail::grace_request) && steady.machine.table().group() != 0);
     check((request || is_of_leader) == (response->status != raft::session_status::malformed));
     const auto* const told = request ? std::get_if<raft::session_command>(&*request) : nullptr;
     if (told && response->status == raft::session_status::done) {

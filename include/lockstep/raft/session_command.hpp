@@ -9,6 +9,7 @@
 //     tick         | "LOCKTICK" |
 //     upgrade      | "LOCKUPGR" | the text of a service's shape, up to the end |
 //     history      | "LOCKHIST" | group u32 | id base u64 | has a predecessor u8 | nothing, or an open request |
+//     grace        | "LOCKGRAC" | is promised u8 |
 //   response
 //     | status u8 | of a command: the machine's answer; of open: session u64; otherwise nothing |
 #pragma once
@@ -106,6 +107,7 @@ inline constexpr std::uint32_t own_limits_mark = 0xffff4c53;
 inline constexpr std::string_view tick_request = "LOCKTICK";
 inline constexpr std::string_view upgrade_request = "LOCKUPGR";
 inline constexpr std::string_view history_request = "LOCKHIST";
+inline constexpr std::string_view grace_request = "LOCKGRAC";
 
 /// Whether two clients have sent these numbers. That cannot be told if neither has drawn its base.
 constexpr bool are_of_two_clients(std::uint64_t one, std::uint64_t other) noexcept {

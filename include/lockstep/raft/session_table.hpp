@@ -8,6 +8,7 @@
 //   version 2, once each session has its own limits; sessions ascend by id
 //     | version u8, 2 | time_ns u64 | agreed (u32 length and text) | sessions u32 | limits and session, for each |
 //   version 3, once the history is named, has | group u32 | id base u64 | lost before u64 | after `agreed`
+//   version 4, once a leader has promised grace, has | its term u64, or 0 | after those
 //   a response, ascending by sequence
 //     | sequence u64 | kept u8, 0 or 1 | when kept: u32 length and that many bytes |
 //
@@ -72,6 +73,16 @@ class session_table {
   void begin_history(index_t index, std::uint64_t time_ns, std::uint32_t group, std::uint64_t id_base,
                      bool has_predecessor);
 
+  /// Promises that all sessions are renewed if the leader of `term` is replaced. 0 withdraws the promise.
+  /// @pre group() is not 0.
+  void promise_grace(epoch_t term) noexcept { grace_term_ = term; }
+  /// Keeps that promise. Call it for each entry, before advance().
+  void follow_term(epoch_t term, std::uint64_t time_ns) {
+    if (grace_term_.value_or(0) == 0 || grace_term_ == term) return;
+    grace_term_ = 0;
+    renew_all(time_ns);
+  }
+
   /// Returns the sessions that expired, were closed or were evicted since the last call, in the same order on every
   /// node. Collection starts with collect_ended().
   [[nodiscard]] std::vector<session_id> take_ended();
@@ -85,6 +96,9 @@ class session_table {
   /// The answer to a command that was applied and is not acknowledged yet. Unlike answer_to(), this changes nothing.
   [[nodiscard]] std::optional<known_answer> kept_answer(const session_command& command) const;
 
+  /// The log time before which this keepalive succeeds, if its session is also used at `used_ns`; 0: it fails anyway.
+  [[nodiscard]] std::uint64_t usable_until(const keep_session_alive& kept, std::uint64_t used_ns) const;
+  [[nodiscard]] bool knows_grace() const noexcept { return grace_term_.has_value(); }
   /// The group of the last begin_history(), or 0.
   [[nodiscard]] std::uint32_t group() const noexcept { return group_; }
   [[nodiscard]] std::uint64_t id_base() const noexcept { return id_base_; }
@@ -145,6 +159,7 @@ class session_table {
   [[nodiscard]] std::uint64_t expiry_of(const session& each) const noexcept;
   void file(session_id id, session& each);
   void expire_by_own_limits();
+  void renew_all(std::uint64_t time_ns);
   void encode(byte_buffer& to, responses_are responses) const;
   void write_session(field_writer to, session_id id, responses_are responses) const;
   void note_end(session_id gone);
@@ -163,6 +178,7 @@ class session_table {
   std::uint32_t group_ = 0;
   std::uint64_t id_base_ = 0;
   index_t lost_before_ = 0;  // a session that was last used before this entry belongs to an earlier group
+  std::optional<epoch_t> grace_term_;
   std::vector<session_id> ended_;
   bool collects_ended_ = false;
 };

@@ -140,6 +140,7 @@ void sessions<Machine>::apply(const entry& next, byte_buffer& result) {
 template <state_machine Machine>
 void sessions<Machine>::advance(const entry& next) {
   if constexpr (detail::service_machine<Machine>) machine_.pass_time(table_.time_ns(), next);
+  table_.follow_term(next.at.epoch, next.time_ns);
   table_.advance(next.at.index, next.time_ns);
   report_ended(next);
 }
@@ -149,9 +150,11 @@ void sessions<Machine>::apply_leader_request(const entry& next, byte_buffer& res
   const std::string_view text = as_text(next.payload);
   if (text.starts_with(detail::history_request)) return apply_history(next, result);
   const bool is_upgrade = text.starts_with(detail::upgrade_request);
-  if (!is_upgrade && text != detail::tick_request) return append_status(result, session_status::malformed);
+  const bool is_grace = text.starts_with(detail::grace_request) && table_.group() != 0;
+  if (!is_upgrade && !is_grace && text != detail::tick_request) return append_status(result, session_status::malformed);
   table_.keep_own_limits();
   advance(next);
+  if (is_grace) table_.promise_grace(text.back() == 1 ? next.at.epoch : 0);
   if (is_upgrade) {
     table_.agree(text.substr(detail::upgrade_request.size()));
     if constexpr (detail::service_machine<Machine>) {
@@ -171,6 +174,7 @@ void sessions<Machine>::apply_history(const entry& next, byte_buffer& result) {
   if (!from.good() || group == 0) return append_status(result, session_status::malformed);
   table_.keep_own_limits();
   if constexpr (detail::service_machine<Machine>) machine_.pass_time(table_.time_ns(), next);
+  table_.follow_term(next.at.epoch, next.time_ns);
   table_.begin_history(next.at.index, next.time_ns, group, id_base, has_predecessor);
   report_ended(next);
   const auto* const open = request ? std::get_if<open_session>(&*request) : nullptr;

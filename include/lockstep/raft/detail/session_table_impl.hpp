@@ -92,9 +92,21 @@ LOCKSTEP_DECL void session_table::begin_history(index_t index, std::uint64_t tim
   if (before != group) id_base_ = id_base;
   if (before != group && (before != 0 || has_predecessor)) {
     lost_before_ = index;
-    for (auto& [id, each] : sessions_) each.used_ns = std::max(time_ns_, time_ns);
+    renew_all(time_ns);
   }
   advance(index, time_ns);
+}
+
+LOCKSTEP_DECL void session_table::renew_all(std::uint64_t time_ns) {
+  for (auto& [id, renewed] : sessions_) renewed.used_ns = std::max(time_ns_, time_ns);
+}
+
+LOCKSTEP_DECL std::uint64_t session_table::usable_until(const keep_session_alive& kept, std::uint64_t used_ns) const {
+  const auto owner = sessions_.find(kept.session);
+  if (!has_own_limits_ || owner == sessions_.end()) return 0;
+  const session& its = owner->second;
+  if (its.used < lost_before_ || detail::are_of_two_clients(its.acknowledged, kept.acknowledged)) return 0;
+  return std::max(expiry_of(its), used_ns + its.own.expiry_ns);  // an overflow only gives an earlier time
 }
 
 LOCKSTEP_DECL session_id session_table::open(const session_limits& limits) {
@@ -185,16 +197,19 @@ namespace detail {
 inline constexpr std::uint8_t session_table_version = 1;
 inline constexpr std::uint8_t session_table_version_with_own_limits = 2;
 inline constexpr std::uint8_t session_table_version_with_history = 3;
+inline constexpr std::uint8_t session_table_version_with_grace = 4;
 }  // namespace detail
 
 LOCKSTEP_DECL void session_table::encode(byte_buffer& to, responses_are responses) const {
   field_writer fields(to);
   const auto count = static_cast<std::uint32_t>(sessions_.size());
   if (has_own_limits_) {
-    fields.number(group_ != 0 ? detail::session_table_version_with_history
-                              : detail::session_table_version_with_own_limits);
+    fields.number(grace_term_   ? detail::session_table_version_with_grace
+                  : group_ != 0 ? detail::session_table_version_with_history
+                                : detail::session_table_version_with_own_limits);
     fields.number(time_ns_).text(agreed_);
     if (group_ != 0) fields.number(group_).number(id_base_).number(lost_before_);
+    if (grace_term_) fields.number(*grace_term_);
     fields.number(count);
     for (const auto& [id, each] : sessions_) write_session(fields, id, responses);
     return;
@@ -221,7 +236,8 @@ LOCKSTEP_DECL std::optional<session_table> session_table::decode(bytes_view byte
   session_table table;
   field_reader from(bytes);
   const auto version = from.number<std::uint8_t>();
-  const bool has_history = version == detail::session_table_version_with_history;
+  const bool has_grace = version == detail::session_table_version_with_grace;
+  const bool has_history = has_grace || version == detail::session_table_version_with_history;
   table.has_own_limits_ = has_history || version == detail::session_table_version_with_own_limits;
   if (version != detail::session_table_version && !table.has_own_limits_) return std::nullopt;
   table.time_ns_ = from.number<std::uint64_t>();
@@ -234,6 +250,7 @@ LOCKSTEP_DECL std::optional<session_table> session_table::decode(bytes_view byte
     table.group_ = from.number<std::uint32_t>();
     table.id_base_ = from.number<std::uint64_t>();
     table.lost_before_ = from.number<std::uint64_t>();
+    if (has_grace) table.grace_term_ = from.number<epoch_t>();
     if (table.group_ == 0) return std::nullopt;
   }
   const auto count = from.number<std::uint32_t>();

@@ -5,6 +5,7 @@
 // once all of them have announced it. An announcement is `features` and a line feed, then a service's shape, if any.
 #pragma once
 
+#include "lockstep/raft/detail/member/keepalives.hpp"
 #include "lockstep/raft/detail/service/rules.hpp"
 #include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/leader_route.hpp"
@@ -51,6 +52,9 @@ class member_leading {
   /// Decides whether a client's session_request may enter the log, and may replace it by a view of `rewritten`.
   /// @return false, with the reason in `refusal`.
   bool admit(bytes_view& request, byte_buffer& rewritten, group_answer& refusal);
+  /// Call it just before a request is proposed.
+  void guard_sessions_from(bytes_view request);
+  [[nodiscard]] member_keepalives<Env>& keepalives() noexcept { return keepalives_; }
   /// Answers a long command that was applied already, so that its copy does not take the links again.
   bool answer_repetition(bytes_view request, group_answer& answer) const;
   /// The requests that a service's clients may send. Empty if the machine is no service.
@@ -61,11 +65,12 @@ class member_leading {
   }
 
  private:
-  /// 1: own limits of sessions, ticks and upgrades. history: records of that name. Spaces separate the words.
-  static constexpr std::string_view features = "1 history";
+  /// 1: own limits of sessions, ticks and upgrades. history, grace: records of those names. Spaces separate the words.
+  static constexpr std::string_view features = "1 history grace";
 
   void plan_if_changed();
   void seal_upgrade();
+  [[nodiscard]] std::string_view used_features() const noexcept;
   [[nodiscard]] bool may_name_history() const;
   /// Whether the table has the sessions of an earlier group. No request may precede the record that says so.
   [[nodiscard]] bool must_name_history() const {
@@ -79,10 +84,12 @@ class member_leading {
   const sessions_access sessions_;
   const std::uint32_t max_sessions_;
   const std::uint32_t max_response_bytes_;
+  member_keepalives<Env> keepalives_{node_, *sessions_.table};
 
   std::tuple<term_t, index_t, std::uint64_t, std::uint64_t> planned_for_;  // term, members, announcements, writes
   bool all_have_features_ = false;
   bool all_know_history_ = false;
+  bool all_know_grace_ = false;
   shape_plan plan_;
   bool allows_all_ = false;
 
@@ -113,12 +120,14 @@ void member_leading<Env>::plan_if_changed() {
   bool are_all_connected = true;
   bool is_one_older = false;
   bool lacks_history = false;
+  all_know_grace_ = true;
   members.for_each_member([&](node_id id) {
     if (id == node_.node_.id() || members.witnesses.contains(id)) return;
     const std::string* const said = reports.announcement_of(id);
     if (said) shapes.emplace_back(id, said->substr(said->find('\n') + 1));
     are_all_connected = are_all_connected && said;
     lacks_history = lacks_history || (said && said->find(" history") >= said->find('\n'));
+    all_know_grace_ = all_know_grace_ && said && said->find(" grace") < said->find('\n');
     is_one_older = is_one_older || (!said && node_.connected(id));
   });
   all_have_features_ = are_all_connected;
@@ -158,6 +167,23 @@ void member_leading<Env>::seal_upgrade() {
 // --- records of the leader
 
 template <environment Env>
+std::string_view member_leading<Env>::used_features() const noexcept {
+  if (sessions_.table->knows_grace()) return features;
+  if (sessions_.table->group() != 0) return "1 history";
+  return sessions_.table->has_own_limits() ? "1" : "";
+}
+
+// A keepalive may wait for the rest of one record, and for the whole next one.
+template <environment Env>
+void member_leading<Env>::guard_sessions_from(bytes_view request) {
+  if (request.size() < member_keepalives<Env>::long_bytes || sessions_.table->group() == 0) return;
+  if (!all_know_grace_ && !sessions_.table->knows_grace()) return;
+  const std::uint64_t now_ns = node_.node_.clock().time_at(node_.node_.env().now());
+  const std::uint64_t passed_ns = now_ns + 3 * request.size() * member_keepalives<Env>::longest_ns_per_byte;
+  if (sessions_.next_expiry_ns(passed_ns).value_or(passed_ns) < passed_ns) keepalives_.promise_grace();
+}
+
+template <environment Env>
 bool member_leading<Env>::may_name_history() const {
   const group_id named = sessions_.table->group();
   const group_id group = node_.core().group();
@@ -180,8 +206,9 @@ std::string member_leading<Env>::history_record() {
 template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
   node_context<Env>& context = node_.node_;
-  context.require_features(sessions_.table->group() != 0 ? features : sessions_.table->has_own_limits() ? "1" : "");
+  context.require_features(used_features());
   if (sessions_.service && context.options().snapshot_after_bytes != 0) seal_upgrade();
+  if (is_established()) keepalives_.look();
   if (is_writing_ || !is_established()) return time_point::max();
   plan_if_changed();
   const time_point now = context.env().now();

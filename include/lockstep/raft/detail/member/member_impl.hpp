@@ -247,6 +247,8 @@ awaitable<group_answer> basic_member_base<Env>::execute(std::uint32_t method, by
   }
   byte_buffer rewritten;
   if (!answer.ok() || !leading_.admit(arguments, rewritten, answer)) co_return answer;
+  if (leading_.keepalives().take(arguments)) co_return co_await leading_.keepalives().confirm(limit);
+  leading_.guard_sessions_from(arguments);
   outcome done = co_await node_->propose_for(detail::called_by::member, arguments, limit);
   if (done.error) answer = detail::answer_of_node(done.error);
   if (done.error == errc::record_too_large) {
