@@ -8,7 +8,7 @@
 //
 // An admission_window decides how much work is under way. The other calls wait: those of one client in their order, and
 // the clients with equal shares. A call is refused when it could no longer finish by its deadline, and never without
-// one. Once a client's calls have waited in vain, a call that would do so too is refused when it arrives.
+// one. After that, its client's calls are refused on arrival if they would wait for over half of their time.
 //
 // The queue owns no requests, so whatever holds them bounds their bytes.
 #pragma once
@@ -102,8 +102,8 @@ class admission_queue {
     std::list<waiter*> waiters;
     std::multimap<std::uint64_t, std::uint64_t>::iterator turn;
     std::uint64_t admitted = 0;
-    duration pace{};  // between two of its admissions, as the last admitted call has seen it
-    bool has_waited_in_vain = false;
+    duration pace{};           // between two of its admissions, as the last admitted call has seen it
+    time_point sheds_until{};  // one of its calls has waited in vain
   };
 
   bool admit(pass& which, time_point now);

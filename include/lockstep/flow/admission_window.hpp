@@ -60,7 +60,7 @@ class admission_window {
   }
 
   ticket enter(work_load own, instant now) noexcept {
-    if (under_way_.calls == 0) moved_at_ = now;
+    if (under_way_.calls == 0) moved_at_ = base_at_ = now;
     longest_bytes_ = std::max(longest_bytes_, own.bytes);
     return {own, std::exchange(under_way_, under_way_ + own), now};
   }
@@ -97,6 +97,10 @@ class admission_window {
   static work_load scaled(work_load load, double by) noexcept {
     return {scaled(load.calls, by) + 1, std::min(scaled(load.bytes, by) + 1, most_bytes)};
   }
+  // A batch ends with its last call, which also waits for the others.
+  static work_load before_last(work_load ahead, work_load own) noexcept {
+    return own.calls <= 1 ? ahead : ahead + own - work_load{1, own.bytes / own.calls};
+  }
   static work_load larger(work_load a, work_load b) noexcept {
     return {std::max(a.calls, b.calls), std::max(a.bytes, b.bytes)};
   }
@@ -118,7 +122,7 @@ class admission_window {
 
   instant base_{};
   work_load base_load_;
-  instant base_at_{};
+  instant base_at_{};  // when it was last measured
   instant last_alone_{};
 
   instant waited_{};  // by the last call that was not alone, beyond the base latency
@@ -130,9 +134,10 @@ class admission_window {
 // A long link hides the first calls in its round trip, and shows no wait. Beyond them, only the rate that was seen is
 // sure.
 inline instant admission_window::expected_time(work_load own) const noexcept {
-  const work_load seen{std::max(waited_for_.calls, first_size.calls), waited_for_.bytes};
-  return std::max(time_alone(own) + scaled(waited_, smaller_ratio(under_way_, waited_for_)),
-                  scaled(base_ + waited_, smaller_ratio(under_way_, seen)));
+  const work_load ahead = before_last(under_way_, own);
+  const double of_seen = smaller_ratio(ahead, waited_for_);
+  const double of_first = std::max(ratio(ahead.calls, first_size.calls), ratio(ahead.bytes, first_size.bytes));
+  return std::max(time_alone(own) + scaled(waited_, of_seen), scaled(base_ + waited_, std::min(of_seen, of_first)));
 }
 
 inline void admission_window::on_finished(const ticket& done, instant now) noexcept {
@@ -141,7 +146,7 @@ inline void admission_window::on_finished(const ticket& done, instant now) noexc
   learn_base(done, took, now);
   if (done.ahead.calls != 0) {
     waited_ = took - base_;
-    waited_for_ = done.ahead;
+    waited_for_ = before_last(done.ahead, done.own);
   }
   if (took > target()) return narrow(done, took);
   // The base latency of a few large calls may be all work, and no round trip.
@@ -165,7 +170,7 @@ inline void admission_window::learn_base(const ticket& done, instant took, insta
   const bool is_first = base_load_.calls == 0;
   base_ = is_first ? took : std::min(took, before);
   base_load_ = done.own;
-  if (took <= 2 * base_) base_at_ = now;
+  base_at_ = took <= target() ? now : instant();
 }
 
 // The next burst may cost more than the last one, so a window that is no longer used starts over.

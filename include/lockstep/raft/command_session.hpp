@@ -211,6 +211,8 @@ awaitable<group_answer> basic_command_session<Env>::apply_until(bytes_view comma
         session_command{used, base_ + mine.value(), base_ + window_.acknowledged(), command};
     group_answer answer;
     seat place(batches_, deadline, answer);
+    if (began - called > (deadline - began) / 16)
+      place.keep_deadline((deadline - began) / 16);  // or a refusal would come too late
     if (byte_buffer* const to = place.enter(detail::command_header_bytes + command.size())) {
       encode_session_request(*to, request);
     }

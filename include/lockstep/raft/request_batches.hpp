@@ -57,6 +57,10 @@ class request_batches {
       if ((batch_ || is_counted_ || is_next_) && !inside_.owner_is_gone()) of_.leave(*this);
     }
 
+    /// A batch has the limit of its most patient caller. After this call the request joins no batch whose first
+    /// deadline is more than `slack` away from its own.
+    void keep_deadline(duration slack) noexcept { slack_ = slack; }
+
     void enter(bytes_view request) {
       if (byte_buffer* const to = enter(request.size())) to->append(request);
     }
@@ -83,6 +87,7 @@ class request_batches {
     const bool is_first_;
     const gate::holder inside_;
     const time_point deadline_;
+    duration slack_ = duration::max();
     group_answer& answer_;
     batch* batch_ = nullptr;
     std::size_t number_ = 0;  // in batch_
@@ -249,6 +254,7 @@ byte_buffer* request_batches<Env>::enter(seat& which, std::size_t bytes) {
   if (paused_until_ && env_.now() < *paused_until_) return nullptr;
   paused_until_.reset();
   if (open_ && (open_->count == most_requests || open_->arguments.size() + bytes > most_bytes)) end_gathering();
+  if (open_ && std::chrono::abs(which.deadline_ - open_->seats.front()->deadline_) > which.slack_) end_gathering();
   // A large request is not copied. It takes a seat only to go after the earlier ones.
   const bool is_large = bytes > most_bytes;
   if (is_large && unsent_.empty() && waking_ == 0) return nullptr;

@@ -116,17 +116,17 @@ awaitable<void> admission_queue<Env>::wait(pass& which, std::uint64_t client) {
 template <environment Env>
 time_point admission_queue<Env>::last_chance(const pass& of, time_point arrived) const {
   if (of.deadline_ == time_point::max() || of.deadline_ <= arrived) return of.deadline_;
-  const duration needed = window_.time_alone(of.ticket_.own) * 3 / 2 + std::chrono::milliseconds(500);
+  const duration needed = window_.time_alone(of.ticket_.own) * 3 / 2 + std::chrono::milliseconds(750);
   return of.deadline_ - std::min(needed, (of.deadline_ - arrived) / 4 * 3);
 }
 
 template <environment Env>
 bool admission_queue<Env>::is_hopeless(const pass& which, std::uint64_t client, time_point now) const {
   const auto found = lines_.find(client);
-  if (found == lines_.end() || !found->second.has_waited_in_vain || is_bypassed_) return false;
+  if (found == lines_.end() || now >= found->second.sheds_until || is_bypassed_) return false;
   const auto ahead = static_cast<duration::rep>(found->second.waiters.size());
   const duration patience = std::max(last_chance(which, now), now) - now;
-  return found->second.pace > (patience - patience / 5) / ahead;
+  return found->second.pace > patience / 2 / ahead;
 }
 
 template <environment Env>
@@ -194,7 +194,8 @@ auto admission_queue<Env>::next_to_resume(time_point now) -> waiter* {
   const auto [soonest, impatient] = *last_chances_.begin();
   const bool is_too_late = first.call.deadline_ < now + window_.time_alone(first.own) * 9 / 8;
   if (waiter* const refused = is_bypassed_ ? nullptr : soonest <= now ? impatient : is_too_late ? &first : nullptr) {
-    lines_.at(refused->client).has_waited_in_vain = true;
+    time_point& sheds_until = lines_.at(refused->client).sheds_until;
+    sheds_until = std::max(sheds_until, now + 30 * (now - refused->arrived));
     dequeue(*refused);
     return refused;
   }

@@ -66,7 +66,7 @@ awaitable<std::size_t> basic_member_base<Env>::propose_batch(sent_by origin, std
                                                              byte_buffer& results, duration limit) {
   const time_point now = this->env().now();
   const time_point deadline = saturating_add(now, limit);
-  intake_pass pass(node_->node_.intake(), load_of(commands), deadline);
+  intake_pass pass(node_->node_.intake(), load_of(commands), detail::answer_by(deadline, now));
   if (origin != sent_by::single_calls && !pass.try_enter(now)) {  // each of those has its own pass
     co_await pass.wait(detail::session_of(commands.front()));
     if (!pass.is_admitted()) co_return 0;
