@@ -6,6 +6,7 @@
 #include "lifetime/members.hpp"
 #include "lifetime/mishaps.hpp"
 #include "lifetime/releases.hpp"
+#include "lifetime/strain.hpp"
 
 namespace lockstep::scenarios {
 namespace lifetime_scenario {
@@ -65,6 +66,8 @@ constexpr procedure procedures[] = {
     {"divergence", diverge, begins::when_healthy, can_outvote},
     {"idleness", idle, begins::at_any_time, always, 2},
     {"rack outages", lose_racks_in_turn, begins::at_any_time, has_two_members, 2},
+    {"burst", begin_burst, begins::at_any_time, always, 2},
+    {"measured burst", measure_burst, begins::when_healthy, always, 2},
     {"downtime", stop_everything, begins::at_any_time, always},
 };
 
@@ -145,6 +148,7 @@ void live(site& in) {
     in.run.tell(next.name + std::string(has_faults ? ", under faults" : "") +
                 (in.users.may_write ? "" : ", without writes"));
     in.run.cover(next.name);
+    in.is_disturbed = has_faults;
     if (has_faults) disturb(in);
     next.perform(in);
     if (next.perform != idle) in.users.may_write = !is_silent;
@@ -157,6 +161,7 @@ void require_service(site& in) {
   in.run.tell("the end");
   in.users.may_write = true;
   in.secure();
+  await_burst(in);
   const checker::moment healed = in.check.now();
   in.insist("the group is healthy", [&] { return in.users.not_beyond(healed); });
   (void)in.audit();
@@ -167,6 +172,7 @@ void require_service(site& in) {
 void run(sim::simulation& of) {
   const auto in = std::make_shared<site>(of, draw_settings(of));
   of.keep(in);
+  draw_lasting_strain(*in);
   found(*in);
   live(*in);
   require_service(*in);

@@ -7,21 +7,50 @@
 
 namespace lockstep::scenarios::lifetime_scenario {
 
+/// Writes that one client makes at once.
+struct burst {
+  std::int64_t count = 0;
+  std::size_t bytes = 0;
+  duration cost{};
+  duration limit = duration::max();
+};
+struct burst_outcome {
+  std::int64_t ok = 0;
+  duration took{};
+};
+
 class clients {
  public:
-  clients(sim::simulation& run, checker& by) : checker_(by), has_short_sessions_(run.random("sessions").chance(0.3)) {
+  clients(sim::simulation& run, checker& by)
+      : checker_(by), has_short_sessions_(run.random("sessions").chance(0.3)), bulk_(&run.in().add_node("bulk")) {
     add(run, "ann", &clients::hold_locks);
     add(run, "bob", &clients::hold_locks);
     add(run, "writer", &clients::write_in_batches);
     add(run, "visitors", &clients::come_and_go);
     add(run, "reader", &clients::keep_reading);
     if (run.random("clients").chance(0.6)) add(run, "watcher", &clients::keep_watching);
+    if (has_short_sessions_)
+      run.run(*(holder_ = &run.in().add_node("holder")),
+              [this, &run](sim::env& on) { return hold_session(on, run.random("holder")); });
+    run.run(*bulk_, [this, &run](sim::env& on) { return serve_bursts(on, run.random("bulk")); });
   }
 
   bool may_write = true;
+  std::optional<burst> ordered;  ///< until all its calls have ended
+  burst_outcome last_burst;
+  std::uint64_t lost_sessions = 0;  ///< of the holder
+
+  /// The holder must have given its session up by then, as far as the members' clocks are right.
+  void note_end_of(raft::session_id gone) {
+    if (gone != held_) return;
+    holder_->in().at(holder_->in().elapsed() + short_expiry / 16, [this, gone, losses = lost_sessions] {
+      if (gone == held_ && losses == lost_sessions) fail("a session has ended while its client relies on it");
+    });
+  }
 
   [[nodiscard]] std::vector<sim::node*> hosts() const {
-    std::vector<sim::node*> found;
+    std::vector<sim::node*> found{bulk_};
+    if (holder_) found.push_back(holder_);
     for (const user& each : users_) found.push_back(each.host);
     return found;
   }
@@ -36,6 +65,8 @@ class clients {
   }
 
  private:
+  static constexpr duration short_expiry = 5s;
+
   struct user {
     explicit user(sim::random_stream its_random) : random(its_random) {}
     void got(const entry& it) {
@@ -61,7 +92,7 @@ class clients {
       for (const bool has_moved : {false, true}) options.members.emplace_back(address_of(id, has_moved));
     }
     options.members = shuffled(self.random, options.members);
-    if (has_short_sessions_ && self.random.chance(0.3)) options.session.expiry_ns = 5'000'000'000;
+    if (has_short_sessions_ && self.random.chance(0.3)) options.session.expiry_ns = short_expiry.count();
     return options;
   }
 
@@ -72,15 +103,59 @@ class clients {
     wanted.memo = std::to_string(self.random()) + std::string(bytes, 'm');
     wanted.lease = lease;
     wanted.alarm = alarm;
-    wanted.id = checker_.begin(wanted);
     const duration limit = 1ms + up_to(self.random, self.random.chance(0.1) ? 20ms : 20s);
+    (void)co_await send(by, self, wanted, limit);
+  }
+
+  awaitable<raft::call_effect> send(office_client& by, user& self, enter& wanted, duration limit) {
+    wanted.id = checker_.begin(wanted);
     try {
       const entry answer = co_await by.apply(wanted, limit);
       checker_.acknowledged(wanted.id, answer);
       self.got(answer);
+      co_return raft::call_effect::applied;
     } catch (const raft::call_error& error) {
       checker_.failed(wanted.id, error);
       self.error = error.what();
+      co_return error.effect();
+    }
+  }
+
+  awaitable<void> write_in_burst(office_client& by, user& self) {
+    enter wanted;
+    wanted.memo = std::to_string(self.random()) + std::string(ordered->bytes, 'm');
+    wanted.cost = ordered->cost;
+    const raft::call_effect effect = co_await send(by, self, wanted, ordered->limit);
+    if (effect == raft::call_effect::applied) ++last_burst.ok;
+  }
+
+  awaitable<void> serve_bursts(sim::env& on, sim::random_stream random) {
+    user self(random);
+    self.host = bulk_;
+    for (office_client client(on, group_, draw_options(self));; ordered.reset()) {
+      while (!ordered) co_await sleep_for(on, 500ms);
+      enter first;  // finds the leader
+      (void)co_await send(client, self, first, duration::max());
+      last_burst = {};
+      const time_point began = on.now();
+      task_group together(on.get_executor());
+      for (std::int64_t left = ordered->count; left != 0; --left) together.spawn(write_in_burst(client, self));
+      co_await together.join();
+      last_burst.took = on.now() - began;
+    }
+  }
+
+  awaitable<void> hold_session(sim::env& on, sim::random_stream random) {
+    user self(random);
+    self.host = holder_;
+    raft::client_options options = draw_options(self);
+    options.session.expiry_ns = short_expiry.count();
+    for (office_client client(on, group_, options);; held_ = 0) {
+      co_await sleep_for(on, 1s);
+      co_await write(client, self);
+      held_ = client.untyped().session();
+      co_await client.untyped().session_lost(held_);
+      if (held_ != 0) ++lost_sessions;
     }
   }
 
@@ -153,6 +228,9 @@ class clients {
 
   checker& checker_;
   const bool has_short_sessions_;  // their renewals keep the log from being idle
+  sim::node* const bulk_;
+  sim::node* holder_ = nullptr;
+  raft::session_id held_ = 0;
   const raft::cluster group_{cluster_name, {}};
   std::deque<user> users_;
 };

@@ -65,6 +65,7 @@ class machine {
   disk_past past;
   std::string last_stop;            ///< why the member has last stopped by itself
   std::function<void()> on_opened;  ///< called just before is_up() becomes true
+  std::function<void(raft::session_id)> on_session_end;
 
   [[nodiscard]] std::string where() const { return address_of(id, has_moved); }
   [[nodiscard]] bool is_on() const { return is_on_; }
@@ -199,6 +200,7 @@ class machine {
   template <class Service>
   awaitable<void> run_member(sim::env& on) {
     typename Service::state_type its_state(on, code, settings_.is_on_disk ? &stored : nullptr, past.sealed_version);
+    its_state.on_session_end = on_session_end;
     raft::cluster listed(cluster_name, founders);
     listed.members[id] = where();
     raft::member_options with = settings_.member;

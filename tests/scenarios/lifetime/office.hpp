@@ -19,6 +19,7 @@ struct enter {
   std::string memo;
   duration lease{};  ///< not 0: also asks for the lock lock_of(id)
   duration alarm{};  ///< not 0: also sets an alarm
+  duration cost{};   ///< the processor time that it takes to apply
 };
 
 struct entry {
@@ -93,6 +94,7 @@ class office {
 
   entry apply(const enter& it, const raft::context& now, raft::publisher<entry>& out) {
     if (code_.is_broken) throw std::runtime_error("a broken build");
+    sim::compute(it.cost);
     all_.total += amount_of(it) + fee_in(std::max(now.version, code_.oldest));
     raft::log_time& until = all_.locked_until[lock_of(it.id)];
     const bool gets_lock = it.lease != 0s && until <= now.time;
@@ -102,6 +104,11 @@ class office {
     all_.journal.push_back(made);
     out.publish(made);
     return made;
+  }
+
+  std::function<void(raft::session_id)> on_session_end;
+  void session_ended(raft::session_id gone, const raft::context&) const {
+    if (on_session_end) on_session_end(gone);
   }
 
   [[nodiscard]] page read(const look& it) const {

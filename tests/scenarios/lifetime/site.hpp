@@ -34,6 +34,7 @@ class site {
         console(of, with, 0, "console") {
     for (node_id id = 1; id <= machine_count; ++id) {
       all_.emplace_back(run, with, id, "n" + std::to_string(id)).on_opened = [this] { note_outage(); };
+      all_.back().on_session_end = [this](raft::session_id gone) { users.note_end_of(gone); };
     }
     run.on_end = [this](sim::node& ended) { judge_stop(ended); };
     run.on_fault = [this](const sim::fault_event& fault, sim::node& target) {
@@ -58,6 +59,8 @@ class site {
   std::optional<image> last_image;  ///< dropped when the members or the build change
   machine* suspect = nullptr;       ///< may have damage that it has not noticed
   double carelessness = 0;          ///< the chance of each slip
+  duration lasting_sync{};          ///< what each sync takes in addition, without a fault
+  bool is_disturbed = false;        ///< faults were planned for this procedure
 
   // --- machines
 
@@ -125,6 +128,9 @@ class site {
 
   // --- time
 
+  void set_sync_time(duration extra) {
+    for (machine& each : all_) each.host.disk_time.least = sim::disk_timing().least + extra;
+  }
   void pass(duration time) { run.in().run_for(time); }
   void dawdle(duration most) { pass(up_to(random, random.chance(0.3) ? most / 50 : most)); }
 
@@ -203,6 +209,7 @@ class site {
   /// Ends the faults, and makes sure that the group can afford to lose a disk.
   void secure() {
     run.calm();
+    set_sync_time(lasting_sync);
     await_health();
     if (!suspect) return;
     restart(*std::exchange(suspect, nullptr));

@@ -1,0 +1,94 @@
+// Slow links, slow disks and bursts in `lifetime`. None of them is a fault, so none excuses an election.
+#pragma once
+
+#include "site.hpp"
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+inline void draw_links(site& in, duration longest_round_trip) {
+  sim::network_options& links = in.run.in().net().options;
+  links.bytes_per_second = std::uint64_t{125'000} << in.random.below(in.random.chance(0.7) ? 3 : 11);
+  links.latency = 20us + up_to(in.random, in.random.chance(0.5) ? longest_round_trip : 10ms) / 2;
+  links.buffer_bytes = std::size_t{1} << in.random.between(20, 22);
+  in.run.tell("  links carry " + std::to_string(links.bytes_per_second / 125'000) + " Mbit/s, with a round trip of " +
+              in_words(2 * links.latency));
+}
+
+/// Some groups spend their whole life on slow links and disks.
+inline void draw_lasting_strain(site& in) {
+  if (!in.run.random("strain").chance(0.3)) return;
+  in.run.cover("lasting slow links");
+  draw_links(in, 120ms);
+  in.lasting_sync = up_to(in.random, 10ms);
+  in.set_sync_time(in.lasting_sync);
+}
+
+inline duration time_on_link(site& in, std::size_t bytes) {
+  const std::uint64_t rate = in.run.in().net().options.bytes_per_second;
+  return duration(rate == 0 ? 0 : static_cast<duration::rep>(bytes * 1'000'000'000 / rate));
+}
+
+/// Several seconds of the slowest links, or of the processor.
+inline burst draw_burst(site& in) {
+  burst drawn;
+  drawn.count = std::int64_t{1} << (in.random.chance(0.3) ? 0 : in.random.below(7));
+  if (in.random.chance(0.4)) {
+    drawn.count = 80;
+    drawn.cost = up_to(in.random, 50ms);
+  } else {
+    drawn.bytes = std::min(in.random.between(200'000, 500'000) / static_cast<std::uint64_t>(drawn.count),
+                           in.with.node.log.max_payload_bytes - 200);
+  }
+  in.run.tell("  " + std::to_string(drawn.count) + " writes of " + std::to_string(drawn.bytes) +
+              " bytes, each computing for " + in_words(drawn.cost));
+  return drawn;
+}
+
+inline void await_burst(site& in) {
+  in.insist("a burst does not end",
+            [&in] { return in.users.ordered ? std::to_string(in.users.last_burst.ok) + " calls have succeeded" : ""; });
+}
+
+/// Leaves the burst to meet the next procedures.
+inline void begin_burst(site& in) {
+  await_burst(in);
+  in.users.ordered = draw_burst(in);
+  if (in.random.chance(0.5)) in.users.ordered->limit = 500ms + up_to(in.random, 4s);
+}
+
+inline raft::term_t highest_term(site& in) {
+  raft::term_t highest = 0;
+  for (const machine* each : in.members()) highest = std::max(highest, each->is_up() ? each->status().core.term : 0);
+  return highest;
+}
+
+/// Requires progress in proportion to the slowest resource.
+inline void measure_burst(site& in) {
+  await_burst(in);
+  in.pass(5s);  // an earlier fault may still cause an election, or end a session
+  in.await_health();
+  sim::network_options& links = in.run.in().net().options;
+  const sim::network_options before = links;
+  const raft::term_t term = highest_term(in);
+  const std::uint64_t lost_sessions = in.users.lost_sessions;
+  draw_links(in, 300ms);
+  const duration sync = up_to(in.random, 20ms);
+  in.set_sync_time(sync);
+  const burst drawn = draw_burst(in);
+  in.users.ordered = drawn;
+  await_burst(in);
+  if (!in.is_disturbed) {
+    // A write crosses the client's link and then the members'. A new segment or a snapshot takes several syncs.
+    const duration each = time_on_link(in, drawn.bytes + 200) + drawn.cost + (drawn.bytes == 0 ? 1 : 8) * (sync + 1ms);
+    const duration allowed = 2 * (drawn.count + 1) * each + 10 * (4 * links.latency + 4 * sync) + 1s;
+    const burst_outcome& got = in.users.last_burst;
+    if (highest_term(in) != term) fail("a burst has caused an election");
+    if (in.users.lost_sessions != lost_sessions) fail("a burst has cost another client its session");
+    if (got.ok != drawn.count) fail("only " + std::to_string(got.ok) + " writes of a burst have succeeded");
+    if (got.took > allowed) fail("a burst took " + in_words(got.took) + ", of " + in_words(allowed) + " allowed");
+  }
+  links = before;
+  in.set_sync_time(in.lasting_sync);
+}
+
+}  // namespace lockstep::scenarios::lifetime_scenario
