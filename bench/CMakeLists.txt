@@ -2,7 +2,7 @@
 # bench/groups/*.cpp, bench/raft/*.cpp, bench/sequencer/*.cpp
 #                    into lockstep_bench_groups, _raft and _sequencer, programs of their own since they start processes
 # bench/service/     lockstep_bench_service, where SQLite is installed, and lockstep_bench_empty_service;
-#                    commands.cpp is built by its script
+#                    lockstep_bench_overload runs in the simulator; commands.cpp is built by its script
 # bench/peers/*.cpp  into lockstep_bench_peers, where RocksDB and LevelDB are installed
 # bench/syncs/       lockstep_bench_syncs, where liburing is installed
 # bench/growth/      scripts that run the example programs
@@ -53,6 +53,10 @@ endif()
 
 add_executable(lockstep_bench_empty_service service/empty.cpp)
 target_link_libraries(lockstep_bench_empty_service PRIVATE lockstep_compiled)
+
+add_executable(lockstep_bench_overload service/overload.cpp)
+target_include_directories(lockstep_bench_overload PRIVATE "${PROJECT_SOURCE_DIR}/tests/support")
+target_link_libraries(lockstep_bench_overload PRIVATE lockstep_compiled_sim_raft)
 
 find_library(URING_LIBRARY uring)
 mark_as_advanced(URING_LIBRARY)

@@ -1,7 +1,7 @@
 // A Raft node: the path of a proposal, in order, from propose() to the state machine.
 //
 //   node      function here     input to the core  effect
-//   leader    propose()         propose()          append the record
+//   leader    propose_for()     propose()          append the record
 //   leader    ship()            next_append()      send it
 //   follower  receive()         receive()          append the record
 //   both      (the log syncs)   persisted()        the follower acknowledges

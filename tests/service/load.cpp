@@ -1,0 +1,103 @@
+// Slow links, bursts and overload; see docs/load.md. The times are simulated, and so exact.
+#include "load_run.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::load_test {
+namespace {
+
+constexpr std::size_t kib = 1024;
+
+duration time_at(std::uint64_t mbit, const plan& of) {
+  return 8us * static_cast<std::int64_t>(of.bytes) * of.calls / static_cast<std::int64_t>(mbit);
+}
+std::uint64_t most_bytes(const plan& of) { return of.bytes * static_cast<std::uint64_t>(of.calls) * 11 / 10; }
+
+result expect_calm(const plan& given) {
+  const result seen = run(given).finish();
+  EXPECT_EQ(seen.elections, 0U);
+  EXPECT_FALSE(seen.has_lost_session);
+  EXPECT_LT(seen.latency_afterwards, given.round_trip + 50ms);
+  return seen;
+}
+
+TEST(slow_links, a_burst_or_a_long_command_takes_the_time_of_its_bytes) {
+  for (const plan& each : {plan{.mbit = 8, .bytes = 64 * kib, .calls = 64},
+                           plan{.mbit = 100, .round_trip = 150ms, .bytes = 256 * kib, .calls = 40},
+                           plan{.mbit = 1, .round_trip = 300ms, .bytes = 64 * kib, .calls = 16},
+                           plan{.mbit = 1, .round_trip = 300ms, .bytes = 2048 * kib},
+                           plan{.mbit = 1000, .round_trip = 300ms, .bytes = 8191 * kib}}) {
+    SCOPED_TRACE(each.bytes);
+    const result seen = expect_calm(each);
+    EXPECT_EQ(seen.load.ok, each.calls);
+    EXPECT_LT(seen.load.last_end, time_at(each.mbit, each) * 5 / 4 + 5 * each.round_trip);
+    EXPECT_LT(seen.most_between_members, most_bytes(each));
+    EXPECT_LT(seen.from_clients, most_bytes(each));
+    EXPECT_LT(seen.reader.slowest, 2 * each.round_trip + 50ms);
+    EXPECT_EQ(seen.reader.failed(), 0);
+  }
+}
+
+TEST(slow_links, a_request_or_an_answer_may_take_longer_than_its_session_lasts) {
+  for (const calls_are kind : {calls_are::writes, calls_are::reads}) {
+    const plan given{.client_mbit = 1, .bytes = 1536 * kib, .kind = kind};
+    const result seen = expect_calm(given);
+    EXPECT_EQ(seen.load.ok, 1);
+    EXPECT_LT(seen.load.last_end, time_at(1, given) + 1s);
+  }
+}
+
+TEST(slow_links, a_successor_honours_the_keepalives_that_waited_behind_a_long_record) {
+  const result seen = run({.mbit = 1, .bytes = 2048 * kib, .leader_dies_after = 9s}).finish();
+  EXPECT_GE(seen.elections, 1U);
+  EXPECT_FALSE(seen.has_lost_session);
+  EXPECT_EQ(seen.load.ok, 1);
+}
+
+TEST(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_in_the_log) {
+  for (const std::int64_t calls : {2, 64}) {
+    const plan given{.mbit = 4,
+                     .bytes = 4096 * kib / static_cast<std::size_t>(calls),
+                     .calls = calls,
+                     .kind = calls_are::resent_after_two_seconds};
+    const result seen = expect_calm(given);
+    EXPECT_EQ(seen.load.ok, calls);
+    EXPECT_LT(seen.most_between_members, most_bytes(given));
+  }
+}
+
+TEST(slow_apply, takes_its_time_and_costs_no_leader_and_no_session) {
+  for (const plan& each : {plan{.cost = 8ms, .calls = 1000, .clients = 4}, plan{.cost = 600ms, .calls = 20}}) {
+    const result seen = expect_calm(each);
+    EXPECT_EQ(seen.load.ok, each.calls);
+    EXPECT_LT(seen.load.last_end, each.cost * each.calls * 5 / 4);
+  }
+}
+
+TEST(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
+  constexpr duration each_takes = 32768us;
+  for (plan given : {plan{.mbit = 4, .bytes = 16 * kib}, plan{.client_mbit = 4, .bytes = 16 * kib},
+                     plan{.disk_mbit = 16, .bytes = 64 * kib}, plan{.cost = each_takes, .clients = 3}}) {
+    for (const std::int64_t percent : {130, 200, 1000}) {
+      SCOPED_TRACE(testing::Message() << given.mbit << " " << given.disk_mbit << " " << given.clients << " "
+                                      << percent);
+      given.calls = 4 * percent;
+      given.pause = each_takes * 100 / percent;
+      given.limit = 3s;
+      const result seen = expect_calm(given);
+      EXPECT_GT(seen.load.ok * each_takes, seen.load.last_end * 9 / 10);
+      EXPECT_GT(seen.load.ok, 360);
+      EXPECT_LT(seen.load.unknown * 100, given.calls);
+      EXPECT_EQ(seen.load.not_leader, 0);
+      EXPECT_EQ(seen.writer.failed() + seen.reader.failed(), 0);
+    }
+  }
+}
+
+TEST(no_leader, calls_end_as_not_applied) {
+  const result seen = run({.client_round_trip = 2ms, .calls = 100, .pause = 100ms, .limit = 3s, .stopped = 2}).finish();
+  EXPECT_EQ(seen.load.not_leader, 100);
+}
+
+}  // namespace
+}  // namespace lockstep::load_test
