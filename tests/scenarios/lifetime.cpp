@@ -68,6 +68,7 @@ constexpr procedure procedures[] = {
     {"rack outages", lose_racks_in_turn, begins::at_any_time, has_two_members, 2},
     {"burst", begin_burst, begins::at_any_time, always, 2},
     {"measured burst", measure_burst, begins::when_healthy, always, 2},
+    {"long record", send_long_record, begins::when_healthy, has_three_voters},
     {"downtime", stop_everything, begins::at_any_time, always},
 };
 

@@ -120,7 +120,9 @@ class checker {
   }
 
   /// Log time need not have run until now, because no majority did.
-  void excuse_pause() { paused_until_ = world_.elapsed(); }
+  void excuse_pause() { excuse_transfer(0s); }
+  /// A new leader continues from the time of its last record, however long that was on its way.
+  void excuse_transfer(duration length) { paused_until_ = std::max(paused_until_, world_.elapsed() + length); }
   /// Faults may keep a leader from writing a timer's record until then.
   void excuse_delays(duration until) { delayed_until_ = std::max(delayed_until_, until); }
 

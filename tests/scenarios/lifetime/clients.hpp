@@ -42,9 +42,10 @@ class clients {
 
   /// The holder must have given its session up by then, as far as the members' clocks are right.
   void note_end_of(raft::session_id gone) {
-    if (gone != held_) return;
+    if (gone != held_ || holder_->paused()) return;
     holder_->in().at(holder_->in().elapsed() + short_expiry / 16, [this, gone, losses = lost_sessions] {
-      if (gone == held_ && losses == lost_sessions) fail("a session has ended while its client relies on it");
+      if (gone == held_ && !holder_->paused() && losses == lost_sessions)
+        fail("a session has ended while its client relies on it");
     });
   }
 

@@ -56,6 +56,26 @@ inline void begin_burst(site& in) {
   if (in.random.chance(0.5)) in.users.ordered->limit = 500ms + up_to(in.random, 4s);
 }
 
+/// One record takes the links for longer than a short session lasts, and its leader may not see the end.
+inline void send_long_record(site& in) {
+  await_burst(in);
+  const auto limit_links = [&in](std::uint64_t bytes_per_second) {
+    for (const node_id from : in.member_ids) {
+      for (const node_id to : in.member_ids)
+        in.run.in().net().limit_bandwidth(in.at(from).host, in.at(to).host, bytes_per_second);
+    }
+  };
+  limit_links(125'000);
+  in.check.excuse_transfer(10s);
+  in.users.ordered = burst{1, 1'100'000};
+  in.pass(4s + up_to(in.random, 6s));
+  for (machine* each : in.members()) {
+    if (each->is_up() && each->status().core.leader == each->id && in.random.chance(0.8)) in.restart(*each);
+  }
+  limit_links(0);
+  await_burst(in);
+}
+
 inline raft::term_t highest_term(site& in) {
   raft::term_t highest = 0;
   for (const machine* each : in.members()) highest = std::max(highest, each->is_up() ? each->status().core.term : 0);
