@@ -13,6 +13,7 @@
 #include "lockstep/mutant/detail/client.hpp"
 #include "lockstep/mutant/detail/healing.hpp"
 #include "lockstep/mutant/detail/history.hpp"
+#include "lockstep/mutant/detail/load.hpp"
 #include "lockstep/mutant/detail/log.hpp"
 #include "lockstep/mutant/detail/ordering.hpp"
 #include "lockstep/mutant/detail/raft.hpp"
@@ -45,7 +46,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_HEALING_MUTANTS(X)     \
   LOCKSTEP_DETAIL_BATCH_MUTANTS(X)       \
   LOCKSTEP_DETAIL_HISTORY_MUTANTS(X)     \
-  LOCKSTEP_DETAIL_TAKEOVER_MUTANTS(X)
+  LOCKSTEP_DETAIL_TAKEOVER_MUTANTS(X)    \
+  LOCKSTEP_DETAIL_LOAD_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.
