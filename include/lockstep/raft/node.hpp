@@ -60,6 +60,8 @@ class member_leading;
 template <environment Env>
 class member_keepalives;
 template <environment Env>
+class host_thread;
+template <environment Env>
 awaitable<void> open_node(basic_node_base<Env>& unopened);
 
 }  // namespace detail
@@ -220,6 +222,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   friend awaitable<void> detail::open_node(basic_node_base<E>& unopened);
   friend class detail::member_leading<Env>;
   friend class detail::member_keepalives<Env>;
+  friend class detail::host_thread<Env>;
   friend class basic_member_base<Env>;
 
   using intake_pass = typename detail::node_intake<Env>::pass;

@@ -8,6 +8,7 @@
 #include "lockstep/raft/detail/node/context.hpp"
 #include "lockstep/raft/detail/node/machine.hpp"
 #include "lockstep/raft/detail/node/pending.hpp"
+#include "lockstep/raft/detail/node/shared_thread.hpp"
 
 #include <memory>
 
@@ -23,6 +24,7 @@ class node_applier {
   awaitable<void> run();
   /// Lets run() apply the records up to `index`. The end of the current step wakes it.
   void apply_up_to(index_t index) noexcept { limit_ = index; }
+  void share_thread(shared_thread<Env>& with) noexcept { thread_ = &with; }
 
   [[nodiscard]] const position& applied() const noexcept { return applied_; }
   /// Whether the state machine may be read, and includes the record at `index`.
@@ -116,6 +118,8 @@ class node_applier {
 
   node_context<Env>& node_;
   std::unique_ptr<any_machine> machine_;
+  shared_thread<Env> own_thread_{node_.env(), [this](duration length) { node_.core_for_step().note_absence(length); }};
+  shared_thread<Env>* thread_ = &own_thread_;
   position applied_;
   index_t limit_ = 0;  // the last record that is committed and durable
   configuration members_;

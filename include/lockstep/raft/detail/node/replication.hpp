@@ -416,6 +416,8 @@ awaitable<void> node_applier<Env>::run() {
     if (is_unconfirmed_ && applied_.index <= limit_) confirm_stored();
     if (node_.must_store_group()) {
       co_await node_.store_group();
+    } else if (applied_.index < limit_ && thread_->is_pausing()) {
+      (void)co_await thread_->wait_for_turn();
     } else if (applied_.index < limit_ && !is_torn_ && !is_held_) {
       time_slice slice(node_.env());
       apply_batch(slice);
@@ -425,10 +427,9 @@ awaitable<void> node_applier<Env>::run() {
       node_.notify_changed();
       node_.callers().wake_up_to(applied_.index);
       node_.intake().on_applied(applied_.index);
-      if (const duration spent = slice.spent(); spent >= node_.options().core.heartbeat_interval) {
-        node_.core_for_step().note_absence(spent);
-      }
-      if (slice.is_over()) co_await slice.yield();
+      const duration spent = slice.spent();
+      if (spent >= node_.options().core.heartbeat_interval) thread_->note_absence(spent);
+      if (thread_->spend(spent)) co_await thread_->pause(slice);
       co_await asio::post(node_.env().get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
       check_while_idle();
