@@ -114,6 +114,31 @@ TEST(subchannel, a_peer_that_ignores_the_window_is_cut_off) {
   EXPECT_EQ(test::error_of([&] { c.receive(0); }), errc::malformed);
 }
 
+TEST(subchannel, paced_frames_take_turns_in_parts_and_keep_their_order) {
+  two_lanes c;
+  c.a.out->is_paced = c.b.out->is_paced = true;
+  const auto first = c.open(1), second = c.open(2);
+  std::string large;
+  while (large.size() < 100'000) large += std::to_string(large.size());
+  EXPECT_TRUE(first->try_send(1, as_bytes(large)) && first->try_send(1, as_bytes("after")));
+  EXPECT_TRUE(second->try_send(1, as_bytes(large).first(5000)));
+  c.exchange();
+  EXPECT_EQ(c.receive(1), large.substr(0, 5000));
+  for (int step = 0; step < 10; ++step) c.exchange();
+  EXPECT_EQ(c.receive(0), large);
+  EXPECT_EQ(c.receive(0), "after");
+}
+
+TEST(subchannel, a_peer_whose_parts_exceed_the_frame_limit_is_cut_off) {
+  two_lanes c;
+  const auto sending = c.open(1);
+  const std::string half(1 << 19, 'x');
+  const bytes_view payload = as_bytes(half);
+  for (int i = 0; i < 2; ++i) ASSERT_TRUE(c.a.out->try_append({1, 3, operation::part, 1, 0}, {&payload, 1}));
+  c.exchange();
+  EXPECT_EQ(test::error_of([&] { c.receive(0); }), errc::malformed);
+}
+
 TEST(mux_format, a_segment_has_the_documented_bytes) {
   byte_buffer encoded;
   const bytes_view payload = as_bytes("hi");
@@ -135,7 +160,7 @@ TEST(mux_format, a_changed_or_short_segment_is_refused_or_stays_within_its_bytes
     bytes_view rest = changed;
     const std::optional<segment> found = take_segment(rest);
     EXPECT_EQ(rest.size() + (found ? found->encoded.size() : 0), changed.size());
-    EXPECT_TRUE(!found || (found->header.op >= operation::open && found->header.op <= operation::close));
+    EXPECT_TRUE(!found || (found->header.op >= operation::open && found->header.op <= operation::echo));
   }
 }
 

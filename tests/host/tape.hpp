@@ -4,14 +4,19 @@
 #include "lockstep/raft/state_machine.hpp"
 
 #include <array>
+#include <functional>
 #include <string>
 
 namespace lockstep::test {
 
 struct tape {
   std::string text;
+  std::function<void()> on_apply;
 
-  void apply(const raft::entry& next, byte_buffer&) { text += as_text(next.payload); }
+  void apply(const raft::entry& next, byte_buffer&) {
+    text += as_text(next.payload);
+    if (on_apply) on_apply();
+  }
   awaitable<void> snapshot(raft::snapshot_sink& to) {
     const std::string copy = text;
     co_await to.write(as_bytes(copy));

@@ -14,6 +14,14 @@
 //   op             1 open; 2 data: one frame, with its kind and flags; 3 credit: a u32 of bytes; 4 close
 //
 // A sender may begin a data segment while fewer than window_bytes of its earlier ones, with headers, lack credit.
+//
+// A machine whose frames have the id 1 is paced. Only such a peer gets the following operations. Its window is wider by
+// up to most_link_bytes and one segment.
+//
+//   5 part         the next bytes of a payload, which a data segment completes; credit counts them as one segment
+//   6 receipt      a part has arrived
+//   7 mark         requests an echo; key and stream are 0
+//   8 echo         answers the oldest mark with its time of arrival: a u32 of microseconds, on any steady clock
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -29,8 +37,10 @@ namespace lockstep::mux {
 inline constexpr std::uint8_t segments_kind = 1;
 inline constexpr std::size_t header_bytes = 16;
 inline constexpr std::size_t window_bytes = std::size_t{512} << 10;
+inline constexpr std::size_t most_link_bytes = std::size_t{64} << 20;
+inline constexpr std::uint64_t paced_frame_id = 1;
 
-enum class operation : std::uint8_t { open = 1, data = 2, credit = 3, close = 4 };
+enum class operation : std::uint8_t { open = 1, data, credit, close, part, receipt, mark, echo };
 
 struct segment_header {
   std::uint32_t key = 0;
@@ -73,8 +83,9 @@ inline std::optional<segment> take_segment(bytes_view& from) noexcept {
   const std::size_t length = load_le<std::uint32_t>(at + 8);
   const auto op = static_cast<operation>(load_le<std::uint8_t>(at + 12));
   if (length > from.size() - header_bytes || at[15] != std::byte{0}) return std::nullopt;
-  if (op < operation::open || op > operation::close) return std::nullopt;
-  if (op != operation::data && length != (op == operation::credit ? sizeof(std::uint32_t) : 0)) return std::nullopt;
+  if (op < operation::open || op > operation::echo) return std::nullopt;
+  const std::size_t fixed_length = op == operation::credit || op == operation::echo ? sizeof(std::uint32_t) : 0;
+  if (op != operation::data && op != operation::part && length != fixed_length) return std::nullopt;
   const segment found{{load_le<std::uint32_t>(at), load_le<std::uint32_t>(at + 4), op, load_le<std::uint8_t>(at + 13),
                        load_le<std::uint8_t>(at + 14)},
                       from.first(header_bytes + length)};

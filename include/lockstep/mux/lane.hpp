@@ -69,14 +69,14 @@ class lane {
     if (event.is == wire_event::what::lost) return drop(machine, event.error);
     if (event.is == wire_event::what::has_room) return found->second->senders->changed.notify_all();
     bytes_view rest = event.segments.view();
-    while (const std::optional<segment> next = take_segment(rest)) on_segment(found->second, *next);
+    while (const std::optional<segment> next = take_segment(rest)) on_segment(found->second, *next, event.at);
   }
 
   // Segments for an unknown subchannel were in flight when this side closed it.
-  void on_segment(const std::shared_ptr<port>& from, const segment& in) {
+  void on_segment(const std::shared_ptr<port>& from, const segment& in, time_point at) {
     const segment_header& header = in.header;
     if (const auto known = from->open.find({header.key, header.stream}); known != from->open.end()) {
-      known->second->on_segment(in);
+      known->second->on_segment(in, at);
     } else if (header.op == operation::open) {
       accept_(header.key, std::make_unique<subchannel>(from, header.key, header.stream));
     }

@@ -70,10 +70,23 @@ class basic_multiplexer {
  private:
   struct connection {
     connection(basic_channel<Env> over, std::shared_ptr<wire> shared)
-        : channel(std::move(over)), queue(std::move(shared)), has_output(channel.get_executor()) {}
+        : channel(std::move(over)),
+          queue(std::move(shared)),
+          has_output(channel.get_executor()),
+          became_active(channel.get_executor()) {}
+    void note_activity() {
+      if (!std::exchange(is_active, true)) became_active.notify_one();
+    }
+
     basic_channel<Env> channel;
     const std::shared_ptr<wire> queue;
     wait_list has_output;
+
+    link_window link;
+    bool owes_mark = false;
+    bool is_active = false;  // subchannels have sent or received since measure() last looked
+    wait_list became_active;
+    time_point received_at{};  // of the last segment
   };
   struct machine {
     std::optional<address> where;
@@ -91,7 +104,10 @@ class basic_multiplexer {
   awaitable<void> run_connection(basic_channel<Env>& over);
   awaitable<void> probe(std::shared_ptr<wire> lost);
   awaitable<void> write(connection& to);
+  void take_output(connection& of, byte_buffer& into);
   awaitable<void> read(connection& from);
+  bool on_frame(connection& from, const frame_view& frame, std::vector<byte_buffer>& by_lane);
+  awaitable<void> measure(connection& open);
   awaitable<void> watch(connection& open);
   void tell_lanes(wire_event::what is, const connection& about, error_code error = {});
   awaitable<void> close_parts();
@@ -195,6 +211,7 @@ awaitable<void> basic_multiplexer<Env>::run_connection(basic_channel<Env>& over)
   if (const auto earlier = other.current.lock()) earlier->channel.abort();  // the peer dials one at a time
   const auto queue = std::make_shared<wire>(over.peer(), over.options().max_frame_bytes, has_output_);
   const auto here = std::make_shared<connection>(over.share(), queue);
+  here->channel.track_flow();
   other.current = here;
   other.trouble.clear();
   tell_lanes(wire_event::what::connected, *here);
@@ -204,6 +221,7 @@ awaitable<void> basic_multiplexer<Env>::run_connection(basic_channel<Env>& over)
     tasks.spawn(read(*here));
     tasks.spawn(write(*here));
     tasks.spawn(watch(*here));
+    tasks.spawn(measure(*here));
     co_await tasks.join_passing_cancellation();
   } catch (const system_error& error) {
     ended = error;
@@ -234,7 +252,7 @@ awaitable<void> basic_multiplexer<Env>::probe(std::shared_ptr<wire> lost) {
 template <environment Env>
 awaitable<void> basic_multiplexer<Env>::write(connection& to) {
   for (byte_buffer taken;;) {
-    if (to.queue->take(taken)) tell_lanes(wire_event::what::has_room, to);
+    take_output(to, taken);
     if (taken.empty()) {
       const error_code cancelled = co_await to.has_output.wait();
       if (cancelled) throw system_error(cancelled);
@@ -245,10 +263,22 @@ awaitable<void> basic_multiplexer<Env>::write(connection& to) {
       for (bytes_view ahead = rest; const std::optional<segment> next = take_segment(ahead);) {
         if (bytes != 0 && bytes + next->encoded.size() > std::min(frame_bytes, to.queue->max_segment_bytes)) break;
         bytes += next->encoded.size();
+        if (next->header.op < operation::mark) to.note_activity();
       }
-      co_await to.channel.send(segments_kind, 0, rest.first(bytes));
+      co_await to.channel.send(segments_kind, paced_frame_id, rest.first(bytes));
       rest = rest.subspan(bytes);
     }
+  }
+}
+
+template <environment Env>
+void basic_multiplexer<Env>::take_output(connection& of, byte_buffer& into) {
+  if (of.queue->take(into, of.link)) tell_lanes(wire_event::what::has_room, of);
+  if (!of.queue->is_paced) return;
+  if (!into.empty()) of.link.on_sent(into.size(), env_.now().time_since_epoch());
+  if (std::exchange(of.owes_mark, false) || of.link.needs_mark()) {
+    append_segment(into, {0, 0, operation::mark}, {});
+    of.link.on_mark(env_.now().time_since_epoch());
   }
 }
 
@@ -258,17 +288,67 @@ awaitable<void> basic_multiplexer<Env>::read(connection& from) {
   for (;;) {
     const std::span<const frame_view> frames = co_await from.channel.receive_batch();
     for (const frame_view& frame : frames) {
-      bytes_view rest = frame.payload;
-      while (const std::optional<segment> next = take_segment(rest)) {
-        by_lane[lane_of(next->header.key, lanes_.size())].append(next->encoded);
-      }
-      if (frame.kind != segments_kind || !rest.empty()) {
+      if (!on_frame(from, frame, by_lane)) {
         throw system_error(errc::malformed, "from node " + std::to_string(from.queue->peer.node));
       }
     }
     for (std::size_t i = 0; i < lanes_.size(); ++i) {
-      if (!by_lane[i].empty()) lanes_[i]->push({wire_event::what::received, from.queue, std::move(by_lane[i]), {}});
+      if (by_lane[i].empty()) continue;
+      from.note_activity();
+      lanes_[i]->push({wire_event::what::received, from.queue, std::move(by_lane[i]), {}, from.received_at});
     }
+  }
+}
+
+// Returns false if the frame is malformed.
+template <environment Env>
+bool basic_multiplexer<Env>::on_frame(connection& from, const frame_view& frame, std::vector<byte_buffer>& by_lane) {
+  if (frame.id == paced_frame_id && !from.queue->is_paced) from.queue->is_paced = true;
+  bytes_view rest = frame.payload;
+  if (!rest.empty()) from.received_at = env_.now();
+  const instant now = from.received_at.time_since_epoch();
+  while (const std::optional<segment> next = take_segment(rest)) {
+    if (next->header.op == operation::mark) {
+      from.queue->append_number({0, 0, operation::echo}, wrapped_us(now));
+    } else if (next->header.op == operation::echo) {
+      if (!from.link.awaits_echo()) return false;
+      from.link.on_echo(load_le<std::uint32_t>(next->payload().data()), now);
+      from.queue->round_trip_bytes = from.link.round_trip_bytes();
+      from.has_output.notify_one();
+    } else {
+      by_lane[lane_of(next->header.key, lanes_.size())].append(next->encoded);
+    }
+  }
+  return frame.kind == segments_kind && rest.empty();
+}
+
+// The window cannot prevent every long queue: TCP starts slowly, and a link may lose its rate. A late echo shows that
+// the messages of all subchannels are late, in one direction or the other. An idle connection is not measured.
+template <environment Env>
+awaitable<void> basic_multiplexer<Env>::measure(connection& open) {
+  const duration period = options_.silence_limit / 20, tolerance = 3 * period;
+  typename Env::timer timer(env_);
+  for (time_point held_up_until{}, active_until{};;) {
+    const time_point now = env_.now();
+    if (open.link.lateness(now.time_since_epoch()) > tolerance) held_up_until = now + tolerance;
+    const bool is_held_up = now < held_up_until;
+    const time_point flowed_at = std::max(open.received_at, open.channel.flowed_at());
+    open.queue->held_up_at = is_held_up ? flowed_at.time_since_epoch().count() : 0;
+
+    if (std::exchange(open.is_active, false)) active_until = now + tolerance;
+    const bool is_active = now < active_until;
+    if (is_active) {
+      open.owes_mark = true;
+      open.has_output.notify_one();
+    }
+    error_code cancelled;
+    if (is_active || is_held_up || open.link.awaits_echo()) {
+      timer.expires_after(period);
+      cancelled = co_await timer.wait();
+    } else {
+      cancelled = co_await open.became_active.wait();
+    }
+    if (cancelled) throw system_error(cancelled);
   }
 }
 
@@ -280,7 +360,7 @@ awaitable<void> basic_multiplexer<Env>::watch(connection& open) {
   typename Env::timer timer(env_);
   for (int silent = 0; silent < checks;) {
     const std::uint64_t before = open.channel.signs_of_life();
-    (void)open.channel.try_send(segments_kind, 0, bytes_view());
+    (void)open.channel.try_send(segments_kind, paced_frame_id, bytes_view());
     timer.expires_after(options_.silence_limit / checks);
     const error_code cancelled = co_await timer.wait();
     if (cancelled) throw system_error(cancelled);

@@ -7,6 +7,7 @@
 #include "lockstep/frame/any_channel.hpp"
 #include "lockstep/mux/wire.hpp"
 
+#include <algorithm>
 #include <array>
 #include <list>
 #include <map>
@@ -78,10 +79,16 @@ class subchannel final : public any_channel {
   }
   bool try_send(std::uint8_t kind, std::span<const bytes_view> parts, std::uint8_t flags) override {
     const std::size_t bytes = segment_bytes(parts);
-    const bool must_queue = !senders_->places.empty() || (is_large(bytes) && !port_->senders->places.empty());
+    const bool must_queue =
+        !has_credit() || !senders_->places.empty() || (waits_in_line(bytes) && !port_->senders->places.empty());
     return !must_queue && bytes <= port_->over->max_segment_bytes && try_append(data_header(kind, flags), parts);
   }
   awaitable<frame_view> receive() override;
+  /// The traffic of other subchannels counts only while it suddenly holds up the whole connection. A connection that is
+  /// merely busy therefore does not hide this subchannel's silence.
+  [[nodiscard]] time_point flowed_at() const noexcept override {
+    return std::max(flowed_at_, time_point(instant(port_->over->held_up_at.load())));
+  }
   void abort() noexcept override {
     if (!ended_) send_control(operation::close);
     end(errc::closed);
@@ -90,21 +97,38 @@ class subchannel final : public any_channel {
 
   // --- for the lane
 
-  void send_control(operation op, bytes_view payload = {}) {
-    (void)port_->over->try_append({key_, stream_, op, 0, 0}, {&payload, 1});
-  }
-  void on_segment(const segment& in);
+  void send_control(operation op) { (void)port_->over->try_append({key_, stream_, op}, {}); }
+  void on_segment(const segment& in, time_point at);
   /// Makes pending and later operations fail with `why`. Only the first call has an effect.
   void end(error_code why) noexcept;
 
  private:
-  static bool is_large(std::size_t bytes) noexcept { return bytes > wire::small_segment_bytes; }
+  static constexpr duration receipt_interval = std::chrono::milliseconds(100);
+
+  // A paced wire makes the subchannels take turns itself.
+  [[nodiscard]] bool waits_in_line(std::size_t bytes) const noexcept {
+    return bytes > wire::small_segment_bytes && !port_->over->is_paced;
+  }
+  // Credit takes a round trip, and comes only for whole frames. The link must not stand idle meanwhile.
+  [[nodiscard]] bool has_credit() const noexcept {
+    const wire& over = *port_->over;
+    return uncredited_ < window_bytes ||
+           (over.is_paced && uncredited_ < window_bytes + over.round_trip_bytes + longest_);
+  }
+  [[nodiscard]] bool has_room_for(const segment& in) const noexcept {
+    const wire& over = *port_->over;
+    return held_ < window_bytes + (over.is_paced ? most_link_bytes + over.max_segment_bytes : 0) &&
+           parts_.size() + in.encoded.size() <= over.max_segment_bytes;
+  }
+  void on_part(bytes_view payload, time_point at);
+  void on_data(const segment& in);
   [[nodiscard]] segment_header data_header(std::uint8_t kind, std::uint8_t flags) const noexcept {
     return {key_, stream_, operation::data, kind, flags};
   }
   bool try_append(const segment_header& header, std::span<const bytes_view> parts) {
-    if (ended_ || uncredited_ >= window_bytes || !port_->over->try_append(header, parts)) return false;
+    if (ended_ || !port_->over->try_append(header, parts)) return false;
     uncredited_ += segment_bytes(parts);
+    longest_ = std::max(longest_, segment_bytes(parts));
     return true;
   }
   awaitable<void> send_frame(segment_header header, bytes_view payload, std::span<const bytes_view> parts);
@@ -118,8 +142,13 @@ class subchannel final : public any_channel {
   error_code ended_;
 
   std::size_t uncredited_ = 0;  // bytes sent for which the peer has given no credit yet
+  std::size_t longest_ = 0;     // no segment among them is longer
   const std::shared_ptr<sender_queue> senders_;
 
+  time_point flowed_at_{};  // of the last part or receipt that arrived
+  time_point receipt_due_{};
+
+  byte_buffer parts_;  // of the frame that is arriving
   byte_buffer arrived_;
   byte_buffer reading_;       // keeps the last received frame valid while more arrive
   bytes_view unread_;         // the rest of reading_
@@ -146,12 +175,12 @@ inline awaitable<void> subchannel::send_frame(segment_header header, bytes_view 
     throw system_error(errc::frame_too_large, std::to_string(bytes) + " bytes for peer at " + peer().address);
   }
   const sender_queue::place here(senders_);
-  while (!here.is_first() || uncredited_ >= window_bytes) {
+  while (!here.is_first() || !has_credit()) {
     const error_code cancelled = co_await senders_->changed.wait();
     throw_if_ended(cancelled);
   }
   const sender_queue::place on_wire(port_->senders);
-  while ((is_large(bytes) && !on_wire.is_first()) || !try_append(header, parts)) {
+  while ((waits_in_line(bytes) && !on_wire.is_first()) || !try_append(header, parts)) {
     const error_code cancelled = co_await port_->senders->changed.wait();
     throw_if_ended(cancelled);
   }
@@ -172,25 +201,43 @@ inline awaitable<frame_view> subchannel::receive() {
   const segment next = *take_segment(unread_);
   consumed_ += next.encoded.size();
   if (consumed_ >= window_bytes / 4) {
-    std::array<std::byte, sizeof(std::uint32_t)> credit;
-    store_le(credit.data(), static_cast<std::uint32_t>(consumed_));
-    send_control(operation::credit, credit);
+    port_->over->append_number({key_, stream_, operation::credit}, static_cast<std::uint32_t>(consumed_));
     held_ -= std::exchange(consumed_, 0);
   }
   co_return frame_view{next.header.kind, next.header.flags, 0, next.payload()};
 }
 
-inline void subchannel::on_segment(const segment& in) {
+inline void subchannel::on_part(bytes_view payload, time_point at) {
+  parts_.append(payload);
+  flowed_at_ = at;
+  if (at < receipt_due_) return;
+  receipt_due_ = at + receipt_interval;
+  send_control(operation::receipt);
+}
+
+inline void subchannel::on_data(const segment& in) {
+  const std::array<bytes_view, 2> payload{parts_.view(), in.payload()};
+  held_ += segment_bytes(payload);
+  arrived_.reserve(segment_bytes(payload));
+  append_segment(arrived_, in.header, payload);
+  parts_ = byte_buffer();
+  has_input_.notify_one();
+}
+
+inline void subchannel::on_segment(const segment& in, time_point at) {
   const operation op = in.header.op;
   const std::size_t credit = op == operation::credit ? load_le<std::uint32_t>(in.payload().data()) : 0;
   if (op == operation::close) {
     end(asio::error::eof);
-  } else if (op == operation::data && held_ < window_bytes) {
-    held_ += in.encoded.size();
-    arrived_.append(in.encoded);
-    has_input_.notify_one();
+  } else if (op == operation::data && has_room_for(in)) {
+    on_data(in);
+  } else if (op == operation::part && has_room_for(in)) {
+    on_part(in.payload(), at);
+  } else if (op == operation::receipt) {
+    flowed_at_ = at;
   } else if (op == operation::credit && credit <= uncredited_) {
     uncredited_ -= credit;
+    longest_ = std::min(longest_, uncredited_);
     senders_->changed.notify_all();
   } else {
     send_control(operation::close);

@@ -46,7 +46,7 @@ class host_thread {
   awaitable<void> add(group_number number, std::vector<node_id> founders);
   awaitable<void> remove(group_number number);
   awaitable<error_code> with(group_number number, const work& use);
-  awaitable<outcome> propose(group_number number, bytes_view command, duration limit);
+  awaitable<outcome> propose(group_number number, bytes_view command, duration limit, std::uint64_t client);
   awaitable<void> add_status(host_status& sum);
   awaitable<void> close();
 
@@ -67,6 +67,7 @@ class host_thread {
   awaitable<void> keep_running(group_number number, group& opened);
   awaitable<bool> run_until_closed(group_number number, group& opened);
   awaitable<void> close_group(group_number number);
+  void note_absence(duration length);
   void forget(group_number number);
   awaitable<std::unique_ptr<any_channel>> connect(group_number number, node_id member);
   void accept(group_number number, std::unique_ptr<any_channel> from);
@@ -82,6 +83,7 @@ class host_thread {
   const failure_box failures_;
   known_groups<Env> known_;
   mux::lane lane_;
+  shared_thread<Env> appliers_{env_, [this](duration length) { note_absence(length); }};
   std::map<group_number, group> groups_;
   bool closed_ = false;
   wait_list changed_;  // a group has left groups_
@@ -146,6 +148,7 @@ awaitable<void> host_thread<Env>::open(group_number number, group& unopened) {
   for (bool is_retry = false; !unopened.is_open; is_retry = true) {
     unopened.node.reset();
     unopened.node = make_(env_, number, options_of(number, unopened));
+    unopened.node->engine().applier_.share_thread(appliers_);
     try {
       co_await known_.check(number, options_of(number, unopened));
       co_await open_node(unopened.node->engine());
@@ -207,6 +210,13 @@ void host_thread<Env>::report(group_number number, const std::exception_ptr& fai
   }
 }
 
+template <environment Env>
+void host_thread<Env>::note_absence(duration length) {
+  for (auto& [number, each] : groups_) {
+    if (each.is_open) each.node->engine().node_.core_for_step().note_absence(length);
+  }
+}
+
 // A node calls this whenever it has no connection to that member.
 template <environment Env>
 awaitable<std::unique_ptr<any_channel>> host_thread<Env>::connect(group_number number, node_id member) {
@@ -252,12 +262,13 @@ awaitable<error_code> host_thread<Env>::with(group_number number, const work& us
 }
 
 template <environment Env>
-awaitable<outcome> host_thread<Env>::propose(group_number number, bytes_view command, duration limit) {
+awaitable<outcome> host_thread<Env>::propose(group_number number, bytes_view command, duration limit,
+                                             std::uint64_t client) {
   outcome done;
   done.error = errc::closed;
   if (group* const found = find_open(number)) {
     const gate::holder inside(found->users);
-    done = co_await found->node->engine().propose(command, limit);
+    done = co_await found->node->engine().propose(command, limit, client);
   }
   co_return done;
 }
