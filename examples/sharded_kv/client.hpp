@@ -45,6 +45,7 @@ class client {
       node_id leader = 0;
       answer got = co_await ask_once(to, request.view(), deadline, leader);
       if (got.is == verdict::unknown && wanted.op == raft::kv::operation::get) got.is = verdict::not_done;
+      if (got.is == verdict::not_done && got.text == overloaded_reason && leader == to) co_return got;
       const bool follows_hint = leader != 0 && (leader != to || got.is == verdict::done);
       to = follows_hint ? leader : next_after(to);
       if (!leaders_.empty()) leader_of(wanted.key) = to;

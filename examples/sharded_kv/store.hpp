@@ -19,7 +19,7 @@ struct store_options {
 
   raft::host_options host;  ///< every shard has a member on each of its machines
   std::uint32_t shards = 16;
-  duration request_limit = std::chrono::seconds(2);
+  duration request_limit = std::chrono::seconds(2);  ///< after this, a follower refers a read to its leader
 };
 
 template <environment Env>
@@ -107,17 +107,20 @@ class store {
 
   awaitable<void> answer(const rpc_request& in, rpc_reply& out) {
     const std::optional<raft::kv::command> asked = raft::kv::decode_command(in.arguments);
+    const duration left = in.deadline - env_.now();
+    const duration limit = left - left / 10;  // a refusal must reach the client before it gives up
     raft::outcome done;
     if (!asked) {
       done.error = errc::malformed;
     } else if (asked->op == raft::kv::operation::get) {
       const group_work look_up = [&](node_type& node, raft::kv::machine& pairs) {
-        return read(node, pairs, asked->key, done);
+        return read(node, pairs, asked->key, limit, done);
       };
       const error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
       if (absent) done.error = absent;
     } else {
-      done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, options_.request_limit);
+      const std::uint64_t client = xxh3_64(as_bytes(in.peer->address));
+      done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, limit, client);
     }
     field_writer(out.body())
         .number(static_cast<std::uint8_t>(verdict_on(done.error)))
@@ -126,14 +129,15 @@ class store {
     if (done.ok()) {
       out.body().append(done.result.view());
     } else {
-      out.body().append(as_bytes(done.error.message()));
+      out.body().append(as_bytes(done.error == errc::overloaded ? overloaded_reason : done.error.message()));
     }
   }
 
   // Runs on the shard's thread.
-  awaitable<void> read(node_type& node, const raft::kv::machine& pairs, std::string_view key,
+  awaitable<void> read(node_type& node, const raft::kv::machine& pairs, std::string_view key, duration limit,
                        raft::outcome& done) const {
-    done.error = co_await node.read_barrier(options_.request_limit);
+    if (node.core().leader() != options_.host.id) limit = std::min(limit, options_.request_limit);
+    done.error = co_await node.read_barrier(limit);
     done.leader = node.core().leader();
     if (done.error) co_return;
     const raft::kv::item* const found = pairs.find(key);
