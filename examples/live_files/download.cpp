@@ -1,7 +1,6 @@
 #include "live_files/download.hpp"
 
 #include "kit/values.hpp"
-#include "live_files/content_hash.hpp"
 #include "live_files/reading.hpp"
 
 #include <algorithm>
@@ -44,7 +43,6 @@ awaitable<std::string> download::run(std::vector<file_ptr> local, std::vector<no
 static awaitable<void> sync_file(file_ptr file) { co_await file->sync(); }
 
 awaitable<bool> download::attempt(source from) {
-  constexpr std::uint64_t sync_every = 8 << 20;  // a larger sync would delay the log's
   resumed_ = partial_->look().size;
   sums_.clear();
   if (!from.file && wanted_.size > largest_inside) {
@@ -52,30 +50,11 @@ awaitable<bool> download::attempt(source from) {
     if (!has_it) co_return false;
   }
   check_room();
-  content_hasher hasher;
-  std::array<block, 4> blocks;
-  task_group syncing(of_.on.in.get_executor());
-  std::uint64_t unsynced = 0;
-  for (done_ = 0; done_ < wanted_.size;) {
-    const std::uint64_t left = (wanted_.size - done_ + block_bytes - 1) / block_bytes;
-    const auto together = std::span<block>(blocks).first(std::min<std::uint64_t>(blocks.size(), left));
-    co_await fill(from, together);
-    for (const block& each : together) {
-      if (each.bytes.size() != size_at(done_)) co_return false;
-      hasher.add(each.bytes.view());
-      done_ += each.bytes.size();
-      if (each.is_written || (each.offset >= resumed_ && is_zeros(each.bytes.view()))) continue;
-      partial_->write(each.offset, each.bytes.view());
-      unsynced += each.bytes.size();
-    }
-    if (unsynced < sync_every) continue;
-    unsynced = 0;
-    need_room(0);
-    co_await syncing.join();
-    if (of_.options.syncs) syncing.spawn(sync_file(partial_));
-  }
-  co_await syncing.join();
-  const bool is_right = hasher.result() == wanted_.hash;
+  pipeline ahead(of_.on.in.get_executor());
+  ahead.tasks.spawn(write_blocks(from, ahead));
+  co_await ahead.tasks.join_passing_cancellation();
+  if (done_ != wanted_.size) co_return false;
+  const bool is_right = ahead.hasher.result() == wanted_.hash;
   partial_->resize(is_right ? wanted_.size : 0);
   if (is_right && of_.options.syncs) co_await partial_->sync();
   co_return is_right;
@@ -110,23 +89,65 @@ void download::need_room(std::uint64_t bytes) const {
                           "needs " + examples::format_size(static_cast<double>(needed - free)) + " more");
 }
 
-/// Gets the blocks from done() on. An unavailable block is left short.
-awaitable<void> download::fill(const source& from, std::span<block> blocks) {
-  task_group receiving(of_.on.in.get_executor());
-  std::vector<block*> missing;
-  std::uint64_t offset = done_;
-  for (block& each : blocks) {
-    each.offset = std::exchange(offset, offset + block_bytes);
-    each.is_written = false;
-    if (from.file) {
-      read_block(*from.file, each);
-    } else if (!find_locally(each)) {
-      missing.push_back(&each);
-    }
+/// Ends early at a block that is unavailable.
+awaitable<void> download::write_blocks(const source& from, pipeline& ahead) {
+  constexpr std::uint64_t sync_every = 8 << 20;  // a larger sync would delay the log's
+  task_group syncing(of_.on.in.get_executor());
+  std::uint64_t unsynced = 0;
+  for (done_ = 0; done_ < wanted_.size; ahead.blocks.pop_front()) {
+    co_await await_first(from, ahead);
+    const block& next = ahead.blocks.front();
+    if (next.bytes.size() != size_at(done_)) break;
+    ahead.hasher.add(next.bytes.view());
+    done_ += next.bytes.size();
+    if (next.is_written || (next.offset >= resumed_ && is_zeros(next.bytes.view()))) continue;
+    partial_->write(next.offset, next.bytes.view());
+    unsynced += next.bytes.size();
+    if (unsynced < sync_every) continue;
+    unsynced = 0;
+    need_room(0);
+    co_await syncing.join();
+    if (of_.options.syncs) syncing.spawn(sync_file(partial_));
   }
-  co_await let_others_run();
-  for (block* const each : missing) receiving.spawn(receive(from.peer, *each));
-  co_await receiving.join_passing_cancellation();
+  co_await syncing.join();
+}
+
+/// Enough for a gigabit a second over this round trip, within 32 MiB.
+std::size_t download::pipeline::most_blocks() const {
+  const auto needed = static_cast<std::size_t>(fastest.value_or(duration()) / std::chrono::milliseconds(2));
+  return std::clamp<std::size_t>(needed, 4, 128);
+}
+
+/// Requests further blocks until the first one is there.
+awaitable<void> download::await_first(const source& from, pipeline& ahead) {
+  while (ahead.blocks.empty() || ahead.blocks.front().is_pending) {
+    const std::uint64_t offset = done_ + ahead.blocks.size() * block_bytes;
+    if (offset >= wanted_.size || ahead.blocks.size() >= ahead.most_blocks()) {
+      const std::error_code cancelled = co_await ahead.arrived.wait();
+      if (cancelled) throw std::system_error(cancelled);
+      continue;
+    }
+    block& next = ahead.blocks.emplace_back();
+    next.offset = offset;
+    if (from.file) read_block(*from.file, next);
+    next.is_pending = !from.file && !find_locally(next);
+    if (next.is_pending && wanted_.size > largest_inside) {
+      next.admitted.emplace(of_.on.blocks_from(from.peer), work_load{1, size_at(offset)}, time_point::max());
+      if (!next.admitted->try_enter(of_.on.now())) co_await next.admitted->wait(wanted_.hash.low);
+    }
+    if (next.is_pending) ahead.tasks.spawn(fetch(from.peer, next, ahead));
+    co_await let_others_run();
+  }
+}
+
+awaitable<void> download::fetch(node_id peer, block& one, pipeline& ahead) {
+  const time_point began = of_.on.now();
+  co_await receive(peer, one);
+  ahead.fastest = std::min(ahead.fastest.value_or(duration::max()), of_.on.now() - began);
+  if (one.admitted && !one.bytes.empty()) one.admitted->finish();
+  one.admitted.reset();
+  one.is_pending = false;
+  ahead.arrived.notify_one();
 }
 
 void download::read_block(const open_file& from, block& one) const {

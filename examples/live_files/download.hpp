@@ -1,8 +1,11 @@
 // Builds one content in the store, block by block, and checks it against its hash.
 #pragma once
 
+#include "live_files/content_hash.hpp"
 #include "live_files/protocol.hpp"
 #include "live_files/workspace.hpp"
+
+#include <list>
 
 namespace lockstep::live_files {
 
@@ -37,13 +40,28 @@ class download {
     std::uint64_t offset = 0;
     byte_buffer bytes;
     bool is_written = false;
+    bool is_pending = false;
+    std::optional<admission_queue<env>::pass> admitted;
+  };
+  /// The blocks from done() on. An unavailable block is left short.
+  struct pipeline {
+    explicit pipeline(const asio::any_io_executor& on) : arrived(on), tasks(on) {}
+    [[nodiscard]] std::size_t most_blocks() const;
+
+    std::list<block> blocks;
+    std::optional<duration> fastest;  // of the peer's answers
+    content_hasher hasher;
+    wait_list arrived;
+    task_group tasks;
   };
 
   awaitable<bool> attempt(source from);
   awaitable<bool> learn_sums(node_id peer);
   void check_room() const;
   void need_room(std::uint64_t bytes) const;
-  awaitable<void> fill(const source& from, std::span<block> blocks);
+  awaitable<void> write_blocks(const source& from, pipeline& ahead);
+  awaitable<void> await_first(const source& from, pipeline& ahead);
+  awaitable<void> fetch(node_id peer, block& one, pipeline& ahead);
   bool find_locally(block& one);
   void read_block(const open_file& from, block& one) const;
   awaitable<bool> receive_appended(node_id peer, block& one);

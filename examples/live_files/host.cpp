@@ -3,7 +3,8 @@
 namespace lockstep::live_files {
 namespace {
 
-constexpr duration attempt_limit = std::chrono::seconds(10);
+// A call ends when its peer falls silent. Without a limit, it waits for a busy leader instead of being refused.
+constexpr duration no_limit = duration::max();
 constexpr duration retry_pause = std::chrono::milliseconds(100);
 
 }  // namespace
@@ -23,7 +24,7 @@ std::set<node_id> host::voters() const {
 
 awaitable<void> host::catch_up(index_t at_least) {
   for (;;) {
-    const std::error_code late = co_await member->read_barrier(attempt_limit);
+    const std::error_code late = co_await member->read_barrier(no_limit);
     if (!late) break;
     if (late != errc::not_leader) throw std::system_error(late);
     co_await sleep_for(in, retry_pause);  // a removed node is refused at once
@@ -34,7 +35,7 @@ awaitable<void> host::catch_up(index_t at_least) {
 awaitable<byte_buffer> host::commit(bytes_view command) {
   for (;;) {
     while (is_removed()) co_await sleep_for(in, retry_pause);
-    raft::group_answer done = co_await member->apply(command, attempt_limit);
+    raft::group_answer done = co_await member->apply(command, no_limit);
     if (done.ok()) {
       co_await wait_until_applied(done.at.index);
       co_return std::move(done.result);
@@ -44,13 +45,12 @@ awaitable<byte_buffer> host::commit(bytes_view command) {
 }
 
 awaitable<std::error_code> host::call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result) {
-  const rpc_status status = co_await member->call(to, method, arguments, result, std::chrono::minutes(1));
+  const rpc_status status = co_await member->call(to, method, arguments, result, no_limit);
   co_return status.code();
 }
 
 awaitable<void> host::wait_until_applied(index_t index) {
-  std::error_code late = errc::timed_out;
-  while (late == errc::timed_out) late = co_await member->node().applied(index, attempt_limit);
+  const std::error_code late = co_await member->node().applied(index, no_limit);
   if (late) throw std::system_error(late);
 }
 

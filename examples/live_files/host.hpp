@@ -5,6 +5,7 @@
 #include "live_files/machine.hpp"
 
 #include <lockstep/env/timed_waits.hpp>
+#include <lockstep/flow/admission_queue.hpp>
 #include <lockstep/raft/member.hpp>
 
 namespace lockstep::live_files {
@@ -29,6 +30,8 @@ struct host {
   awaitable<byte_buffer> commit(bytes_view command);
   /// Calls a method of protocol.hpp, without retries.
   awaitable<std::error_code> call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result);
+  /// Admits the requests for blocks to that peer. Other calls share their connection, so its queue must stay short.
+  admission_queue<env>& blocks_from(node_id peer) { return blocks_.try_emplace(peer, in).first->second; }
 
   env& in;
   std::unique_ptr<raft::basic_member<env, machine>> member;
@@ -37,6 +40,8 @@ struct host {
 
  private:
   awaitable<void> wait_until_applied(index_t index);
+
+  std::map<node_id, admission_queue<env>> blocks_;
 };
 
 /// A condition variable for coroutines.

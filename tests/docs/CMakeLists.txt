@@ -38,3 +38,4 @@ lockstep_add_page_test(encrypted_examples e2e "${CMAKE_CURRENT_SOURCE_DIR}/encry
 lockstep_add_page_test(live_replication e2e.live_files "${PROJECT_SOURCE_DIR}/scripts/tests/test_live_replication.sh")
 set_tests_properties(docs.live_replication PROPERTIES ENVIRONMENT "LIVE_BIN=${bin}")
 lockstep_add_page_test(simulated_files sim.live_files simulated_files "$<IF:$<CONFIG:Debug>,6,40>")
+lockstep_add_page_test(simulated_files_links sim.live_files simulated_files links)

@@ -6,6 +6,8 @@
 // taken it from a folder. A committed one can then be restored from the history.
 //
 // Afterwards one user at a time works while the node is off. Nothing conflicts with that work, so it must all stay.
+//
+// `simulated_files links` instead saves large files and bursts behind slow links, without faults.
 #include "live_files/replica.hpp"
 #include "live_files/simulation/memory_disk.hpp"
 #include "live_files/simulation/user.hpp"
@@ -29,7 +31,7 @@ struct site {
   duration raced_at{-1};
 };
 
-awaitable<void> take_part(sim::env& env, site& at, node_id id) {
+awaitable<void> take_part(sim::env& env, site& at, node_id id, std::uint64_t log_bytes = 8192) {
   at.disk.wait_for_disk = [&env] { return sleep_for(env, std::chrono::microseconds(100 + env.random() % 20'000)); };
   replica_options options;
   options.id = id;
@@ -39,7 +41,7 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id) {
   joining.cluster = default_cluster;
   joining.directory = "/raft";
   joining.members = {{1, "n1:8001"}, {2, "n2:8001"}, {3, "n3:8001"}};
-  joining.snapshot_after_bytes = joining.keep_log_bytes = joining.log.segment_bytes = 8192;
+  joining.snapshot_after_bytes = joining.keep_log_bytes = joining.log.segment_bytes = log_bytes;
   co_await self.open(joining, "/seen");
   server_options serving;
   serving.channel = self.member().hello();
@@ -266,11 +268,58 @@ void edit_everywhere(sim::simulation& run) {
   all->play();
 }
 
+/// Saves files at a follower. They must cross each link once, at half its rate or more, and cause no election.
+bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, std::size_t file_bytes) {
+  std::array<site, 3> sites;
+  sim::world world(1);
+  world.net().options.bytes_per_second = mbit * 125'000;
+  world.net().options.latency = round_trip / 2;
+  world.net().options.buffer_bytes = 32 << 20;
+  for (node_id id = 1; id <= sites.size(); ++id) {
+    site& at = sites[id - 1];
+    at.disk.now_ns = [&world] { return (sim::wall_begin + world.elapsed()).count(); };
+    at.disk.is_full = [] { return false; };
+    at.disk.before_move = [](const std::string&) {};
+    at.computer = &world.add_node("n" + std::to_string(id));
+    at.computer->start([&at, id](sim::env& env) { return take_part(env, at, id, 64 << 20); });
+  }
+  world.run_for(20s);
+  const auto& core = sites[0].running->member().node().core();
+  const auto term = core.term();
+  const site &leader = sites.at(core.leader() - 1), &author = sites[core.leader() % sites.size()];
+  const auto bytes_sent = [&] { return world.net().bytes_sent(*author.computer, *leader.computer); };
+  const auto save = [&author](const std::string& name, std::size_t bytes) {
+    author.disk.users().create(name)->write(0, as_bytes(name + std::string(bytes, 'x')));
+    author.running->space().look_at(name, hint::written);
+  };
+  save("opens the connections and the session", largest_inside);
+  world.run_for(20s);
+  const std::uint64_t sent_before = bytes_sent();
+  for (std::size_t i = 0; i < files; ++i) save(std::to_string(i), file_bytes);
+  const std::size_t hops = file_bytes > largest_inside ? 1 : 2;  // a record goes to the leader, and comes back
+  const duration plain = std::chrono::microseconds(hops * files * file_bytes * 8 / mbit);
+  const duration limit = 2 * plain + 12 * round_trip;
+  const auto has_all = [files](const site& at) { return at.disk.users().list("").size() > files; };
+  duration took{0};
+  for (; took < 2 * limit && !std::ranges::all_of(sites, has_all); took += 100ms) world.run_for(100ms);
+  const std::uint64_t percent = (bytes_sent() - sent_before) * 100 / (files * file_bytes);
+  std::cout << files << " x " << file_bytes << " bytes at " << mbit << " Mbit/s: " << took / 1ms << " ms of "
+            << limit / 1ms << ", " << percent << " % of the bytes, " << core.term() - term << " elections\n";
+  return took <= limit && percent <= 110 && core.term() == term;
+}
+
+bool crosses_all_links() {
+  const std::array passed{crosses_links(1, 20ms, 8, 1 << 20), crosses_links(1, 100ms, 20, 100'000),
+                          crosses_links(200, 300ms, 1, 24 << 20)};
+  return std::ranges::count(passed, false) == 0;
+}
+
 }  // namespace
 }  // namespace lockstep::live_files
 
 int main(int argc, char** argv) try {
   using namespace lockstep;
+  if (argc == 2 && std::string_view(argv[1]) == "links") return live_files::crosses_all_links() ? 0 : 1;
   const program_arguments given(argv + 1, argv + argc);
   sim::explore_options options;
   options.seeds = given.empty() ? 200 : given.number(0);
