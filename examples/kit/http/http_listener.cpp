@@ -34,8 +34,22 @@ restinio::http_status_line_t status_line(std::uint16_t status) {
 
 /// What a listener knows of an open connection.
 struct visit {
+  /// @return false if the listener's connections hold too much already. Probes and other short answers always fit.
+  [[nodiscard]] bool has_room_for(std::size_t bytes) const { return bytes <= (64 << 10) || *all_held < (256 << 20); }
+  void hold(std::size_t bytes) { *all_held += bytes - std::exchange(held, bytes); }
+  void on_response(std::size_t bytes) { hold(unwritten += bytes); }
+  void on_written(std::size_t bytes) {
+    write_time_left.reset();
+    unwritten -= std::min(bytes, unwritten);
+    if (unwritten == 0) hold(0);
+  }
+
   int socket = -1;
-  std::optional<duration> time_left;  // for the request that is being read
+  std::shared_ptr<std::size_t> all_held;
+  std::size_t held = 0;  // a response takes its memory until all of it is written
+  std::size_t unwritten = 0;
+  std::optional<duration> time_left{};  // for the request that is being read; it stands still during a write
+  std::optional<duration> write_time_left{};
 };
 
 class restinio_exchange final : public http_exchange {
@@ -84,6 +98,15 @@ class restinio_exchange final : public http_exchange {
   }
 
   void respond(std::uint16_t status, std::string content) override {
+    if (const std::shared_ptr<visit> open = visit_.lock()) {
+      if (verb() == "GET" && !open->has_room_for(content.size())) {
+        status = 503;
+        headers = {{"Content-Type", "application/json"}, {"Retry-After", "1"}};
+        content = R"({"error":"overloaded: too many answers wait for slow clients"})"
+                  "\n";
+      }
+      if (verb() != "HEAD") open->on_response(content.size());
+    }
     auto answer = begin<restinio::user_controlled_output_t>(status);
     answer.set_content_length(content.size());
     if (verb() != "HEAD") answer.set_body(std::move(content));
@@ -214,7 +237,12 @@ class http_socket {
   }
   template <class Buffers, class Handler>
   void async_write_some(const Buffers& from, Handler&& handler) {
-    stream_.async_write_some(from, std::forward<Handler>(handler));
+    if (place_) place_->write_time_left = 2 * read_timeout_;
+    stream_.async_write_some(
+        from, [this, next = std::forward<Handler>(handler)](std::error_code ec, std::size_t size) mutable {
+          if (place_) place_->on_written(size);
+          next(ec, size);
+        });
   }
 
   executor_type get_executor() { return stream_.get_executor(); }
@@ -305,7 +333,7 @@ class doorway : public std::enable_shared_from_this<doorway> {
         pause_(in),
         tick_(in) {}
 
-  /// RESTinio's own timeout would also end an upload that flows.
+  /// RESTinio's own timeouts would also end a transfer that flows.
   static awaitable<void> end_silent_visits(std::shared_ptr<doorway> self) {
     const duration period = std::min<duration>(1s, self->read_timeout_ / 4);
     while (self->answer_) {
@@ -313,9 +341,10 @@ class doorway : public std::enable_shared_from_this<doorway> {
       (void)co_await self->tick_.wait();
       for (const auto& [id, each] : self->visits_) {
         const std::shared_ptr<visit> open = each.lock();
-        if (!open->time_left) continue;
-        *open->time_left -= period;
-        if (*open->time_left < 0s || !self->answer_) ::shutdown(open->socket, SHUT_RDWR);
+        std::optional<duration>& left = open->write_time_left ? open->write_time_left : open->time_left;
+        if (!left) continue;
+        *left -= period;
+        if (*left < 0s || (!self->answer_ && open->time_left)) ::shutdown(open->socket, SHUT_RDWR);
       }
     }
   }
@@ -337,7 +366,7 @@ class doorway : public std::enable_shared_from_this<doorway> {
     made.buffer_size(std::clamp<std::size_t>(options.max_body_bytes, 4 << 10, 64 << 10))
         .read_next_http_message_timelimit(24h)
         .handle_request_timeout(10min)
-        .write_http_response_timelimit(2min)
+        .write_http_response_timelimit(24h)
         .incoming_http_msg_limits(restinio::incoming_http_msg_limits_t()
                                       .max_url_size(80 << 10)
                                       .max_field_count(128)
@@ -380,13 +409,14 @@ class doorway : public std::enable_shared_from_this<doorway> {
   void serve(real::stream accepted, const std::shared_ptr<connection_settings>& settings) {
     using connection = restinio::impl::connection_t<traits>;
     const restinio::connection_id_t id = ++connections_;
-    const auto leave = [id, of = weak_from_this()](const visit* ended) {
+    const auto leave = [id, of = weak_from_this()](visit* ended) {
+      ended->hold(0);
       delete ended;
       const auto self = of.lock();
       if (self && self->visits_.size() >= self->max_connections_) self->pause_.cancel();
       if (self) self->visits_.erase(id);
     };
-    std::shared_ptr<visit> place(new visit{accepted.native_handle(), std::nullopt}, leave);
+    std::shared_ptr<visit> place(new visit{accepted.native_handle(), held_}, leave);
     visits_[id] = place;
     std::make_shared<connection>(id, http_socket(std::move(accepted), std::move(place), read_timeout_), settings,
                                  restinio::endpoint_t(), connection::lifetime_monitor_t(nullptr))
@@ -398,6 +428,7 @@ class doorway : public std::enable_shared_from_this<doorway> {
   const std::size_t max_connections_;
   const duration read_timeout_;
   std::map<restinio::connection_id_t, std::weak_ptr<visit>> visits_;
+  const std::shared_ptr<std::size_t> held_ = std::make_shared<std::size_t>();
   real::timer pause_;
   real::timer tick_;
   restinio::connection_id_t connections_ = 0;

@@ -36,7 +36,8 @@ class http_exchange {
   std::map<std::string, std::string> headers{
       {"Content-Type", "application/json"}, {"Cache-Control", "no-store"}, {"X-Content-Type-Options", "nosniff"}};
 
-  /// Sends the whole response; for HEAD without its content.
+  /// Sends the whole response; for HEAD without its content. A large answer to a GET becomes 503 while slow clients
+  /// have yet to take 256 MiB of other answers.
   virtual void respond(std::uint16_t status, std::string content) = 0;
   /// Sends a part of an answer with status 200, and waits while the client is slow.
   /// @throws system_error: the client has gone, or has asked by HEAD and has its answer.
@@ -51,7 +52,7 @@ struct http_options {
   /// Further connections wait to be accepted. A quarter of the process's descriptors is a second limit.
   std::size_t max_connections = 10'000;
   /// For the next request. Each byte of content gives back a millisecond, so an upload may take long if it keeps
-  /// flowing.
+  /// flowing. A response is cut off when its client has taken nothing for twice as long.
   duration read_timeout = std::chrono::minutes(1);
 };
 
