@@ -26,6 +26,11 @@ bool had_no_effect(const exit_error& error) {
   return code == exit_code::negative || code == exit_code::usage || code == exit_code::unreachable;
 }
 
+// Overload shares its exit code with a missing connection or leader.
+bool is_overload(const exit_error& error) {
+  return had_no_effect(error) && std::string_view(error.what()).find("overloaded") != std::string_view::npos;
+}
+
 /// "measuring  40% [########............] 4 / 10 s  52000 ops/s  0 errors"
 std::string measuring_line(duration elapsed, duration length, double per_second, std::uint64_t errors,
                            std::size_t width) {
@@ -73,6 +78,8 @@ awaitable<void> runner::sweep(sweep_kind kind, std::uint64_t keys) {
   shown.total = keys;
   examples::progress bar(std::move(shown));
   next_key_ = 0;
+  refused_keys_.clear();
+  sweeping_clients_ = clients_.size();
   sweep_failure_.reset();
   task_group sweeping(env_.get_executor());
   for (const auto& each : clients_) sweeping.spawn(sweep_with(*each, kind, keys, bar));
@@ -83,8 +90,9 @@ awaitable<void> runner::sweep(sweep_kind kind, std::uint64_t keys) {
 awaitable<void> runner::sweep_with(client& one, sweep_kind kind, std::uint64_t keys, examples::progress& bar) {
   const bool fills = kind == sweep_kind::fill;
   std::string key;
-  while (next_key_ < keys && !sweep_failure_ && !(fills && signal_.has_come())) {
-    const std::uint64_t number = next_key_++;
+  while ((next_key_ < keys || !refused_keys_.empty()) && !sweep_failure_ && !(fills && signal_.has_come())) {
+    const std::uint64_t number = refused_keys_.empty() ? next_key_++ : refused_keys_.back();
+    if (!refused_keys_.empty()) refused_keys_.pop_back();
     spell_key(key, number);
     try {
       if (fills) {
@@ -93,12 +101,17 @@ awaitable<void> runner::sweep_with(client& one, sweep_kind kind, std::uint64_t k
         co_await one.remove(key);
       }
     } catch (const exit_error& error) {
+      if (is_overload(error) && sweeping_clients_ > 1) {
+        refused_keys_.push_back(number);
+        break;
+      }
       if (!sweep_failure_) sweep_failure_.emplace(error);
       if (had_no_effect(error)) break;
     }
     written_ = std::max(written_, number + 1);
     bar.update(next_key_);
   }
+  --sweeping_clients_;
 }
 
 awaitable<result> runner::measure() {

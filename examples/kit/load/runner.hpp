@@ -62,6 +62,8 @@ class runner {
 
   std::uint64_t written_ = 0;  // no key from this number on has been written
   std::uint64_t next_key_ = 0;
+  std::vector<std::uint64_t> refused_keys_;  // by an overloaded server; the remaining clients take them over
+  std::size_t sweeping_clients_ = 0;
   std::optional<examples::exit_error> sweep_failure_;
 
   result result_;

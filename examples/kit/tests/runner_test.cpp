@@ -112,6 +112,15 @@ TEST_F(load_runner, with_a_rate_a_stall_counts_for_every_request_that_it_delays)
   EXPECT_GE(measured->puts.quantile(500), std::chrono::milliseconds(100));
 }
 
+TEST_F(load_runner, writes_and_removes_its_keys_with_fewer_clients_when_the_server_is_overloaded) {
+  on_request = [&](int) {
+    if ((filled.empty() || measured) && in_flight > 1) throw exit_error(exit_code::unreachable, "overloaded");
+  };
+  run();
+  EXPECT_EQ(filled.size(), 11U);
+  EXPECT_EQ(pairs, users_pairs);
+}
+
 TEST_F(load_runner, writes_its_keys_counts_each_request_and_removes_the_keys) {
   load.read_percent = 80;
   run();
