@@ -119,8 +119,8 @@ class store {
       const error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
       if (absent) done.error = absent;
     } else {
-      const std::uint64_t client = xxh3_64(as_bytes(in.peer->address));
-      done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, limit, client);
+      const std::uint64_t client_id = xxh3_64(as_bytes(in.peer->address));
+      done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, limit, client_id);
     }
     field_writer(out.body())
         .number(static_cast<std::uint8_t>(verdict_on(done.error)))

@@ -75,7 +75,7 @@ class basic_host_base {
   awaitable<void> remove(group_number group);
 
   /// As basic_node::propose(). The error is `closed` if the group is not running here.
-  awaitable<outcome> propose(group_number group, bytes_view command, duration limit, std::uint64_t client = 0);
+  awaitable<outcome> propose(group_number group, bytes_view command, duration limit, std::uint64_t client_id = 0);
 
   /// Adds a machine or changes its address. Both machines of a pair need to know the other.
   void set_machine(node_id id, address where) { connections_->set_machine(id, std::move(where)); }

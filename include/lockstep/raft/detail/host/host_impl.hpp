@@ -93,10 +93,10 @@ awaitable<void> basic_host_base<Env>::remove(group_number group) {
 
 template <environment Env>
 awaitable<outcome> basic_host_base<Env>::propose(group_number group, bytes_view command, duration limit,
-                                                 std::uint64_t client) {
+                                                 std::uint64_t client_id) {
   const gate::holder inside(callers_);
   detail::host_thread<Env>& on = thread_of(group);
-  co_return co_await run_on(on.executor(), on.propose(group, command, limit, client));
+  co_return co_await run_on(on.executor(), on.propose(group, command, limit, client_id));
 }
 
 template <environment Env>

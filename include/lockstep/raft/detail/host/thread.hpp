@@ -46,7 +46,7 @@ class host_thread {
   awaitable<void> add(group_number number, std::vector<node_id> founders);
   awaitable<void> remove(group_number number);
   awaitable<error_code> with(group_number number, const work& use);
-  awaitable<outcome> propose(group_number number, bytes_view command, duration limit, std::uint64_t client);
+  awaitable<outcome> propose(group_number number, bytes_view command, duration limit, std::uint64_t client_id);
   awaitable<void> add_status(host_status& sum);
   awaitable<void> close();
 
@@ -263,12 +263,12 @@ awaitable<error_code> host_thread<Env>::with(group_number number, const work& us
 
 template <environment Env>
 awaitable<outcome> host_thread<Env>::propose(group_number number, bytes_view command, duration limit,
-                                             std::uint64_t client) {
+                                             std::uint64_t client_id) {
   outcome done;
   done.error = errc::closed;
   if (group* const found = find_open(number)) {
     const gate::holder inside(found->users);
-    done = co_await found->node->engine().propose(command, limit, client);
+    done = co_await found->node->engine().propose(command, limit, client_id);
   }
   co_return done;
 }
