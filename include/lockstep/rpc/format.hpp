@@ -38,7 +38,7 @@ enum class rpc_kind : std::uint8_t {
 enum class rpc_cause : std::uint8_t {
   handler = 1,         ///< the handler failed, with a code and a text of its own
   unknown_method = 2,  ///< not started: the method is not registered, or not as this kind (call or stream)
-  overloaded = 3,      ///< not started: max_requests handlers are busy
+  overloaded = 3,      ///< not started: max_requests handlers are busy, or the server holds too many bytes
   closing = 4,         ///< not started: the server sent goodbye
   interrupted = 5,     ///< started, then cancelled by the server
 };

@@ -90,7 +90,7 @@ class basic_rpc_stream {
 /// One end of a connection on which both sides call and serve.
 ///
 /// Nothing is received unless run() is running. When it ends, so does every call and handler.
-/// Memory is bounded by rpc_options: calls, handlers with their arguments and results, and stream windows.
+/// rpc_options bounds the calls, handlers and stream windows. A request is held while many bytes of answers are unsent.
 /// The destructor aborts, so let run() end first. Thread safety: none; use it on the channel's executor.
 template <class Env, class Stream = typename Env::stream>
 class basic_rpc_peer {
@@ -99,8 +99,9 @@ class basic_rpc_peer {
   using stream_type = basic_rpc_stream<Env, Stream>;
 
   /// `over` must have completed its handshake. `served` has the methods that the other side may call, and must outlive
-  /// the peer.
-  basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options = rpc_options());
+  /// the peer. A server passes `shared`, to bound the memory of all its peers.
+  basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options = rpc_options(),
+                 std::shared_ptr<detail::server_backlog> shared = nullptr);
   basic_rpc_peer(const basic_rpc_peer&) = delete;
   basic_rpc_peer& operator=(const basic_rpc_peer&) = delete;
   ~basic_rpc_peer();
@@ -194,8 +195,9 @@ void basic_rpc_stream<Env, Stream>::cancel() noexcept {
 }
 
 template <class Env, class Stream>
-basic_rpc_peer<Env, Stream>::basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options)
-    : state_(std::make_shared<state>(std::move(over), served, options)) {}
+basic_rpc_peer<Env, Stream>::basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options,
+                                            std::shared_ptr<detail::server_backlog> shared)
+    : state_(std::make_shared<state>(std::move(over), served, options, std::move(shared))) {}
 
 template <class Env, class Stream>
 basic_rpc_peer<Env, Stream>::~basic_rpc_peer() {

@@ -179,6 +179,7 @@ class basic_server {
   std::map<service_name, service_entry> services_;
   std::list<connection*> open_;
   std::size_t sessions_ = 0;
+  std::shared_ptr<detail::server_backlog> backlog_ = std::make_shared<detail::server_backlog>();
   typename Env::timer pause_;
   task_group tasks_;
   wait_list has_room_;
@@ -360,7 +361,7 @@ awaitable<void> basic_server<Env>::run_session(connection& in) {
   if (entry.session) {
     co_await entry.session(in.channel);
   } else {
-    in.peer = std::make_shared<peer_type>(in.channel.share(), *entry.service, entry.options);
+    in.peer = std::make_shared<peer_type>(in.channel.share(), *entry.service, entry.options, backlog_);
     co_await in.peer->run();
   }
 }

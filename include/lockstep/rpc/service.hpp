@@ -18,12 +18,34 @@
 
 namespace lockstep {
 
+namespace detail {
+
+/// See rpc_request::wait_for_room().
+class answer_room {
+ public:
+  [[nodiscard]] virtual bool has_room() const noexcept = 0;
+  virtual awaitable<void> wait_for_room() = 0;
+
+ protected:
+  ~answer_room() = default;
+};
+
+}  // namespace detail
+
 /// A handler's input. All of it is valid until the handler ends.
 struct rpc_request {
   std::uint32_t method = 0;
   bytes_view arguments;
   const peer_info* peer = nullptr;          ///< the caller
   time_point deadline = time_point::max();  ///< the caller gives up and cancels the handler at this time
+  detail::answer_room* room = nullptr;      ///< the peer sets it
+
+  /// Waits while the connection has many unsent bytes, or the stream has no credit. A handler that has suspended calls
+  /// it right before it builds a large answer or item, so that a slow reader costs little memory.
+  /// Cancellation: throws operation_aborted.
+  awaitable<void> wait_for_room() const;
+  /// Whether wait_for_room() would complete at once.
+  [[nodiscard]] bool has_room() const noexcept { return !room || room->has_room(); }
 };
 
 /// A handler's output.
@@ -56,6 +78,9 @@ class rpc_item_writer {
   /// @throws system_error: the channel's error; operation_aborted when the reader has gone.
   /// Cancellation: the item is not sent, or sent whole.
   virtual awaitable<void> write(bytes_view item) = 0;
+  /// Sends one answer as items of at most `item_bytes`. All of it counts as unsent, so the connection's other calls may
+  /// wait until the reader has taken it. Cancellation: the first items may have been sent.
+  virtual awaitable<void> write_in_pieces(bytes_view answer, std::size_t item_bytes);
 
  protected:
   ~rpc_item_writer() = default;

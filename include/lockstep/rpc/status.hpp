@@ -22,14 +22,14 @@ inline constexpr std::string_view result_too_large_text = "result exceeds the si
 /// | none            | -               | the call succeeded
 /// | remote_failure  | false           | the handler failed, with remote_code and text
 /// | unknown_method  | false           | not started: the peer does not serve the method
-/// | overloaded      | false           | not started: too many pending calls, or too many busy handlers
+/// | overloaded      | false           | not started: too many pending calls, busy handlers or bytes at the server
 /// | closed          | false           | not started: either side is closing, or nothing was sent
 /// | closed          | true            | the connection ended, or the peer cancelled the handler, before an answer
 /// | timed_out       | false           | nothing was sent, because the connection stayed blocked
 /// | timed_out       | true            | the request was sent but not answered in time; the handler is cancelled
 /// | frame_too_large | false           | nothing was sent
 ///
-/// The message() of overloaded and frame_too_large names the limit.
+/// The message() of overloaded and frame_too_large names the limit, if that is an option.
 class rpc_status {
  public:
   rpc_status() {}

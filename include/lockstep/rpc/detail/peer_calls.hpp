@@ -57,7 +57,7 @@ inline bool peer_state<Env, Stream>::handle_end(const frame_view& frame) {
 
 template <class Env, class Stream>
 inline rpc_status peer_state<Env, Stream>::overloaded_there(std::uint32_t limit) {
-  if (limit == 0) return rpc_status(errc::overloaded);  // a peer of an earlier version
+  if (limit == 0) return rpc_status(errc::overloaded);  // too many bytes, or a peer of an earlier version
   return rpc_status(errc::overloaded, 0,
                     "queue full: the peer works on " + std::to_string(limit) + " requests of this connection");
 }
@@ -74,14 +74,15 @@ inline void peer_state<Env, Stream>::start_liveness_checks() {
 template <class Env, class Stream>
 inline bool peer_state<Env, Stream>::check_liveness(time_point now) {
   next_check_ = never;
-  if (calls_.size() == 0 && !peer_closing_) return true;
+  const bool awaits_peer = calls_.size() != 0 || peer_closing_;
+  if (!awaits_peer && !backlog_.has_unsent()) return true;
   const std::uint64_t activity = channel.signs_of_life();
   if (std::exchange(last_activity_, activity) != activity) {
     silent_checks_ = 0;
-  } else if (++silent_checks_ == checks_per_limit) {
+  } else if (++silent_checks_ >= checks_per_limit && (awaits_peer || backlog_.is_crowded())) {
     channel.abort(errc::idle_timeout);
     return false;
-  } else {
+  } else if (awaits_peer) {
     send_probe();
   }
   next_check_ = saturating_add(now, options.silence_limit / checks_per_limit);
@@ -133,7 +134,12 @@ inline time_point peer_state<Env, Stream>::sweep(time_point now) {
   });
   if (!woken.empty()) parked::post(executor, std::move(woken));
   if (now >= next_check_ && !check_liveness(now)) return never;
-  earliest = std::min(earliest, next_check_);
+  if (now >= halve_guesses_at_) {
+    halve_guesses_at_ = never;
+    backlog_.halve_guesses();
+    give_turns_soon();
+  }
+  earliest = std::min({earliest, next_check_, halve_guesses_at_});
   if (now < drain_until_) return std::min(earliest, drain_until_);
   drain_until_ = never;
   drain_expired_ = true;

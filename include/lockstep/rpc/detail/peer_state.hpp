@@ -9,6 +9,7 @@
 #include "lockstep/async/wait_list.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/rpc/codec.hpp"
+#include "lockstep/rpc/detail/backlog.hpp"
 #include "lockstep/rpc/detail/call_table.hpp"
 #include "lockstep/rpc/rpc_options.hpp"
 #include "lockstep/rpc/service.hpp"
@@ -32,14 +33,15 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
  public:
   using channel_type = basic_channel<Env, Stream>;
 
-  peer_state(channel_type over, const rpc_service& served, rpc_options with)
+  peer_state(channel_type over, const rpc_service& served, rpc_options with, std::shared_ptr<server_backlog> shared)
       : channel(std::move(over)),
         service(served),
         options(with),
         executor(channel.get_executor()),
         work_ended(executor),
         running(executor),
-        alarm_(channel.environment(), [this](time_point now) { return sweep(now); }) {
+        alarm_(channel.environment(), [this](time_point now) { return sweep(now); }),
+        backlog_(std::move(shared)) {
     channel.track_flow();
   }
 
@@ -164,6 +166,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     alarm_.at(drain_until_);
     interrupt_all([](const worker& each) { return each.handler && each.handler->stream; });
     parked::batch woken;
+    backlog_.dismiss(errc::closed, woken);
     calls_.for_each([&](call& each) {
       if (!each.stream) return;
       send_control({rpc_kind::cancel, {}, each.id, 0});
@@ -256,8 +259,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   enum class stop_t { no, by_caller, by_server };
 
   /// A coroutine that serves one request after another.
-  struct worker final : rpc_item_writer {
-    explicit worker(peer_state& in) : of(in) {}
+  struct worker final : rpc_item_writer, answer_room {
+    explicit worker(peer_state& in) : of(in) { request.room = this; }
 
     peer_state& of;
     asio::cancellation_signal stop;
@@ -271,26 +274,32 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     rpc_reply reply;
     std::int64_t credit = 0;
     parked* waiting_for_credit = nullptr;
+    backlog::method_load* load = nullptr;  ///< null once the handler has ended
+    bool has_started = false;
+    bool has_turn = false;  ///< for its next item
 
-    awaitable<void> write(bytes_view item) override {
-      while (credit <= 0) {
-        parked waiter;
-        co_await waiter.wait(of.executor, waiting_for_credit);
-        if (waiter.result()) throw system_error(waiter.result(), "write item");
-      }
-      const auto cost = static_cast<std::int64_t>(item.size() + rpc_item_overhead);
-      const std::span<const bytes_view> parts(&item, 1);
-      bool begun = false;
-      credit -= cost;
-      try {
-        (void)co_await of.channel.send_until(time_point::max(), static_cast<std::uint8_t>(rpc_kind::item), id, parts,
-                                             frame_flag::none, &begun);
-      } catch (...) {
-        if (!begun) credit += cost;  // the reader returns credit only for items that arrive
-        throw;
-      }
+    awaitable<void> write(bytes_view item) override { return of.write_items(*this, item, item.size()); }
+    awaitable<void> write_in_pieces(bytes_view answer, std::size_t item_bytes) override {
+      if (answer.empty()) return rpc_item_writer::write_in_pieces(answer, item_bytes);
+      return of.write_items(*this, answer, item_bytes);
+    }
+    [[nodiscard]] bool lacks_credit() const noexcept { return credit <= 0 && handler->stream; }
+    [[nodiscard]] bool has_room() const noexcept override { return !lacks_credit() && of.backlog_.is_free_for({}); }
+    awaitable<void> wait_for_room() override {
+      co_await of.wait_for_credit(*this);
+      if (!has_room()) co_await of.wait_for_turn(nullptr, 0);
+      has_turn = true;
     }
   };
+
+  struct unsent_mark;
+  struct queued_turn;
+  awaitable<void> write_items(worker& me, bytes_view rest, std::size_t item_bytes);
+  awaitable<void> wait_for_credit(worker& me);
+  awaitable<void> wait_for_turn(backlog::method_load* starts, std::size_t argument_bytes);
+  void give_turns_soon();
+  void give_turns();
+  void end_handler(worker& me);
 
   struct worker_end {
     std::shared_ptr<peer_state> self;
@@ -307,6 +316,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
       self.reset();
     }
     void finish() {
+      self->end_handler(*place);
       self->served_.erase(place->id);
       self->workers_.erase(place);
       self->work_ended.notify_all();
@@ -366,7 +376,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   }
 
   bool handle_request(const frame_view& frame);
-  void start(std::uint64_t id, const rpc_request_message& message, const rpc_service::entry& handler);
+  void start(std::uint64_t id, const rpc_request_message& message, const rpc_service::entry& handler,
+             backlog::method_load& load);
 
   bool handle_reply(const frame_view& frame);
   bool handle_failure(const frame_view& frame);
@@ -413,6 +424,9 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   static constexpr std::size_t max_kept_bytes = 64 << 10;  // an idle worker frees larger buffers
 
   alarm<Env> alarm_;
+  backlog backlog_;
+  bool gives_turns_ = false;  // give_turns() is posted or running
+  time_point halve_guesses_at_ = never;
   call_table<call> calls_;
   served_table<worker> served_;
   std::list<worker> workers_;
@@ -425,7 +439,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   bool ended_ = false;         // the channel has ended
   time_point drain_until_ = never;
   bool drain_expired_ = false;
-  time_point next_check_ = never;    // liveness is checked only while calls are pending or the peer is closing
+  time_point next_check_ = never;    // liveness is checked only while this side waits for the peer
   std::uint64_t last_activity_ = 0;  // the channel's signs_of_life() at the last check
   int silent_checks_ = 0;
 };

@@ -4,7 +4,19 @@
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/rpc/service.hpp"
 
+#include <algorithm>
+
 namespace lockstep {
+
+LOCKSTEP_DECL awaitable<void> rpc_request::wait_for_room() const {
+  if (!has_room()) co_await room->wait_for_room();
+}
+
+LOCKSTEP_DECL awaitable<void> rpc_item_writer::write_in_pieces(bytes_view answer, std::size_t item_bytes) {
+  for (std::size_t at = 0; at < answer.size(); at += item_bytes) {
+    co_await write(answer.subspan(at, std::min(item_bytes, answer.size() - at)));
+  }
+}
 
 LOCKSTEP_DECL void rpc_reply::fail(std::uint32_t code, std::string text) {
   failed_ = true;
