@@ -169,11 +169,12 @@ class basic_member_base : basic_leader_route<Env> {
   // member/batches.hpp
   void serve_batches();
   awaitable<void> answer_batch(const rpc_request& in, rpc_item_writer& out);
-  awaitable<call_effect> execute_batch(sent_by origin, bytes_view arguments, byte_buffer& answers, duration limit);
+  awaitable<call_effect> execute_batch(sent_by origin, bytes_view arguments, byte_buffer& answers, duration limit,
+                                       const rpc_request* call = nullptr);
   awaitable<std::size_t> propose_batch(sent_by origin, std::span<const bytes_view> commands, byte_buffer& results,
                                        duration limit);
   [[nodiscard]] std::size_t count_admitted(std::span<const bytes_view> commands);
-  std::size_t read_many(std::span<const bytes_view> queries, batch_answers& answers);
+  std::size_t read_many(sent_by origin, std::span<const bytes_view> queries, batch_answers& answers);
 
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);

@@ -30,20 +30,16 @@ awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_
   const time_point now = this->env().now();
   byte_buffer answers(lockstep::detail::block_cache::max_block_bytes);
   const call_effect effect =
-      co_await execute_batch(sent_by::client, in.arguments, answers, detail::answer_by(in.deadline, now) - now);
+      co_await execute_batch(sent_by::client, in.arguments, answers, detail::answer_by(in.deadline, now) - now, &in);
   if (effect != call_effect::applied) throw rpc_error(refused_malformed, "malformed request");
   constexpr std::size_t item_bytes = std::size_t{64} << 10;
-  for (bytes_view rest = answers.view(); !rest.empty();) {
-    const bytes_view item = rest.first(std::min(rest.size(), item_bytes));
-    rest = rest.subspan(item.size());
-    co_await out.write(item);
-  }
+  co_await out.write_in_pieces(answers.view(), item_bytes);
 }
 
 /// @return applied; not_applied: `arguments` are malformed.
 template <environment Env>
 awaitable<call_effect> basic_member_base<Env>::execute_batch(sent_by origin, bytes_view arguments, byte_buffer& answers,
-                                                             duration limit) {
+                                                             duration limit, const rpc_request* call) {
   const std::optional<batch_requests> requests = batch_requests::decode(arguments);
   if (!requests) co_return call_effect::not_applied;
   const std::span<const bytes_view> all = requests->all;
@@ -53,9 +49,10 @@ awaitable<call_effect> basic_member_base<Env>::execute_batch(sent_by origin, byt
     taken = co_await propose_batch(origin, all, result.bytes(), limit);
   } else if (requests->method == read_method && machine_.read && !node_->is_stalled()) {
     const error_code late = co_await node_->read_barrier_for(detail::called_by::member, limit);
-    if (!late) taken = read_many(all, result);
+    if (!late && call && !call->has_room()) co_await call->wait_for_room();
+    if (!late) taken = read_many(origin, all, result);
   } else if (requests->method == stale_read_method && machine_.read) {
-    taken = read_many(all, result);
+    taken = read_many(origin, all, result);
   }
   result.set_taken(taken);
   co_return call_effect::applied;
@@ -100,7 +97,8 @@ std::size_t basic_member_base<Env>::count_admitted(std::span<const bytes_view> c
 }
 
 template <environment Env>
-std::size_t basic_member_base<Env>::read_many(std::span<const bytes_view> queries, batch_answers& answers) {
+std::size_t basic_member_base<Env>::read_many(sent_by origin, std::span<const bytes_view> queries,
+                                              batch_answers& answers) {
   constexpr std::size_t most_bytes = std::size_t{1} << 20;
   if (!leading_.has_state()) return 0;
   position at;
@@ -114,6 +112,8 @@ std::size_t basic_member_base<Env>::read_many(std::span<const bytes_view> querie
     } catch (...) {
       break;  // it throws again when it comes alone
     }
+    // Alone, it waits until its own connection has room.
+    if (origin == sent_by::single_calls && one.size() >= lockstep::detail::answer_guess::large_bytes) break;
     answers.add(at, one.view());
   }
   return count;

@@ -396,6 +396,7 @@ awaitable<void> basic_member_base<Env>::answer_read(const rpc_request& in, rpc_r
     out.fail(refused_not_leader, "this node has no leader");
     co_return;
   }
+  if (!in.has_room()) co_await in.wait_for_room();
   answer_from_state(in, out);
 }
 
@@ -478,7 +479,9 @@ awaitable<void> basic_member_base<Env>::answer_watch(std::uint32_t method, const
   for (;;) {
     if (!item.empty()) co_await out.write(item.view());
     item.clear();
+    if (item.capacity() > 2 * long_item) item = byte_buffer();
     std::shared_ptr<const change_batch> next = co_await changes.next_batch(saturating_add(this->env().now(), silence));
+    if (next && !in.has_room()) co_await in.wait_for_room();
     while (next) {
       detail::write_batch(item, *next, changes.reader());
       reported = next->index;
