@@ -231,6 +231,11 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
     if (!from.good()) answer.error = errc::malformed;
     return answer;
   }
+  if (status.code() == errc::overloaded) {
+    answer = busy_answer();
+    answer.is_queue_full = true;
+    return answer;
+  }
   answer.text = status.text();
   if (status.code() != errc::remote_failure) {
     // This includes unknown_method: if this member serves no clients, another one may.

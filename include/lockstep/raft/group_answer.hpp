@@ -53,6 +53,7 @@ struct group_answer {
   bool is_unsupported = false;
   /// With overloaded: the group has more work than it can do, so a later attempt may succeed.
   bool is_busy = false;
+  bool is_queue_full = false;  ///< with is_busy: rpc has refused it, whatever its limit, so a retry may succeed
 
   [[nodiscard]] bool ok() const noexcept { return !error; }
   /// With answer_lost, outcome_unknown is set only so that a caller which tests that flag does not repeat the command.

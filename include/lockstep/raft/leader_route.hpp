@@ -107,7 +107,7 @@ awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t metho
     answer.was_doubtful = doubtful;
     doubtful = doubtful || answer.outcome_unknown;
     const bool is_lost = answer.error == errc::not_leader || answer.error == errc::timed_out;
-    const bool insists = answer.is_busy && (doubtful || deadline == time_point::max());
+    const bool insists = answer.is_busy && (doubtful || answer.is_queue_full || deadline == time_point::max());
     bool retries = (is_lost || insists) && env_.now() < deadline;
     if (retries) note_detour(answer.text);
     if (!is_lost) why_lost_.reset();
