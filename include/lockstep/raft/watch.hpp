@@ -129,7 +129,7 @@ awaitable<void> basic_watch<Env>::open() {
   const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await rpc_->connection(time_point::max());
   if (!peer) throw system_error(errc::closed, rpc_->why_down());
   where_ = rpc_->where();
-  const rpc_status checked = co_await check_.check(*rpc_, peer, std::chrono::seconds(5));
+  const rpc_status checked = co_await check_.check(*rpc_, peer, duration::max());
   if (!checked.ok() || !check_.has_passed(peer)) {  // a node without a group may yet join any
     if (rpc_->open_connection() == peer) rpc_->go_on();
     co_return co_await back_off();
@@ -146,7 +146,7 @@ awaitable<void> basic_watch<Env>::open() {
 template <environment Env>
 awaitable<void> basic_watch<Env>::learn_members(basic_rpc_peer<Env>& from) {
   byte_buffer result;
-  const rpc_status status = co_await from.call(find_leader_method, {}, result, std::chrono::seconds(1));
+  const rpc_status status = co_await from.call(find_leader_method, {}, result, duration::max());
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
   if (!group) co_return;
   const std::vector<address> known = check_.members_of(*group);

@@ -53,7 +53,7 @@ class basic_rpc_stream {
   /// Returns the next item, which is valid until the next call. Returns nothing once the stream has ended; status()
   /// then gives the reason. Reading grants the server credit for more items.
   /// @param patience  the stream ends with timed_out if no item arrives for this long; 0: no limit. Only the time spent
-  ///   in this call counts.
+  ///   in this call counts, and not while a long frame arrives, which may be the item or be ahead of it.
   /// Cancellation: no item is lost.
   awaitable<std::optional<bytes_view>> next(duration patience = duration(0));
 
@@ -72,15 +72,18 @@ class basic_rpc_stream {
 
   /// Shortens the stream's deadline for a scope.
   struct shorter_deadline {
-    shorter_deadline(state& in, typename state::stream_call& stream, duration patience)
-        : of(stream), own(stream.deadline) {
+    shorter_deadline(state& in, typename state::stream_call& stream, duration patience) : of(stream) {
+      of.own_deadline = of.deadline;
+      of.patience = patience;
       if (patience == duration(0)) return;
-      in.watch(of, std::min(own, saturating_add(in.channel.environment().now(), patience)));
+      in.watch(of, std::min(of.deadline, saturating_add(in.channel.environment().now(), patience)));
     }
     shorter_deadline(const shorter_deadline&) = delete;
-    ~shorter_deadline() { of.deadline = own; }
+    ~shorter_deadline() {
+      of.deadline = of.own_deadline;
+      of.patience = duration(0);
+    }
     typename state::stream_call& of;
-    const time_point own;
   };
 
   std::shared_ptr<state> state_;
@@ -344,7 +347,8 @@ awaitable<basic_rpc_stream<Env, Stream>> basic_rpc_peer<Env, Stream>::open_strea
   self->begin(*call);
   stream_type stream(self, std::move(call));
   auto& opened = *stream.call_;
-  const std::size_t window = std::clamp<std::size_t>(self->options.stream_window_bytes, 1, UINT32_MAX);
+  opened.window = detail::stream_window(self->options.stream_window_bytes);
+  const std::size_t window = opened.window.size();
   opened.open_credit = static_cast<std::int64_t>(window);
   rpc_request_message message;
   message.method = method;
@@ -366,7 +370,7 @@ awaitable<basic_rpc_stream<Env, Stream>> basic_rpc_peer<Env, Stream>::open_strea
 template <class Env, class Stream>
 awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duration patience) {
   auto& of = *call_;
-  of.used_credit += std::exchange(of.last_cost, 0);
+  of.window.note_read(std::exchange(of.last_cost, 0));
   state_->give_credit(of);
   for (;;) {
     if (of.read == of.current.size()) {
@@ -382,6 +386,7 @@ awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duratio
       co_return item;
     }
     if (of.ended) co_return std::nullopt;
+    of.window.note_wait();
     const shorter_deadline limit(*state_, of, patience);
     detail::parked waiter;
     co_await waiter.wait(state_->executor, of.waiter);

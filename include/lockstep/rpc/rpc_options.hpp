@@ -14,6 +14,7 @@ struct rpc_options {
   std::size_t max_calls = 1024;    ///< calls and streams under way from this side; below 65,536
   std::size_t max_requests = 256;  ///< concurrent handlers on this side
   /// The bytes of a stream that the server may send ahead, and that the reader buffers. One item may exceed the window.
+  /// While the reader keeps up with a fast link, the window grows, up to 64 times and up to 16 MiB.
   std::size_t stream_window_bytes = std::size_t{256} << 10;
   duration drain_timeout = std::chrono::seconds(5);  ///< how long close() waits for calls and handlers
   /// The connection fails with errc::idle_timeout if the peer ignores probes for this long while this side waits for a

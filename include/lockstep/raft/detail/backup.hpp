@@ -50,16 +50,19 @@ template <environment Env>
 class backup_taker {
  public:
   backup_taker(Env& env, rpc_client_options members, std::string directory)
-      : env_(env), rpc_(env, std::move(members)), directory_(std::move(directory)) {}
+      : env_(env), rpc_(env, with_wide_window(std::move(members))), directory_(std::move(directory)) {}
 
+  /// @param deadline  starts anew after a broken transfer that came further than those before it.
   /// @param method, arguments  of the request for the stream.
   awaitable<snapshot_info> run(time_point deadline, std::uint32_t method = backup_method, bytes_view arguments = {}) {
+    const duration limit = deadline - env_.now();
     co_await open_directory();
     for (backoff pause(std::chrono::milliseconds(10), std::chrono::milliseconds(500));;) {
       const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_.connection(deadline);
       if (!member) throw system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
       const address asked = rpc_.where();
       basic_rpc_stream<Env> items = co_await member->open_stream(method, arguments);
+      const std::uint64_t before = furthest_;
       const std::optional<snapshot_info> whole = co_await receive(items);
       if (whole) {
         co_await store_->remove_older(1);
@@ -68,6 +71,7 @@ class backup_taker {
       if (items.status().code() == errc::remote_failure && items.status().remote_code() == refused_request) {
         throw system_error(generic_error(std::errc::invalid_argument), items.status().text());
       }
+      if (furthest_ != before) deadline = saturating_add(env_.now(), limit);
       typename Env::timer timer(env_);
       timer.expires_at(std::min(deadline, env_.now() + pause.next(env_.random())));
       if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "backup");
@@ -79,6 +83,11 @@ class backup_taker {
   }
 
  private:
+  static rpc_client_options with_wide_window(rpc_client_options options) {
+    options.rpc.stream_window_bytes = lockstep::detail::stream_window::widest;  // no call shares this connection
+    return options;
+  }
+
   [[noreturn]] void refuse(const std::string& content) const {
     throw system_error(generic_error(std::errc::invalid_argument),
                        directory_ + " holds " + content + "; nothing was changed");
@@ -113,6 +122,7 @@ class backup_taker {
       item = co_await items.next();
       if (!item) co_return std::nullopt;
       end += item->size();
+      furthest_ = std::max(furthest_, end);
       if (end > file->offset()) co_await file->write(file->offset(), item->last(end - file->offset()));
     }
     co_await note(head);
@@ -152,6 +162,7 @@ class backup_taker {
       for (bytes_view rest = *item; !rest.empty(); rest = rest.subspan(log_format::record_bytes(next.payload.size()))) {
         if (log_codec::decode_record(rest, received, next) != log_codec::record_verdict::ok) co_return;
         received = next.position();
+        furthest_ = std::max(furthest_, received.index);
         if (next.index == log.last().index && received != log.last()) refuse(foreign_backup);
         if (next.index <= log.last().index) continue;
         while (!log.has_room_for(log_format::record_bytes(next.payload.size()))) co_await log.make_room();
@@ -168,6 +179,7 @@ class backup_taker {
   const std::string directory_;
   typename Env::file_lock lock_;
   bool has_log_ = false;
+  std::uint64_t furthest_ = 0;  // of all attempts: bytes of a snapshot, or records of a log
   std::optional<basic_commit_file<Env>> time_;
   std::unique_ptr<basic_snapshot_store<Env>> store_;
 };

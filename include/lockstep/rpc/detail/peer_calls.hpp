@@ -125,6 +125,9 @@ inline time_point peer_state<Env, Stream>::sweep(time_point now) {
   time_point earliest = never;
   parked::batch woken;
   calls_.for_each([&](call& each) {
+    if (each.stream && each.stream->patience > duration(0) && now >= each.deadline) {
+      each.deadline = std::min(each.stream->own_deadline, saturating_add(channel.flowed_at(), each.stream->patience));
+    }
     if (now < each.deadline) {
       earliest = std::min(earliest, each.deadline);
       return;

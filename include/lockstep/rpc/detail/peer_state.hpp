@@ -11,6 +11,7 @@
 #include "lockstep/rpc/codec.hpp"
 #include "lockstep/rpc/detail/backlog.hpp"
 #include "lockstep/rpc/detail/call_table.hpp"
+#include "lockstep/rpc/detail/stream_window.hpp"
 #include "lockstep/rpc/rpc_options.hpp"
 #include "lockstep/rpc/service.hpp"
 #include "lockstep/rpc/status.hpp"
@@ -76,8 +77,10 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     byte_buffer current;           ///< items that are being read
     std::size_t read = 0;          ///< consumed bytes of `current`
     std::size_t last_cost = 0;     ///< credit of the item that was read last
-    std::size_t used_credit = 0;   ///< consumed, but not yet returned to the server
     std::int64_t open_credit = 0;  ///< bytes that the server may still send
+    stream_window window;
+    time_point own_deadline = never;  ///< `deadline` without the patience
+    duration patience{0};             ///< of a next() that waits
   };
 
   /// Returns the reason why a new call would be refused, or an ok status.
@@ -104,6 +107,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   void forget(call& gone) {
     if (gone.id == 0) return;
     calls_.erase(std::exchange(gone.id, 0));
+    if (gone.stream) spare_growth_ += gone.stream->window.growth();
     if (closing_) work_ended.notify_all();
   }
 
@@ -120,10 +124,10 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   }
 
   void give_credit(stream_call& of) {
-    if (of.id == 0 || of.used_credit < options.stream_window_bytes / 2) return;
-    send_control({rpc_kind::credit, {}, of.id, static_cast<std::uint32_t>(of.used_credit)});
-    of.open_credit += static_cast<std::int64_t>(of.used_credit);
-    of.used_credit = 0;
+    if (of.id == 0 || !of.window.is_credit_due()) return;
+    const std::size_t credit = of.window.take_credit(channel.environment().now(), spare_growth_);
+    send_control({rpc_kind::credit, {}, of.id, static_cast<std::uint32_t>(credit)});
+    of.open_credit += static_cast<std::int64_t>(credit);
   }
 
   // --- reading
@@ -428,6 +432,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   bool gives_turns_ = false;  // give_turns() is posted or running
   time_point halve_guesses_at_ = never;
   call_table<call> calls_;
+  std::size_t spare_growth_ = stream_window::connection_growth;
   served_table<worker> served_;
   std::list<worker> workers_;
   std::vector<worker*> idle_;
