@@ -141,8 +141,9 @@ class basic_channel {
   /// The holder of the last received frame, for basic_append_log::append_encoded().
   [[nodiscard]] buffer_donor* read_buffer() noexcept { return state_.get(); }
 
-  /// Closes gracefully: sends the queued frames, shuts down sending, and waits for the peer to do the same, all within
-  /// close_timeout. Returns when no operation is pending. New operations and a waiting receive fail at once with
+  /// Closes gracefully: sends the queued frames, shuts down sending, and waits for the peer to do the same.
+  /// Gives up when the peer has taken no bytes for close_timeout.
+  /// Returns when no operation is pending. New operations and a waiting receive fail at once with
   /// errc::closed. Incoming frames are discarded; frames received earlier stay valid until the channel is destroyed.
   /// Idempotent.
   /// Cancellation: closes at once, and completes normally.

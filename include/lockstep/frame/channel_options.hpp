@@ -73,8 +73,8 @@ struct channel_options {
   std::size_t copy_bytes = std::size_t{16} << 10;          ///< larger payloads are sent from their sender's memory
 
   // Timeouts. 0 disables one, except where noted.
-  duration handshake_timeout = std::chrono::seconds(5);  ///< 0 is not allowed
-  duration close_timeout = std::chrono::seconds(2);      ///< bounds close(); 0 is not allowed
+  duration handshake_timeout = std::chrono::seconds(5);  ///< for each of the peer's two messages; 0 is not allowed
+  duration close_timeout = std::chrono::seconds(2);      ///< ends a close() without progress; 0 is not allowed
   duration idle_timeout{0};  ///< a receive fails after this much silence (noticed up to 25 % later)
   duration keepalive{0};     ///< a keepalive is sent after this long without sending (up to 50 % later)
 };

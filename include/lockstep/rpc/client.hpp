@@ -53,7 +53,9 @@ struct rpc_client_options {
   std::vector<address> where;  ///< at least one; the first is tried first
   channel_options channel;     ///< this side's identity and the requested service
   rpc_options rpc;             ///< the client leaves a silent server after silence_limit, here 4 s by default
-  duration connect_timeout = std::chrono::seconds(1);  ///< for each attempt, and again for its handshake; 0: none
+  /// The silence that ends an attempt, in each step of connecting and of the handshakes; 0: none. After a round in
+  /// which no address has answered and one has timed out, a client that waits for its server allows up to 3 s more.
+  duration connect_timeout = std::chrono::seconds(1);
   /// The range of the backoff between rounds in which every address failed.
   duration backoff_base = std::chrono::milliseconds(50);
   duration backoff_max = std::chrono::seconds(1);
@@ -154,6 +156,7 @@ class basic_rpc_client {
     [[nodiscard]] std::shared_ptr<peer_type> usable() const { return outgoing.is_up() ? peer : nullptr; }
     awaitable<void> run_session(basic_channel<Env>& over);
     void on_link_change(const link_report& now);
+    void adapt_timeouts(const link_report& now);
     void choose_next();
     void prefer(const address& where);
     void go_on();
@@ -164,9 +167,11 @@ class basic_rpc_client {
     const rpc_client_options options;
     const rpc_service serves_nothing;
     std::vector<server> servers;
-    std::size_t current = 0;     // index into servers; servers.size() if that address was removed
-    std::size_t tried = 0;       // attempts since the last stable connection or backoff
-    std::uint64_t failures = 0;  // total
+    std::size_t current = 0;          // index into servers; servers.size() if that address was removed
+    std::size_t tried = 0;            // attempts since the last stable connection or backoff
+    std::uint64_t failures = 0;       // total
+    bool has_timed_out = false;       // an attempt, since the last connection
+    std::size_t failed_attempts = 0;  // likewise
     time_point up_since = time_point::max();
     std::shared_ptr<peer_type> peer;  // while there is a session
     basic_link<Env> outgoing;
@@ -259,6 +264,7 @@ link_options basic_rpc_client<Env>::state::make_link_options() {
 
 template <class Env>
 void basic_rpc_client<Env>::state::on_link_change(const link_report& now) {
+  adapt_timeouts(now);
   if (now.state == link_state::up) {
     if (current < servers.size()) servers[current].last_error.clear();
     up_since = env.now();
@@ -273,6 +279,22 @@ void basic_rpc_client<Env>::state::on_link_change(const link_report& now) {
   }
   link_changed.notify_all();
   if (options.on_change) options.on_change(now);
+}
+
+// A congested link may delay every packet beyond the timeout. But while any server answers, a silent one is left soon.
+template <class Env>
+void basic_rpc_client<Env>::state::adapt_timeouts(const link_report& now) {
+  if (now.state == link_state::up) {
+    has_timed_out = false;
+    failed_attempts = 0;
+  } else if (now.state == link_state::waiting && up_since == time_point::max()) {
+    has_timed_out = has_timed_out || now.error == errc::timed_out;
+    ++failed_attempts;
+  }
+  const bool extends = has_timed_out && options.waits_for_server && options.connect_timeout < std::chrono::hours(1);
+  const std::size_t rounds = extends ? std::min<std::size_t>(failed_attempts / servers.size(), 3) : 0;
+  outgoing.extend_timeouts(std::min<duration>(options.connect_timeout, std::chrono::seconds(1)) *
+                           static_cast<int>(rounds));
 }
 
 /// Moves to the next server, immediately unless all have failed in this round.

@@ -56,7 +56,7 @@ struct link_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   link_options() {}
 
-  channel_options channel;  ///< its handshake_timeout bounds each handshake
+  channel_options channel;  ///< its handshake_timeout bounds each step of a handshake
   duration connect_timeout = std::chrono::seconds(3);
   duration backoff_base = std::chrono::milliseconds(50);
   duration backoff_max = std::chrono::seconds(5);
@@ -112,6 +112,9 @@ class basic_link {
   /// Sets the address of the next attempt without changing the backoff. Use it to rotate among peers that may be down.
   void aim(address where) { report_.where = std::move(where); }
 
+  /// Adds `extra` to the connect and handshake timeouts of the following attempts.
+  void extend_timeouts(duration extra) noexcept { extra_time_ = extra; }
+
   /// Closes the connection gracefully, so that the session's receive fails with errc::closed. Cancels the session if it
   /// is still running then, and waits for run() to end. The link stays closed.
   /// Cancellation: closes at once; completes normally.
@@ -135,6 +138,7 @@ class basic_link {
   detail::alarm<Env> deadlines_;     // times out wait_until_up()
   channel_type* channel_ = nullptr;  // null unless connected
   bool in_session_ = false;          // implies channel_
+  duration extra_time_{0};
   bool redirected_ = false;
   bool retries_now_ = false;
   gate gate_;  // held by run() and its connection
@@ -225,9 +229,11 @@ template <class Env>
 awaitable<void> basic_link<Env>::connect_once() {
   const address where = report_.where;
   try {
-    typename Env::stream stream = co_await env_.connect(where, options_.connect_timeout);
+    typename Env::stream stream = co_await env_.connect(where, options_.connect_timeout + extra_time_);
     if (redirected_) co_return;
-    channel_type over(env_, std::move(stream), options_.channel);
+    channel_options greeting = options_.channel;
+    greeting.handshake_timeout += extra_time_;
+    channel_type over(env_, std::move(stream), std::move(greeting));
     const detail::scoped_value<channel_type*> connected(gate_, channel_, &over);
     report_.peer = co_await over.handshake();
     {

@@ -257,7 +257,8 @@ awaitable<void> basic_rpc_peer<Env, Stream>::run() {
       failure = std::current_exception();
     }
     const bool peer_ended = code == asio::error::eof;
-    if (!peer_ended) self->channel.abort();
+    const bool lingers = code == errc::closed && self->must_linger();
+    if (!peer_ended && !lingers) self->channel.abort();
     self->end();
     while (!self->joined()) (void)co_await self->work_ended.wait_uncancellable();
     co_await self->join_alarm();

@@ -238,9 +238,9 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeou
   stream connected(std::move(attempt->socket));
   if (!encryption_) co_return std::move(connected);
   connected.encrypt(*encryption_, encryption::side::client);
-  // At the deadline, closing the socket aborts the handshake.
+  // The peer has answered, so the time starts anew. At its end, closing the socket aborts the handshake.
   attempt->encrypted = connected.encrypted();
-  detail::connecting::expire_at(attempt, deadline);
+  detail::connecting::expire_at(attempt, saturating_add(now(), timeout));
   std::exception_ptr failure;
   try {
     co_await connected.shake_hands();

@@ -89,4 +89,12 @@ inline void channel_state<Env, Stream>::note_partial_frame() {
   write();
 }
 
+// A closing channel decodes nothing. But a receipt is written alone, so it usually ends a read.
+template <class Env, class Stream>
+inline bool channel_state<Env, Stream>::ends_with_receipt(bytes_view read) noexcept {
+  frame_view last;
+  return read.size() >= frame_header_bytes && take_whole_frame(read.last(frame_header_bytes), 0, last) &&
+         last.kind == frame_kind::keepalive && last.id == frame_receipt_id;
+}
+
 }  // namespace lockstep::detail

@@ -84,6 +84,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     if (tracks_flow && decoder.unread().size() >= least_flow_bytes) note_partial_frame();
     reading_ = true;
     const mutable_bytes room = decoder.prepare();
+    read_into_ = room.data();
     stream.async_read_some(asio::mutable_buffer(room.data(), room.size()), read_handler(this->shared_from_this()));
   }
 
@@ -206,6 +207,8 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
 
   /// Makes the channel fail with `ec` at `when`, unless lift_limit() is called first.
   void set_limit(time_point when, error_code ec, std::string text = {});
+  /// Moves the limit to a later time, because the peer has made progress.
+  void renew_limit(duration length) { limit_.deadline = saturating_add(env.now(), length); }
   void lift_limit() noexcept { limit_.deadline = never; }
 
   /// Starts the idle timeout and the keepalives.
@@ -248,6 +251,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
       if (!errors_.receive) errors_.receive = read_error(stream, ec);
     } else {
       ++liveness_.reads.count;
+      if (closing && ends_with_receipt({read_into_, bytes})) renew_limit(options.close_timeout);
       decoder.commit(bytes);
     }
     if (receiver) {
@@ -305,6 +309,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   time_point sweep_senders(time_point now);
   bool check_silence(time_point now);
   void note_partial_frame();
+  static bool ends_with_receipt(bytes_view read) noexcept;
 
   static constexpr std::size_t least_flow_bytes = 256;  // a split vote or heartbeat is no transfer
   static constexpr duration receipt_interval = std::chrono::milliseconds(50);
@@ -368,6 +373,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
     error_code send;
   };
 
+  const std::byte* read_into_ = nullptr;  // of the pending read
   bool reading_ = false;
   bool writing_ = false;  // an asynchronous write reads the queue's pinned bytes
   write_coalescing coalescing_;

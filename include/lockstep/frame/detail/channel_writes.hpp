@@ -49,6 +49,7 @@ inline void channel_state<Env, Stream>::finish_write(error_code ec, std::size_t 
   queue_.sent(bytes, [&woken](send_queue::reference& sent) { wake(sent, {}, woken); });
   if (ec) end_sending(ec, woken);
   if (!ec && !queue_.empty()) ++liveness_.resumed_writes;
+  if (!ec && closing) renew_limit(options.close_timeout);
   write_and_collect(woken);
   {
     const corked scope(*this);  // coalesces the next sends of the woken senders

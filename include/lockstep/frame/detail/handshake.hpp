@@ -169,6 +169,7 @@ awaitable<void> shake_hands(State& self) {
   }
   if (!wrong) {
     send_hello(self, ours, hello::step_t::acceptance);
+    self.renew_limit(self.options.handshake_timeout);
     const decoded_hello answer = co_await read_hello(self);
     wrong = find_fault(self, answer, hello::step_t::acceptance);
   }

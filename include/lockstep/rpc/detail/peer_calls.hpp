@@ -74,11 +74,12 @@ inline void peer_state<Env, Stream>::start_liveness_checks() {
 template <class Env, class Stream>
 inline bool peer_state<Env, Stream>::check_liveness(time_point now) {
   next_check_ = never;
-  const bool awaits_peer = calls_.size() != 0 || peer_closing_;
+  const bool awaits_peer = calls_.size() != 0 || peer_closing_ || is_unanswered_;
   if (!awaits_peer && !backlog_.has_unsent()) return true;
   const std::uint64_t activity = channel.signs_of_life();
   if (std::exchange(last_activity_, activity) != activity) {
     silent_checks_ = 0;
+    is_unanswered_ = false;
   } else if (++silent_checks_ >= checks_per_limit && (awaits_peer || backlog_.is_crowded())) {
     channel.abort(errc::idle_timeout);
     return false;
@@ -133,6 +134,7 @@ inline time_point peer_state<Env, Stream>::sweep(time_point now) {
       return;
     }
     send_control({rpc_kind::cancel, {}, each.id, 0});
+    is_unanswered_ = true;
     end_call_later(each, unknown_outcome(errc::timed_out), woken);
   });
   if (!woken.empty()) parked::post(executor, std::move(woken));
@@ -143,11 +145,20 @@ inline time_point peer_state<Env, Stream>::sweep(time_point now) {
     give_turns_soon();
   }
   earliest = std::min({earliest, next_check_, halve_guesses_at_});
+  if (now >= drain_until_) extend_drain(now);
   if (now < drain_until_) return std::min(earliest, drain_until_);
   drain_until_ = never;
   drain_expired_ = true;
   work_ended.notify_all();
   return earliest;
+}
+
+// Earlier releases send no receipts, but the stream shows that they take their answers.
+template <class Env, class Stream>
+inline void peer_state<Env, Stream>::extend_drain(time_point now) {
+  const std::uint64_t activity = channel.signs_of_life();
+  if (std::exchange(drain_activity_, activity) == activity) return;
+  drain_until_ = saturating_add(backlog_.has_unsent() ? now : channel.flowed_at(), options.drain_timeout);
 }
 
 }  // namespace lockstep::detail

@@ -171,6 +171,7 @@ inline awaitable<void> peer_state<Env, Stream>::answer(worker& me) {
   try {
     const unsent_mark unsent(*this, me.reply.body().size());
     co_await channel.send(static_cast<std::uint8_t>(encoded.kind), me.id, encoded.parts);
+    has_late_answer_ = closing_;
     co_return;
   } catch (const system_error& error) {
     if (error.code() != errc::frame_too_large) co_return;  // the reader reports this error

@@ -120,6 +120,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   void abandon(call& gone) {
     if (gone.id == 0) return;
     if (!ended_) send_control({rpc_kind::cancel, {}, gone.id, 0});
+    is_unanswered_ = true;
     forget(gone);
   }
 
@@ -167,6 +168,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     if (ended_) return;
     say_goodbye();
     drain_until_ = saturating_add(channel.environment().now(), options.drain_timeout);
+    drain_activity_ = channel.signs_of_life();
     alarm_.at(drain_until_);
     interrupt_all([](const worker& each) { return each.handler && each.handler->stream; });
     parked::batch woken;
@@ -184,6 +186,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     const bool nothing_left = calls_.size() == 0 && idle_.size() == workers_.size() && controls_.empty();
     return ended_ || drain_expired_ || (peer_closing_ && nothing_left);
   }
+  /// Whether the system may still be sending an answer. After an abort, the peer's next bytes would reset that.
+  [[nodiscard]] bool must_linger() const noexcept { return has_late_answer_ && !drain_expired_; }
   [[nodiscard]] bool joined() const noexcept { return workers_.empty() && !sending_controls_; }
   [[nodiscard]] bool closing() const noexcept { return closing_; }
   [[nodiscard]] bool ended() const noexcept { return ended_; }
@@ -423,6 +427,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   void end_call_now(call& of, rpc_status status);
   void end_call_later(call& of, rpc_status status, parked::batch& woken);
   time_point sweep(time_point now);
+  void extend_drain(time_point now);
 
   static constexpr int checks_per_limit = 4;               // liveness checks per silence_limit
   static constexpr std::size_t max_kept_bytes = 64 << 10;  // an idle worker frees larger buffers
@@ -443,7 +448,10 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   bool peer_closing_ = false;  // the peer sent goodbye and starts no more calls
   bool ended_ = false;         // the channel has ended
   time_point drain_until_ = never;
+  std::uint64_t drain_activity_ = 0;  // the channel's signs_of_life() when drain_until_ was set
   bool drain_expired_ = false;
+  bool has_late_answer_ = false;     // a long one, which the peer's goodbye does not confirm
+  bool is_unanswered_ = false;       // a call was given up, and the peer has been silent since
   time_point next_check_ = never;    // liveness is checked only while this side waits for the peer
   std::uint64_t last_activity_ = 0;  // the channel's signs_of_life() at the last check
   int silent_checks_ = 0;
