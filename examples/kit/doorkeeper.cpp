@@ -7,7 +7,7 @@ void doorkeeper::watch(server_options& serving, std::size_t most, std::function<
                            others = std::move(serving.channel.admit)](const peer_info& peer) -> std::optional<refusal> {
     if (std::optional<refusal> refused = others ? others(peer) : std::nullopt) return refused;
     if (!is_client(peer)) return std::nullopt;
-    if (clients_.size() >= most) {
+    if (clients_.size() >= most + (peer.settings == operator_settings ? operator_connections : 0)) {
       return refusal(errc::overloaded,
                      "this node has " + std::to_string(most) +
                          " clients connected and takes no more; ask another one, or share connections");

@@ -11,7 +11,7 @@ namespace lockstep::examples {
 class doorkeeper {
  public:
   /// Adds a check and an event handler to `serving`, whose server this must outlive. Clients beyond `most`, counted
-  /// from their handshake on, are refused with errc::overloaded and a reason.
+  /// from their handshake on, are refused with errc::overloaded and a reason. A few operators still get in.
   void watch(server_options& serving, std::size_t most, std::function<bool(const peer_info&)> is_client);
 
  private:

@@ -76,14 +76,14 @@ duration time_left(const real::env& env, time_point deadline) { return std::max<
 
 // Without an answer the id is 0, and not_ready has the reason.
 awaitable<raft::member_view> commands::look_at(address at) {
-  const reply got = co_await route_.call(at, raft::member_view_method, {}, member_limit);
+  const reply got = co_await route_.inquire(at, raft::member_view_method);
   raft::member_view seen;
   seen.not_ready = got.status.ok() ? at.to_string() + ": malformed answer" : got.trouble;
   co_return got.status.ok() ? read_value<raft::member_view>(got.result.view()).value_or(seen) : seen;
 }
 
 awaitable<std::optional<raft::member_versions>> commands::versions_at(address at) {
-  const reply got = co_await route_.call(at, raft::versions_method, {}, member_limit);
+  const reply got = co_await route_.inquire(at, raft::versions_method);
   co_return read_value<raft::member_versions>(got.result.view());
 }
 

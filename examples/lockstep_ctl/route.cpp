@@ -24,6 +24,7 @@ raft::group_id group_in(const reply& got) {
 rpc_client_options route::connection_to(std::vector<address> nodes) const {
   rpc_client_options options(std::move(nodes), raft::client_purpose, given_.cluster);
   options.channel.expects_node_certificate = !given_.token.empty();
+  options.channel.settings = operator_settings;
   options.channel.keepalive = member_limit;  // a server may close a silent connection during a long call
   options.connect_timeout = member_limit;
   return options;
@@ -35,11 +36,16 @@ byte_buffer route::wrapped(std::uint32_t method, bytes_view arguments) const {
   return bytes;
 }
 
-awaitable<reply> route::call(address at, std::uint32_t method, bytes_view arguments, duration limit) {
+awaitable<reply> route::inquire(address at, std::uint32_t method, duration patience) {
+  return call(std::move(at), method, {}, duration(0), patience);
+}
+
+awaitable<reply> route::call(address at, std::uint32_t method, bytes_view arguments, duration limit,
+                             duration patience) {
   rpc_client_options options = connection_to({at});
-  options.connect_timeout = limit;
+  options.connect_timeout = patience;
   options.waits_for_server = false;
-  rpc_client member(env(), std::move(options));
+  rpc_client& member = connections_.try_emplace(at.to_string(), env(), std::move(options)).first->second;
   const byte_buffer request = wrapped(method, arguments);
   if (wraps_) {
     method = raft::operator_method;
@@ -53,30 +59,30 @@ awaitable<reply> route::call(address at, std::uint32_t method, bytes_view argume
     const bool was_asked = member.is_connected() || made.status.outcome_unknown();
     made.trouble = was_asked ? at.to_string() + ": " + made.status.message() : member.why_down();
   }
-  co_await member.close();
+  if (!has_answered(made)) connections_.erase(at.to_string());
   co_return made;
 }
 
 awaitable<reply> route::call_member(address at, std::uint32_t method, bytes_view arguments, duration limit) {
   reply got =
-      co_await call(at, raft::member_view_method, {}, std::clamp<duration>(limit, member_limit / 4, member_limit));
+      co_await inquire(at, raft::member_view_method, std::clamp<duration>(limit, member_limit / 4, member_limit));
   const bool is_foreign = is_other(group_in(got));
   if (is_foreign) got.trouble = at.to_string() + " belongs to another group of this name";
   if (is_foreign || !has_answered(got)) {
     got.status = rpc_status(errc::closed, 0, got.trouble);
     co_return got;
   }
-  got = co_await call(at, method, arguments, limit);
+  got = co_await call(at, method, arguments, limit, member_limit);
   co_return got;
 }
 
 // --- finding the group
 
 awaitable<reply> route::ask_for_group(address at, duration limit) {
-  reply got = co_await call(at, raft::find_leader_method, {}, limit);
+  reply got = co_await inquire(at, raft::find_leader_method, limit);
   if (wraps_ || got.status.code() != errc::unknown_method) co_return got;
   wraps_ = true;
-  got = co_await call(at, raft::find_leader_method, {}, limit);
+  got = co_await inquire(at, raft::find_leader_method, limit);
   wraps_ = got.status.code() != errc::unknown_method;
   co_return got;
 }
@@ -92,7 +98,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
     std::optional<raft::group_view> seen = read_value<raft::group_view>(got.result.view());
     const bool has_group = got.status.ok() && seen && !seen->members.empty();
     if (has_group) {
-      const reply view = co_await call(each, raft::member_view_method, {}, member_limit);
+      const reply view = co_await inquire(each, raft::member_view_method);
       // The group is settled once it has shown a leader: an earlier group's node may still run at an endpoint.
       const bool may_decide =
           !has_seen_leader_ && std::count(given_.endpoints.begin(), given_.endpoints.end(), each) != 0;
@@ -104,7 +110,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
     if (has_group && seen_.leader != 0) break;
     troubles += (troubles.empty() ? "" : "; ") + (got.status.ok() ? each.to_string() + " has no group" : got.trouble);
     if (has_group || !got.status.ok()) continue;
-    const reply view = co_await call(each, raft::member_view_method, {}, std::min(limit, member_limit));
+    const reply view = co_await inquire(each, raft::member_view_method, std::min(limit, member_limit));
     if (const auto own = read_value<raft::member_view>(view.result.view())) troubles += ": " + own->not_ready;
   }
   co_return troubles;
@@ -137,7 +143,7 @@ awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point 
   const std::vector<address> known = raft::detail::known_members(given_.endpoints, seen_);
   std::vector<address> sources;
   for (const address& each : known) {
-    const reply view = co_await call(each, raft::member_view_method, {}, member_limit);
+    const reply view = co_await inquire(each, raft::member_view_method);
     if (!is_other(group_in(view))) sources.push_back(each);
   }
   rpc_client_options members = connection_to(std::move(sources));

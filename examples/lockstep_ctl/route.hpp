@@ -4,13 +4,14 @@
 #include <lockstep/env/real.hpp>
 #include <lockstep/raft/client.hpp>
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace lockstep::ctl {
 
-/// For one question to one member, so that a frozen one leaves time for the others.
+/// The silence after which an attempt to connect ends, so that a frozen member leaves time for the others.
 inline constexpr duration member_limit = std::chrono::seconds(2);
 
 struct group_access {
@@ -40,11 +41,12 @@ class route final : public raft::basic_leader_route<real::env> {
 
   /// Prefers the view of a member that knows a leader. @throws exit_error
   awaitable<raft::group_view> find_group(duration limit);
-  awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit);
+  /// For a method that a member answers at once. Only silence ends it. @param patience  replaces member_limit.
+  awaitable<reply> inquire(address at, std::uint32_t method, duration patience = member_limit);
   /// The id of the group that find_group() has found; 0 if its members name none.
   [[nodiscard]] raft::group_id group() const noexcept { return group_; }
   [[nodiscard]] bool is_other(raft::group_id found) const { return found != 0 && group_ != 0 && found != group_; }
-  /// As call(), but sends nothing to a member of another group.
+  /// Sends nothing to a member of another group.
   awaitable<reply> call_member(address at, std::uint32_t method, bytes_view arguments, duration limit);
   /// As raft::client::back_up().
   awaitable<raft::snapshot_info> back_up(std::string directory, time_point deadline);
@@ -53,13 +55,15 @@ class route final : public raft::basic_leader_route<real::env> {
   awaitable<raft::group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
 
+  awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit, duration patience);
   awaitable<std::string> look_for_group(std::vector<address> at, duration limit);
   awaitable<reply> ask_for_group(address at, duration limit);
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const;
   [[nodiscard]] byte_buffer wrapped(std::uint32_t method, bytes_view arguments) const;
 
   const group_access& given_;
-  bool wraps_;  // requests travel inside raft::operator_method
+  bool wraps_;                                     // requests travel inside raft::operator_method
+  std::map<std::string, rpc_client> connections_;  // by address; a new one costs up to four round trips
   raft::group_view seen_;
   raft::group_id group_ = 0;
   bool has_seen_leader_ = false;

@@ -148,7 +148,7 @@ awaitable<nlohmann::ordered_json> service_commands::decode(bytes_view bytes, con
       if (is_fresh)
         throw exit_error(exit_code::failure, std::string("cannot decode what the service sent: ") + error.what());
     }
-    deadline_ = saturating_add(env_.now(), member_limit);
+    deadline_ = saturating_add(env_.now(), given_.timeout);
     try {
       co_await fetch_types(raft::any_shape_method);
     } catch (const exit_error&) {  // its code would say that nothing was changed

@@ -66,6 +66,10 @@ struct server_options {
   std::function<void(const server_event&)> on_event;
 };
 
+/// An operator's tool sends this as channel_options::settings. A full server admits a few such connections.
+inline constexpr const char* operator_settings = "operator";
+inline constexpr std::size_t operator_connections = 8;  ///< how many
+
 /// Serves any number of services on one address. A client selects one by the purpose in its handshake.
 /// A session that throws ends its own connection only.
 /// Thread safety: none; everything on the environment's executor.
@@ -141,6 +145,7 @@ class basic_server {
       if (inside.owner_is_gone()) return;
       of.open_.erase(place);
       if (service) --service->admitted;
+      if (service && channel.peer().settings == operator_settings) --of.operators_;
       if (in_session) --of.sessions_;
       of.has_room_.notify_all();
     }
@@ -179,6 +184,7 @@ class basic_server {
   std::map<service_name, service_entry> services_;
   std::list<connection*> open_;
   std::size_t sessions_ = 0;
+  std::size_t operators_ = 0;  // admitted connections with operator_settings
   std::shared_ptr<detail::server_backlog> backlog_ = std::make_shared<detail::server_backlog>();
   typename Env::timer pause_;
   task_group tasks_;
@@ -418,12 +424,16 @@ std::optional<refusal> basic_server<Env>::admit(const peer_info& peer, service_e
     }
     return refusal(errc::unknown_method, "this node serves " + known + ", not '" + peer.purpose + "'");
   }
-  if (auto lack = check_capacity(peer.purpose, found->second)) return lack;
+  const bool is_operator = peer.settings == operator_settings;
+  if (!is_operator || operators_ >= operator_connections) {
+    if (auto lack = check_capacity(peer.purpose, found->second)) return lack;
+  }
   if (const auto& also = found->second.of->admit) {
     if (auto refused = also(peer)) return refused;
   }
   admitted = &found->second;
   ++admitted->admitted;
+  if (is_operator) ++operators_;
   return std::nullopt;
 }
 
@@ -436,6 +446,7 @@ std::optional<refusal> basic_server<Env>::check_capacity(const std::string& purp
     taken += entry.admitted;
     if (&entry != &wanted) kept_for_others += entry.kept_free();
   }
+  taken -= std::min(operators_, operator_connections);
   if (taken + kept_for_others >= options_.max_connections) {
     std::string text = "this node has " + std::to_string(taken) + " connections and takes no more";
     if (kept_for_others != 0) {
