@@ -14,7 +14,7 @@ if(NOT TARGET lockstep-ctl OR NOT TARGET lock_service)
 endif()
 
 lockstep_part_needs(clients sample_service lock_service lockstep-ctl)
-foreach(topic IN ITEMS values calls failover ctl identity)
+foreach(topic IN ITEMS values calls failover ctl identity load)
   add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
   set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20
                                                    ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")

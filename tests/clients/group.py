@@ -1,4 +1,4 @@
-"""A test case with members of sample_service, and a proxy that loses answers."""
+"""A test case with members of sample_service, and a proxy that loses answers or is slow."""
 
 import contextlib
 import json
@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
@@ -96,6 +97,11 @@ class Proxy:
     def __init__(self, case: Case, member_socket: Path) -> None:
         self.loses_answer = False
         self.is_closed_afterwards = False
+        self.bytes_per_second = 0  # of all connections together; 0: unlimited
+        self.carried = 0
+        self.connections = 0
+        self._link = threading.Lock()
+        self._free_at = 0.0
         self._member = str(member_socket)
         self._listener = socket.create_server((HOST, next(PORTS)))
         self.address = "%s:%d" % self._listener.getsockname()
@@ -114,20 +120,30 @@ class Proxy:
 
     def _serve(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError), client, socket.socket(socket.AF_UNIX) as member:
+            self.connections += 1
             member.connect(self._member)
             back = threading.Thread(target=self._copy, args=(member, client, True), daemon=True)
             back.start()
             self._copy(client, member, False)
             back.join()
 
+    def _pass(self, count: int) -> None:
+        with self._link:
+            self.carried += count
+            now = time.monotonic()
+            self._free_at = max(self._free_at, now) + (count / self.bytes_per_second if self.bytes_per_second else 0)
+            wait = self._free_at - now
+        time.sleep(wait)
+
     def _copy(self, source: socket.socket, target: socket.socket, has_answers: bool) -> None:
         with contextlib.suppress(OSError):
-            while data := source.recv(1 << 16):
+            while data := source.recv(1 << 14):
                 if has_answers and self.loses_answer:
                     self.loses_answer = False
                     if self.is_closed_afterwards:
                         self.close()
                     break
+                self._pass(len(data))
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)

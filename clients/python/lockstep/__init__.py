@@ -2,7 +2,7 @@
 
 from .client import Client, Reading
 from .connection import tls_context
-from .errors import AnswerLost, Error, OutcomeUnknown, Refused, Rejected, Unavailable
+from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Rejected, Unavailable
 from .watch import Change, Gap, Watch
 
 __all__ = [
@@ -12,6 +12,7 @@ __all__ = [
     "Error",
     "Gap",
     "OutcomeUnknown",
+    "Overloaded",
     "Reading",
     "Refused",
     "Rejected",

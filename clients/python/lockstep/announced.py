@@ -9,14 +9,15 @@ from typing import Any
 
 from . import values
 from .errors import Error, Refused
-from .route import ANY_SHAPE, ATTEMPT_SECONDS, Route
+from .route import ANY_SHAPE, Route
 from .shapes import Service, Shape
 
 
 class Announced:
     """Remembers the last announcement. Thread-safe."""
 
-    def __init__(self, route: Route) -> None:
+    def __init__(self, route: Route, timeout: float) -> None:
+        self._timeout = timeout
         self._route = route
         self.last: Service | None = None
 
@@ -37,7 +38,7 @@ class Announced:
             if not has_more:
                 return value
         with contextlib.suppress(Error):
-            service = self.fetch(ANY_SHAPE, time.monotonic() + ATTEMPT_SECONDS)
+            service = self.fetch(ANY_SHAPE, time.monotonic() + self._timeout)
         return self._decode(part(service), data)[0]
 
     @staticmethod

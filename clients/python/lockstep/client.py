@@ -32,10 +32,10 @@ class Reading:
 
 
 class _Parts:
-    def __init__(self, route: Route, session_expiry: float) -> None:
+    def __init__(self, route: Route, session_expiry: float, timeout: float) -> None:
         self.route = route
         self.session = Session(route, session_expiry)
-        self.announced = Announced(route)
+        self.announced = Announced(route, timeout)
 
 
 class Client:
@@ -117,7 +117,7 @@ class Client:
         """Two processes that numbered commands in one session would get each other's answers."""
         parts = self._by_process.get(os.getpid())
         if parts is None:
-            made = _Parts(Route(self._cluster, self._members, self._tls), self._session_expiry)
+            made = _Parts(Route(self._cluster, self._members, self._tls), self._session_expiry, self.timeout)
             parts = self._by_process.setdefault(os.getpid(), made)
             weakref.finalize(self, _close_own, made.session, os.getpid())
         return parts

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import os
 import socket
 import ssl
 import struct
 import time
-from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from . import wire
 from .wire import Frame, Hello, Malformed
@@ -16,14 +16,20 @@ from .wire import Frame, Hello, Malformed
 REQUEST, REPLY, FAILURE, ITEM, END, CANCEL, CREDIT, GOODBYE = range(1, 9)
 HANDLER, UNKNOWN_METHOD, OVERLOADED, CLOSING, INTERRUPTED = range(1, 6)
 
-_PROBE_METHOD = 0xFFFFFFFF
-_PASSING_REFUSALS = (4, 6)  # of a handshake: overloaded, closing
+SILENCE_SECONDS = 2.0
 
-_Message = TypeVar("_Message")
+_PROBE_METHOD = 0xFFFFFFFF
+_PROBE_SLOT = 1
+_PROBE_SECONDS = 0.5
+_PASSING_REFUSALS = (4, 6)  # of a handshake: overloaded, closing
 
 
 class NotAdmitted(Exception):
     """The member and this client do not accept each other. A retry will not change that."""
+
+
+class Silent(ConnectionError):
+    """The member has neither sent nor taken a byte for too long."""
 
 
 class Failure(Exception):
@@ -82,17 +88,23 @@ class Connection:
     """Its functions raise OSError or Malformed. Only a TimeoutError of receive() leaves it usable."""
 
     def __init__(self, address: str, cluster: bytes, tls: ssl.SSLContext | None, deadline: float) -> None:
+        self.patience = SILENCE_SECONDS  # the seconds of silence after which it fails
+        self.node = 0  # the member's id
+        self.may_lead = True  # unless it has said otherwise
         self.address = address
         self.group = 0  # the member's group id, once the route has asked for it
         self.lacks_group = False  # rather than being of a release that does not name it
         self._received = bytearray()
+        self._quiet = 0.0  # the seconds since the last sign of life
+        self._has_probed = False  # in that time
+        self._checked = time.monotonic()
         self._generation = 0
         self._is_ending = False
         where = parse_address(address)
         if isinstance(where, str):
             self._socket = socket.socket(socket.AF_UNIX)
         else:
-            self._socket = socket.create_connection(where, _time_left(deadline))
+            self._socket = socket.create_connection(where, min(self.patience, _time_left(deadline)))
         try:
             self._open(where, tls, deadline)
             self._shake_hands(cluster, deadline)
@@ -107,19 +119,18 @@ class Connection:
         self._socket.close()
 
     def is_reusable(self) -> bool:
-        """Between calls a member sends only to end the connection."""
-        self._socket.setblocking(False)
+        """Between calls a member sends only late signs of life, or ends the connection."""
         try:
-            self._socket.recv(1)
-        except (BlockingIOError, ssl.SSLWantReadError):
-            return not self._is_ending and not self._received
-        except OSError:
-            pass
-        return False
+            self._read_some(0)
+            return self._take_answer() is None and not self._is_ending and not self._received
+        except (OSError, Malformed):
+            return False
 
     def call(self, method: int, arguments: bytes, deadline: float) -> bytes:
+        return self.reply(self.request(method, arguments, deadline), deadline)
+
+    def reply(self, call_id: int, deadline: float) -> bytes:
         """Also raises Failure, which leaves the connection usable."""
-        call_id = self.request(method, arguments, deadline)
         frame = self.receive(deadline)
         if frame.id != call_id or frame.kind not in (REPLY, FAILURE):
             raise Malformed("an answer belongs to no call")
@@ -128,30 +139,36 @@ class Connection:
         return frame.payload
 
     def request(self, method: int, arguments: bytes, deadline: float, credit: int = 0, slot: int = 0) -> int:
-        """Returns the id. With `credit` it opens a stream, and the deadline holds only for sending."""
+        """Returns the id. With `credit` it opens a stream. If it raises, the member has no whole request."""
         self._generation += 1
         call_id = self._generation << 16 | slot
-        limit_ms = 0 if credit else max(1, int(_time_left(deadline) * 1000))
+        left_ms = _time_left(deadline) * 1000
+        limit_ms = max(1, int(left_ms)) if left_ms < 0xFFFFFFFF else 0
         self.send(Frame(REQUEST, call_id, struct.pack("<III", method, limit_ms, credit) + arguments), deadline)
         return call_id
-
-    def probe(self, deadline: float) -> None:
-        """A member that is alive answers with a failure, also while a stream is open."""
-        self.request(_PROBE_METHOD, b"", deadline, slot=1)
 
     def send(self, frame: Frame, deadline: float) -> None:
         self._write(wire.encode_frame(frame), deadline)
 
     def receive(self, deadline: float) -> Frame:
-        while True:
-            frame = self._read(wire.take_frame, deadline)
+        while (frame := self._take_answer()) is None:
+            if self._quiet >= _PROBE_SECONDS and not self._has_probed:  # a live member answers, however busy it is
+                self._has_probed = True
+                self.request(_PROBE_METHOD, b"", math.inf, slot=_PROBE_SLOT)
+            else:
+                self._wait_for_bytes(deadline)
+        return frame
+
+    def _take_answer(self) -> Frame | None:
+        while frame := wire.take_frame(self._received):
             if frame.kind == GOODBYE:
                 self._is_ending = True
-            elif frame.kind != 0:  # a keepalive
-                return frame
+            elif frame.kind != 0 and frame.id & 0xFFFF != _PROBE_SLOT:  # 0: a keepalive or a receipt
+                break
+        return frame
 
     def _open(self, where: str | tuple[str, int], tls: ssl.SSLContext | None, deadline: float) -> None:
-        self._socket.settimeout(_time_left(deadline))
+        self._socket.settimeout(min(self.patience, _time_left(deadline)))
         if isinstance(where, str):
             self._socket.connect(where)
         else:
@@ -165,7 +182,9 @@ class Connection:
                 self._write(wire.encode_hello(Hello(step, cluster, b"client")), deadline)
             except (ConnectionError, ssl.SSLEOFError):
                 pass  # the reason may be waiting to be read
-            theirs = self._read(wire.take_hello, deadline)
+            while (theirs := wire.take_hello(self._received)) is None:
+                self._wait_for_bytes(deadline)
+            self.node = theirs.node
             if theirs.step == wire.REFUSAL:
                 is_passing = theirs.cause in _PASSING_REFUSALS
                 raise (ConnectionRefusedError if is_passing else NotAdmitted)(printable(theirs.reason))
@@ -177,17 +196,40 @@ class Connection:
                 _require_name(self._socket.getpeercert() or {}, f"node-{theirs.node}")
 
     def _write(self, data: bytes, deadline: float) -> None:
-        self._socket.settimeout(_time_left(deadline))
-        self._socket.sendall(data)
+        rest = memoryview(data)
+        while rest:
+            self._socket.settimeout(min(_PROBE_SECONDS, _time_left(deadline)))
+            try:
+                rest = rest[self._socket.send(rest[: 1 << 16]) :]
+            except TimeoutError:
+                if not self._read_some(0):  # receipts
+                    self._note_silence()
+                continue
+            if rest:  # the system takes a short message even if the member is gone
+                self._quiet = 0.0
 
-    def _read(self, take: Callable[[bytearray], _Message | None], deadline: float) -> _Message:
-        while (message := take(self._received)) is None:
-            self._socket.settimeout(_time_left(deadline))
+    def _wait_for_bytes(self, deadline: float) -> None:
+        if not self._read_some(min(_PROBE_SECONDS, _time_left(deadline))):
+            self._note_silence()
+
+    def _read_some(self, wait: float) -> bool:
+        self._socket.settimeout(wait)
+        try:
             more = self._socket.recv(1 << 16)
-            if not more:
-                raise ConnectionResetError("it has closed the connection")
-            self._received += more
-        return message
+        except (TimeoutError, BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            return False
+        if not more:
+            raise ConnectionResetError("it has closed the connection")
+        self._received += more
+        self._quiet, self._has_probed = 0.0, False
+        return True
+
+    # A long gap counts little, so that a process that was itself stopped does not blame the member.
+    def _note_silence(self) -> None:
+        before, self._checked = self._checked, time.monotonic()
+        self._quiet += min(self._checked - before, _PROBE_SECONDS)
+        if self._quiet >= self.patience:
+            raise Silent("timed out")
 
 
 def _require_name(certificate: dict[str, Any], name: str) -> None:

@@ -11,6 +11,10 @@ class Unavailable(Error):
     """No member has answered in time. Nothing was changed."""
 
 
+class Overloaded(Unavailable):
+    """The call could not have finished in time behind the others. Nothing was changed."""
+
+
 class Refused(Error):
     """The members do not admit this client or this request. Nothing was changed."""
 

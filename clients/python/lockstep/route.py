@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import random
 import ssl
 import threading
@@ -10,8 +11,10 @@ import time
 from dataclasses import dataclass
 
 from . import values
-from .connection import HANDLER, INTERRUPTED, UNKNOWN_METHOD, Connection, Failure, NotAdmitted, parse_address
-from .errors import AnswerLost, Error, OutcomeUnknown, Refused, Unavailable
+from .admission import Admission, Ticket
+from .connection import HANDLER, INTERRUPTED, OVERLOADED, SILENCE_SECONDS, UNKNOWN_METHOD
+from .connection import Connection, Failure, NotAdmitted, Silent, parse_address
+from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Unavailable
 from .shapes import parse_shape
 from .wire import Malformed
 
@@ -20,8 +23,6 @@ SHAPE, ANY_SHAPE, STALE_READ = 0x4C530001, 0x4C530002, 0x4C530003
 MEMBER_VIEW, RESUME_WATCH = 0x4C530006, 0x4C53000D
 
 NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
-
-ATTEMPT_SECONDS = 2.0
 
 _TERMS_PER_HISTORY = 10**9  # a restored or recovered group begins at the next multiple
 _RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
@@ -32,6 +33,10 @@ _GROUP_VIEW = parse_shape("{leader:u64,term:u64,members:map<u64,string>}")
 
 class NotInShape(Refused):
     """The members cannot decode the request. The client's shape may be outdated."""
+
+
+class _NotLeading(Exception):
+    """So the command was not sent."""
 
 
 @dataclass(frozen=True)
@@ -83,6 +88,7 @@ class Route:
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
         self._current = given[0]
         self._idle: list[Connection] = []
+        self._admissions = {each: Admission() for each in (PROPOSE, READ, STALE_READ)}
 
     def close(self) -> None:
         with self._lock:
@@ -108,7 +114,7 @@ class Route:
 
     def connect(self, address: str, deadline: float) -> Connection:
         """The given addresses decide which group is meant. A learned address of another group is refused."""
-        connection = Connection(address, self._cluster, self._tls, min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        connection = Connection(address, self._cluster, self._tls, deadline)
         try:
             named = _group_at(connection, deadline)
             connection.group, term = named or (0, 0)
@@ -126,39 +132,57 @@ class Route:
 
     def ask(self, method: int, arguments: bytes, deadline: float, has_effect: bool = False) -> Answer:
         """The request must be safe to repeat. Only one that `has_effect` raises OutcomeUnknown or AnswerLost."""
+        if not has_effect and method not in (READ, STALE_READ):  # such as a keepalive, which must not wait
+            return self._keep_asking(method, arguments, deadline, has_effect, Ticket())
+        with self._admissions[method].enter(len(arguments), deadline) as ticket:
+            return self._keep_asking(method, arguments, deadline, has_effect, ticket)
+
+    def _keep_asking(self, method: int, arguments: bytes, deadline: float, has_effect: bool, ticket: Ticket) -> Answer:
         attempts = Attempts(self.given)
-        is_doubtful = False
-        limit = ATTEMPT_SECONDS
+        is_doubtful = is_busy = False
+        patience = SILENCE_SECONDS
         try:
             while not self.is_closed:
-                address, leader, connection = self._current, None, None
+                address, leader, connection, call_id = self._current, None, None, 0
                 try:
                     connection = self._borrow(address, deadline)
-                    reply = connection.call(method, arguments, min(deadline, time.monotonic() + limit))
+                    if method == PROPOSE and not connection.may_lead:
+                        raise _NotLeading("this node does not lead")
+                    connection.patience, began = patience, time.monotonic()
+                    call_id = connection.request(method, arguments, deadline)
+                    reply = connection.reply(call_id, deadline)
                     if len(reply) < 24:
                         raise Malformed("an answer has no position")
+                    ticket.seconds, ticket.answer_bytes = time.monotonic() - began, len(reply)
                     if method in (PROPOSE, READ):
                         self.note_service(connection.group)
                     self._give_back(connection)
                     connection = None
                     return Answer(int.from_bytes(reply[8:16], "little"), reply[24:], is_doubtful)
-                except Failure as failure:
-                    is_doubtful |= self._judge(failure, method, has_effect)
+                except (Failure, _NotLeading) as failure:
+                    assert connection
+                    is_busy = isinstance(failure, Failure) and _is_overload(failure)
+                    if isinstance(failure, Failure):
+                        is_doubtful |= self._judge(failure, method, has_effect)
+                        if is_busy and failure.cause == HANDLER and not is_doubtful and deadline != math.inf:
+                            self._give_back(connection)
+                            connection = None
+                            raise Overloaded(str(failure)) from None
                     attempts.failed(address, failure)
                     with contextlib.suppress(OSError, Malformed, Failure):
-                        assert connection
                         leader = self.learn_members(connection, deadline)
                 except (OSError, Malformed, NotAdmitted) as error:
-                    is_doubtful |= connection is not None
-                    if connection and isinstance(error, TimeoutError):
-                        limit = min(2 * limit, 30)  # the request may be large, or the service slow
+                    is_doubtful |= call_id != 0
+                    is_busy &= isinstance(error, TimeoutError)
+                    if connection and isinstance(error, Silent):
+                        patience = min(2 * patience, 30)  # earlier releases send no receipts for a long request
                     attempts.failed(address, error)
                 finally:
                     if connection:
                         connection.close()
                 self._leave(address, leader)
                 if not attempts.pause(deadline):
-                    raise Unavailable(f"no member has answered in time ({attempts})")
+                    raise (Overloaded if is_busy else Unavailable)(f"no member has answered in time ({attempts})")
             raise Refused("the client is closed")
         except (Refused, Unavailable) as error:
             if is_doubtful and has_effect:
@@ -167,13 +191,14 @@ class Route:
 
     def learn_members(self, connection: Connection, deadline: float) -> str | None:
         """Returns the leader's address, if that member knows one."""
-        reply = connection.call(FIND_LEADER, b"", min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        reply = connection.call(FIND_LEADER, b"", deadline)
         try:
             view = values.decode(_GROUP_VIEW, reply)[0]
             members: dict[int, str] = {node: at for node, at in dict(view["members"]).items() if _is_address(at)}
         except (ValueError, KeyError):
             raise Malformed("its view of the group is malformed") from None
         self._known = list(dict.fromkeys([*self.given, *members.values()]))
+        connection.may_lead = view["leader"] != 0 and connection.node in (0, view["leader"])
         return members.get(view["leader"])
 
     @staticmethod
@@ -228,7 +253,7 @@ class Route:
 def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None:
     """The group, or 0, and the term. None from a release that does not name them."""
     try:
-        reply = connection.call(MEMBER_VIEW, b"", min(deadline, time.monotonic() + ATTEMPT_SECONDS))
+        reply = connection.call(MEMBER_VIEW, b"", deadline)
         view = values.decode(_MEMBER_VIEW, reply)[0]
         return view["group"], view["term"]
     except Failure as failure:
@@ -237,6 +262,10 @@ def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None
         raise ConnectionRefusedError(str(failure)) from None
     except (ValueError, KeyError):
         raise Malformed("its view of itself is malformed") from None
+
+
+def _is_overload(failure: Failure) -> bool:
+    return failure.cause == OVERLOADED or (failure.cause, failure.code) == (HANDLER, BUSY)
 
 
 def _is_address(text: str) -> bool:

@@ -114,6 +114,12 @@ class Session:
         finally:
             self._opening.release()
 
+    # They may overlap: one that waits behind a long record is slow, not lost.
+    def _send_keepalive(self, session: int, began: float) -> None:
+        request = struct.pack("<BQQ", _KEEP_ALIVE, session, self._acknowledged())
+        with contextlib.suppress(Error):
+            self._note(session, self._route.ask(PROPOSE, request, began + self._expiry).result[:1], began)
+
     def _keep(self) -> None:
         pause = self._expiry / 3
         tried = 0.0
@@ -122,9 +128,8 @@ class Session:
                 continue
             tried = time.monotonic()
             if session := self._id:
-                request = struct.pack("<BQQ", _KEEP_ALIVE, session, self._acknowledged())
-                with contextlib.suppress(Error):
-                    self._note(session, self._route.ask(PROPOSE, request, tried + pause).result[:1], tried)
+                with contextlib.suppress(RuntimeError):  # the interpreter is ending
+                    threading.Thread(target=self._send_keepalive, args=(session, tried), daemon=True).start()
         session, self._id = self._id, 0
         if session:
             with contextlib.suppress(Error):  # it expires then

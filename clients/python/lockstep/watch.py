@@ -13,15 +13,15 @@ from . import values
 from .announced import Announced
 from .connection import CREDIT, FAILURE, HANDLER, ITEM, UNKNOWN_METHOD, Connection, Failure, NotAdmitted
 from .errors import Refused
-from .route import ANY_SHAPE, ATTEMPT_SECONDS, RESUME_WATCH, WATCH, Attempts, Route
+from .route import ANY_SHAPE, RESUME_WATCH, WATCH, Attempts, Route
 from .shapes import parse_shape
 from .wire import Frame, Malformed
 
 _REQUEST = parse_shape("{topic:string,after:optional<u64>}")
 _CHANGE, _GAP, _PROGRESS = range(3)
 _FINAL_CODES = (1, 4)  # malformed, invalid
-_CREDIT_BYTES = 256 << 10
-_PROBE_SECONDS = 1.0
+_CREDIT_BYTES = 16 << 20  # a watch has its own connection, so TCP holds back what is not read
+_POLL_SECONDS = 1.0  # so that it notices a closed client
 _SILENCE_SECONDS = 5.0
 
 
@@ -55,8 +55,6 @@ class Watch:
         self._attempts = Attempts(route.given)
         self._turn = 0
         self._stream = 0
-        self._probed: float | None = None  # when the unanswered probe was sent
-        self._heard = 0.0
         self._is_closed = False
         self._arguments()  # refuses a wrong topic or index
 
@@ -133,35 +131,25 @@ class Watch:
         self._route.learn_members(connection, math.inf)
         if connection.lacks_group:
             raise ConnectionRefusedError("it belongs to no group yet")
-        self._heard, self._probed = time.monotonic(), None
+        connection.patience = _SILENCE_SECONDS
         if self._group and connection.group not in (0, self._group):
             self._after = None
         method = RESUME_WATCH if 0 != self._group == connection.group and not self._has_met_older else WATCH
-        self._stream = connection.request(method, self._arguments(), self._heard + ATTEMPT_SECONDS, _CREDIT_BYTES)
+        self._stream = connection.request(method, self._arguments(), math.inf, _CREDIT_BYTES)
         return connection
 
     def _receive(self, connection: Connection, deadline: float) -> None:
         try:
-            frame = connection.receive(min(deadline, time.monotonic() + _PROBE_SECONDS))
+            frame = connection.receive(min(deadline, time.monotonic() + _POLL_SECONDS))
         except TimeoutError:
-            now = time.monotonic()
-            if self._probed is not None and now > self._probed + _SILENCE_SECONDS:
-                raise
-            if self._probed is None and now >= self._heard + _PROBE_SECONDS:
-                self._probed = now
-                connection.probe(now + ATTEMPT_SECONDS)
             return
-        self._heard = time.monotonic()
-        if frame.id != self._stream:
-            self._probed = None
-        elif frame.kind == ITEM:
+        if frame.kind == ITEM:
             self._add(frame.payload)
             self._group = connection.group
             self._route.note_service(connection.group)
             self._attempts = Attempts(self._route.given)
-            self._probed = self._probed and self._heard
             credit = struct.pack("<I", len(frame.payload) + 24)
-            connection.send(Frame(CREDIT, self._stream, credit), self._heard + ATTEMPT_SECONDS)
+            connection.send(Frame(CREDIT, self._stream, credit), math.inf)
         else:
             raise Failure(frame.payload) if frame.kind == FAILURE else ConnectionResetError("it has ended the watch")
 

@@ -1,0 +1,67 @@
+"""The Python client on a slow link, under overload, and without a leader."""
+
+import math
+import struct
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+from unittest import mock
+
+from group import GroupCase, Proxy, main, until
+import lockstep
+from lockstep.connection import HANDLER, Connection, Failure
+from lockstep.route import BUSY, PROPOSE
+
+
+class Load(GroupCase):
+    def behind_proxy(self, tls: bool = False, **options: Any) -> tuple[Any, Proxy]:
+        self.found(0, tls=tls)
+        self.addresses = ["unix:1.socket"]  # relative, so that the client cannot go around the proxy
+        self.start(1)
+        proxy = Proxy(self, self.root / "1.socket")
+        client = self.client([proxy.address], tls=self.tls("ann") if tls else None, **options)
+        client.apply("add", who="ann", amount=1)
+        proxy.carried = proxy.connections = 0
+        return client, proxy
+
+    def test_a_slow_request_and_its_slow_answer_travel_once(self) -> None:
+        client, proxy = self.behind_proxy(tls=True)
+        proxy.bytes_per_second = 200_000
+        self.assertEqual(client.apply("add", who="ann", amount=1, memo="m" * 500_000)["now"], 2)
+        self.assertLess(proxy.carried, 1_100_000)
+
+    def test_a_burst_waits_at_the_client(self) -> None:
+        client, proxy = self.behind_proxy()
+        proxy.bytes_per_second = 2_000_000
+        with ThreadPoolExecutor(32) as pool:
+            list(pool.map(lambda _: client.apply("add", who="w" * 100_000, amount=1), range(32)))
+        self.assertLess(proxy.connections, 24)
+
+    def test_overload_ends_a_call_with_a_limit_and_delays_one_without(self) -> None:
+        client, _ = self.behind_proxy()
+        refusals = [Failure(struct.pack("<II", HANDLER, BUSY))] * 2
+        request = Connection.request
+
+        def refuse(connection: Connection, method: int, *rest: Any, **named: Any) -> int:
+            if method == PROPOSE and refusals:
+                raise refusals.pop()
+            return request(connection, method, *rest, **named)
+
+        with mock.patch.object(Connection, "request", refuse):
+            self.assertRaises(lockstep.Overloaded, client.apply, "add", who="ann", amount=1)
+            client.timeout = math.inf
+            self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
+
+    def test_without_a_leader_no_command_is_sent(self) -> None:
+        self.found(2)
+        client = self.client()
+        client.apply("add", who="ann", amount=1)
+        self.kill(self.leader())
+        until(lambda: "leader" not in self.attempt(*self.ctl_command("members")).stdout)
+        client.timeout = 0.5
+        with mock.patch.object(Connection, "request", autospec=True, side_effect=Connection.request) as request:
+            self.assertRaises(lockstep.Unavailable, client.apply, "add", who="ann", amount=1)
+        self.assertNotIn(PROPOSE, [each.args[1] for each in request.call_args_list])
+
+
+if __name__ == "__main__":
+    main()
