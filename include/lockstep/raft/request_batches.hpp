@@ -227,7 +227,8 @@ template <class Peer>
 awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, bytes_view arguments, byte_buffer& answers,
                                   duration limit) {
   if (!over) co_return call_effect::not_applied;
-  typename Peer::stream_type items = co_await over->open_stream(batch_method, arguments, limit);
+  constexpr std::size_t window = std::size_t{16} << 20;  // every item is kept anyway
+  typename Peer::stream_type items = co_await over->open_stream(batch_method, arguments, limit, window);
   for (;;) {
     const std::optional<bytes_view> item = co_await items.next();
     if (!item) break;

@@ -133,8 +133,10 @@ class basic_rpc_peer {
 
   /// Requests the items of `method`. If the stream cannot start, it has already ended; see its status().
   /// The caller may reuse `arguments` once this completes. `timeout` covers the whole stream; 0 means none.
+  /// `window_bytes` replaces rpc_options::stream_window_bytes unless it is 0.
   /// Cancellation: cancels the handler, if it has started, and throws operation_aborted.
-  awaitable<stream_type> open_stream(std::uint32_t method, bytes_view arguments, duration timeout = duration(0));
+  awaitable<stream_type> open_stream(std::uint32_t method, bytes_view arguments, duration timeout = duration(0),
+                                     std::size_t window_bytes = 0);
   /// The same with types.
   template <class Arguments, class Item>
   awaitable<rpc_reader<Item, stream_type>> open_stream(rpc_stream_method<Arguments, Item> method,
@@ -336,7 +338,8 @@ awaitable<rpc_status> basic_rpc_peer<Env, Stream>::call(std::uint32_t method, by
 template <class Env, class Stream>
 awaitable<basic_rpc_stream<Env, Stream>> basic_rpc_peer<Env, Stream>::open_stream(std::uint32_t method,
                                                                                   bytes_view arguments,
-                                                                                  duration timeout) {
+                                                                                  duration timeout,
+                                                                                  std::size_t window_bytes) {
   const std::shared_ptr<state> self = state_;
   auto call = std::make_unique<typename state::stream_call>();
   call->stream = call.get();
@@ -348,7 +351,7 @@ awaitable<basic_rpc_stream<Env, Stream>> basic_rpc_peer<Env, Stream>::open_strea
   self->begin(*call);
   stream_type stream(self, std::move(call));
   auto& opened = *stream.call_;
-  opened.window = detail::stream_window(self->options.stream_window_bytes);
+  opened.window = detail::stream_window(window_bytes != 0 ? window_bytes : self->options.stream_window_bytes);
   const std::size_t window = opened.window.size();
   opened.open_credit = static_cast<std::int64_t>(window);
   rpc_request_message message;

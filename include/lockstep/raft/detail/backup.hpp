@@ -50,7 +50,7 @@ template <environment Env>
 class backup_taker {
  public:
   backup_taker(Env& env, rpc_client_options members, std::string directory)
-      : env_(env), rpc_(env, with_wide_window(std::move(members))), directory_(std::move(directory)) {}
+      : env_(env), rpc_(env, std::move(members)), directory_(std::move(directory)) {}
 
   /// @param deadline  starts anew after a broken transfer that came further than those before it.
   /// @param method, arguments  of the request for the stream.
@@ -61,7 +61,8 @@ class backup_taker {
       const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_.connection(deadline);
       if (!member) throw system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
       const address asked = rpc_.where();
-      basic_rpc_stream<Env> items = co_await member->open_stream(method, arguments);
+      basic_rpc_stream<Env> items =
+          co_await member->open_stream(method, arguments, duration(0), lockstep::detail::stream_window::widest);
       const std::uint64_t before = furthest_;
       const std::optional<snapshot_info> whole = co_await receive(items);
       if (whole) {
@@ -83,11 +84,6 @@ class backup_taker {
   }
 
  private:
-  static rpc_client_options with_wide_window(rpc_client_options options) {
-    options.rpc.stream_window_bytes = lockstep::detail::stream_window::widest;  // no call shares this connection
-    return options;
-  }
-
   [[noreturn]] void refuse(const std::string& content) const {
     throw system_error(generic_error(std::errc::invalid_argument),
                        directory_ + " holds " + content + "; nothing was changed");
