@@ -144,9 +144,11 @@ class backlog {
     if (is_crowded() && method.guess->is_large()) return method.running == 0;
     return std::uint64_t{method.running} * method.guess->bytes < most_guessed;
   }
-  // To hold a large request back would save little, and most_arguments bounds their number.
+  // To hold back a request that is about as large as its answer would save little, and most_arguments bounds those.
   [[nodiscard]] bool fits(const turn& asked) const noexcept {
-    return !asked.starts || asked.argument_bytes >= answer_guess::large_bytes || fits(*asked.starts);
+    if (!asked.starts || fits(*asked.starts)) return true;
+    const answer_guess& guess = *asked.starts->guess;
+    return asked.argument_bytes >= (guess.is_learned ? guess.bytes / 2 : answer_guess::large_bytes);
   }
 
   void add(std::size_t& to, std::size_t bytes) noexcept {
