@@ -1,6 +1,7 @@
-"""The Python client on a slow link, under overload, and without a leader."""
+"""The Python client and lockstep-ctl on a slow link, under overload, and without a leader."""
 
 import math
+import resource
 import struct
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -50,6 +51,15 @@ class Load(GroupCase):
             self.assertRaises(lockstep.Overloaded, client.apply, "add", who="ann", amount=1)
             client.timeout = math.inf
             self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
+
+    def test_ctl_gets_into_a_member_that_is_out_of_descriptors(self) -> None:
+        self.found(1)
+        self.leader()
+        resource.prlimit(self.members[1].pid, resource.RLIMIT_NOFILE, (128, 128))
+        with self.assertRaisesRegex(ConnectionRefusedError, "ulimit"):
+            for _ in range(128):
+                self.addCleanup(Connection(self.addresses[0], b"sample", None, math.inf).close)
+        self.assertIn("leader", self.output(*self.ctl_command("members")))
 
     def test_without_a_leader_no_command_is_sent(self) -> None:
         self.found(2)
