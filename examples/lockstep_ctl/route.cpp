@@ -105,6 +105,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
       if (is_other(group_in(view)) && !may_decide) continue;
       if (group_in(view) != 0) group_ = group_in(view);
       seen_ = std::move(*seen);
+      seen_at_ = each.to_string();
       has_seen_leader_ = has_seen_leader_ || seen_.leader != 0;
     }
     if (has_group && seen_.leader != 0) break;
@@ -140,14 +141,29 @@ awaitable<bool> route::find_leader(time_point deadline) {
 }
 
 awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point deadline) {
+  const duration limit = deadline - env().now();
+  // One attempt on the open connection saves several round trips for each member.
+  if (const auto open = connections_.find(seen_at_); open != connections_.end()) {
+    try {
+      const raft::snapshot_info stored = co_await back_up_from(open->second, directory, env().now());
+      co_return stored;
+    } catch (const system_error& error) {
+      if (error.code() != errc::timed_out) throw;
+    }
+  }
   const std::vector<address> known = raft::detail::known_members(given_.endpoints, seen_);
   std::vector<address> sources;
   for (const address& each : known) {
     const reply view = co_await inquire(each, raft::member_view_method);
     if (!is_other(group_in(view))) sources.push_back(each);
   }
-  rpc_client_options members = connection_to(std::move(sources));
-  raft::detail::backup_taker<real::env> taker(env(), std::move(members), std::move(directory));
+  rpc_client members(env(), connection_to(std::move(sources)));
+  const raft::snapshot_info stored = co_await back_up_from(members, directory, saturating_add(env().now(), limit));
+  co_return stored;
+}
+
+awaitable<raft::snapshot_info> route::back_up_from(rpc_client& members, std::string directory, time_point deadline) {
+  raft::detail::backup_taker<real::env> taker(env(), members, std::move(directory));
   byte_buffer request;
   if (wraps_) request = wrapped(raft::backup_method, {});
   const std::uint32_t method = wraps_ ? raft::operator_backup_method : raft::backup_method;

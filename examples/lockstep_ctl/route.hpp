@@ -57,6 +57,7 @@ class route final : public raft::basic_leader_route<real::env> {
 
   awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit, duration patience);
   awaitable<std::string> look_for_group(std::vector<address> at, duration limit);
+  awaitable<raft::snapshot_info> back_up_from(rpc_client& members, std::string directory, time_point deadline);
   awaitable<reply> ask_for_group(address at, duration limit);
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const;
   [[nodiscard]] byte_buffer wrapped(std::uint32_t method, bytes_view arguments) const;
@@ -65,6 +66,7 @@ class route final : public raft::basic_leader_route<real::env> {
   bool wraps_;                                     // requests travel inside raft::operator_method
   std::map<std::string, rpc_client> connections_;  // by address; a new one costs up to four round trips
   raft::group_view seen_;
+  std::string seen_at_;  // the address that seen_ is from
   raft::group_id group_ = 0;
   bool has_seen_leader_ = false;
 };

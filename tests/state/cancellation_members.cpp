@@ -312,7 +312,8 @@ awaitable<void> member_mend(trial& in) {
 
 // As lockstep-ctl does.
 awaitable<void> take_backup(sim::env& env) {
-  raft::detail::backup_taker<sim::env> taker(env, rpc_client_options({address_of(1)}, raft::client_purpose), "/backup");
+  basic_rpc_client<sim::env> members(env, rpc_client_options({address_of(1)}, raft::client_purpose));
+  raft::detail::backup_taker<sim::env> taker(env, members, "/backup");
   byte_buffer request;
   write_value(request, raft::operator_request());
   (void)co_await taker.run(env.now() + 5s, raft::operator_backup_method, request.view());

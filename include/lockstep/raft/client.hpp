@@ -435,7 +435,8 @@ awaitable<group_answer> basic_client<Env>::read_by(std::uint32_t method, bytes_v
 template <environment Env>
 awaitable<snapshot_info> basic_client<Env>::back_up(std::string directory, duration limit) {
   Env& env = state_->env;
-  detail::backup_taker<Env> taker(env, detail::connection_options(state_->options), std::move(directory));
+  basic_rpc_client<Env> members(env, detail::connection_options(state_->options));
+  detail::backup_taker<Env> taker(env, members, std::move(directory));
   const snapshot_info stored = co_await taker.run(saturating_add(env.now(), limit));
   co_return stored;
 }

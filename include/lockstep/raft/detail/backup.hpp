@@ -49,8 +49,9 @@ struct backup_head {
 template <environment Env>
 class backup_taker {
  public:
-  backup_taker(Env& env, rpc_client_options members, std::string directory)
-      : env_(env), rpc_(env, std::move(members)), directory_(std::move(directory)) {}
+  /// @param members  must outlive this.
+  backup_taker(Env& env, basic_rpc_client<Env>& members, std::string directory)
+      : env_(env), rpc_(members), directory_(std::move(directory)) {}
 
   /// @param deadline  starts anew after a broken transfer that came further than those before it.
   /// @param method, arguments  of the request for the stream.
@@ -171,7 +172,7 @@ class backup_taker {
   static constexpr const char* foreign_backup = "the backup of another group";
 
   Env& env_;
-  basic_rpc_client<Env> rpc_;
+  basic_rpc_client<Env>& rpc_;
   const std::string directory_;
   typename Env::file_lock lock_;
   bool has_log_ = false;
