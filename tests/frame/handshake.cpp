@@ -238,6 +238,18 @@ TEST(frame_handshake, a_silent_peer_times_out) {
   EXPECT_TRUE(c.peer.sees_end());
 }
 
+TEST(frame_handshake, each_step_has_its_own_time) {
+  against_bytes c;
+  for (const hello::step_t step : {hello::step_t::offer, hello::step_t::acceptance}) {
+    c.env.advance(c.here.options().handshake_timeout * 3 / 4);
+    test::poll(c.io);
+    ASSERT_FALSE(c.shaking.done());
+    c.peer.send(encoded(step, "a", 2));
+    test::poll(c.io);
+  }
+  EXPECT_FALSE(c.ended().code);
+}
+
 TEST(frame_handshake, a_handshake_that_ended_in_time_is_not_cut_later) {
   against_bytes c;
   c.peer.send(encoded(hello::step_t::offer, "a", 2) + encoded(hello::step_t::acceptance, "a", 2));

@@ -209,15 +209,6 @@ TEST_F(rpc_slow_link, a_readers_patience_lasts_while_its_item_arrives) {
 
 // --- times
 
-TEST_F(rpc_slow_link, each_step_of_a_handshake_has_its_own_time) {
-  asking.waits_for_server = false;
-  serving.channel.identify = [](const peer_info&) { return std::nullopt; };  // so it sends its offer late
-  serving.channel.handshake_timeout = 1s;
-  link(8, 900ms);
-  start_calls(connect(), 1, status);
-  EXPECT_TRUE(answers(status, 1, 5s));
-}
-
 TEST_F(rpc_slow_link, a_client_connects_although_a_round_trip_exceeds_its_timeout) {
   link(8, 1500ms);
   start_calls(connect(), 1, status);

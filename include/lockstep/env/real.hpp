@@ -74,7 +74,7 @@ class env {
   std::uint64_t random() noexcept { return splitmix64(random_state_); }
 
   /// Tries the addresses of a name in turn. Each gets its share of the timeout, at least 250 ms.
-  /// With encryption, it also completes the TLS handshake.
+  /// With encryption, it also completes the TLS handshake, for which the timeout starts anew.
   awaitable<stream> connect(address where, duration timeout);
 
   acceptor listen(const address& where, error_code& ec);
