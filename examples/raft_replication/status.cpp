@@ -105,7 +105,6 @@ std::string replica::not_ready() const {
   if (const std::string why = member_->trouble_with(core.leader()); !why.empty() && core.leader() != options_.id) {
     return fmt::format("node {} leads, and this node cannot reach it: {}", core.leader(), why);
   }
-  if (node_->applied() < core.applicable()) return "still applying what is committed";
   return node_->status().not_ready;
 }
 

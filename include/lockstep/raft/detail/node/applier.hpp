@@ -158,6 +158,7 @@ awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot
   state_bytes_ = info.state_bytes;
   has_state_ = true;
   node_.checks().restart();
+  node_.health().on_applied(applied_.index, node_.env().now());
   if (is_on_disk_) commit();
 }
 

@@ -181,7 +181,7 @@ node_status basic_node_base<Env>::status() const {
   made.removed = is_removed();
   made.unfilled = node_.markers().waits_for_leader();
   links_.describe(made);
-  const bool lags = !node_.leads() && node_.health().lags(core().applicable(), node_.env().now());
+  const bool lags = node_.health().lags(node_.env().now());
   const bool is_stalled = !made.removed && made.trouble == lockstep::detail::stalled_disk_text;
   made.not_ready = lockstep::detail::why_not_ready(node_.env(), is_stalled, detail::why_not_ready(made, lags));
   made.repairs = node_.health().repairs();

@@ -48,29 +48,43 @@ class node_health : public lockstep::detail::disk_watch {
 
   // --- the leader
 
-  /// A leader has committed up to `commit`, and this node may apply up to `own`. After a start or a snapshot,
-  /// that is due at once.
-  void on_commit(index_t commit, index_t own, time_point now) noexcept {
-    if (own < owed_) return;
-    due_at_ = std::exchange(has_caught_up_, true) ? saturating_add(now, patience()) : now;
-    owed_ = commit;
+  /// A leader, maybe this node, has committed up to `commit`. After a start or a snapshot, that is due at once.
+  void on_commit(index_t commit, time_point now) noexcept {
+    committed_ = std::max(committed_, commit);
+    if (!std::exchange(knows_commit_, true)) return owe(now, duration(0));
+    if (applied_ >= owed_) owe(now, patience());
   }
-  void on_snapshot(index_t last, time_point now) noexcept {
-    owed_ = std::max(owed_, last);
-    has_caught_up_ = false;
-    due_at_ = now;
+  /// The node must first apply this much, from its own log or from a snapshot.
+  void on_backlog(index_t last, time_point now) noexcept {
+    committed_ = std::max(committed_, last);
+    knows_commit_ = false;
+    owe(now, duration(0));
   }
-  [[nodiscard]] bool lags(index_t own, time_point now) const noexcept { return own < owed_ && now >= due_at_; }
+  /// What was committed during a long catch-up is overdue as well.
+  void on_applied(index_t index, time_point now) noexcept {
+    const bool has_paid = std::exchange(applied_, index) < owed_ && index >= owed_;
+    if (has_paid) owe(now, now - owed_since_ < patience() ? patience() : duration(0));
+  }
+  [[nodiscard]] bool lags(time_point now) const noexcept { return applied_ < owed_ && now >= due_at_; }
 
  private:
+  void owe(time_point now, duration within) noexcept {
+    owed_ = committed_;
+    owed_since_ = now;
+    due_at_ = saturating_add(now, within);
+  }
+
   std::string trouble_;
   index_t damaged_ = 0;
   std::uint64_t repairs_ = 0;
   time_point next_look_{};
   index_t seen_commit_ = 0;
   int lateness_ = 0;
-  index_t owed_ = 0;
-  bool has_caught_up_ = false;
+  index_t applied_ = 0;
+  index_t committed_ = 0;
+  index_t owed_ = 0;  // must be applied by due_at_
+  bool knows_commit_ = false;
+  time_point owed_since_{};
   time_point due_at_{};
 };
 
@@ -81,7 +95,9 @@ inline std::string why_not_ready(const node_status& of, bool lags) {
   if (of.core.members.voters.incoming.empty()) return "this node belongs to no group yet";
   if (of.unfilled) return "this node has met an existing group, and waits for its leader to add or fill it";
   if (of.core.leader == 0) return "no leader";
-  return lags ? "this node lacks records that its leader has committed" : "";
+  if (!lags) return {};
+  return of.core.role == role::leader ? "still applying what is committed"
+                                      : "this node lacks records that its leader has committed";
 }
 
 }  // namespace lockstep::raft::detail

@@ -58,6 +58,8 @@ awaitable<void> basic_node_base<Env>::load() {
   files.check_founders(core().members());
   applier_.check_stored_against_log();
   applier_.apply_up_to(core().applicable());
+  node_.health().on_applied(applied(), node_.env().now());
+  node_.health().on_backlog(core().applicable(), node_.env().now());
   if (node_.options().members.size() == 1) applier_.note_growth();  // 0.3.0 has left no marker
   admission_.open();
 }

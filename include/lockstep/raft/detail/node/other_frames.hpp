@@ -69,7 +69,7 @@ awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via
   if (!result.refused.empty()) {
     refuse(peer, via, errc::diverged, result.refused);
   } else if (result.offer_accepted) {
-    node_.health().on_snapshot(offer->announced.at.index, node_.env().now());
+    node_.health().on_backlog(offer->announced.at.index, node_.env().now());
     co_await recipient_.accept(*offer, via.channel());
   } else {
     co_await recipient_.refuse(*offer, via.channel());

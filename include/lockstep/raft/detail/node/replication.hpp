@@ -349,7 +349,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
       throw system_error(errc::bad_checksum, "records from node " + std::to_string(peer.id));
     }
     if (in->type == message_type::append) {
-      node_.health().on_commit(in->commit, node_.core().applicable(), *peer.last_message);
+      node_.health().on_commit(in->commit, *peer.last_message);
     }
     while (!node_.log().has_room_for(in->records.bytes().size())) co_await node_.log().make_room();
     // An accepted connection does not time out soon enough to reveal that a quiet leader has failed.
@@ -422,7 +422,10 @@ awaitable<void> node_applier<Env>::run() {
       time_slice slice(node_.env());
       apply_batch(slice);
       if (is_on_disk_) commit_if_due();
-      idle_at_ = node_.deadline_after(node_.check_period());
+      const time_point now = node_.env().now();
+      idle_at_ = saturating_add(now, node_.check_period());
+      if (node_.leads()) node_.health().on_commit(limit_, now);
+      node_.health().on_applied(applied_.index, now);
       node_.note_commit(applied_);
       node_.notify_changed();
       node_.callers().wake_up_to(applied_.index);
