@@ -284,6 +284,12 @@ class value_reader {
   [[nodiscard]] std::size_t left() const noexcept { return from_.left(); }
 
   void skip_string() noexcept { (void)from_.text(); }
+  /// Reads one more element of a container.
+  template <class T>
+  void read_next_of(T& container) {
+    sound_ = sound_ && from_.left() != 0;
+    if (sound_) read_element(container);
+  }
 
   /// Reads a new T, and passes it to `use` unless the bytes so far are invalid. It returns no optional, because g++
   /// would warn that an empty one is uninitialized.
@@ -378,8 +384,7 @@ class value_reader {
     value.clear();
     for (auto left = from_.number<std::uint32_t>(); left != 0 && good(); --left) {
       // The end of the input stops the loop, so a wrong count cannot exhaust memory.
-      sound_ = from_.left() != 0;
-      if (sound_) read_element(value);
+      read_next_of(value);
     }
   }
 

@@ -110,6 +110,10 @@ class session_table {
   void encode(byte_buffer& to) const { encode(to, responses_are::kept); }
   /// Like encode(), without the responses' bytes: members may word an answer differently.
   void encode_for_comparing(byte_buffer& to) const { encode(to, responses_are::left_out); }
+  enum class responses_are : bool { kept, left_out };
+  /// Appends the same bytes in pieces. The table must not change in between.
+  /// @param after  0 at first, then the last result. @return 0 after the last piece.
+  [[nodiscard]] session_id encode_piece(byte_buffer& to, responses_are responses, session_id after) const;
   /// @return nothing when `bytes` are not exactly what encode() appends for some table.
   static std::optional<session_table> decode(bytes_view bytes);
 
@@ -149,8 +153,6 @@ class session_table {
     std::uint64_t filed_ns = 0;  // its key in by_expiry_
     response_queue responses;
   };
-
-  enum class responses_are : bool { kept, left_out };
 
   session* use(session_id id, std::uint64_t acknowledged);
   [[nodiscard]] const session_limits& limits_of(const session& each) const noexcept {

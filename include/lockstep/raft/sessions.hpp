@@ -207,7 +207,7 @@ namespace detail {
 /// captured its state, and the two would no longer match.
 class sink_after final : public snapshot_sink {
  public:
-  sink_after(bytes_view first, snapshot_sink& to) noexcept : first_(first), to_(to) {}
+  sink_after(bytes_view first, snapshot_sink& to) noexcept : first_(first), to_(to) { offered_hold = to.offered_hold; }
 
   awaitable<void> write(bytes_view bytes) override {
     co_await write_first();
@@ -224,13 +224,24 @@ class sink_after final : public snapshot_sink {
   snapshot_sink& to_;
 };
 
+/// Suspends only under the `hold`, which may be null. So the machine is still at the same record afterwards.
+inline awaitable<void> encode_table(const session_table& table, session_table::responses_are responses, byte_buffer& to,
+                                    state_hold* hold) {
+  if (hold) hold->begin();
+  for (session_id after = table.encode_piece(to, responses, 0); after != 0;
+       after = table.encode_piece(to, responses, after)) {
+    if (hold) co_await hold->between_pieces();
+  }
+  if (hold) (void)hold->end();
+}
+
 }  // namespace detail
 
 template <state_machine Machine>
 awaitable<void> sessions<Machine>::snapshot(snapshot_sink& to) {
   byte_buffer bytes(sizeof(std::uint64_t));
   bytes.resize(sizeof(std::uint64_t));
-  table_.encode(bytes);
+  co_await detail::encode_table(table_, session_table::responses_are::kept, bytes, to.offered_hold);
   store_le(bytes.data(), std::uint64_t{bytes.size() - sizeof(std::uint64_t)});
   detail::sink_after rest(bytes.view(), to);
   co_await machine_.snapshot(rest);
@@ -240,7 +251,7 @@ awaitable<void> sessions<Machine>::snapshot(snapshot_sink& to) {
 template <state_machine Machine>
 awaitable<void> sessions<Machine>::digest(snapshot_sink& to) {
   byte_buffer bytes;
-  table_.encode_for_comparing(bytes);
+  co_await detail::encode_table(table_, session_table::responses_are::left_out, bytes, to.offered_hold);
   co_await detail::digest_of(machine_, to);
   co_await to.write(bytes.view());
 }

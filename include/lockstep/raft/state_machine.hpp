@@ -21,6 +21,7 @@
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"
 
+#include <chrono>
 #include <concepts>
 #include <cstddef>
 #include <cstdint>
@@ -47,11 +48,31 @@ struct entry {
   index_t session = 0;
 };
 
+namespace detail {
+
+/// Lets the library read a state that has no cheap view in pieces. The node applies nothing meanwhile, but it still
+/// stores records and answers heartbeats.
+class state_hold {
+ public:
+  /// Call it before the first suspension. The hold lasts until end(), or until the snapshot or hash fails.
+  virtual void begin() = 0;
+  virtual awaitable<void> between_pieces() = 0;
+  /// The state stays unchanged up to the next suspension. @return how long it took to read.
+  virtual std::chrono::nanoseconds end() = 0;
+
+ protected:
+  ~state_hold() = default;
+};
+
+}  // namespace detail
+
 /// Receives the bytes of a snapshot.
 class snapshot_sink {
  public:
   /// Writes all of `bytes`, which must stay valid until this completes. One write at a time. Throws on I/O errors.
   virtual awaitable<void> write(bytes_view bytes) = 0;
+
+  detail::state_hold* offered_hold = nullptr;  ///< for the library's own state machines
 
  protected:
   ~snapshot_sink() = default;

@@ -201,9 +201,15 @@ inline constexpr std::uint8_t session_table_version_with_grace = 4;
 }  // namespace detail
 
 LOCKSTEP_DECL void session_table::encode(byte_buffer& to, responses_are responses) const {
+  session_id after = encode_piece(to, responses, 0);
+  while (after != 0) after = encode_piece(to, responses, after);
+}
+
+LOCKSTEP_DECL session_id session_table::encode_piece(byte_buffer& to, responses_are responses, session_id after) const {
+  const std::size_t piece_end = to.size() + (std::size_t{64} << 10);
   field_writer fields(to);
   const auto count = static_cast<std::uint32_t>(sessions_.size());
-  if (has_own_limits_) {
+  if (has_own_limits_ && after == 0) {
     fields.number(grace_term_   ? detail::session_table_version_with_grace
                   : group_ != 0 ? detail::session_table_version_with_history
                                 : detail::session_table_version_with_own_limits);
@@ -211,13 +217,19 @@ LOCKSTEP_DECL void session_table::encode(byte_buffer& to, responses_are response
     if (group_ != 0) fields.number(group_).number(id_base_).number(lost_before_);
     if (grace_term_) fields.number(*grace_term_);
     fields.number(count);
-    for (const auto& [id, each] : sessions_) write_session(fields, id, responses);
-    return;
+  }
+  if (has_own_limits_) {
+    for (auto each = after == 0 ? sessions_.begin() : sessions_.upper_bound(after); each != sessions_.end(); ++each) {
+      write_session(fields, each->first, responses);
+      if (to.size() >= piece_end && each->first != 0) return each->first;
+    }
+    return 0;
   }
   fields.number(detail::session_table_version).number(time_ns_);
   detail::write_limits(fields, limits_);
   fields.number(count);
   for (const auto& [used, id] : by_use_) write_session(fields, id, responses);
+  return 0;
 }
 
 LOCKSTEP_DECL void session_table::write_session(field_writer to, session_id id, responses_are responses) const {

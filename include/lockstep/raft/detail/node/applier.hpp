@@ -9,6 +9,7 @@
 #include "lockstep/raft/detail/node/machine.hpp"
 #include "lockstep/raft/detail/node/pending.hpp"
 #include "lockstep/raft/detail/node/shared_thread.hpp"
+#include "lockstep/state/detail/hashing_sink.hpp"
 
 #include <memory>
 
@@ -61,8 +62,8 @@ class node_applier {
   /// Held while a snapshot is taken or installed, or the state is hashed.
   [[nodiscard]] gate& machine_lock() noexcept { return machine_lock_; }
   void note_state_bytes(std::uint64_t bytes) noexcept { state_bytes_ = bytes; }
-  /// Writes the state at applied(). Applying continues meanwhile.
-  awaitable<void> save(snapshot_sink& to) { return machine_->snapshot(to); }
+  /// Writes the state at applied(). Applying continues meanwhile, except during a state_hold.
+  awaitable<void> save(snapshot_sink& to);
   /// Replaces the state. Nothing is applied meanwhile, and nothing after a failure.
   awaitable<void> restore(snapshot_source& from, const snapshot_info& info);
 
@@ -92,7 +93,7 @@ class node_applier {
     std::exception_ptr end(error_code) { return nullptr; }
   };
 
-  class hashing_sink;
+  class holding;
 
   void note_idle_time();
   void apply_batch(const time_slice<Env>& slice);
@@ -131,7 +132,7 @@ class node_applier {
   pending_reads reads_;
   gate machine_lock_;
 
-  bool is_held_ = false;                      // nothing is applied until hash_state() has its view of the state
+  bool is_held_ = false;                      // nothing is applied until a hash or a snapshot has its view of the state
   bool has_state_ = false;                    // a command was applied, or a state was loaded
   std::pair<index_t, std::uint64_t> hashed_;  // the record and the limit of the last attempt to hash the state
   std::uint64_t state_bytes_ = 0;             // as last seen

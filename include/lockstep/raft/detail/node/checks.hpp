@@ -3,33 +3,69 @@
 
 #include "lockstep/raft/detail/node/applier.hpp"
 
-#include LOCKSTEP_ASIO(asio/post.hpp)
-
 namespace lockstep::raft::detail {
 
 template <environment Env>
-class node_applier<Env>::hashing_sink final : public snapshot_sink {
+class node_applier<Env>::holding final : public state_hold {
  public:
-  explicit hashing_sink(std::uint64_t most_bytes) : most_bytes_(most_bytes) {}
+  enum class purpose : bool { snapshot, hash };
 
-  awaitable<void> write(bytes_view bytes) override {
-    constexpr std::uint64_t bytes_per_turn = 64 << 10;
-    count += bytes.size();
-    if (count > most_bytes_) throw system_error(errc::record_too_large);
-    hash.add(bytes);
-    if (count - yielded_at_ < bytes_per_turn) co_return;
-    yielded_at_ = count;
-    const auto executor = co_await this_coro::executor;
-    co_await asio::post(executor, use_awaitable);
+  holding(node_applier& of, purpose why) : of_(of), node_(of.node_), pace_(node_.env()), purpose_(why) {}
+
+  awaitable<void> write_state(snapshot_sink& to) {
+    to.offered_hold = this;
+    std::exception_ptr failure;
+    try {
+      if (purpose_ == purpose::hash) {
+        co_await of_.machine_->digest(to);
+      } else {
+        co_await of_.machine_->snapshot(to);
+      }
+    } catch (...) {
+      failure = std::current_exception();
+    }
+    to.offered_hold = nullptr;
+    if (of_.is_held_) (void)end();
+    if (failure) std::rethrow_exception(failure);
   }
 
-  xxh3_stream hash;
-  std::uint64_t count = 0;
+  void begin() override {
+    of_.is_held_ = true;
+    began_ = node_.env().now();
+  }
+  awaitable<void> between_pieces() override {
+    constexpr std::size_t pieces_of_small_state = 8;
+    if (++pieces_ == pieces_of_small_state && purpose_ == purpose::hash) return let_leader_go_first();
+    return pace_.yield();
+  }
+  std::chrono::nanoseconds end() override {
+    of_.is_held_ = false;
+    node_.notify_changed();
+    return node_.env().now() - began_;
+  }
 
  private:
-  const std::uint64_t most_bytes_;
-  std::uint64_t yielded_at_ = 0;
+  // All members hash at the same record, and may share processors. Writers wait only for the leader.
+  awaitable<void> let_leader_go_first() {
+    const time_point from = node_.env().now();
+    const time_point until = from + std::chrono::milliseconds(20);
+    while (!node_.leads() && of_.reads_.empty() && !node_.expired(until)) (void)co_await node_.wait_for_change(until);
+    began_ += node_.env().now() - from;
+  }
+
+  node_applier& of_;
+  node_context<Env>& node_;
+  lockstep::detail::stream_pace<Env> pace_;
+  const purpose purpose_;
+  time_point began_{};
+  std::size_t pieces_ = 0;
 };
+
+template <environment Env>
+awaitable<void> node_applier<Env>::save(snapshot_sink& to) {
+  holding hold(*this, holding::purpose::snapshot);
+  co_await hold.write_state(to);
+}
 
 // May hold the applier: see is_held_.
 template <environment Env>
@@ -78,9 +114,13 @@ awaitable<void> node_applier<Env>::compare_if_idle() {
   if (!node_.compares() || !has_state_ || at != node_.log().last().index) co_return;
   idle_at_ = node_.env().now();
   node_.notify_changed();
-  const time_point until = node_.deadline_after(std::chrono::milliseconds(200));
+  // The others need as long for their hashes as this node does. After that, a missing report is silence.
+  const duration patience = node_.options().core.election_timeout / 2;
+  time_point until = node_.deadline_after(patience);
   while (applied_.index == at && !node_.checks().is_judged_at(at) && !node_.expired(until)) {
+    const bool is_hashing = !machine_lock_.empty();
     (void)co_await node_.wait_for_change(until);
+    if (is_hashing) until = node_.deadline_after(patience);
   }
 }
 
@@ -88,11 +128,12 @@ template <environment Env>
 awaitable<void> node_applier<Env>::hash_state(gate::holder locked, std::uint64_t most_bytes) {
   const gate::holder inside(std::move(locked));
   const index_t at = applied_.index;
-  hashing_sink sink(most_bytes);
+  lockstep::detail::hashing_sink<Env> sink(node_.env(), most_bytes);
+  holding hold(*this, holding::purpose::hash);
   is_held_ = false;
   node_.notify_changed();
   try {
-    co_await machine_->digest(sink);
+    co_await hold.write_state(sink);
     node_.checks().add_state(at, sink.hash.result());
     state_bytes_ = sink.count;
   } catch (...) {  // the results are still compared

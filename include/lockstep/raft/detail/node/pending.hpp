@@ -74,6 +74,7 @@ class pending_reads {
   };
 
   void release(const released_read& released);
+  [[nodiscard]] bool empty() const noexcept { return by_id_.empty(); }
 
  private:
   std::vector<read*> by_id_;

@@ -99,6 +99,7 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
 
   while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   if (is_wanted() && reply_->kind == snapshot_frame::accepted) {
+    lockstep::detail::stream_pace<Env> pace(node_.env());
     snapshot_chunk chunk;
     chunk.checksum = id.checksum;
     chunk.offset = reply_->offset;
@@ -109,7 +110,7 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
       co_await over.send(static_cast<std::uint8_t>(snapshot_frame::chunk), parts, snapshot_chunk::frame_flags);
       chunk.offset += parts[1].size();
       // A send to a fast follower does not suspend.
-      if (parts[1].size() >= snapshot_bytes_per_turn) co_await asio::post(node_.env().get_executor(), use_awaitable);
+      if (pace.is_due_after(parts[1].size())) co_await pace.yield();
     }
     while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   }

@@ -154,28 +154,22 @@ void node_snapshots<Env>::renew() {
 
 // --- taking
 
-/// A proposal takes several turns of the event loop, and each turn may have to wait for this much of a snapshot.
-inline constexpr std::size_t snapshot_bytes_per_turn = 64 << 10;
-
 template <environment Env>
 struct node_snapshots<Env>::file_sink final : snapshot_sink {
-  explicit file_sink(typename store_type::writer& to) : file(to) {}
+  file_sink(node_snapshots& of, typename store_type::writer& to) : file(to), pace(of.node_.env()) {}
   awaitable<void> write(bytes_view bytes) override {
-    bytes_since_yield += bytes.size();
-    return bytes_since_yield < snapshot_bytes_per_turn ? file.write(bytes) : write_and_yield(bytes);
+    return pace.is_due_after(bytes.size()) ? write_and_yield(bytes) : file.write(bytes);
   }
   awaitable<void> write_and_yield(bytes_view bytes) {
-    const auto executor = co_await this_coro::executor;
     while (!bytes.empty()) {
-      const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * snapshot_bytes_per_turn));
+      const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * lockstep::detail::state_bytes_per_turn));
       co_await file.write(piece);
-      co_await asio::post(executor, use_awaitable);
+      co_await pace.yield();
       bytes = bytes.subspan(piece.size());
     }
-    bytes_since_yield = 0;
   }
   typename store_type::writer& file;
-  std::size_t bytes_since_yield = 0;
+  lockstep::detail::stream_pace<Env> pace;
 };
 
 template <environment Env>
@@ -245,7 +239,7 @@ awaitable<void> node_snapshots<Env>::take() {
   {
     const auto writer =
         store().begin(at, applier_.members(), node_.core().group_is_certain() ? node_.core().group() : 0);
-    file_sink to(*writer);
+    file_sink to(*this, *writer);
     if (!is_whole) {
       co_await applier_.store();
       co_await to.write(as_bytes(snapshot_format::placeholder));
@@ -291,20 +285,14 @@ awaitable<void> node_snapshots<Env>::store_time() {
 // Yields now and then, so that the node answers heartbeats while the state machine reads a big state.
 template <environment Env>
 struct node_snapshots<Env>::file_source final : snapshot_source {
-  explicit file_source(typename store_type::reader& from) : file(from) {}
+  file_source(Env& env, typename store_type::reader& from) : file(from), pace(env) {}
   awaitable<std::size_t> read(mutable_bytes into) override {
-    constexpr std::size_t yield_after_bytes = 256 << 10;
-    if (bytes_since_yield >= yield_after_bytes) {
-      bytes_since_yield = 0;
-      const auto executor = co_await this_coro::executor;
-      co_await asio::post(executor, use_awaitable);
-    }
     const std::size_t count = file.read(into);
-    bytes_since_yield += count;
+    if (pace.is_due_after(count)) co_await pace.yield();
     co_return count;
   }
   typename store_type::reader& file;
-  std::size_t bytes_since_yield = 0;
+  lockstep::detail::stream_pace<Env> pace;
 };
 
 template <environment Env>
@@ -325,7 +313,7 @@ awaitable<void> node_snapshots<Env>::load(const std::optional<snapshot_info>& ne
 template <environment Env>
 awaitable<void> node_snapshots<Env>::restore(index_t index) {
   const auto reader = store().read(index);
-  file_source from(*reader);
+  file_source from(node_.env(), *reader);
   const auto explain = [&](const std::exception& error) {
     return "cannot restore " + path_of(index) + ": " + error.what();
   };

@@ -197,14 +197,20 @@ class typed_machine : public service_rules {
     if constexpr (has_snapshots<State>) {
       co_await state_.snapshot(to);
     } else {
-      const std::unique_ptr<captured_state> captured = capture(check);  // before the first suspension
+      const std::unique_ptr<captured_state> captured = capture(check, to.offered_hold);  // before the first suspension
+      if (to.offered_hold) {
+        snapshot_sink* const hash = check == value_check::none ? &to : nullptr;
+        const std::string advice = co_await captured->release(hash);
+        if (!advice.empty() && !std::exchange(has_advised_, true)) warn(advice);
+      }
       co_await captured->write(to);
     }
   }
-  std::unique_ptr<captured_state> capture(value_check check) requires(!has_snapshots<State>) {
+  std::unique_ptr<captured_state> capture(value_check check, state_hold* hold) requires(!has_snapshots<State>) {
     const part_shape* const as = smaller(service_part::state);
-    return change(
-        [&](const auto& state) { return std::make_unique<captured_state>(state, as ? &as->value : nullptr, check); });
+    return change([&](const auto& state) {
+      return std::make_unique<captured_state>(state, as ? &as->value : nullptr, check, hold);
+    });
   }
 
   // --- the state's optional functions
@@ -411,6 +417,7 @@ class typed_machine : public service_rules {
   std::optional<std::uint64_t> failed_deadline_ns_;  // the leader writes no record for it before retry_ns_
   std::uint64_t retry_ns_ = 0;
   bool is_first_record_ = false;
+  bool has_advised_ = false;
   bool is_unrestorable_ = false;  // the last snapshot was refused
 };
 

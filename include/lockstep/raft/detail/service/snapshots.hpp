@@ -1,5 +1,6 @@
 // The snapshots of a service's state that has no snapshot() of its own: its encoding by base/values.hpp, in the shape
-// that the group has agreed on. Fields of the state that are a cow_map are written and read in pieces.
+// that the group has agreed on. Containers that are fields of the state are written and read in pieces. Only a cow_map
+// may change meanwhile.
 #pragma once
 
 #include "lockstep/raft/cow_map.hpp"
@@ -9,6 +10,7 @@
 #include <algorithm>
 #include <deque>
 #include <functional>
+#include <list>
 #include <memory>
 #include <stdexcept>
 
@@ -20,6 +22,11 @@ template <class T>
 inline constexpr bool is_cow_map = false;
 template <class Key, class Value, class Compare>
 inline constexpr bool is_cow_map<cow_map<Key, Value, Compare>> = true;
+
+template <class T>
+concept is_plain_container =
+    lockstep::detail::value_container<T> && !lockstep::detail::value_converted<T> &&
+    !lockstep::detail::value_hash_table<T> && !std::same_as<T, std::string> && !std::is_const_v<T> && !is_cow_map<T>;
 
 template <class State>
 concept is_made_of_fields = lockstep::detail::value_aggregate<State> && !lockstep::detail::value_converted<State> &&
@@ -52,12 +59,15 @@ using field_titles = std::string (*)(std::size_t number);
 
 // --- writing
 
-/// A state at one moment: encoded bytes, between maps that are yet to be encoded.
+/// A state at one moment: encoded bytes, between containers that are yet to be encoded.
 class captured_state {
  public:
   /// @param as  null: the state's own shape.
+  /// @param hold  if not null, release() must follow.
   template <class State>
-  captured_state(const State& state, const shape* as, value_check check) : check_(check), title_(&field_title<State>) {
+  captured_state(const State& state, const shape* as, value_check check, state_hold* hold = nullptr)
+      : check_(check), title_(&field_title<State>), hold_(hold) {
+    if (hold) hold->begin();
     if (as) as_ = *as;
     if constexpr (is_made_of_fields<State>) {
       for_each_field(state, [this](const auto& field, std::size_t number) {
@@ -66,13 +76,44 @@ class captured_state {
     } else {
       encode<lockstep::detail::value_depth::outermost>(as ? scratch_ : parts_.back().bytes, 0, state);
       if (as) require_fit(narrow(scratch_.view(), *as, parts_.back().bytes));
+      note_size(0, parts_.back().bytes.size());
     }
   }
   captured_state(const captured_state&) = delete;
 
+  /// Reads the plain containers, and ends the hold.
+  /// @param hash  if not null, it is the sink of write(), and gets what it can at once: a copy takes twice as long.
+  /// @return advice for the programmer if commands have waited for long; otherwise nothing.
+  awaitable<std::string> release(snapshot_sink* hash) {
+    for (part& next : parts_) {
+      if (!next.held_field) {
+        hash = nullptr;
+        continue;
+      }
+      std::size_t bytes = 0;
+      while (next.read_more(next.bytes)) {
+        bytes += next.bytes.size();
+        if (hash) {
+          co_await hash->write(next.bytes.view());
+          next.bytes.clear();
+        } else {
+          next.copied.push_back(std::exchange(next.bytes, byte_buffer(snapshot_piece + snapshot_piece / 8)));
+        }
+        co_await hold_->between_pieces();
+      }
+      next.read_more = nullptr;
+      note_size(*next.held_field, bytes + next.bytes.size());
+      if (!hash) continue;
+      co_await hash->write(next.bytes.view());
+      next.bytes.clear();
+    }
+    co_return advice_after(hold_->end());
+  }
+
   awaitable<void> write(snapshot_sink& to) {
     for (; !parts_.empty(); parts_.pop_front()) {
       part& next = parts_.front();
+      for (; !next.copied.empty(); next.copied.pop_front()) co_await to.write(next.copied.front().view());
       for (bool has_more = true; has_more; next.bytes.clear()) {
         has_more = next.read_more && next.read_more(next.bytes);
         for (bytes_view rest = next.bytes.view(); !rest.empty();) {
@@ -86,9 +127,32 @@ class captured_state {
 
  private:
   struct part {
+    std::list<byte_buffer> copied;  // these precede `bytes`
     byte_buffer bytes;
-    std::function<bool(byte_buffer&)> read_more;  // appends a piece of the map that follows; false: it was the last
+    std::function<bool(byte_buffer&)> read_more;  // appends a piece of a container; false: it was the last
+    std::optional<std::size_t> held_field;        // set if read_more() needs the hold
   };
+
+  void note_size(std::size_t field, std::size_t bytes) { largest_ = std::max(largest_, std::pair(bytes, field)); }
+  [[nodiscard]] std::string advice_after(std::chrono::nanoseconds pause) const {
+    const auto pause_ms = pause / std::chrono::milliseconds(1);
+    if (pause_ms < 25 || largest_.first < 16 * snapshot_piece) return {};  // with a small state, the machine was busy
+    return "commands have waited for " + std::to_string(pause_ms) + " ms while " + title_(largest_.second) +
+           " was read for a snapshot or a comparison: keep large data in a raft::cow_map, as a field of the state";
+  }
+
+  template <class Field>
+  void add_held(const Field& field, std::size_t number) {
+    write_value(parts_.back().bytes, static_cast<std::uint32_t>(field.size()));
+    parts_.back().held_field = number;
+    parts_.back().read_more = [this, number, next = field.begin(), end = field.end()](byte_buffer& more) mutable {
+      for (; next != end && more.size() < snapshot_piece; ++next) {
+        this->encode<lockstep::detail::value_depth::nested, typename Field::value_type>(more, number, *next);
+      }
+      return next != end;
+    };
+    parts_.emplace_back();
+  }
 
   template <class Field>
   void add_field(const Field& field, std::size_t number) {
@@ -104,7 +168,12 @@ class captured_state {
       };
       parts_.emplace_back();
     } else {
+      if constexpr (is_plain_container<Field>) {
+        if (hold_ && !as_) return add_held(field, number);
+      }
+      const std::size_t before = to.size();
       append(to, &narrow_field, number, field);
+      note_size(number, to.size() - before);
     }
   }
 
@@ -127,6 +196,8 @@ class captured_state {
 
   value_check check_;
   field_titles title_;
+  state_hold* hold_;
+  std::pair<std::size_t, std::size_t> largest_;  // bytes and number of a field that is no cow_map
   std::optional<shape> as_;
   std::deque<part> parts_{1};
   byte_buffer scratch_;
@@ -147,7 +218,7 @@ class snapshot_values {
 
   template <class Field>
   static step step_for(Field& field) {
-    if constexpr (is_cow_map<Field>) {
+    if constexpr (is_cow_map<Field> || is_plain_container<Field>) {
       return [&field, left = std::optional<std::uint32_t>()](bytes_view& rest) mutable {
         if (std::uint32_t count = 0; !left && take(rest, count)) {
           left = count;
@@ -197,6 +268,10 @@ class snapshot_values {
     return {errc::malformed, "cannot decode the service's state; " + why};
   }
 
+  template <is_plain_container Field>
+  static bool take_entry(bytes_view& rest, Field& into) {
+    return take_with(rest, [&into](lockstep::detail::value_reader& reader) { reader.read_next_of(into); });
+  }
   template <class Map>
   static bool take_entry(bytes_view& rest, Map& into) {
     using key_type = typename Map::key_type;
