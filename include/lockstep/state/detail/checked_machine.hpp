@@ -8,6 +8,7 @@
 #include "lockstep/raft/group_answer.hpp"
 #include "lockstep/raft/reports.hpp"
 #include "lockstep/rpc/client.hpp"
+#include "lockstep/state/detail/hashing_sink.hpp"
 #include "lockstep/state/detail/limits.hpp"
 #include "lockstep/state/detail/log_clock.hpp"
 #include "lockstep/state/detail/member_port.hpp"
@@ -55,7 +56,7 @@ class checked_machine {
   /// Remembers the state before the first record, for clear().
   awaitable<void> open() {
     if (machine_->stored()) throw std::invalid_argument("a state machine with its own disk needs Raft");
-    counting_sink to(&initial_, ~std::uint64_t{0});
+    copying_sink to(initial_);
     co_await machine_->snapshot(to);
   }
   void serve_on(basic_server<Env>& server) { serve_members(server, checks_purpose, others_.size() + 1, service_); }
@@ -169,20 +170,10 @@ class checked_machine {
   using history = typename session_upgrade<Env>::history;
   using whose = raft::detail::divergence::whose;
 
-  struct counting_sink final : raft::snapshot_sink {
-    counting_sink(byte_buffer* copy, std::uint64_t most) : to(copy), left(most) {}
-    awaitable<void> write(bytes_view bytes) override {
-      if (bytes.size() > left) throw system_error(errc::record_too_large);
-      const bool ends_turn = (left - bytes.size()) >> 16 != left >> 16;
-      left -= bytes.size();
-      hash.add(bytes);
-      if (to != nullptr) to->append(bytes);
-      const auto executor = co_await this_coro::executor;
-      if (ends_turn) co_await asio::post(executor, use_awaitable);
-    }
-    byte_buffer* to;
-    std::uint64_t left;
-    xxh3_stream hash;
+  struct copying_sink final : raft::snapshot_sink {
+    explicit copying_sink(byte_buffer& copy) : to(copy) {}
+    awaitable<void> write(bytes_view bytes) override { co_return to.append(bytes); }
+    byte_buffer& to;
   };
 
   [[nodiscard]] bool compares() const noexcept { return options_.period > duration(0); }
@@ -200,7 +191,7 @@ class checked_machine {
     if (of != at_ || !lock_.empty()) co_return;
     const gate::holder locked(lock_);
     hashed_ = of;
-    counting_sink to(nullptr, options_.max_state_bytes);
+    hashing_sink<Env> to(env_, options_.max_state_bytes);
     first_failure failure;
     co_await failure.of(machine_->digest(to));
     if (!failure.has_failed()) checks_.add_state(of.index, to.hash.result());
