@@ -154,6 +154,12 @@ class basic_append_log {
   [[nodiscard]] std::optional<segment_extent> segment_with(index_t index) const noexcept;
   /// The size of the segments' headers and records, without reserved space.
   [[nodiscard]] std::uint64_t size_bytes() const noexcept;
+  /// The same for the segments from that of record `index` on, with the records that are not synced yet.
+  [[nodiscard]] std::uint64_t bytes_from(index_t index) const noexcept;
+  /// The disk space that is reserved for the next records.
+  [[nodiscard]] std::uint64_t reserved_bytes() noexcept {
+    return std::max(segments_.newest_file().reserved, staging_.next_offset()) - staging_.next_offset();
+  }
   [[nodiscard]] const std::string& directory() const noexcept { return directory_.path(); }
   [[nodiscard]] const log_options& options() const noexcept { return options_; }
   /// The error that failed the log, if any. After directory_lost, the next open() will not find the records.
@@ -214,6 +220,11 @@ class basic_append_log {
   /// Compacts until the log is within `limits`, but not beyond `replaceable`, the last index in a durable snapshot.
   /// It also ends the active segment once that is a quarter of retention::max_age old, so a quiet log may become empty.
   awaitable<index_t> apply_retention(retention limits, index_t replaceable);
+
+  /// Begins a new segment, so that all records so far can be compacted. Does nothing if the disk has no room for it.
+  awaitable<void> begin_segment() { return flusher_.run_exclusive(end_segment()); }
+  /// For a disk that is nearly full: while this is set, the log keeps no files for reuse, and reserves in small steps.
+  void save_space(bool saves) { directory_.save_space(saves); }
 
   /// Removes every record and continues after `start`, atomically: a crash leaves the old log or the new one.
   /// A follower calls this once an installed snapshot is durable. A caller that stores an index for

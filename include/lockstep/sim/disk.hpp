@@ -97,6 +97,8 @@ class disk {
   /// Changes the capacity, also below what is used.
   void set_capacity(std::uint64_t bytes);
   [[nodiscard]] std::uint64_t used() const;
+  /// Empty if the capacity is unlimited.
+  [[nodiscard]] std::optional<std::uint64_t> free_space() const;
 
   // --- syncs in flight
   /// From now on syncs on disk threads begin and do not end, until release_syncs(). Those of sync_on::caller end.

@@ -53,6 +53,7 @@ class env {
   std::vector<std::string> list(const std::string& path, error_code& ec);
   awaitable<error_code> sync_directory(std::string path, sync_on where);
   file_lock lock(const std::string& path, error_code& ec);
+  [[nodiscard]] std::optional<std::uint64_t> free_space(const std::string& path) const;
 
   /// See node::descriptor_limit.
   [[nodiscard]] bool descriptors_left(std::size_t count) const;

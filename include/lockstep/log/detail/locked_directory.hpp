@@ -78,7 +78,14 @@ class locked_directory {
   // --- recycled files
 
   void adopt_recycled(const std::vector<std::string>& names) { recycled_ = names; }
-  [[nodiscard]] bool can_recycle() const noexcept { return recycled_.size() < options_.recycled_segments; }
+  [[nodiscard]] bool can_recycle() const noexcept {
+    return !saves_space_ && recycled_.size() < options_.recycled_segments;
+  }
+  [[nodiscard]] bool saves_space() const noexcept { return saves_space_; }
+  void save_space(bool saves) {
+    saves_space_ = saves;
+    if (saves) (void)remove_recycled();
+  }
   /// Takes a segment out of the log and keeps its file for reuse.
   awaitable<error_code> recycle(index_t first_index);
   /// Renames a recycled file to `to`. Returns false if there is none, or on an error.
@@ -99,6 +106,7 @@ class locked_directory {
   file watermark_;
   std::vector<std::string> recycled_;
   std::string shortage_;
+  bool saves_space_ = false;
 };
 
 template <environment Env>

@@ -126,4 +126,12 @@ std::uint64_t basic_append_log<Env>::size_bytes() const noexcept {
   return sum;
 }
 
+template <environment Env>
+std::uint64_t basic_append_log<Env>::bytes_from(index_t index) const noexcept {
+  std::uint64_t sum = staging_.unsynced_bytes();
+  for (std::size_t i = segments_.find(std::max(index, first_index())); i < segments_.size(); ++i)
+    sum += segments_[i].end;
+  return sum;
+}
+
 }  // namespace lockstep

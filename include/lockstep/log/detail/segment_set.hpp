@@ -188,7 +188,9 @@ auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
 template <environment Env>
 error_code segment_set<Env>::reserve(writable_file& target, std::uint64_t bytes) {
   error_code ec;
-  std::uint64_t upto = std::max(bytes, std::min(target.reserved + options_.reserve_bytes, options_.segment_bytes));
+  const std::uint64_t step =
+      directory_.saves_space() ? std::min(options_.reserve_bytes, options_.segment_bytes) / 32 : options_.reserve_bytes;
+  std::uint64_t upto = std::max(bytes, std::min(target.reserved + step, options_.segment_bytes));
   target.opened->allocate(target.reserved, upto - target.reserved, ec);
   if (is_disk_full(ec) && upto != bytes) {
     upto = bytes;

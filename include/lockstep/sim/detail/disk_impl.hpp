@@ -21,6 +21,10 @@ LOCKSTEP_SIM_DECL void disk::crash() { state_->is_crashed = true; }
 LOCKSTEP_SIM_DECL bool disk::crashed() const { return state_->is_crashed; }
 LOCKSTEP_SIM_DECL void disk::set_capacity(std::uint64_t bytes) { state_->capacity_pages = bytes / page_size; }
 LOCKSTEP_SIM_DECL std::uint64_t disk::used() const { return state_->space->pages_used * page_size; }
+LOCKSTEP_SIM_DECL std::optional<std::uint64_t> disk::free_space() const {
+  if (state_->capacity_pages == std::numeric_limits<std::uint64_t>::max() / page_size) return std::nullopt;
+  return std::max(state_->capacity_pages * page_size, used()) - used();
+}
 
 LOCKSTEP_SIM_DECL void disk::hold_syncs() { state_->holding = true; }
 LOCKSTEP_SIM_DECL void disk::release_syncs() {

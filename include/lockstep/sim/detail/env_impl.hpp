@@ -163,6 +163,10 @@ LOCKSTEP_SIM_DECL void env::create_directory(const std::string& path, error_code
   if (!dead(ec)) disk_->create_directory(path, ec);
 }
 
+LOCKSTEP_SIM_DECL std::optional<std::uint64_t> env::free_space(const std::string&) const {
+  return on_.storage.free_space();
+}
+
 LOCKSTEP_SIM_DECL std::vector<std::string> env::list(const std::string& path, error_code& ec) {
   if (dead(ec)) return {};
   return disk_->list(path, ec);
