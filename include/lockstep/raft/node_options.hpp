@@ -50,7 +50,8 @@ struct node_options {
   /// snapshot. The cost per command therefore does not grow with the state. 0: never. After a start, each member waits
   /// for a different further share, below one half, so that they do not all take their snapshots at once.
   std::uint64_t snapshot_after_bytes = 64u << 20;
-  /// How much of the log is kept when a snapshot covers it, for followers that are only a little behind.
+  /// How much of the log is kept when a snapshot covers it, for followers that are only a little behind. A leader keeps
+  /// more for a follower that catches up, and a nearly full disk keeps none.
   std::uint64_t keep_log_bytes = 64u << 20;
 
   /// The node rereads its log and its snapshot at 1.3 MB/s, repairs what is damaged, and then rests this long. 0:

@@ -12,7 +12,7 @@ template <environment Env>
 basic_node_base<Env>::basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine)
     : node_(env, std::move(options), *this),
       applier_(node_, std::move(machine)),
-      snapshots_(node_, applier_),
+      snapshots_(node_, applier_, [this](node_id id) { return links_.hears(id); }),
       admission_(node_, applier_),
       links_(node_, snapshots_, admission_),
       repair_(node_, applier_, snapshots_, links_) {}

@@ -51,6 +51,8 @@ class node_links {
   /// Tells the core of long frames that make progress. Call it before the core judges silence.
   void report_transfers();
   [[nodiscard]] bool connected(node_id id) const;
+  /// See hearing_test.
+  [[nodiscard]] bool hears(node_id id) const;
   /// Fills in the fields that concern other nodes.
   void describe(node_status& status) const;
   /// Whether that node's last report said so; see node/admission.hpp.
@@ -164,6 +166,7 @@ class node_links {
   void tell_if_removed(const remote& peer, connection& via);
 
   // node/records.hpp
+  [[nodiscard]] time_point flowed_at(node_id id) const;
   [[nodiscard]] bool has_records_frame(const remote& peer) const {
     return peer.wants_after || (fetching_ && fetching_->from == peer.id && !fetching_->is_sent);
   }
@@ -432,6 +435,7 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
   if (via->refused()) failure = via->refused();
   all.erase(via);
   if (all.empty()) node_.checks().forget(peer.id);
+  if (fetching_ && fetching_->from == peer.id) fetching_->is_sent = false;  // it may be lost
   report_disconnect(peer.id);
   primary_changed_.notify_all();
   node_.notify_changed();

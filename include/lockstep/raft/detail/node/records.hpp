@@ -5,6 +5,23 @@
 
 namespace lockstep::raft::detail {
 
+// --- silence
+
+template <environment Env>
+time_point node_links<Env>::flowed_at(node_id id) const {
+  time_point last{};
+  for (const connection& each : remotes_.at(id).connections) last = std::max(last, each.channel().flowed_at());
+  return last;
+}
+
+template <environment Env>
+bool node_links<Env>::hears(node_id id) const {
+  if (!connected(id)) return false;
+  const time_point last = std::max(flowed_at(id), remotes_.at(id).last_message.value_or(time_point()));
+  const bool may_be_quiet = node_.options().core.quiesce_after != instant();  // silence then ends the connection
+  return may_be_quiet || node_.env().now() - last < 2 * node_.options().core.election_timeout;
+}
+
 // --- asking
 
 template <environment Env>
@@ -25,13 +42,18 @@ awaitable<byte_buffer> node_links<Env>::fetch(node_id from, position before, std
 
 template <environment Env>
 awaitable<std::optional<byte_buffer>> node_links<Env>::ask(node_id from, position before, std::uint8_t request) {
-  const time_point until = node_.deadline_after(2 * node_.options().core.election_timeout);
+  const time_point asked = node_.env().now();
   fetching_ = std::make_unique<pending_fetch>();
   fetching_->from = from;
   fetching_->before = before;
   fetching_->kind = request;
   node_.notify_changed();
-  while (!fetching_->records && connected(from) && !node_.expired(until)) (void)co_await node_.wait_for_change(until);
+  while (!fetching_->records && connected(from)) {
+    const time_point until =
+        saturating_add(std::max(asked, flowed_at(from)), 2 * node_.options().core.election_timeout);
+    if (node_.expired(until)) break;
+    (void)co_await node_.wait_for_change(until);
+  }
   std::optional<byte_buffer> records = std::move(fetching_->records);
   fetching_.reset();
   co_return records;

@@ -206,7 +206,7 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
     } else if (plan.send == append_plan::what::snapshot || plan.next <= peer.damaged ||
                snapshots_.is_start_for(peer.id, plan.next)) {
       // The report has the log time for the snapshot.
-      if (via.understands_notices() && snapshots_.prepare_sending(peer.damaged)) co_await via.announce_group();
+      if (via.understands_notices() && peer.snapshot.prepare(peer.damaged)) co_await via.announce_group();
       if (node_.core().progress_of(peer.id)) co_await peer.snapshot.send(via.channel(), peer.damaged);
     } else if (const std::optional<message> out = read_append(peer, plan)) {
       node_.core_for_step().sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);

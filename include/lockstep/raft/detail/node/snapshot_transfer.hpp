@@ -24,8 +24,12 @@ class snapshot_sender {
   snapshot_sender(node_context<Env>& context, node_snapshots<Env>& snapshots, node_id follower)
       : node_(context), snapshots_(snapshots), follower_(follower) {}
 
-  /// Sends the newest snapshot. Reports only a failure to the core, which learns of success from the follower's
-  /// acknowledgement. If a snapshot must be taken first, it only waits for a change.
+  /// Whether send() has a snapshot. If not, it makes one due.
+  bool prepare(index_t least) {
+    return snapshots_.unfinished_for(follower_, least) || snapshots_.prepare_sending(least);
+  }
+  /// Continues a transfer, or sends the newest snapshot. Reports only a failure to the core, which learns of success
+  /// from the follower's acknowledgement. If a snapshot must be taken first, it only waits for a change.
   /// @param least  the snapshot must cover this record.
   awaitable<void> send(any_channel& over, index_t least);
   /// Takes an `accepted`, `refused` or `done` frame, from any connection with the follower.
@@ -39,6 +43,11 @@ class snapshot_sender {
   };
 
   [[nodiscard]] byte_buffer encode_offer(const snapshot_info& info) const;
+  void give_up() {
+    snapshots_.laggards().forget(follower_);
+    node_.core_for_step().snapshot_failed(follower_);
+    node_.notify_changed();
+  }
   [[nodiscard]] bool is_wanted() const {
     const progress* const known = node_.stopped() ? nullptr : node_.core().progress_of(follower_);
     return known && known->state() == progress::state_t::snapshot;
@@ -79,7 +88,7 @@ class snapshot_recipient {
 
 template <environment Env>
 awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
-  if (!snapshots_.prepare_sending(least)) {
+  if (!prepare(least)) {
     (void)co_await node_.wait_for_change();
     co_return;
   }
@@ -88,8 +97,10 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
     const system_error gap(errc::corrupt, "no snapshot covers the records before the log");
     co_return node_.driver().fail(std::make_exception_ptr(gap));
   }
-  const auto reader = snapshots_.open(newest->id.at.index);
+  auto reader = snapshots_.unfinished_for(follower_, least);
+  if (!reader) reader = snapshots_.open(newest->id.at.index);
   if (!reader) co_return;
+  snapshots_.laggards().on_transfer(follower_, reader);
   const snapshot_id& id = reader->info().id;
   node_.core_for_step().snapshot_sent(follower_, id.at.index);
   reply_.reset();
@@ -100,12 +111,15 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
   while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   if (is_wanted() && reply_->kind == snapshot_frame::accepted) {
     lockstep::detail::stream_pace<Env> pace(node_.env());
+    byte_buffer bytes;  // the next connection may use the reader while this one still sends
     snapshot_chunk chunk;
     chunk.checksum = id.checksum;
     chunk.offset = reply_->offset;
     while (chunk.offset < id.bytes && is_wanted()) {
       const encoded_words words = chunk.encode();
-      const std::array<bytes_view, 2> parts{words.view(), reader->chunk(chunk.offset)};
+      bytes.clear();
+      bytes.append(reader->chunk(chunk.offset));
+      const std::array<bytes_view, 2> parts{words.view(), bytes.view()};
       reply_.reset();
       co_await over.send(static_cast<std::uint8_t>(snapshot_frame::chunk), parts, snapshot_chunk::frame_flags);
       chunk.offset += parts[1].size();
@@ -114,10 +128,7 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
     }
     while (!reply_ && is_wanted()) (void)co_await node_.wait_for_change();
   }
-  if (is_wanted() && reply_->kind != snapshot_frame::done) {
-    node_.core_for_step().snapshot_failed(follower_);
-    node_.notify_changed();
-  }
+  if (is_wanted() && reply_->kind != snapshot_frame::done) give_up();
 }
 
 template <environment Env>

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "lockstep/raft/detail/node/applier.hpp"
+#include "lockstep/raft/detail/node/laggards.hpp"
 
 #include <algorithm>
 
@@ -15,8 +16,8 @@ class node_snapshots {
  public:
   using store_type = basic_snapshot_store<Env>;
 
-  node_snapshots(node_context<Env>& context, node_applier<Env>& applier)
-      : node_(context), applier_(applier), machine_lock_(applier.machine_lock()) {}
+  node_snapshots(node_context<Env>& context, node_applier<Env>& applier, const hearing_test& hears)
+      : node_(context), applier_(applier), laggards_(context, hears), machine_lock_(applier.machine_lock()) {}
 
   /// Takes a snapshot whenever one is due, until the node stops.
   awaitable<void> run();
@@ -50,6 +51,11 @@ class node_snapshots {
     if (applier_.is_on_disk()) require(by);
   }
 
+  [[nodiscard]] node_laggards<Env>& laggards() noexcept { return laggards_; }
+  /// See node_laggards::unfinished().
+  [[nodiscard]] auto unfinished_for(node_id follower, index_t least) {
+    return laggards_.unfinished(follower, std::max(least, std::min(upgraded_by_, newest_index_)));
+  }
   /// Whether the newest snapshot covers `index`, and can be sent. If not, it makes one due that does.
   bool prepare_sending(index_t index = 0) {
     if (has_whole_state_ && covers(index)) return true;
@@ -100,12 +106,22 @@ class node_snapshots {
   }
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
+  awaitable<void> compact();
+  [[nodiscard]] std::uint64_t period_bytes() const {
+    return std::max(node_.options().snapshot_after_bytes, newest_bytes_);
+  }
+  // A follower that can catch up lags by the age of its snapshot, plus less than its size for the transfer.
+  [[nodiscard]] index_t last_unneeded() const {
+    return laggards_.last_unneeded(newest_index_, 4 * std::max(period_bytes(), node_.options().log.segment_bytes));
+  }
   awaitable<void> store_markers();
   awaitable<void> store_time();
   awaitable<void> replace_state(const snapshot_info& info);
 
   node_context<Env>& node_;
   node_applier<Env>& applier_;
+  node_laggards<Env> laggards_;
+  bool keeps_for_laggard_ = false;  // the last compaction has stopped early
   index_t newest_index_ = 0;
   std::uint64_t newest_bytes_ = 0;
   std::uint64_t applied_bytes_before_ = 0;  // the applier's count at the last snapshot or attempt
@@ -147,6 +163,7 @@ void node_snapshots<Env>::check_newest(index_t wanted) {
 
 template <environment Env>
 void node_snapshots<Env>::renew() {
+  laggards_.forget_all();
   want(applier_.is_on_disk() ? content::placeholder : content::whole);
   if (std::exchange(is_damaged_, true)) return;
   node_.note_repair(path_of(newest_index_) + " is damaged, and is repaired by a new snapshot. Check the disk");
@@ -176,7 +193,7 @@ template <environment Env>
 bool node_snapshots<Env>::is_due() const {
   if (newest_index_ < requested_ || wanted_) return true;
   if (node_.options().snapshot_after_bytes == 0) return false;
-  const std::uint64_t period = std::max(node_.options().snapshot_after_bytes, newest_bytes_);
+  const std::uint64_t period = period_bytes();
   const std::uint64_t applied = applier_.applied_bytes() - applied_bytes_before_;
   return applied >= period && (is_staggered_ || applied - period >= stagger(period));
 }
@@ -202,6 +219,11 @@ awaitable<void> node_snapshots<Env>::run() {
     }
     if (node_.markers().needs_sync()) {
       co_await store_markers();
+      continue;
+    }
+    laggards_.prune();
+    if (keeps_for_laggard_ && machine_lock_.empty() && last_unneeded() == newest_index_) {
+      co_await compact();
       continue;
     }
     if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
@@ -234,8 +256,6 @@ awaitable<void> node_snapshots<Env>::take() {
   const bool is_whole = std::exchange(wanted_, std::nullopt) == content::whole || !applier_.is_on_disk();
   has_whole_state_ = has_whole_state_ && is_whole;
   const position at = applier_.applied();
-  retention kept;
-  kept.max_bytes = std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
   {
     const auto writer =
         store().begin(at, applier_.members(), node_.core().group_is_certain() ? node_.core().group() : 0);
@@ -259,7 +279,18 @@ awaitable<void> node_snapshots<Env>::take() {
   newest_index_ = at.index;
   is_damaged_ = false;
   co_await store().remove_older(1);
-  (void)co_await node_.log().apply_retention(kept, at.index);
+  co_await compact();
+}
+
+template <environment Env>
+awaitable<void> node_snapshots<Env>::compact() {
+  const gate::holder locked(machine_lock_);
+  retention kept;
+  kept.max_bytes = std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
+  const index_t last = last_unneeded();
+  keeps_for_laggard_ = last < newest_index_;
+  (void)co_await node_.log().apply_retention(kept, last);
+  node_.notify_changed();
 }
 
 // A marker must be durable before a snapshot covers the record that would set it again.
