@@ -82,7 +82,7 @@ std::string replica::too_few() const {
 std::string replica::unable() const {
   const raft::node_status now = node_->status();
   if (now.removed) return "this node was removed from its group; ADD it again, or end it";
-  return now.refill != 0 ? now.not_ready : now.trouble;
+  return now.refill != 0 || now.trouble == now.not_ready ? now.not_ready : "";
 }
 
 std::string replica::without_data() const {

@@ -7,6 +7,7 @@ import random
 import subprocess
 import sys
 from collections.abc import Callable
+from pathlib import Path
 
 from harness import Case, main, skip_all, until
 from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
@@ -23,11 +24,14 @@ def noise(size: int) -> str:
 class FullDisk(Case):
     acknowledged = "before"  # the last such write before there is room again
 
+    def mount(self, disk: Path, size: int) -> None:
+        disk.mkdir()
+        self.output("mount", "-t", "tmpfs", "-o", f"size={size}", "none", str(disk))
+        self.addCleanup(self.output, "umount", "--lazy", str(disk))
+
     def fill(self, system: System) -> None:
         disk = system.data(1)
-        disk.mkdir()
-        self.output("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", str(disk))
-        self.addCleanup(self.output, "umount", "--lazy", str(disk))
+        self.mount(disk, DISK_BYTES)
         system.start()
         system.put("before")
         system.expect("before")
@@ -96,6 +100,35 @@ class FullDisk(Case):
         self.fill(system)
         self.write_until(system, lambda: NO_SPACE in system.log(1))
         self.make_room(system)
+
+    def test_raft_with_all_disks_full(self) -> None:
+        system = Raft(self)
+        for node in system.founders:
+            self.mount(system.data(node), 16 << 20)
+        system.start()
+        system.put("before")
+        ctl = f"raft_ctl --endpoints {system.nodes()} --timeout 30s".split()
+        value = self.root / "value"
+        value.write_text(noise(512 << 10))
+        for number in itertools.count():
+            put = self.attempt(*ctl, "put", f"large-{number}", "--file", str(value))
+            if put.returncode != 0:
+                break
+        self.assertRegex(put.stderr, f"{NO_SPACE}.*nothing was changed")
+        for node in system.founders:
+            system.running[node].kill()
+            system.running[node].wait()
+        system.start()
+        self.assertIn("before", self.output(*ctl, "get", "before"))
+        until(lambda: all(system.fetch(node, "/readyz")[0] == 200 for node in system.founders))
+
+        snapshot = f"lockstep-ctl --cluster {system.cluster} --endpoints {system.nodes()} snapshot".split()
+        self.output(*snapshot)
+        for deleted in range(number):
+            self.output(*ctl, "del", f"large-{deleted}")
+        self.output(*snapshot)
+        for _ in range(number):
+            self.output(*ctl, "put", "large", "--file", str(value))
 
     def prkdb(self, system: System) -> None:
         self.fill(system)

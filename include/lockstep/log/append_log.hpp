@@ -146,6 +146,8 @@ class basic_append_log {
   [[nodiscard]] const position& synced() const noexcept { return flusher_.synced(); }
   /// The position before the first record in the log.
   [[nodiscard]] const position& base() const noexcept { return segments_.front().header.base; }
+  /// The position before the first record of the segment that is being written.
+  [[nodiscard]] const position& active_base() const noexcept { return segments_.back().header.base; }
   [[nodiscard]] index_t first_index() const noexcept { return base().index + 1; }
   [[nodiscard]] std::size_t segment_count() const noexcept { return segments_.size(); }
   /// Returns the first index of the segment that holds `index`, which names its file, or 0 if no segment holds it.

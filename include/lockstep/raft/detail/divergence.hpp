@@ -44,7 +44,16 @@ struct clock_reading {
   std::uint64_t time_ns = 0;  ///< 0: there is no reading
 };
 
-enum class ability : char { supplies_records = 'r', has_full_priority = 'p', catches_up = 'c' };
+enum class ability : char { supplies_records = 'r', has_full_priority = 'p', catches_up = 'c', makes_room = 'm' };
+
+/// What a member reports about a disk that is nearly full; see node/space.hpp.
+struct room_report {
+  static constexpr int ample = 26;
+  int level = ample;  ///< its slack, in halves of the margin. Below `ample` it is a capital letter among the abilities
+  bool is_making_more = false;
+
+  friend bool operator==(const room_report&, const room_report&) = default;
+};
 
 struct divergence {
   enum class whose : std::uint8_t { none, another_node, undecided, this_node };  ///< in rising order of harm
@@ -98,6 +107,11 @@ class divergence_check {
     const auto found = others_.find(id);
     return found != others_.end() && found->second.more.find(static_cast<char>(wanted)) != std::string::npos;
   }
+  /// @return whether the report has changed.
+  bool set_room(room_report own);
+  /// Ample, unless that is another node which has reported less.
+  [[nodiscard]] room_report room_of(node_id id) const;
+  [[nodiscard]] bool is_another_short() const noexcept { return !short_of_room_.empty(); }
   [[nodiscard]] std::uint64_t serial() const noexcept { return own_.serial; }
   [[nodiscard]] byte_buffer encode_report(const clock_reading& clock = {}) const;
   /// @return false if the bytes are no report.
@@ -137,6 +151,7 @@ class divergence_check {
 
   member_report own_;
   std::map<node_id, member_report> others_;  // of the connected nodes
+  std::map<node_id, room_report> short_of_room_;
   std::uint64_t announcements_ = 0;
   bool must_judge_ = false;
   divergence found_;

@@ -107,6 +107,31 @@ LOCKSTEP_DECL void divergence_check::set_ability(ability own, bool has_it) {
   note_change();
 }
 
+inline bool is_room_level(char letter) { return letter >= 'A' && letter <= 'Z'; }
+
+inline room_report room_in(const member_report& report) {
+  room_report found;
+  for (const char each : report.more) {
+    if (is_room_level(each)) found.level = each - 'A';
+    if (each == static_cast<char>(ability::makes_room)) found.is_making_more = true;
+  }
+  return found;
+}
+
+LOCKSTEP_DECL bool divergence_check::set_room(room_report own) {
+  if (room_in(own_) == own) return false;
+  std::erase_if(own_.more, is_room_level);
+  if (own.level != room_report::ample) own_.more += static_cast<char>('A' + own.level);
+  set_ability(ability::makes_room, own.is_making_more);
+  note_change();
+  return true;
+}
+
+LOCKSTEP_DECL room_report divergence_check::room_of(node_id id) const {
+  const auto found = short_of_room_.find(id);
+  return found == short_of_room_.end() ? room_report() : found->second;
+}
+
 LOCKSTEP_DECL byte_buffer divergence_check::encode_report(const clock_reading& clock) const {
   member_report report = own_;
   for (const std::uint64_t each : {clock.last.epoch, clock.last.index, clock.last.chain, clock.time_ns}) {
@@ -136,12 +161,15 @@ LOCKSTEP_DECL bool divergence_check::take_report(node_id from, bytes_view bytes)
   if (report->serial < known.serial) return true;  // it was overtaken on the other connection
   if (report->announcement != known.announcement) ++announcements_;
   known = std::move(*report);
+  short_of_room_.erase(from);
+  if (const room_report room = room_in(known); room != room_report()) short_of_room_[from] = room;
   must_judge_ = true;
   return true;
 }
 
 LOCKSTEP_DECL void divergence_check::forget(node_id disconnected) {
   if (others_.erase(disconnected) == 0) return;
+  short_of_room_.erase(disconnected);
   ++announcements_;
   must_judge_ = true;
 }

@@ -34,6 +34,7 @@ inline group_answer answer_of_node(const error_code& error) {
   group_answer answer;
   answer.error = error == errc::overloaded ? make_error_code(errc::not_leader) : error;
   answer.outcome_unknown = error == errc::timed_out;
+  if (error == std::errc::no_space_on_device) answer.text = std::string(no_room_text) + "; nothing was changed";
   return answer;
 }
 

@@ -57,6 +57,7 @@ awaitable<error_code> basic_node_base<Env>::snapshot(duration limit) {
     co_return error.code();
   }
   snapshots_.request(wanted);
+  snapshots_.space().renew_allowance();
   while (!snapshots_.covers(wanted)) {
     if (const error_code ec = node_.expired(until)) co_return ec;
     (void)co_await node_.wait_for_change(until);
@@ -184,6 +185,8 @@ node_status basic_node_base<Env>::status() const {
   const bool lags = node_.health().lags(node_.env().now());
   const bool is_stalled = !made.removed && made.trouble == lockstep::detail::stalled_disk_text;
   made.not_ready = lockstep::detail::why_not_ready(node_.env(), is_stalled, detail::why_not_ready(made, lags));
+  // A node that keeps its reserve still serves reads, so it stays ready.
+  if (made.trouble.empty() && snapshots_.space().is_full()) made.trouble = detail::no_room_text;
   made.repairs = node_.health().repairs();
   return made;
 }

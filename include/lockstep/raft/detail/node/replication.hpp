@@ -13,6 +13,7 @@
 
 #include "lockstep/base/invariants.hpp"
 #include "lockstep/raft/node.hpp"
+#include "lockstep/raft/session_command.hpp"
 
 #include LOCKSTEP_ASIO(asio/post.hpp)
 
@@ -38,9 +39,16 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   intake_pass pass(node_.intake(), {1, command.size()}, until);
   if (caller == detail::called_by::program && !pass.try_enter(now)) co_await pass.wait(client);
   const bool is_admitted = caller == detail::called_by::member || pass.is_admitted();
+  detail::node_space<Env>& space = snapshots_.space();
+  const std::size_t bytes = log_format::record_bytes(detail::timestamp_bytes + command.size());
+  const bool is_upkeep = caller == detail::called_by::member && !detail::command_in(command);
+  const detail::record_use use = is_upkeep ? detail::record_use::upkeep : detail::record_use::command;
+  space.refresh(now);
+  if (is_admitted && !space.fits(bytes)) co_await space.wait_for_room(bytes, use, until);
   if (is_admitted && must_wait_to_append(command)) co_await wait_to_append(caller, command, until);
   result.error =
-      !is_admitted || must_wait_to_append(command) ? make_error_code(errc::overloaded) : step_proposal(command);
+      !is_admitted || must_wait_to_append(command) ? make_error_code(errc::overloaded) : space.admit(bytes, use);
+  if (!result.error) result.error = step_proposal(command);
   if (!result.error) {
     detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
     for (; !pending.done() && !node_.expired(until); node_.refer_soon(caller, until))
@@ -97,6 +105,7 @@ std::size_t basic_node_base<Env>::step_proposals(std::span<const bytes_view> com
     if (check_room(each)) break;
     bytes += log_format::record_bytes(detail::timestamp_bytes + each.size());
     if (fitting != 0 && (bytes > node_.options().log.max_unsynced_bytes || !log().has_room_for(bytes))) break;
+    if (!snapshots_.space().fits(bytes)) break;
     ++fitting;
   }
   if (fitting == 0) return 0;
@@ -164,7 +173,9 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
       result.bad_records = log().append_encoded(encoded, result.read_buffer) != log_codec::record_verdict::ok;
     }
     std::optional<std::array<std::byte, detail::timestamp_bytes>> timestamp;
+    std::size_t bytes = decided.append.bytes().size();
     for (const own_record& each : decided.append_own) {
+      bytes += log_format::record_bytes(detail::timestamp_bytes + each.payload.size());
       if (each.kind == data_record) {
         if (!timestamp) timestamp = node_.clock().stamp(log().last().index + decided.append_own.size());
         const std::array<bytes_view, 2> payload{bytes_view(*timestamp), each.payload};
@@ -174,6 +185,7 @@ void basic_node_base<Env>::append(const effects& decided, detail::step_result& r
       }
     }
     node_.health().on_written();
+    snapshots_.space().on_appended(bytes);
     node_.intake().on_appended(log().last().index);
   } catch (const system_error& error) {
     result.append_error = error;

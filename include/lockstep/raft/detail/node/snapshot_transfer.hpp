@@ -116,6 +116,8 @@ awaitable<void> snapshot_sender<Env>::send(any_channel& over, index_t least) {
     chunk.checksum = id.checksum;
     chunk.offset = reply_->offset;
     while (chunk.offset < id.bytes && is_wanted()) {
+      // The log no longer continues this snapshot, and its file takes space.
+      if (snapshots_.space().is_short() && id.at.index < node_.log().base().index) co_return give_up();
       const encoded_words words = chunk.encode();
       bytes.clear();
       bytes.append(reader->chunk(chunk.offset));

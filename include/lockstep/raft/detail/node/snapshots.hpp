@@ -6,6 +6,7 @@
 
 #include "lockstep/raft/detail/node/applier.hpp"
 #include "lockstep/raft/detail/node/laggards.hpp"
+#include "lockstep/raft/detail/node/space.hpp"
 
 #include <algorithm>
 
@@ -17,7 +18,11 @@ class node_snapshots {
   using store_type = basic_snapshot_store<Env>;
 
   node_snapshots(node_context<Env>& context, node_applier<Env>& applier, const hearing_test& hears)
-      : node_(context), applier_(applier), laggards_(context, hears), machine_lock_(applier.machine_lock()) {}
+      : node_(context),
+        applier_(applier),
+        laggards_(context, hears),
+        space_(context, hears),
+        machine_lock_(applier.machine_lock()) {}
 
   /// Takes a snapshot whenever one is due, until the node stops.
   awaitable<void> run();
@@ -51,6 +56,8 @@ class node_snapshots {
     if (applier_.is_on_disk()) require(by);
   }
 
+  [[nodiscard]] node_space<Env>& space() noexcept { return space_; }
+  [[nodiscard]] const node_space<Env>& space() const noexcept { return space_; }
   [[nodiscard]] node_laggards<Env>& laggards() noexcept { return laggards_; }
   /// See node_laggards::unfinished().
   [[nodiscard]] auto unfinished_for(node_id follower, index_t least) {
@@ -80,7 +87,7 @@ class node_snapshots {
   /// Takes a snapshot that was copied into the store, and restores it unless the state is that far already.
   awaitable<void> adopt(const snapshot_info& copied) {
     if (applier_.applied().index < copied.id.at.index) co_await restore(copied.id.at.index);
-    newest_index_ = copied.id.at.index;
+    set_newest(copied);
     has_whole_state_ = !holds_placeholder(store(), copied);
     release_whole();
   }
@@ -107,6 +114,14 @@ class node_snapshots {
   [[nodiscard]] bool is_due() const;
   awaitable<void> take();
   awaitable<void> compact();
+  awaitable<void> make_room();
+  [[nodiscard]] bool has_applied_sealed() const {
+    return sealed_ && applier_.applied().index >= std::min(*sealed_, node_.log().last().index);
+  }
+  void set_newest(const snapshot_info& info) {
+    newest_index_ = info.id.at.index;
+    space_.on_snapshot(newest_index_, applier_.is_on_disk() ? 0 : info.state_bytes);
+  }
   [[nodiscard]] std::uint64_t period_bytes() const {
     return std::max(node_.options().snapshot_after_bytes, newest_bytes_);
   }
@@ -121,6 +136,8 @@ class node_snapshots {
   node_context<Env>& node_;
   node_applier<Env>& applier_;
   node_laggards<Env> laggards_;
+  node_space<Env> space_;
+  std::optional<index_t> sealed_;   // make_room() has ended a segment here, and a snapshot is due once that is applied
   bool keeps_for_laggard_ = false;  // the last compaction has stopped early
   index_t newest_index_ = 0;
   std::uint64_t newest_bytes_ = 0;
@@ -173,8 +190,9 @@ void node_snapshots<Env>::renew() {
 
 template <environment Env>
 struct node_snapshots<Env>::file_sink final : snapshot_sink {
-  file_sink(node_snapshots& of, typename store_type::writer& to) : file(to), pace(of.node_.env()) {}
+  file_sink(node_snapshots& of, typename store_type::writer& to) : file(to), space(of.space_), pace(of.node_.env()) {}
   awaitable<void> write(bytes_view bytes) override {
+    space.before_snapshot_write(bytes.size());
     return pace.is_due_after(bytes.size()) ? write_and_yield(bytes) : file.write(bytes);
   }
   awaitable<void> write_and_yield(bytes_view bytes) {
@@ -186,12 +204,13 @@ struct node_snapshots<Env>::file_sink final : snapshot_sink {
     }
   }
   typename store_type::writer& file;
+  node_space<Env>& space;
   lockstep::detail::stream_pace<Env> pace;
 };
 
 template <environment Env>
 bool node_snapshots<Env>::is_due() const {
-  if (newest_index_ < requested_ || wanted_) return true;
+  if (newest_index_ < requested_ || wanted_ || has_applied_sealed()) return true;
   if (node_.options().snapshot_after_bytes == 0) return false;
   const std::uint64_t period = period_bytes();
   const std::uint64_t applied = applier_.applied_bytes() - applied_bytes_before_;
@@ -226,11 +245,18 @@ awaitable<void> node_snapshots<Env>::run() {
       co_await compact();
       continue;
     }
+    space_.refresh(node_.env().now());
+    if ((space_.must_make_room() || space_.should_try_snapshot()) && !sealed_ && machine_lock_.empty() &&
+        applier_.applied().index != 0 && !node_.storage().may_mend()) {
+      co_await make_room();
+      continue;
+    }
     if (!is_due() || !machine_lock_.empty() || !applier_.is_usable()) {
       (void)co_await node_.wait_for_change(retry_at);
       continue;
     }
     const time_point begun = node_.env().now();
+    const bool makes_room = has_applied_sealed();
     try {
       co_await take();
     } catch (const unrestorable_state& error) {
@@ -243,6 +269,12 @@ awaitable<void> node_snapshots<Env>::run() {
       // An attempt takes the space that the log needs, so a long one is repeated rarely.
       if (newest_index_ < required_) retry_at = lacks_space_until_ + 10 * (node_.env().now() - begun);
     }
+    space_.after_snapshot_writes();
+    if (makes_room) {
+      space_.on_room_made(node_.log().base().index >= *sealed_, node_.env().now() - begun);
+      sealed_.reset();
+    }
+    space_.measure();
     node_.notify_changed();
   }
 }
@@ -271,12 +303,13 @@ awaitable<void> node_snapshots<Env>::take() {
     co_await node_.log().sync_watermark();
     co_await store_time();
     const snapshot_info written = co_await writer->finish();
+    set_newest(written);
+    space_.after_snapshot_writes();
     newest_bytes_ = written.state_bytes;
     has_whole_state_ = is_whole;
     if (is_whole) applier_.note_state_bytes(written.state_bytes);
     if (is_whole && wanted_ == content::whole) wanted_.reset();
   }
-  newest_index_ = at.index;
   is_damaged_ = false;
   co_await store().remove_older(1);
   co_await compact();
@@ -286,10 +319,27 @@ template <environment Env>
 awaitable<void> node_snapshots<Env>::compact() {
   const gate::holder locked(machine_lock_);
   retention kept;
-  kept.max_bytes = std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
-  const index_t last = last_unneeded();
+  kept.max_bytes = sealed_ ? 1 : std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
+  const index_t last = sealed_ ? newest_index_ : last_unneeded();
   keeps_for_laggard_ = last < newest_index_;
   (void)co_await node_.log().apply_retention(kept, last);
+  node_.notify_changed();
+}
+
+// Drops the records that the newest snapshot covers. If that is not enough, the next one will cover whole segments.
+template <environment Env>
+awaitable<void> node_snapshots<Env>::make_room() {
+  const gate::holder locked(machine_lock_);
+  if (!is_damaged_) (void)co_await node_.log().compact_prefix(newest_index_ + 1);
+  laggards_.prune();
+  space_.measure();
+  if (space_.must_make_room() || space_.should_try_snapshot()) {
+    co_await node_.log().sync();
+    co_await node_.log().begin_segment();
+    const index_t last = node_.log().last().index;
+    const index_t boundary = node_.log().active_base().index;
+    sealed_ = boundary > node_.log().base().index ? boundary : last;
+  }
   node_.notify_changed();
 }
 
@@ -330,7 +380,7 @@ template <environment Env>
 awaitable<void> node_snapshots<Env>::load(const std::optional<snapshot_info>& newest) {
   const bool has_resumed = applier_.resume(newest);
   if (!newest) co_return;
-  newest_index_ = newest->id.at.index;
+  set_newest(*newest);
   has_whole_state_ = !holds_placeholder(store(), *newest);
   if (!has_resumed && !has_whole_state_) {
     throw system_error(errc::corrupt, "the state machine no longer has the state that it stored at record " +
@@ -357,7 +407,7 @@ awaitable<void> node_snapshots<Env>::restore(index_t index) {
     throw lockstep::detail::worded_error(error.code(), explain(error));
   }
   applied_bytes_before_ = applier_.applied_bytes();
-  newest_index_ = index;
+  set_newest(reader->info());
   newest_bytes_ = reader->info().state_bytes;
   is_staggered_ = is_damaged_ = false;
   has_whole_state_ = true;
