@@ -43,6 +43,9 @@ if(TARGET cityhall AND NOT LOCKSTEP_SANITIZE)
 endif()
 
 if(TARGET ledger)
+  add_executable(lockstep_bench_pauses service/pauses.cpp)
+  target_link_libraries(lockstep_bench_pauses PRIVATE lockstep_compiled)
+
   find_package(SQLite3 REQUIRED)
   add_executable(lockstep_bench_service service/large_states.cpp)
   target_include_directories(lockstep_bench_service PRIVATE "${PROJECT_SOURCE_DIR}/examples")
