@@ -73,6 +73,27 @@ TEST(raft_repair, two_nodes_with_damaged_snapshots_and_compacted_logs_take_that_
   }
 }
 
+TEST(raft_repair, a_copy_that_takes_long_on_a_slow_link_is_sent_once) {
+  constexpr std::size_t bytes = 500'000;
+  group of(23);
+  of.command_bytes = bytes;
+  ASSERT_TRUE(of.goes_on(1));
+  of.command_bytes = 100;
+  const index_t large = of.nodes[of.leader()]->applied();
+  ASSERT_TRUE(of.goes_on(10));
+  crash_all(of);
+  sim::node &damaged = *of.world.nodes()[0], &source = *of.world.nodes()[1];
+  damage(damaged, large);
+  of.world.net().limit_bandwidth(source, damaged, bytes / 5);
+  const std::uint64_t before = of.world.net().bytes_sent(source, damaged);
+  of.start(0);
+  of.start(1);
+  ASSERT_TRUE(of.world.run_until([&] { return damaged.failure() != nullptr; }, 5s));
+  of.start(0);
+  ASSERT_TRUE(of.goes_on(3));
+  EXPECT_LT(of.world.net().bytes_sent(source, damaged) - before, bytes * 3 / 2);
+}
+
 TEST(raft_repair, no_node_votes_if_a_record_is_damaged_on_all) {
   group of(23);
   of.command_bytes = 100;

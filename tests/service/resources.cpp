@@ -1,0 +1,298 @@
+// A service behind a slow link, on full disks, with a slow apply(), and with a state that takes long to read.
+#include "lockstep/sim/compute.hpp"
+
+#include "group.hpp"
+
+#include <set>
+
+namespace lockstep::raft::test::resources {
+/// Takes this long to encode.
+struct costly {
+  duration time{};
+};
+}  // namespace lockstep::raft::test::resources
+
+template <>
+struct lockstep::value_as<lockstep::raft::test::resources::costly> {
+  static duration to(const raft::test::resources::costly& it) {
+    sim::compute(it.time);
+    return it.time;
+  }
+  static raft::test::resources::costly from(duration time) { return {time}; }
+};
+
+namespace lockstep::raft::test::resources {
+namespace {
+
+struct put {
+  int key = 0;
+  std::string value;  // empty: deletes the key
+  duration to_apply{};
+  duration to_encode{};
+};
+struct count {};
+struct store {
+  std::map<int, std::pair<std::string, costly>> all;
+  std::uint64_t puts = 0;
+
+  void apply(const put& it, const context&) {
+    sim::compute(it.to_apply);
+    ++puts;
+    all[it.key] = {it.value + std::string(*flaw, '!'), {it.to_encode}};
+    if (it.value.empty()) all.erase(it.key);
+  }
+  [[nodiscard]] int read(const count&) const { return static_cast<int>(all.size()); }
+
+  transient<std::size_t> flaw;
+};
+using storing = service<store, put, count>;
+
+class service_resources : public service_fixture {
+ protected:
+  static constexpr std::size_t large = 16 << 10;
+
+  service_resources() {
+    group.options().checks = check_options();
+    group.options().scrub_pause = 0s;
+    group.options().snapshot_after_bytes = group.options().keep_log_bytes = group.options().log.segment_bytes = 64
+                                                                                                                << 10;
+    group.member_options().on_event = [this](const member_event& it) { events += it.text + "\n"; };
+  }
+  void launch() {
+    for (const node_id id : {1U, 2U, 3U}) {
+      run.run(group.member(id), [this, id](sim::env& on) { return live(on, id); });
+    }
+    client.emplace(visitor(), group.cluster());
+    write(0, 0);
+  }
+  awaitable<void> live(sim::env& on, node_id id) {
+    store state;
+    *state.flaw = id == flawed ? 1 : 0;
+    const std::shared_ptr<member_type> self =
+        co_await storing::open(on, group.cluster(), id, state, "/data", group.options(), group.member_options());
+    members[id] = self;
+    co_await self->run();
+  }
+
+  node_status status(node_id id) {
+    wait_until([&] { return !members[id].expired(); });
+    return members[id].lock()->status();
+  }
+  node_id leader() { return get(client->untyped().group(10s)).leader; }
+  node_id follower() { return leader() % 3 + 1; }
+  void write(int key, std::size_t bytes, duration to_apply = 0s, duration to_encode = 0s) {
+    get(client->apply(put{key, std::string(bytes, 'x'), to_apply, to_encode}, 20s));
+  }
+  /// @return the first key that was refused.
+  int fill(int key, std::size_t bytes) {
+    try {
+      for (;; ++key) write(key, bytes);
+    } catch (const call_error& error) {
+      EXPECT_THAT(error.what(), HasSubstr("No space left"));
+      EXPECT_EQ(error.effect(), call_effect::not_applied);
+    }
+    return key;
+  }
+  int count_as_new_client() {
+    auto other = client_of<storing>();
+    return get(other.read(count(), 10s));
+  }
+  void limit_disks(std::initializer_list<node_id> ids) {
+    for (const node_id id : ids) group.member(id).storage.set_capacity(1 << 20);
+  }
+  /// Makes a state of 48 large values without one follower, and then starts that behind a slow link.
+  node_id start_laggard(std::uint64_t bytes_per_second) {
+    const node_id late = follower();
+    group.member(late).crash();
+    for (int key = 0; key < 48; ++key) write(key, large);
+    get(client->untyped().snapshot(10s)).throw_if_failed();
+    for (int key = 0; key < 36; ++key) write(key, large);
+    run.in().net().limit_bandwidth(group.member(leader()), group.member(late), bytes_per_second);
+    group.member(late).start();
+    return late;
+  }
+
+  using member_type = service_member<sim::env, storing>;
+  std::map<node_id, std::weak_ptr<member_type>> members;
+  std::optional<storing::client<sim::env>> client;
+  std::string events;
+  node_id flawed = 0;
+};
+
+// --- a follower that is far behind
+
+TEST_F(service_resources, a_follower_gets_one_snapshot_and_then_the_log_despite_cuts_and_newer_snapshots) {
+  launch();
+  const node_id late = start_laggard(200'000), first = leader();
+  std::set<std::string> received;
+  group.member(late).storage.on_operation([&](const sim::op& it) {
+    if (it.path.ends_with(".part")) received.insert(it.path);
+  });
+  for (int i = 1; i < 300 && status(late).applied + 3 < status(first).applied; ++i) {
+    write(i % 48, large);
+    run.in().run_for(150ms);
+    if (i == 18) run.in().net().reset(group.member(first), group.member(late));
+  }
+  group.member(late).storage.on_operation({});
+  EXPECT_GE(status(late).applied + 3, status(first).applied);
+  EXPECT_EQ(received.size(), 1U);
+  run.in().run_for(2s);
+  EXPECT_GT(status(first).first + 10, status(first).snapshot) << "the kept records are compacted";
+}
+
+TEST_F(service_resources, the_log_that_is_kept_for_a_follower_has_a_bound) {
+  launch();
+  (void)start_laggard(10'000);
+  run.in().run_for(2s);
+  for (int i = 0; i < 400; ++i) write(i % 48, large);
+  EXPECT_LT(group.member(leader()).storage.used(), large * 48 * 7);
+}
+
+TEST_F(service_resources, the_log_that_is_kept_for_a_follower_gives_way_on_a_short_disk) {
+  launch();
+  (void)start_laggard(100'000);
+  run.in().run_for(2s);
+  group.member(leader()).storage.set_capacity(large * 48 * 4);
+  const term_t term = status(leader()).core.term;
+  for (int i = 0; i < 150; ++i) write(i % 48, large);
+  EXPECT_EQ(status(leader()).core.term, term);
+}
+
+// --- full disks
+
+TEST_F(service_resources, full_disks_keep_their_leader_serve_reads_and_are_freed_by_deleting) {
+  limit_disks({1, 2, 3});
+  launch();
+  const term_t term = status(leader()).core.term;
+  const int large_keys = fill(0, large);
+  EXPECT_GT(large_keys, 20);
+  const int keys = fill(large_keys, 800);
+  (void)fill(keys, 0);  // not even deletions pass now
+  run.in().run_for(10s);
+  EXPECT_EQ(count_as_new_client(), keys);
+  EXPECT_EQ(status(leader()).core.term, term);
+  EXPECT_THAT(status(leader()).trouble, HasSubstr("No space left"));
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(status(id).not_ready, "");
+
+  get(client->untyped().snapshot(10s)).throw_if_failed();
+  for (int key = 0; key < large_keys; ++key) write(key, 0);
+  run.in().run_for(10s);
+  for (int i = 0; i < 80; ++i) write(i % 10, large);
+  EXPECT_EQ(status(leader()).trouble, "");
+}
+
+TEST_F(service_resources, full_disks_serve_reads_after_a_power_loss_of_all_members) {
+  limit_disks({1, 2, 3});
+  launch();
+  const int keys = fill(0, large);
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).lose_power(sim::power_cut::seeded(id));
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).start();
+  EXPECT_EQ(count_as_new_client(), keys);
+  group.member(leader()).crash();
+  EXPECT_EQ(count_as_new_client(), keys);
+}
+
+TEST_F(service_resources, disks_that_are_too_small_for_the_options_take_snapshots_early) {
+  group.options().snapshot_after_bytes = group.options().keep_log_bytes = 64 << 20;
+  limit_disks({1, 2, 3});
+  launch();
+  std::vector<std::shared_ptr<later<void>>> calls(100);
+  int key = 0;
+  for (auto& each : calls) each = begin(client->apply(put{++key % 16, std::string(large, 'x')}));
+  for (const auto& each : calls) get(each);
+}
+
+TEST_F(service_resources, a_leader_whose_disk_alone_is_full_hands_over_and_no_write_fails) {
+  launch();
+  const node_id first = leader();
+  limit_disks({first});
+  run.in().run_for(1s);
+  for (int key = 0; key < 70; ++key) write(key, large);
+  EXPECT_NE(leader(), first);
+}
+
+TEST_F(service_resources, a_leader_with_room_refuses_what_no_quorum_can_store) {
+  launch();
+  limit_disks({follower(), follower() % 3 + 1});
+  run.in().run_for(1s);
+  const int keys = fill(0, large);
+  EXPECT_EQ(count_as_new_client(), keys);
+}
+
+TEST_F(service_resources, a_leader_stays_when_other_programs_fill_all_disks) {
+  launch();
+  const term_t term = status(leader()).core.term;
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).storage.set_capacity(0);
+  run.in().run_for(1s);
+  const int keys = fill(0, large);
+  run.in().run_for(10s);
+  EXPECT_EQ(count_as_new_client(), keys);
+  EXPECT_EQ(status(leader()).core.term, term);
+  limit_disks({1, 2, 3});
+  run.in().run_for(1s);
+  write(0, large);
+}
+
+// --- readiness
+
+TEST_F(service_resources, no_member_is_ready_while_it_replays_its_log) {
+  launch();
+  for (int key = 0; key < 100; ++key) write(key, 1, 50ms);
+  run.in().run_for(1s);
+  const index_t last = status(leader()).applied;
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).start();
+  for (int step = 0; step < 100; ++step) {
+    run.in().run_for(100ms);
+    for (const node_id id : {1U, 2U, 3U}) ASSERT_TRUE(status(id).applied >= last || !status(id).not_ready.empty());
+  }
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(status(id).not_ready, "");
+}
+
+// --- a state that takes long to read
+
+TEST_F(service_resources, a_slow_plain_map_causes_no_election_and_an_event_names_the_cure) {
+  group.options().snapshot_after_bytes = 64 << 20;
+  launch();
+  const term_t term = status(leader()).core.term;
+  for (int key = 0; key < 140; ++key) write(key, large / 2, 0s, 20ms);
+  const auto taken = begin(client->untyped().snapshot(20s));
+  for (int i = 0; i < 50; ++i) {
+    write(1000 + i, 1);
+    run.in().run_for(200ms);
+  }
+  get(taken).throw_if_failed();
+  EXPECT_EQ(status(leader()).core.term, term);
+  EXPECT_THAT(events, ContainsRegex("state.all was read.*cow_map"));
+
+  const node_id restored = leader();
+  const index_t last = status(restored).applied;
+  group.member(restored).crash();
+  group.member(restored).start();
+  run.in().run_for(30s);
+  EXPECT_GE(status(restored).equal_at, last);
+}
+
+TEST(session_pieces, a_large_table_is_encoded_in_pieces) {
+  session_table table;
+  table.keep_own_limits();
+  for (index_t index = 1; index <= 3000; ++index) {
+    table.advance(index, 1);
+    (void)table.open(session_limits());
+  }
+  byte_buffer piece, whole;
+  EXPECT_NE(table.encode_piece(piece, session_table::responses_are::kept, 0), 0U);
+  table.encode(whole);
+  EXPECT_LT(2 * piece.size(), whole.size());
+  EXPECT_EQ(session_table::decode(whole.view()).value().size(), 3000U);
+}
+
+TEST_F(service_resources, a_difference_in_a_map_that_is_read_in_pieces_is_found) {
+  flawed = 2;
+  launch();
+  for (int key = 0; key < 40; ++key) write(key, large);
+  EXPECT_THAT(stop_of(2), HasSubstr("the state after record"));
+}
+
+}  // namespace
+}  // namespace lockstep::raft::test::resources
