@@ -58,11 +58,14 @@ class node_space {
   }
   /// Only a snapshot shows whether the commands since the last one have deleted data.
   [[nodiscard]] bool should_try_snapshot() const {
-    return is_short_ && takes_snapshots() && node_.log().last().index > snapshot_index_ && measured_at_ >= next_try_;
+    if (!is_short_ || !takes_snapshots() || node_.log().last().index <= snapshot_index_) return false;
+    const bool is_urgent = spare_after(wanted_) < margin() && !has_failed_;
+    return measured_at_ - tried_at_ >= (is_urgent ? 1 : 5) * (std::chrono::seconds(1) + 10 * try_took_);
   }
   void on_room_made(bool has_succeeded, duration took) {
     has_failed_ = !has_succeeded;
-    next_try_ = node_.deadline_after(std::chrono::seconds(5) + 50 * took);
+    tried_at_ = node_.env().now();
+    try_took_ = took;
   }
   /// An operator has asked for a snapshot: more small commands may pass.
   void renew_allowance() noexcept { allowance_.reset(); }
@@ -124,7 +127,8 @@ class node_space {
   bool is_watching_ = false;
 
   bool has_failed_ = false;  // to make room, at the last attempt
-  time_point next_try_{};
+  time_point tried_at_{};
+  duration try_took_{};
   std::int64_t wanted_ = 0;  // the largest command that has not fitted lately
   time_point wanted_until_{};
   std::optional<std::int64_t> allowance_;  // what is left for small commands; empty: not granted yet
@@ -160,7 +164,7 @@ void node_space<Env>::measure() {
   if (is_short_ && !was_short) {
     node_.log().save_space(true);
     read_disk();
-    next_try_ = node_.deadline_after(std::chrono::seconds(5));
+    tried_at_ = measured_at_;
   }
   node_.log().save_space(is_short_);
   if (!is_short_) has_failed_ = false;
