@@ -43,8 +43,8 @@ class basic_command_session {
 
   /// Applies `command` exactly once. @param command  must stay valid until this completes.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, time_point deadline, std::uint64_t client = 0) {
-    return apply_until(command, deadline, duration::max(), nullptr, client);
+  awaitable<group_answer> apply(bytes_view command, time_point deadline, std::uint64_t client_id = 0) {
+    return apply_until(command, deadline, duration::max(), nullptr, client_id);
   }
   /// The same with a limit that counts from the start of the coroutine. @param owner  is kept until it ends.
   awaitable<group_answer> apply(bytes_view command, duration limit, std::shared_ptr<void> owner) {
@@ -78,7 +78,7 @@ class basic_command_session {
   enum class next_step : std::uint8_t { finish, repeat, repeat_later };
 
   awaitable<group_answer> apply_until(bytes_view command, time_point deadline, duration limit,
-                                      std::shared_ptr<void> owner, std::uint64_t client);
+                                      std::shared_ptr<void> owner, std::uint64_t client_id);
   next_step judge(group_answer& answer, session_id used, time_point deadline);
   awaitable<group_answer> ensure_session(time_point deadline);
   awaitable<group_answer> open(time_point deadline);
@@ -187,12 +187,12 @@ group_answer basic_command_session<Env>::window_full(std::size_t queued_before) 
 
 template <environment Env>
 awaitable<group_answer> basic_command_session<Env>::apply_until(bytes_view command, time_point deadline, duration limit,
-                                                                std::shared_ptr<void> owner, std::uint64_t client) {
+                                                                std::shared_ptr<void> owner, std::uint64_t client_id) {
   const std::shared_ptr<void> kept = std::move(owner);
   const time_point called = env_.now();
   deadline = std::min(deadline, saturating_add(called, limit));
   typename admission_queue<Env>::pass pass(admission_, {1, command.size()}, deadline);
-  if (!pass.try_enter(called)) co_await pass.wait(client);
+  if (!pass.try_enter(called)) co_await pass.wait(client_id);
   if (!pass.is_admitted()) co_return route_.unsent_answer();
   const time_point began = pass.admitted_at();
   const std::pair direct(session_, route_.detours());

@@ -98,10 +98,10 @@ class basic_member_base : basic_leader_route<Env> {
 
   /// Applies `command` exactly once, through the current leader.
   /// @param command  must stay valid until this completes.
-  /// @param client  callers with different numbers get equal shares of a busy group.
+  /// @param client_id  callers with different numbers get equal shares of a busy group.
   /// @throws system_error: closed.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, duration limit, std::uint64_t client = 0);
+  awaitable<group_answer> apply(bytes_view command, duration limit, std::uint64_t client_id = 0);
   /// Waits until the local state machine has applied everything that the group had committed before the call. A local
   /// read is then linearizable.
   /// @return no error; not_leader if no leader answered in time; closed.

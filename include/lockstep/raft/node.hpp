@@ -108,10 +108,10 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// @param command  must stay valid until this completes.
   /// @param limit    how long to wait for the outcome. Under load the command first waits for its turn, and is
   ///   refused as overloaded if it could not finish in time (flow/admission_queue.hpp).
-  /// @param client   callers with different numbers get equal shares of a busy group.
+  /// @param client_id  callers with different numbers get equal shares of a busy group.
   /// Cancellation: as after a timeout, the command may still be applied.
-  awaitable<outcome> propose(bytes_view command, duration limit, std::uint64_t client = 0) {
-    return propose_for(detail::called_by::program, command, limit, client);
+  awaitable<outcome> propose(bytes_view command, duration limit, std::uint64_t client_id = 0) {
+    return propose_for(detail::called_by::program, command, limit, client_id);
   }
   /// Replicates several commands in one step, each as its own record, and waits until this node has applied them.
   /// @param commands  must stay valid until this completes.
@@ -120,8 +120,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// @return how many commands were taken, from the first on. The others have changed nothing; propose() says why.
   /// Cancellation: as propose().
   awaitable<std::size_t> propose_many(std::span<const bytes_view> commands, byte_buffer& results, duration limit,
-                                      std::uint64_t client = 0) {
-    return propose_many_for(detail::called_by::program, commands, results, limit, client);
+                                      std::uint64_t client_id = 0) {
+    return propose_many_for(detail::called_by::program, commands, results, limit, client_id);
   }
 
   /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
@@ -235,9 +235,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   // node/replication.hpp
   awaitable<outcome> propose_for(detail::called_by caller, bytes_view command, duration limit,
-                                 std::uint64_t client = 0);
+                                 std::uint64_t client_id = 0);
   awaitable<std::size_t> propose_many_for(detail::called_by caller, std::span<const bytes_view> commands,
-                                          byte_buffer& results, duration limit, std::uint64_t client = 0);
+                                          byte_buffer& results, duration limit, std::uint64_t client_id = 0);
   [[nodiscard]] bool must_wait_to_append(bytes_view command) const;
   awaitable<void> wait_to_append(detail::called_by caller, bytes_view command, time_point until);
   [[nodiscard]] error_code check_room(bytes_view command) const;

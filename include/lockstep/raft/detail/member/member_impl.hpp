@@ -163,8 +163,8 @@ awaitable<void> basic_member_base<Env>::cancel_when_deposed(task_group& working,
 // --- requests to the leader
 
 template <environment Env>
-awaitable<group_answer> basic_member_base<Env>::apply(bytes_view command, duration limit, std::uint64_t client) {
-  return commands_.apply(command, saturating_add(this->env().now(), limit), client);
+awaitable<group_answer> basic_member_base<Env>::apply(bytes_view command, duration limit, std::uint64_t client_id) {
+  return commands_.apply(command, saturating_add(this->env().now(), limit), client_id);
 }
 
 template <environment Env>

@@ -29,7 +29,7 @@ namespace lockstep::raft {
 
 template <environment Env>
 awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, bytes_view command, duration limit,
-                                                     std::uint64_t client) {
+                                                     std::uint64_t client_id) {
   const gate::holder inside(node_.driver().callers());
   const time_point now = node_.env().now();
   time_point until = saturating_add(now, limit);
@@ -37,7 +37,7 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   result.error = check_room(command);
   if (result.error == errc::record_too_large) co_return result;
   intake_pass pass(node_.intake(), {1, command.size()}, until);
-  if (caller == detail::called_by::program && !pass.try_enter(now)) co_await pass.wait(client);
+  if (caller == detail::called_by::program && !pass.try_enter(now)) co_await pass.wait(client_id);
   const bool is_admitted = caller == detail::called_by::member || pass.is_admitted();
   detail::node_space<Env>& space = snapshots_.space();
   const std::size_t bytes = log_format::record_bytes(detail::timestamp_bytes + command.size());
@@ -64,13 +64,13 @@ template <environment Env>
 awaitable<std::size_t> basic_node_base<Env>::propose_many_for(detail::called_by caller,
                                                               std::span<const bytes_view> commands,
                                                               byte_buffer& results, duration limit,
-                                                              std::uint64_t client) {
+                                                              std::uint64_t client_id) {
   const gate::holder inside(node_.driver().callers());
   const time_point now = node_.env().now();
   time_point until = saturating_add(now, limit);
   intake_pass pass(node_.intake(), load_of(commands), until);
   if (caller == detail::called_by::program && !commands.empty()) {
-    if (!pass.try_enter(now)) co_await pass.wait(client);
+    if (!pass.try_enter(now)) co_await pass.wait(client_id);
     if (!pass.is_admitted()) co_return 0;
   }
   const std::size_t taken = node_.driver().ready() ? step_proposals(commands) : 0;
