@@ -8,18 +8,18 @@ using namespace std::chrono_literals;
 awaitable<void> replica::answer_ask(const rpc_request& in, rpc_reply& out) {
   field_reader from(in.arguments);
   const auto limit = std::chrono::milliseconds(from.number<std::uint32_t>());
-  const reply answer = co_await carry_out_encoded(from.rest(), limit, reinterpret_cast<std::uintptr_t>(in.peer));
+  const reply answer = co_await carry_out_encoded(from.rest(), limit, in);
   encode(out.body(), answer);
 }
 
 // A write works on the bytes themselves, which must stay valid until it completes.
-awaitable<reply> replica::carry_out_encoded(bytes_view bytes, duration limit, std::uint64_t client) {
+awaitable<reply> replica::carry_out_encoded(bytes_view bytes, duration limit, const rpc_request& call) {
   if (const std::optional<write_view> asked = decode_write(bytes)) {
-    return finish(asked->what, /*changes=*/true, write(*asked, env_.now() + limit, client));
+    return finish(asked->what, /*changes=*/true, write(*asked, env_.now() + limit, &call));
   }
   std::optional<request> asked = decode_request(bytes);
   if (!asked) throw rpc_error(refused_malformed, "malformed request");
-  return carry_out(std::move(*asked), limit);
+  return carry_out(std::move(*asked), limit, &call);
 }
 
 awaitable<void> replica::answer_watch(const rpc_request& in, rpc_item_writer& out) {

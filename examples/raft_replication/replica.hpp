@@ -73,7 +73,7 @@ class replica {
   /// Executes any request but watch, locally or through the leader, and waits until the local state reflects it. A
   /// change is applied once, even across leader changes.
   /// @param limit  after this time the reply is no_leader or outcome_unknown.
-  awaitable<reply> carry_out(request asked, duration limit);
+  awaitable<reply> carry_out(request asked, duration limit, const rpc_request* call = nullptr);
 
   /// "no leader (term 4, last contact 2.1 s)"; empty while there is one.
   [[nodiscard]] std::string leaderless() const;
@@ -103,11 +103,11 @@ class replica {
  private:
   replica(real::env& env, replica_options options, event_handler on_event);
 
-  awaitable<reply> carry_out_encoded(bytes_view bytes, duration limit, std::uint64_t client);
+  awaitable<reply> carry_out_encoded(bytes_view bytes, duration limit, const rpc_request& call);
   awaitable<reply> finish(verb what, bool changes, awaitable<reply> work);
-  awaitable<reply> dispatch(request asked, time_point deadline);
-  awaitable<reply> write(write_view asked, time_point deadline, std::uint64_t client = 0);
-  awaitable<reply> read(const request& asked, time_point deadline);
+  awaitable<reply> dispatch(request asked, time_point deadline, const rpc_request* call);
+  awaitable<reply> write(write_view asked, time_point deadline, const rpc_request* call);
+  awaitable<reply> read(const request& asked, time_point deadline, const rpc_request* call);
   awaitable<reply> catch_up(time_point deadline);
   awaitable<reply> list_some(std::string prefix, time_point deadline);
   awaitable<reply> change(const request& asked, time_point deadline);

@@ -20,10 +20,10 @@ duration left_until(time_point deadline, time_point now) { return std::max<durat
 
 }  // namespace
 
-awaitable<reply> replica::carry_out(request asked, duration limit) {
+awaitable<reply> replica::carry_out(request asked, duration limit, const rpc_request* call) {
   const verb what = asked.what;
   const bool changes = asked.changes();
-  return finish(what, changes, dispatch(std::move(asked), env_.now() + limit));
+  return finish(what, changes, dispatch(std::move(asked), env_.now() + limit, call));
 }
 
 // Runs a request's work, and counts its outcome.
@@ -40,13 +40,13 @@ awaitable<reply> replica::finish(verb what, bool changes, awaitable<reply> work)
   co_return answer;
 }
 
-awaitable<reply> replica::dispatch(request asked, time_point deadline) {
+awaitable<reply> replica::dispatch(request asked, time_point deadline, const rpc_request* call) {
   reply answer;
   switch (asked.what) {
     case verb::put:
     case verb::del:
-    case verb::cas: co_return co_await write(write_view(asked), deadline);
-    case verb::get: co_return co_await read(asked, deadline);
+    case verb::cas: co_return co_await write(write_view(asked), deadline, call);
+    case verb::get: co_return co_await read(asked, deadline, call);
     case verb::add:
     case verb::promote:
     case verb::remove: co_return co_await change(asked, deadline);
@@ -96,7 +96,7 @@ reply replica::to_reply(const raft::group_answer& answer) const {
   return made;
 }
 
-awaitable<reply> replica::write(write_view asked, time_point deadline, std::uint64_t client) {
+awaitable<reply> replica::write(write_view asked, time_point deadline, const rpc_request* call) {
   reply answer;
   if (!asked.wanted.sound()) {
     answer.code = reply_code::refused;
@@ -105,7 +105,8 @@ awaitable<reply> replica::write(write_view asked, time_point deadline, std::uint
   }
   byte_buffer command;
   encode(command, asked.wanted);
-  const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()), client);
+  const auto connection = reinterpret_cast<std::uintptr_t>(call ? call->peer : nullptr);
+  const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()), connection);
   answer = to_reply(done);
   if (!done.ok()) co_return answer;
   // The leader has applied it. Wait until this node has too, if it can, before replying.
@@ -138,12 +139,18 @@ awaitable<reply> replica::catch_up(time_point deadline) {
   co_return refused ? gave_up(reply_code::no_leader) : reply();
 }
 
-awaitable<reply> replica::read(const request& asked, time_point deadline) {
+awaitable<reply> replica::read(const request& asked, time_point deadline, const rpc_request* call) {
   reply answer;
   if (!asked.stale) {
     answer = co_await catch_up(deadline);
   } else if (std::string why = without_data(); !why.empty()) {
     answer = gave_up(reply_code::no_leader, std::move(why));
+  }
+  if (answer.ok() && call && !call->has_room()) {
+    co_await call->wait_for_room();
+    // A snapshot may be replacing the state by now.
+    const std::error_code late = co_await node_->applied(node_->applied(), left_until(deadline, env_.now()));
+    if (late) answer = gave_up(reply_code::no_leader);
   }
   if (!answer.ok()) co_return answer;
   const raft::kv::item* const found = store_.find(asked.key);
