@@ -342,6 +342,7 @@ extern template class basic_node_base<real::env>;
 template <lockstep::environment Env>
 inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_node_base<Env>> = true;
 
+#include "lockstep/raft/detail/node/applying.hpp"
 #include "lockstep/raft/detail/node/calls.hpp"
 #include "lockstep/raft/detail/node/lifetime.hpp"
 #include "lockstep/raft/detail/node/membership.hpp"

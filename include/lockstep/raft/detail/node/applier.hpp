@@ -1,5 +1,5 @@
 // node_applier: applies committed records to the state machine, and completes the proposals and reads that wait for
-// them. No other part of the node touches the state machine. run() is in node/replication.hpp, the comparison with the
+// them. No other part of the node touches the state machine. run() is in node/applying.hpp, the comparison with the
 // other members in node/checks.hpp, and the handling of a state on disk in node/stored.hpp.
 #pragma once
 
