@@ -94,6 +94,15 @@ TEST(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
   }
 }
 
+TEST(overload, a_long_burst_keeps_the_queue_before_other_clients_short) {
+  for (const plan& each :
+       {plan{.mbit = 1, .bytes = 4 * kib, .calls = 2000}, plan{.disk_mbit = 16, .bytes = 32 * kib, .calls = 1500}}) {
+    const result seen = expect_calm(each);
+    EXPECT_EQ(seen.load.ok, each.calls);
+    EXPECT_LT(seen.writer.slowest, 1500ms);
+  }
+}
+
 TEST(no_leader, calls_end_as_not_applied) {
   const result seen = run({.client_round_trip = 2ms, .calls = 100, .pause = 100ms, .limit = 3s, .stopped = 2}).finish();
   EXPECT_EQ(seen.load.not_leader, 100);
