@@ -106,7 +106,7 @@ struct core_options {
   /// hearing from a majority. Must exceed three answer timeouts, the time that a higher node needs to be elected. Less
   /// than 50% of jitter is added to this timeout and to the next.
   instant election_timeout = std::chrono::milliseconds(1000);
-  instant answer_timeout = std::chrono::milliseconds(300);  ///< how long a candidate waits for answers
+  instant answer_timeout = std::chrono::milliseconds(300);  ///< the wait for objections; later support counts
   instant heartbeat_interval = std::chrono::milliseconds(100);
   /// Needs the gate, and a driver that calls disconnected() only for a process that has ended. The elector sets it.
   bool leases = false;
@@ -257,6 +257,7 @@ class core {
   void campaign(const std::string& why);
   void conclude_if_all_answered();
   void conclude();
+  void resume_campaign();
   void abandon_campaign(const std::string& why);
   void become_leader();
   void become_follower(const message& in);
@@ -306,6 +307,8 @@ class core {
   std::variant<waiting, following, campaigning, leading> state_;
   std::uint64_t round_ = 0;      // numbers the last request; answers to earlier ones are ignored
   quorums::id_set passed_over_;  // higher nodes that did not win in time; a leader or a failed campaign clears it
+  // The campaign that has just timed out. On a long link its replies may still come, and then it goes on.
+  std::optional<campaigning> overdue_;
   promise promise_;
   instant now_{};
   std::uint64_t random_state_;

@@ -19,6 +19,7 @@ LOCKSTEP_SEQUENCER_DECL void core::probe_for_leader(const std::string& why) {
 LOCKSTEP_SEQUENCER_DECL void core::wait_for(node_id node, const std::string& why) {
   record_change(why);
   ++round_;
+  overdue_.reset();
   waiting& wait = state_.emplace<waiting>();
   wait.asked = true;
   wait.for_node = node;
@@ -70,7 +71,16 @@ LOCKSTEP_SEQUENCER_DECL void core::conclude() {
 // The node yields to higher nodes again. Otherwise all nodes could keep competing for the same epochs.
 LOCKSTEP_SEQUENCER_DECL void core::abandon_campaign(const std::string& why) {
   passed_over_.clear();
+  campaigning abandoned = std::move(std::get<campaigning>(state_));
   wait_for(0, why);
+  overdue_ = std::move(abandoned);
+}
+
+// Any other reason to wait has cleared `overdue_`. So has a probe, because it releases the others from their promises.
+LOCKSTEP_SEQUENCER_DECL void core::resume_campaign() {
+  if (!overdue_ || !std::holds_alternative<waiting>(state_) || !may_campaign()) return;
+  state_ = *std::exchange(overdue_, std::nullopt);
+  --round_;
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::become_leader() {
@@ -148,6 +158,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_election(const message& in) {
   }
   if (std::holds_alternative<following>(state_)) return;
   if (outranked_by(in)) {
+    overdue_.reset();
     if (std::holds_alternative<campaigning>(state_) && !passed_over_.contains(in.from)) {
       wait_for(in.from, "node " + std::to_string(in.from) + ", which is higher, holds an election");
     }
@@ -157,6 +168,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_election(const message& in) {
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::on_answer(const message& in) {
+  if (overdue_ && !overdue_->claims && in.round + 1 == round_) resume_campaign();
   if (in.round != round_) return;
   const std::string name = "node " + std::to_string(in.from);
   const node_id heard = in.leader == options_.id ? 0 : in.leader;
@@ -194,6 +206,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_claim(const message& in) {
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::on_consent(const message& in) {
+  if (overdue_ && overdue_->claims && in.granted && in.epoch == hard_.epoch) resume_campaign();
   campaigning* const candidate = std::get_if<campaigning>(&state_);
   if (!candidate || !candidate->claims || !in.granted || in.epoch != hard_.epoch) return;
   if (options_.leases && now_ >= candidate->claimed_at + lease_length()) return;
@@ -246,6 +259,7 @@ LOCKSTEP_SEQUENCER_DECL void core::announce_to(node_id other) {
   } else if (const campaigning* const candidate = std::get_if<campaigning>(&state_)) {
     send(other, candidate->claims ? message_type::claim : message_type::election);
   } else if (const waiting* const wait = std::get_if<waiting>(&state_); wait && wait->asked) {
+    overdue_.reset();
     send(other, message_type::probe);
   }
 }
