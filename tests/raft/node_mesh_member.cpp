@@ -29,6 +29,7 @@ class mesh_member_test : public testing::Test {
     echo machine;
     const auto self = co_await member_type::open(on, options, machine);
     self->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
+      longest_limit = std::max(longest_limit, limit);
       outcome done = co_await self->node().propose(request, limit);
       if (done.ok()) leader = id;
       reply = std::move(done.result);
@@ -51,6 +52,7 @@ class mesh_member_test : public testing::Test {
   }
 
   node_id leader = 0;
+  duration longest_limit{};
   std::set<node_id> answered;
   std::map<node_id, error_code> errors;
   std::map<node_id, sim::node*> nodes;
@@ -63,6 +65,7 @@ TEST_F(mesh_member_test, forwards_requests_to_the_leader_and_to_its_successor) {
   start(2);
   start(3);
   ASSERT_TRUE(in.run_until([this] { return answered.size() == 3; }, 30s));
+  EXPECT_EQ(longest_limit, 1s) << "the handler gets the caller's limit";
   const node_id first = leader;
   nodes[first]->crash();
   answered.clear();

@@ -12,6 +12,7 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <vector>
 
 namespace lockstep {
 namespace {
@@ -100,6 +101,18 @@ TEST_F(mesh_calls_test, an_error_reports_why_there_is_no_answer) {
   EXPECT_EQ(result_of(impatient), errc::timed_out);
   in.run_for(10s);
   EXPECT_TRUE(answer.empty()) << "an answer that comes too late is dropped";
+}
+
+TEST_F(mesh_calls_test, questions_and_answers_wait_for_room_on_a_slow_connection) {
+  in.run_for(1s);
+  in.net().limit_bandwidth(*in.nodes()[0], *in.nodes()[1], 4'000'000);
+  in.net().limit_bandwidth(*in.nodes()[1], *in.nodes()[0], 500'000);
+  const std::string question(600'000, 'q');
+  std::vector<byte_buffer> answers(5);
+  std::vector<test::started<error_code>> asked;
+  asked.reserve(answers.size());
+  for (byte_buffer& each : answers) asked.push_back(ask(2, question.c_str(), each, duration::max()));
+  for (auto& each : asked) EXPECT_EQ(result_of(each), error_code());
 }
 
 TEST_F(mesh_calls_test, a_question_ends_with_its_connection_and_with_its_node) {

@@ -19,6 +19,7 @@
 
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
+#include "lockstep/flow/admission_queue.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/mesh_calls.hpp"
@@ -44,7 +45,7 @@ class basic_mesh_member {
   /// Forwarding uses these kinds of mesh frames; the program must use other kinds.
   static constexpr std::uint8_t request_kind = 17;
   static constexpr std::uint8_t reply_kind = 18;
-  /// The handler's time limit for a forwarded request.
+  /// The handler gets the caller's limit. A member of an earlier release does not state it, and is given this one.
   static constexpr duration forwarded_limit = std::chrono::seconds(2);
 
   /// @param env, machine  must outlive the member. @throws what basic_node::open() throws.
@@ -68,6 +69,7 @@ class basic_mesh_member {
   /// Runs the member until close(). Call it once. Errors and cancellation: as basic_node::run().
   awaitable<void> run() {
     mesh_.set_members(members_);
+    watching_.spawn(leave_former_leaders());
     co_await node_->run();
   }
   /// Idempotent. Cancellation: not honoured.
@@ -75,12 +77,15 @@ class basic_mesh_member {
 
   /// Sends `request` to the leader's handler, without retrying.
   /// @param request  must stay valid until this completes.
-  /// @return no error; not_leader or not_connected: it was not sent; timed_out or closed: the outcome is unknown.
+  /// @param limit    may be duration::max(). A forwarded request also ends when its connection or the leader changes.
+  /// @param client   callers with different numbers get equal shares of a busy connection.
+  /// @return no error; not_leader, not_connected or overloaded: it was not sent; timed_out or closed: the outcome is
+  ///   unknown.
   /// Cancellation: as mesh_calls::ask(); on the leader, as the handler.
-  awaitable<error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit) {
+  awaitable<error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit, std::uint64_t client = 0) {
     const node_id leader = node_->core().leader();
     if (leader == 0) co_return errc::not_leader;
-    if (leader != node_->core().id()) co_return co_await calls_.ask(leader, request, reply, limit);
+    if (leader != node_->core().id()) co_return co_await forward(leader, request, reply, limit, client);
     co_await handler_(request, reply, limit);
     co_return error_code();
   }
@@ -90,21 +95,58 @@ class basic_mesh_member {
 
  private:
   basic_mesh_member(Env& env, const node_options& options, std::unique_ptr<node_type> opened)
-      : purpose_(options.purpose),
+      : env_(env),
+        purpose_(options.purpose),
         node_(std::move(opened)),
         mesh_(env, mesh_options_of(options, *node_)),
         calls_(env, mesh_, request_kind, reply_kind),
+        forwarding_(env),
+        watching_(env.get_executor()),
+        callers_(env.get_executor()),
         closing_(env.get_executor()) {
     for (const auto& [id, where] : options.members) members_.emplace(id, address(where));
-    calls_.serve(
-        [this](node_id, bytes_view request, byte_buffer& reply) { return handler_(request, reply, forwarded_limit); });
+    calls_.serve_with_limit([this](node_id, bytes_view request, byte_buffer& reply, std::optional<duration> limit) {
+      return handler_(request, reply, limit.value_or(forwarded_limit));
+    });
+  }
+
+  awaitable<error_code> forward(node_id to, bytes_view request, byte_buffer& reply, duration limit,
+                                std::uint64_t client) {
+    const gate::holder inside(callers_);
+    const time_point now = env_.now();
+    typename admission_queue<Env>::pass pass(forwarding_, {1, request.size()}, saturating_add(now, limit));
+    try {
+      if (!pass.try_enter(now)) co_await pass.wait(client);
+    } catch (const system_error& cancelled) {
+      co_return cancelled.code();
+    }
+    if (!pass.is_admitted()) co_return errc::overloaded;
+    if (node_->core().leader() != to) co_return errc::not_leader;
+    if (limit != duration::max()) limit -= pass.admitted_at() - now;
+    const error_code failed = co_await calls_.ask(to, request, reply, limit);
+    if (!failed) pass.finish();
+    co_return failed;
+  }
+
+  // A deposed leader may stay connected, and never learn the outcome.
+  awaitable<void> leave_former_leaders() {
+    for (node_id known = 0;;) {
+      const node_id leader = node_->core().leader();
+      if (leader != 0 && leader != known && known != 0) calls_.fail_calls_to(known);
+      if (leader != 0) known = leader;
+      const error_code closed = co_await node_->changed(time_point::max());
+      if (closed) co_return;
+    }
   }
 
   awaitable<void> close_parts() {
     first_failure failure;
     co_await failure.of(node_->close());
+    watching_.cancel();
+    co_await failure.of(watching_.join());
     co_await failure.of(calls_.close());
     co_await failure.of(mesh_.close());
+    co_await callers_.join();
     failure.rethrow();
   }
 
@@ -123,12 +165,16 @@ class basic_mesh_member {
     return made;
   }
 
+  Env& env_;
   const std::string purpose_;
   std::map<node_id, address> members_;
   const std::unique_ptr<node_type> node_;
   basic_mesh<Env> mesh_;
   basic_mesh_calls<Env> calls_;
   handler handler_;
+  admission_queue<Env> forwarding_;
+  task_group watching_;
+  gate callers_;  // held by forward()
   close_once closing_;
 };
 

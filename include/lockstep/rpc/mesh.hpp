@@ -17,7 +17,7 @@
 //
 // The frames from one node are handled one at a time, in the order in which they were sent.
 //
-// Limits: a frame may be lost, so a sender that needs delivery must expect a reply and retry. Bulk data delays other
+// Limits: frames are lost with their connection, so repeat unanswered requests in on_renewal(). Bulk data delays other
 // frames on the same mesh, such as heartbeats. Give it a second mesh, with another purpose, on the same server:
 //
 //   data_options.purpose = "data";
@@ -33,6 +33,7 @@
 #include "lockstep/env/real.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/rpc/backoff.hpp"
+#include "lockstep/rpc/mesh_link.hpp"
 
 #include <algorithm>
 #include <array>
@@ -117,6 +118,11 @@ class basic_mesh {
 
   /// Adds a listener, which receives every event and must not throw. Call it before the first connection.
   basic_mesh& on_event(listener with);
+  /// Adds a listener for each new connection to or from a node. Earlier frames in that direction may be lost.
+  basic_mesh& on_renewal(std::function<void(node_id other)> with) {
+    renewals_.push_back(std::move(with));
+    return *this;
+  }
 
   /// Sets mesh_options::life. Call it before hello() and the first connection.
   void set_life(std::uint64_t life) noexcept { options_.life = life; }
@@ -139,10 +145,11 @@ class basic_mesh {
   void post(const address& to, std::uint8_t kind, std::uint64_t id, bytes_view payload);
 
   /// Sends a frame, and waits while the queue is full. `parts` and their bytes must stay valid until completion.
-  /// @return no error if the connection took the frame; otherwise not_connected, or the connection's error.
+  /// @return no error if the connection took the frame; otherwise not_connected, the connection's error, or timed_out
+  ///   if the frame was withdrawn at `deadline`.
   /// Cancellation: the frame is withdrawn, or sent whole.
   awaitable<error_code> send(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
-                             std::uint8_t flags = frame_flag::none);
+                             std::uint8_t flags = frame_flag::none, time_point deadline = time_point::max());
 
   /// Receives the frames of an accepted connection until it ends. Use it as a server's session.
   awaitable<void> serve(channel_type& from);
@@ -159,6 +166,7 @@ class basic_mesh {
   [[nodiscard]] std::uint64_t life() const noexcept { return options_.life; }
   /// Whether frames can be sent to that member.
   [[nodiscard]] bool connected(node_id to) const noexcept;
+  [[nodiscard]] mesh_link link_to(node_id other) const noexcept;
   /// Whether that incarnation of a node (see mesh_options::life) is connected, in either direction.
   [[nodiscard]] bool connected_process(node_id id, std::uint64_t life) const noexcept;
   /// Returns the status of all members except this node.
@@ -211,6 +219,7 @@ class basic_mesh {
   mesh_options options_;
   std::map<std::uint8_t, handler> handlers_;
   std::vector<listener> listeners_;
+  std::vector<std::function<void(node_id)>> renewals_;
   std::list<route> routes_;
   std::list<session> sessions_;
   task_group dialling_;

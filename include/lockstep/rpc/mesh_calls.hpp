@@ -17,10 +17,12 @@
 #include "lockstep/env/env.hpp"
 #include "lockstep/rpc/mesh.hpp"
 
+#include <algorithm>
 #include <cstdint>
 #include <exception>
 #include <functional>
 #include <map>
+#include <optional>
 #include <utility>
 
 namespace lockstep {
@@ -31,6 +33,9 @@ class basic_mesh_calls {
  public:
   /// Answers one request. `question` stays valid until the handler ends.
   using handler = std::function<awaitable<void>(node_id from, bytes_view question, byte_buffer& answer)>;
+  /// The same, with the caller's limit. Earlier releases do not state one.
+  using limited_handler = std::function<awaitable<void>(node_id from, bytes_view question, byte_buffer& answer,
+                                                        std::optional<duration> limit)>;
 
   /// Construct it before the mesh's first connection. `env` and `over` must outlive this object, and the mesh must be
   /// closed before this object is destroyed.
@@ -38,12 +43,21 @@ class basic_mesh_calls {
   basic_mesh_calls(const basic_mesh_calls&) = delete;
 
   /// Sets the handler; call it before the first connection. A request gets no reply if the handler is unset or throws.
-  void serve(handler with) { answers_ = std::move(with); }
+  void serve(handler with) {
+    if (!with) return serve_with_limit({});
+    serve_with_limit([plain = std::move(with)](node_id from, bytes_view question, byte_buffer& answer,
+                                               std::optional<duration>) { return plain(from, question, answer); });
+  }
+  void serve_with_limit(limited_handler with) { answers_ = std::move(with); }
 
-  /// Sends a copy of `question`, and appends the reply to `answer`.
+  /// Sends `question`, and appends the reply to `answer`. Waits while the connection has no room.
+  /// @param limit  may be duration::max(): the call still ends if its reply may have been lost.
   /// @return no error; not_connected if it was not sent; timed_out; or closed if the connection broke or after close().
   /// Cancellation: operation_aborted.
   awaitable<error_code> ask(node_id whom, bytes_view question, byte_buffer& answer, duration limit);
+
+  /// Fails the pending requests to one node with `closed`. @param gone  0: to all nodes.
+  void fail_calls_to(node_id gone);
 
   /// Fails this node's pending requests with `closed`, and waits for the running handlers. Idempotent.
   /// Cancellation: not honoured.
@@ -57,9 +71,28 @@ class basic_mesh_calls {
     typename Env::timer until;  // cancelled when the request is answered or lost
     bool is_answered = false;
     bool is_lost = false;
+
+    void lose() {
+      is_lost = true;
+      until.cancel();
+    }
   };
 
-  void fail_calls_to(node_id gone);
+  // A frame's id is a counter, and above it the limit in milliseconds: 0 if it is not stated, all ones for none.
+  static constexpr int counter_bits = 40;
+  static constexpr std::int64_t no_limit_ms = (1 << 24) - 1;
+  std::uint64_t next_id(duration limit) noexcept {
+    const auto ms = std::clamp<std::int64_t>(limit / std::chrono::milliseconds(1), 1, no_limit_ms);
+    return static_cast<std::uint64_t>(ms) << counter_bits | ++last_ % (std::uint64_t{1} << counter_bits);
+  }
+  static std::optional<duration> limit_in(std::uint64_t id) noexcept {
+    const auto ms = static_cast<std::int64_t>(id >> counter_bits);
+    if (ms == 0) return std::nullopt;
+    return ms == no_limit_ms ? duration::max() : duration(std::chrono::milliseconds(ms));
+  }
+
+  awaitable<error_code> send_later(node_id to, std::uint8_t kind, std::uint64_t id, bytes_view payload,
+                                   time_point deadline);
   awaitable<void> on_question(node_id from, const frame_view& frame);
   awaitable<void> on_answer(node_id from, const frame_view& frame);
   awaitable<void> answer(node_id from, std::uint64_t id, byte_buffer question);
@@ -68,7 +101,7 @@ class basic_mesh_calls {
   basic_mesh<Env>& mesh_;
   const std::uint8_t question_kind_;
   const std::uint8_t answer_kind_;
-  handler answers_;
+  limited_handler answers_;
   std::map<std::uint64_t, waiting*> waiting_;
   std::uint64_t last_ = 0;
   task_group answering_;
@@ -93,6 +126,11 @@ basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::ui
   mesh_.on_event([this](const mesh_event& event) {
     if (event.is == mesh_event::what::lost) fail_calls_to(event.node);
   });
+  mesh_.on_renewal([this](node_id other) {
+    for (const auto& [id, each] : waiting_) {
+      if (each->asked == other && limit_in(id) == duration::max()) each->lose();
+    }
+  });
 }
 
 template <environment Env>
@@ -100,7 +138,7 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
                                                  duration limit) {
   if (callers_.is_closed()) co_return errc::closed;
   struct entry {
-    entry(basic_mesh_calls& in, waiting& one) : of(in), inside(in.callers_), id(++in.last_) {
+    entry(basic_mesh_calls& in, waiting& one, std::uint64_t as) : of(in), inside(in.callers_), id(as) {
       of.waiting_.emplace(id, &one);
     }
     entry(const entry&) = delete;
@@ -112,10 +150,14 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
     const std::uint64_t id;
   };
   waiting self(env_, whom, answer);
-  const entry listed(*this, self);
-  if (!mesh_.post(whom, question_kind_, listed.id, question)) co_return generic_error(std::errc::not_connected);
-  self.until.expires_after(limit);
-  (void)co_await self.until.wait();
+  const entry listed(*this, self, next_id(limit));
+  const time_point deadline = saturating_add(env_.now(), limit);
+  if (!mesh_.post(whom, question_kind_, listed.id, question)) {
+    const error_code failed = co_await send_later(whom, question_kind_, listed.id, question, deadline);
+    if (failed) co_return failed;
+  }
+  self.until.expires_at(deadline);
+  if (!self.is_answered && !self.is_lost) (void)co_await self.until.wait();
   if (self.is_answered) co_return error_code();
   if (self.is_lost) co_return errc::closed;
   const auto caller = co_await this_coro::cancellation_state;
@@ -123,13 +165,27 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
   co_return errc::timed_out;
 }
 
-/// @param gone  0 fails the calls to all nodes.
+// Returns the errors of ask().
+template <environment Env>
+awaitable<error_code> basic_mesh_calls<Env>::send_later(node_id to, std::uint8_t kind, std::uint64_t id,
+                                                        bytes_view payload, time_point deadline) {
+  const std::span<const bytes_view> parts(&payload, 1);
+  error_code failed;
+  try {
+    failed = co_await mesh_.send(to, kind, id, parts, frame_flag::none, deadline);
+  } catch (const system_error& cancelled) {
+    co_return cancelled.code();
+  }
+  if (!failed) co_return failed;
+  const bool is_unsent =
+      failed == std::errc::not_connected || failed == errc::timed_out || failed == errc::frame_too_large;
+  co_return is_unsent ? generic_error(std::errc::not_connected) : make_error_code(errc::closed);
+}
+
 template <environment Env>
 void basic_mesh_calls<Env>::fail_calls_to(node_id gone) {
   for (const auto& [id, each] : waiting_) {
-    if (gone != 0 && each->asked != gone) continue;
-    each->is_lost = true;
-    each->until.cancel();
+    if (gone == 0 || each->asked == gone) each->lose();
   }
 }
 
@@ -154,11 +210,13 @@ template <environment Env>
 awaitable<void> basic_mesh_calls<Env>::answer(node_id from, std::uint64_t id, byte_buffer question) {
   byte_buffer answer;
   try {
-    co_await answers_(from, question.view(), answer);
+    co_await answers_(from, question.view(), answer, limit_in(id));
   } catch (const std::exception&) {
     co_return;
   }
-  (void)mesh_.post(from, answer_kind_, id, answer.view());  // when it is lost, the other node asks again
+  if (mesh_.post(from, answer_kind_, id, answer.view())) co_return;
+  const time_point deadline = saturating_add(env_.now(), limit_in(id).value_or(duration(0)));
+  (void)co_await send_later(from, answer_kind_, id, answer.view(), deadline);
 }
 
 template <environment Env>

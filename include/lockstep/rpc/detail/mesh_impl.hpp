@@ -185,6 +185,8 @@ void basic_mesh<Env>::notify(mesh_event::what is, const route& about, error_code
   event.error = error;
   event.text = std::move(text);
   for (const listener& each : listeners_) each(event);
+  if (is != mesh_event::what::connected) return;
+  for (const auto& each : renewals_) each(about.member);
 }
 
 // --- sending
@@ -222,12 +224,14 @@ void basic_mesh<Env>::post(const address& to, std::uint8_t kind, std::uint64_t i
 
 template <environment Env>
 awaitable<error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, std::uint64_t id,
-                                            std::span<const bytes_view> parts, std::uint8_t flags) {
+                                            std::span<const bytes_view> parts, std::uint8_t flags,
+                                            time_point deadline) {
   const route* const over = find(to);
   if (!over || !over->over) co_return generic_error(std::errc::not_connected);
   error_code ended;
   try {
-    co_await over->over->send(kind, id, parts, flags);
+    const bool is_sent = co_await over->over->send_until(deadline, kind, id, parts, flags);
+    if (!is_sent) ended = errc::timed_out;
   } catch (const system_error& error) {
     if (is_cancelled(error.code())) throw;
     ended = error.code();
@@ -248,6 +252,8 @@ awaitable<void> basic_mesh<Env>::serve(channel_type& from) {
   std::exception_ptr ended;
   try {
     co_await wait_for_earlier(*self);
+    from.track_flow();
+    for (const auto& each : renewals_) each(id);
     co_await receive_from(id, from);
   } catch (...) {
     ended = std::current_exception();
@@ -313,6 +319,16 @@ template <environment Env>
 bool basic_mesh<Env>::connected(node_id to) const noexcept {
   const route* const known = find(to);
   return known && known->over;
+}
+
+template <environment Env>
+mesh_link basic_mesh<Env>::link_to(node_id other) const noexcept {
+  mesh_link found;
+  if (const route* const known = find(other); known && known->over) found = {true, known->over->flowed_at(), {}};
+  for (const session& each : sessions_) {
+    if (each.from == other) found.received_at = each.over->flowed_at();
+  }
+  return found;
 }
 
 template <environment Env>
