@@ -102,11 +102,11 @@ struct core_options {
   bool quorum_acks = true;
 
   instant heartbeat_interval = std::chrono::milliseconds(100);
-  /// How long a new leader waits for the node that it fetches from and, without quorum_acks, for all answers. With
-  /// quorum_acks, also how long a leader keeps numbering messages without hearing from a majority.
+  /// How long a new leader waits in silence for the node that it fetches from and, without quorum_acks, for all
+  /// answers. With quorum_acks, also how long a leader keeps numbering messages without hearing from a majority.
   instant takeover_limit = std::chrono::seconds(1);
 
-  /// A node fetches a gap after this long, plus up to 50% of jitter. It repeats an unanswered fetch after fetch_retry.
+  /// A node fetches a gap after this long, plus up to 50% of jitter. It asks again after fetch_retry of silence.
   instant fetch_wait = std::chrono::milliseconds(10);
   instant fetch_retry = std::chrono::milliseconds(200);
   std::size_t fetches_in_flight = 4;        ///< at least 1
@@ -208,6 +208,26 @@ class core {
   const effects& tick(instant now);
   /// Names the members for which a takeover waits, up to five takeover limits, although it has enough answers.
   void set_reachable(quorums::id_set members) { reachable_ = std::move(members); }
+  /// Reports that a long message to or from `other` made progress at `when`. That is no silence. Call it before tick().
+  void note_transfer(node_id other, instant when);
+  /// Reports a new connection with `other`. The next tick() repeats the fetches that the old one may have lost.
+  void note_reconnection(node_id other) noexcept {
+    if (other == source() && comparison_.fetch_due) comparison_.fetch_due = now_;
+    if (other == source()) comparison_.fetches.clear();
+  }
+  /// The log had no space for effects::append_own. The result replaces those effects, and refuses the message.
+  /// Needs pace_delivery().
+  const effects& refuse_numbered();
+
+  // --- for a driver that delivers at its own pace
+
+  /// From now on only confirm_delivery() delivers.
+  void pace_delivery() noexcept { is_paced_ = true; }
+  [[nodiscard]] index_t deliverable() const noexcept;
+  /// The leader has released the messages up to here, which this node may still lack.
+  [[nodiscard]] index_t bound() const noexcept { return bound_; }
+  /// The application has the messages up to `last`, which is at most deliverable(). The effects are their answers.
+  const effects& confirm_delivery(index_t last);
 
   // --- accessors
 
@@ -228,6 +248,8 @@ class core {
   [[nodiscard]] std::uint64_t held_bytes() const noexcept { return held_.bytes(); }
   /// The last index that member `id` has acknowledged; 0 unless this node leads.
   [[nodiscard]] index_t acked_by(node_id id) const noexcept;
+  /// Whether this node leads, and hears enough members to number a message.
+  [[nodiscard]] bool numbers_messages() const { return role() == role::leader && hears_quorum(); }
   /// The members whose answers the takeover still lacks; none once it has chosen an order.
   [[nodiscard]] quorums::id_set awaited() const;
   /// The time of the next tick(), or instant::max() if no timer is running.
@@ -318,7 +340,8 @@ class core {
   void acknowledge(ack_policy when);
   void on_ack(const message& in);
   void update_bound();
-  void deliver();
+  void deliver(index_t end);
+  void count_undelivered_as_pending();
 
   // --- detail/core_comparison.hpp
   void restart_comparison();
@@ -374,6 +397,7 @@ class core {
   holdback held_;
   detail::ring<numbered> undelivered_;  // the records in (delivered_, last_]
   std::uint64_t undelivered_bytes_ = 0;
+  bool is_paced_ = false;
   sender_table senders_;
   std::uint64_t wall_ns_ = 0;  // leader: the wall clock at wall_at_
   instant wall_at_{};

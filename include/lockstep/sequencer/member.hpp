@@ -115,9 +115,9 @@ class basic_member : program, order_route {
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Orders `payload` exactly once, even if the leader changes. Concurrent calls keep the order in which they began.
-  /// @param limit  how long to wait.
-  /// @return ordered; another status: no leader took the message in time, and it is not in the order; no status: the
-  ///   outcome is unknown.
+  /// @param limit  how long to wait. Under load a message first waits for its turn.
+  /// @return ordered; not_leader: no leader took the message in time, and it is not in the order; overloaded: it could
+  ///   not have finished in time, and is not in the order; no status: the outcome is unknown.
   /// @throws system_error: record_too_large. Cancellation: as a timeout.
   awaitable<outcome> say(bytes_view payload, duration limit = duration::max());
 
@@ -140,6 +140,8 @@ class basic_member : program, order_route {
     explicit waiting_call(Env& env) : done(env) {}
     outcome result;
     bool is_done = false;
+    admission_window::ticket admitted;  // stays under way if the caller leaves
+    epoch_t epoch = 0;                  // in which it was admitted; 0: there was no leader
     timed_waits<Env> done;
   };
 
@@ -150,6 +152,7 @@ class basic_member : program, order_route {
   awaitable<void> open_elector();
   void make_data_mesh();
   void make_membership();
+  void conclude(waiting_call& call, const fate& of);
   void on_connections_changed();
   void warn(const std::string& text) const {
     if (options_.ordering.on_damage) options_.ordering.on_damage(text);
@@ -159,6 +162,7 @@ class basic_member : program, order_route {
   awaitable<void> elect();
   awaitable<void> follow_election();
   awaitable<void> watch_leadership();
+  awaitable<void> mind_full_disk();
   [[nodiscard]] bool disk_holds_up_group() const;
   [[nodiscard]] bool contradicts_election() const;
   awaitable<void> rest();
@@ -180,6 +184,7 @@ class basic_member : program, order_route {
   bool post(const message& of) override {
     return data_->post(of.to, static_cast<std::uint8_t>(mesh_kind::sequencer), 0, encoded_message(of).parts());
   }
+  [[nodiscard]] mesh_link link_to(node_id other) const override { return data_->link_to(other); }
   void answered(const answer& of) override { to_.answered(of); }
   void led_by(node_id leader, epoch_t epoch) override { to_.led_by(leader, epoch); }
   void refused_leader(node_id leader, epoch_t epoch, const error_code& why) override {
@@ -195,7 +200,10 @@ class basic_member : program, order_route {
   void caught_up(const std::string& trouble) override { to_.caught_up(trouble); }
 
   // The submitter's messages go to the node, which forwards them to the leader.
-  awaitable<outcome> submit(submission of, duration limit) override { return ordering_->submit(of, limit); }
+  awaitable<outcome> submit(submission of, duration limit) override {
+    return ordering_->submit_as(node_type::admission::granted, of, limit);
+  }
+  [[nodiscard]] bool reports_loss() const override { return true; }
   awaitable<std::uint64_t> log_time_ns() override { co_return ordering_->log_time_ns(); }
   [[nodiscard]] bool takes_messages() const override { return elector_->leader() != 0; }
   awaitable<void> close_parts();
@@ -217,8 +225,10 @@ class basic_member : program, order_route {
   basic_submitter<Env> submitter_;
   std::vector<node_id> missing_;
   timed_waits<Env> gathering_;  // notified when a member appears or disappears
-  bool hears_leader_ = false;   // a leader's message has arrived, perhaps before the elector runs
-  gate gate_;                   // held by run()
+  bool is_disk_full_ = false;
+  bool has_made_way_ = false;  // it has stepped down once since its disk became full
+  bool hears_leader_ = false;  // a leader's message has arrived, perhaps before the elector runs
+  gate gate_;                  // held by run(), and by a say() that waits for its turn
   close_once closing_{env_.get_executor()};
 };
 
@@ -288,6 +298,8 @@ awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
   ordering.channel.settings = guarantees_.text();
   ordering.core.id = options_.id;
   ordering.core.quorum_acks = options_.quorum_acks;
+  // A mesh reports its losses, so this need not be shorter than a long round trip.
+  if (ordering.core.fetch_retry == core_options().fetch_retry) ordering.core.fetch_retry = ordering.core.takeover_limit;
   ordering.cluster = options_.cluster;
   ordering.directory = options_.directory + "/order";
   for (const auto& [id, where] : options_.members) ordering.members[id] = where.to_string();
@@ -325,6 +337,7 @@ void basic_member<Env>::make_data_mesh() {
   data_.emplace(env_, std::move(data));
   data_->on(mesh_kind::sequencer,
             [this](node_id from, const frame_view& frame) { return ordering_->hear(from, frame); });
+  data_->on_renewal([this](node_id other) { ordering_->reconnected(other); });
   for (mesh_type* const each : {&nodes_, &*data_})
     each->on_event([this](const mesh_event&) { on_connections_changed(); });
 }
@@ -383,7 +396,7 @@ awaitable<void> basic_member<Env>::run() {
   running.spawn(elect());
   running.spawn(follow_election());
   running.spawn(store_guarantees());
-  if (guarantees_.needs_majority()) running.spawn(watch_leadership());
+  running.spawn(watch_leadership());
   running.spawn(submitter_.run(*this));
   co_await running.join_passing_cancellation();
 }
@@ -408,22 +421,51 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
   if (entry_head_bytes + payload.size() > options_.ordering.log.max_payload_bytes) {
     throw system_error(errc::record_too_large, "a message");
   }
-  const time_point deadline = saturating_add(env_.now(), limit);
+  const time_point now = env_.now();
+  const time_point deadline = saturating_add(now, limit);
+  typename detail::intake<Env>::pass pass(ordering_->intake_, {1, payload.size()}, ordering_->intake_.plan(now, limit));
+  std::vector<std::byte> copy;
+  if (!pass.try_enter(now)) {
+    const gate::holder inside(gate_);
+    copy.assign(payload.begin(), payload.end());  // the caller may reuse its buffer once this call suspends
+    payload = copy;
+    co_await detail::intake<Env>::wait_for_turn(pass, 0);
+    if (!pass.is_admitted()) co_return outcome{submit_status::overloaded, 0};
+  }
   const auto mine = std::make_shared<waiting_call>(env_);
-  const std::uint64_t number = submitter_.say(payload, [mine](const fate& of) {
-    if (of.is == fate::what::ordered) mine->result.index = of.index;
-    if (of.is != fate::what::unknown) mine->result.status = submit_status::not_leader;
-    if (of.is == fate::what::ordered) mine->result.status = submit_status::ordered;
-    mine->is_done = true;
-    mine->done.notify_all();
-  });
+  mine->admitted = pass.release();
+  if (takes_messages()) mine->epoch = ordering_->core().hard().accepted;
+  const std::uint64_t number = submitter_.say(payload, [this, mine](const fate& of) { conclude(*mine, of); });
+  // Behind a full session a message waits once more. It must not be sent when it can no longer finish.
+  time_point until = deadline;
+  if (submitter_.pending() > session_options().most_in_flight && mine->epoch != 0 && deadline != time_point::max()) {
+    until -= std::min<duration>(2 * ordering_->intake_.window().time_alone(mine->admitted.own), limit / 2);
+  }
   while (!mine->is_done) {
-    const error_code ended = co_await mine->done.wait(deadline);
+    const error_code ended = co_await mine->done.wait(until);
     if (!ended || mine->is_done) continue;
-    if (submitter_.withdraw(number)) mine->result.status = submit_status::not_leader;
-    break;
+    if (submitter_.withdraw(number)) {
+      conclude(*mine, {fate::what::not_ordered});
+      if (takes_messages() && ordering_->core().leader() != 0) mine->result.status = submit_status::overloaded;
+    }
+    if (is_cancelled(ended) || std::exchange(until, deadline) == deadline) break;
   }
   co_return mine->result;
+}
+
+template <environment Env>
+void basic_member<Env>::conclude(waiting_call& call, const fate& of) {
+  if (of.is != fate::what::unknown) call.result.status = submit_status::not_leader;
+  if (of.is == fate::what::ordered) call.result = {submit_status::ordered, of.index};
+  if (!call.result.ordered() || call.epoch != ordering_->core().epoch()) {
+    ordering_->intake_.leave(call.admitted);
+  } else if (state_) {
+    ordering_->intake_.finish_at(of.index, call.admitted);
+  } else {
+    ordering_->intake_.finish_as(of.index, call.admitted);
+  }
+  call.is_done = true;
+  call.done.notify_all();
 }
 
 }  // namespace lockstep::sequencer

@@ -33,7 +33,7 @@ enum class submit_status : std::uint8_t {
   forgotten,       ///< ordered, but its number is no longer remembered
   out_of_turn,     ///< not ordered: earlier messages of the sender are missing
   unknown_sender,  ///< not ordered now: the session has expired, and earlier attempts may have succeeded
-  overloaded,      ///< not ordered: too many bytes wait for delivery
+  overloaded,      ///< not ordered: it could not finish in time, or the leader has no room
   not_leader,      ///< not ordered: no leader is known, or it is still taking over, or it was deposed
 };
 

@@ -7,6 +7,7 @@
 //     bool post(const sequencer::message& of) override {
 //       return mesh.post(of.to, static_cast<std::uint8_t>(mesh_kind::sequencer), 0, encoded_message(of).parts());
 //     }
+//     mesh_link link_to(node_id other) const override { return mesh.link_to(other); }
 //   };
 //   sequencer::node_options options;
 //   options.core.id = 1;
@@ -15,6 +16,7 @@
 //   options.members = {{1, "10.0.0.1:5001"}, {2, "10.0.0.2:5001"}, {3, "10.0.0.3:5001"}};
 //   auto node = co_await sequencer::node::open(env, options, program);
 //   mesh.on(mesh_kind::sequencer, [&](node_id from, const frame_view& frame) { return node->hear(from, frame); });
+//   mesh.on_renewal([&](node_id other) { node->reconnected(other); });
 //   server.on(sequencer::catch_up_purpose, [&](lockstep::channel& from) { return node->serve(from); });
 //   group.spawn(node->run());
 //   ...
@@ -39,6 +41,7 @@
 #include "lockstep/sequencer/detail/node_checkpoint.hpp"
 #include "lockstep/sequencer/detail/node_deliverer.hpp"
 #include "lockstep/sequencer/detail/node_delivery_mark.hpp"
+#include "lockstep/sequencer/detail/node_intake.hpp"
 #include "lockstep/sequencer/detail/node_outbox.hpp"
 #include "lockstep/sequencer/detail/node_submissions.hpp"
 #include "lockstep/sequencer/node_options.hpp"
@@ -51,6 +54,7 @@
 #include "lockstep/raft/hard_state_file.hpp"
 
 #include <array>
+#include <deque>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -79,6 +83,9 @@ struct lockstep::raft::stored_hard_state<lockstep::sequencer::hard_state>
     : node_storage::state_layout<sequencer::hard_state> {};
 
 namespace lockstep::sequencer {
+
+template <environment Env>
+class basic_member;
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
@@ -143,14 +150,17 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> hear(node_id from, const frame_view& frame);
   /// Receives a decoded message. @param of  is copied if the node must keep it.
   void receive(const message& of);
+  /// Reports a new connection to or from `other`. The node repeats the requests that the old one may have lost.
+  void reconnected(node_id other);
 
   /// Submits a message for ordering, on any node. If the leader changes before the outcome is known, the node submits
   /// it to the new leader too. It then retries while that one takes over, and never reports a refusal: the outcome is
   /// ordered or unknown. sequencer/session.hpp numbers and retries the messages of one sender.
   /// @param of     its payload must stay valid until this completes.
-  /// @param limit  how long to wait for the outcome.
+  /// @param limit  how long to wait for the outcome. Under load the senders take turns, and a message that could not
+  ///   finish in time is refused as overloaded (flow/admission_queue.hpp).
   /// @throws system_error: as try_submit(). Cancellation: as a timeout: it may still be ordered.
-  awaitable<outcome> submit(submission of, duration limit);
+  awaitable<outcome> submit(submission of, duration limit) { return submit_as(admission::needed, of, limit); }
   /// Submits without waiting, which is the cheapest way. program::answered() gets the answer.
   /// @param of  copied.
   /// @return false, and nothing has happened: the node waits for its disk, catches up or is closed, or the log has no
@@ -179,6 +189,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool settled() const noexcept { return !driver_.busy(); }
 
  private:
+  friend basic_member<Env>;  // admits its own messages before it numbers them
+  enum class admission : std::uint8_t { needed, granted };
   using state_file = node_storage::basic_state_file<Env, hard_state>;
   struct files {
     typename Env::file_lock lock;
@@ -218,19 +230,29 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> release() override;
 
   // The path of a message: detail/node_ordering.hpp.
+  awaitable<outcome> submit_as(admission is, submission of, duration limit);
+  [[nodiscard]] bool can_submit(const submission& of) const;
+  bool submit_in_turn(const submission& of);
+  void dispatch(const message& of);
+  awaitable<void> await_turn();
+  void take_turn(const message& of, const admission_window::ticket& admitted);
   void step_message(const message& of);
   void perform(const effects& decided) override;
   void append(const effects& decided, const std::vector<record_batch>& records);
-  void deliver_and_answer(const effects& decided);
+  void stage(const effects& decided, const std::vector<record_batch>& records);
+  void deliver_some();
+  awaitable<void> pause_delivery(time_slice<Env> after);
+  void pass_answers(const effects& decided);
 
   // Changes of leader: detail/node_steps.hpp.
   error_code on_election(leader_epoch next);
   error_code step_leader(leader_epoch next);
   void step_pending_leader();
-  void resubmit();
   void retry_submissions();
   [[nodiscard]] instant deadline() const override { return core_->deadline(); }
-  const effects& tick() override { return core_->tick(driver_.now()); }
+  const effects& tick() override;
+  void tick_soon();
+  detail::traffic traffic_since(time_point then);
   [[nodiscard]] bool must_persist(const effects& decided) const override;
   awaitable<void> persist(const effects& decided) override;
   awaitable<void> persist_copies(const effects& decided, std::vector<record_batch> records);
@@ -249,19 +271,29 @@ class basic_node : lockstep::detail::core_host<effects> {
   detail::kept_state<Env>* const state_;  // may be null
   log_view log_view_;
   std::optional<core_type> core_;
-  bool log_lacks_records_ = false;  // the core counts records that arrived damaged
+  bool log_lacks_records_ = false;  // the core counts records that arrived damaged, or found no space
   bool replays_ = true;             // the program lacks messages that the core counts as delivered
   std::uint64_t posted_bytes_ = 0;  // of the messages that wait for the driver
   known_leaders leaders_;
   quorums::id_set reachable_;
   std::string why_no_leader_;
   lockstep::detail::disk_watch disk_;
+  std::string no_space_;  // why the last append has failed
+  epoch_t no_space_in_ = 0;
+  bool delivery_pauses_ = false;
+  index_t delivered_at_last_look_ = 0;  // see traffic_since()
+  bool was_late_ = false;               // with the message before owed_
+  index_t owed_ = 0;                    // the node lags unless it has delivered this message by owed_at_
+  time_point owed_at_{};
   std::uint64_t repairs_ = 0;  // besides the scrubber's
 
   basic_scrubber<Env> scrubber_;
   detail::outbox<Env> outbox_;
   detail::deliverer<Env> deliverer_;
   detail::submissions<Env> submissions_;
+  detail::intake<Env> intake_{env_};           // for the messages that are submitted here
+  detail::intake<Env> turns_{env_};            // for those that this node numbers
+  std::deque<detail::held_message> arriving_;  // until their await_turn() starts, which may be in any order
   detail::log_transfer<Env> transfer_;
   detail::checkpoint_file<Env> checkpoint_;
   detail::delivery_mark<Env> mark_;

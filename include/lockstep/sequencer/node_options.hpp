@@ -17,7 +17,7 @@ inline constexpr const char* catch_up_purpose = "sequencer";
 struct node_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   node_options() {
-    core.max_undelivered_bytes = 16u << 20;
+    core.max_undelivered_bytes = 48u << 20;  // more than one admission window
     log.max_unsynced_bytes = 64u << 20;
   }
 
@@ -36,7 +36,7 @@ struct node_options {
   /// `max_payload_bytes` must be the same on every node, and must fit a frame of the program's connections. A node that
   /// meets a message above its limit stops. A message too large for a frame blocks every message after it.
   log_options log;
-  std::size_t max_batch_bytes = 256 << 10;   ///< of records in one message, except for a larger record
+  std::size_t max_batch_bytes = 256 << 10;   ///< of records in one message, except for a larger record or gap
   std::uint64_t checkpoint_after = 100'000;  ///< a starting node replays at most this many messages
   /// Sizes and times of catch-up connections. The identity is filled in, except `features`. A mesh recognizes its
   /// members' processes by that field, so set this to mesh.hello() if a mesh admits the connections.
@@ -64,7 +64,7 @@ struct node_status {
   std::map<node_id, index_t> acked;  ///< on a leader: each follower's acknowledged index in this epoch
   /// A disk error that does not stop the node, such as no room for a checkpoint. Empty if there is none.
   std::string trouble;
-  /// Why clients should use another node: this one has a stalled disk, is being refilled, catches up, takes over, or
+  /// Why clients should use another node: this one has a stalled disk, is being refilled, lags, takes over, or
   /// has no leader. Empty: it is ready.
   std::string not_ready;
   bool refills = false;       ///< see hard_state::lost

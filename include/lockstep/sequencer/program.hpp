@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
+#include "lockstep/rpc/mesh_link.hpp"
 #include "lockstep/sequencer/entry.hpp"
 #include "lockstep/sequencer/message.hpp"
 
@@ -38,8 +39,10 @@ class program {
   /// Sends `of` to the node `of.to`. The protocol recovers from losses. sequencer/codec.hpp has the encoding.
   /// @param of  its views are valid during the call.
   /// @return false if there is no connection or no room. The node offers records again within a heartbeat interval,
-  ///   and drops other messages.
+  ///   and also submissions and their answers while link_to() shows a connection. It drops other messages.
   virtual bool post(const message& of) = 0;
+  /// Return basic_mesh::link_to(), or the node takes a slow transfer for silence.
+  [[nodiscard]] virtual mesh_link link_to(node_id /*other*/) const { return {}; }
 
   /// Reports the outcome of a try_submit(). It may come much later, or never.
   virtual void answered(const answer& of) { (void)of; }

@@ -28,7 +28,7 @@
 namespace lockstep::sequencer {
 
 struct session_options {
-  instant resend_after = std::chrono::seconds(1);  ///< how long to wait for an answer
+  instant resend_after = std::chrono::seconds(1);  ///< after this long without any answer
   /// The wait after a refusal. It doubles with each overloaded or not_leader in a row, up to `resend_after`, so that
   /// the retries of many clients do not swamp the nodes.
   instant retry_after = std::chrono::milliseconds(50);
@@ -70,6 +70,9 @@ class session {
   /// Makes all unanswered messages due at once, because the previous connection may have lost them.
   void reconnected() noexcept;
 
+  /// For a transport that ends each attempt with heard(), unanswered() or reconnected(): no attempt times out.
+  void set_transport_reports_loss(bool does) noexcept { transport_reports_loss_ = does; }
+
   /// The time when next() may return another message.
   [[nodiscard]] instant deadline() const noexcept;
 
@@ -93,6 +96,7 @@ class session {
     instant due;
     std::optional<index_t> index;  // set once it is ordered
     unsigned sent = 0;             // the attempts that were not refused
+    bool is_under_way = false;     // the last attempt has not ended
   };
 
   /// Shrinks only once for messages that time out together.
@@ -104,6 +108,7 @@ class session {
   [[nodiscard]] instant retry_wait() const noexcept;
 
   void due_at(instant when) noexcept;
+  [[nodiscard]] instant due_of(const message_state& which) const noexcept;
 
   const session_options options_;
   sender_id sender_;
@@ -119,6 +124,8 @@ class session {
   std::size_t answered_ = 0;                                // answers since the window last grew
   std::optional<instant> shrunk_at_;
   bool ended_ = false;
+  instant silent_at_ = instant::min();  // `resend_after` past the time when first_ last rose
+  bool transport_reports_loss_ = false;
 };
 
 }  // namespace lockstep::sequencer

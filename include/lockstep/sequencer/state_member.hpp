@@ -63,7 +63,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
-  /// @return errors: not_leader, and nothing was changed; timed_out with outcome_unknown; record_too_large.
+  /// @return errors: not_leader or overloaded, and nothing was changed; timed_out with outcome_unknown;
+  /// record_too_large.
   awaitable<raft::group_answer> apply(bytes_view command, duration limit) {
     const std::size_t allowed = options_.ordering.log.max_payload_bytes - entry_head_bytes;
     if (command.size() > allowed) co_return lockstep::detail::too_large_answer(command.size(), allowed);
@@ -76,7 +77,9 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
     if (!said.status) co_return lockstep::detail::timed_out_answer();
     raft::group_answer failed;
-    failed.error = errc::not_leader;
+    failed.is_busy = said.status == submit_status::overloaded;
+    failed.error = failed.is_busy ? errc::overloaded : errc::not_leader;
+    if (failed.is_busy) failed.text = overloaded_text;
     co_return failed;
   }
 

@@ -63,6 +63,9 @@ class order_route {
   virtual awaitable<std::uint64_t> log_time_ns() = 0;
   /// False while messages cannot be ordered there. Unsent messages then wait, and can be withdrawn.
   [[nodiscard]] virtual bool takes_messages() const { return true; }
+  /// True if submit() ends by itself when its connection falls silent or is lost, as an rpc call does. It then gets no
+  /// limit, so a slow message is sent only once. Otherwise the limit is session_options::resend_after.
+  [[nodiscard]] virtual bool reports_loss() const { return false; }
 };
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
@@ -109,7 +112,7 @@ class basic_submitter {
   };
 
   awaitable<void> send_all(order_route& over, task_group& asking);
-  awaitable<void> submit(order_route& over, std::vector<std::byte> payload, submission of);
+  awaitable<void> submit_next(order_route& over);
   void begin_session(sender_id as, std::uint64_t since_ns);
   void hand_over();
   void report(std::uint64_t n, const fate& of);
@@ -122,7 +125,9 @@ class basic_submitter {
   std::deque<unsent_message> unsent_;
   session session_;                         // of sender 0 until a node has reported its log time
   std::map<std::uint64_t, listener> sent_;  // by their numbers in the session
-  std::size_t asked_ = 0;                   // submissions under way
+  // Spawned coroutines may start in any order, and a message that overtakes another is refused.
+std::deque<std::pair<submission, std::vector<std::byte>>> due_;
+std::size_t asked_ = 0;                   // submissions under way
   bool has_gap_ = false;                    // a refused message blocks the session's later messages
   bool closed_ = false;
   bool woken_ = false;  // keeps a wake() that comes while run() is not waiting
@@ -169,7 +174,9 @@ void basic_submitter<Env>::close() {
 
 template <environment Env>
 awaitable<void> basic_submitter<Env>::run(order_route& over) {
+  session_.set_transport_reports_loss(over.reports_loss());
   session_.reconnected();
+due_.clear();
   asked_ = 0;
   task_group asking(env_.get_executor());
   asking.spawn(send_all(over, asking));
@@ -190,7 +197,8 @@ awaitable<void> basic_submitter<Env>::send_all(order_route& over, task_group& as
       if (over.takes_messages()) hand_over();
       while (const std::optional<submission> next = session_.next(now())) {
         ++asked_;
-        asking.spawn(submit(over, std::vector<std::byte>(next->payload.begin(), next->payload.end()), *next));
+        due_.emplace_back(*next, std::vector<std::byte>(next->payload.begin(), next->payload.end()));
+asking.spawn(submit_next(over));
       }
     }
     if (woken_) continue;  // a route may answer at once
@@ -211,12 +219,16 @@ void basic_submitter<Env>::hand_over() {
 }
 
 template <environment Env>
-awaitable<void> basic_submitter<Env>::submit(order_route& over, std::vector<std::byte> payload, submission of) {
+awaitable<void> basic_submitter<Env>::submit_next(order_route& over) {
+submission of = due_.front().first;
+const std::vector<std::byte> payload = std::move(due_.front().second);
+due_.pop_front();
   of.payload = payload;
   outcome done;
   std::optional<fate> refused;
+  const duration limit = over.reports_loss() ? duration::max() : options_.resend_after;
   try {
-    done = co_await over.submit(of, options_.resend_after);
+    done = co_await over.submit(of, limit);
   } catch (const message_refused& why) {
     refused = fate{fate::what::refused, 0, why.what()};
   }

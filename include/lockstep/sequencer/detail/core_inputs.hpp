@@ -29,7 +29,7 @@ const effects& core<Log>::done() {
   } else {
     if (as_taking_over()) try_finish_takeover();
     if (as_leader()) update_bound();
-    deliver();
+    if (!is_paced_) deliver(deliverable());
   }
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
   return effects_;
@@ -96,6 +96,19 @@ const effects& core<Log>::tick(instant now) {
     fetch_missing();
   }
   return done();
+}
+
+template <core_log Log>
+void core<Log>::note_transfer(node_id other, instant when) {
+  if (leading* const lead = as_leader()) {
+    for (typename leading::peer& each : lead->peers) {
+      if (each.id == other) each.heard = std::max(each.heard, when);
+    }
+  }
+  if (taking_over* const takeover = as_taking_over(); takeover && (other == source() || awaited().contains(other))) {
+    takeover->until = std::max(takeover->until, when + options_.takeover_limit);
+  }
+  if (other == source()) comparison_.postpone_fetches(when + options_.fetch_retry);
 }
 
 template <core_log Log>

@@ -94,6 +94,19 @@ void core<Log>::number(const submission& in, node_id from) {
 }
 
 template <core_log Log>
+const effects& core<Log>::refuse_numbered() {
+  assert(is_paced_ && effects_.append_own);
+  const numbered refused = undelivered_.back();
+  undelivered_.pop_back();
+  undelivered_bytes_ -= refused.bytes;
+  senders_.forget_pending();
+  count_undelivered_as_pending();
+  effects_.clear();
+  answer_to(refused.asked_by, {refused.sender, refused.n, 0, {}}, submit_status::overloaded);
+  return effects_;
+}
+
+template <core_log Log>
 void core<Log>::expect_delivery(const entry& in, node_id asked_by) {
   undelivered_.push_back({in.sender, in.n, in.time_ns, stored_bytes(in.payload), asked_by});
   undelivered_bytes_ += undelivered_.back().bytes;
@@ -136,7 +149,8 @@ void core<Log>::on_records(const message& in) {
   }
   compare_position(in.at);
   if (!in.records.empty() && in.records.first() == in.at.index + 1) comparison_.source_has(in.records.last());
-  comparison_.source_has(in.index);
+  if (in.records.empty()) comparison_.source_has(in.index);  // otherwise the rest is on its way, or known already
+  ++comparison_.overtaken;
   truncate_conflict();
   accept_records(in.at, in.records);
   release_held();
@@ -196,9 +210,22 @@ void core<Log>::update_bound() {
 // --- the nodes deliver and answer
 
 template <core_log Log>
-void core<Log>::deliver() {
+index_t core<Log>::deliverable() const noexcept {
   index_t end = std::min(bound_, durable_);
-  if (!as_leader()) end = std::min(end, comparison_.matched);
+  if (role() != role::leader) end = std::min(end, comparison_.matched);
+  return end;
+}
+
+template <core_log Log>
+const effects& core<Log>::confirm_delivery(index_t last) {
+  assert(last <= deliverable());
+  effects_.clear();
+  deliver(last);
+  return effects_;
+}
+
+template <core_log Log>
+void core<Log>::deliver(index_t end) {
   while (delivered_ < end) {
     const numbered next = undelivered_[0];
     undelivered_.pop_front();

@@ -143,9 +143,7 @@ void core<Log>::become_leader() {
   }
   restart_comparison();
   bound_ = lead.bound_sent = delivered_;
-  for (std::size_t i = 0; i < undelivered_.size(); ++i) {
-    senders_.number(undelivered_[i].sender, undelivered_[i].n);
-  }
+  count_undelivered_as_pending();
   // If the previous leader's clock was ahead, log time continues from there instead of waiting for this clock.
   const std::uint64_t last_ns = last_time_ns();
   if (last_ns > wall_ns_ + static_cast<std::uint64_t>((now_ - wall_at_).count())) {
@@ -154,6 +152,13 @@ void core<Log>::become_leader() {
   }
   lead.heartbeat_due = now_ + options_.heartbeat_interval;
   broadcast(last_, last_.index, ack_policy::always);
+}
+
+template <core_log Log>
+void core<Log>::count_undelivered_as_pending() {
+  for (std::size_t i = 0; i < undelivered_.size(); ++i) {
+    senders_.number(undelivered_[i].sender, undelivered_[i].n);
+  }
 }
 
 // A follower accepts the epoch only when the leader's initial order is durable here, without conflicting records. A

@@ -20,6 +20,7 @@ struct log_comparison {
   index_t lowest_kept = 0;              ///< the source has compacted the records before this
   std::vector<index_t> fetches;         ///< the `at.index` of each fetch in flight
   std::optional<instant> fetch_due;
+  unsigned overtaken = 0;  ///< messages of records that have arrived since the last fetch
 
   /// Forgets the source. Any source's log matches up to `common`.
   void restart(index_t common) noexcept {
@@ -46,11 +47,17 @@ struct log_comparison {
     if (fetches.size() >= limit) return false;
     if (std::find(fetches.begin(), fetches.end(), at) != fetches.end()) return false;
     fetches.push_back(at);
+    overtaken = 0;
     return true;
   }
 
   /// Returns whether this fetch was in flight.
   bool finish_fetch(index_t at) { return std::erase(fetches, at) != 0; }
+
+  /// The answers may wait behind a transfer. But a steady stream of other records must not hide a lost fetch.
+  void postpone_fetches(instant until) noexcept {
+    if (fetch_due && !fetches.empty() && overtaken < 64) fetch_due = std::max(*fetch_due, until);
+  }
 
   void cancel_fetches() noexcept {
     fetches.clear();

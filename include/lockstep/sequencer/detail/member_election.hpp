@@ -74,6 +74,7 @@ awaitable<void> basic_member<Env>::follow_election() {
 template <environment Env>
 awaitable<void> basic_member<Env>::watch_leadership() {
   for (time_point agreed_at = env_.now(); !gate_.is_closed();) {
+    if (is_disk_full_ || !ordering_->no_space_.empty()) co_await mind_full_disk();
     if (disk_holds_up_group()) {
       warn("the disk of this node does not finish a write, so it steps down as leader. Check the disk");
       elector_->suspend();
@@ -89,9 +90,28 @@ awaitable<void> basic_member<Env>::watch_leadership() {
   }
 }
 
+// Another member may have space, so a leader makes way. It does so once: if all disks are full, elections do not help.
+// But a takeover that has no space for the order would never end.
+template <environment Env>
+awaitable<void> basic_member<Env>::mind_full_disk() {
+  const bool was_full = std::exchange(is_disk_full_, !ordering_->no_space_.empty());
+  if (!was_full) warn("the disk of this node is full, so it stores no more messages. Free some space");
+  has_made_way_ = has_made_way_ && was_full;
+  const bool has_successor = options_.members.size() >= (guarantees_.needs_majority() ? 3U : 2U);
+  if (!is_disk_full_ || !has_successor || !elector_->leads()) co_return;
+  const bool cannot_adopt = ordering_->core().role() != role::leader && ordering_->no_space_in_ == elector_->epoch();
+  if (std::exchange(has_made_way_, true) && !cannot_adopt) co_return;
+  const epoch_t led = elector_->epoch();
+  const time_point until = env_.now() + 5 * options_.leader_timeout;
+  elector_->suspend();
+  while (!gate_.is_closed() && ordering_->core().epoch() <= led && env_.now() < until) co_await rest();
+  elector_->resume();
+}
+
 // The limits are Raft's. The short one needs a majority of faster disks: an election does not help if all are slow.
 template <environment Env>
 bool basic_member<Env>::disk_holds_up_group() const {
+  if (!guarantees_.needs_majority()) return false;
   const duration waited = ordering_->disk_wait();
   if (waited < lockstep::detail::disk_patience || !elector_->leads() || options_.members.size() < 3) return false;
   const node_status now = ordering_->status();
@@ -103,6 +123,7 @@ bool basic_member<Env>::disk_holds_up_group() const {
 // Members that have lost their files may elect a leader for an epoch that was used before.
 template <environment Env>
 bool basic_member<Env>::contradicts_election() const {
+  if (!guarantees_.needs_majority()) return false;
   if (elector_->leader() == 0 || !ordering_->settled()) return false;
   const auto& core = ordering_->core();
   const node_id leader = core.role() == role::taking_over ? options_.id : core.leader();

@@ -1,6 +1,7 @@
 // deliverer: reads ordered messages from the log and gives each to the program once.
 #pragma once
 
+#include "lockstep/flow/time_slice.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/sequencer/program.hpp"
 
@@ -22,7 +23,8 @@ class deliverer {
   }
 
   /// Gives the program the messages up to `end`. It is in node_ordering.hpp.
-  void deliver_up_to(index_t end);
+  /// @return true, perhaps before `end`, once the calls have together used up a time slice. The caller must yield.
+  [[nodiscard]] bool deliver_up_to(index_t end, const time_slice<Env>& slice);
   /// Notifies the program that the log is about to drop the messages after `keep`.
   void announce_truncation(index_t keep);
   /// Notes that these records have arrived early.
@@ -39,6 +41,7 @@ class deliverer {
   basic_append_log<Env>& log_;
   program& program_;
   position last_;
+  duration worked_{};  // since the last yield
   typename basic_append_log<Env>::read_place place_;
   std::vector<held_range> held_back_;
 };

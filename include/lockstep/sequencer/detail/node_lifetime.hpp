@@ -38,7 +38,9 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       scrubber_(env, *log_, detail::scrubbing_of(env, options_, opened.scrubbing)),
       outbox_(env, options_, *log_, around, scrubber_),
       deliverer_(*log_, around),
-      submissions_(env, [this] { driver_.post([this] { retry_submissions(); }); }),
+      submissions_(
+          env, [this] { driver_.post([this] { retry_submissions(); }); },
+          [this](time_point then) { return traffic_since(then); }),
       transfer_(env, options_, *log_, around, scrubber_, state_, [this] { return has_complete_log(); }),
       checkpoint_(env, options_, *log_),
       mark_(env, options_.directory, *log_),
@@ -180,6 +182,7 @@ awaitable<void> basic_node<Env>::start_core(stored_state stored) {
   place.next = stored.delivered + 1;
   core_.emplace(options_.core, log_view_, std::move(stored), driver_.now());
   core_->set_reachable(reachable_);
+  core_->pace_delivery();
   while (place.next <= log_->last().index) {
     const record_batch batch = log_->read(place, std::size_t{1} << 20, visibility::staged);
     for (const record each : batch) {
@@ -215,6 +218,7 @@ awaitable<void> basic_node<Env>::start() {
   driver_.spawn(lockstep::detail::report_durable_records(driver_, *log_, persisted));
   driver_.spawn(lockstep::detail::stop_on_log_failure(driver_, *log_));
   driver_.spawn(outbox_.run());
+  driver_.spawn(outbox_.retry_full_connections());
   driver_.spawn(write_checkpoints());
   report_leader();
   driver_.resume();
@@ -223,21 +227,19 @@ awaitable<void> basic_node<Env>::start() {
 template <environment Env>
 awaitable<void> basic_node<Env>::deliver_all_old() {
   replays_ = true;
-  while (delivered().index < core_->delivered()) {
-    constexpr index_t batch = 1000;
-    co_await deliver_old(std::min(core_->delivered(), delivered().index + batch));
-    co_await asio::post(env_.get_executor(), use_awaitable);  // yields
-  }
+  while (delivered().index < core_->delivered()) co_await deliver_old(core_->delivered());
   replays_ = false;
 }
 
-// A message may have been damaged since open().
+// Delivers for one time slice. A message may have been damaged since open().
 template <environment Env>
 awaitable<void> basic_node<Env>::deliver_old(index_t end) {
   const time_point until = saturating_add(env_.now(), detail::repair_patience(options_));
   for (;;) {
     try {
-      co_return deliverer_.deliver_up_to(end);
+      time_slice<Env> slice(env_);
+      if (deliverer_.deliver_up_to(end, slice)) co_await slice.yield();
+      co_return;
     } catch (const system_error& error) {
       const bool is_damaged =
           error.code() == errc::corrupt && !lockstep::detail::is_intact(*log_, delivered().index + 1);
@@ -272,6 +274,7 @@ awaitable<void> basic_node<Env>::close() {
 template <environment Env>
 void basic_node<Env>::on_stop() {
   submissions_.stop();
+  intake_.set_bypassed(true);
   transfer_.abort_served();
 }
 
@@ -313,7 +316,8 @@ std::string basic_node<Env>::why_not_ready() const {
     return text;
   }
   if (core_->leader() == 0) return "no leader";
-  if (delivered().index < mark_.index()) return "this node replays its log";
+  if (delivered().index < core_->ever_delivered()) return "this node replays its log";
+  if (delivered().index < owed_ && (was_late_ || env_.now() >= owed_at_)) return "this node lags behind the order";
   const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();
   return lacks_order ? "this node waits for the order of node " + std::to_string(core_->leader()) : "";
 }
@@ -330,7 +334,7 @@ node_status basic_node<Env>::status() const {
   made.durable = log_->acked().index;
   made.held_back = core_->held_bytes();
   made.catching_up = transfer_.copies_from();
-  made.trouble = checkpoint_.trouble();
+  made.trouble = no_space_.empty() ? checkpoint_.trouble() : no_space_;
   made.not_ready = lockstep::detail::why_not_ready(env_, disk_wait() >= disk_.patience(), why_not_ready());
   made.refills = hard_->state().lost;
   made.damaged = scrubber_.damaged();

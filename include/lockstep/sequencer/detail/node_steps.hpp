@@ -58,21 +58,54 @@ error_code basic_node<Env>::step_leader(leader_epoch next) {
 
 template <environment Env>
 void basic_node<Env>::report_leader() {
+  turns_.set_bypassed(!core_->numbers_messages());
+  intake_.set_bypassed(core_->leader() == 0 || (leaders_.elected && leaders_.elected->leader == 0));
   const leader_epoch now{core_->leader(), core_->epoch()};
   if (std::exchange(leaders_.reported, now) == now) return;
+  intake_.on_leader_change();
+  turns_.on_leader_change();
+  owed_ = 0;
   if (state_ && now.leader == options_.core.id) {
     const std::uint64_t time_ns = state_->begin_leading();
     core_->set_log_time(time_ns, driver_.now());
   }
   program_.led_by(now.leader, now.epoch);
-  if (now.leader != 0) driver_.post([this] { resubmit(); });
+  // The old leader will not answer. The new leader recognizes the messages that are ordered already.
+  if (now.leader != 0) submissions_.resubmit();
 }
 
-// The old leader will not answer. The new leader recognizes the messages that are ordered already.
 template <environment Env>
-void basic_node<Env>::resubmit() {
-  for (auto* each = submissions_.oldest(); each; each = each->newer) each->was_resubmitted = each->needs_retry = true;
-  retry_submissions();
+void basic_node<Env>::reconnected(node_id other) {
+  driver_.post([this, other] {
+    core_->note_reconnection(other);
+    tick_soon();
+    if (other == core_->leader()) submissions_.resubmit();
+  });
+}
+
+template <environment Env>
+detail::traffic basic_node<Env>::traffic_since(time_point then) {
+  const bool has_delivered = std::exchange(delivered_at_last_look_, delivered().index) != delivered().index;
+  const node_id leader = core_->leader();
+  const mesh_link link = program_.link_to(leader);
+  const bool can_send = driver_.ready() && (link.connected || leader == options_.core.id) && !outbox_.holds_for(leader);
+  if (!can_send || link.sent_at >= then) return detail::traffic::explains_wait;
+  if (link.received_at < then && core_->undelivered_bytes() == 0 && !has_delivered) return detail::traffic::none;
+  return has_delivered ? detail::traffic::passes_it : detail::traffic::explains_wait;
+}
+
+template <environment Env>
+const effects& basic_node<Env>::tick() {
+  for (const node_id id : options_.core.members) {
+    const time_point flowed_at = program_.link_to(id).flowed_at();
+    if (flowed_at != time_point()) core_->note_transfer(id, flowed_at.time_since_epoch());
+  }
+  return core_->tick(driver_.now());
+}
+
+template <environment Env>
+void basic_node<Env>::tick_soon() {
+  driver_.post([this] { driver_.step([this]() -> const effects& { return tick(); }); });
 }
 
 // The oldest first, because the leader takes a sender's messages only in their order.
@@ -80,7 +113,7 @@ template <environment Env>
 void basic_node<Env>::retry_submissions() {
   for (auto* each = submissions_.oldest(); each; each = each->newer) {
     if (!std::exchange(each->needs_retry, false) || each->result.status) continue;
-    if (!try_submit(each->what)) submissions_.retry_later(*each);
+    if (!submit_in_turn(each->what)) submissions_.retry_later(*each);
   }
 }
 
@@ -148,7 +181,7 @@ void basic_node<Env>::report_refill(bool lost) {
 // --- replacing the core
 
 // The core no longer matches the log: delivered messages were truncated, the node must catch up, or records arrived
-// damaged. A new core is made from the log.
+// damaged or found no space. A new core is made from the log.
 template <environment Env>
 awaitable<void> basic_node<Env>::replace_core(const effects& last) {
   log_lacks_records_ = false;
@@ -164,7 +197,7 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
         co_await start_over();
       }
     } else {
-      deliver_and_answer(last);  // these messages were in the log before the damaged ones arrived
+      pass_answers(last);
       co_await transfer_.back_off_after_damage();
     }
     stored.delivered = core_->delivered();

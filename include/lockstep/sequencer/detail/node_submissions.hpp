@@ -11,18 +11,26 @@
 
 namespace lockstep::sequencer::detail {
 
+/// What has happened around a submission that has no answer yet.
+enum class traffic : std::uint8_t {
+  explains_wait,  ///< it may be on its way, or cannot be sent
+  passes_it,      ///< other messages were delivered
+  none,
+};
+
 template <environment Env>
 class submissions {
  public:
   /// A local variable of submit().
   struct waiter : waiting_place<waiter, time_point> {
-    waiter(submissions& in, gate& callers, const submission& asked, time_point until)
+    waiter(submissions& in, gate& callers, const submission& asked, time_point now, time_point until)
         : owner(in), inside(callers), what(asked), woken(in.env_.get_executor()) {
       this->sender = what.sender;
       this->n = what.n;
       this->deadline = until;
       in.table_.add(*this);
-      in.alarm_.at(until);
+      in.look_at_ = std::min(in.look_at_, now + look_period);
+      in.alarm_.at(std::min(until, in.look_at_));
     }
     ~waiter() {
       if (!inside.owner_is_gone()) owner.table_.remove(*this);
@@ -39,12 +47,16 @@ class submissions {
     outcome result;
     bool was_resubmitted = false;  // an earlier leader may have ordered it
     bool needs_retry = false;
-    wait_list woken;  // by the answer, the deadline or stop()
+    bool was_oldest = false;  // at the last look
+    wait_list woken;          // by the answer, the deadline or stop()
   };
 
   /// @param retry  must submit the waiters that need a retry again.
-  submissions(Env& env, std::function<void()> retry)
-      : env_(env), retry_(std::move(retry)), alarm_(env, [this](time_point now) { return sweep(now); }) {}
+  submissions(Env& env, std::function<void()> retry, std::function<traffic(time_point since)> look)
+      : env_(env),
+        retry_(std::move(retry)),
+        look_(std::move(look)),
+        alarm_(env, [this](time_point now) { return sweep(now); }) {}
 
   /// The other waiters follow by its `newer`.
   [[nodiscard]] waiter* oldest() const noexcept { return table_.oldest(); }
@@ -63,6 +75,12 @@ class submissions {
     return first != nullptr;
   }
 
+  /// The answers may never come, although the messages may be ordered.
+  void resubmit() {
+    for (waiter* each = oldest(); each; each = each->newer) each->was_resubmitted = each->needs_retry = true;
+    retry_();
+  }
+
   void retry_later(waiter& which) {
     which.needs_retry = true;
     retry_at_ = std::min(retry_at_, env_.now() + retry_pause);
@@ -78,6 +96,26 @@ class submissions {
 
  private:
   static constexpr duration retry_pause = std::chrono::milliseconds(50);
+  static constexpr duration look_period = std::chrono::seconds(1);
+  static constexpr unsigned silent_look = 10;  // weighs as much as this many looks that see other messages pass
+
+  // A node that is busy or of an earlier release may drop a message on a live connection.
+  void look_for_loss(time_point now) {
+    waiter* const first = oldest();
+    look_at_ = first ? now + look_period : lockstep::detail::never;
+    if (!first) return;
+    const traffic seen = look_(now - look_period);
+    if (!std::exchange(first->was_oldest, true)) {
+      doubt_ = 0;
+      patience_ = silent_look;
+    } else if (seen != traffic::explains_wait) {
+      doubt_ += seen == traffic::none ? silent_look : 1;
+    }
+    if (doubt_ < patience_) return;
+    doubt_ = 0;
+    patience_ = std::min(2 * patience_, 8 * silent_look);
+    resubmit();
+  }
 
   // A resubmitted message never ends as refused. If no retry can succeed, its outcome is unknown.
   void refuse(waiter& which, const answer& with) {
@@ -95,20 +133,25 @@ class submissions {
   }
 
   time_point sweep(time_point now) {
+    if (look_at_ <= now) look_for_loss(now);
     if (retry_at_ <= now) {
       retry_at_ = lockstep::detail::never;
       retry_();
     }
     while (waiter* const first = table_.earliest()) {
-      if (first->deadline > now) return std::min(first->deadline, retry_at_);
+      if (first->deadline > now) return std::min({first->deadline, retry_at_, look_at_});
       table_.forget_deadline(*first);
       first->woken.notify_all();
     }
-    return retry_at_;
+    return std::min(retry_at_, look_at_);
   }
 
   Env& env_;
   const std::function<void()> retry_;
+  const std::function<traffic(time_point)> look_;
+  time_point look_at_ = lockstep::detail::never;
+  unsigned doubt_ = 0;
+  unsigned patience_ = silent_look;
   time_point retry_at_ = lockstep::detail::never;
   waiting_table<waiter> table_;
   lockstep::detail::alarm<Env> alarm_;

@@ -18,11 +18,12 @@ LOCKSTEP_SEQUENCER_DECL std::optional<submission> session::next(instant now) {
   if (ended_) return std::nullopt;
   for (std::size_t i = 0; i < std::min(messages_.size(), window_); ++i) {
     message_state& each = messages_[i];
-    if (each.index || each.due > now) continue;
+    if (each.index || due_of(each) > now) continue;
     const bool is_late = each.sent != 0 && each.due != instant::min();
     if (is_late) shrink_window(now);
     each.due = now + options_.resend_after;
     ++each.sent;
+    each.is_under_way = true;
     submission result;
     result.sender = sender_;
     result.n = first_ + i;
@@ -36,10 +37,12 @@ LOCKSTEP_SEQUENCER_DECL std::optional<submission> session::next(instant now) {
 LOCKSTEP_SEQUENCER_DECL void session::unanswered(const submission& of, instant now) noexcept {
   if (of.sender != sender_ || of.n < first_ || of.n - first_ >= messages_.size()) return;
   message_state& about = messages_[of.n - first_];
+  about.is_under_way = false;
   if (about.sent == 1) about.due = std::min(about.due, now + options_.retry_after);
 }
 
 LOCKSTEP_SEQUENCER_DECL void session::reconnected() noexcept {
+  for (message_state& each : messages_) each.is_under_way = false;
   due_at(instant::min());
   doubted_.reset();
 }
@@ -48,7 +51,7 @@ LOCKSTEP_SEQUENCER_DECL instant session::deadline() const noexcept {
   instant earliest = instant::max();
   const std::size_t end = ended_ ? 0 : std::min(messages_.size(), window_);
   for (std::size_t i = 0; i != end; ++i) {
-    if (!messages_[i].index) earliest = std::min(earliest, messages_[i].due);
+    if (!messages_[i].index) earliest = std::min(earliest, due_of(messages_[i]));
   }
   return earliest;
 }
@@ -80,7 +83,13 @@ LOCKSTEP_SEQUENCER_DECL instant session::retry_wait() const noexcept {
 LOCKSTEP_SEQUENCER_DECL void session::due_at(instant when) noexcept {
   for (message_state& each : messages_) {
     if (!each.index) each.due = when;
+    if (!transport_reports_loss_) each.is_under_way = false;
   }
+}
+
+LOCKSTEP_SEQUENCER_DECL instant session::due_of(const message_state& which) const noexcept {
+  if (!which.is_under_way) return which.due;
+  return transport_reports_loss_ ? instant::max() : std::max(which.due, silent_at_);
 }
 
 LOCKSTEP_SEQUENCER_DECL std::optional<session::ordered> session::heard(const answer& reply, instant now) {
@@ -89,6 +98,7 @@ LOCKSTEP_SEQUENCER_DECL std::optional<session::ordered> session::heard(const ans
   if (about.index || about.sent == 0) return std::nullopt;
   if (reply.status == submit_status::ordered || reply.status == submit_status::forgotten) {
     about.index = reply.index;
+    if (reply.n == first_) silent_at_ = now + options_.resend_after;
     known_ = std::max(known_, reply.index);
     doubted_.reset();
     refusals_ = 0;
@@ -101,6 +111,7 @@ LOCKSTEP_SEQUENCER_DECL std::optional<session::ordered> session::heard(const ans
     return ordered{reply.n, reply.index};
   }
   --about.sent;
+  about.is_under_way = false;
   const bool affects_all = reply.status == submit_status::overloaded || reply.status == submit_status::not_leader;
   if (affects_all) shrink_window(now);
   // Messages that were sent together are refused together. That counts as one refusal.
