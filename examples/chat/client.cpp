@@ -11,8 +11,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr duration connect_limit = 1s;
-
 [[noreturn]] void throw_malformed(const rpc_peer& peer) {
   throw std::system_error(errc::malformed, peer.peer().address + " does not speak the chat protocol");
 }
@@ -117,7 +115,7 @@ awaitable<sequencer::outcome> client::submit(sequencer::submission of, duration 
 }
 
 awaitable<std::uint64_t> client::log_time_ns() {
-  const node_status now = co_await ask_status(connected_peer(), connect_limit);
+  const node_status now = co_await ask_status(connected_peer());
   update_cluster(now);
   co_return now.log_time_ns;
 }
@@ -149,7 +147,7 @@ awaitable<void> client::run_connections() {
 }
 
 awaitable<void> client::run_connection(std::shared_ptr<rpc_peer> peer) {
-  const node_status first = co_await ask_status(peer, connect_limit);
+  const node_status first = co_await ask_status(peer);
   if (report_from_ == 0) {
     history_end_ = first.last.index;
     report_from_ = first.last.index + 1 - std::min(options_.history, first.last.index);
@@ -162,9 +160,9 @@ awaitable<void> client::run_connection(std::shared_ptr<rpc_peer> peer) {
   if (options_.listens) co_await listen(*peer);
 }
 
-awaitable<node_status> client::ask_status(std::shared_ptr<rpc_peer> peer, duration limit) {
+awaitable<node_status> client::ask_status(std::shared_ptr<rpc_peer> peer) {
   byte_buffer reply;
-  const rpc_status result = co_await peer->call(status_method, {}, reply, limit);
+  const rpc_status result = co_await peer->call(status_method, {}, reply, duration::max());
   result.throw_if_failed();
   std::optional<node_status> there = decode_node_status(reply.view());
   if (!there) throw_malformed(*peer);
@@ -255,7 +253,7 @@ awaitable<std::vector<client_status>> client::people() {
 
 awaitable<index_t> client::history(index_t count, std::function<void(const ordered_message&)> use) {
   const std::shared_ptr<rpc_peer> peer = connected_peer();
-  const node_status there = co_await ask_status(peer, options_.patience);
+  const node_status there = co_await ask_status(peer);
   const index_t heard_up_to = std::max(next_, report_from_);
   const index_t end = std::min(heard_up_to, there.last.index + 1);  // later ones may never reach this node
   listen_request from;

@@ -60,7 +60,7 @@ struct client_options {
   index_t history = 0;         ///< how many earlier messages to fetch at the start
   /// How long a message waits for a node to accept it. The time restarts whenever a message of this client is ordered.
   duration patience = std::chrono::seconds(10);
-  sequencer::session_options session;  ///< `resend_after` is also the timeout for an answer
+  sequencer::session_options session;
 };
 
 /// See the top of this file. Thread safety: none; everything on the environment's executor.
@@ -105,12 +105,13 @@ class client : sequencer::order_route {
   awaitable<sequencer::outcome> submit(sequencer::submission of, duration limit) override;
   awaitable<std::uint64_t> log_time_ns() override;
   [[nodiscard]] bool takes_messages() const override { return !options_.listens || cluster_.trouble.empty(); }
+  [[nodiscard]] bool reports_loss() const override { return true; }
 
   void on_connection(const link_report& now);
   awaitable<void> run_connections();
   awaitable<void> run_connection(std::shared_ptr<rpc_peer> peer);
   awaitable<void> listen(rpc_peer& peer);
-  awaitable<node_status> ask_status(std::shared_ptr<rpc_peer> peer, duration limit);
+  awaitable<node_status> ask_status(std::shared_ptr<rpc_peer> peer);
   /// @throws system_error: there is no connection.
   [[nodiscard]] std::shared_ptr<rpc_peer> connected_peer() const;
   void update_cluster(const node_status& seen);

@@ -2,6 +2,7 @@
 
 #include "kit/converse.hpp"
 #include "kit/exit_codes.hpp"
+#include "lockstep/env/alarm.hpp"
 
 #include <spdlog/spdlog.h>
 
@@ -224,13 +225,21 @@ struct reader {
   }
 };
 
-awaitable<void> read_delivery(rpc_peer& peer, reader& into, std::uint64_t id, duration limit) {
+awaitable<void> read_delivery(real::env& env, rpc_peer& peer, reader& into, std::uint64_t id, duration limit) {
   listen_request from;
   from.from = into.first;
   byte_buffer request;
   encode(request, from);
-  const duration reading = std::chrono::milliseconds(into.seen.size() / 10);  // 10,000 messages a second at least
-  rpc_stream items = co_await peer.open_stream(listen_method, request.view(), limit + reading);
+  rpc_stream items = co_await peer.open_stream(listen_method, request.view());
+  // Ends the reading when no message has come for `limit`.
+  time_point due = env.now() + limit;
+  bool is_silent = false;
+  lockstep::detail::alarm<real::env> silence(env, [&](time_point now) {
+    is_silent = now >= due;
+    if (is_silent) peer.abort();
+    return is_silent ? time_point::max() : due;
+  });
+  silence.at(due);
   while (into.found.last.index < into.last) {
     const std::optional<bytes_view> item = co_await items.next();
     if (!item) break;
@@ -239,11 +248,12 @@ awaitable<void> read_delivery(rpc_peer& peer, reader& into, std::uint64_t id, du
     for (const event& each : *events) {
       const auto* const more = std::get_if<ordered_message>(&each);
       if (more && into.found.last.index < into.last) into.take(*more, id);
+      if (more) due = env.now() + limit;
     }
   }
   if (into.found.last.index < into.last) {
-    into.wrong(
-        fmt::format("delivered up to seq={} of {}: {}", into.found.last.index, into.last, items.status().message()));
+    into.wrong(fmt::format("delivered up to seq={} of {}: {}", into.found.last.index, into.last,
+                           is_silent ? make_error_code(errc::timed_out).message() : items.status().message()));
   } else if (into.found.there != into.seen.size()) {
     into.wrong(fmt::format("{} messages are missing", into.seen.size() - into.found.there));
   }
@@ -262,7 +272,7 @@ awaitable<delivery> check_delivery(real::env& env, address node, const load& of,
   }
   into.seen.resize(of.messages().size());
   const std::uint64_t id = of.id();
-  const examples::conversation talk = [&](rpc_peer& peer) { return read_delivery(peer, into, id, limit); };
+  const examples::conversation talk = [&](rpc_peer& peer) { return read_delivery(env, peer, into, id, limit); };
   const examples::contact with{node, cluster_name, question_purpose, std::chrono::seconds(2)};
   try {
     co_await examples::converse(env, with, talk);

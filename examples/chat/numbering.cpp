@@ -72,7 +72,7 @@ void numbering::apply(const raft::entry& next, byte_buffer& result) {
 }
 
 // A retry of a message in flight must not be appended again: that would slow down a log that is already late.
-numbering::advice numbering::advise(epoch_t term, time_point now, const sequencer::submission& of,
+numbering::advice numbering::advise(epoch_t term, index_t applied, const sequencer::submission& of,
                                     sequencer::answer& told) {
   const auto known = senders_.check(of.sender, of.n, of.since_ns);
   if (known.is == sequencer::sender_table::what::ordered) {
@@ -80,11 +80,9 @@ numbering::advice numbering::advise(epoch_t term, time_point now, const sequence
     return advice::answer;
   }
   if (std::exchange(proposed_in_, term) != term) proposed_.clear();
-  const auto [found, is_new] = proposed_.try_emplace({of.sender, of.n}, now);
-  // The earlier proposal may have been abandoned before it reached the log.
-  constexpr duration long_enough = std::chrono::seconds(5);
-  if (!is_new && now - found->second < long_enough) return advice::wait;
-  found->second = now;
+  index_t& last = proposed_[{of.sender, of.n}];
+  if (applied < last) return advice::wait;
+  last = ~index_t{0};
   return advice::propose;
 }
 

@@ -31,10 +31,14 @@ class numbering {
   /// The action that the leader takes for a submission.
   enum class advice : std::uint8_t {
     propose,
-    wait,    ///< it is already in the log, but not applied
+    wait,    ///< it is already proposed, but not applied
     answer,  ///< it is ordered: see `told`
   };
-  advice advise(epoch_t term, time_point now, const sequencer::submission& of, sequencer::answer& told);
+  advice advise(epoch_t term, index_t applied, const sequencer::submission& of, sequencer::answer& told);
+  /// The caller has left. If the proposal has reached the log, it is not after record `last`.
+  void abandon_proposal(const sequencer::submission& of, index_t last) {
+    if (const auto found = proposed_.find({of.sender, of.n}); found != proposed_.end()) found->second = last;
+  }
   /// Forgets a proposal that is no longer in flight.
   void forget_proposal(const sequencer::submission& of) { proposed_.erase({of.sender, of.n}); }
 
@@ -59,8 +63,8 @@ class numbering {
   position last_;
   index_t last_at_ = 0;  // in the log
   std::vector<stretch> stretches_;
-  // The messages that this node proposed in this term and has not applied, with the time of each proposal.
-  std::map<std::pair<sequencer::sender_id, std::uint64_t>, time_point> proposed_;
+  // The messages that this node proposed in this term and has not applied, with the last record that each may be.
+  std::map<std::pair<sequencer::sender_id, std::uint64_t>, index_t> proposed_;
   epoch_t proposed_in_ = 0;
 };
 

@@ -80,9 +80,10 @@ class raft_order final : public order {
     byte_buffer command;
     encode(command, of);
     byte_buffer reply;
-    const std::error_code failed = co_await member_->ask_leader(command.view(), reply, limit);
+    const std::error_code failed = co_await member_->ask_leader(command.view(), reply, limit, of.sender);
     std::optional<sequencer::answer> told = decode_answer(reply.view());
     if (failed == errc::not_leader) told = sequencer::answer{of.sender, of.n, sequencer::submit_status::not_leader, 0};
+    if (failed == errc::overloaded) told = sequencer::answer{of.sender, of.n, sequencer::submit_status::overloaded, 0};
     co_return told;
   }
 
@@ -156,13 +157,28 @@ class raft_order final : public order {
   awaitable<void> propose(bytes_view command, byte_buffer& reply, duration limit) {
     const sequencer::submission of = decode_submission(command).value();
     sequencer::answer told;
-    const numbering::advice next = numbering_.advise(term(), env_.now(), of, told);
-    if (next == numbering::advice::answer) encode(reply, told);
-    if (next != numbering::advice::propose) co_return;  // the client asks again
-    raft::outcome done = co_await member_->node().propose(command, limit);
+    member_type::node_type& node = member_->node();
+    const time_point deadline = saturating_add(env_.now(), limit);
+    for (;;) {
+      const numbering::advice next = numbering_.advise(term(), node.applied(), of, told);
+      if (next == numbering::advice::answer) co_return encode(reply, told);
+      if (next == numbering::advice::propose) break;
+      const std::error_code closed = co_await node.changed(deadline);
+      if (closed || env_.now() >= deadline) co_return;
+      if (limit != duration::max()) limit = deadline - env_.now();
+    }
+    raft::outcome done;
+    try {
+      done = co_await node.propose(command, limit, of.sender);
+    } catch (const std::system_error&) {
+      numbering_.abandon_proposal(of, node.log().last().index);
+      throw;
+    }
     if (done.ok()) {
       reply = std::move(done.result);
-    } else if (done.error != errc::timed_out) {
+    } else if (done.error == errc::timed_out) {
+      numbering_.abandon_proposal(of, node.log().last().index);
+    } else {
       numbering_.forget_proposal(of);
       const bool is_too_much = done.error == errc::overloaded;
       encode(reply, sequencer::answer{

@@ -250,7 +250,8 @@ awaitable<void> room::answer_submit(const rpc_request& in, rpc_reply& out) {
     co_return;
   }
   const borrowed_bytes waits(waiting_bytes_, bytes);
-  const std::optional<sequencer::answer> done = co_await order_->submit(*asked, 2s);
+  const duration limit = in.deadline == time_point::max() ? duration::max() : in.deadline - env_.now();
+  const std::optional<sequencer::answer> done = co_await order_->submit(*asked, limit);
   if (!done) co_return out.fail(refused_unknown, "it is not known yet whether the message is ordered");
   encode(out.body(), *done);
 }

@@ -163,6 +163,15 @@ TEST_F(chat_client, a_queued_message_does_not_expire_while_earlier_ones_are_orde
   EXPECT_EQ(order.all.size(), count);
 }
 
+TEST_F(chat_client, sends_a_message_once_however_late_its_answer_is) {
+  order.answers_after = 100ms;
+  client& me =
+      start(101, recorders.emplace_back(), [](client_options& options) { options.session.resend_after = 5ms; });
+  (void)me.say("text");
+  wait_for([&] { return me.pending() == 0 || order.requests > 1; });
+  EXPECT_EQ(order.requests, 1);
+}
+
 TEST_F(chat_client, a_refused_text_is_not_retried_and_does_not_block_the_others) {
   order.refused = "bad";
   recorder& events = recorders.emplace_back();

@@ -33,6 +33,7 @@ struct fake_order {
   std::string trouble;
   std::string refused;  // a text that the nodes reject
   duration answers_after{};
+  int requests = 0;  // to submit a message
   wait_list news;
 
   /// The position of a message; number 0 is before the first.
@@ -129,6 +130,7 @@ class fake_node {
 
   awaitable<void> submit(const rpc_request& in, rpc_reply& out) {
     const sequencer::submission asked = *decode_submission(in.arguments);
+    ++order_.requests;
     if (decode_message(asked.payload)->text == order_.refused)
       co_return out.fail(refused_too_long, "too long for this node");
     if (order_.answers_after.count() != 0) {
