@@ -26,6 +26,23 @@ class sequenced_life : public life<by_sequencer> {
   [[nodiscard]] bool acknowledges_alone() const override { return !options.quorum_acks; }
   void during_stall(node_id /*of*/) override { run_.require(takes_writes(15s), "one stalled disk stops the group"); }
 
+  void has_settled() override { epochs_.push_back(node(1).core().epoch()); }
+
+  // strain() settles before and after its burst. The group must then also replace its leader on those links.
+  void grow_old() override {
+    if (!random_.chance(0.3)) return;
+    run_.cover("strain");
+    strain();
+    run_.require(epochs_.back() == epochs_[epochs_.size() - 2], "there was an election without a fault");
+    const node_id old = leader();
+    machine(old).crash();
+    write_some();
+    is_writing = false;
+    start(old);
+    run_.require(comes_true([&] { return agrees(); }, 300s), "a slow member does not catch up");
+    settle();
+  }
+
   sequencer::basic_node<sim::env>& node(node_id id) { return at(id)->member->node(); }
   void write_some() { run_.require(takes_writes(25s), "two complete members take no writes"); }
   std::vector<std::string> log_files_of(node_id id, std::string_view suffix) {
@@ -148,6 +165,8 @@ class sequenced_life : public life<by_sequencer> {
     options = right;
     start(id);
   }
+
+  std::vector<epoch_t> epochs_;  // whenever the group has settled
 };
 
 // Without quorum_acks, a change of leader may lose a message, unless all members have it.
