@@ -172,6 +172,8 @@ inline void admission_window::narrow(const ticket& late, instant took) noexcept 
 // One slow call may be an accident, so it takes two to raise the base latency.
 inline void admission_window::learn_base(const ticket& done, instant took, instant now) noexcept {
   if (done.ahead.calls != 0 && took > base_) return;
+  // A sync or a frame may have made this call wait for later ones. That is no base latency, and would grow each round.
+  if (under_way_.calls != done.own.calls && took > base_ && base_load_.calls != 0) return;
   const instant before = done.ahead.calls == 0 ? std::exchange(last_alone_, took) : took;
   const bool is_first = base_load_.calls == 0;
   base_ = is_first ? took : std::min(took, before);
