@@ -119,6 +119,8 @@ class basic_rpc_client {
   /// Replaces the addresses. A connection to a removed address stays open until it fails.
   /// @param where  must not be empty.
   void set_servers(const std::vector<address>& where);
+  /// See rpc_peer::extend_timeouts(). Call it before the first call.
+  void extend_timeouts(duration idle) noexcept { state_->idle_limit = idle; }
   /// Starts connecting ahead of the first call.
   void connect();
   /// Aborts the current connection. Pending calls end with an unknown outcome.
@@ -173,6 +175,7 @@ class basic_rpc_client {
     bool has_timed_out = false;       // an attempt, since the last connection
     std::size_t failed_attempts = 0;  // likewise
     time_point up_since = time_point::max();
+    duration idle_limit{0};
     std::shared_ptr<peer_type> peer;  // while there is a session
     basic_link<Env> outgoing;
     timed_waits<Env> link_changed;
@@ -321,6 +324,7 @@ std::string basic_rpc_client<Env>::state::why_down() const {
 template <class Env>
 awaitable<void> basic_rpc_client<Env>::state::run_session(basic_channel<Env>& over) {
   const auto made = std::make_shared<peer_type>(over.share(), serves_nothing, options.rpc);
+  made->extend_timeouts(idle_limit);
   const detail::scoped_value<std::shared_ptr<peer_type>> published(in_session, peer, made);
   co_await made->run();
 }

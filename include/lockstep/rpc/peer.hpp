@@ -150,6 +150,10 @@ class basic_rpc_peer {
   /// Cancellation: aborts, joins, and completes normally.
   awaitable<void> close();
 
+  /// From now on, no call or stream times out while its request is being sent, or before long frames have stood still
+  /// for `idle`. A timeout then limits the wait for the server, but not the transfer. 0 turns that off.
+  void extend_timeouts(duration idle) { state_->extend_timeouts(idle); }
+
   /// Ends everything at once; calls end with errc::closed.
   void abort() noexcept;
 
@@ -275,6 +279,7 @@ awaitable<rpc_status> basic_rpc_peer<Env, Stream>::send_request(state& self, std
                                                                 rpc_request_message message, time_point deadline) {
   const auto prefix = message.encode_prefix();
   const std::array<bytes_view, 2> parts = {bytes_view(prefix), message.arguments};
+  if (self.extends_timeouts()) deadline = detail::never;
   bool begun = false;
   try {
     const bool sent = co_await self.channel.send_until(deadline, static_cast<std::uint8_t>(rpc_kind::request), id,

@@ -129,6 +129,7 @@ inline time_point peer_state<Env, Stream>::sweep(time_point now) {
     if (each.stream && each.stream->patience > duration(0) && now >= each.deadline) {
       each.deadline = std::min(each.stream->own_deadline, saturating_add(channel.flowed_at(), each.stream->patience));
     }
+    if (extends_timeouts()) each.deadline = std::max(each.deadline, idle_at());
     if (now < each.deadline) {
       earliest = std::min(earliest, each.deadline);
       return;

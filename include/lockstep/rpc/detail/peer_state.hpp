@@ -116,6 +116,16 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     if (deadline != never) alarm_.at(deadline);
   }
 
+  /// See basic_rpc_peer::extend_timeouts().
+  void extend_timeouts(duration idle) {
+    idle_limit_ = idle;
+    extended_at_ = channel.environment().now();
+  }
+  [[nodiscard]] bool extends_timeouts() const noexcept { return idle_limit_ != duration(0); }
+  [[nodiscard]] time_point idle_at() const {
+    return saturating_add(std::max(extended_at_, channel.flowed_at()), idle_limit_);
+  }
+
   /// Cancels the call at the server and forgets it.
   void abandon(call& gone) {
     if (gone.id == 0) return;
@@ -453,6 +463,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   bool has_late_answer_ = false;     // a long one, which the peer's goodbye does not confirm
   bool is_unanswered_ = false;       // a call was given up, and the peer has been silent since
   time_point next_check_ = never;    // liveness is checked only while this side waits for the peer
+  duration idle_limit_{0};
+  time_point extended_at_{};
   std::uint64_t last_activity_ = 0;  // the channel's signs_of_life() at the last check
   int silent_checks_ = 0;
 };
