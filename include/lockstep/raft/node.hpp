@@ -213,6 +213,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   [[nodiscard]] lockstep::vitals vitals() const { return vitals_of(node_.env(), node_.options().directory); }
   /// Whether the disk has not finished a write for a fifth of core_options::disk_stall_timeout.
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
+  /// When a long frame to or from another member last made progress.
+  [[nodiscard]] time_point flowed_at() const { return links_.flowed_at(); }
 
  protected:
   basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine);

@@ -19,7 +19,7 @@ struct outcome {
   /// - timed_out: the outcome is unknown.
   error_code error;
   node_id leader = 0;  ///< the leader, as far as this node knows; 0: unknown
-  position at;         ///< the position of the command's record, if it was applied
+  position at;         ///< of the command's record, if it was applied or the limit ended while it was in the log
   byte_buffer result;  ///< the result of apply(), if it was applied
 
   [[nodiscard]] bool ok() const noexcept { return !error; }

@@ -50,6 +50,7 @@ class node_links {
 
   /// Tells the core of long frames that make progress. Call it before the core judges silence.
   void report_transfers();
+  [[nodiscard]] time_point flowed_at() const;
   [[nodiscard]] bool connected(node_id id) const;
   /// See hearing_test.
   [[nodiscard]] bool hears(node_id id) const;

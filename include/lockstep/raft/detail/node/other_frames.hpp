@@ -39,6 +39,15 @@ void node_links<Env>::report_transfers() {
   }
 }
 
+template <environment Env>
+time_point node_links<Env>::flowed_at() const {
+  time_point last{};
+  for (const auto& [id, peer] : remotes_) {
+    for (const connection& each : peer.connections) last = std::max(last, each.channel().flowed_at());
+  }
+  return last;
+}
+
 // The record of a removal need not reach the removed node, which keeps connecting to the members that it knows.
 template <environment Env>
 void node_links<Env>::tell_if_removed(const remote& peer, connection& via) {

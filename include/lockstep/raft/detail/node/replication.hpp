@@ -49,9 +49,11 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   if (!result.error) result.error = step_proposal(command);
   if (!result.error) {
     detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
+    const position at = log().last();
     for (; !pending.done() && !node_.expired(until); node_.refer_soon(caller, until))
       co_await applier_.wait_for(pending.index(), until);
     if (!pending.done()) result.error = errc::timed_out;  // also if the node has stopped: the record is in the log
+    if (!pending.done()) result.at = at;
   }
   if (!result.error) pass.finish();
   result.leader = core().leader();
