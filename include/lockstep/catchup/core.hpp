@@ -3,6 +3,7 @@
 //
 //   follower                           source
 //   subscribe(have, base, mode)  -->   decides by the chain at have.index:
+//   progress                    <-->   ask_progress                 first, if the follower has a part of a snapshot
 //                                <--   accepted, heartbeat          `have` is in the source's history
 //   probe_reply                 <-->   probe                        ... search for the last common position
 //                                                                   (a follower that has compacted the probed record
@@ -43,6 +44,7 @@ enum class message : std::uint8_t {
   probe_reply = 2,
   ack = 3,
   fetch = 4,
+  progress = 5,
   accepted = 16,
   probe = 17,
   diverged = 18,
@@ -53,6 +55,7 @@ enum class message : std::uint8_t {
   heartbeat = 23,
   failed = 24,
   start = 25,
+  ask_progress = 26,
   copy_request = 32,
   copy = 33,  ///< the request's position, followed by the intact records that continue it, if any
 };
@@ -65,6 +68,10 @@ inline constexpr std::uint64_t vouches_id = 1;
 inline constexpr std::uint64_t is_behind_id = 1;
 /// The frame flag of subscribe if the follower has never had a record, and understands start.
 inline constexpr std::uint8_t is_new_flag = 0x10;
+/// The frame flag of subscribe if the follower has a part of a snapshot, and of snapshot if only the rest follows.
+inline constexpr std::uint8_t resumes_flag = 0x20;
+/// The frame flag of fetch if several frames may answer it, and of records if the answer goes on.
+inline constexpr std::uint8_t continues_flag = 0x40;
 
 /// push: the source sends records as they appear. pull: it answers each fetch, at the latest after the fetch's wait.
 enum class mode : std::uint64_t { push = 0, pull = 1 };
@@ -137,7 +144,7 @@ struct diverged_message {
   static std::optional<diverged_message> decode(bytes_view bytes) noexcept;
 };
 
-/// Announces a snapshot of `size` bytes that replaces all records up to `upto`.
+/// Announces a snapshot of `size` bytes that replaces all records up to `upto`. Its frame id is the snapshot's name.
 struct snapshot_message {
   position upto;
   std::uint64_t size = 0;
@@ -149,6 +156,15 @@ struct snapshot_message {
     return words<6>{{upto.epoch, upto.index, upto.chain, size, differs_from, source_epoch}}.encode();
   }
   static std::optional<snapshot_message> decode(bytes_view bytes) noexcept;
+};
+
+/// How much of a snapshot a follower has.
+struct progress_message {
+  std::uint64_t name = 0;  ///< see snapshot_image; 0: it has nothing that could be continued
+  std::uint64_t received = 0;
+
+  [[nodiscard]] auto encode() const noexcept { return words<2>{{name, received}}.encode(); }
+  static std::optional<progress_message> decode(bytes_view bytes) noexcept;
 };
 
 /// Its frame id is the source's heartbeat interval in whole seconds. Earlier releases send 0.

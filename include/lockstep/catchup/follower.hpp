@@ -25,7 +25,7 @@
 // - A crash between a snapshot's end and the log's reset leaves both. The program must compare them when it starts.
 // - A new follower of a source without a snapshot provider begins with the first record that the source keeps. A cursor
 //   that waits for an earlier one gets errc::compacted.
-// - An interrupted snapshot restarts from its beginning.
+// - An interrupted snapshot resumes only if follower_events::partial_snapshot() keeps its progress.
 #pragma once
 
 #include "lockstep/catchup/detail/channel_argument.hpp"

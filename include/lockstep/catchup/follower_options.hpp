@@ -26,7 +26,7 @@ struct follower_options {
   duration poll_interval = std::chrono::seconds(1);  ///< pull: the pause after a fetch that found nothing
   /// In pull mode, the source may wait this long for records (at most an hour). Replaces poll_interval unless it is 0.
   duration long_poll{0};
-  std::size_t max_batch_bytes = std::size_t{256} << 10;  ///< pull: the limit for one fetch
+  std::size_t max_batch_bytes = std::size_t{256} << 10;  ///< pull: the limit for one frame of records
   repair on_divergence = repair::stop;
   log_repairs* scrubber = nullptr;  ///< repairs this log from the source; must outlive the follower
 };
@@ -79,6 +79,11 @@ class follower_events {
     throw system_error(errc::snapshot_required, "this follower takes no snapshots");
     co_return;
   }
+  /// Return an object that outlives the connections, to let an interrupted snapshot resume. The follower fills it in.
+  /// Keep the chunks for as long as its name is not 0, or clear it while run() receives no snapshot.
+  virtual catchup::progress_message* partial_snapshot() { return nullptr; }
+  /// Is called in place of snapshot_begin(). The next chunk continues those of an earlier connection.
+  virtual void snapshot_resumed(const position& upto) { (void)upto; }
   virtual awaitable<void> snapshot_chunk(bytes_view bytes) {
     (void)bytes;
     co_return;

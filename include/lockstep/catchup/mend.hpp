@@ -40,7 +40,7 @@ struct mend_options {
   std::size_t enough = 1;
   /// Those sources must also have this log's last synced record, or have compacted it.
   bool needs_last_record = true;
-  duration patience = std::chrono::seconds(10);  ///< how long it waits for the sources
+  duration patience = std::chrono::seconds(10);  ///< how long it waits while no source helps
 
   /// If set, it listens there meanwhile, and supplies its intact records to nodes that are damaged too.
   std::optional<address> serves_at;
@@ -70,12 +70,13 @@ awaitable<std::unique_ptr<basic_channel<Env>>> dial_channel(Env& env, address wh
 /// Supplies the records of `log` to a leader with mend_options::asks_followers, until the connection ends. A
 /// basic_follower does that by itself. @throws system_error with the reason for the end.
 template <environment Env>
-awaitable<void> supply_copies(Env& env, const basic_append_log<Env>& log, basic_channel<Env>& to) {
+awaitable<void> supply_copies(Env& /*env*/, const basic_append_log<Env>& log, basic_channel<Env>& to) {
   for (;;) {
     const frame_view frame = co_await to.receive();
     const bool is_request = frame.kind == static_cast<std::uint8_t>(catchup::message::copy_request);
     const auto asked = detail::decode_catchup<catchup::copy_request>(frame.payload, "copy request", is_request);
-    detail::supply_copy(env, log.directory(), log.acked().index, to, asked, false);
+    const byte_buffer copy = detail::encoded_copy(log.directory(), log.acked().index, to, asked);
+    co_await to.send(static_cast<std::uint8_t>(catchup::message::copy), 0, copy.view());
   }
 }
 
@@ -132,7 +133,8 @@ class log_mender {
       const bool is_request = frame.kind == static_cast<std::uint8_t>(catchup::message::copy_request);
       const auto asked =
           decode_catchup<catchup::copy_request>(frame.payload, "this node is being repaired", is_request);
-      supply_copy(env_, log_, no_end, to, asked, false);
+      const byte_buffer copy = encoded_copy(log_, no_end, to, asked);
+      co_await to.send(static_cast<std::uint8_t>(catchup::message::copy), 0, copy.view());
     }
   }
 
@@ -158,11 +160,14 @@ class log_mender {
 
   awaitable<void> mend(std::exception_ptr damage) {
     constexpr int most_attempts = 8;  // the disk may damage each repair again
-    const time_point until = saturating_add(env_.now(), options_.patience);
+    time_point until = saturating_add(env_.now(), options_.patience);
     typename Env::timer timer(env_);
     for (int attempts = 0; damage;) {
       const bool has_changed = co_await change_files();
-      if (has_changed) damage = co_await attempt_();
+      if (has_changed) {
+        damage = co_await attempt_();
+        until = saturating_add(env_.now(), options_.patience);
+      }
       const bool is_hopeless = env_.now() >= until || (sources_.empty() && lacks_records_ == false);
       if (damage && (has_changed ? ++attempts == most_attempts : is_hopeless)) std::rethrow_exception(damage);
       if (has_changed) continue;

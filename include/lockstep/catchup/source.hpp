@@ -19,7 +19,7 @@
 // - The source does not wait for followers. The program decides on retention and quorums, using followers().
 // - It trusts a follower's acknowledgements.
 // - It verifies only the first record of each subscription; the follower verifies all.
-// - An interrupted snapshot restarts from its beginning.
+// - An interrupted snapshot resumes only if the snapshot_provider has named and kept it.
 // - A follower that does not read holds one batch and the channel's queue in memory, until the channel's idle_timeout
 //   or until the program disconnects it.
 #pragma once

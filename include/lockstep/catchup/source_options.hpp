@@ -29,6 +29,8 @@ struct source_options {
   log_repairs* scrubber = nullptr;
   /// Whether this log has all that its node has acknowledged; empty: always. See catchup/mend.hpp.
   std::function<bool()> is_complete;
+  /// pull: whether writers wait for the followers. An empty fetch then waits for a heartbeat interval. Empty: never.
+  std::function<bool()> awaits_acks;
 };
 
 /// The bytes of a snapshot that replaces all records up to `upto`.
@@ -39,6 +41,14 @@ struct snapshot_image {
   bytes_view bytes;  ///< valid as long as `owner` lives
   std::shared_ptr<const void> owner;
   std::function<void(bytes_view)> on_sent;  ///< optional; is called with each piece of `bytes` after it was sent
+  std::uint64_t name = 0;                   ///< no other bytes have it, on any node; 0: a transfer cannot resume
+};
+
+/// What the follower of one connection still needs. The source keeps it up to date.
+struct follower_need {
+  index_t after = 0;                    ///< the records after this one
+  std::optional<snapshot_image> image;  ///< until the follower has installed it
+  bool has_caught_up = false;           ///< at any time during this connection
 };
 
 /// Supplies the snapshot for followers that the log can no longer serve.
@@ -48,6 +58,13 @@ class snapshot_provider {
   /// Returns the latest durable snapshot, if any. The source ignores a snapshot that its log does not continue: one
   /// from before the log's base, or from another history.
   virtual std::optional<snapshot_image> latest() = 0;
+  /// Is called once for each follower that is served. The source drops its pointer when the connection ends.
+  virtual void keep_for(const std::shared_ptr<const follower_need>& need) { (void)need; }
+  /// Returns the snapshot of an interrupted transfer, if it is still kept. It need not be the latest.
+  virtual std::optional<snapshot_image> resume(std::uint64_t name) {
+    (void)name;
+    return std::nullopt;
+  }
 };
 
 /// The source's view of one connected follower.

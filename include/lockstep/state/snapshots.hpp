@@ -12,6 +12,7 @@
 #include "lockstep/catchup/source_options.hpp"
 #include "lockstep/env/sleep.hpp"
 #include "lockstep/env/timed_waits.hpp"
+#include "lockstep/state/detail/kept_needs.hpp"
 #include "lockstep/state/snapshot_file.hpp"
 
 namespace lockstep {
@@ -79,7 +80,8 @@ class basic_snapshots final : public snapshot_provider {
   /// Lets a scrubber reread the snapshot, and ask for one that covers a lost record.
   void join(scrub_options& scrubbing);
   /// Takes snapshots and compacts the log until it is cancelled.
-  /// @param needed_after  the records that connected followers still need are kept, up to eight times the usual size.
+  /// The records that the followers of this provider still need are kept, up to eight times the usual size.
+  /// @param needed_after  the last record that no other reader needs; may be empty.
   /// @param on_failure    is told of each snapshot that was not written, and returns the pause before the next one.
   awaitable<void> run(std::function<index_t()> needed_after, std::function<duration()> on_failure);
 
@@ -105,14 +107,21 @@ class basic_snapshots final : public snapshot_provider {
   awaitable<void> install(position upto) { return install_if_accepted(upto, nullptr); }
   /// @param accept  gets the verified bytes that the other state has written, and throws to refuse them.
   awaitable<void> install_if_accepted(position upto, std::function<void(bytes_view)> accept);
-  /// Call these two after a follower's connection has ended.
+  [[nodiscard]] catchup::progress_message& partial() noexcept { return partial_; }
   void abandon_install() {
     if (received_) received_->remove();
     received_.reset();
+    partial_ = {};
+  }
+  /// Call these two after a follower's connection has ended. The first keeps what the next connection can continue.
+  void suspend_install() {
+    if (partial_.name == 0) abandon_install();
   }
   awaitable<void> settle();
 
   std::optional<snapshot_image> latest() override;
+  void keep_for(const std::shared_ptr<const follower_need>& need) override { needs_.add(need, env_.now()); }
+  std::optional<snapshot_image> resume(std::uint64_t name) override { return needs_.resume(name); }
   /// A follower has not installed the snapshot that it was sent, so run() verifies that.
   void suspect() {
     is_suspected_ = true;
@@ -149,7 +158,7 @@ class basic_snapshots final : public snapshot_provider {
   awaitable<void> take();
   awaitable<void> write_state(file_type& to);
   awaitable<void> publish(file_type& written, position upto);
-  awaitable<void> compact(index_t needed_after);
+  awaitable<void> compact(const std::function<index_t()>& needed_after);
   awaitable<void> drop_after(index_t keep);
   awaitable<void> wait_for_lock();
 
@@ -163,11 +172,14 @@ class basic_snapshots final : public snapshot_provider {
 
   position at_;
   std::uint64_t bytes_ = 0;
+  std::uint64_t name_ = 0;  // see snapshot_image; drawn when it is first sent
   bool is_durable_ = true;  // the name of that snapshot
   bool is_damaged_ = false;
   bool is_suspected_ = false;
   bool is_wanted_ = false;  // a record after it is lost, or the last attempt has failed
   std::optional<file_type> received_;
+  catchup::progress_message partial_;
+  detail::kept_needs needs_;
 
   bool is_whole_ = true;                     // false during reload()
   std::optional<std::uint64_t> in_step_at_;  // the log's rewinds() when the state was last found in step

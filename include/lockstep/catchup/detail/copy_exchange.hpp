@@ -1,6 +1,7 @@
 // How the two ends of a catch-up connection ask each other for the copies of damaged records.
 #pragma once
 
+#include "lockstep/async/task_group.hpp"
 #include "lockstep/catchup/detail/messaging.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/log/detail/record_patch.hpp"
@@ -10,20 +11,46 @@
 
 namespace lockstep::detail {
 
-/// Answers a copy_request with the intact records in `directory`, up to `last`. If the channel has no room for the
-/// answer, the other end asks again later.
+/// The answer to a copy_request: the intact records in `directory`, up to `last`.
 template <environment Env, class Stream>
-void supply_copy(Env& env, const std::string& directory, index_t last, basic_channel<Env, Stream>& to,
-                 const catchup::copy_request& asked, bool vouches) {
+byte_buffer encoded_copy(const std::string& directory, index_t last, const basic_channel<Env, Stream>& to,
+                         const catchup::copy_request& asked) {
   const auto head = catchup::position_message{asked.before}.encode();
   const std::uint64_t limit = std::min<std::uint64_t>(asked.max_frame_bytes, to.options().max_frame_bytes);
   const std::uint64_t room = limit - std::min<std::uint64_t>(limit, head.size());
   const auto most = static_cast<std::size_t>(std::min<std::uint64_t>(room, reread_bytes));
-  byte_buffer records = segment_files<Env>(env, directory).intact_after(asked.before, last, most);
-  if (records.size() > room) records.clear();
-  const std::array<bytes_view, 2> parts{bytes_view(head), records.view()};
-  (void)to.try_send(static_cast<std::uint8_t>(catchup::message::copy), vouches ? catchup::vouches_id : 0, parts);
+  const byte_buffer records = segment_files<Env>(to.environment(), directory).intact_after(asked.before, last, most);
+  byte_buffer answer;
+  answer.append(bytes_view(head));
+  if (records.size() <= room) answer.append(records.view());
+  return answer;
 }
+
+/// Answers the copy_requests of a session, whose receiver must not wait for room in the channel.
+class copy_supplier {
+ public:
+  /// Drops the request if earlier answers still wait. The other end then asks again later.
+  template <class Log, class Channel>
+  void answer(const Log& from, Channel& to, const catchup::copy_request& asked, bool vouches, task_group& tasks) {
+    if (waiting_ == 2) return;
+    byte_buffer copy = encoded_copy(from.directory(), from.acked().index, to, asked);
+    const std::uint64_t id = vouches ? catchup::vouches_id : 0;
+    if (to.try_send(kind, id, copy.view())) return;
+    ++waiting_;
+    tasks.spawn(send_later(to, id, std::move(copy)));
+  }
+
+ private:
+  static constexpr auto kind = static_cast<std::uint8_t>(catchup::message::copy);
+
+  template <class Channel>
+  awaitable<void> send_later(Channel& to, std::uint64_t id, byte_buffer copy) {
+    co_await to.send(kind, id, copy.view());
+    --waiting_;
+  }
+
+  int waiting_ = 0;
+};
 
 template <environment Env, class Stream>
 auto encoded_copy_request(const basic_channel<Env, Stream>& over, const position& before) {
@@ -48,20 +75,25 @@ class connected_copy final : public log_copy {
       : log_copy(over.peer().node != 0 ? "node " + std::to_string(over.peer().node) : over.peer().address),
         env_(env),
         channel_(over.share()),
-        answered_(env) {}
+        answered_(env) {
+    channel_.track_flow();
+  }
 
   awaitable<byte_buffer> records_after(position before) override {
-    const time_point until = env_.now() + std::chrono::seconds(2);
+    const time_point asked = env_.now();
+    const auto silent_at = [&] { return std::max(asked, channel_.flowed_at()) + std::chrono::seconds(2); };
     before_ = before;
     records_.reset();
     const auto request = encoded_copy_request(channel_, before);
     const std::array<bytes_view, 1> parts{bytes_view(request)};
     try {
-      bool waits = co_await channel_.send_until(until, static_cast<std::uint8_t>(catchup::message::copy_request), 0,
-                                                std::span<const bytes_view>(parts));
-      while (waits && !records_) {
-        const error_code ended = co_await answered_.wait(until);
-        waits = !ended;
+      constexpr auto kind = static_cast<std::uint8_t>(catchup::message::copy_request);
+      for (bool is_sent = false; !records_ && env_.now() < silent_at();) {
+        if (is_sent) {
+          (void)co_await answered_.wait(silent_at());
+        } else {
+          is_sent = co_await channel_.send_until(silent_at(), kind, 0, std::span<const bytes_view>(parts));
+        }
       }
     } catch (const system_error&) {
       // The session reports the end of its connection.

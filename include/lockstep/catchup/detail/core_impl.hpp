@@ -46,6 +46,12 @@ LOCKSTEP_DECL std::optional<snapshot_message> snapshot_message::decode(bytes_vie
       {raw->values[0], raw->values[1], raw->values[2]}, raw->values[3], raw->values[4], raw->values[5]};
 }
 
+LOCKSTEP_DECL std::optional<progress_message> progress_message::decode(bytes_view bytes) noexcept {
+  const auto raw = words<2>::decode(bytes);
+  if (!raw) return std::nullopt;
+  return progress_message{raw->values[0], raw->values[1]};
+}
+
 LOCKSTEP_DECL std::optional<heartbeat_message> heartbeat_message::decode(bytes_view bytes) noexcept {
   const auto raw = words<4>::decode(bytes);
   if (!raw || raw->values[3] > static_cast<std::uint64_t>(std::numeric_limits<std::int64_t>::max())) {

@@ -56,6 +56,7 @@ class follower_session {
         fetch_answered_(env_.get_executor()),
         tasks_(env_.get_executor()) {
     progress_->running = true;
+    channel_.track_flow();
   }
   follower_session(const follower_session&) = delete;
   follower_session& operator=(const follower_session&) = delete;
@@ -104,7 +105,7 @@ class follower_session {
           const index_t first = log_.last().index + 1;
           for (bytes_view rest = frame.payload; !stage_records(rest);) co_await log_.make_room();
           events_.received(first, log_.last().index, frame.payload.size());
-          if (pulls()) end_fetch(fetch_state::due);
+          if (pulls() && (frame.flags & catchup::continues_flag) == 0) end_fetch(fetch_state::due);
           break;
         }
         case catchup::message::heartbeat: on_heartbeat(frame); break;
@@ -112,7 +113,8 @@ class follower_session {
         case catchup::message::start: co_await on_start(frame.payload); break;
         case catchup::message::probe: co_await on_probe(frame.payload); break;
         case catchup::message::diverged: co_await on_diverged(frame); break;
-        case catchup::message::snapshot: co_await on_snapshot(frame.payload); break;
+        case catchup::message::snapshot: co_await on_snapshot(frame); break;
+        case catchup::message::ask_progress: co_await on_ask_progress(frame.payload); break;
         case catchup::message::snapshot_chunk: co_await on_snapshot_chunk(frame.payload); break;
         case catchup::message::snapshot_end: co_await on_snapshot_end(frame.payload); break;
         case catchup::message::copy_request: on_copy_request(frame.payload); break;
@@ -152,7 +154,9 @@ class follower_session {
     message.max_frame_bytes = channel_.options().max_frame_bytes;
     acknowledged_ = message.have.index;
     progress_->lag.has(acknowledged_);
-    const std::uint8_t flags = is_new() ? catchup::is_new_flag : frame_flag::none;
+    std::uint8_t flags = is_new() ? catchup::is_new_flag : frame_flag::none;
+    if (partial_.name != 0) flags |= catchup::resumes_flag;
+    subscribed_at_ = env_.now();
     co_await send_catchup(channel_, catchup::message::subscribe, message, catchup::supplies_id, flags);
   }
 
@@ -176,12 +180,13 @@ class follower_session {
     const auto message = decode_catchup<catchup::position_message>(frame.payload, "accepted", is_subscribing());
     if (message.position != log_.last()) throw system_error(errc::malformed, "accepted another position");
     if (frame.id == catchup::supplies_id) offer_copy(copy_, env_, channel_, options_.scrubber);
+    is_distant_ = env_.now() - subscribed_at_ >= std::chrono::milliseconds(2);
     enter(phase::accepted);
   }
 
   void on_copy_request(bytes_view payload) {
     const auto asked = decode_catchup<catchup::copy_request>(payload, "copy request");
-    supply_copy(env_, log_.directory(), log_.acked().index, channel_, asked, false);
+    supplier_.answer(log_, channel_, asked, false, tasks_);
   }
 
   void reject_stale_source(epoch_t source_epoch) const {
@@ -296,7 +301,8 @@ class follower_session {
       catchup::fetch_message message;
       message.max_bytes = options_.max_batch_bytes;
       message.wait_ns = static_cast<std::uint64_t>(std::max<duration>(options_.long_poll, duration(0)).count());
-      co_await send_catchup(channel_, catchup::message::fetch, message);
+      const std::uint8_t flags = is_distant_ ? catchup::continues_flag : frame_flag::none;
+      co_await send_catchup(channel_, catchup::message::fetch, message, 0, flags);
     }
   }
   [[nodiscard]] bool may_fetch() const noexcept { return phase_ == phase::following && fetch_ != fetch_state::pending; }
@@ -369,18 +375,33 @@ class follower_session {
 
   // --- installing a snapshot
 
-  awaitable<void> on_snapshot(bytes_view payload) {
+  awaitable<void> on_ask_progress(bytes_view payload) {
+    if (!is_subscribing() || partial_.name == 0 || !payload.empty())
+      throw system_error(errc::malformed, "ask_progress");
+    return send_catchup(channel_, catchup::message::progress, partial_);
+  }
+
+  // While a callback works on the snapshot, partial_ has no name, so one that fails leaves nothing to resume.
+  awaitable<void> on_snapshot(const frame_view& frame) {
     const auto message =
-        decode_catchup<catchup::snapshot_message>(payload, "snapshot", phase_ != phase::receiving_snapshot);
+        decode_catchup<catchup::snapshot_message>(frame.payload, "snapshot", phase_ != phase::receiving_snapshot);
     reject_stale_source(message.source_epoch);
-    if (!is_plausible(message)) {
+    const bool resumes = (frame.flags & catchup::resumes_flag) != 0;
+    const catchup::progress_message had = std::exchange(partial_, {});
+    const bool may_resume = had.name != 0 && had.name == frame.id && had.received <= message.size;
+    if (!is_plausible(message) || (resumes && !may_resume)) {
       throw system_error(errc::malformed, "snapshot up to record " + std::to_string(message.upto.index));
     }
     enter(phase::receiving_snapshot);
     if (message.differs_from != 0) co_await give_up_records(log_.base(), position{}, message.upto.index);
     snapshot_upto_ = message.upto;
-    snapshot_bytes_left_ = message.size;
-    co_await events_.snapshot_begin(message.upto, message.size);
+    if (resumes) {
+      events_.snapshot_resumed(message.upto);
+    } else {
+      co_await events_.snapshot_begin(message.upto, message.size);
+    }
+    partial_ = {frame.id, resumes ? had.received : 0};
+    snapshot_bytes_left_ = message.size - partial_.received;
   }
 
   [[nodiscard]] bool is_plausible(const catchup::snapshot_message& snapshot) const noexcept {
@@ -395,10 +416,13 @@ class follower_session {
       throw system_error(errc::malformed, "snapshot chunk");
     }
     snapshot_bytes_left_ -= chunk.size();
-    return events_.snapshot_chunk(chunk);
+    const catchup::progress_message had = std::exchange(partial_, {});
+    co_await events_.snapshot_chunk(chunk);
+    partial_ = {had.name, had.received + chunk.size()};
   }
 
   awaitable<void> on_snapshot_end(bytes_view payload) {
+    partial_ = {};
     const auto message =
         decode_catchup<catchup::position_message>(payload, "snapshot end", phase_ == phase::receiving_snapshot);
     if (message.position != snapshot_upto_ || snapshot_bytes_left_ != 0) {
@@ -423,13 +447,18 @@ class follower_session {
   index_t acknowledged_ = 0;              // the index in the latest acknowledgement or subscription
   wait_list records_staged_;
 
+  time_point subscribed_at_{};
+  bool is_distant_ = false;  // one frame for each round trip would leave the link idle
   fetch_state fetch_ = fetch_state::due;
   wait_list fetch_answered_;
 
   position snapshot_upto_;  // this session's latest snapshot; index 0 if there was none
   std::uint64_t snapshot_bytes_left_ = 0;
+  catchup::progress_message unkept_;
+  catchup::progress_message& partial_ = events_.partial_snapshot() ? *events_.partial_snapshot() : unkept_;
 
   std::shared_ptr<connected_copy<Env, Stream>> copy_;  // the source's log, if a scrubber may ask for it
+  copy_supplier supplier_;
 
   task_group tasks_;  // last, because its coroutines use the other members
 };

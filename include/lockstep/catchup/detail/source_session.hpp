@@ -3,6 +3,7 @@
 
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/catchup/detail/copy_exchange.hpp"
+#include "lockstep/catchup/detail/snapshot_sender.hpp"
 #include "lockstep/catchup/source_options.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/log/cursor.hpp"
@@ -39,7 +40,7 @@ class source_session {
       : env_(parts.env),
         log_(parts.log),
         options_(parts.options),
-        snapshots_(parts.snapshots),
+        snapshots_(parts.snapshots, connection),
         channel_(connection),
         followers_(std::move(listed_in)),
         status_(followers_->emplace(followers_->end())),
@@ -48,6 +49,7 @@ class source_session {
         tasks_(env_.get_executor()) {
     status_->node = connection.peer().node;
     status_->address = connection.peer().address;
+    channel_.track_flow();
   }
   source_session(const source_session&) = delete;
   source_session& operator=(const source_session&) = delete;
@@ -72,7 +74,7 @@ class source_session {
   }
 
  private:
-  enum class phase { idle, searching, repairing, shipping, sending_snapshot };
+  enum class phase { idle, asking_progress, searching, repairing, shipping, sending_snapshot };
 
   // The system may still read a segment's pages. While a batch keeps it mapped, its file is neither reused nor shrunk.
   struct sent_file {
@@ -126,8 +128,9 @@ class source_session {
       const frame_view frame = co_await channel_.receive();
       switch (static_cast<catchup::message>(frame.kind)) {
         case catchup::message::ack: on_ack(frame.payload); break;
-        case catchup::message::fetch: on_fetch(frame.payload); break;
+        case catchup::message::fetch: on_fetch(frame); break;
         case catchup::message::subscribe: co_await on_subscribe(frame); break;
+        case catchup::message::progress: co_await on_progress(frame.payload); break;
         case catchup::message::probe_reply: co_await on_probe_reply(frame.payload); break;
         case catchup::message::copy_request: on_copy_request(frame.payload); break;
         case catchup::message::copy: pass_copy(copy_, frame.payload); break;
@@ -147,17 +150,20 @@ class source_session {
 
   void note_acked(const position& durable) {
     status_->acked = durable;
+    snapshots_.on_acked(durable.index, shippable().index);
     std::erase_if(sent_files_, [&](const sent_file& each) { return each.last.last() <= durable.index; });
     if (options_.on_ack) options_.on_ack(*status_);
   }
 
-  void on_fetch(bytes_view payload) {
+  void on_fetch(const frame_view& frame) {
     const bool pulling = phase_ == phase::shipping && subscription_.mode == catchup::mode::pull;
-    const auto asked = decode_catchup<catchup::fetch_message>(payload, "fetch", pulling && !fetch_);
+    const auto asked = decode_catchup<catchup::fetch_message>(frame.payload, "fetch", pulling && !fetch_);
     constexpr duration longest = std::chrono::hours(1);
     const auto wait = static_cast<std::int64_t>(std::min<std::uint64_t>(asked.wait_ns, longest.count()));
     fetch_ = asked;
-    fetch_deadline_ = env_.now() + duration(wait);
+    may_continue_ = (frame.flags & catchup::continues_flag) != 0;
+    const bool is_awaited = options_.awaits_acks && options_.awaits_acks();
+    fetch_deadline_ = env_.now() + std::max(duration(wait), is_awaited ? heartbeat_interval() : duration(0));
     may_ship_.notify_all();
     if (fetch_deadline_ < timer_due_) timer_.cancel();  // wakes send_heartbeats()
   }
@@ -169,10 +175,20 @@ class source_session {
     const bool expected = phase_ == phase::idle || phase_ == phase::searching;
     subscription_ = decode_catchup<catchup::subscribe_message>(frame.payload, "subscribe", expected);
     if (frame.id == catchup::supplies_id) offer_copy(copy_, env_, channel_, options_.scrubber);
+    if ((frame.flags & catchup::resumes_flag) != 0 && snapshots_.has_provider()) {
+      enter(phase::asking_progress);
+      return channel_.send(static_cast<std::uint8_t>(catchup::message::ask_progress), 0, bytes_view());
+    }
     const bool is_new = (frame.flags & catchup::is_new_flag) != 0;
-    if (!is_new || snapshots_ || subscription_.have.index >= log_.base().index) return answer();
+    if (!is_new || snapshots_.has_provider() || subscription_.have.index >= log_.base().index) return answer();
     enter(phase::idle);
     return send_catchup(channel_, catchup::message::start, catchup::position_message{log_.base()});
+  }
+
+  awaitable<void> on_progress(bytes_view payload) {
+    const bool expected = phase_ == phase::asking_progress;
+    snapshots_.on_progress(decode_catchup<catchup::progress_message>(payload, "progress", expected));
+    return answer();
   }
 
   awaitable<void> answer() {
@@ -186,6 +202,7 @@ class source_session {
     switch (decided.answer) {
       case catchup::answer::accept: {
         note_acked(subscription_.have);
+        snapshots_.on_progress({});
         reader_.emplace(log_, subscription_.have.index + 1, options_.ship);
         rewinds_ = log_.rewinds();
         catchup::position_message accepted;
@@ -259,7 +276,7 @@ class source_session {
     const index_t index = asked.before.index;
     const bool has_it = index < log_.base().index || (is_intact(log_, index) && shippable_at(index) == asked.before);
     const bool vouches = has_it && (!options_.is_complete || options_.is_complete());
-    supply_copy(env_, log_.directory(), log_.acked().index, channel_, asked, vouches);
+    supplier_.answer(log_, channel_, asked, vouches, tasks_);
   }
 
   // ship() does the repair, because receive() must stay free for the follower's copy.
@@ -277,9 +294,8 @@ class source_session {
       co_await answer();
       co_return;
     }
-    std::optional<snapshot_image> image;
-    if (snapshots_) image = snapshots_->latest();
     const index_t needed = std::max(reading_, differs_from_ != 0 ? 0 : subscription_.have.index + 1);
+    const std::optional<snapshot_image> image = snapshots_.choose(std::max(needed, log_.base().index));
     const bool covers = image && image->upto.index >= needed && image->upto.index <= shippable().index;
     // The damage may hide the snapshot's own record.
     if (!covers || (is_intact(log_, image->upto.index) && shippable_at(image->upto.index) != image->upto)) {
@@ -314,23 +330,25 @@ class source_session {
         continue;
       }
       place_in_file place = is_large(batch.bytes().size()) ? reader_->place_of(batch) : place_in_file();
-      if (pulling) fetch_.reset();
+      const bool continues = pulling && may_continue_ && !nothing_to_ship();
+      if (!continues) fetch_.reset();
       if (pulling && env_.now() >= next_heartbeat_) {
         co_await send_heartbeat();
         place = {};  // a truncation may have replaced the file
       }
       // The batch keeps the log's chunk or mapping alive while the socket sends from it.
-      co_await send_records(batch, place);
+      co_await send_records(batch, place, continues);
       if (is_large(batch.bytes().size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
   }
 
-  awaitable<void> send_records(const record_batch& batch, place_in_file place) {
+  awaitable<void> send_records(const record_batch& batch, place_in_file place, bool continues) {
+    const auto flags = static_cast<std::uint8_t>(frame_flag::self_checked | (continues ? catchup::continues_flag : 0));
     constexpr auto kind = static_cast<std::uint8_t>(catchup::message::records);
-    if (!place.path) return channel_.send(kind, 0, batch.bytes(), frame_flag::self_checked);
+    if (!place.path) return channel_.send(kind, 0, batch.bytes(), flags);
     if (sent_files_.empty() || sent_files_.back().path != place.path) sent_files_.push_back({place.path, {}});
     sent_files_.back().last = batch;
-    return channel_.send_from_file(kind, 0, batch.bytes(), place, frame_flag::self_checked);
+    return channel_.send_from_file(kind, 0, batch.bytes(), place, flags);
   }
 
   // A large send ends the turn. To a fast follower it does not suspend, so a long transfer would stop the log's
@@ -403,8 +421,7 @@ class source_session {
   // --- snapshots
 
   awaitable<void> send_snapshot() {
-    std::optional<snapshot_image> image;
-    if (snapshots_) image = snapshots_->latest();
+    std::optional<snapshot_image> image = snapshots_.choose(log_.base().index);
     if (image && finds_damage(image->upto.index)) co_return;
     if (image && (image->upto.index == 0 || shippable_at(image->upto.index) != image->upto)) image.reset();
     if (!image && log_.base() == position{}) {  // this log is complete, so the follower can start empty
@@ -421,16 +438,7 @@ class source_session {
     announced.size = image.bytes.size();
     announced.differs_from = differs_from_;
     announced.source_epoch = shippable().epoch;
-    co_await send_catchup(channel_, catchup::message::snapshot, announced);
-    const std::size_t most = std::max<std::size_t>(std::min(options_.max_batch_bytes, frame_limit()), 1);
-    bytes_view rest = image.bytes;
-    while (!rest.empty()) {
-      const bytes_view chunk = rest.first(std::min(rest.size(), most));
-      co_await channel_.send(static_cast<std::uint8_t>(catchup::message::snapshot_chunk), 0, chunk);
-      if (image.on_sent) image.on_sent(chunk);
-      rest = rest.subspan(chunk.size());
-      if (is_large(chunk.size())) co_await asio::post(env_.get_executor(), use_awaitable);
-    }
+    co_await snapshots_.send(image, announced, std::min(options_.max_batch_bytes, frame_limit()));
     catchup::position_message end;
     end.position = image.upto;
     enter(phase::idle);  // first, because the follower may subscribe again before the send completes
@@ -447,7 +455,7 @@ class source_session {
   Env& env_;
   basic_append_log<Env>& log_;
   const source_options& options_;
-  snapshot_provider* const snapshots_;
+  snapshot_sender<Env, Stream> snapshots_;
   basic_channel<Env, Stream>& channel_;
   const std::shared_ptr<follower_list> followers_;
   const follower_list::iterator status_;
@@ -465,8 +473,10 @@ class source_session {
   index_t differs_from_ = 0;                          // while sending_snapshot, see snapshot_message
 
   std::shared_ptr<connected_copy<Env, Stream>> copy_;  // the follower's log, if a scrubber may ask for it
+  copy_supplier supplier_;
 
   std::optional<catchup::fetch_message> fetch_;  // pull: the unanswered fetch
+  bool may_continue_ = false;                    // it has catchup::continues_flag
   time_point fetch_deadline_{};
   time_point next_heartbeat_{};
   time_point timer_due_{};

@@ -210,7 +210,7 @@ class checked_machine {
       if (at_ == seen && at_.index != 0 && is_whole_) make_checkpoint();  // an idle group stops at the same record
       std::map<node_id, state_report> reports;
       for (auto& [id, other] : others_) {
-        const rpc_result<state_report> got = co_await other.call(report_state, rpc_nothing(), std::chrono::seconds(1));
+        const rpc_result<state_report> got = co_await other.call(report_state, rpc_nothing(), duration(0));
         if (got.ok()) reports[id] = got.value();
       }
       judge(reports);

@@ -80,7 +80,7 @@ class session_upgrade {
   // A new client has no backoff to wait for.
   awaitable<void> ask(node_id id) {
     basic_rpc_client<Env> other(env_, others_.at(id));
-    const rpc_result<bool> got = co_await other.call(knows_sessions, rpc_nothing(), std::chrono::seconds(3));
+    const rpc_result<bool> got = co_await other.call(knows_sessions, rpc_nothing(), duration(0));
     if (got.ok()) {
       upgraded_.insert(id);
       outdated_.erase(id);

@@ -159,7 +159,9 @@ std::optional<snapshot_image> basic_snapshots<Env>::latest() {
   const mapped file = map_file(env_, path_);
   if (!file || file->bytes().size() != bytes_) note_damage();
   if (is_damaged_) return std::nullopt;
+  if (name_ == 0) name_ = env_.random() | 1;
   snapshot_image image;
+  image.name = name_;
   image.upto = at_;
   image.bytes = file->bytes();
   image.owner = file;
@@ -198,8 +200,12 @@ awaitable<void> basic_snapshots<Env>::run(std::function<index_t()> needed_after,
       if (std::exchange(is_suspected_, false)) co_await reread(duration(0));
       co_await wait_for_lock();
       const gate::holder locked(lock_);
+      if (failure_) {  // the room for the next snapshot may be behind the last one
+        needs_.forget_absent();
+        co_await compact(needed_after);
+      }
       if (is_due()) co_await take();
-      co_await compact(needed_after());
+      co_await compact(needed_after);
       if (!is_wanted_) failure_.reset();
     } catch (const system_error& error) {
       error_code ignored;
@@ -238,6 +244,7 @@ awaitable<void> basic_snapshots<Env>::publish(file_type& written, position upto)
   written.rename(path_);
   at_ = upto;
   bytes_ = written.size();
+  name_ = 0;
   if (std::exchange(is_damaged_, false)) ++repairs_;
   is_durable_ = false;
   co_await sync_names(env_, directory_);
@@ -246,16 +253,23 @@ awaitable<void> basic_snapshots<Env>::publish(file_type& written, position upto)
 }
 
 template <environment Env>
-awaitable<void> basic_snapshots<Env>::compact(index_t needed_after) {
+awaitable<void> basic_snapshots<Env>::compact(const std::function<index_t()>& needed_after) {
+  needs_.expire(log_->base().index, env_.now());
   const retention limits{options_.keep_log_bytes};
   if (!is_durable_ || is_damaged_ || log_->size_bytes() <= limits.max_bytes || must_reload()) co_return;
   index_t replaceable = at_.index;
-  // A follower that takes a snapshot needs what is written meanwhile, or it would take snapshots for ever.
-  if (log_->size_bytes() / 8 < std::max(limits.max_bytes, bytes_)) replaceable = std::min(replaceable, needed_after);
   if (replaceable <= log_->base().index || !state_.is_stable()) co_return;
   const index_t before = log_->first_index();
-  const index_t first = co_await log_->apply_retention(limits, replaceable);
-  if (first != before) state_.compacted(first);
+  // A follower that takes a snapshot needs what is written meanwhile, or it would take snapshots for ever.
+  if (const std::uint64_t usual = std::max(limits.max_bytes, bytes_); log_->size_bytes() / 8 >= usual) {
+    const retention most{8 * usual};
+    (void)co_await log_->apply_retention(most, replaceable);
+  } else if (needed_after) {
+    replaceable = std::min(replaceable, needed_after());
+  }
+  replaceable = std::min(replaceable, needs_.needed_after(log_->base().index));
+  if (replaceable > log_->base().index && state_.is_stable()) (void)co_await log_->apply_retention(limits, replaceable);
+  if (log_->first_index() != before) state_.compacted(log_->first_index());
 }
 
 template <environment Env>
@@ -307,6 +321,7 @@ awaitable<void> basic_snapshots<Env>::drop_after(index_t keep) {
     }
     failure.rethrow();
     bytes_ = 0;
+    needs_.clear();
     is_damaged_ = false;
     const error_code ec = lockstep::detail::remove_if_present(env_, path_);
     if (ec) throw system_error(ec, "cannot remove " + path_);
