@@ -124,6 +124,9 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
       upto = last;
       co_return;
     }
+    catchup::progress_message* partial_snapshot() override { return &self.snapshots_.partial(); }
+    void snapshot_resumed(const position& last) override { upto = last; }
+    void subscribed(const position&, index_t) override { self.snapshots_.abandon_install(); }
     awaitable<void> snapshot_chunk(bytes_view bytes) override { return self.snapshots_.receive(bytes); }
     awaitable<void> snapshot_end() override {
       return self.snapshots_.install_if_accepted(upto,
@@ -252,7 +255,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     first_failure failure;
     co_await failure.of(events.follow(env_, node().log(), repairing));
     if (snapshots_.has_failed()) throw std::runtime_error(options_.directory + ": cannot sync a snapshot");
-    snapshots_.abandon_install();
+    snapshots_.suspend_install();
     if (!events.is_unrelated) failure.rethrow();
     co_return !events.is_unrelated;
   }
