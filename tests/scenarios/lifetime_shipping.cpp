@@ -110,6 +110,15 @@ class shipped_life final : public life<by_shipping> {
   void has_settled() override { may_need_promotion_ = may_need_force_ = false; }
   void has_lost_disk(node_id of) override { may_need_promotion_ = of == leader(); }
 
+  void grow_old() override {
+    if (beside || !random_.chance(0.4)) return;
+    run_.cover("strain");
+    strain();
+    is_writing = true;
+    hand_over(any());
+    settle();
+  }
+
   void during_faults() override {
     for (std::uint64_t left = beside ? 0 : random_.below(4); left != 0; --left) {
       pass_up_to(5s);

@@ -16,6 +16,7 @@ struct journal {
   std::vector<std::uint64_t> all;
   std::uint64_t error = 0;  // is added to each command, but not to its result
   std::function<void(const raft::entry&)> on_apply{};
+  std::size_t ballast = 0;  // bytes before the commands in a snapshot
 
   void apply(const raft::entry& next, byte_buffer& result) {
     if (next.payload.empty()) throw std::runtime_error("no number");
@@ -25,10 +26,14 @@ struct journal {
   }
   awaitable<void> snapshot(raft::snapshot_sink& to) {
     const std::vector<std::uint64_t> copy = all;
+    const std::vector<std::byte> zeros(ballast);
+    if (ballast != 0) co_await to.write(zeros);
     for (const std::uint64_t& each : copy) co_await to.write(std::as_bytes(std::span(&each, 1)));
   }
   awaitable<void> restore(raft::snapshot_source& from) {
     std::vector<std::uint64_t> read;
+    std::vector<std::byte> zeros(ballast);
+    if (ballast != 0) co_await raft::read_whole(from, zeros);
     for (std::array<std::byte, 8> bytes{};;) {
       const std::size_t first = co_await from.read(mutable_bytes(bytes).first(1));
       if (first == 0) break;
@@ -86,7 +91,7 @@ struct group {
       if (in.on_event) in.on_event(id, event.text);
     };
     const std::shared_ptr<process> self(
-        new process{env, {{}, mine.error, in.on_apply}, nullptr, task_group(env.get_executor()), id});
+        new process{env, {{}, mine.error, in.on_apply, in.ballast}, nullptr, task_group(env.get_executor()), id});
     self->member = co_await Way::member::open(env, own, self->machine);
     mine.running = self;
     self->jobs.spawn(serve(env, *self->member, own.members.at(id)));
@@ -98,7 +103,7 @@ struct group {
   static awaitable<raft::group_answer> write(process& at, group& in, duration limit) {
     const std::uint64_t number = ++in.commands;
     byte_buffer command;
-    field_writer(command).number(number).text(std::string(at.env.random() % 300, 'x'));
+    field_writer(command).number(number).text(std::string(in.padding + at.env.random() % 300, 'x'));
     const std::shared_ptr<int> counted = in.calls;
     const time_point begun = at.env.now();
     in.sent[number] = {at.id, in.now(), {}};
@@ -108,6 +113,18 @@ struct group {
     if (done.ok()) in.acknowledged[number] = read_value<std::uint64_t>(done.result.view()).value();
     if (done.effect() == raft::call_effect::not_applied) in.refused.insert(number);
     co_return done;
+  }
+  static awaitable<void> write_once(process& at, group& in, duration limit) { (void)co_await write(at, in, limit); }
+  void begin_writes(node_id id, std::uint64_t count, duration limit) {
+    for (; count != 0; --count) at(id)->jobs.spawn(write_once(*at(id), *this, limit));
+  }
+  void set_links(std::uint64_t bytes_per_second, duration round_trip) {
+    for (const seat& from : seats) {
+      for (const seat& to : seats) {
+        from.machine->in().net().limit_bandwidth(*from.machine, *to.machine, bytes_per_second);
+        from.machine->in().net().delay(*from.machine, *to.machine, round_trip / 2);
+      }
+    }
   }
   static awaitable<void> write_all_the_time(process& at, group& in) {
     for (;;) {
@@ -143,6 +160,8 @@ struct group {
   std::array<seat, 3> seats;
   duration load{0};  ///< the pause between each member's own commands; 0: it has none
   bool is_writing = true;
+  std::size_t padding = 0;  ///< of each command
+  std::size_t ballast = 0;  ///< of each snapshot
   std::uint64_t commands = 0;
   std::map<std::uint64_t, std::uint64_t> acknowledged;  ///< each command's result
   std::set<std::uint64_t> refused;

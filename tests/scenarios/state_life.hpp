@@ -34,6 +34,7 @@ class life : public group<Way> {
       procedure();
       settle();
     }
+    if (!has_only_faults) grow_old();
     const auto has_compared = [&] { return at(2) && at(2)->member->equal_at() == at(2)->member->at().index; };
     run_.require(comes_true(has_compared, 30s), "the members did not compare their states");
   }
@@ -48,7 +49,10 @@ class life : public group<Way> {
     options.checks.period = 2s;
     this->load = std::chrono::milliseconds(80 + random_.below(300));
     this->now = [&run] { return run.in().elapsed(); };
-    this->on_apply = [this](const raft::entry& next) { check_entry(next); };
+    this->on_apply = [this](const raft::entry& next) {
+      if (apply_time_ != 0s) sim::compute(apply_time_);
+      check_entry(next);
+    };
     this->on_event = [this](node_id id, const std::string& text) { run_.tell(machine(id).name + ": " + text); };
     procedures_ = {{"faults", [this] { disturb(); }},
                    {"emptied disk", [this] { lose_disk(any_or_leader(), sim::disk()); }},
@@ -68,6 +72,8 @@ class life : public group<Way> {
   virtual void during_stall(node_id /*of*/) {}
   virtual void has_lost_disk(node_id /*of*/) {}
   virtual void has_settled() {}
+  /// After the last procedure.
+  virtual void grow_old() {}
 
   sim::node& machine(node_id id) { return *this->seats[id - 1].machine; }
   node_id any() { return 1 + random_.below(3); }
@@ -120,6 +126,46 @@ class life : public group<Way> {
     settled_ = this->commands;
     reference_ = stamps_.at(at(1)->machine.all.back());
     has_settled();
+  }
+
+  /// Makes the links, the disks and apply() slow for the rest of the life. A burst must then end in proportion to them.
+  void strain() {
+    const std::uint64_t rate = std::uint64_t{16'000} << random_.below(random_.chance(0.6) ? 2 : 14);
+    const duration round_trip = random_.chance(0.5) ? 0ms : std::chrono::milliseconds(random_.below(300));
+    const duration sync = random_.chance(0.7) ? 0ms : std::chrono::milliseconds(random_.below(30));
+    const std::uint64_t size = std::uint64_t{128} << random_.below(11);
+    const std::uint64_t count = std::min<std::uint64_t>((128 << 10) / size, 1 + random_.below(100));
+    if (random_.chance(0.4)) apply_time_ = std::chrono::milliseconds(random_.below(100));
+    sim::network& net = run_.in().net();
+    net.options = {};
+    net.options.buffer_bytes = 4 << 20;
+    this->set_links(rate, round_trip);
+    for (node_id id = 1; id <= 3; ++id) {
+      machine(id).disk_time = {};
+      machine(id).disk_time.extra = sync;
+      net.reset(machine(id), machine(1 + id % 3));
+    }
+    settle();
+
+    const node_id led_by = leader(), writer = any();
+    const std::uint64_t bytes = count * (size + 400), wanted = this->acknowledged.size() + count;
+    const std::uint64_t sent = net.bytes_sent(machine(writer), machine(led_by));
+    const duration on_link = duration(1s) * static_cast<int>(bytes) / static_cast<int>(rate);
+    const duration on_disks = (sync + 1ms) * static_cast<int>(8 * (2 + bytes / Way::log_of(options).segment_bytes));
+    const duration limit =
+        2 * (on_link + on_disks + apply_time_ * static_cast<int>(count + 4)) + 12 * round_trip + 500ms;
+    run_.tell(std::to_string(count) + " commands of " + std::to_string(size) + " bytes at " + std::to_string(rate) +
+              " bytes a second, within " + std::to_string(limit / 1ms) + " ms");
+    this->padding = size;
+    this->begin_writes(writer, count, duration::max());
+    run_.require(comes_true([&] { return this->acknowledged.size() == wanted; }, limit),
+                 "a burst has not ended in time");
+    run_.require(net.bytes_sent(machine(writer), machine(led_by)) - sent <
+                     bytes * 11 / 10 + 3000 * std::uint64_t(1 + limit / 1s),
+                 "a burst was sent twice");
+    this->padding = 0;
+    settle();
+    run_.require(leader() == led_by, "the leader has changed without a fault");
   }
 
   sim::simulation& run_;
@@ -219,6 +265,7 @@ class life : public group<Way> {
     }
   }
 
+  duration apply_time_{0};
   std::map<node_id, sim::disk> backups_;
   std::vector<std::function<bool(std::uint64_t)>> excuses_;
   std::uint64_t settled_ = 0;  // the writes up to this one have been judged

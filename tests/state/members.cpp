@@ -1,70 +1,11 @@
 // What a state machine gets under a leader with followers and under the sequencer alike, and then what only the first
 // has.
-#include "scenarios/state_group.hpp"
-
-#include <gmock/gmock.h>
+#include "state/members.hpp"
 
 namespace lockstep::scenarios::state_group {
 namespace {
 
 using testing::HasSubstr;
-
-template <class Way>
-struct replicated : testing::Test, group<Way> {
-  using process = typename group<Way>::process;
-  sim::world world{1};
-  const std::string snapshot = std::string(Way::files) + "/snapshot";
-
-  replicated() {
-    Way::log_of(this->options).segment_bytes = 8192;
-    Way::log_of(this->options).reserve_bytes = 4096;
-    Way::log_of(this->options).prewrite_bytes = 0;
-    for (node_id id = 1; id <= 3; ++id) this->seats[id - 1].machine = &world.add_node("n" + std::to_string(id));
-  }
-  void compact_often() {
-    this->options.snapshots.snapshot_after_bytes = 4096;
-    this->options.snapshots.keep_log_bytes = 4096;
-  }
-
-  sim::node& machine(node_id id) { return *this->seats[id - 1].machine; }
-  const std::string& events(node_id id) { return this->seats[id - 1].events; }
-  basic_append_log<sim::env>& log(node_id id) { return this->at(id)->member->node().log(); }
-  bool comes_true(const std::function<bool()>& condition) {
-    for (int i = 0; i < 3000 && !condition(); ++i) world.run_for(20ms);
-    return condition();
-  }
-  bool comes_to_agree() {
-    return comes_true([this] { return this->agrees(); });
-  }
-  void start(node_id id) {
-    machine(id).start([this, id](sim::env& env) { return group<Way>::take_part(env, *this, id); });
-  }
-  void start_all() {
-    for (node_id id = 1; id <= 3; ++id) start(id);
-    ASSERT_TRUE(comes_to_agree()) << events(1);
-  }
-
-  template <class T>
-  static awaitable<void> keep(awaitable<T> work, std::optional<T>& result) {
-    T got = co_await std::move(work);
-    result.emplace(std::move(got));
-  }
-  template <class T>
-  T finish(node_id id, awaitable<T> work) {
-    std::optional<T> result;
-    this->at(id)->jobs.spawn(keep(std::move(work), result));
-    sim::simulation::require(world.run_until([&] { return result.has_value(); }, 1min), machine(id).failure_text());
-    return std::move(*result);
-  }
-  raft::group_answer write_at(node_id id, int count = 1) {
-    while (--count != 0) EXPECT_TRUE(write_at(id).ok());
-    return finish(id, group<Way>::write(*this->at(id), *this, 5s));
-  }
-  void expect_all_kept() {
-    ASSERT_TRUE(comes_to_agree());
-    EXPECT_EQ(this->broken_promise(), "");
-  }
-};
 
 using ways = testing::Types<by_shipping, by_sequencer>;
 TYPED_TEST_SUITE(replicated, ways);

@@ -15,6 +15,7 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
+#include "lockstep/raft/leader_route.hpp"
 #include "lockstep/rpc/backoff.hpp"
 #include "lockstep/rpc/serve.hpp"
 #include "lockstep/shipping/detail/machine_state.hpp"
@@ -74,7 +75,8 @@ class basic_member final : basic_program<Env> {
 
   /// Applies `command` on the leader, at most once, and returns its result. A follower forwards it.
   /// @param limit  how long to wait, for a leader and for its acknowledgement.
-  /// @return errors: not_leader, and nothing was changed; timed_out with outcome_unknown; record_too_large.
+  /// @return errors: not_leader or overloaded, and nothing was changed; timed_out with outcome_unknown;
+  /// record_too_large.
   awaitable<raft::group_answer> apply(bytes_view command, duration limit);
   /// Waits until this member has applied the command at `at`, so that a read here sees it.
   /// @return no error; diverged: the command was lost with its leader; timed_out, closed.
@@ -108,7 +110,8 @@ class basic_member final : basic_program<Env> {
   awaitable<void> serve_copies(basic_channel<Env>& to);
   awaitable<raft::group_answer> apply_here(bytes_view command, std::uint64_t session, time_point deadline);
   [[nodiscard]] std::size_t max_command_bytes() const;
-  awaitable<raft::group_answer> forward(bytes_view command, duration limit);
+  awaitable<raft::group_answer> forward(bytes_view command, time_point deadline);
+  awaitable<raft::group_answer> call_leader(bytes_view command, duration limit);
   awaitable<void> answer_forwarded(const rpc_request& in, rpc_reply& out);
 
   void report(const raft::member_event& event) override {
@@ -132,7 +135,8 @@ class basic_member final : basic_program<Env> {
   basic_node<Env> node_;
   lockstep::detail::checked_machine<Env> machine_;
   backoff retries_{std::chrono::milliseconds(50), std::chrono::seconds(1)};
-  std::string reported_;  // the last reason for having no leader
+  std::string reported_;                                   // the last reason for having no leader
+  std::map<std::string, admission_queue<Env>> forwarded_;  // by leader, so that a dead one holds up no command
   bool is_following_ = false;
   task_group tasks_;
   close_once closing_{env_.get_executor()};

@@ -8,6 +8,7 @@
 
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/recycled_frames.hpp"
+#include "lockstep/raft/detail/node/intake.hpp"
 #include "lockstep/shipping/detail/disk_waits.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
@@ -36,11 +37,21 @@ class basic_node : detail::source_checks {
   awaitable<void> open(mend_options<Env> mending);
   /// Runs until close(). @throws the error of the disk, the state or the program that has stopped the node.
   awaitable<void> run();
-  /// A leader first lets its connected followers finish, for as long as they make progress, up to a minute.
+  /// A leader first lets its connected followers finish, for as long as they make progress.
   awaitable<void> close() { return closing_.run(close_parts()); }
   [[nodiscard]] const node_options& options() const noexcept { return options_; }
 
   // --- the leader
+
+  /// A write's pass (flow/admission_queue.hpp). Take one before commit(), so that overload is refused before it enters
+  /// the log. A node that takes no writes admits all, and commit() gives the reason.
+  class pass : public raft::detail::node_intake<Env>::pass {
+   public:
+    pass(basic_node& at, work_load own, time_point deadline)
+        : raft::detail::node_intake<Env>::pass(at.intake_, own, deadline) {
+      at.update_intake();
+    }
+  };
 
   /// Completes when the record is acknowledged, and applied here. @param payload  is copied.
   /// @throws error: not_leader, unavailable, outcome_unknown. Cancellation: the outcome is unknown.
@@ -157,6 +168,7 @@ class basic_node : detail::source_checks {
 
   // detail/node_writes.hpp
   void require_writable() const;
+  void update_intake();
   awaitable<void> acknowledged(position at, std::size_t bytes, time_point deadline);
   std::string note_write_failure(const system_error& why, std::size_t bytes);
 
@@ -241,6 +253,7 @@ class basic_node : detail::source_checks {
   std::set<std::string> announced_to_;       // addresses: of the members that have answered, or are being called
   std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
+  raft::detail::node_intake<Env> intake_{env_};
   lockstep::detail::disk_watch disk_;
   detail::disk_waits<Env> disk_waits_{env_};
   std::optional<system_error> write_failure_;

@@ -37,7 +37,7 @@ struct node_options {
 
   std::size_t min_followers = 0;      ///< a write is acknowledged when so many followers have it durably
   bool lowers_min_followers = false;  ///< otherwise a higher number holds that is stored, or that the last leader had
-  /// Limits the wait for those acknowledgements, and for another node that makes no progress.
+  /// Limits the wait for those followers, and for any other node, while they make no progress.
   duration request_timeout = std::chrono::seconds(5);
   /// A follower applies records before its own sync has ended. They are durable at the leader.
   bool applies_before_sync = false;
@@ -123,6 +123,7 @@ class basic_program : public follower_events {
     rpc_client_options options = options_for(where);
     options.connect_timeout = options.rpc.silence_limit = patience_;
     basic_rpc_client<Env> other(env_, options);
+    other.extend_timeouts(patience_);
     const rpc_result<summary> got = co_await other.call(ask_method, asked, patience_);
     if (got.ok()) co_return got.value();
     throw_refusal(got);

@@ -9,6 +9,7 @@
 #pragma once
 
 #include "lockstep/catchup/detail/diverged_records.hpp"
+#include "lockstep/flow/time_slice.hpp"
 #include "lockstep/log/scrubber.hpp"
 #include "lockstep/shipping/program.hpp"
 
@@ -53,8 +54,13 @@ class basic_store {
   awaitable<void> wait_for_change(time_point deadline = time_point::max());
   void notify() { changed_.notify_all(); }
 
-  /// Applies some records. @return false: there were none.
-  bool apply_some();
+  /// Applies records for a time slice. @return false: there were none.
+  bool apply_some() { return apply_within(time_slice<Env>(env_)); }
+  /// Whether keep_applying() works off more than one slice. Wait for it then: many callers of apply_some() would
+  /// together block the thread.
+  [[nodiscard]] bool has_backlog() { return is_kept_applying_ && has_used_slice_ && can_apply(); }
+  /// Called after records were applied.
+  std::function<void(index_t last)> on_applied;
   void apply_before_sync(bool does) noexcept { applies_ = does ? visibility::staged : visibility::durable; }
   /// Applies no record after `last`, so that readers see no write that too few followers have.
   void hold_after(index_t last) {
@@ -79,6 +85,12 @@ class basic_store {
   void warn(const std::string& text) { program_.report({raft::member_event::about::own_trouble, true, text}); }
   awaitable<void> open();
   awaitable<void> catch_up();
+  awaitable<void> apply_for_ever();
+  [[nodiscard]] bool can_apply() {
+    return state_.at().index < std::min(applicable().index, held_after_) && snapshots_.is_in_step();
+  }
+  bool apply_within(const time_slice<Env>& slice);
+  void apply_batch(const time_slice<Env>& slice);
 
   Env& env_;
   const node_options& options_;
@@ -95,6 +107,8 @@ class basic_store {
   std::uint64_t place_rewinds_ = 0;
   index_t last_old_ = 0;  // the log's end when the state was last reloaded
   std::string trouble_;
+  bool is_kept_applying_ = false;
+  bool has_used_slice_ = false;
   bool is_closed_ = false;
   timed_waits<Env> changed_;
 };
@@ -147,9 +161,18 @@ awaitable<void> basic_store<Env>::close() {
 }
 
 template <environment Env>
-bool basic_store<Env>::apply_some() {
+bool basic_store<Env>::apply_within(const time_slice<Env>& slice) {
+  if (!can_apply()) return false;
+  has_used_slice_ = false;
+  while (!has_used_slice_ && can_apply()) apply_batch(slice);
+  if (on_applied) on_applied(state_.at().index);
+  notify();
+  return true;
+}
+
+template <environment Env>
+void basic_store<Env>::apply_batch(const time_slice<Env>& slice) {
   const position before = state_.at();
-  if (before.index >= std::min(applicable().index, held_after_) || !snapshots_.is_in_step()) return false;
   if (std::exchange(place_rewinds_, log_->rewinds()) != log_->rewinds() || place_.next != before.index + 1) {
     place_ = {};
     place_.next = before.index + 1;
@@ -157,22 +180,22 @@ bool basic_store<Env>::apply_some() {
   const record_batch batch = log_->read(place_, std::size_t{256} << 10, applies_);
   std::size_t bytes = 0;
   for (const record each : batch) {
-    if (each.index > held_after_) break;
+    if (each.index > held_after_ || has_used_slice_) break;
     state_.apply(each);
     bytes += log_format::record_bytes(each.payload.size());
+    has_used_slice_ = slice.is_over();
   }
   snapshots_.note_applied(bytes);
   program_.on_applied();
-  notify();
-  return true;
 }
 
 template <environment Env>
 awaitable<void> basic_store<Env>::catch_up() {
   for (;;) {
     if (!snapshots_.must_reload()) {
-      if (!apply_some() || state_.at() == applicable()) co_return;
-      co_await asio::post(env_.get_executor(), use_awaitable);
+      time_slice<Env> slice(env_);
+      if (!apply_within(slice) || !has_used_slice_) co_return;
+      co_await slice.yield();
     } else if (state_.at() == snapshots_.at() && state_.at().index > log_->last().index) {
       co_return;  // the log is about to be reset
     } else {
@@ -186,6 +209,16 @@ awaitable<void> basic_store<Env>::catch_up() {
 
 template <environment Env>
 awaitable<void> basic_store<Env>::keep_applying() {
+  is_kept_applying_ = true;
+  first_failure failure;
+  co_await failure.of(apply_for_ever());
+  is_kept_applying_ = false;
+  notify();
+  failure.rethrow();
+}
+
+template <environment Env>
+awaitable<void> basic_store<Env>::apply_for_ever() {
   for (;;) {
     duration pause{0};
     try {
@@ -195,6 +228,7 @@ awaitable<void> basic_store<Env>::keep_applying() {
       if (!is_disk_full(why.code())) throw;
       trouble_ = why.what();
       pause = program_.cannot_apply(why);
+      notify();
     }
     if (!trouble_.empty()) co_await sleep_for(env_, pause);
     if (!trouble_.empty()) continue;

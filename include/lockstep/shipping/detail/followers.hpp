@@ -24,13 +24,9 @@ class followers {
     store_.notify();
     source_options shipping = options_.source;
     shipping.scrubber = &store_.scrubber();
-    shipping.on_ack = [this, &name, &of = *mine](const follower_status& now) {
-      if (const auto awaited = finishing_.find(name); awaited != finishing_.end()) awaited->second = now.acked.index;
-      of.acked = of.needs_after = now.acked.index;
-      of.awaits_snapshot = false;
-      if (needed_ != 0) store_.hold_after(confirmed_ = std::max(confirmed_, acknowledged_by(needed_)));
-      acks_.notify_all();
-    };
+    shipping.awaits_acks = [this] { return needed_ != 0 && confirmed_ < store_.log().last().index; };
+    shipping.on_ack = [this, &name, &of = *mine](const follower_status& now) { on_ack(name, of, now.acked.index); };
+    if (const auto awaited = finishing_.find(name); awaited != finishing_.end()) ++awaited->second.reconnections;
     basic_source<Env> source(env_, store_.log(), shipping, mine.get());
     std::string why;
     try {
@@ -50,23 +46,22 @@ class followers {
   /// Completes when the connected followers have the whole log, or make no progress.
   awaitable<void> let_finish() {
     const index_t last = store_.log().last().index;
-    const time_point end = env_.now() + std::chrono::minutes(1);
     is_finishing_ = true;
-    for (const auto& [name, each] : connected_) finishing_[name] = each->acked;
-    co_await wait_for_finishing(last, std::chrono::milliseconds(1200), end);
+    for (const auto& [name, each] : connected_) finishing_[name].acked = each->acked;
+    co_await wait_for_finishing(last, std::chrono::milliseconds(1200));
     for (const auto& [name, each] : connected_) {  // a follower that pauses between polls reconnects at once
       if (finishing_.contains(name)) each->channel.abort();
     }
-    co_await wait_for_finishing(last, options_.request_timeout, end);
-    for (const auto& [name, acked] : finishing_) {
-      report(true, "stopping, although follower " + name + " lacks " + std::to_string(last - acked) + " records");
+    co_await wait_for_finishing(last, options_.request_timeout);
+    for (const auto& [name, its] : finishing_) {
+      report(true, "stopping, although follower " + name + " lacks " + std::to_string(last - its.acked) + " records");
     }
   }
 
   /// From now until dismiss_all(), the records after `applied` wait for so many followers.
   void require(std::size_t needed, index_t applied) {
     needed_ = needed;
-    confirmed_ = applied;
+    confirmed_ = owed_ = applied;
     if (needed != 0) store_.hold_after(applied);
   }
   /// Ends the connections, and the waits for them.
@@ -78,11 +73,22 @@ class followers {
     acks_.notify_all();
   }
 
-  /// @return whether the required followers have acknowledged the record in time, and before the next dismissal.
+  /// The followers can fetch the records up to `index`, so their silence counts from now on.
+  void expect(index_t index) {
+    if (owed_ <= confirmed_) moved_at_ = env_.now();
+    owed_ = std::max(owed_, index);
+  }
+  /// Whether records wait for followers that have made no progress for the request_timeout.
+  [[nodiscard]] bool are_silent() const { return needed_ != 0 && owed_ > confirmed_ && env_.now() >= silent_at(); }
+  /// @return whether the required followers have acknowledged the record before the deadline, their silence, and the
+  ///   next dismissal.
   awaitable<bool> acknowledge(index_t index, time_point deadline) {
     const std::uint64_t dismissals = dismissals_;
-    while (dismissals == dismissals_ && needed_ != 0 && confirmed_ < index && env_.now() < deadline) {
-      (void)co_await acks_.wait(deadline);
+    expect(index);
+    while (dismissals == dismissals_ && needed_ != 0 && confirmed_ < index) {
+      const time_point end = std::min(deadline, silent_at());
+      if (env_.now() >= end) break;
+      (void)co_await acks_.wait(end);
     }
     co_return confirmed_ >= index;
   }
@@ -100,12 +106,6 @@ class followers {
 
   [[nodiscard]] std::size_t count() const noexcept { return connected_.size(); }
   [[nodiscard]] bool is_connected(const std::string& name) const { return connected_.contains(name); }
-  /// The last record that no connected follower needs.
-  [[nodiscard]] index_t needed_after() const {
-    index_t lowest = ~index_t{0};
-    for (const auto& [name, each] : connected_) lowest = std::min(lowest, each->needs_after);
-    return lowest;
-  }
   /// Calls `visit(name, is_connected, acked)` for the connected followers, and for the rivals that have left.
   template <class Visit>
   void for_each(Visit visit) const {
@@ -118,28 +118,60 @@ class followers {
     connection(basic_snapshots<Env>& of, basic_channel<Env> to) : snapshots(of), channel(std::move(to)) {}
 
     std::optional<snapshot_image> latest() override {
-      needs_after = snapshots.at().index;
       awaits_snapshot = true;
       return snapshots.latest();
     }
+    std::optional<snapshot_image> resume(std::uint64_t name) override { return snapshots.resume(name); }
+    void keep_for(const std::shared_ptr<const follower_need>& need) override { snapshots.keep_for(need); }
 
     basic_snapshots<Env>& snapshots;
     basic_channel<Env> channel;
     index_t acked = 0;
-    index_t needs_after = 0;
     bool awaits_snapshot = false;
   };
+
+  struct finisher {
+    index_t acked = 0;
+    unsigned reconnections = 0;
+  };
+
+  void on_ack(const std::string& name, connection& of, index_t index) {
+    const auto awaited = finishing_.find(name);
+    if (awaited != finishing_.end() && std::exchange(awaited->second.acked, index) < index) finishing_at_ = env_.now();
+    const index_t before = std::exchange(of.acked, index);
+    of.awaits_snapshot = false;
+    if (needed_ != 0) {
+      const bool has_advanced = before != 0 && before < index;  // a follower that only reconnects has not
+      if (before <= confirmed_ && (has_advanced || index > confirmed_)) moved_at_ = env_.now();
+      store_.hold_after(confirmed_ = std::max(confirmed_, acknowledged_by(needed_)));
+    }
+    acks_.notify_all();
+  }
+
+  [[nodiscard]] time_point silent_at() const {
+    time_point last = moved_at_;
+    for (const auto& [name, each] : connected_) {
+      if (each->acked <= confirmed_) last = std::max(last, each->channel.flowed_at());
+    }
+    return saturating_add(last, options_.request_timeout);
+  }
 
   void report(bool is_trouble, std::string text) {
     program_.report({raft::member_event::about::peer, is_trouble, std::move(text)});
   }
 
-  awaitable<void> wait_for_finishing(index_t last, duration silence, time_point end) {
-    for (error_code late;;) {
-      std::erase_if(finishing_, [last](const auto& each) { return each.second >= last; });
-      if (late || finishing_.empty()) co_return;
-      const time_point deadline = std::min(saturating_add(env_.now(), silence), end);
-      late = co_await acks_.wait(deadline);
+  // A follower that keeps reconnecting may be failing at the same bytes, so only its acknowledgements count.
+  awaitable<void> wait_for_finishing(index_t last, duration silence) {
+    for (finishing_at_ = env_.now();;) {
+      std::erase_if(finishing_, [last](const auto& each) { return each.second.acked >= last; });
+      for (const auto& [name, its] : finishing_) {
+        if (its.reconnections <= 1 && is_connected(name))
+          finishing_at_ = std::max(finishing_at_, connected_.at(name)->channel.flowed_at());
+      }
+      const time_point end = saturating_add(finishing_at_, silence);
+      if (finishing_.empty() || env_.now() >= end) co_return;
+      const error_code ended = co_await acks_.wait(end);
+      if (is_cancelled(ended)) co_return;
     }
   }
 
@@ -148,12 +180,15 @@ class followers {
   basic_store<Env>& store_;
   basic_program<Env>& program_;
   std::map<std::string, std::shared_ptr<connection>> connected_;
-  std::map<std::string, index_t> absent_;     // what each had when it left
-  std::map<std::string, index_t> finishing_;  // what each has that let_finish() waits for
+  std::map<std::string, index_t> absent_;      // what each had when it left
+  std::map<std::string, finisher> finishing_;  // those that let_finish() waits for
+  time_point finishing_at_{};                  // their last progress
   bool is_finishing_ = false;
   std::uint64_t dismissals_ = 0;
   std::size_t needed_ = 0;
   index_t confirmed_ = 0;
+  index_t owed_ = 0;
+  time_point moved_at_{};  // the last progress towards the record after confirmed_
   timed_waits<Env> acks_;
 };
 

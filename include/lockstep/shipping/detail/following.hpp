@@ -82,14 +82,22 @@ class following final : follower_events {
 
   /// Rises with all that arrives from the leader, except heartbeats.
   [[nodiscard]] std::uint64_t progress() const noexcept { return progress_; }
+  /// See basic_channel::flowed_at().
+  [[nodiscard]] time_point flowed_at() const noexcept { return channel_ ? channel_->flowed_at() : time_point(); }
   /// The address that has last answered as the leader; at first, the first one.
   [[nodiscard]] std::string leader_address() const { return current_ ? current_->to_string() : std::string(); }
   [[nodiscard]] bool is_connected() const noexcept { return is_connected_ && !is_interrupted_; }
   [[nodiscard]] bool is_calling(const std::string& where) const {
     return channel_ && !is_interrupted_ && called_ == where;
   }
-  /// Whether it has had all of the leader's records during this connection.
-  [[nodiscard]] bool has_caught_up() const noexcept { return has_caught_up_; }
+  /// Whether it has had all of the leader's records during this connection, and has applied those.
+  [[nodiscard]] bool has_caught_up() const { return caught_up_at_ && state_.at().index >= *caught_up_at_; }
+  /// Whether a record that the leader had 2 s ago is not applied here.
+  [[nodiscard]] bool lags() const {
+    catchup::lag_tracker now = unapplied_;
+    update(now);
+    return now.behind_for() >= std::chrono::seconds(2);
+  }
   [[nodiscard]] follower_state lag() const { return copy_.state(); }
   /// The writes that the leader is known to have, and this node has not applied.
   [[nodiscard]] std::uint64_t behind() const { return theirs_.writes_between(state_.at().index, leader_last_); }
@@ -104,6 +112,11 @@ class following final : follower_events {
     return made;
   }
 
+  void update(catchup::lag_tracker& lag) const {
+    lag.has(state_.at().index);
+    lag.heard(leader_last_, env_.now().time_since_epoch());
+  }
+
   void interrupt(bool stops) {
     is_interrupted_ = true;
     is_stopped_ = stops;
@@ -114,6 +127,7 @@ class following final : follower_events {
   }
 
   awaitable<void> rest() {
+    if (is_stopped_) store_.snapshots().abandon_install();
     try {
       co_await store_.settle();
       is_interrupted_ = is_hurried_ = false;
@@ -146,6 +160,7 @@ class following final : follower_events {
 
   awaitable<void> attempt(const address& leader) {
     failure now{leader, {}, {}};
+    const std::uint64_t received = partial_snapshot()->received;
     shared_.reset();
     try {
       co_await follow(leader);
@@ -160,7 +175,8 @@ class following final : follower_events {
     }
     // A leader that stops or hands over closes the connection. It may have more records, or a successor.
     const bool was_dismissed = now.code == asio::error::eof || now.code == asio::error::connection_reset;
-    if (was_dismissed && is_connected_ && env_.now() >= reconnects_at_once_from_) {
+    const bool may_resume = partial_snapshot()->name != 0 && partial_snapshot()->received > received;
+    if ((was_dismissed || may_resume) && is_connected_ && env_.now() >= reconnects_at_once_from_) {
       reconnects_at_once_from_ = env_.now() + std::chrono::seconds(2);
       is_hurried_ = true;
     }
@@ -172,7 +188,7 @@ class following final : follower_events {
     if (!is_interrupted_) note_reason(now);
     failures_.push_back(std::move(now));
     disconnect();
-    store_.snapshots().abandon_install();
+    store_.snapshots().suspend_install();
     if (must_tell) co_await until_interrupted(checks_.introduce(leader.to_string()));
   }
 
@@ -187,7 +203,7 @@ class following final : follower_events {
 
   void disconnect() {
     channel_.reset();
-    has_caught_up_ = false;
+    caught_up_at_.reset();
     if (std::exchange(is_connected_, false)) program_.changed();
   }
 
@@ -239,11 +255,15 @@ class following final : follower_events {
     }
   }
 
-  void subscribed(const position& have, index_t source_last) override { program_.subscribed(have, source_last); }
+  void subscribed(const position& have, index_t source_last) override {
+    store_.snapshots().abandon_install();
+    program_.subscribed(have, source_last);
+  }
   bool follows_older_source() override { return only_.has_value(); }
   void fetch_begun() override { program_.fetch_begun(); }
   void heartbeat_heard(index_t source_last) override {
     leader_last_ = source_last;
+    update(unapplied_);
     program_.heartbeat_heard(source_last);
   }
   void received(index_t first, index_t last, std::size_t bytes) override {
@@ -252,7 +272,7 @@ class following final : follower_events {
     program_.received(first, last, bytes);
   }
   void caught_up(const position& at) override {
-    has_caught_up_ = true;
+    if (!caught_up_at_) caught_up_at_ = at.index;
     program_.caught_up(at);
   }
   awaitable<void> diverged(position common, index_t, index_t, std::string) override {
@@ -265,6 +285,7 @@ class following final : follower_events {
     co_await program_.snapshot_begin(upto, size);
     store_.snapshots().begin_install(size);
   }
+  catchup::progress_message* partial_snapshot() override { return &store_.snapshots().partial(); }
   awaitable<void> snapshot_chunk(bytes_view bytes) override {
     ++progress_;
     co_await store_.snapshots().receive(bytes);
@@ -299,7 +320,8 @@ class following final : follower_events {
   std::optional<basic_channel<Env>> channel_;
   std::string called_;
   bool is_connected_ = false;  // the leader has welcomed this node
-  bool has_caught_up_ = false;
+  std::optional<index_t> caught_up_at_;
+  catchup::lag_tracker unapplied_;
   lineage theirs_;
   std::optional<index_t> shared_;  // set when this node has later records that the leader lacks
   index_t leader_last_ = 0;

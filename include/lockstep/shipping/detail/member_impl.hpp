@@ -12,6 +12,7 @@ inline constexpr const char* copies_purpose = "copies";
 inline constexpr std::uint8_t greeting_frame = 64;
 inline constexpr std::uint32_t apply_method = 4;
 inline constexpr std::uint32_t apply_in_session_method = 16;
+inline constexpr duration retry_pause = std::chrono::milliseconds(20);
 
 struct welcome {
   std::string refusal;  ///< empty: catch-up follows
@@ -79,7 +80,7 @@ awaitable<void> basic_member<Env>::open_files() {
   for (const auto& [id, where] : options_.members) {
     if (id == options_.id) continue;
     mending.sources[name_of(id)] = [this, at = where, as = mending.hello] {
-      return dial_channel(env_, at, as, std::chrono::seconds(1));
+      return dial_channel(env_, at, as, as.handshake_timeout);
     };
   }
   co_await node_.open(mending);
@@ -228,12 +229,13 @@ awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, durat
   for (;;) {
     raft::group_answer answer;
     if (node_.following().is_connected()) {
-      answer = co_await forward(command, std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1)));
+      answer = co_await forward(command, deadline);
     } else {
       answer = co_await apply_here(command, state_.own_session(), deadline);
     }
     if (answer.error != errc::not_leader || env_.now() >= deadline) co_return answer;
-    co_await sleep_for(env_, std::min<duration>(deadline - env_.now(), std::chrono::milliseconds(20)));
+    co_await sleep_for(env_, std::min<duration>(deadline - env_.now(), detail::retry_pause));
+    if (env_.now() >= deadline) co_return answer;
   }
 }
 
@@ -244,6 +246,9 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
     co_return lockstep::detail::too_large_answer(command.size(), max_command_bytes());
   }
   if (machine_.sessions().is_new() && node_.leads()) co_await machine_.sessions().ask_founders(deadline);
+  typename basic_node<Env>::pass pass(node_, {1, command.size()}, deadline);
+  if (!pass.try_enter(env_.now())) co_await pass.wait(session);
+  if (!pass.is_admitted()) co_return raft::busy_answer();
   const record_kind kind = machine_.sessions().kind_of_next();
   std::array<std::byte, sizeof(std::uint64_t)> time{}, sender{};
   if (node_.is(phase::leading)) time = state_.stamp(node_.log().last().index + 1);
@@ -253,6 +258,7 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
   const auto results = machine_.claim_results();
   try {
     const position at = co_await node_.commit_until(deadline, payload, kind);
+    pass.finish();
     co_return machine_.take_result(results, at.index);
   } catch (const error& why) {
     if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();
@@ -264,7 +270,34 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
 }
 
 template <environment Env>
-awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, duration limit) {
+awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, time_point deadline) {
+  const std::string leader = node_.leader_address();
+  const auto is_same = [&] { return node_.following().is_connected() && node_.leader_address() == leader; };
+  raft::group_answer answer;
+  answer.error = errc::not_leader;
+  duration took{0};
+  {
+    typename admission_queue<Env>::pass pass(forwarded_.try_emplace(leader, env_).first->second, {1, command.size()},
+                                             deadline);
+    if (!pass.try_enter(env_.now())) co_await pass.wait(0);
+    if (!is_same()) co_return answer;
+    if (!pass.is_admitted()) co_return raft::busy_answer();
+    answer = co_await call_leader(command, std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1)));
+    if (answer.ok()) pass.finish();
+    if (answer.error != errc::not_leader) co_return answer;
+    took = env_.now() - pass.admitted_at();
+  }
+  // Refused copies of a long command must not fill the link, and the next answer must come in time.
+  constexpr std::size_t long_bytes = 4096;
+  time_point again = env_.now() + (command.size() < long_bytes ? duration(0) : 8 * took);
+  if (again + 2 * took + detail::retry_pause >= deadline) again = deadline;
+  while (is_same() && env_.now() < again)
+    co_await sleep_for(env_, std::min<duration>(again - env_.now(), detail::retry_pause));
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<raft::group_answer> basic_member<Env>::call_leader(bytes_view command, duration limit) {
   const time_point deadline = saturating_add(env_.now(), limit);
   basic_rpc_client<Env>& leader = this->peer_at(node_.leader_address());
   byte_buffer request, bytes;
@@ -282,6 +315,7 @@ awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, dur
     answer.result.append(from.rest());
     co_return answer;
   }
+  if (ended.code() == errc::overloaded || ended.text() == overloaded_text) co_return raft::busy_answer();
   const auto told = static_cast<errc>(ended.remote_code());
   const bool has_run = ended.code() == errc::remote_failure;
   answer.outcome_unknown =
@@ -298,6 +332,8 @@ awaitable<void> basic_member<Env>::answer_forwarded(const rpc_request& in, rpc_r
   const std::uint64_t session = in.method == detail::apply_method ? env_.random() | 1 : request.number<std::uint64_t>();
   if (!request.good()) co_return out.fail(static_cast<std::uint32_t>(errc::malformed), "malformed request");
   const raft::group_answer done = co_await apply_here(request.rest(), session, in.deadline);
+  // Earlier versions take any other code for an unknown outcome.
+  if (done.is_busy) co_return out.fail(static_cast<std::uint32_t>(errc::not_leader), overloaded_text);
   if (!done.ok()) co_return out.fail(static_cast<std::uint32_t>(done.error.value()), done.text);
   field_writer(out.body()).at(done.at);
   out.body().append(done.result.view());

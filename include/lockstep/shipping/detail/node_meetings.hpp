@@ -186,6 +186,8 @@ awaitable<void> basic_node<Env>::patrol() {
       if (!is(phase::following) || where.empty() || where == leader_address()) continue;
       if (announced_to_.insert(where).second) tasks_.spawn(announce(where));
     }
+    if (is_writer_) followers_.expect(log().acked().index);
+    update_intake();
     const std::uint64_t round = rounds_;
     co_await store_role();
     if (round == rounds_) (void)co_await role_changed_.wait(env_.now() + patrol_interval);
@@ -299,6 +301,7 @@ void basic_node<Env>::require_later(const claim& source, index_t shared) {
 
 template <environment Env>
 awaitable<void> basic_node<Env>::start_over() {
+  store_.snapshots().abandon_install();
   co_await store_.snapshots().rewind(0);
   co_await store_.settle();
   if (!is(phase::following)) co_return;

@@ -19,6 +19,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
       role_changed_(env),
       tasks_(env.get_executor()) {
   around.patience_ = options_.request_timeout;
+  store_.on_applied = [this](index_t last) { intake_.on_applied(last); };
   service_.on(ask_method.number, [this](const rpc_request& in, rpc_reply& out) { return answer_call(in, out); });
   service_.on(meet_method, [this](const standing& other) { return meet(other); });
   service_.on(last_method, [this](rpc_nothing) { return for_rpc(tell_last()); });
@@ -180,8 +181,8 @@ template <environment Env>
 awaitable<void> basic_node<Env>::run() {
   started_at_ = env_.now();
   tasks_.spawn(store_.keep_applying());
-  tasks_.spawn(store_.snapshots().run([this] { return followers_.needed_after(); },
-                                      [this] { return program_.cannot_snapshot(*store_.snapshots().failure()); }));
+  tasks_.spawn(
+      store_.snapshots().run(nullptr, [this] { return program_.cannot_snapshot(*store_.snapshots().failure()); }));
   tasks_.spawn(store_.scrubber().run());
   tasks_.spawn(disk_.sample(env_, log()));
   tasks_.spawn(disk_waits_.run(log()));
@@ -193,6 +194,7 @@ awaitable<void> basic_node<Env>::run() {
 
 template <environment Env>
 awaitable<void> basic_node<Env>::close_parts() {
+  intake_.set_leading(false);
   following_->stop();
   store_.notify();
   first_failure failure;
@@ -247,6 +249,7 @@ void basic_node<Env>::start_writing() {
   ++tenures_;
   supplies_ = is_challenged_ = false;
   inherited_ = state_.at().index;
+  intake_.on_appended(0);
   followers_.require(min_followers(), inherited_);
   ask_all_again();
 }
@@ -254,6 +257,7 @@ void basic_node<Env>::start_writing() {
 template <environment Env>
 void basic_node<Env>::stop_writing() {
   is_writer_ = has_acknowledged_ = false;
+  update_intake();
   followers_.dismiss_all();
 }
 
@@ -332,7 +336,7 @@ std::string basic_node<Env>::why_not_in_role() {
   if (const auto failed = write_failure()) return std::string("cannot write: ") + failed->what();
   if (is(phase::fencing) || is(phase::fetching)) return "this node is being promoted";
   if (!leads() && !following_->is_connected()) return "no leader: " + following_->trouble();
-  if (!leads() && !following_->has_caught_up()) return "this node lacks records of its leader";
+  if (!leads() && (!following_->has_caught_up() || following_->lags())) return "this node lacks records of its leader";
   if (!store_.is_readable()) return "this node restores its state";
   try {
     if (leads()) require_writable();

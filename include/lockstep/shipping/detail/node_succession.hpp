@@ -145,15 +145,19 @@ duration basic_node<Env>::time_for_announcements() const {
 
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
-  const auto ships_its_last = [](const summary& each) { return each.leads() && each.leader.is_stopping; };
   detail::replies found = co_await survey(/*doubts_own_log=*/false);
-  const time_point end = env_.now() + std::chrono::minutes(1);
-  const time_point all_have_called = started_at_ + time_for_announcements();
+  const duration one_call = rules().has_fixed_members ? duration(0) : found.slowest;
+  const time_point all_have_called = started_at_ + time_for_announcements() + one_call;
   if (env_.now() < all_have_called && std::none_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads))) {
     co_await sleep_for(env_, all_have_called - env_.now());
     found = co_await survey(/*doubts_own_log=*/false);
   }
-  while (std::any_of(found.all.begin(), found.all.end(), ships_its_last) && env_.now() < end) {
+  // A leader stops once its followers are silent. Of an earlier version, only that it does not answer is known.
+  const time_point end = env_.now() + std::chrono::minutes(1);
+  const auto ships_its_last = [&](const summary& each) {
+    return each.leads() && each.leader.is_stopping && (!each.is_legacy() || env_.now() < end);
+  };
+  while (std::any_of(found.all.begin(), found.all.end(), ships_its_last)) {
     co_await sleep_for(env_, std::chrono::milliseconds(100));
     found = co_await survey(/*doubts_own_log=*/false);
   }
@@ -257,6 +261,7 @@ awaitable<void> basic_node<Env>::fetch_up_to(position last) {
   for (auto progress = std::pair(following_->progress(), state_.at()); !is_there();) {
     const auto now = std::pair(following_->progress(), state_.at());
     if (std::exchange(progress, now) != now) deadline = saturating_add(env_.now(), options_.request_timeout);
+    deadline = std::max(deadline, saturating_add(following_->flowed_at(), options_.request_timeout));
     if (!is(begun_in)) require({step::to::refuse, obstacle::other_candidate});
     if (env_.now() >= deadline || closing_.has_begun()) {
       const std::string why = following_->is_connected() ? "" : ": " + following_->trouble();

@@ -16,6 +16,14 @@ void basic_node<Env>::require_writable() const {
                                         std::to_string(followers_.count()) + " are connected");
   }
   if (!store_.trouble().empty()) throw error(fault::unavailable, store_.trouble());
+  if (followers_.are_silent()) throw error(fault::unavailable, "too few followers have this leader's records");
+}
+
+// No write must wait for its turn behind records that do not move.
+template <environment Env>
+void basic_node<Env>::update_intake() {
+  intake_.set_leading(is_writer_ && !closing_.has_begun() && followers_.count() >= min_followers() &&
+                      store_.trouble().empty() && !followers_.are_silent());
 }
 
 template <environment Env>
@@ -70,6 +78,7 @@ template <environment Env>
 awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, time_point deadline) {
   const bool needs_followers = min_followers() != 0;
   const std::uint64_t rewinds = log().rewinds(), tenure = tenures_;
+  intake_.on_appended(at.index);
   try {
     while (deadline != time_point::max() && disk_waits_.is_running() &&
            log().acked().index < std::min(at.index, log().last().index)) {
@@ -82,13 +91,19 @@ awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, ti
   }
   write_failure_.reset();
   bool is_acknowledged = true;
-  if (needs_followers) {
-    const time_point end = std::min(deadline, saturating_add(env_.now(), options_.request_timeout));
-    is_acknowledged = co_await followers_.acknowledge(at.index, end);
-  }
+  if (needs_followers) is_acknowledged = co_await followers_.acknowledge(at.index, deadline);
   try {
-    while (state_.at().index < at.index && store_.apply_some()) continue;
+    while (state_.at().index < at.index) {
+      if (!store_.has_backlog()) {
+        if (!store_.apply_some()) break;
+      } else if (env_.now() < deadline) {
+        co_await store_.wait_for_change(deadline);
+      } else {
+        throw error(fault::outcome_unknown, "the write is not applied yet; outcome unknown");
+      }
+    }
   } catch (const system_error& why) {  // keep_applying() meets it too
+    if (is_cancelled(why.code())) throw;
     throw error(fault::outcome_unknown, std::string("cannot write: ") + why.what() + "; outcome unknown");
   }
   if (is_acknowledged && state_.at().index >= at.index && rewinds == log().rewinds() && tenure == tenures_) {
@@ -118,6 +133,7 @@ awaitable<void> basic_node<Env>::serve(std::string name, basic_channel<Env>& to)
   if (!ships()) co_return;
   co_await followers_.serve(std::move(name), to);
   loyal_.clear();
+  update_intake();
 }
 
 // The failure must pass by itself, because a load balancer sends an unready node no write that could clear it.

@@ -35,6 +35,7 @@ inline summary legacy_summary(const standing& told, const std::string& where) {
 struct replies {
   std::vector<summary> all;    ///< one for each member
   std::exception_ptr refusal;  ///< the first
+  duration slowest{0};         ///< how long the last answer took
 };
 
 template <environment Env>
@@ -88,10 +89,10 @@ class peers {
     co_return answer;
   }
 
-  /// Asks all at once. After a second it waits no longer than until `is_enough`.
+  /// Asks all at once. Once `is_enough`, it waits only until no answer has come for a second.
   awaitable<void> ask_all(const std::set<std::string>& all, const question& asked, const enough& is_enough,
                           replies& into) {
-    round open{all.size(), task_group(env_.get_executor())};
+    round open{all.size(), env_.now(), task_group(env_.get_executor())};
     for (const std::string& where : all) open.calls.spawn(ask_into(where, asked, open, into));
     open.calls.spawn(end_round(open, is_enough, into));
     co_await open.calls.join_passing_cancellation();
@@ -102,6 +103,7 @@ class peers {
   static constexpr std::size_t most_learned = 64;
   struct round {
     std::size_t unanswered;
+    time_point began;
     task_group calls;
   };
 
@@ -133,6 +135,7 @@ class peers {
   awaitable<void> ask_into(std::string where, const question& asked, round& of, replies& into) {
     try {
       std::optional<summary> answer = co_await ask(where, asked);
+      if (answer) into.slowest = std::max<duration>(into.slowest, env_.now() - of.began);
       const auto is_known = [&answer](const summary& each) {
         return !each.is_legacy() && each.instance == answer->instance;
       };
@@ -148,8 +151,9 @@ class peers {
   }
 
   awaitable<void> end_round(round& of, const enough& is_enough, const replies& so_far) {
-    const time_point grace = env_.now() + std::chrono::seconds(1);
-    while (of.unanswered != 0 && (env_.now() < grace || !is_enough(so_far.all))) {
+    while (of.unanswered != 0) {
+      const time_point grace = of.began + so_far.slowest + std::chrono::seconds(1);
+      if (env_.now() >= grace && is_enough(so_far.all)) break;
       (void)co_await replied_.wait(env_.now() < grace ? grace : time_point::max());
     }
     if (of.unanswered != 0) of.calls.cancel();
