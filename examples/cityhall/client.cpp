@@ -27,6 +27,7 @@ rpc_client_options connection_to(const client_command& command) {
 
 exit_code meaning_of(std::uint32_t refusal) {
   switch (refusal) {
+    case refused_overloaded:
     case refused_not_leader: return exit_code::unreachable;
     case refused_too_large: return exit_code::usage;
     case refused_storage: return exit_code::outcome_unknown;
@@ -54,13 +55,15 @@ void check(const rpc_status& status, const client_command& command, method which
 /// A connection whose overlapping puts share calls.
 struct node_connection {
   node_connection(real::env& on, const client_command& command)
-      : env(on), rpc(on, connection_to(command)), puts(on, put_method, duration::max()) {}
+      : rpc(on, connection_to(command)),
+        puts(on, put_method, command.timeout == duration(0) ? duration::max() : command.timeout) {
+    rpc.extend_timeouts(command.timeout);
+  }
 
   awaitable<raft::call_effect> put_many(bytes_view arguments, byte_buffer& answers, duration limit) {
     return raft::call_batch(rpc.open_connection(), put_many_method, arguments, answers, limit);
   }
 
-  real::env& env;
   rpc_client rpc;
   raft::request_batches<real::env> puts;
 };
@@ -87,8 +90,7 @@ class caller final : public load::client {
     arguments_.clear();
     write_flat(arguments_, change_request{key, value});
     raft::group_answer together;
-    raft::request_batches<real::env>::seat seat(server_.puts, saturating_add(server_.env.now(), command_.timeout),
-                                                together);
+    raft::request_batches<real::env>::seat seat(server_.puts, time_point::max(), together);
     seat.enter(arguments_.view());
     while (seat.must_wait()) co_await seat.wait();
     if (seat.is_doubtful()) {

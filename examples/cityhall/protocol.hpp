@@ -28,6 +28,7 @@ enum refused : std::uint32_t {
   refused_storage = 4,  ///< the log failed; whether the change survives is unknown
   refused_lost = 5,     ///< get: the record at min_position was replaced
   refused_promotion = 6,
+  refused_overloaded = 7,  ///< nothing was changed
 };
 
 /// The request of put and del.

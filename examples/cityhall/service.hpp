@@ -15,7 +15,8 @@ class service {
  public:
   /// @param unfit  why this node cannot lead; empty: it can.
   service(env& on, store& in, shipping_node& node, const node_events& events, std::string unfit)
-      : store_(in),
+      : env_(on),
+        store_(in),
         node_(node),
         events_(events),
         unfit_(std::move(unfit)),
@@ -52,7 +53,8 @@ class service {
     const follower_state now = node_.following().lag();
     const std::string& trouble = node_.following().trouble();
     if (!node_.following().is_connected()) return trouble.empty() ? "connecting" : "disconnected: " + trouble;
-    return now.caught_up ? "caught up" : "syncing (behind by " + std::to_string(now.lag_records) + ")";
+    if (now.caught_up && !node_.following().lags()) return "caught up";
+    return "syncing (behind by " + std::to_string(std::max(now.lag_records, node_.following().behind())) + ")";
   }
 
   /// Runs until it is cancelled.
@@ -109,6 +111,8 @@ class service {
             self + (leader.empty() ? "its leader is not known yet" : "write to the leader at " + leader)};
   }
 
+  static std::uint64_t client_of(const rpc_request& call) { return std::hash<const void*>()(call.peer); }
+
   static bool is_too_large(const change_request& request) {
     return request.key.size() > max_key_bytes || request.value.size() > max_value_bytes;
   }
@@ -120,11 +124,15 @@ class service {
       throw rpc_error(refused_too_large, "key or value too large: at most " + std::to_string(max_key_bytes) + " and " +
                                              std::to_string(max_value_bytes) + " bytes");
     }
+    shipping_node::pass pass(node_, {1, call.arguments.size()}, call.deadline);
+    if (!pass.try_enter(env_.now())) co_await pass.wait(client_of(call));
+    if (!pass.is_admitted()) co_return out.fail(refused_overloaded, overloaded_text);
     while (open_batch_->changes.full()) (void)co_await batch_done_.wait();
     const std::shared_ptr<pending_batch> batch = open_batch_;
     batch->changes.add({op, request.key, op == operation::put ? request.value : std::string_view()});
     batch_started_.notify_one();
     while (!batch->is_done) (void)co_await batch_done_.wait();
+    if (!batch->failure) pass.finish();
     if (!batch->failure) co_return write_flat(out.body(), batch->reply);
     if (batch->failure->kind() == shipping::fault::not_leader) throw not_leader();
     const bool is_unchanged = batch->failure->kind() == shipping::fault::unavailable;
@@ -135,6 +143,10 @@ class service {
     if (!node_.leads()) throw not_leader();
     const std::optional<raft::batch_requests> requests = raft::batch_requests::decode(call.arguments);
     if (!requests) throw rpc_error(refused_malformed, "malformed request");
+    shipping_node::pass pass(node_, load_of(requests->all), call.deadline);
+    if (!pass.try_enter(env_.now())) co_await pass.wait(client_of(call));
+    if (!pass.is_admitted()) co_return out.fail(refused_overloaded, overloaded_text);
+    while (open_batch_->changes.full()) (void)co_await batch_done_.wait();
     const std::shared_ptr<pending_batch> batch = open_batch_;
     std::size_t taken = 0;
     for (; taken < requests->all.size() && !batch->changes.full(); ++taken) {
@@ -144,6 +156,7 @@ class service {
     }
     batch_started_.notify_one();
     while (taken != 0 && !batch->is_done) (void)co_await batch_done_.wait();
+    if (taken != 0 && !batch->failure) pass.finish();
     raft::batch_answers answers(out.body());
     if (!batch->failure || batch->failure->kind() == shipping::fault::outcome_unknown) answers.set_taken(taken);
     for (std::size_t i = 0; i < taken && !batch->failure; ++i) answers.add(batch->reply.at, {});
@@ -174,7 +187,7 @@ class service {
 
   // Copies one page at a time, because the state may change while a write to the client waits.
   awaitable<void> scan(const rpc_request& call, rpc_item_writer& out) {
-    constexpr std::size_t page = 256;
+    constexpr std::size_t page_bytes = std::size_t{64} << 10;
     const auto request = decode<scan_request>(call);
     require_copy();
     std::uint64_t left = request.limit == 0 ? UINT64_MAX : request.limit;
@@ -182,13 +195,15 @@ class service {
       co_await wait_for(position());
       std::vector<byte_buffer> items;
       std::string_view last;
+      std::size_t bytes = 0;
       store_.data().scan(request.prefix, after ? &*after : nullptr, [&](std::string_view key, std::string_view value) {
         items.push_back(flat_bytes(change_item{0, {operation::put, last = key, value}}));
-        return --left != 0 && items.size() < page;
+        bytes += items.back().size();
+        return --left != 0 && bytes < page_bytes;
       });
       after = last;
       for (const byte_buffer& each : items) co_await out.write(each.view());
-      if (items.size() < page || left == 0) co_return;
+      if (bytes < page_bytes || left == 0) co_return;
     }
   }
 
@@ -225,6 +240,7 @@ class service {
     }
   }
 
+  env& env_;
   store& store_;
   shipping_node& node_;
   const node_events& events_;

@@ -126,13 +126,13 @@ class store final : public shipping::state {
     snapshot_head head;
     read_flat(from, head);
     kv_state::pair_map pairs;
-    while (from.good() && from.left() != 0) {
+    for (time_slice<env> slice(env_); from.good() && from.left() != 0;) {
       const std::string_view key = from.text();
       pairs.emplace_hint(pairs.end(), key, from.text());
+      if (slice.is_over()) co_await slice.yield();
     }
     if (!from.good() || pairs.size() != head.keys) throw system_error(errc::corrupt);
     replace(kv_state(upto, head.counts, std::move(head.leader_clients), std::move(pairs)));
-    co_return;
   }
 
   awaitable<void> clear() override {
