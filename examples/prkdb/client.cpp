@@ -3,6 +3,7 @@
 #include "prkdb/core/config.hpp"
 #include "prkdb/node/protocol.hpp"
 
+#include <lockstep/flow/admission_queue.hpp>
 #include <lockstep/raft/request_batches.hpp>
 #include <lockstep/rpc/client.hpp>
 
@@ -37,12 +38,12 @@ byte_buffer request_of(std::string_view token, std::string_view arguments) {
 }  // namespace
 
 struct client::shared_writes {
-  shared_writes(env& in, std::string bearer)
-      : token(std::move(bearer)), batches(in, static_cast<std::uint32_t>(method::write), duration::max()) {}
+  shared_writes(env& in, const client_options& options)
+      : token(options.token), batches(in, static_cast<std::uint32_t>(method::write), options.timeout), admission(in) {}
 
   /// The last copy of the result closes the batches. One that is under way keeps the object alive.
-  static std::shared_ptr<shared_writes> open(env& in, std::string bearer) {
-    const auto made = std::make_shared<shared_writes>(in, std::move(bearer));
+  static std::shared_ptr<shared_writes> open(env& in, const client_options& options) {
+    const auto made = std::make_shared<shared_writes>(in, options);
     made->batches.send_by(std::bind_front(&shared_writes::send, made.get()), raft::batch_target::maybe_remote, made);
     return {made.get(), [made](shared_writes* /*same*/) { made->batches.close(); }};
   }
@@ -67,6 +68,7 @@ struct client::shared_writes {
   std::weak_ptr<basic_rpc_client<env>> over;
   partition of;
   raft::request_batches<env> batches;
+  admission_queue<env> admission;
 };
 
 client::client(env& in, std::string_view addresses, client_options options)
@@ -75,7 +77,7 @@ client::client(env& in, std::string_view addresses, client_options options)
       addresses_(addresses_in("address", addresses)),
       given_(addresses_.size()),
       connections_(given_),
-      writes_(shared_writes::open(in, options_.token)) {}
+      writes_(shared_writes::open(in, options_)) {}
 
 client::connection client::connection_to(std::size_t node) {
   if (!connections_[node]) {
@@ -89,6 +91,7 @@ client::connection client::connection_to(std::size_t node) {
       with.connect_timeout = std::max(with.connect_timeout, options_.timeout / 2);
     }
     connections_[node] = std::make_shared<basic_rpc_client<env>>(env_, std::move(with));
+    connections_[node]->extend_timeouts(options_.timeout);
   }
   return connections_[node];
 }
@@ -129,14 +132,16 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
                             what == method::change_members || what == method::configure;
   const bool seeks_leader = what == method::members || what == method::change_members;
   byte_buffer result;
-  const time_point deadline = saturating_add(saturating_add(env_.now(), options_.timeout), wait);
+  const bool is_unlimited = wait == duration::max();
+  const time_point deadline =
+      saturating_add(saturating_add(env_.now(), options_.timeout), is_unlimited ? duration(0) : wait);
   constexpr duration pause = std::chrono::milliseconds(25);
   std::optional<referral> named;
   bool may_reconnect = !changes_data && given_ == 1 && connections_[current_] != nullptr;
   for (std::size_t attempts = 1;; ++attempts) {
     const std::size_t node = current_;
     const connection over = connection_to(node);
-    const duration left = std::max(deadline - env_.now(), pause);
+    const duration left = is_unlimited ? duration(0) : std::max(deadline - env_.now(), pause);
     const rpc_status ended = co_await over->call(static_cast<std::uint32_t>(what), request.view(), result, left);
     if (ended.ok()) co_return as_text(result.view());
     if (is_unknown != nullptr && ended.code() == errc::unknown_method) {
@@ -144,7 +149,8 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
       co_return std::string();
     }
     const error why = error_of(ended, changes_data);
-    if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
+    if (ended.text().ends_with(overloaded_text)) throw error(why);  // no other node would do better
+    if (!over->is_connected()) connections_[node] = nullptr;        // it would go on reconnecting
     // The node closes the connection of a client that was blocked, as by a full pipe.
     if (std::exchange(may_reconnect, false) && ended.code() == errc::closed) {
       connections_[node] = nullptr;
@@ -179,18 +185,24 @@ awaitable<member_list> client::change_members(const member_change& wanted) {
 
 awaitable<write_token> client::write(const write_batch& batch) {
   std::string request = to_bytes(batch);
+  const time_point now = env_.now();
+  admission_queue<env>::pass pass(writes_->admission, {1, request.size()}, saturating_add(now, options_.timeout));
+  if (!pass.try_enter(now)) co_await pass.wait(0);
+  if (!pass.is_admitted()) throw error(fault::unavailable, overloaded_text);
   const std::size_t node = current_;
   writes_->over = connections_[node];
   raft::group_answer together;
-  raft::request_batches<env>::seat seat(writes_->batches, saturating_add(env_.now(), options_.timeout), together);
+  raft::request_batches<env>::seat seat(writes_->batches, time_point::max(), together);
   seat.enter(as_bytes(request));
   while (seat.must_wait()) co_await seat.wait();
+  if (seat.is_answered()) pass.finish();
   if (seat.is_answered() && together.result.empty()) co_return write_token::of(together.at, writes_->of);
   if (seat.is_doubtful()) {
     move_on_from(node);
     throw error(fault::outcome_unknown, "the write was sent, but not acknowledged; outcome unknown");
   }
   const std::string answer = co_await call(method::write, std::move(request));
+  if (node == current_) pass.finish();
   co_return from_bytes<write_token>(answer);
 }
 

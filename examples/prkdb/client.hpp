@@ -21,6 +21,7 @@ enum class method : std::uint32_t;
 
 struct client_options {
   std::string token{};  ///< the bearer token
+  /// Limits the wait for an answer, but not a transfer. Under load, a write may first wait as long for its turn.
   duration timeout = std::chrono::seconds(10);
 };
 
@@ -55,6 +56,7 @@ class client final : public endpoint {
   awaitable<member_list> change_members(const member_change& wanted);
 
   /// Calls any method of node/protocol.hpp. @param wait  how long the request may wait, in addition to the timeout.
+  /// With duration::max(), the node decides when the request has failed.
   awaitable<std::string> call(method what, std::string arguments, duration wait = duration(0));
   /// Like call(). @return nothing if the node runs an earlier version, which lacks the method.
   awaitable<std::optional<std::string>> call_if_known(method what, std::string arguments, duration wait = duration(0));

@@ -227,7 +227,7 @@ class api_request {
   }
 
   awaitable<void> commit(const write_batch& batch) {
-    const write_token written = co_await node_.write(batch);
+    const write_token written = co_await node_.write(batch, writer::of(this, node_.request_deadline()));
     http_.headers["Prkdb-Position"] = written.text();
     respond(200, fmt::format(R"({{"token":"{}","version":{}}})", written.text(), node_.version_of(written)));
   }

@@ -71,34 +71,33 @@ class cluster_replicator final : public replicator {
   std::string leader_address() override { return members_->address_for_clients(raft_->core().leader()); }
   membership* members() override { return &*members_; }
 
-  awaitable<std::optional<position>> commit(bytes_view record) override {
-    const time_point deadline = node_.request_deadline();
+  awaitable<std::optional<position>> commit(bytes_view record, writer by) override {
     raft::group_answer together;
-    raft::request_batches<env>::seat seat(gathered_, deadline, together);
+    raft::request_batches<env>::seat seat(gathered_, by.deadline, together);
     seat.enter(record);
     while (seat.must_wait()) co_await seat.wait();
     if (seat.is_doubtful()) throw error(fault::outcome_unknown, no_quorum);
     if (seat.is_answered()) co_return together.result.empty() ? std::optional(together.at) : std::nullopt;
     for (;;) {
-      const raft::outcome done = co_await raft_->propose(record, node_.config.timing.request_timeout);
+      const bool has_more_time = by.deadline > node_.request_deadline();
+      const raft::outcome done = co_await raft_->propose(record, limit_for(by), by.client);
       if (done.ok() && done.result.empty()) co_return done.at;
       if (done.ok()) co_return std::nullopt;
       if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, leader_address());
-      if (done.error == errc::timed_out) throw error(fault::outcome_unknown, no_quorum);
-      if (done.error != errc::overloaded || node_.in.now() >= deadline)
-        throw error(fault::unavailable, "cannot write: " + done.error.message());
+      if (done.error == errc::timed_out) co_return co_await outcome_of(done.at);
+      if (done.error != errc::overloaded) throw error(fault::unavailable, "cannot write: " + done.error.message());
+      if (!has_more_time || !makes_progress()) throw error(fault::unavailable, overloaded_text);
       co_await sleep_for(node_.in, std::chrono::milliseconds(10));
     }
   }
 
-  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers) override {
-    const std::size_t taken =
-        co_await raft_->propose_many(records, answers.bytes(), node_.config.timing.request_timeout);
+  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) override {
+    const std::size_t taken = co_await raft_->propose_many(records, answers.bytes(), limit_for(by), by.client);
     answers.set_taken(taken);
   }
 
   awaitable<void> barrier() override {
-    const std::error_code late = co_await raft_->read_barrier(node_.config.timing.request_timeout);
+    const std::error_code late = co_await read_barrier();
     if (late) throw error(fault::unavailable, no_leader);
   }
 
@@ -148,10 +147,38 @@ class cluster_replicator final : public replicator {
   static constexpr const char* elects_itself = "a cluster elects its leader by itself";
   static constexpr const char* no_quorum = "no quorum has acknowledged the write; outcome unknown";
 
-  awaitable<raft::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration /*limit*/) {
+  // Whether this leader has applied records or has been sending some within the request_timeout.
+  [[nodiscard]] bool makes_progress() {
+    const time_point last = std::max(applied_at_, raft_->flowed_at());
+    return leads() && node_.in.now() - last < node_.config.timing.request_timeout;
+  }
+  [[nodiscard]] duration limit_for(writer by) const {
+    return std::min<duration>(by.deadline - node_.in.now(), node_.config.timing.request_timeout);
+  }
+
+  awaitable<std::optional<position>> outcome_of(position at) {
+    const auto is_in_its_term = [&] { return raft_->core().term() == at.epoch; };
+    std::error_code late = errc::timed_out;
+    while (late == errc::timed_out && is_in_its_term() && makes_progress())
+      late = co_await raft_->applied(at.index, node_.config.timing.election_timeout);
+    // Rejections are forgotten together with their records.
+    if (late || !is_in_its_term() || at.index < log().first_index()) throw error(fault::outcome_unknown, no_quorum);
+    if (node_.data.was_rejected(at.index)) co_return std::nullopt;
+    co_return at;
+  }
+
+  awaitable<std::error_code> read_barrier() {
+    for (;;) {
+      const std::error_code late = co_await raft_->read_barrier(node_.config.timing.request_timeout);
+      if (late != errc::timed_out || !makes_progress()) co_return late;
+    }
+  }
+
+  awaitable<raft::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration limit) {
     const raft::batch_requests records = raft::batch_requests::decode(arguments).value();
     raft::batch_answers answers(result);
-    co_await commit_many(records.all, answers);
+    const writer all{0, saturating_add(node_.in.now(), limit)};
+    co_await commit_many(records.all, answers, all);
     co_return raft::call_effect::applied;
   }
 
@@ -240,6 +267,7 @@ class cluster_replicator final : public replicator {
         const bool was_replaced = std::exchange(generation_, node_.data.generation()) != node_.data.generation();
         node_.counted.snapshots_received += was_replaced ? 1 : 0;
         if (!was_replaced) node_.counted.batch_size.observe(static_cast<double>(applied - before));
+        applied_at_ = node_.in.now();
         node_.has_applied();
       }
       const std::error_code closed = co_await raft_->changed(time_point::max());
@@ -258,7 +286,7 @@ class cluster_replicator final : public replicator {
         continue;
       }
       const time_point asked = node_.in.now();
-      const std::error_code late = co_await raft_->read_barrier(timing.request_timeout);
+      const std::error_code late = co_await read_barrier();
       if (!node_.is_running) break;
       node_.sync.connected = !late;
       if (!node_.why_no_member().empty()) continue;
@@ -284,6 +312,7 @@ class cluster_replicator final : public replicator {
   bool is_cut_off_ = false;  // it has led, and knows no leader since
   std::uint64_t generation_ = 0;
   epoch_t current_in_ = 0;
+  time_point applied_at_{};
   timed_waits<env> new_leader_{node_.in};
   raft::request_batches<env> gathered_{node_.in, 0};  // the records of all connections share steps of the core
   task_group tasks_;

@@ -106,9 +106,13 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     node_.require_leader();
   }
 
-  awaitable<std::optional<position>> commit(bytes_view record) override {
+  awaitable<std::optional<position>> commit(bytes_view record, writer by) override {
+    shipping::basic_node<env>::pass pass(shipping_, {1, record.size()}, by.deadline);
+    if (!pass.try_enter(node_.in.now())) co_await pass.wait(by.client);
+    if (!pass.is_admitted()) throw error(fault::unavailable, overloaded_text);
     try {
       const position at = co_await shipping_.commit({&record, 1});
+      pass.finish();
       if (!node_.data.was_rejected(at.index)) co_return at;
     } catch (const shipping::error& why) {
       throw translation_of(why);
@@ -116,10 +120,15 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     co_return std::nullopt;
   }
 
-  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers) override {
+  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) override {
+    if (records.empty()) co_return;
+    shipping::basic_node<env>::pass pass(shipping_, load_of(records), by.deadline);
+    if (!pass.try_enter(node_.in.now())) co_await pass.wait(by.client);
+    if (!pass.is_admitted()) co_return;
     std::vector<position> appended;
     try {
       co_await shipping_.commit_many(records, appended);
+      if (appended.size() == records.size()) pass.finish();
       for (const position& at : appended) answers.add(at, as_bytes(node_.data.was_rejected(at.index) ? "!" : ""));
     } catch (const shipping::error&) {
       // They stay without an answer, so their outcome is unknown.
@@ -158,7 +167,8 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     for (const replica_node& each : node_.config.followers) note(each.id, false, 0);
     shipping_.followers().for_each(note);
     if (!leads() && !into.fenced) into.health.outbox_drift = shipping_.following().behind();
-    if (leads() && shipping_.followers().count() < shipping_.min_followers()) into.health.error = shipping_.not_ready();
+    const bool has_too_few = shipping_.followers().count() < shipping_.min_followers();
+    if (leads() && (has_too_few || shipping_.followers().are_silent())) into.health.error = shipping_.not_ready();
     if (const auto failed = shipping_.write_failure())
       into.health.error = std::string("cannot write: ") + failed->what();
     if (!shipping_.store().trouble().empty()) into.health.error = applying_.last_error;

@@ -35,7 +35,7 @@ awaitable<void> send_lost_file(node& of, const std::string& name) {
   byte_buffer block;
   for (snapshot_reader from(file->bytes()); !from.rest().empty();) {
     co_await read_block(from, block);
-    (void)co_await leader.call(method::merge, std::string(as_text(block.view())));
+    (void)co_await leader.call(method::merge, std::string(as_text(block.view())), duration::max());
   }
   of.directory.remove(name);
 }

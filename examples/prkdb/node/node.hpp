@@ -69,9 +69,10 @@ class node final : public endpoint {
   /// Why this node is no member of its cluster. Empty: it is one, or there is no cluster.
   std::string why_no_member();
 
-  awaitable<write_token> write(const write_batch& batch) override;
+  awaitable<write_token> write(const write_batch& batch) override { return write(batch, writer()); }
+  awaitable<write_token> write(const write_batch& batch, writer by);
   /// Carries out the first of several encoded write_batches together. The others need write(), which waits or refuses.
-  awaitable<void> write_many(std::span<const bytes_view> requests, raft::batch_answers& answers);
+  awaitable<void> write_many(std::span<const bytes_view> requests, raft::batch_answers& answers, writer by);
   /// Takes the writes of another leader, with their histories. Idempotent.
   /// @param their_settings  of another region. @throws error: refused, at a conflict that it resolves differently.
   awaitable<void> merge(const std::vector<item>& theirs, const database_settings* their_settings = nullptr);
@@ -177,9 +178,9 @@ class node final : public endpoint {
   void plan_write(const write_op& one, byte_buffer& record);
   bool plan_merge(std::string_view stored_key, const key_history& theirs, const database_settings* their_settings,
                   byte_buffer& record);
-  awaitable<std::optional<position>> commit(byte_buffer& record);
-  awaitable<position> commit_planned(const planner& plan);
-  awaitable<position> commit_in_turn(const std::vector<std::string>& keys, const planner& plan);
+  awaitable<std::optional<position>> commit(byte_buffer& record, writer by = {});
+  awaitable<position> commit_planned(const planner& plan, writer by);
+  awaitable<position> commit_in_turn(const std::vector<std::string>& keys, const planner& plan, writer by = {});
   [[nodiscard]] bool is_any_busy(const std::vector<std::string>& keys) const;
   void free_keys(const std::vector<std::string>& keys);
 

@@ -15,6 +15,15 @@ class membership;
 class node;
 using change_log = basic_append_log<env>;
 
+/// The origin of a write. Clients get equal shares of a busy leader, which refuses what could not end by the deadline.
+struct writer {
+  std::uint64_t client = 0;
+  time_point deadline = time_point::max();
+
+  /// @param connection  any object that stands for the client.
+  static writer of(const void* connection, time_point until) { return {std::hash<const void*>()(connection), until}; }
+};
+
 class replicator {
  public:
   virtual ~replicator() = default;
@@ -39,9 +48,9 @@ class replicator {
   /// Empty: not known.
   virtual std::string leader_address() = 0;
   /// Completes when the record is acknowledged and applied here. @return nothing: it was rejected. @throws error.
-  virtual awaitable<std::optional<position>> commit(bytes_view record) = 0;
+  virtual awaitable<std::optional<position>> commit(bytes_view record, writer by) = 0;
   /// Commits the first of `records` with one wait, and answers as lockstep/raft/batch_format.hpp says.
-  virtual awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers) = 0;
+  virtual awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) = 0;
   /// Completes when the state has all acknowledged writes. @throws error.
   virtual awaitable<void> barrier() = 0;
   /// Whether a leader has applied all records of the leaders before it.

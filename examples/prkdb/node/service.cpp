@@ -13,18 +13,18 @@ T argument(bytes_view bytes) {
   return std::move(*value);
 }
 
-awaitable<void> answer_write(node& self, bytes_view in, byte_buffer& out) {
+awaitable<void> answer_write(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
   const auto batch = argument<write_batch>(in);
-  const write_token written = co_await self.write(batch);
+  const write_token written = co_await self.write(batch, writer::of(call.peer, call.deadline));
   write_value(out, written);
 }
 
-awaitable<void> answer_write_many(node& self, bytes_view in, byte_buffer& out) {
+awaitable<void> answer_write_many(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
   const std::optional<raft::batch_requests> requests = raft::batch_requests::decode(in);
   if (!requests) throw error(fault::invalid, "the request is malformed");
   field_writer(out).number(self.config.partition.index).number(self.config.partition.count);
   raft::batch_answers answers(out);
-  co_await self.write_many(requests->all, answers);
+  co_await self.write_many(requests->all, answers, writer::of(call.peer, call.deadline));
 }
 
 template <class Request, awaitable<page> (node::*Read)(const Request&)>
@@ -65,9 +65,9 @@ awaitable<void> answer_configure(node& self, bytes_view in, byte_buffer& out) {
   write_value(out, self.data.settings());
 }
 
-awaitable<void> answer_write_with_version(node& self, bytes_view in, byte_buffer& out) {
+awaitable<void> answer_write_with_version(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
   const auto batch = argument<write_batch>(in);
-  const write_token written = co_await self.write(batch);
+  const write_token written = co_await self.write(batch, writer::of(call.peer, call.deadline));
   write_value(out, versioned_write{written, self.version_of(written)});
 }
 
@@ -88,9 +88,9 @@ awaitable<void> answer_meet(node& self, bytes_view in, byte_buffer& out) {
   write_value(out, own);
 }
 
-awaitable<void> answer_consult(node& self, bytes_view in, const peer_info& from, byte_buffer& out) {
+awaitable<void> answer_consult(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
   const auto asked = argument<shipping::question>(in);
-  const shipping::summary own = co_await self.role->answer(asked, from.address);
+  const shipping::summary own = co_await self.role->answer(asked, call.peer->address);
   write_value(out, own);
 }
 
@@ -117,11 +117,11 @@ struct served_method {
   method number;
   std::optional<right> needs;
   awaitable<void> (*answer)(node&, bytes_view, byte_buffer&);
-  awaitable<void> (*answer_peer)(node&, bytes_view, const peer_info&, byte_buffer&) = nullptr;
+  awaitable<void> (*answer_peer)(node&, bytes_view, const rpc_request&, byte_buffer&) = nullptr;
 };
 
 constexpr std::array<served_method, 17> served_methods{{
-    {method::write, right::write, answer_write},
+    {method::write, right::write, nullptr, answer_write},
     {method::scan, right::read, answer_read<scan_request, &node::scan>},
     {method::changes, right::read, answer_read<changes_request, &node::changes>},
     {method::state, std::nullopt, answer_status<&node_status::state_json>},
@@ -134,9 +134,9 @@ constexpr std::array<served_method, 17> served_methods{{
     {method::hand_over, right::replicate, answer_hand_over},
     {method::introduce, right::read, answer_introduce},
     {method::configure, right::replicate, answer_configure},
-    {method::write_with_version, right::write, answer_write_with_version},
+    {method::write_with_version, right::write, nullptr, answer_write_with_version},
     {method::renew_versions, right::write, answer_renew_versions},
-    {method::write_many, right::write, answer_write_many},
+    {method::write_many, right::write, nullptr, answer_write_many},
     {method::consult, right::replicate, nullptr, answer_consult},
 }};
 
@@ -145,7 +145,7 @@ awaitable<void> answer_call(node& self, const served_method& called, const rpc_r
     field_reader from(in.arguments);
     const std::string_view token = from.text();
     if (called.needs) self.config.access.require(*called.needs, token);
-    if (called.answer_peer != nullptr) co_await called.answer_peer(self, from.rest(), *in.peer, out.body());
+    if (called.answer_peer != nullptr) co_await called.answer_peer(self, from.rest(), in, out.body());
     if (called.answer != nullptr) co_await called.answer(self, from.rest(), out.body());
   } catch (const error& why) {
     out.fail(static_cast<std::uint32_t>(why.kind()), why.leader() + "\n" + why.what());

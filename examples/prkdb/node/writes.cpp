@@ -4,6 +4,7 @@
 #include "prkdb/node/node.hpp"
 
 #include <lockstep/async/first_failure.hpp>
+#include <lockstep/flow/admission_queue.hpp>
 
 #include <fmt/format.h>
 
@@ -56,7 +57,7 @@ bool node::check(const write_batch& batch) {
   return depends;
 }
 
-awaitable<write_token> node::write(const write_batch& batch) {
+awaitable<write_token> node::write(const write_batch& batch, writer by) {
   require_leader();
   const bool depends = check(batch);
   if (!is_prepared()) co_await prepare();
@@ -66,16 +67,16 @@ awaitable<write_token> node::write(const write_batch& batch) {
     const planner plan = [&](byte_buffer& record) {
       for (const write_op& each : batch) plan_write(each, record);
     };
-    at = co_await commit_in_turn(keys, plan);
+    at = co_await commit_in_turn(keys, plan, by);
   } else {
     byte_buffer record(256);
     append_mutation(record, {batch[0].collection, batch[0].key, value_of(batch[0]), {}, {}});
-    at = co_await commit(record);
+    at = co_await commit(record, by);
   }
   co_return write_token::of(*at, config.partition);
 }
 
-awaitable<void> node::write_many(std::span<const bytes_view> requests, raft::batch_answers& answers) {
+awaitable<void> node::write_many(std::span<const bytes_view> requests, raft::batch_answers& answers, writer by) {
   require_leader();
   std::vector<std::string> records, held;
   try {
@@ -91,7 +92,7 @@ awaitable<void> node::write_many(std::span<const bytes_view> requests, raft::bat
   std::vector<bytes_view> views;
   for (const std::string& each : records) views.push_back(as_bytes(each));
   first_failure failure;
-  co_await failure.of(role->commit_many(views, answers));
+  co_await failure.of(role->commit_many(views, answers, by));
   free_keys(held);
   failure.rethrow();
 }
@@ -195,14 +196,14 @@ bool node::plan_merge(std::string_view stored_key, const key_history& theirs, co
 }
 
 /// @param record  is packed in place.
-awaitable<std::optional<position>> node::commit(byte_buffer& record) {
+awaitable<std::optional<position>> node::commit(byte_buffer& record, writer by) {
   const std::string bytes = packed(record);
   record.clear();
   record.append(as_bytes(bytes));
-  return running().commit(record.view());
+  return running().commit(record.view(), by);
 }
 
-awaitable<position> node::commit_planned(const planner& plan) {
+awaitable<position> node::commit_planned(const planner& plan, writer by) {
   const time_point deadline = request_deadline();
   for (bool is_confirmed = false; in.now() < deadline;) {
     require_leader();
@@ -220,20 +221,23 @@ awaitable<position> node::commit_planned(const planner& plan) {
       continue;
     }
     if (record.empty()) co_return role->applied();
-    const std::optional<position> at = co_await commit(record);
+    const std::optional<position> at = co_await commit(record, by);
     if (at) co_return *at;
   }
   throw error(fault::unavailable, "other writes keep changing the key; nothing was written");
 }
 
 /// Writes to one key take turns, so that they do not fill the log with rejected records.
-awaitable<position> node::commit_in_turn(const std::vector<std::string>& keys, const planner& plan) {
-  while (is_any_busy(keys)) (void)co_await keys_freed_.wait();
+awaitable<position> node::commit_in_turn(const std::vector<std::string>& keys, const planner& plan, writer by) {
+  for (const time_point began = in.now(); is_any_busy(keys);) {
+    (void)co_await keys_freed_.wait();
+    if (in.now() - began > (by.deadline - began) / 4 * 3) throw error(fault::unavailable, overloaded_text);
+  }
   busy_keys_.insert(keys.begin(), keys.end());
   position at;
   std::exception_ptr failure;
   try {
-    at = co_await commit_planned(plan);
+    at = co_await commit_planned(plan, by);
   } catch (...) {  // not in a destructor: a simulated crash may destroy the node before this frame
     failure = std::current_exception();
   }

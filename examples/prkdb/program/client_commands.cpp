@@ -123,7 +123,7 @@ awaitable<void> run_health(env& in, const client_flags& flags) { return print_st
 awaitable<void> run_promote(env& in, const client_flags& flags) {
   client asked = flags.one_node(in);
   const std::string request = to_bytes(promote_request{flags.forces});
-  const std::string answer = co_await asked.call(method::promote, request, std::chrono::minutes(1));
+  const std::string answer = co_await asked.call(method::promote, request, duration::max());
   const std::string loss =
       answer.empty() ? "the node runs an earlier version of PrkDB, which does not fetch the leader's last writes"
                      : from_bytes<promotion>(answer).loss;

@@ -21,7 +21,7 @@ struct connection_flags {
     examples::add_option(app, "--bearer", options.token, "The bearer token")
         ->envname("PRKDB_BEARER")
         ->type_name("SECRET");
-    examples::add_duration(app, "--timeout", options.timeout, "For each request; 0: none");
+    examples::add_duration(app, "--timeout", options.timeout, "For each request, not counting its transfer; 0: none");
     examples::add_output(app, format);
   }
   /// Call it after parsing.

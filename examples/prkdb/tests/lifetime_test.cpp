@@ -14,11 +14,14 @@ class growing_group {
       for (site& each : three.sites) spare_.push_back(&each);
     }
     const std::uint64_t slowest_ms = random_.chance(0.5) ? 1 : 300;
+    const std::uint64_t bytes_per_second = std::uint64_t{125'000} << run.random("rate").below(10);
     for (site* from : spare_) {
       from->config.timing.backoff_max = 2s;
       from->config.mode = delivery::push;
-      for (const site* to : spare_)
+      for (const site* to : spare_) {
+        run.in().net().limit_bandwidth(*from->machine, *to->machine, bytes_per_second);
         run.in().net().delay(*from->machine, *to->machine, std::chrono::milliseconds(random_.below(slowest_ms)));
+      }
     }
   }
 

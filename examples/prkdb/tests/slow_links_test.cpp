@@ -1,0 +1,120 @@
+// PrkDB on slow links, and with more writes than they carry.
+
+#include "prkdb/core/encoding.hpp"
+#include "prkdb/tests/sites.hpp"
+
+#include <random>
+
+namespace lockstep::prkdb {
+namespace {
+
+struct prkdb_slow_links : simulated_test {
+  prkdb_slow_links() { world.net().options.buffer_bytes = 4 << 20; }
+
+  void set_links(std::uint64_t bytes_per_second, duration round_trip) {
+    for (const site& from : sites) {
+      for (const site& to : sites) {
+        if (&from == &to) continue;
+        world.net().limit_bandwidth(*from.machine, *to.machine, bytes_per_second);
+        world.net().delay(*from.machine, *to.machine, round_trip / 2);
+      }
+    }
+  }
+  // Compresses to half of its length.
+  order order_of(std::size_t packed_bytes) {
+    std::string name(2 * packed_bytes, 'a');
+    for (char& each : name) each = static_cast<char>('a' + (letters() >> 8) % 16);
+    return {++last_id, name, 1};
+  }
+  site& leader() { return a.leads() ? a : b.leads() ? b : c; }
+
+  void expect_long_write() {
+    start_all();
+    set_links(10'000, 20ms);
+    site& first = leader();
+    first.put(order_of(120'000));
+    EXPECT_TRUE(first.leads());
+  }
+
+  awaitable<void> put_counting(collection<order> to, order one) {
+    try {
+      (void)co_await to.put(one);
+      ++written;
+    } catch (const error& why) {
+      EXPECT_THAT(why.what(), HasSubstr("overloaded"));
+    }
+  }
+  // Five clients offer three times what the links to the followers carry.
+  void expect_early_refusals() {
+    start_all();
+    leader().put_orders(1, 1);
+    set_links(125'000, 20ms);
+    order one = order_of(12'000);
+    std::vector<collection<order>> clients;
+    while (clients.size() < 5)
+      clients.emplace_back(connect(leader().live().in, leader().config.self_node.address, {.timeout = 4s}));
+    for (std::size_t call = 0; call < 450; ++call) {
+      if (call == 120) written = 0;  // the followers have polled, and the window has settled
+      one.id = call;
+      leader().begin(put_counting(clients[call % 5], one));
+      world.run_for(33ms);
+    }
+    EXPECT_GE(written * pack(one.customer).size(), 330U * 33 * 125 * 9 / 10);
+    world.run_for(9s);
+  }
+
+  std::minstd_rand letters{1};  // NOLINT(cert-msc32-c,cert-msc51-cpp): the same in each run
+  std::uint64_t last_id = 0;
+  std::size_t written = 0;
+};
+
+TEST_F(prkdb_slow_links, a_leader_waits_for_a_write_that_is_on_its_way_to_the_followers) {
+  as_leader_and_followers();
+  a.config.min_followers = 1;
+  expect_long_write();
+}
+
+TEST_F(prkdb_slow_links, a_cluster_waits_for_a_write_that_is_on_its_way_to_the_members) {
+  as_cluster();
+  expect_long_write();
+}
+
+TEST_F(prkdb_slow_links, a_leader_refuses_overload) {
+  as_leader_and_followers();
+  a.config.min_followers = 1;
+  expect_early_refusals();
+}
+
+TEST_F(prkdb_slow_links, a_cluster_refuses_overload) {
+  as_cluster();
+  expect_early_refusals();
+}
+
+TEST_F(prkdb_slow_links, a_clients_timeout_does_not_limit_a_transfer) {
+  start_all();
+  set_links(10'000, 20ms);
+  const collection<order> orders(connect(b.live().in, "n1:1"));
+  b.finish(orders.put(order_of(120'000)));
+  EXPECT_TRUE(b.finish(orders.get(last_id)).has_value());
+}
+
+TEST_F(prkdb_slow_links, a_region_gets_a_page_that_takes_longer_than_the_request_timeout) {
+  as_regions();
+  start_all();
+  set_links(10'000, 20ms);
+  a.put(order_of(120'000));
+  world.run_for(40s);
+  EXPECT_TRUE(b.get(last_id).has_value());
+}
+
+TEST_F(prkdb_slow_links, a_distant_follower_needs_no_round_trip_for_each_batch) {
+  as_leader_and_followers();
+  a.start();
+  a.put_orders(1, 1500);
+  set_links(0, 300ms);
+  b.start();
+  EXPECT_TRUE(comes_true([&] { return b.is_healthy(); }, 4s));
+}
+
+}  // namespace
+}  // namespace lockstep::prkdb
