@@ -46,9 +46,9 @@ struct prkdb_slow_links : simulated_test {
   }
   // Five clients offer three times what the links to the followers carry.
   void expect_early_refusals() {
+    set_links(125'000, 20ms);
     start_all();
     leader().put_orders(1, 1);
-    set_links(125'000, 20ms);
     order one = order_of(12'000);
     std::vector<collection<order>> clients;
     while (clients.size() < 5)

@@ -93,6 +93,8 @@ class source_session {
   }
   [[nodiscard]] bool nothing_to_ship() const { return reader_->next_index() > shippable().index; }
 
+  [[nodiscard]] bool awaits_acks() const { return options_.awaits_acks && options_.awaits_acks(); }
+
   // The largest payload that both sides accept.
   [[nodiscard]] std::size_t frame_limit() const {
     return static_cast<std::size_t>(
@@ -145,6 +147,7 @@ class source_session {
     const bool possible = durable.index >= status_->acked.index && durable.index < reader_->next_index();
     const bool ours = durable.index != shippable().index || durable == shippable() || rewinds_ != log_.rewinds();
     if (!possible || !ours) throw system_error(errc::malformed, "ack of record " + std::to_string(durable.index));
+    if (fetch_ && awaits_acks()) fetch_deadline_ = std::max(fetch_deadline_, env_.now() + heartbeat_interval());
     note_acked(durable);
   }
 
@@ -162,8 +165,7 @@ class source_session {
     const auto wait = static_cast<std::int64_t>(std::min<std::uint64_t>(asked.wait_ns, longest.count()));
     fetch_ = asked;
     may_continue_ = (frame.flags & catchup::continues_flag) != 0;
-    const bool is_awaited = options_.awaits_acks && options_.awaits_acks();
-    fetch_deadline_ = env_.now() + std::max(duration(wait), is_awaited ? heartbeat_interval() : duration(0));
+    fetch_deadline_ = env_.now() + std::max(duration(wait), awaits_acks() ? heartbeat_interval() : duration(0));
     may_ship_.notify_all();
     if (fetch_deadline_ < timer_due_) timer_.cancel();  // wakes send_heartbeats()
   }
@@ -330,14 +332,16 @@ class source_session {
         continue;
       }
       place_in_file place = is_large(batch.bytes().size()) ? reader_->place_of(batch) : place_in_file();
-      const bool continues = pulling && may_continue_ && !nothing_to_ship();
+      const bool continues = pulling && may_continue_ && (!nothing_to_ship() || awaits_acks());
       if (!continues) fetch_.reset();
+      if (continues) fetch_deadline_ = time_point::max();  // the heartbeat that ends the answer must follow this batch
       if (pulling && env_.now() >= next_heartbeat_) {
         co_await send_heartbeat();
         place = {};  // a truncation may have replaced the file
       }
       // The batch keeps the log's chunk or mapping alive while the socket sends from it.
       co_await send_records(batch, place, continues);
+      if (continues) fetch_deadline_ = env_.now() + heartbeat_interval();
       if (is_large(batch.bytes().size())) co_await asio::post(env_.get_executor(), use_awaitable);
     }
   }
@@ -415,6 +419,7 @@ class source_session {
   [[nodiscard]] bool heartbeat_is_due(time_point now) const {
     if (phase_ != phase::shipping) return false;
     if (subscription_.mode == catchup::mode::push) return now >= next_heartbeat_;
+    if (status_->acked.index < shippable().index && awaits_acks()) return false;  // its ack lets the next writes in
     return fetch_ && now >= fetch_deadline_ && nothing_to_ship();
   }
 
