@@ -66,7 +66,8 @@ class admission_window {
   }
 
   ticket enter(work_load own, instant now) noexcept {
-    if (under_way_.calls == 0) moved_at_ = base_at_ = now;
+    if (under_way_.calls == 0) moved_at_ = now;
+    if (under_way_.calls == 0 && !needs_lone_call_) base_at_ = now;
     longest_bytes_ = std::max(longest_bytes_, own.bytes);
     return {own, std::exchange(under_way_, under_way_ + own), now};
   }
@@ -130,6 +131,7 @@ class admission_window {
   work_load base_load_;
   instant base_at_{};  // when it was last measured
   instant last_alone_{};
+  bool needs_lone_call_ = false;  // the base latency may have risen
 
   instant waited_{};  // by the last call that was not alone, beyond the base latency
   work_load waited_for_;
@@ -173,12 +175,16 @@ inline void admission_window::narrow(const ticket& late, instant took) noexcept 
 inline void admission_window::learn_base(const ticket& done, instant took, instant now) noexcept {
   if (done.ahead.calls != 0 && took > base_) return;
   // A sync or a frame may have made this call wait for later ones. That is no base latency, and would grow each round.
-  if (under_way_.calls != done.own.calls && took > base_ && base_load_.calls != 0) return;
+  const bool was_shared = under_way_.calls != done.own.calls && took > base_ && base_load_.calls != 0;
+  needs_lone_call_ = took > target() && base_load_.calls != 0;
+  if (needs_lone_call_) base_at_ = instant();
+  if (was_shared) return;
   const instant before = done.ahead.calls == 0 ? std::exchange(last_alone_, took) : took;
   const bool is_first = base_load_.calls == 0;
   base_ = is_first ? took : std::min(took, before);
   base_load_ = done.own;
   base_at_ = took <= target() ? now : instant();
+  needs_lone_call_ = took > target();
 }
 
 // The next burst may cost more than the last one, so a window that is no longer used starts over.
