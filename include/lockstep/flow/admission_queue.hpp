@@ -132,7 +132,6 @@ class admission_queue {
   std::uint64_t virtual_time_ = 0;
   std::multimap<time_point, waiter*> last_chances_;
   work_load waiting_;
-  time_point head_start_ends_{};
 
   bool has_usher_ = false;  // the coroutine that resumes the waiters, while there are some
   typename Env::timer* usher_timer_ = nullptr;

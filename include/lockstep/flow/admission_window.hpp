@@ -59,12 +59,6 @@ class admission_window {
     return under_way_.calls != 0 && now - base_at_ > 16 * target();
   }
 
-  /// How long a call that enters alone must stay so. If others shared its frame or its sync, the base latency would be
-  /// that of a whole window, and the window would grow without end.
-  [[nodiscard]] instant head_start() const noexcept {
-    return last_alone_ < std::chrono::milliseconds(50) ? instant() : std::chrono::milliseconds(2);
-  }
-
   ticket enter(work_load own, instant now) noexcept {
     if (under_way_.calls == 0) moved_at_ = now;
     if (under_way_.calls == 0 && !needs_lone_call_) base_at_ = now;

@@ -175,14 +175,12 @@ awaitable<void> admission_queue<Env>::usher(usher_mark given) {
   co_await asio::post(self.executor_, use_awaitable);  // the first waiter has not suspended yet
   while (!mark.inside.owner_is_gone() && !self.turns_.empty()) {
     self.usher_timer_ = nullptr;
-    const time_point now = self.env_.now();
-    const bool pauses = now < self.head_start_ends_;
-    if (waiter* const next = pauses ? nullptr : self.next_to_resume(now)) {
+    if (waiter* const next = self.next_to_resume(self.env_.now())) {
       if (next->suspended) next->suspended->resume_now({});
       continue;
     }
     self.usher_timer_ = &timer;
-    timer.expires_at(pauses ? self.head_start_ends_ : self.last_chances_.begin()->first);
+    timer.expires_at(self.last_chances_.begin()->first);
     (void)co_await timer.wait();
   }
 }
@@ -202,7 +200,6 @@ auto admission_queue<Env>::next_to_resume(time_point now) -> waiter* {
     return refused;
   }
   if ((!is_bypassed_ && window_.must_drain(now.time_since_epoch())) || !admit(first.call, now)) return nullptr;
-  if (first.call.ticket_.ahead.calls == 0) head_start_ends_ = now + window_.head_start();
   virtual_time_ = turn;
   its.pace = (now - first.arrived) / static_cast<duration::rep>(++its.admitted - first.admitted_before);
   const bool has_more = its.waiters.size() > 1;
