@@ -48,7 +48,9 @@ class admission_window {
     if (now >= period_ends_) begin_period(now);
     if (under_way_.calls == 0) return true;
     if (under_way_.calls >= size_.calls || under_way_.bytes >= size_.bytes) return false;
-    return time_left - time_left / 5 >= expected_time(own) + (now - moved_at_);
+    // A few calls that hang are a fault, and no overload.
+    const instant stalled = under_way_.calls < first_size.calls / 2 ? instant() : now - moved_at_;
+    return time_left - time_left / 5 >= expected_time(own) + stalled;
   }
   /// How long this work takes without other work; 0 if that is not known yet.
   [[nodiscard]] instant time_alone(work_load own) const noexcept {
