@@ -126,6 +126,7 @@ class admission_window {
   instant base_{};
   work_load base_load_;
   instant base_at_{};  // when it was last measured
+  instant confirmed_at_{};
   instant last_alone_{};
   bool needs_lone_call_ = false;  // the base latency may have risen
 
@@ -171,16 +172,17 @@ inline void admission_window::narrow(const ticket& late, instant took) noexcept 
 inline void admission_window::learn_base(const ticket& done, instant took, instant now) noexcept {
   if (done.ahead.calls != 0 && took > base_) return;
   // A sync or a frame may have made this call wait for later ones. That is no base latency, and would grow each round.
-  const bool was_shared = under_way_.calls != done.own.calls && took > base_ && base_load_.calls != 0;
-  needs_lone_call_ = took > target() && base_load_.calls != 0;
-  if (needs_lone_call_) base_at_ = instant();
-  if (was_shared) return;
-  const instant before = done.ahead.calls == 0 ? std::exchange(last_alone_, took) : took;
   const bool is_first = base_load_.calls == 0;
-  base_ = is_first ? took : std::min(took, before);
-  base_load_ = done.own;
-  base_at_ = took <= target() ? now : instant();
-  needs_lone_call_ = took > target();
+  const bool was_shared = under_way_.calls != done.own.calls && took > base_ && !is_first;
+  if (!was_shared) {
+    const instant before = done.ahead.calls == 0 ? std::exchange(last_alone_, took) : took;
+    base_ = is_first ? took : std::min(took, before);
+    base_load_ = done.own;
+  }
+  // Long calls beside short ones are late too. While the short ones confirm the base latency, it has not risen.
+  if (took <= target()) confirmed_at_ = now;
+  needs_lone_call_ = now - confirmed_at_ > 16 * target();
+  base_at_ = needs_lone_call_ ? instant() : now;
 }
 
 // The next burst may cost more than the last one, so a window that is no longer used starts over.
