@@ -282,9 +282,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   epoch_t no_space_in_ = 0;
   bool delivery_pauses_ = false;
   index_t delivered_at_last_look_ = 0;  // see traffic_since()
-  bool was_late_ = false;               // with the message before owed_
-  index_t owed_ = 0;                    // the node lags unless it has delivered this message by owed_at_
-  time_point owed_at_{};
+  lockstep::detail::lag_watch lag_;
+  bool was_behind_ = false;
   std::uint64_t repairs_ = 0;  // besides the scrubber's
 
   basic_scrubber<Env> scrubber_;

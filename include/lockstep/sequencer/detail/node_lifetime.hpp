@@ -317,7 +317,7 @@ std::string basic_node<Env>::why_not_ready() const {
   }
   if (core_->leader() == 0) return "no leader";
   if (delivered().index < core_->ever_delivered()) return "this node replays its log";
-  if (delivered().index < owed_ && (was_late_ || env_.now() >= owed_at_)) return "this node lags behind the order";
+  if (delivered().index < core_->bound() && lag_.lags(env_.now())) return "this node lags behind the order";
   const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();
   return lacks_order ? "this node waits for the order of node " + std::to_string(core_->leader()) : "";
 }

@@ -394,14 +394,11 @@ void basic_node<Env>::deliver_some() {
   }
   intake_.on_delivered(delivered().index);
   turns_.on_delivered(delivered().index);
-  if (delivered().index < owed_) return;
-  if (delivered().index >= core_->bound()) {
-    owed_ = 0;
-  } else {
-    const time_point now = env_.now();
-    was_late_ = std::exchange(owed_, core_->bound()) != 0 && now >= owed_at_;
-    owed_at_ = now + lockstep::detail::disk_patience;
-  }
+  const bool is_behind = delivered().index < core_->bound();
+  if (!std::exchange(was_behind_, is_behind) && !is_behind) return;  // spares most steps the clock
+  const time_point now = env_.now();
+  lag_.on_applied(delivered().index, now);
+  lag_.on_commit(core_->bound(), now);
 }
 
 template <environment Env>

@@ -64,7 +64,8 @@ void basic_node<Env>::report_leader() {
   if (std::exchange(leaders_.reported, now) == now) return;
   intake_.on_leader_change();
   turns_.on_leader_change();
-  owed_ = 0;
+  lag_ = lockstep::detail::lag_watch();  // the new leader may have another order
+  lag_.on_commit(0, env_.now());
   if (state_ && now.leader == options_.core.id) {
     const std::uint64_t time_ns = state_->begin_leading();
     core_->set_log_time(time_ns, driver_.now());

@@ -3,6 +3,7 @@
 
 #include "lockstep/catchup/follower.hpp"
 #include "lockstep/shipping/store.hpp"
+#include "lockstep/state/detail/readiness.hpp"
 
 namespace lockstep::shipping::detail {
 
@@ -96,7 +97,7 @@ class following final : follower_events {
   [[nodiscard]] bool lags() const {
     catchup::lag_tracker now = unapplied_;
     update(now);
-    return now.behind_for() >= std::chrono::seconds(2);
+    return now.behind_for() >= lockstep::detail::allowed_lag;
   }
   [[nodiscard]] follower_state lag() const { return copy_.state(); }
   /// The writes that the leader is known to have, and this node has not applied.

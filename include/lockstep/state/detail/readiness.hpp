@@ -1,4 +1,4 @@
-// What makes a member unready in every way of replication: a stalled disk, and an expired certificate.
+// What makes a member unready in every way of replication: a stalled disk, lag, and an expired certificate.
 #pragma once
 
 #include "lockstep/env/sleep.hpp"
@@ -12,6 +12,7 @@
 namespace lockstep::detail {
 
 inline constexpr duration disk_patience = std::chrono::seconds(2);
+inline constexpr duration allowed_lag = std::chrono::seconds(2);
 inline constexpr const char* stalled_disk_text = "the disk of this node does not finish a write";
 
 /// Measures how long a disk has owed a write without finishing one. A busy disk that makes progress is not stalled.
@@ -52,6 +53,46 @@ class disk_watch {
   duration patience_;
   time_point log_moved_at_{};
   std::optional<time_point> writes_since_;
+};
+
+/// Notices a committed record that has not been applied for too long.
+class lag_watch {
+ public:
+  explicit lag_watch(duration allowed = allowed_lag) : allowed_(allowed) {}
+
+  /// A leader, maybe this node, has committed up to `commit`. After a start or a snapshot, that is due at once.
+  void on_commit(index_t commit, time_point now) noexcept {
+    committed_ = std::max(committed_, commit);
+    if (!std::exchange(knows_commit_, true)) return owe(now, duration(0));
+    if (applied_ >= owed_) owe(now, allowed_);
+  }
+  /// The node must first apply this much, from its own log or from a snapshot.
+  void on_backlog(index_t last, time_point now) noexcept {
+    committed_ = std::max(committed_, last);
+    knows_commit_ = false;
+    owe(now, duration(0));
+  }
+  /// What was committed during a long catch-up is overdue as well.
+  void on_applied(index_t index, time_point now) noexcept {
+    const bool has_paid = std::exchange(applied_, index) < owed_ && index >= owed_;
+    if (has_paid) owe(now, now - owed_since_ < allowed_ ? allowed_ : duration(0));
+  }
+  [[nodiscard]] bool lags(time_point now) const noexcept { return applied_ < owed_ && now >= due_at_; }
+
+ private:
+  void owe(time_point now, duration within) noexcept {
+    owed_ = committed_;
+    owed_since_ = now;
+    due_at_ = saturating_add(now, within);
+  }
+
+  duration allowed_;
+  index_t applied_ = 0;
+  index_t committed_ = 0;
+  index_t owed_ = 0;  // must be applied by due_at_
+  bool knows_commit_ = false;
+  time_point owed_since_{};
+  time_point due_at_{};
 };
 
 /// Why clients should use another member. Empty: this one is ready.

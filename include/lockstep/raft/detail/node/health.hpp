@@ -10,11 +10,10 @@
 
 namespace lockstep::raft::detail {
 
-class node_health : public lockstep::detail::disk_watch {
+class node_health : public lockstep::detail::disk_watch, public lockstep::detail::lag_watch {
  public:
-  explicit node_health(const core_options& options) : disk_watch(options.disk_stall_timeout / 5) {}
-
-  // --- the disk
+  explicit node_health(const core_options& options)
+      : disk_watch(options.disk_stall_timeout / 5), lag_watch(patience()) {}
 
   /// For a leader: whether its disk has trailed the quorum again and again, each time for a twentieth of the patience.
   bool trails_quorum(index_t commit, index_t durable, time_point now) noexcept {
@@ -46,46 +45,13 @@ class node_health : public lockstep::detail::disk_watch {
   }
   void count_repair() noexcept { ++repairs_; }
 
-  // --- the leader
-
-  /// A leader, maybe this node, has committed up to `commit`. After a start or a snapshot, that is due at once.
-  void on_commit(index_t commit, time_point now) noexcept {
-    committed_ = std::max(committed_, commit);
-    if (!std::exchange(knows_commit_, true)) return owe(now, duration(0));
-    if (applied_ >= owed_) owe(now, patience());
-  }
-  /// The node must first apply this much, from its own log or from a snapshot.
-  void on_backlog(index_t last, time_point now) noexcept {
-    committed_ = std::max(committed_, last);
-    knows_commit_ = false;
-    owe(now, duration(0));
-  }
-  /// What was committed during a long catch-up is overdue as well.
-  void on_applied(index_t index, time_point now) noexcept {
-    const bool has_paid = std::exchange(applied_, index) < owed_ && index >= owed_;
-    if (has_paid) owe(now, now - owed_since_ < patience() ? patience() : duration(0));
-  }
-  [[nodiscard]] bool lags(time_point now) const noexcept { return applied_ < owed_ && now >= due_at_; }
-
  private:
-  void owe(time_point now, duration within) noexcept {
-    owed_ = committed_;
-    owed_since_ = now;
-    due_at_ = saturating_add(now, within);
-  }
-
   std::string trouble_;
   index_t damaged_ = 0;
   std::uint64_t repairs_ = 0;
   time_point next_look_{};
   index_t seen_commit_ = 0;
   int lateness_ = 0;
-  index_t applied_ = 0;
-  index_t committed_ = 0;
-  index_t owed_ = 0;  // must be applied by due_at_
-  bool knows_commit_ = false;
-  time_point owed_since_{};
-  time_point due_at_{};
 };
 
 inline std::string why_not_ready(const node_status& of, bool lags) {
