@@ -80,10 +80,9 @@ class FullDisk(Case):
         system = self.patient_chat()
         self.fill(system)
         system.writer = 3
-        self.write_until(system, lambda: system.running[1].poll() == 70)
-        self.assertIn(NO_SPACE, system.log(1).splitlines()[-1])
+        self.write_until(system, lambda: NO_SPACE in system.log(1))
         system.put("meanwhile")
-        self.make_room(system, restart=True)
+        self.make_room(system)
 
     def test_chat_on_raft(self) -> None:
         system = self.patient_chat("--election", "raft")
