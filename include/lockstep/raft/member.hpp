@@ -149,7 +149,7 @@ class basic_member_base : basic_leader_route<Env> {
  private:
   using intake_pass = typename detail::node_intake<Env>::pass;
   using seat = typename request_batches<Env>::seat;
-  enum class sent_by : std::uint8_t { single_calls, this_member, client };
+  enum class sent_by : std::uint8_t { single_calls, this_member, remote };
 
   struct member_connection {
     std::unique_ptr<basic_rpc_client<Env>> rpc;

@@ -78,14 +78,15 @@ class basic_mesh_member {
   /// Sends `request` to the leader's handler, without retrying.
   /// @param request  must stay valid until this completes.
   /// @param limit    may be duration::max(). A forwarded request also ends when its connection or the leader changes.
-  /// @param client   callers with different numbers get equal shares of a busy connection.
+  /// @param client_id   callers with different numbers get equal shares of a busy connection.
   /// @return no error; not_leader, not_connected or overloaded: it was not sent; timed_out or closed: the outcome is
   ///   unknown.
   /// Cancellation: as mesh_calls::ask(); on the leader, as the handler.
-  awaitable<error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit, std::uint64_t client = 0) {
+  awaitable<error_code> ask_leader(bytes_view request, byte_buffer& reply, duration limit,
+                                   std::uint64_t client_id = 0) {
     const node_id leader = node_->core().leader();
     if (leader == 0) co_return errc::not_leader;
-    if (leader != node_->core().id()) co_return co_await forward(leader, request, reply, limit, client);
+    if (leader != node_->core().id()) co_return co_await forward(leader, request, reply, limit, client_id);
     co_await handler_(request, reply, limit);
     co_return error_code();
   }
@@ -111,12 +112,12 @@ class basic_mesh_member {
   }
 
   awaitable<error_code> forward(node_id to, bytes_view request, byte_buffer& reply, duration limit,
-                                std::uint64_t client) {
+                                std::uint64_t client_id) {
     const gate::holder inside(callers_);
     const time_point now = env_.now();
     typename admission_queue<Env>::pass pass(forwarding_, {1, request.size()}, saturating_add(now, limit));
     try {
-      if (!pass.try_enter(now)) co_await pass.wait(client);
+      if (!pass.try_enter(now)) co_await pass.wait(client_id);
     } catch (const system_error& cancelled) {
       co_return cancelled.code();
     }

@@ -30,7 +30,7 @@ awaitable<void> basic_member_base<Env>::answer_batch(const rpc_request& in, rpc_
   const time_point now = this->env().now();
   byte_buffer answers(lockstep::detail::block_cache::max_block_bytes);
   const call_effect effect =
-      co_await execute_batch(sent_by::client, in.arguments, answers, detail::answer_by(in.deadline, now) - now, &in);
+      co_await execute_batch(sent_by::remote, in.arguments, answers, detail::answer_by(in.deadline, now) - now, &in);
   if (effect != call_effect::applied) throw rpc_error(refused_malformed, "malformed request");
   constexpr std::size_t item_bytes = std::size_t{64} << 10;
   co_await out.write_in_pieces(answers.view(), item_bytes);
@@ -69,7 +69,7 @@ awaitable<std::size_t> basic_member_base<Env>::propose_batch(sent_by origin, std
     if (!pass.is_admitted()) co_return 0;
     limit = deadline - this->env().now();
   }
-  if (origin == sent_by::client) {
+  if (origin == sent_by::remote) {
     // A single command of the same client may have arrived just before.
     group_answer unused;
     seat place(served_commands_, time_point::max(), unused);

@@ -225,7 +225,7 @@ awaitable<group_answer> basic_member_base<Env>::execute_command(bytes_view reque
     if (!pass.is_admitted()) co_return busy_answer();
   }
   std::optional<seat> place;
-  if (origin == sent_by::client) {
+  if (origin == sent_by::remote) {
     place.emplace(served_commands_, deadline, done);
     place->enter(request);
     while (place->must_wait()) co_await place->wait();
@@ -370,7 +370,7 @@ awaitable<void> basic_member_base<Env>::answer_as_leader(std::uint32_t method, c
     if (method != propose_method) {
       done = co_await execute_other(method, in.arguments, limit_of(in));
     } else if (detail::command_in(in.arguments)) {
-      done = co_await execute_command(in.arguments, in.deadline, sent_by::client);
+      done = co_await execute_command(in.arguments, in.deadline, sent_by::remote);
     } else {
       done = co_await execute(method, in.arguments, in.deadline - this->env().now());
     }
