@@ -44,7 +44,7 @@ class admission_queue {
         : of_(in), inside_(in.users_), deadline_(deadline), ticket_{own, {}, {}} {}
     pass(const pass&) = delete;
     ~pass() {
-      if (is_admitted()) of_.leave(release());
+      if (is_admitted()) of_.drop(release());
     }
 
     /// @return false if the call must wait().
@@ -83,7 +83,10 @@ class admission_queue {
   ~admission_queue();
 
   void finish(const ticket& done);
-  void leave(const ticket& gone);
+  void leave(const ticket& gone) {
+    seen_at_ = env_.now();
+    drop(gone);
+  }
   /// While it is bypassed, all calls are admitted, also those that wait. Use it while they fail at once anyway, for
   /// example on a node that has stopped or no longer leads.
   void set_bypassed(bool is) {
@@ -106,6 +109,7 @@ class admission_queue {
     time_point sheds_until{};  // one of its calls has waited in vain
   };
 
+  void drop(const ticket& gone);
   bool admit(pass& which, time_point now);
   awaitable<void> wait(pass& which, std::uint64_t client);
   [[nodiscard]] time_point last_chance(const pass& of, time_point arrived) const;
@@ -123,6 +127,7 @@ class admission_queue {
   Env& env_;
   const asio::any_io_executor executor_;
   admission_window window_;
+  time_point seen_at_{};  // the last reading of the clock
   unsigned unmeasured_ = 0;
   bool is_bypassed_ = false;
 

@@ -11,6 +11,7 @@ namespace lockstep {
 
 template <environment Env>
 bool admission_queue<Env>::admit(pass& which, time_point now) {
+  seen_at_ = now;
   const instant at = now.time_since_epoch();
   if (!is_bypassed_ && !window_.has_room(which.ticket_.own, at, std::max(which.deadline_, now) - now)) return false;
   which.ticket_ = window_.enter(which.ticket_.own, at);
@@ -26,9 +27,10 @@ void admission_queue<Env>::finish(const ticket& done) {
   wake_usher();
 }
 
+// Reads no clock: an executor that ends may destroy a pass after its environment.
 template <environment Env>
-void admission_queue<Env>::leave(const ticket& gone) {
-  window_.on_unfinished(gone, env_.now().time_since_epoch());
+void admission_queue<Env>::drop(const ticket& gone) {
+  window_.on_unfinished(gone, seen_at_.time_since_epoch());
   window_.leave(gone);
   wake_usher();
 }
