@@ -23,9 +23,8 @@ namespace lockstep::raft::detail {
 template <environment Env>
 class member_keepalives {
  public:
-  /// What needs two seconds of the slowest link that is supported, 1 Mbit/s.
-  static constexpr std::size_t long_bytes = 256 << 10;
-  static constexpr std::uint64_t longest_ns_per_byte = 8000;
+  static constexpr std::size_t long_bytes = 64 << 10;
+  static constexpr std::uint64_t longest_ns_per_byte = 8000;  ///< at 1 Mbit/s, the slowest link that is supported
 
   member_keepalives(basic_node_base<Env>& node, const session_table& table) : node_(node), table_(table) {}
 

@@ -173,13 +173,14 @@ std::string_view member_leading<Env>::used_features() const noexcept {
   return sessions_.table->has_own_limits() ? "1" : "";
 }
 
-// A keepalive may wait for the rest of one record, and for the whole next one.
+// The next keepalive is due when a third of the expiry has passed, and may wait for all that is uncommitted.
 template <environment Env>
 void member_leading<Env>::guard_sessions_from(bytes_view request) {
   if (request.size() < member_keepalives<Env>::long_bytes || sessions_.table->group() == 0) return;
   if (!all_know_grace_ && !sessions_.table->knows_grace()) return;
   const std::uint64_t now_ns = node_.node_.clock().time_at(node_.node_.env().now());
-  const std::uint64_t passed_ns = now_ns + 3 * request.size() * member_keepalives<Env>::longest_ns_per_byte;
+  const std::uint64_t passed_ns =
+      now_ns + 3 * (node_.core().uncommitted_bytes() + request.size()) * member_keepalives<Env>::longest_ns_per_byte;
   if (sessions_.next_expiry_ns(passed_ns).value_or(passed_ns) < passed_ns) keepalives_.promise_grace();
 }
 
