@@ -488,10 +488,10 @@ awaitable<void> basic_client<Env>::close() {
   const std::shared_ptr<state> self = state_;
   tasks_.cancel();
   stop_batches();
+  co_await self->commands.end(saturating_add(self->env.now(), std::chrono::seconds(2)));
+  co_await self->route.rpc().close();  // also ends the batches whose callers have left
   const auto batches = self->batches();
   for (auto* const each : batches) co_await each->join();
-  co_await self->commands.end(saturating_add(self->env.now(), std::chrono::seconds(2)));
-  co_await self->route.rpc().close();
   if (self->watching) co_await self->watching->close();
 }
 
