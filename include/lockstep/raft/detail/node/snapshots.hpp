@@ -241,7 +241,7 @@ awaitable<void> node_snapshots<Env>::run() {
       continue;
     }
     laggards_.prune();
-    if (keeps_for_laggard_ && machine_lock_.empty() && last_unneeded() == newest_index_) {
+    if (keeps_for_laggard_ && !is_damaged_ && machine_lock_.empty() && last_unneeded() == newest_index_) {
       co_await compact();
       continue;
     }
