@@ -78,6 +78,9 @@ class basic_mesh_calls {
     }
   };
 
+  // For a call without a limit. It exceeds what the largest record needs of a slow link.
+  static constexpr duration silence_limit = std::chrono::seconds(90);
+
   // A frame's id is a counter, and above it the limit in milliseconds: 0 if it is not stated, all ones for none.
   static constexpr int counter_bits = 40;
   static constexpr std::int64_t no_limit_ms = (1 << 24) - 1;
@@ -104,6 +107,7 @@ class basic_mesh_calls {
   limited_handler answers_;
   std::map<std::uint64_t, waiting*> waiting_;
   std::uint64_t last_ = 0;
+  time_point answered_at_{};
   task_group answering_;
   gate callers_;
 };
@@ -156,8 +160,14 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
     const error_code failed = co_await send_later(whom, question_kind_, listed.id, question, deadline);
     if (failed) co_return failed;
   }
-  self.until.expires_at(deadline);
-  if (!self.is_answered && !self.is_lost) (void)co_await self.until.wait();
+  // A handler that throws sends no reply, and earlier releases drop one that finds their queue full.
+  for (time_point heard = env_.now(); !self.is_answered && !self.is_lost;) {
+    self.until.expires_at(deadline == time_point::max() ? heard + silence_limit : deadline);
+    const error_code woken = co_await self.until.wait();
+    if (woken || deadline != time_point::max()) break;
+    heard = std::max(answered_at_, mesh_.link_to(whom).flowed_at());
+    if (env_.now() - heard >= silence_limit) self.is_lost = true;
+  }
   if (self.is_answered) co_return error_code();
   if (self.is_lost) co_return errc::closed;
   const auto caller = co_await this_coro::cancellation_state;
@@ -195,6 +205,7 @@ awaitable<void> basic_mesh_calls<Env>::on_answer(node_id from, const frame_view&
   if (found == waiting_.end() || found->second->asked != from) co_return;  // too late
   found->second->answer.append(frame.payload);
   found->second->is_answered = true;
+  answered_at_ = env_.now();
   found->second->until.cancel();
 }
 
