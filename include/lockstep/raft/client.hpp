@@ -75,7 +75,9 @@ class client_route final : public basic_leader_route<Env> {
 
   [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
   [[nodiscard]] group_id group() const noexcept { return check_.group(); }
-  [[nodiscard]] bool is_leaderless() const noexcept { return is_leaderless_; }
+  [[nodiscard]] bool is_leaderless() const noexcept {
+    return is_leaderless_ || (was_refused_ && search_.is_under_way());
+  }
   /// Null unless a connection is open, and known to be to the client's group.
   [[nodiscard]] std::shared_ptr<basic_rpc_peer<Env>> checked_connection() {
     std::shared_ptr<basic_rpc_peer<Env>> peer = rpc_.open_connection();
@@ -101,6 +103,7 @@ class client_route final : public basic_leader_route<Env> {
   single_flight<Env> search_;
   bool was_redirected_ = false;  // since the last successful answer
   bool is_leaderless_ = false;   // as the last member that was asked has said
+  bool was_refused_ = false;     // as not_leader, since the last successful answer
   backoff pause_;
 };
 
@@ -292,17 +295,18 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
   byte_buffer result;
   // The search leaves each member in turn, and a command on such a connection would end with an unknown outcome.
   rpc_status status;
-  if (is_leaderless_ && method == propose_method) {
-    status = rpc_status(errc::remote_failure, refused_not_leader, "the group has no leader");
+  if (is_leaderless() && method == propose_method) {
+    status = rpc_status(errc::remote_failure, refused_not_leader, "no leader is known");
   } else {
     status = co_await call(method, arguments, result, limit);
   }
   group_answer answer = answer_of(method, status, result.view());
   if (answer.ok()) {
     pause_.reset();
-    was_redirected_ = false;
+    was_redirected_ = was_refused_ = false;
     if (method == propose_method || method == read_method) check_.note_service(answer.at.epoch);
   } else if (status.code() == errc::remote_failure && status.remote_code() == refused_not_leader) {
+    was_refused_ = true;
     if (const std::string refusal = check_.last_refusal(); !refusal.empty()) answer.text += "; " + refusal;
   }
   co_return answer;
