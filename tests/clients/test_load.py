@@ -34,7 +34,8 @@ class Load(GroupCase):
         client, proxy = self.behind_proxy()
         proxy.bytes_per_second = 2_000_000
         with ThreadPoolExecutor(32) as pool:
-            list(pool.map(lambda _: client.apply("add", who="w" * 100_000, amount=1), range(32)))
+            for call in [pool.submit(client.apply, "add", who="w" * 100_000, amount=1) for _ in range(32)]:
+                call.result()
         self.assertLess(proxy.connections, 24)
 
     def test_overload_ends_a_call_with_a_limit_and_delays_one_without(self) -> None:
@@ -45,7 +46,7 @@ class Load(GroupCase):
         def refuse(connection: Connection, method: int, *rest: Any, **named: Any) -> int:
             if method == PROPOSE and refusals:
                 raise refusals.pop()
-            return request(connection, method, *rest, **named)
+            return int(request(connection, method, *rest, **named))
 
         with mock.patch.object(Connection, "request", refuse):
             self.assertRaises(lockstep.Overloaded, client.apply, "add", who="ann", amount=1)
