@@ -94,7 +94,7 @@ TEST_F(admission, overload_leaves_the_useful_work_near_the_capacity) {
       world.run_for(cost * possible + 20s);
       SCOPED_TRACE(client);
       EXPECT_GE(seen[client].in_time, possible * 9 / 10);
-      EXPECT_LT(seen[client].late, possible / 100);
+      EXPECT_LT(seen[client].late * 100, possible * percent / 100);
     }
   }
 }

@@ -23,6 +23,7 @@ result expect_calm(const plan& given) {
 
 TEST(slow_links, a_burst_or_a_long_command_takes_the_time_of_its_bytes) {
   for (const plan& each : {plan{.mbit = 8, .bytes = 64 * kib, .calls = 64},
+                           plan{.mbit = 1, .round_trip = 50ms, .bytes = 250 * kib, .calls = 12},
                            plan{.mbit = 100, .round_trip = 150ms, .bytes = 256 * kib, .calls = 40},
                            plan{.mbit = 1, .round_trip = 300ms, .bytes = 64 * kib, .calls = 16},
                            plan{.mbit = 1, .round_trip = 300ms, .bytes = 2048 * kib},
@@ -100,6 +101,13 @@ TEST(overload, a_long_burst_keeps_the_queue_before_other_clients_short) {
     const result seen = expect_calm(each);
     EXPECT_EQ(seen.load.ok, each.calls);
     EXPECT_LT(seen.writer.slowest, 1500ms);
+  }
+}
+
+TEST(overload, a_burst_that_fits_its_limit_is_none) {
+  for (const plan& each : {plan{.round_trip = 100ms, .client_round_trip = 100ms, .calls = 1000, .limit = 1s},
+                           plan{.mbit = 8, .bytes = 64 * kib, .calls = 12, .limit = 1s}}) {
+    EXPECT_EQ(expect_calm(each).load.ok, each.calls);
   }
 }
 

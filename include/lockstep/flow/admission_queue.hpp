@@ -8,7 +8,8 @@
 //
 // An admission_window decides how much work is under way. The other calls wait: those of one client in their order, and
 // the clients with equal shares. A call is refused when it could no longer finish by its deadline, and never without
-// one. After that, its client's calls are refused on arrival if they would wait for over half of their time.
+// one. That proves an overload. While it lasts, calls are refused sooner, and on arrival if they would wait for over
+// half of their time.
 //
 // The queue owns no requests, so whatever holds them bounds their bytes.
 #pragma once
@@ -105,8 +106,7 @@ class admission_queue {
     std::list<waiter*> waiters;
     std::multimap<std::uint64_t, std::uint64_t>::iterator turn;
     std::uint64_t admitted = 0;
-    duration pace{};           // between two of its admissions, as the last admitted call has seen it
-    time_point sheds_until{};  // one of its calls has waited in vain
+    duration pace{};  // between two of its admissions, as the last admitted call has seen it
   };
 
   void drop(const ticket& gone);
@@ -119,6 +119,12 @@ class admission_queue {
   void take_turn(std::uint64_t client, line& of);
   static awaitable<void> usher(usher_mark given);
   waiter* next_to_resume(time_point now);
+  [[nodiscard]] bool is_outgrown(const waiter& due, time_point now) const;
+  void note_overload(const waiter& shown_by, time_point now);
+  waiter* next_to_refuse(waiter& first, time_point now);
+  [[nodiscard]] bool is_overloaded(time_point now) const noexcept {
+    return now < overloaded_until_ && (!turns_.empty() || now - dequeued_at_ < std::chrono::seconds(1));
+  }
   void wake_usher() {
     if (usher_timer_) std::exchange(usher_timer_, nullptr)->cancel();
   }
@@ -137,6 +143,10 @@ class admission_queue {
   std::uint64_t virtual_time_ = 0;
   std::multimap<time_point, waiter*> last_chances_;
   work_load waiting_;
+  time_point admitted_at_{};   // of the last call that had waited
+  time_point steady_since_{};  // no pause between two admissions has been most of a wait
+  time_point dequeued_at_{};
+  time_point overloaded_until_{};
 
   bool has_usher_ = false;  // the coroutine that resumes the waiters, while there are some
   typename Env::timer* usher_timer_ = nullptr;

@@ -44,16 +44,19 @@ class admission_window {
   [[nodiscard]] work_load size() const noexcept { return size_; }
 
   /// Whether work may enter that must end within `time_left`. With nothing under way, any work may.
-  [[nodiscard]] bool has_room(work_load own, instant now, instant time_left) noexcept {
+  /// @param is_overloaded  assumes no capacity beyond the one that was seen.
+  [[nodiscard]] bool has_room(work_load own, instant now, instant time_left, bool is_overloaded) noexcept {
     if (now >= period_ends_) begin_period(now);
     if (under_way_.calls == 0) return true;
     if (under_way_.calls >= size_.calls || under_way_.bytes >= size_.bytes) return false;
     // A few calls that hang are a fault, and no overload.
     const instant stalled = under_way_.calls < first_size.calls / 2 ? instant() : now - moved_at_;
-    return time_left - time_left / 5 >= expected_time(own) + stalled;
+    if (time_left - stalled > 16 * target()) return true;  // spares most calls the estimate
+    return time_left - time_left / 5 >= expected_time(own, is_overloaded) + stalled;
   }
   /// How long this work takes without other work; 0 if that is not known yet.
   [[nodiscard]] instant time_alone(work_load own) const noexcept {
+    if (!is_base_repeated_) return {};
     return scaled(base_, std::min(1.0, smaller_ratio(own, base_load_)));
   }
   /// The base latency rises when a link or a disk becomes slower, but only a call that is alone shows that.
@@ -62,7 +65,7 @@ class admission_window {
   }
 
   ticket enter(work_load own, instant now) noexcept {
-    if (under_way_.calls == 0) moved_at_ = now;
+    if (under_way_.calls == 0) moved_at_ = began_at_ = now;
     if (under_way_.calls == 0 && !needs_lone_call_) base_at_ = now;
     longest_bytes_ = std::max(longest_bytes_, own.bytes);
     return {own, std::exchange(under_way_, under_way_ + own), now};
@@ -73,7 +76,7 @@ class admission_window {
   void on_finished(const ticket& done, instant now) noexcept;
   /// Learns from work that was given up, or took a detour. That shows only that the window may be too wide.
   void on_unfinished(const ticket& gone, instant now) noexcept {
-    if (gone.ahead.calls != 0 && now - gone.since > target()) narrow(gone, now - gone.since);
+    if (base_load_.calls != 0 && gone.ahead.calls != 0 && now - gone.since > target()) narrow(gone, now - gone.since);
   }
 
  private:
@@ -109,7 +112,7 @@ class admission_window {
   }
 
   [[nodiscard]] instant target() const noexcept { return 2 * base_ + std::chrono::milliseconds(200); }
-  [[nodiscard]] instant expected_time(work_load own) const noexcept;
+  [[nodiscard]] instant expected_time(work_load own, bool is_overloaded) const noexcept;
 
   void learn_base(const ticket& done, instant took, instant now) noexcept;
   void narrow(const ticket& late, instant took) noexcept;
@@ -119,6 +122,8 @@ class admission_window {
   work_load under_way_;
   instant moved_at_{};  // when work last ended, or began after a pause
 
+  instant began_at_{};  // when work last began after a pause
+
   work_load proven_;                 // the size that the calls of this period justify
   std::uint64_t longest_bytes_ = 0;  // of a recent call
   instant period_ends_{};
@@ -126,6 +131,8 @@ class admission_window {
   instant base_{};
   work_load base_load_;
   instant base_at_{};  // when it was last measured
+  instant first_base_at_{};
+  bool is_base_repeated_ = false;  // the first measurement may have met a pause
   instant confirmed_at_{};
   instant last_alone_{};
   bool needs_lone_call_ = false;  // the base latency may have risen
@@ -138,16 +145,20 @@ class admission_window {
 
 // A long link hides the first calls in its round trip, and shows no wait. Beyond them, only the rate that was seen is
 // sure.
-inline instant admission_window::expected_time(work_load own) const noexcept {
+inline instant admission_window::expected_time(work_load own, bool is_overloaded) const noexcept {
   const work_load ahead = before_last(under_way_, own);
   const double of_seen = smaller_ratio(ahead, waited_for_);
+  const instant hoped = time_alone(own) + scaled(waited_, of_seen);
+  if (!is_overloaded) return hoped;
   const double of_first = std::max(ratio(ahead.calls, first_size.calls), ratio(ahead.bytes, first_size.bytes));
-  return std::max(time_alone(own) + scaled(waited_, of_seen), scaled(base_ + waited_, std::min(of_seen, of_first)));
+  return std::max(hoped, scaled(base_ + waited_, std::min(of_seen, of_first)));
 }
 
 inline void admission_window::on_finished(const ticket& done, instant now) noexcept {
   const instant took = now - done.since;
   moved_at_ = now;
+  if (base_load_.calls == 0) first_base_at_ = now;
+  is_base_repeated_ = is_base_repeated_ || done.since >= first_base_at_;
   learn_base(done, took, now);
   if (done.ahead.calls != 0) {
     waited_ = took - base_;
@@ -157,6 +168,11 @@ inline void admission_window::on_finished(const ticket& done, instant now) noexc
   // The base latency of a few large calls may be all work, and no round trip.
   const double growth = done.ahead.calls == 0 ? ratio(target(), took) : ratio(target() - base_, took - base_);
   proven_ = larger(proven_, scaled(done.ahead + done.own, std::min(growth, most_growth)));
+  // Calls that entered together show the whole rate by how far apart they end, so a long link needs no further rounds.
+  if (done.ahead.calls != 0 && base_ >= std::chrono::milliseconds(10) && done.since - began_at_ <= base_ / 8) {
+    proven_.calls =
+        std::max(proven_.calls, scaled(done.ahead.calls + done.own.calls, std::min(growth, 16 * most_growth)));
+  }
   size_ = larger(size_, proven_);
 }
 

@@ -13,7 +13,9 @@ template <environment Env>
 bool admission_queue<Env>::admit(pass& which, time_point now) {
   seen_at_ = now;
   const instant at = now.time_since_epoch();
-  if (!is_bypassed_ && !window_.has_room(which.ticket_.own, at, std::max(which.deadline_, now) - now)) return false;
+  if (!is_bypassed_ &&
+      !window_.has_room(which.ticket_.own, at, std::max(which.deadline_, now) - now, is_overloaded(now)))
+    return false;
   which.ticket_ = window_.enter(which.ticket_.own, at);
   which.is_admitted_ = true;
   return true;
@@ -56,6 +58,7 @@ struct admission_queue<Env>::waiter {
   const std::uint64_t client;
   const time_point arrived;
   bool is_queued = false;
+  bool is_reprieved = false;            // it waits beyond its last_chance()
   std::uint64_t admitted_before = 0;    // of its line
   detail::parked* suspended = nullptr;  // null once it is cancelled
   typename std::list<waiter*>::iterator in_line;
@@ -114,7 +117,7 @@ awaitable<void> admission_queue<Env>::wait(pass& which, std::uint64_t client) {
   if (suspended.result()) throw system_error(suspended.result(), "a request that waits for admission");
 }
 
-// A call that enters at the last moment needs an empty window, which would leave a long link idle.
+// For an overload: a call that enters at the last moment needs an empty window, which would leave a long link idle.
 template <environment Env>
 time_point admission_queue<Env>::last_chance(const pass& of, time_point arrived) const {
   if (of.deadline_ == time_point::max() || of.deadline_ <= arrived) return of.deadline_;
@@ -125,7 +128,7 @@ time_point admission_queue<Env>::last_chance(const pass& of, time_point arrived)
 template <environment Env>
 bool admission_queue<Env>::is_hopeless(const pass& which, std::uint64_t client, time_point now) const {
   const auto found = lines_.find(client);
-  if (found == lines_.end() || now >= found->second.sheds_until || is_bypassed_) return false;
+  if (found == lines_.end() || !is_overloaded(now) || is_bypassed_) return false;
   const auto ahead = static_cast<duration::rep>(found->second.waiters.size());
   const duration patience = std::max(last_chance(which, now), now) - now;
   return found->second.pace > patience / 2 / ahead;
@@ -133,6 +136,7 @@ bool admission_queue<Env>::is_hopeless(const pass& which, std::uint64_t client, 
 
 template <environment Env>
 void admission_queue<Env>::enqueue(waiter& added) {
+  if (!is_overloaded(added.arrived)) overloaded_until_ = {};
   line& its = lines_[added.client];
   added.in_line = its.waiters.insert(its.waiters.end(), &added);
   added.by_time = last_chances_.emplace_hint(last_chances_.end(), last_chance(added.call, added.arrived), &added);
@@ -149,6 +153,7 @@ void admission_queue<Env>::dequeue(waiter& gone) {
   its->second.waiters.erase(gone.in_line);
   last_chances_.erase(gone.by_time);
   gone.is_queued = false;
+  dequeued_at_ = seen_at_;
   waiting_ = waiting_ - gone.own;
   if (!its->second.waiters.empty()) return;
   turns_.erase(its->second.turn);
@@ -187,22 +192,53 @@ awaitable<void> admission_queue<Env>::usher(usher_mark given) {
   }
 }
 
+// Whether the line has moved steadily, and yet too slowly for its last call.
+template <environment Env>
+bool admission_queue<Env>::is_outgrown(const waiter& due, time_point now) const {
+  const line& its = lines_.at(due.client);
+  const duration left = std::max(its.waiters.back()->call.deadline_, now) - now;
+  const bool is_steady = steady_since_ < due.arrived && admitted_at_ > due.arrived;
+  return is_steady && its.pace > (left - left / 8) / static_cast<duration::rep>(its.waiters.size());
+}
+
+template <environment Env>
+void admission_queue<Env>::note_overload(const waiter& shown_by, time_point now) {
+  const duration lasts = std::max<duration>(30 * (now - shown_by.arrived), std::chrono::seconds(10));
+  overloaded_until_ = std::max(overloaded_until_, now + lasts);
+}
+
+// A burst, a pause or an election is no overload, so a call waits through those for as long as it could still finish.
+template <environment Env>
+auto admission_queue<Env>::next_to_refuse(waiter& first, time_point now) -> waiter* {
+  const auto too_late_at = [this](const waiter& of) { return of.call.deadline_ - window_.time_alone(of.own) * 9 / 8; };
+  if (first.is_reprieved && is_overloaded(now)) return &first;
+  waiter* late = too_late_at(first) <= now ? &first : nullptr;
+  while (!late && last_chances_.begin()->first <= now) {
+    waiter& due = *last_chances_.begin()->second;
+    if (is_outgrown(due, now)) note_overload(due, now);
+    if (is_overloaded(now)) return &due;
+    if (too_late_at(due) <= now) late = &due;
+    due.is_reprieved = true;
+    last_chances_.erase(std::exchange(due.by_time, last_chances_.emplace(too_late_at(due), &due)));
+  }
+  if (late && admitted_at_ > late->arrived) note_overload(*late, now);
+  return late;
+}
+
 // Takes a waiter out of the queue, admitted or refused. Null: all go on waiting.
 template <environment Env>
 auto admission_queue<Env>::next_to_resume(time_point now) -> waiter* {
   const auto [turn, client] = *turns_.begin();
   line& its = lines_.at(client);
   waiter& first = *its.waiters.front();
-  const auto [soonest, impatient] = *last_chances_.begin();
-  const bool is_too_late = first.call.deadline_ < now + window_.time_alone(first.own) * 9 / 8;
-  if (waiter* const refused = is_bypassed_ ? nullptr : soonest <= now ? impatient : is_too_late ? &first : nullptr) {
-    time_point& sheds_until = lines_.at(refused->client).sheds_until;
-    sheds_until = std::max(sheds_until, now + 30 * (now - refused->arrived));
+  seen_at_ = now;
+  if (waiter* const refused = is_bypassed_ ? nullptr : next_to_refuse(first, now)) {
     dequeue(*refused);
     return refused;
   }
   if ((!is_bypassed_ && window_.must_drain(now.time_since_epoch())) || !admit(first.call, now)) return nullptr;
   virtual_time_ = turn;
+  if (2 * (now - std::exchange(admitted_at_, now)) > now - first.arrived) steady_since_ = now;
   its.pace = (now - first.arrived) / static_cast<duration::rep>(++its.admitted - first.admitted_before);
   const bool has_more = its.waiters.size() > 1;
   dequeue(first);
