@@ -167,7 +167,11 @@ class basic_channel {
 
   /// From now on, sends receipts while a frame arrives slowly. The system's buffers can hide many seconds of a transfer
   /// from its sender, who would take them for silence. Call it after the handshake, if the peer keeps receiving.
-  void track_flow() noexcept { state_->tracks_flow = true; }
+  /// @param on_receipt  is called with each receipt that this side sends. It must not throw or use the channel.
+  void track_flow(std::function<void(const peer_info&)> on_receipt = {}) {
+    state_->tracks_flow = true;
+    state_->on_receipt = std::move(on_receipt);
+  }
   /// When a long frame last made progress: a part of it arrived here, or the peer's receipt did. Unlike
   /// signs_of_life(), this ignores keepalives, so it shows that messages wait behind a transfer. Needs track_flow().
   [[nodiscard]] time_point flowed_at() const noexcept { return state_->flowed_at; }

@@ -141,6 +141,9 @@ class rpc_service {
   /// Registers a method that replies with any number of items. The stream ends when the handler returns.
   rpc_service& on_stream(std::uint32_t method, stream_handler handler);
 
+  /// Is called now and then while a long request of that peer arrives. Set it before the first connection.
+  std::function<void(const peer_info&)> on_arriving;
+
   /// @return null when nothing is registered under `method`.
   [[nodiscard]] const entry* find(std::uint32_t method) const;
 

@@ -85,6 +85,7 @@ inline void channel_state<Env, Stream>::note_partial_frame() {
   // With bytes in the queue, the peer hears from this side anyway.
   if (flowed_at - liveness_.receipt_at < receipt_interval || !queue_.empty() || closing || errors_.send) return;
   liveness_.receipt_at = flowed_at;
+  if (on_receipt) on_receipt(peer);
   queue_.copy_frame({frame_kind::keepalive, frame_flag::none, frame_receipt_id}, {}, 0);
   write();
 }

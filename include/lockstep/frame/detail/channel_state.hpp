@@ -57,6 +57,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   bool retired = false;           ///< see basic_channel::retire()
   bool tracks_flow = false;       ///< see basic_channel::track_flow()
   time_point flowed_at{};         ///< see basic_channel::flowed_at()
+  std::function<void(const peer_info&)> on_receipt;
 
   // --- receiving
 

@@ -43,7 +43,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
         running(executor),
         alarm_(channel.environment(), [this](time_point now) { return sweep(now); }),
         backlog_(std::move(shared)) {
-    channel.track_flow();
+    channel.track_flow(service.on_arriving);
   }
 
   channel_type channel;
@@ -460,9 +460,9 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   time_point drain_until_ = never;
   std::uint64_t drain_activity_ = 0;  // the channel's signs_of_life() when drain_until_ was set
   bool drain_expired_ = false;
-  bool has_late_answer_ = false;     // a long one, which the peer's goodbye does not confirm
-  bool is_unanswered_ = false;       // a call was given up, and the peer has been silent since
-  time_point next_check_ = never;    // liveness is checked only while this side waits for the peer
+  bool has_late_answer_ = false;   // a long one, which the peer's goodbye does not confirm
+  bool is_unanswered_ = false;     // a call was given up, and the peer has been silent since
+  time_point next_check_ = never;  // liveness is checked only while this side waits for the peer
   duration idle_limit_{0};
   time_point extended_at_{};
   std::uint64_t last_activity_ = 0;  // the channel's signs_of_life() at the last check

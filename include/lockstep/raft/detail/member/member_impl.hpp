@@ -33,6 +33,10 @@ basic_member_base<Env>::~basic_member_base() = default;
 
 template <environment Env>
 void basic_member_base<Env>::serve_clients() {
+  // A command that a follower forwards may crowd its heartbeats' answers off the link.
+  service_.on_arriving = [this](const peer_info& from) {
+    if (node_->node_.leads()) node_->node_.core_for_step().note_transfer(from.node, node_->node_.now());
+  };
   for (const std::uint32_t method : {propose_method, change_method, transfer_method, shape_method, snapshot_method}) {
     service_.on(method,
                 [this, method](const rpc_request& in, rpc_reply& out) { return answer_as_leader(method, in, out); });
