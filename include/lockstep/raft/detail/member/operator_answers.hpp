@@ -38,7 +38,7 @@ inline group_answer answer_of_node(const error_code& error) {
   return answer;
 }
 
-/// The inverse of answer_of() in raft/client.hpp.
+/// The inverse of answer_of() in raft/detail/client_route.hpp.
 inline void reply_with(const group_answer& done, rpc_reply& out) {
   if (done.ok()) {
     field_writer(out.body()).at(done.at);
