@@ -126,9 +126,9 @@ class basic_submitter {
   session session_;                         // of sender 0 until a node has reported its log time
   std::map<std::uint64_t, listener> sent_;  // by their numbers in the session
   // Spawned coroutines may start in any order, and a message that overtakes another is refused.
-std::deque<std::pair<submission, std::vector<std::byte>>> due_;
-std::size_t asked_ = 0;                   // submissions under way
-  bool has_gap_ = false;                    // a refused message blocks the session's later messages
+  std::deque<std::pair<submission, std::vector<std::byte>>> due_;
+  std::size_t asked_ = 0;  // submissions under way
+  bool has_gap_ = false;   // a refused message blocks the session's later messages
   bool closed_ = false;
   bool woken_ = false;  // keeps a wake() that comes while run() is not waiting
   typename Env::timer pause_;
@@ -176,7 +176,7 @@ template <environment Env>
 awaitable<void> basic_submitter<Env>::run(order_route& over) {
   session_.set_transport_reports_loss(over.reports_loss());
   session_.reconnected();
-due_.clear();
+  due_.clear();
   asked_ = 0;
   task_group asking(env_.get_executor());
   asking.spawn(send_all(over, asking));
@@ -198,7 +198,7 @@ awaitable<void> basic_submitter<Env>::send_all(order_route& over, task_group& as
       while (const std::optional<submission> next = session_.next(now())) {
         ++asked_;
         due_.emplace_back(*next, std::vector<std::byte>(next->payload.begin(), next->payload.end()));
-asking.spawn(submit_next(over));
+        asking.spawn(submit_next(over));
       }
     }
     if (woken_) continue;  // a route may answer at once
@@ -220,9 +220,9 @@ void basic_submitter<Env>::hand_over() {
 
 template <environment Env>
 awaitable<void> basic_submitter<Env>::submit_next(order_route& over) {
-submission of = due_.front().first;
-const std::vector<std::byte> payload = std::move(due_.front().second);
-due_.pop_front();
+  submission of = due_.front().first;
+  const std::vector<std::byte> payload = std::move(due_.front().second);
+  due_.pop_front();
   of.payload = payload;
   outcome done;
   std::optional<fate> refused;
