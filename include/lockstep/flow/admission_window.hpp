@@ -56,7 +56,6 @@ class admission_window {
   }
   /// How long this work takes without other work; 0 if that is not known yet.
   [[nodiscard]] instant time_alone(work_load own) const noexcept {
-    if (!is_base_repeated_) return {};
     return scaled(base_, std::min(1.0, smaller_ratio(own, base_load_)));
   }
   /// The base latency rises when a link or a disk becomes slower, but only a call that is alone shows that.
@@ -131,8 +130,6 @@ class admission_window {
   instant base_{};
   work_load base_load_;
   instant base_at_{};  // when it was last measured
-  instant first_base_at_{};
-  bool is_base_repeated_ = false;  // the first measurement may have met a pause
   instant confirmed_at_{};
   instant last_alone_{};
   bool needs_lone_call_ = false;  // the base latency may have risen
@@ -157,8 +154,6 @@ inline instant admission_window::expected_time(work_load own, bool is_overloaded
 inline void admission_window::on_finished(const ticket& done, instant now) noexcept {
   const instant took = now - done.since;
   moved_at_ = now;
-  if (base_load_.calls == 0) first_base_at_ = now;
-  is_base_repeated_ = is_base_repeated_ || done.since >= first_base_at_;
   learn_base(done, took, now);
   if (done.ahead.calls != 0) {
     waited_ = took - base_;
@@ -169,7 +164,8 @@ inline void admission_window::on_finished(const ticket& done, instant now) noexc
   const double growth = done.ahead.calls == 0 ? ratio(target(), took) : ratio(target() - base_, took - base_);
   proven_ = larger(proven_, scaled(done.ahead + done.own, std::min(growth, most_growth)));
   // Calls that entered together show the whole rate by how far apart they end, so a long link needs no further rounds.
-  if (done.ahead.calls != 0 && base_ >= std::chrono::milliseconds(10) && done.since - began_at_ <= base_ / 8) {
+  const bool is_burst = done.ahead.calls != 0 && done.ahead.calls + done.own.calls >= first_size.calls;
+  if (is_burst && base_ >= std::chrono::milliseconds(10) && done.since - began_at_ <= base_ / 8) {
     proven_.calls =
         std::max(proven_.calls, scaled(done.ahead.calls + done.own.calls, std::min(growth, 16 * most_growth)));
   }
