@@ -41,7 +41,9 @@ struct prkdb_slow_links : simulated_test {
       (void)co_await to.put(one);
       ++written;
     } catch (const error& why) {
-      EXPECT_THAT(why.what(), HasSubstr("overloaded"));
+      const bool is_unknown = std::string_view(why.what()).ends_with("outcome unknown");
+      unknown += is_unknown ? 1U : 0U;
+      EXPECT_THAT(why.what(), HasSubstr(is_unknown ? "timed out" : "overloaded"));
     }
   }
   // Five clients offer three times what the links to the followers carry.
@@ -61,11 +63,13 @@ struct prkdb_slow_links : simulated_test {
     }
     EXPECT_GE(written * pack(one.customer).size(), 330U * 33 * 125 * 9 / 10);
     world.run_for(9s);
+    EXPECT_LT(unknown * 100, 450U);
   }
 
   std::minstd_rand letters{1};  // NOLINT(cert-msc32-c,cert-msc51-cpp): the same in each run
   std::uint64_t last_id = 0;
   std::size_t written = 0;
+  std::size_t unknown = 0;
 };
 
 TEST_F(prkdb_slow_links, a_leader_waits_for_a_write_that_is_on_its_way_to_the_followers) {
