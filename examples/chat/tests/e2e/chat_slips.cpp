@@ -104,7 +104,10 @@ TEST(chat_slips, a_node_whose_directory_is_removed_refuses_messages_and_reports_
   chat_group group(1, 500ms);
   group.start_all();
   EXPECT_EQ(chat_client(101).say(group.address(1), {"one"}), numbers{1});
-  std::filesystem::remove_all(group.log_dir());
+  // The node may create a file meanwhile.
+  for (std::error_code not_empty; std::filesystem::exists(group.log_dir());) {
+    std::filesystem::remove_all(group.log_dir(), not_empty);
+  }
   const run_result told = health_with(group.address(1), "was removed or replaced");
   EXPECT_EQ(told.code, 1) << told.out;
   EXPECT_THAT(told.out, HasSubstr(group.log_dir() + "/node_1 was removed or replaced while this node used it"));
