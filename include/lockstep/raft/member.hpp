@@ -147,7 +147,7 @@ class basic_member_base : basic_leader_route<Env> {
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
  private:
-  using intake_pass = typename detail::node_intake<Env>::pass;
+  using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;
   using seat = typename request_batches<Env>::seat;
   enum class sent_by : std::uint8_t { single_calls, this_member, remote };
 

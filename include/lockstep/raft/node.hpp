@@ -227,7 +227,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   friend class detail::host_thread<Env>;
   friend class basic_member_base<Env>;
 
-  using intake_pass = typename detail::node_intake<Env>::pass;
+  using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;
 
   // node/lifetime.hpp
   awaitable<void> open_directory();

@@ -8,7 +8,7 @@
 
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/recycled_frames.hpp"
-#include "lockstep/raft/detail/node/intake.hpp"
+#include "lockstep/flow/detail/leader_intake.hpp"
 #include "lockstep/shipping/detail/disk_waits.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
@@ -45,10 +45,10 @@ class basic_node : detail::source_checks {
 
   /// A write's pass (flow/admission_queue.hpp). Take one before commit(), so that overload is refused before it enters
   /// the log. A node that takes no writes admits all, and commit() gives the reason.
-  class pass : public raft::detail::node_intake<Env>::pass {
+  class pass : public lockstep::detail::leader_intake<Env>::pass {
    public:
     pass(basic_node& at, work_load own, time_point deadline)
-        : raft::detail::node_intake<Env>::pass(at.intake_, own, deadline) {
+        : lockstep::detail::leader_intake<Env>::pass(at.intake_, own, deadline) {
       at.update_intake();
     }
   };
@@ -253,7 +253,7 @@ class basic_node : detail::source_checks {
   std::set<std::string> announced_to_;       // addresses: of the members that have answered, or are being called
   std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
-  raft::detail::node_intake<Env> intake_{env_};
+  lockstep::detail::leader_intake<Env> intake_{env_};
   lockstep::detail::disk_watch disk_;
   detail::disk_waits<Env> disk_waits_{env_};
   std::optional<system_error> write_failure_;

@@ -4,12 +4,12 @@
 
 #include "lockstep/async/uncancellable.hpp"
 #include "lockstep/driver/driver.hpp"
+#include "lockstep/flow/detail/leader_intake.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/divergence.hpp"
 #include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
-#include "lockstep/raft/detail/node/intake.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
 
 #include <functional>
@@ -18,6 +18,10 @@
 #include <utility>
 
 namespace lockstep::raft::detail {
+
+/// A member has admitted its calls already. Unlike a program, it can repeat them at another node, so they do not wait
+/// long for a node that does not lead.
+enum class called_by : std::uint8_t { program, member };
 
 /// The log as the core sees it. A witness encodes its own records, so its chain differs from the leader's. The view
 /// hides that chain.
@@ -77,7 +81,7 @@ class node_context {
   [[nodiscard]] node_health& health() noexcept { return health_; }
   [[nodiscard]] const node_health& health() const noexcept { return health_; }
   [[nodiscard]] waiting_callers<Env>& callers() noexcept { return callers_; }
-  [[nodiscard]] node_intake<Env>& intake() noexcept { return intake_; }
+  [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() noexcept { return intake_; }
 
   /// What a member must announce, because it would otherwise misread records of the log. Empty: nothing.
   [[nodiscard]] std::string_view needed_features() const noexcept { return needed_features_; }
@@ -197,7 +201,7 @@ class node_context {
   divergence_check checks_;
   node_health health_;
   waiting_callers<Env> callers_;
-  node_intake<Env> intake_;
+  lockstep::detail::leader_intake<Env> intake_;
   node_log_view<Env> log_view_;
   step_result* result_ = nullptr;
   std::string_view needed_features_;

@@ -1,4 +1,4 @@
-// node_intake: a Raft leader's admission queue. A command is under way until it is applied, even if its caller has
+// leader_intake: a leader's admission queue. A command is under way until it is applied, even if its caller has
 // left: its record still takes the links, the disks and the state machine.
 #pragma once
 
@@ -8,18 +8,14 @@
 #include <list>
 #include <utility>
 
-namespace lockstep::raft::detail {
-
-/// A member has admitted its calls already. Unlike a program, it can repeat them at another node, so they do not wait
-/// long for a node that does not lead.
-enum class called_by : std::uint8_t { program, member };
+namespace lockstep::detail {
 
 template <environment Env>
-class node_intake {
+class leader_intake {
  public:
   class pass : public admission_queue<Env>::pass {
    public:
-    pass(node_intake& in, work_load own, time_point deadline) noexcept
+    pass(leader_intake& in, work_load own, time_point deadline) noexcept
         : admission_queue<Env>::pass(in.queue_, own, deadline), intake_(in) {}
     pass(const pass&) = delete;
     ~pass() {
@@ -28,10 +24,10 @@ class node_intake {
     }
 
    private:
-    node_intake& intake_;
+    leader_intake& intake_;
   };
 
-  explicit node_intake(Env& env) : queue_(env) { queue_.set_bypassed(true); }
+  explicit leader_intake(Env& env) : queue_(env) { queue_.set_bypassed(true); }
 
   /// @return whether the node has just ceased to lead.
   bool set_leading(bool leads) {
@@ -56,4 +52,4 @@ class node_intake {
   admission_queue<Env> queue_;
 };
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::detail
