@@ -291,3 +291,4 @@ inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_member_bas
 
 #include "lockstep/raft/detail/member/batches.hpp"
 #include "lockstep/raft/detail/member/member_impl.hpp"
+#include "lockstep/raft/detail/member/watches.hpp"
