@@ -241,7 +241,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   awaitable<std::size_t> propose_many_for(detail::called_by caller, std::span<const bytes_view> commands,
                                           byte_buffer& results, duration limit, std::uint64_t client_id = 0);
   [[nodiscard]] bool must_wait_to_append(bytes_view command) const;
-  awaitable<void> wait_to_append(detail::called_by caller, bytes_view command, time_point until);
+  awaitable<bool> wait_to_append(detail::called_by caller, bytes_view command, time_point until);
   [[nodiscard]] error_code check_room(bytes_view command) const;
   [[nodiscard]] error_code step_proposal(bytes_view command);
   [[nodiscard]] std::size_t step_proposals(std::span<const bytes_view> commands);

@@ -43,9 +43,9 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   const detail::record_use use = is_upkeep ? detail::record_use::upkeep : detail::record_use::command;
   space.refresh(now);
   if (is_admitted && !space.fits(bytes)) co_await space.wait_for_room(bytes, use, until);
-  if (is_admitted && must_wait_to_append(command)) co_await wait_to_append(caller, command, until);
-  result.error =
-      !is_admitted || must_wait_to_append(command) ? make_error_code(errc::overloaded) : space.admit(bytes, use);
+  bool may_append = is_admitted;
+  if (may_append && must_wait_to_append(command)) may_append = co_await wait_to_append(caller, command, until);
+  result.error = may_append ? space.admit(bytes, use) : make_error_code(errc::overloaded);
   if (!result.error) result.error = step_proposal(command);
   if (!result.error) {
     detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
@@ -68,8 +68,9 @@ awaitable<std::size_t> basic_node_base<Env>::propose_many_for(detail::called_by 
   const gate::holder inside(node_.driver().callers());
   const time_point now = node_.env().now();
   time_point until = saturating_add(now, limit);
-  intake_pass pass(node_.intake(), load_of(commands), until);
-  if (caller == detail::called_by::program && !commands.empty()) {
+  const bool needs_pass = caller == detail::called_by::program && !commands.empty();
+  intake_pass pass(node_.intake(), needs_pass ? load_of(commands) : work_load(), until);
+  if (needs_pass) {
     if (!pass.try_enter(now)) co_await pass.wait(client_id);
     if (!pass.is_admitted()) co_return 0;
   }
@@ -87,14 +88,16 @@ bool basic_node_base<Env>::must_wait_to_append(bytes_view command) const {
   return !node_.stopped() && (node_.driver().busy() || (node_.leads() && check_room(command)));
 }
 
-// Ends early if the disk does not move, because another node may lead by then.
+// Returns whether the command may be appended. Ends early if the disk does not move, because another node may lead by
+// then.
 template <environment Env>
-awaitable<void> basic_node_base<Env>::wait_to_append(detail::called_by caller, bytes_view command, time_point until) {
+awaitable<bool> basic_node_base<Env>::wait_to_append(detail::called_by caller, bytes_view command, time_point until) {
   const bool minds_stall = caller == detail::called_by::member || !node_.driver().busy();
   while (must_wait_to_append(command) && !node_.expired(until) && !(minds_stall && node_.is_stalled())) {
     (void)co_await node_.wait_for_change(
         std::min(until, node_.deadline_after(node_.options().core.heartbeat_interval)));
   }
+  co_return !must_wait_to_append(command);
 }
 
 // Returns how many of the commands are the last records of the log now.
