@@ -58,6 +58,10 @@ class admission_window {
   [[nodiscard]] instant time_alone(work_load own) const noexcept {
     return scaled(base_, std::min(1.0, smaller_ratio(own, base_load_)));
   }
+  /// The same, but 0 until a second round of calls has ended. A pause may have delayed all of the first.
+  [[nodiscard]] instant sure_time_alone(work_load own) const noexcept {
+    return has_second_round_ ? time_alone(own) : instant();
+  }
   /// The base latency rises when a link or a disk becomes slower, but only a call that is alone shows that.
   [[nodiscard]] bool must_drain(instant now) const noexcept {
     return under_way_.calls != 0 && now - base_at_ > 16 * target();
@@ -132,6 +136,8 @@ class admission_window {
   instant base_at_{};  // when it was last measured
   instant confirmed_at_{};
   instant last_alone_{};
+  instant first_ended_at_ = instant::max();
+  bool has_second_round_ = false;
   bool needs_lone_call_ = false;  // the base latency may have risen
 
   instant waited_{};  // by the last call that was not alone, beyond the base latency
@@ -154,6 +160,8 @@ inline instant admission_window::expected_time(work_load own, bool is_overloaded
 inline void admission_window::on_finished(const ticket& done, instant now) noexcept {
   const instant took = now - done.since;
   moved_at_ = now;
+  has_second_round_ = has_second_round_ || done.since >= first_ended_at_;
+  first_ended_at_ = std::min(first_ended_at_, now);
   learn_base(done, took, now);
   if (done.ahead.calls != 0) {
     waited_ = took - base_;

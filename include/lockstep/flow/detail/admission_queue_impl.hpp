@@ -210,7 +210,9 @@ void admission_queue<Env>::note_overload(const waiter& shown_by, time_point now)
 // A burst, a pause or an election is no overload, so a call waits through those for as long as it could still finish.
 template <environment Env>
 auto admission_queue<Env>::next_to_refuse(waiter& first, time_point now) -> waiter* {
-  const auto too_late_at = [this](const waiter& of) { return of.call.deadline_ - window_.time_alone(of.own) * 9 / 8; };
+  const auto too_late_at = [this](const waiter& of) {
+    return of.call.deadline_ - window_.sure_time_alone(of.own) * 9 / 8;
+  };
   if (first.is_reprieved && is_overloaded(now)) return &first;
   waiter* late = too_late_at(first) <= now ? &first : nullptr;
   while (!late && last_chances_.begin()->first <= now) {
