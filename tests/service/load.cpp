@@ -55,6 +55,18 @@ TEST(slow_links, a_successor_honours_the_keepalives_that_waited_behind_a_long_re
   EXPECT_EQ(seen.load.ok, 1);
 }
 
+TEST(slow_links, a_transfer_of_leadership_waits_for_the_records_on_their_way) {
+  for (const plan& each :
+       {plan{.mbit = 1, .bytes = 1024 * kib, .transfer_after = 1s},
+        plan{.mbit = 1, .round_trip = 300ms, .bytes = 512 * kib, .calls = 8, .transfer_after = 6s}}) {
+    const result seen = run(each).finish();
+    EXPECT_TRUE(seen.has_transferred);
+    EXPECT_EQ(seen.elections, 1U);
+    EXPECT_FALSE(seen.has_lost_session);
+    EXPECT_EQ(seen.load.ok, each.calls);
+  }
+}
+
 TEST(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_in_the_log) {
   for (const std::int64_t calls : {2, 64}) {
     const plan given{.mbit = 4,
@@ -111,9 +123,17 @@ TEST(overload, a_burst_that_fits_its_limit_is_none) {
   }
 }
 
+TEST(overload, a_pause_during_the_first_calls_is_none) {
+  for (const duration length : {300ms, 600ms, 800ms}) {
+    EXPECT_EQ(expect_calm({.calls = 400, .pause = 5ms, .limit = 1s, .members_pause_for = length}).load.ok, 400);
+  }
+}
+
 TEST(no_leader, calls_end_as_not_applied) {
-  const result seen = run({.client_round_trip = 2ms, .calls = 100, .pause = 100ms, .limit = 3s, .stopped = 2}).finish();
-  EXPECT_EQ(seen.load.not_leader, 100);
+  for (const duration pause : {100ms, 0ms}) {
+    const plan given{.client_round_trip = 2ms, .calls = 100, .pause = pause, .limit = 3s, .stopped = 2};
+    EXPECT_EQ(run(given).finish().load.not_leader, 100);
+  }
 }
 
 }  // namespace

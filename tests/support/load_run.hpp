@@ -48,6 +48,8 @@ struct plan {
   calls_are kind = calls_are::writes;
   node_id stopped = 0;           ///< so many members are down
   duration leader_dies_after{};  ///< 0: never
+  duration transfer_after{};     ///< of the leadership; 0: never
+  duration members_pause_for{};  ///< as the load begins
 };
 
 struct tally {
@@ -64,6 +66,7 @@ struct result {
   std::uint64_t most_between_members = 0;  ///< bytes in one direction
   std::uint64_t from_clients = 0;
   bool has_lost_session = false;
+  bool has_transferred = false;
 };
 
 class run {
@@ -79,6 +82,7 @@ class run {
     simulation_.add("writer", [this](sim::env& on) { return stand_by(on, calls_are::writes, seen_.writer); });
     simulation_.add("reader", [this](sim::env& on) { return stand_by(on, calls_are::reads, seen_.reader); });
     simulation_.add("holder", [this](sim::env& on) { return hold(on); });
+    if (plan_.transfer_after != 0s) simulation_.add("operator", [this](sim::env& on) { return transfer(on); });
     for (node_id id = 1; id <= 3; ++id) slow_down(group_.member(id));
   }
 
@@ -92,6 +96,10 @@ class run {
     const raft::term_t term = term_;
     if (plan_.leader_dies_after != 0s)
       world.at(begins + plan_.leader_dies_after, [this] { group_.member(leader_).crash(); });
+    for (node_id id = 1; id <= 3 && plan_.members_pause_for != 0s; ++id) {
+      group_.member(id).pause();
+      world.at(begins + plan_.members_pause_for, [this, id] { group_.member(id).resume(); });
+    }
     (void)world.run_until([this] { return seen_.load.ok + seen_.load.failed() == plan_.calls; }, 5min);
     world.run_for(2s);
     result all = seen_;
@@ -205,6 +213,16 @@ class run {
       (void)co_await by.apply(little);
       co_await by.session_lost();
     }
+  }
+
+  awaitable<void> transfer(sim::env& on) {
+    client by(on, group_.cluster());
+    co_await sleep_for(on, begins + plan_.transfer_after - elapsed());
+    const node_id successor = leader_ % 3 + 1;
+    (void)co_await by.untyped().transfer(successor, 1min);
+    co_await sleep_for(on, 1500ms);
+    seen_.has_transferred = leader_ == successor;
+    co_await sleep_for(on, 24h);
   }
 
   const plan plan_;

@@ -78,6 +78,20 @@ class admission_queue {
     bool is_admitted_ = false;
   };
 
+  /// While one exists, calls wait as if the window were full.
+  class pause {
+   public:
+    explicit pause(admission_queue& in) noexcept : of_(in), inside_(in.users_) { ++of_.pauses_; }
+    pause(const pause&) = delete;
+    ~pause() {
+      if (!inside_.owner_is_gone() && --of_.pauses_ == 0) of_.wake_usher();
+    }
+
+   private:
+    admission_queue& of_;
+    const gate::holder inside_;
+  };
+
   /// @param env  must exist for as long as its executor runs.
   explicit admission_queue(Env& env) : env_(env), executor_(env.get_executor()), users_(executor_) {}
   admission_queue(const admission_queue&) = delete;
@@ -135,6 +149,7 @@ class admission_queue {
   admission_window window_;
   time_point seen_at_{};  // the last reading of the clock
   unsigned unmeasured_ = 0;
+  unsigned pauses_ = 0;
   bool is_bypassed_ = false;
 
   std::map<std::uint64_t, line> lines_;

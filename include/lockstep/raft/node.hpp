@@ -152,6 +152,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   /// Starts to transfer leadership to `to`. @return no error if the transfer has started; not_leader, wrong_node.
   awaitable<error_code> transfer(node_id to);
+  /// The same, but first waits up to `limit` for long records or a snapshot on their way to `to`. A transfer that has
+  /// started holds all writes back, and so is abandoned after an election timeout.
+  awaitable<error_code> transfer_when_ready(node_id to, duration limit);
   /// Transfers leadership to the most up-to-date voter, and waits until this node no longer leads. Call it before a
   /// shutdown, to spare the group an election timeout. Completes at once if this node is not the leader.
   /// @return no error; timed_out (this node still leads), closed.

@@ -50,7 +50,7 @@ awaitable<void> answer_operator_as_leader(basic_node_base<Env>& node, const oper
   group_answer done;
   try {
     if (asked.method == change_method) done = co_await execute_change(node, as_bytes(asked.arguments), limit);
-    if (asked.method == transfer_method) done = co_await execute_transfer(node, as_bytes(asked.arguments));
+    if (asked.method == transfer_method) done = co_await execute_transfer(node, as_bytes(asked.arguments), limit);
     reply_with(done, out);
   } catch (const system_error& error) {
     if (error.code() != errc::closed) throw;

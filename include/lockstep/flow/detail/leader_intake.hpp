@@ -36,6 +36,7 @@ class leader_intake {
     for (; !abandoned_.empty(); abandoned_.pop_front()) queue_.leave(abandoned_.front().second);
     return !leads;
   }
+  [[nodiscard]] typename admission_queue<Env>::pause pause() { return typename admission_queue<Env>::pause(queue_); }
   void on_appended(index_t last) noexcept { last_ = last; }
   void on_applied(index_t index) {
     applied_ = index;

@@ -279,7 +279,7 @@ template <environment Env>
 awaitable<group_answer> basic_member_base<Env>::execute_other(std::uint32_t method, bytes_view arguments,
                                                               duration limit) {
   if (method == change_method) co_return co_await detail::execute_change(*node_, arguments, limit);
-  if (method == transfer_method) co_return co_await detail::execute_transfer(*node_, arguments);
+  if (method == transfer_method) co_return co_await detail::execute_transfer(*node_, arguments, limit);
   if (method == snapshot_method) {
     const error_code late = co_await node_->snapshot(limit);
     group_answer answer = detail::answer_of_node(late);

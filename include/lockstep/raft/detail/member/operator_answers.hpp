@@ -114,12 +114,12 @@ awaitable<group_answer> execute_change(basic_node_base<Env>& node, bytes_view ar
 }
 
 template <environment Env>
-awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view arguments) {
+awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view arguments, duration limit) {
   field_reader from(arguments);
   const auto to = from.number<std::uint64_t>();
   if (!from.complete()) co_return answer_of_node(errc::malformed);
   error_code error;
-  if (to != node.core().id()) error = co_await node.transfer(to);
+  if (to != node.core().id()) error = co_await node.transfer_when_ready(to, limit - limit / 8);
   group_answer answer = answer_of_node(error);
   if (error == errc::wrong_node) {
     answer.error = generic_error(std::errc::invalid_argument);

@@ -123,6 +123,23 @@ awaitable<error_code> basic_node_base<Env>::transfer(node_id to) {
   co_return refused;
 }
 
+// Commands go on while the successor catches up. Then they wait, but only for records that they would follow anyway.
+template <environment Env>
+awaitable<error_code> basic_node_base<Env>::transfer_when_ready(node_id to, duration limit) {
+  const gate::holder inside(node_.driver().callers());
+  const time_point until = node_.deadline_after(limit);
+  const auto is_on_its_way = [this, to, until](index_t record) {
+    return !node_.expired(until) && links_.has_backlog(to) && links_.hears(to) &&
+           core().progress_of(to)->match() < record;
+  };
+  for (const index_t last = log().last().index; is_on_its_way(last);) (void)co_await node_.wait_for_change(until);
+  const auto paused = node_.intake().pause();
+  for (const index_t last = log().last().index; is_on_its_way(last) && core().commit() < last;) {
+    (void)co_await node_.wait_for_change(until);
+  }
+  co_return co_await transfer(to);
+}
+
 template <environment Env>
 awaitable<error_code> basic_node_base<Env>::hand_over(duration limit) {
   const gate::holder inside(node_.driver().callers());

@@ -51,6 +51,11 @@ class node_links {
   void report_transfers();
   [[nodiscard]] time_point flowed_at() const;
   [[nodiscard]] bool connected(node_id id) const;
+  /// Whether this node leads, and many bytes are on their way to that follower.
+  [[nodiscard]] bool has_backlog(node_id id) const {
+    const progress* const known = node_.core().progress_of(id);
+    return known && (known->state() == progress::state_t::snapshot || known->in_flight().bytes() > brief_bytes);
+  }
   /// See hearing_test.
   [[nodiscard]] bool hears(node_id id) const;
   /// Fills in the fields that concern other nodes.

@@ -24,9 +24,7 @@ bool node_links<Env>::must_overtake(remote& peer, const message& out) {
   if (out.type == message_type::append_response || out.type == message_type::heartbeat_response) {
     return peer.is_backlogged = false;
   }
-  if (const progress* const known = node_.core().progress_of(peer.id)) {
-    peer.is_backlogged = known->state() == progress::state_t::snapshot || known->in_flight().bytes() > brief_bytes;
-  }
+  if (node_.core().progress_of(peer.id)) peer.is_backlogged = has_backlog(peer.id);
   return peer.is_backlogged && !out.quiet && out.type != message_type::timeout_now;
 }
 
