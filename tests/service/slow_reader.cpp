@@ -10,24 +10,28 @@ struct touch {};
 struct fetch {
   std::uint32_t bytes = 0;
 };
+struct take {
+  std::uint32_t bytes = 0;
+};
 struct source {
   int touched = 0;
   void apply(const touch&, const context&) { ++touched; }
+  std::string apply(const take& it, const context&) const { return read(fetch{it.bytes}); }
   std::string read(const fetch& it) const {
     ++answers_built;
     return std::string(it.bytes, 'x');
   }
 };
-using source_service = service<source, touch, fetch>;
+using source_service = service<source, touch, fetch, take>;
 
-// The calls go directly through rpc, because a raft::client would hold them back.
+// The reads go directly through rpc, because a raft::client would hold them back.
 class service_slow_reader : public service_fixture {
  protected:
   service_slow_reader() {
     start<source_service>();
     peer = get(rpc.connection(time_point::max()));
     get(read_alone(1));  // so that the server expects small answers
-    run.in().net().limit_bandwidth(group.member(1), visitor().on(), 2'500'000);
+    for (node_id id = 1; id <= 3; ++id) run.in().net().limit_bandwidth(group.member(id), visitor().on(), 2'500'000);
     answers_built = 0;
   }
 
@@ -50,6 +54,11 @@ class service_slow_reader : public service_fixture {
     (void)co_await call_batch(peer, asked.view(), result, 0s);
     if (result.size() > large) ++answered;
   }
+  awaitable<void> take_by(source_service::client<sim::env>& by) {
+    const take wanted{large};
+    (void)co_await by.apply(wanted);
+    ++answered;
+  }
 
   static constexpr std::uint32_t large = 1 << 20;
   basic_rpc_client<sim::env> rpc{visitor(), rpc_client_options(at(1).members, client_purpose, "bank")};
@@ -67,6 +76,17 @@ TEST_F(service_slow_reader, batches_wait_after_their_barrier) {
   for (int i = 0; i < 40; ++i) (void)begin(read_in_batch());
   wait_until([this] { return answered == 4; });
   EXPECT_LT(answers_built, 10);
+}
+
+TEST_F(service_slow_reader, commands_with_long_results_wait_at_their_client) {
+  auto by = client_of<source_service>();
+  for (int i = 0; i < 48; ++i) (void)begin(take_by(by));
+  int most_unread = 0;
+  wait_until([&] {
+    most_unread = std::max(most_unread, answers_built / 3 - answered);  // each member builds it
+    return answered == 48;
+  });
+  EXPECT_LE(most_unread, 20);
 }
 
 TEST(service_overload, a_refusal_by_rpc_is_no_missing_leader) {
