@@ -69,6 +69,7 @@ constexpr procedure procedures[] = {
     {"burst", begin_burst, begins::at_any_time, always, 2},
     {"measured burst", measure_burst, begins::when_healthy, always, 2},
     {"long record", send_long_record, begins::when_healthy, has_three_voters},
+    {"full disks", fill_all_disks, begins::when_healthy, always},
     {"downtime", stop_everything, begins::at_any_time, always},
 };
 

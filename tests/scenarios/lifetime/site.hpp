@@ -171,8 +171,8 @@ class site {
     member_ids.erase(it.id);
     voter_ids.erase(it.id);
   }
-  void transfer(const machine& to) {
-    const std::string error = command([&](office_client& by) { return succeed(by.untyped().transfer(to.id, 4s)); });
+  void transfer(const machine& to, duration limit = 4s) {
+    const std::string error = command([&](office_client& by) { return succeed(by.untyped().transfer(to.id, limit)); });
     tell(to, error.empty() ? "is asked to lead" : "cannot lead: " + error);
   }
 

@@ -1,4 +1,4 @@
-// Slow links, slow disks and bursts in `lifetime`. None of them is a fault, so none excuses an election.
+// Slow links, slow or full disks, and bursts in `lifetime`. Slowness is no fault, so it excuses no election.
 #pragma once
 
 #include "site.hpp"
@@ -56,6 +56,20 @@ inline void begin_burst(site& in) {
   if (in.random.chance(0.5)) in.users.ordered->limit = 500ms + up_to(in.random, 4s);
 }
 
+inline bool leads(const machine& it) { return it.is_up() && it.status().core.leader == it.id; }
+
+inline void restart_leader(site& in) {
+  for (machine* each : in.members()) {
+    if (leads(*each)) in.restart(*each);
+  }
+}
+
+inline void require_transfer(site& in, const machine& to) {
+  in.transfer(to, 30s);
+  const bool has_taken_over = in.run.in().run_until([&to] { return leads(to); }, 3s);
+  if (!has_taken_over && !in.is_disturbed) fail("a transfer of leadership has failed beside a long record");
+}
+
 /// One record takes the links for longer than a short session lasts, and its leader may not see the end.
 inline void send_long_record(site& in) {
   await_burst(in);
@@ -69,11 +83,32 @@ inline void send_long_record(site& in) {
   in.check.excuse_transfer(10s);
   in.users.ordered = burst{1, 1'100'000};
   in.pass(4s + up_to(in.random, 6s));
-  for (machine* each : in.members()) {
-    if (each->is_up() && each->status().core.leader == each->id && in.random.chance(0.8)) in.restart(*each);
+  if (in.random.chance(0.3)) {
+    require_transfer(in, *in.voters().front());
+  } else if (in.random.chance(0.8)) {
+    restart_leader(in);
   }
   limit_links(0);
   await_burst(in);
+}
+
+/// All disks fill together. Reads go on, also after an election.
+inline void fill_all_disks(site& in) {
+  await_burst(in);
+  const std::uint64_t room = in.random.between(150'000, 400'000);
+  in.run.tell("  each disk has " + std::to_string(room) + " bytes left");
+  for (const std::uint64_t left : {16 * room, 4 * room, room}) {  // a member frees what it can after each step
+    for (machine* each : in.members()) each->host.storage.set_capacity(each->host.storage.used() + left);
+    in.pass(1s);
+  }
+  in.users.ordered = burst{12, 60'000, 0s, 10s};
+  in.pass(3s + up_to(in.random, 5s));
+  for (const machine* each : in.members()) {
+    if (leads(*each) && each->status().trouble.starts_with("No space")) in.run.cover("a leader keeps its reserve");
+  }
+  if (in.random.chance(0.5)) restart_leader(in);
+  (void)in.audit();
+  for (machine* each : in.members()) each->host.storage.set_capacity(UINT64_MAX);
 }
 
 inline raft::term_t highest_term(site& in) {
