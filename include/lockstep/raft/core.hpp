@@ -116,6 +116,8 @@ class core {
   void note_transfer(node_id other, instant at);
   /// Reports that this node could not listen for this long, which is not the others' silence. It has no effects.
   void note_absence(instant length);
+  /// Adds to the silence after which this node gives up its leader or its quorum. Leases stay as short as they are.
+  void allow_delay(instant extra) noexcept { allowed_delay_ = std::max(extra, instant()); }
 
   // --- shipping: a leader's driver calls these for each other member
 
@@ -236,6 +238,7 @@ class core {
   void campaign(campaign_kind kind, node_id requested_by = 0);
   void on_vote_request(const message& in);
   [[nodiscard]] bool hears_leader() const;
+  [[nodiscard]] instant silence_limit() const noexcept { return options_.election_timeout + allowed_delay_; }
   [[nodiscard]] bool can_still_vote_for(const message& request) const;
   [[nodiscard]] bool is_up_to_date(const position& last) const;
   void grant_vote(const message& request);
@@ -332,6 +335,7 @@ class core {
   instant now_{};
   std::optional<instant> heard_leader_;  // the time of the last message from any leader
   instant election_deadline_{};
+  instant allowed_delay_{};
   instant hurries_until_{};                      // the leader is gone, and so a pre-vote is repeated quickly
   inflights uncommitted_;                        // leader: its own uncommitted records
   byte_buffer config_bytes_;                     // leader: the payload of the config_record in effects_

@@ -218,6 +218,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
   /// When a long frame to or from another member last made progress.
   [[nodiscard]] time_point flowed_at() const { return links_.flowed_at(); }
+  /// Waits this much longer for a silent leader or quorum, until the next call. Use it while the program's own
+  /// transfers beside the log crowd a link. A leader whose process has ended is still replaced at once.
+  void allow_delay(duration extra) noexcept { node_.core_for_step().allow_delay(extra); }
 
  protected:
   basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine);

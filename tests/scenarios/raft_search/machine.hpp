@@ -76,8 +76,8 @@ inline auto state_of(core<test::memory_log>& of) {
 #ifdef __clang__  // g++ checks the access of bindings despite -fno-access-control
   [[maybe_unused]] auto& [options, log, hard, stored_hard, last_index, last_term, durable, commit, matched,
                           acknowledged, known_commit, must_refill, refill_target, configurations, group, group_bytes,
-                          refusal, state, now, heard_leader, election_deadline, hurries_until, uncommitted,
-                          config_bytes, forwarded_reads, random_state, last_change, work] = of;
+                          refusal, state, now, heard_leader, election_deadline, allowed_delay, hurries_until,
+                          uncommitted, config_bytes, forwarded_reads, random_state, last_change, work] = of;
 #endif
   return std::tie(of.hard_, of.stored_hard_, of.last_index_, of.last_term_, of.durable_, of.commit_, of.matched_,
                   of.acknowledged_, of.known_commit_, of.must_refill_, of.refill_target_, of.configurations_, of.state_,

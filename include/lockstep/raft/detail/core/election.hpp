@@ -114,7 +114,7 @@ void core<Log>::reject_vote(const message& request) {
 
 template <core_log Log>
 bool core<Log>::hears_leader() const {
-  return as_leader() || is_quiet() || (heard_leader_ && now_ - *heard_leader_ < options_.election_timeout);
+  return as_leader() || is_quiet() || (heard_leader_ && now_ - *heard_leader_ < silence_limit());
 }
 
 // --- the candidate counts
@@ -198,7 +198,7 @@ template <core_log Log>
 bool core<Log>::hears_quorum() {
   const auto heard = [&](node_id id) -> std::optional<bool> {
     const peer* const other = find_peer(id);
-    return !other || now_ - other->heard < options_.election_timeout;
+    return !other || now_ - other->heard < silence_limit();
   };
   return members().voters.vote(heard) == vote_result::won;
 }

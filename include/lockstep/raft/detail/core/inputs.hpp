@@ -51,7 +51,7 @@ void core<Log>::tick_leader() {
 
 template <core_log Log>
 void core<Log>::tick_election() {
-  if (now_ < election_deadline_) return;
+  if (now_ < deadline()) return;
   if (role() == raft::role::follower) follow(0);
   if (!may_campaign()) return reset_election_deadline();
   campaign(campaign_kind::pre_vote);

@@ -60,7 +60,7 @@ template <core_log Log>
 instant core<Log>::deadline() const noexcept {
   if (is_quiet()) return instant::max();
   const leading* const lead = as_leader();
-  if (!lead) return election_deadline_;
+  if (!lead) return election_deadline_ + (leader() == 0 ? instant() : allowed_delay_);
   return lead->pace == leading::pace_t::waking ? now_ : lead->heartbeat_due;
 }
 
