@@ -19,7 +19,7 @@ constexpr std::size_t mib = 1 << 20;
 
 class rpc_slow_link : public testing::Test {
  protected:
-  enum method : std::uint32_t { at_once = 1, after_a_pause, status, meet, items };
+  enum method : std::uint32_t { at_once = 1, after_a_pause, status, meet, items, late, repeatable };
   using client_type = basic_rpc_client<sim::env>;
 
   rpc_slow_link() {
@@ -29,6 +29,13 @@ class rpc_slow_link : public testing::Test {
       co_await sleep_for(*there, 10ms);
       build(out);
     });
+    for (const method each : {late, repeatable}) {
+      service.on(each, [this](const rpc_request& asked, rpc_reply& out) -> awaitable<void> {
+        if (asked.method == repeatable) out.allow_repeat();
+        if (in.elapsed() < 3s) co_await sleep_for(*there, 3s - in.elapsed());
+        build(out);
+      });
+    }
     service.on(status, [](const rpc_request&, rpc_reply&) -> awaitable<void> { co_return; });
     service.on(meet, [this](const rpc_request&, rpc_reply&) -> awaitable<void> {
       for (++built; built < 100;) co_await sleep_for(*there, 100ms);
@@ -79,6 +86,7 @@ class rpc_slow_link : public testing::Test {
     const rpc_status ended = co_await peer->call(which, arguments, result, limit);
     if (ended.ok()) ++answered[which];
     if (ended.code() == errc::overloaded) ++refused;
+    if (ended.outcome_unknown()) ++unknown;
   }
   void start_calls(client_type& by, int count, method which, duration limit = 0s, std::size_t bytes = 1) {
     for (int i = 0; i < count; ++i) start(call(by, which, limit, which == status ? 0 : bytes));
@@ -110,6 +118,7 @@ class rpc_slow_link : public testing::Test {
   std::size_t answer_bytes = mib;
   int built = 0;
   int refused = 0;
+  int unknown = 0;
   std::map<method, int> answered;
 };
 
@@ -133,6 +142,35 @@ TEST_F(rpc_slow_link, handlers_that_suspend_first_are_bounded_too) {
     ASSERT_TRUE(answers(after_a_pause, count, 1s));
     ASSERT_LE(built, count + 19);
   }
+}
+
+TEST_F(rpc_slow_link, small_answers_to_other_clients_do_not_lift_that_bound) {
+  link(80, 20ms);
+  start_calls(connect(), 1, after_a_pause);
+  ASSERT_TRUE(answers(after_a_pause, 1, 1s));
+  answer_bytes = 1;
+  start_calls(connect(), 49, after_a_pause);
+  ASSERT_TRUE(answers(after_a_pause, 50, 1s));
+  answer_bytes = mib;
+  start_calls(connect(), 60, after_a_pause);
+  ASSERT_TRUE(answers(after_a_pause, 51, 1s));
+  EXPECT_LE(built, 50 + 20);
+}
+
+TEST_F(rpc_slow_link, repeatable_handlers_that_wake_together_keep_18_mib_and_all_answer) {
+  link(80, 20ms);
+  start_calls(connect(), 24, repeatable);
+  EXPECT_TRUE(answers(repeatable, 24, 15s));
+  EXPECT_EQ(built, 24 + (24 - 18));
+}
+
+TEST_F(rpc_slow_link, other_handlers_that_wake_together_lose_their_answers_only_at_a_full_server) {
+  answer_bytes = 16 * mib;
+  in.net().options.buffer_bytes = 4 * mib;
+  link(0, 2ms);
+  start_calls(connect(), 18, late);
+  EXPECT_TRUE(in.run_until([&] { return answered[late] + unknown == 18; }, 10s));
+  EXPECT_EQ(unknown, 2);
 }
 
 TEST_F(rpc_slow_link, handlers_that_wait_for_each_other_all_start) {

@@ -58,6 +58,11 @@ class rpc_reply {
   /// throwing an rpc_error, without the cost of an exception.
   void fail(std::uint32_t code, std::string text);
 
+  /// Declares that the handler changes nothing. While the connection holds many unsent bytes, a large result is then
+  /// discarded, and the handler runs again when there is room. Use it where wait_for_room() is out of reach.
+  void allow_repeat() noexcept { allows_repeat_ = true; }
+
+  [[nodiscard]] bool allows_repeat() const noexcept { return allows_repeat_; }
   [[nodiscard]] bool failed() const noexcept { return failed_; }
   [[nodiscard]] std::uint32_t code() const noexcept { return code_; }
   [[nodiscard]] const std::string& text() const noexcept { return text_; }
@@ -67,6 +72,7 @@ class rpc_reply {
  private:
   byte_buffer body_;
   bool failed_ = false;
+  bool allows_repeat_ = false;
   std::uint32_t code_ = 0;
   std::string text_;
 };

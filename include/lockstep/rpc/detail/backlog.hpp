@@ -2,6 +2,7 @@
 //
 // A handler waits while many bytes are unsent. The reader never waits, so those bytes drain whatever the handlers of
 // either side do. A handler that suspends may build its answer later, so it counts with its method's recent answers.
+// If that guess was far too low, the answer is discarded: see is_overfull() and must_shed().
 #pragma once
 
 #include "lockstep/async/detail/parked.hpp"
@@ -20,8 +21,10 @@ namespace lockstep::detail {
 struct answer_guess {
   std::size_t bytes = 0;
   bool is_learned = false;
+  std::size_t largest = 0;
 
   void learn(std::size_t answered) noexcept {
+    largest = std::max(largest, answered);
     bytes = std::exchange(is_learned, true) ? std::max(answered, bytes - bytes / 8) : answered;
   }
   [[nodiscard]] bool is_large() const noexcept { return is_learned && bytes >= large_bytes; }
@@ -44,8 +47,15 @@ class backlog {
  public:
   /// One method on this connection.
   struct method_load {
-    answer_guess* guess = nullptr;
+    answer_guess* guess = nullptr;  ///< of all connections
+    answer_guess own;               ///< other clients may ask for much smaller answers
     std::size_t running = 0;
+
+    void learn(std::size_t answered) noexcept {
+      guess->learn(answered);
+      own.learn(answered);
+    }
+    [[nodiscard]] std::size_t expected() const noexcept { return std::max(guess->bytes, own.bytes); }
   };
 
   /// A waiting handler. Is stored in its frame.
@@ -68,6 +78,7 @@ class backlog {
     if (!found.guess) {
       const answer_guess first{method.unary ? first_guess_ : 0, false};
       found.guess = &server_->guesses.try_emplace(&method, first).first->second;
+      found.own.bytes = std::min(found.guess->largest, first_guess_);
     }
     return found;
   }
@@ -88,6 +99,14 @@ class backlog {
   [[nodiscard]] bool has_unsent() const noexcept { return unsent_ != 0; }
   [[nodiscard]] bool is_crowded() const noexcept { return server_->is_crowded(); }
   [[nodiscard]] bool has_room() const noexcept { return unsent_ < (is_crowded() ? 1 : most_unsent); }
+  /// Whether this answer should be built again later, if its handler allows that.
+  [[nodiscard]] bool is_overfull(std::size_t answer_bytes) const noexcept {
+    return answer_bytes >= answer_guess::large_bytes && unsent_ >= (is_crowded() ? 1 : most_unsent + most_guessed);
+  }
+  /// Whether this answer must go even at the cost of its call.
+  [[nodiscard]] bool must_shed(std::size_t answer_bytes) const noexcept {
+    return answer_bytes >= answer_guess::large_bytes && server_->is_full() && unsent_ >= most_unsent + most_guessed;
+  }
 
   // --- turns
 
@@ -122,7 +141,9 @@ class backlog {
 
   void halve_guesses() noexcept {
     for (auto& each : methods_) {
-      if (has_room() && !fits(each.second)) each.second.guess->bytes /= 2;
+      if (!has_room() || fits(each.second)) continue;
+      each.second.guess->bytes /= 2;
+      each.second.own.bytes /= 2;
     }
   }
 
@@ -142,13 +163,13 @@ class backlog {
 
   [[nodiscard]] bool fits(const method_load& method) const noexcept {
     if (is_crowded() && method.guess->is_large()) return method.running == 0;
-    return std::uint64_t{method.running} * method.guess->bytes < most_guessed;
+    return std::uint64_t{method.running} * method.expected() < most_guessed;
   }
   // To hold back a request that is about as large as its answer would save little, and most_arguments bounds those.
   [[nodiscard]] bool fits(const turn& asked) const noexcept {
     if (!asked.starts || fits(*asked.starts)) return true;
-    const answer_guess& guess = *asked.starts->guess;
-    return asked.argument_bytes >= (guess.is_learned ? guess.bytes / 2 : answer_guess::large_bytes);
+    const method_load& method = *asked.starts;
+    return asked.argument_bytes >= (method.own.is_learned ? method.expected() / 2 : answer_guess::large_bytes);
   }
 
   void add(std::size_t& to, std::size_t bytes) noexcept {

@@ -96,12 +96,24 @@ inline awaitable<void> peer_state<Env, Stream>::write_items(worker& me, bytes_vi
 
 // --- serving
 
+/// @return true: the answer is discarded, and the request counts as not started.
+template <class Env, class Stream>
+inline bool peer_state<Env, Stream>::postpone_answer(worker& me) {
+  const bool may_repeat = me.reply.allows_repeat() && me.stopped == stop_t::no && !ended_;
+  if (!may_repeat || !backlog_.is_overfull(me.reply.body().size())) return false;
+  me.load->learn(me.reply.body().size());
+  --me.load->running;
+  me.has_started = false;
+  me.reply = rpc_reply();
+  return true;
+}
+
 template <class Env, class Stream>
 inline void peer_state<Env, Stream>::end_handler(worker& me) {
   backlog::method_load* const load = std::exchange(me.load, nullptr);
   if (!load) return;
   if (me.has_started) --load->running;
-  if (me.has_started && me.stopped == stop_t::no) load->guess->learn(me.reply.body().size());
+  if (me.has_started && me.stopped == stop_t::no) load->learn(me.reply.body().size());
   backlog_.remove_arguments(me.arguments.size());
   if (me.arguments.capacity() > max_kept_bytes) me.arguments = byte_buffer();
   give_turns_soon();
@@ -134,6 +146,7 @@ inline awaitable<void> peer_state<Env, Stream>::serve(worker& me) {
     } catch (...) {
       me.reply.fail(0, "unknown exception");
     }
+    if (postpone_answer(me)) continue;
     end_handler(me);
     if (!me.has_started) {
       if (me.stopped != stop_t::by_caller) send_control({rpc_kind::failure, rpc_cause::closing, me.id, 0});
@@ -143,7 +156,11 @@ inline awaitable<void> peer_state<Env, Stream>::serve(worker& me) {
       if (me.stopped == stop_t::by_server) send_control({rpc_kind::failure, rpc_cause::interrupted, me.id, 0});
       co_return;
     }
-    if (!try_answer(me)) co_await answer(me);
+    if (backlog_.must_shed(me.reply.body().size())) {
+      send_control({rpc_kind::failure, rpc_cause::interrupted, me.id, 0});
+    } else if (!try_answer(me)) {
+      co_await answer(me);
+    }
     served_.erase(me.id);  // until now, a cancel withdraws the answer
     if (me.stopped != stop_t::no || ended_) co_return;
     me.handler = nullptr;

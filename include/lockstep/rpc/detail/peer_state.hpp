@@ -318,6 +318,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   void give_turns_soon();
   void give_turns();
   void end_handler(worker& me);
+  bool postpone_answer(worker& me);
 
   struct worker_end {
     std::shared_ptr<peer_state> self;

@@ -27,6 +27,7 @@ LOCKSTEP_DECL void rpc_reply::fail(std::uint32_t code, std::string text) {
 LOCKSTEP_DECL void rpc_reply::reset() noexcept {
   body_.clear();
   failed_ = false;
+  allows_repeat_ = false;
   code_ = 0;
   text_.clear();
 }
