@@ -179,6 +179,7 @@ class service {
 
   awaitable<void> get(const rpc_request& call, rpc_reply& out) {
     const auto request = decode<get_request>(call);
+    out.allow_repeat();
     if (request.min_position.index == 0) require_copy();
     if (request.min_position.index != 0 || !node_.store().is_readable()) co_await wait_for(request.min_position);
     const std::string* const value = store_.data().find(request.key);
@@ -192,6 +193,7 @@ class service {
     require_copy();
     std::uint64_t left = request.limit == 0 ? UINT64_MAX : request.limit;
     for (std::optional<std::string> after;;) {
+      if (!call.has_room()) co_await call.wait_for_room();
       co_await wait_for(position());
       std::vector<byte_buffer> items;
       std::string_view last;

@@ -141,6 +141,7 @@ constexpr std::array<served_method, 17> served_methods{{
 }};
 
 awaitable<void> answer_call(node& self, const served_method& called, const rpc_request& in, rpc_reply& out) {
+  if (called.number == method::scan || called.number == method::changes) out.allow_repeat();
   try {
     field_reader from(in.arguments);
     const std::string_view token = from.text();
