@@ -6,6 +6,7 @@
 
 #include <lockstep/raft/host.hpp>
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -51,6 +52,8 @@ class store {
     co_await steps.of(serving.join());
     steps.rethrow();
   }
+
+  [[nodiscard]] host_type& host() noexcept { return *host_; }
 
   awaitable<raft::host_status> status() {
     raft::host_status seen = co_await host_->status();
@@ -113,11 +116,16 @@ class store {
     if (!asked) {
       done.error = errc::malformed;
     } else if (asked->op == raft::kv::operation::get) {
+      out.allow_repeat();
+      std::optional<std::size_t> copied;
       const group_work look_up = [&](node_type& node, raft::kv::machine& pairs) {
-        return read(node, pairs, asked->key, limit, done);
+        return read(node, pairs, asked->key, limit, done, copied);
       };
-      const error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
-      if (absent) done.error = absent;
+      while (done.ok() && !copied) {
+        const error_code absent = co_await host_->with(shard_of(asked->key, options_.shards), look_up);
+        if (absent) done.error = absent;
+      }
+      if (const std::size_t bytes = copied.value_or(0); bytes != 0) copied_bytes_ -= bytes;
     } else {
       const std::uint64_t client_id = xxh3_64(as_bytes(in.peer->address));
       done = co_await host_->propose(shard_of(asked->key, options_.shards), in.arguments, limit, client_id);
@@ -133,14 +141,20 @@ class store {
     }
   }
 
-  // Runs on the shard's thread.
+  // Runs on the shard's thread. One barrier may release many reads, so it leaves `copied` empty while the server's
+  // thread has yet to take many bytes.
   awaitable<void> read(node_type& node, const raft::kv::machine& pairs, std::string_view key, duration limit,
-                       raft::outcome& done) const {
+                       raft::outcome& done, std::optional<std::size_t>& copied) {
+    constexpr std::size_t large_bytes = 16 << 10, most_copied_bytes = 8 << 20;
     if (node.core().leader() != options_.host.id) limit = std::min(limit, options_.request_limit);
     done.error = co_await node.read_barrier(limit);
     done.leader = node.core().leader();
     if (done.error) co_return;
     const raft::kv::item* const found = pairs.find(key);
+    const std::size_t bytes = found && found->value.size() >= large_bytes ? found->value.size() : 0;
+    if (bytes != 0 && copied_bytes_ >= most_copied_bytes) co_return;
+    if (bytes != 0) copied_bytes_ += bytes;
+    copied = bytes;
     encode(done.result, found ? raft::kv::result{raft::kv::outcome::ok, found->revision, found->value}
                               : raft::kv::result{raft::kv::outcome::absent, 0, {}});
   }
@@ -171,6 +185,7 @@ class store {
   Env& env_;
   const store_options options_;
   const std::unique_ptr<host_type> host_;
+  std::atomic<std::size_t> copied_bytes_ = 0;  // of large values, on their way between the threads
   rpc_service service_;
   rpc_service operators_;
   basic_server<Env> server_;
