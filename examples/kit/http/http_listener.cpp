@@ -3,6 +3,8 @@
 // place here are the same in versions 0.6.16 and 0.7.9.
 #include "kit/http/http_listener.hpp"
 
+#include "kit/http/http_visit.hpp"
+
 #include <lockstep/async/wait_list.hpp>
 
 #include <poll.h>
@@ -18,6 +20,7 @@ namespace lockstep::examples {
 namespace {
 
 using namespace std::chrono_literals;
+using visit = http_visit;
 using url_rules = restinio::parse_query_traits::relaxed;
 
 restinio::http_status_line_t status_line(std::uint16_t status) {
@@ -32,30 +35,10 @@ restinio::http_status_line_t status_line(std::uint16_t status) {
   return {http_status_code_t(status), ""};
 }
 
-/// What a listener knows of an open connection.
-struct visit {
-  /// @return false if the listener's connections hold too much already. Probes and other short answers always fit.
-  [[nodiscard]] bool has_room_for(std::size_t bytes) const { return bytes <= (64 << 10) || *all_held < (256 << 20); }
-  void hold(std::size_t bytes) { *all_held += bytes - std::exchange(held, bytes); }
-  void on_response(std::size_t bytes) { hold(unwritten += bytes); }
-  void on_written(std::size_t bytes) {
-    write_time_left.reset();
-    unwritten -= std::min(bytes, unwritten);
-    if (unwritten == 0) hold(0);
-  }
-
-  int socket = -1;
-  std::shared_ptr<std::size_t> all_held;
-  std::size_t held = 0;  // a response takes its memory until all of it is written
-  std::size_t unwritten = 0;
-  std::optional<duration> time_left{};  // for the request that is being read; it stands still during a write
-  std::optional<duration> write_time_left{};
-};
-
 class restinio_exchange final : public http_exchange {
  public:
-  restinio_exchange(restinio::request_handle_t asked, std::weak_ptr<visit> in)
-      : asked_(std::move(asked)), visit_(std::move(in)) {}
+  restinio_exchange(restinio::request_handle_t asked, const std::shared_ptr<visit>& in)
+      : asked_(std::move(asked)), visit_(in), upload_(in->upload.take()) {}
 
   [[nodiscard]] std::string_view verb() const override { return asked_->header().method().c_str(); }
   [[nodiscard]] const std::string& target() const override { return asked_->header().request_target(); }
@@ -99,7 +82,7 @@ class restinio_exchange final : public http_exchange {
 
   void respond(std::uint16_t status, std::string content) override {
     if (const std::shared_ptr<visit> open = visit_.lock()) {
-      if (verb() == "GET" && !open->has_room_for(content.size())) {
+      if (verb() == "GET" && !open->response.has_room_for(content.size())) {
         status = 503;
         headers = {{"Content-Type", "application/json"}, {"Retry-After", "1"}};
         content = R"({"error":"overloaded: too many answers wait for slow clients"})"
@@ -185,6 +168,7 @@ class restinio_exchange final : public http_exchange {
 
   const restinio::request_handle_t asked_;
   const std::weak_ptr<visit> visit_;
+  const byte_share upload_;
   std::optional<restinio::response_builder_t<restinio::chunked_output_t>> chunks_;
   bool has_sent_head_ = false;
 };
@@ -197,15 +181,20 @@ thread_local bool owes_continue = false;
 thread_local std::uint16_t owes_refusal = 0;
 /// Likewise, the bytes of content that the parser has just taken.
 thread_local std::size_t parsed_bytes = 0;
+/// The connection whose read is being parsed. Null for a pipelined request that was in the buffer already.
+thread_local visit* reading = nullptr;
 
 /// Reads on after the answer, because closing with unread bytes would reset the connection, and destroy the answer.
 /// The listener ends it when `in` has no time left.
 awaitable<void> refuse_and_close(real::stream over, std::shared_ptr<visit> in, std::uint16_t status) {
   in->time_left = 5s;
+  in->upload.set(0);
   const std::string reason = status_line(status).reason_phrase();
-  const std::string content = R"({"error":")" + reason + "\"}\n";
+  const std::string content =
+      R"({"error":")" + (status == 503 ? "overloaded: too many uploads are under way; nothing was changed" : reason) +
+      "\"}\n";
   std::string bytes =
-      "HTTP/1.1 " + std::to_string(status) + " " + reason +
+      "HTTP/1.1 " + std::to_string(status) + " " + reason + (status == 503 ? "\r\nRetry-After: 1" : "") +
       "\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: " + std::to_string(content.size()) +
       "\r\n\r\n" + content;
   co_await asio::async_write(over, asio::buffer(bytes), use_awaitable);
@@ -276,9 +265,12 @@ class http_socket {
  private:
   template <class Handler>
   void read(asio::mutable_buffer into, Handler parse) {
-    stream_.async_read_some(into, [parse = std::move(parse)](std::error_code ec, std::size_t size) mutable {
+    stream_.async_read_some(into, [this, parse = std::move(parse)](std::error_code ec, std::size_t size) mutable {
       owes_refusal = ec ? 0 : 400;  // if the parser closes the connection
+      const std::shared_ptr<visit> open = place_;
+      reading = open.get();
       parse(ec, size);
+      reading = nullptr;
       owes_refusal = 0;
     });
   }
@@ -298,6 +290,13 @@ int refusing_with(std::uint16_t status, int result) {
   return result;
 }
 
+/// Content of an announced length is admitted whole, so only a chunked upload can be refused halfway.
+int admit_content(const void* context, int result) {
+  if (result < 0) return refusing_with(413, result);
+  const std::size_t bytes = static_cast<const restinio::impl::http_parser_ctx_t*>(context)->m_body.capacity();
+  return !reading || reading->upload.try_grow_to(bytes) ? result : refusing_with(503, -1);
+}
+
 auto parser_settings() {
   static const auto usual = restinio::impl::create_parser_settings<traits::http_methods_mapper_t>();
   auto made = usual;
@@ -306,7 +305,7 @@ auto parser_settings() {
     head.http_minor(parser->http_minor);  // RESTinio leaves it at 1
     owes_continue =
         parser->http_minor >= 1 && ::strncasecmp(head.get_field_or("Expect", "").c_str(), "100-continue", 12) == 0;
-    return refusing_with(413, usual.on_headers_complete(parser));
+    return admit_content(parser->data, usual.on_headers_complete(parser));
   };
   made.on_header_field = [](auto* parser, const char* at, std::size_t size) {
     return refusing_with(431, usual.on_header_field(parser, at, size));
@@ -316,7 +315,7 @@ auto parser_settings() {
   };
   made.on_body = [](auto* parser, const char* at, std::size_t size) {
     parsed_bytes += size;
-    return refusing_with(413, usual.on_body(parser, at, size));
+    return admit_content(parser->data, usual.on_body(parser, at, size));
   };
   return made;
 }
@@ -379,8 +378,9 @@ class doorway : public std::enable_shared_from_this<doorway> {
           parsed_bytes = 0;
           const auto self = of.lock();
           if (!self || !self->answer_) return asked->create_response(status_line(503)).connection_close().done();
-          const std::weak_ptr<visit> in = self->visits_.at(asked->connection_id());
-          in.lock()->time_left.reset();
+          reading = nullptr;
+          const std::shared_ptr<visit> in = self->visits_.at(asked->connection_id()).lock();
+          in->time_left.reset();
           self->answer_(std::make_shared<restinio_exchange>(asked, in));
           return restinio::request_accepted();
         });
@@ -409,14 +409,14 @@ class doorway : public std::enable_shared_from_this<doorway> {
   void serve(real::stream accepted, const std::shared_ptr<connection_settings>& settings) {
     using connection = restinio::impl::connection_t<traits>;
     const restinio::connection_id_t id = ++connections_;
-    const auto leave = [id, of = weak_from_this()](visit* ended) {
-      ended->hold(0);
+    const auto leave = [id, of = weak_from_this()](const visit* ended) {
       delete ended;
       const auto self = of.lock();
       if (self && self->visits_.size() >= self->max_connections_) self->pause_.cancel();
       if (self) self->visits_.erase(id);
     };
-    std::shared_ptr<visit> place(new visit{accepted.native_handle(), held_}, leave);
+    std::shared_ptr<visit> place(new visit{accepted.native_handle(), byte_share(uploads_), byte_share(responses_)},
+                                 leave);
     visits_[id] = place;
     std::make_shared<connection>(id, http_socket(std::move(accepted), std::move(place), read_timeout_), settings,
                                  restinio::endpoint_t(), connection::lifetime_monitor_t(nullptr))
@@ -428,7 +428,8 @@ class doorway : public std::enable_shared_from_this<doorway> {
   const std::size_t max_connections_;
   const duration read_timeout_;
   std::map<restinio::connection_id_t, std::weak_ptr<visit>> visits_;
-  const std::shared_ptr<std::size_t> held_ = std::make_shared<std::size_t>();
+  const std::shared_ptr<std::size_t> uploads_ = std::make_shared<std::size_t>();
+  const std::shared_ptr<std::size_t> responses_ = std::make_shared<std::size_t>();
   real::timer pause_;
   real::timer tick_;
   restinio::connection_id_t connections_ = 0;

@@ -56,6 +56,7 @@ struct http_options {
   duration read_timeout = std::chrono::minutes(1);
 };
 
+/// A large upload gets 503 while 256 MiB of others are arriving or being handled.
 /// Thread safety: none; everything on the environment's executor, which must belong to an io_context.
 class http_listener {
  public:

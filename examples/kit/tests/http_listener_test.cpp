@@ -55,11 +55,13 @@ struct large_answers {
   }
 
   /// Returns the status, and reads no further.
-  std::string get(const std::string& path) {
+  std::string get(const std::string& path) { return ask("GET " + path + " HTTP/1.1\r\n\r\n"); }
+  std::string ask(const std::string& request) {
     asio::ip::tcp::socket& client = clients.emplace_back(io);
     client.connect({asio::ip::make_address("127.0.0.1"), listener->local.port});
-    asio::write(client, asio::buffer("GET " + path + " HTTP/1.1\r\n\r\n"));
-    while (client.available() == 0) io.run_one();
+    bool is_sent = false;
+    asio::async_write(client, asio::buffer(request), [&](auto, auto) { is_sent = true; });
+    while (!is_sent || client.available() == 0) io.run_one();
     std::string head(12, ' ');
     client.read_some(asio::buffer(head));
     return head.substr(9);
@@ -103,6 +105,24 @@ TEST(http_listener, slow_readers_together_hold_a_bounded_number_of_bytes) {
   std::string status;
   for (int i = 0; i < 100 && status != "200"; ++i) status = server.get("/");
   EXPECT_EQ(status, "200");
+}
+
+TEST(http_listener, uploads_together_hold_a_bounded_number_of_bytes) {
+  large_answers server(1, 1min);
+  const std::string put = "PUT / HTTP/1.1\r\n";
+  const std::string large = put + "Expect: 100-continue\r\nContent-Length: 16777216\r\n\r\n";
+  for (int i = 0; i < 15; ++i) EXPECT_EQ(server.ask(large), "100");
+  EXPECT_EQ(server.ask(put + "Content-Length: 16777216\r\n\r\n" + std::string(16 << 20, ' ')), "200");
+  EXPECT_EQ(server.ask(large), "503");  // the handler still holds that content
+  server.last.reset();
+  EXPECT_EQ(server.ask(large), "100");
+  const std::string chunks = "20000\r\n" + std::string(0x20000, ' ') + "\r\n0\r\n\r\n";
+  EXPECT_EQ(server.ask(put + "Transfer-Encoding: chunked\r\n\r\n" + chunks), "503");
+  EXPECT_EQ(server.ask(put + "Content-Length: 2\r\n\r\n{}"), "200");
+  server.clients.clear();
+  std::string status;
+  for (int i = 0; i < 100 && status != "100"; ++i) status = server.ask(large);
+  EXPECT_EQ(status, "100");
 }
 
 }  // namespace
