@@ -117,7 +117,7 @@ TEST(host_links, a_busy_connection_does_not_hide_that_a_leader_has_stepped_down)
   (void)c.seconds_to_commit(3, 10);
   c.visit(1, 3, [](hosts::host::node_type& node, tape&) {
     using core_type = std::remove_cvref_t<decltype(node.core())>;
-    (void)const_cast<core_type&>(node.core()).resign("the test says so");
+    (void)const_cast<core_type&>(node.core()).resign("as leader it could not write");
   });
   EXPECT_LT(c.seconds_of([&] { c.commit(3, "next"); }), 3);
   EXPECT_TRUE(c.is_writing());
