@@ -134,8 +134,9 @@ examples::monitored node::monitor() {
   made.metrics = [this] { return metrics(); };
   made.not_ready = [this]() -> std::string {
     if (self_.member().node().core().leader() == 0 && registrar_->why_outside().empty()) return "no leader";
-    const std::string why = trouble();
-    return why.empty() ? self_.member().node().status().not_ready : why;
+    if (!users_->is_there() || !store_->is_there()) return fault();
+    const std::string why = registrar_->why_outside();
+    return why.empty() ? escape(self_.member().node().status().not_ready) : why;
   };
   made.directory = [this] { return options_.state; };
   made.repairs = [this] { return self_.member().node().status().repairs; };

@@ -4,6 +4,7 @@ import base64
 import itertools
 import os
 import random
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -149,6 +150,24 @@ class FullDisk(Case):
         until(lambda: NO_SPACE in system.log(1))
         self.assertIn(f"skipped, {NO_SPACE}", system.answer(f"live_ctl --endpoints {system.nodes()} status"))
         self.make_room(system)
+
+    def test_live_files_stays_ready_at_the_reserve(self) -> None:
+        system = Live(self)
+        for node in system.founders:
+            system.data(node).mkdir()
+            self.mount(system.data(node) / ".replication", 16 << 20)
+        system.start()
+        system.put("before")
+        system.expect("before")
+
+        def keeps_reserve(node: int) -> bool:
+            disk = system.data(node) / ".replication"
+            with open(disk / "filling", "ab") as filling:  # again and again, because the log gives space back
+                filling.write(bytes(max(shutil.disk_usage(disk).free - (1 << 20), 0)))
+            return "except for a reserve" in system.fetch(node, "/status")[1]
+
+        for node in system.founders:
+            until(lambda: keeps_reserve(node) and system.fetch(node, "/readyz")[0] == 200 and keeps_reserve(node))
 
     def test_sharded_kv(self) -> None:
         system = Sharded(self)
