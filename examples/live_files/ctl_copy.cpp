@@ -1,9 +1,9 @@
 // live_ctl restore --to: copies an earlier state to a directory of this machine.
 #include "kit/data_directory.hpp"
-#include "live_files/content_hash.hpp"
 #include "live_files/ctl.hpp"
 #include "live_files/posix_folder.hpp"
 #include "live_files/reading.hpp"
+#include "live_files/work_queue.hpp"
 
 #include <fmt/format.h>
 
@@ -14,41 +14,81 @@ namespace {
 
 using namespace examples;
 
+// Together they stay below the 256 requests that a node takes from one connection.
+constexpr std::size_t most_open_files = 96;
+constexpr std::size_t most_requested_blocks = 128;
+
+/// A requested block costs no memory here, so TCP alone sets the pace.
+struct content_source {
+  rpc_peer& node;
+  duration limit;
+  wait_list has_room;
+  std::size_t requested = 0;
+};
+
 /// @return whether the node has served the right content.
-awaitable<bool> fetch(rpc_peer& node, const item& is, open_file& into, duration limit) {
-  content_hasher hasher;
-  into.resize(0);
-  for (std::uint64_t at = 0; at < is.size; at += block_bytes) {
+awaitable<bool> fetch(content_source& from, const item& is, file_ptr into) {
+  into->resize(0);
+  bool is_served = true;
+  const numbered_job fetch_block = [&](std::size_t number) -> awaitable<void> {
+    if (!is_served) co_return;
+    while (from.requested == most_requested_blocks) {
+      const std::error_code cancelled = co_await from.has_room.wait();
+      if (cancelled) throw std::system_error(cancelled);
+    }
+    const std::uint64_t at = std::uint64_t{number} * block_bytes;
     const byte_buffer request = value_bytes(content_request{is.hash.low, is.hash.high, at});
     const std::size_t size = std::min<std::uint64_t>(block_bytes, is.size - at);
     byte_buffer answer;
-    const rpc_status status = co_await node.call(content_method, request.view(), answer, limit);
-    if (!status.ok() || answer.size() < size) co_return false;
-    const bytes_view block = answer.view().first(size);
-    hasher.add(block);
-    if (!is_zeros(block)) into.write(at, block);
-  }
-  into.resize(is.size);
-  co_return hasher.result() == is.hash;
+    ++from.requested;
+    const rpc_status status = co_await from.node.call(content_method, request.view(), answer, from.limit);
+    --from.requested;
+    from.has_room.notify_one();
+    is_served = is_served && status.ok() && answer.size() >= size;
+    if (is_served && !is_zeros(answer.view().first(size))) into->write(at, answer.view().first(size));
+  };
+  co_await run_overlapped((is.size + block_bytes - 1) / block_bytes, most_requested_blocks, fetch_block);
+  if (!is_served) co_return false;
+  into->resize(is.size);
+  const std::optional<file_digest> written = co_await digest_of(into, is.size);
+  co_return written && written->hash == is.hash;
 }
 
 /// @return why the file is not there; empty if it is.
-awaitable<std::string> copy_file(rpc_peer& node, const std::string& path, const item& is, folder& to, duration limit) {
+awaitable<std::string> copy_file(content_source& from, const std::string& path, const item& is, folder& to) {
   const file_ptr file = to.create(path);
-  bool is_whole = co_await fetch(node, is, *file, limit);
+  bool is_whole = co_await fetch(from, is, file);
   hold_answer held;
   const byte_buffer request = value_bytes(wanted_content{is.hash, is.size, path, is.author});
   while (!is_whole && !held.is_held && held.trouble.empty()) {  // the node gets it from the others
-    const byte_buffer answer = co_await ask(node, hold_method, request.view(), limit);
+    const byte_buffer answer = co_await ask(from.node, hold_method, request.view(), from.limit);
     held = decoded<hold_answer>(answer.view());
   }
-  if (held.is_held) is_whole = co_await fetch(node, is, *file, limit);
+  if (held.is_held) is_whole = co_await fetch(from, is, file);
   if (is_whole) {
     to.set_attributes(path, is);
     co_return std::string();
   }
   (void)to.erase(path);
   co_return held.is_held ? std::string("it changed while it was read") : held.trouble;
+}
+
+/// @return the paths of the files that are not there, and why.
+awaitable<std::map<std::string, std::string>> copy_files(rpc_peer& node, const tree::items& all, folder& to,
+                                                         duration limit) {
+  node.extend_timeouts(limit);
+  const auto executor = co_await this_coro::executor;
+  content_source from{node, limit, wait_list(executor)};
+  std::map<std::string, std::string> failed;
+  auto next = all.begin();
+  const numbered_job copy_next = [&](std::size_t) -> awaitable<void> {
+    const auto one = next++;
+    if (one->second.kind != item_kind::file) co_return;
+    const std::string trouble = co_await copy_file(from, one->first, one->second, to);
+    if (!trouble.empty()) failed[one->first] = trouble;
+  };
+  co_await run_overlapped(all.size(), most_open_files, copy_next);
+  co_return failed;
 }
 
 awaitable<listing_page> list_all(rpc_peer& node, const ctl_command& command) {
@@ -86,16 +126,14 @@ awaitable<void> copy_earlier_files(real::env& env, const ctl_command& command, e
   prepare_target(command.to, command.path);
   asio::thread_pool syncing{1};
   const std::unique_ptr<folder> to = open_posix_folder(command.to, syncing);
-  std::size_t copied = 0;
   for (const auto& [path, is] : all.items) {
     if (!is_path(path)) throw std::system_error(errc::malformed);
-    std::string trouble;
     if (is.kind == item_kind::folder) to->make_folder(path);
     if (is.kind == item_kind::link) to->make_link(path, is.target);
-    if (is.kind == item_kind::file) trouble = co_await copy_file(*node, path, is, *to, command.restore_timeout);
-    copied += trouble.empty() ? 1U : 0U;
-    if (!trouble.empty()) write_out(escape(path) + ": not restored, " + escape(trouble) + "\n");
   }
+  const auto failed = co_await copy_files(*node, all.items, *to, command.restore_timeout);
+  for (const auto& [path, why] : failed) write_out(escape(path) + ": not restored, " + escape(why) + "\n");
+  const std::size_t copied = all.items.size() - failed.size();
   for (auto each = all.items.rbegin(); each != all.items.rend(); ++each) {  // last, since a folder may be read-only
     if (each->second.kind == item_kind::folder) to->set_attributes(each->first, each->second);
   }

@@ -2,6 +2,7 @@
 
 #include "kit/values.hpp"
 #include "live_files/reading.hpp"
+#include "live_files/work_queue.hpp"
 
 #include <algorithm>
 #include <cstring>
@@ -62,16 +63,24 @@ awaitable<bool> download::attempt(source from) {
 
 /// @return false: the peer cannot serve the content.
 awaitable<bool> download::learn_sums(node_id peer) {
-  while (sums_.size() * block_bytes < wanted_.size) {
-    const byte_buffer asked = request_for(sums_.size() * block_bytes);
+  constexpr std::uint64_t page_bytes = sums_at_once * block_bytes;
+  std::map<std::size_t, block_sums> pages;
+  std::error_code failed;
+  const numbered_job fetch_page = [&](std::size_t number) -> awaitable<void> {
+    if (failed) co_return;
+    const byte_buffer asked = request_for(number * page_bytes);
     byte_buffer answer;
-    const std::error_code failed = co_await of_.on.call(peer, sums_method, asked.view(), answer);
-    if (failed) co_return failed == errc::unknown_method;
-    const auto more = decoded<block_sums>(answer.view());
-    if (more.empty()) co_return false;
-    sums_.insert(sums_.end(), more.begin(), more.end());
+    const std::error_code ec = co_await of_.on.call(peer, sums_method, asked.view(), answer);
+    if (ec) failed = ec;
+    if (!ec) pages[number] = decoded<block_sums>(answer.view());
+  };
+  co_await run_overlapped((wanted_.size + page_bytes - 1) / page_bytes, of_.on.delays().files_at_once() / 8,
+                          fetch_page);
+  if (failed) co_return failed == errc::unknown_method;
+  for (const auto& [number, more] : pages) {
+    if (sums_.size() == number * sums_at_once) sums_.insert(sums_.end(), more.begin(), more.end());
   }
-  co_return true;
+  co_return sums_.size() * block_bytes >= wanted_.size;
 }
 
 /// Holes need no room. Without sums their number is unknown, and the room is checked on the way.

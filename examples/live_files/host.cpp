@@ -45,8 +45,38 @@ awaitable<byte_buffer> host::commit(bytes_view command) {
 }
 
 awaitable<std::error_code> host::call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result) {
-  const rpc_status status = co_await member->call(to, method, arguments, result, no_limit);
+  const time_point asked = now();
+  if (method == content_method) delays_.on_request();
+  allow_delay();
+  rpc_status status(errc::closed);
+  std::exception_ptr cancelled;
+  try {
+    status = co_await member->call(to, method, arguments, result, no_limit);
+  } catch (...) {
+    cancelled = std::current_exception();
+  }
+  if (method == content_method) delays_.on_answer(status.ok() ? result.size() : 0, asked, now());
+  allow_delay();
+  if (cancelled) std::rethrow_exception(cancelled);
   co_return status.code();
+}
+
+void host::on_block_served() {
+  delays_.on_served(now());
+  allow_delay();
+}
+
+void host::allow_delay() { member->node().allow_delay(delays_.allowed(leads(), now())); }
+
+awaitable<void> host::follow_links() {
+  for (;;) {
+    const time_point asked = now();
+    const int trips = leads() ? 1 : 2;
+    const std::error_code late = co_await member->node().read_barrier(link_delays::most);
+    if (!late) delays_.on_round_trip((now() - asked) / trips);
+    allow_delay();
+    co_await sleep_for(in, std::chrono::seconds(1));
+  }
 }
 
 awaitable<void> host::wait_until_applied(index_t index) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "kit/environment.hpp"
+#include "live_files/link_delays.hpp"
 #include "live_files/machine.hpp"
 
 #include <lockstep/env/timed_waits.hpp>
@@ -32,6 +33,10 @@ struct host {
   awaitable<std::error_code> call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result);
   /// Admits the requests for blocks to that peer. Other calls share their connection, so its queue must stay short.
   admission_queue<env>& blocks_from(node_id peer) { return blocks_.try_emplace(peer, in).first->second; }
+  void on_block_served();
+  /// Keeps the election timeout in proportion to the links. Runs until it is cancelled.
+  awaitable<void> follow_links();
+  [[nodiscard]] const link_delays& delays() const noexcept { return delays_; }
 
   env& in;
   std::unique_ptr<raft::basic_member<env, machine>> member;
@@ -40,7 +45,10 @@ struct host {
 
  private:
   awaitable<void> wait_until_applied(index_t index);
+  void allow_delay();
+  [[nodiscard]] bool leads() const { return member->node().core().role() == raft::role::leader; }
 
+  link_delays delays_;
   std::map<node_id, admission_queue<env>> blocks_;
 };
 

@@ -21,6 +21,7 @@ missing_files replica::missing_up_to(index_t index) const {
 awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer& result) {
   if (asked == content_method) {
     transfers_.read_block(decoded<content_request>(arguments), result);
+    space_.on.on_block_served();
   } else if (asked == sums_method) {
     const auto request = decoded<content_request>(arguments);
     const block_sums sums = co_await transfers_.read_sums(request);

@@ -5,17 +5,23 @@
 namespace lockstep::live_files {
 
 awaitable<void> outbox::run() {
-  for (;;) {
-    std::vector<finding> found = co_await scanner_.next();
+  for (std::size_t record_bytes = most_record_bytes;;) {
+    std::vector<finding> found = co_await scanner_.next(record_bytes);
     std::vector<finding> small;
     for (finding& each : found) {
       if (each.what.way == content_way::beside) {
-        large_.push(each.disk->size, [this, each] { return send_large(each); });
+        large_.push(
+            each.disk->size, [this, each] { return send_large(each); }, of_.on.delays().files_at_once());
       } else {
         small.push_back(std::move(each));
       }
     }
-    if (!small.empty()) co_await send(std::move(small));
+    if (small.empty()) continue;
+    std::size_t bytes = 0;
+    for (const finding& each : small) bytes += bytes_of(each.what);
+    const time_point began = of_.on.now();
+    co_await send(std::move(small));
+    record_bytes = of_.on.delays().next_record_bytes(bytes, of_.on.now() - began);
   }
 }
 

@@ -24,14 +24,16 @@ replica::replica(env& in, replica_options options, folder& users, folder& state)
 
 awaitable<void> replica::open(raft::node_options joining, std::string journal_directory) {
   joining.core.id = space_.options.id;
-  joining.core.election_timeout = 500ms;
+  joining.core.election_timeout = 500ms;  // on fast links; see link_delays.hpp
   joining.core.heartbeat_interval = 50ms;
   joining.log_time_follows_calendar = true;  // the history shows it
   space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files);
   for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
                             preview_method, listing_method, keep_method}) {
-    member().service().on(
-        each, [this, each](const rpc_request& in, rpc_reply& out) { return answer(each, in.arguments, out.body()); });
+    member().service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {
+      if (each == listing_method || each == preview_method) out.allow_repeat();
+      return answer(each, in.arguments, out.body());
+    });
   }
   co_await journal_.open(space_.on.in, journal_directory);
   co_await doubts_.check_folder();
@@ -70,6 +72,7 @@ awaitable<void> replica::run_parts() {
 
 awaitable<void> replica::start() {
   co_await space_.on.catch_up(space_.known.upto());
+  space_.tasks.spawn(space_.on.follow_links());
   // Contents that were held for another node before the restart may still be committed.
   std::set<content_hash> unknown = space_.contents.hashes();
   for (const auto& [path, each] : space_.files.all().all()) unknown.erase(each.hash);

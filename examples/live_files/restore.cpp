@@ -43,6 +43,7 @@ std::deque<edit> edits_back_to(const machine& files, index_t at, const std::stri
 }
 
 bool puts_file(const edit& one) { return one.is && one.is->kind == item_kind::file; }
+bool puts_large_file(const edit& one) { return puts_file(one) && one.is->size > largest_inside; }
 wanted_content content_of(const edit& one) { return {one.is->hash, one.is->size, one.path, one.is->author}; }
 
 /// The room that the history needs for the contents that these edits take out of the folder.
@@ -106,12 +107,13 @@ awaitable<restore_result> prepare(workspace& of, transfers& contents, const rest
 
   // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
   left = edits_back_to(of.files, *at, asked.path);
-  for (const edit& each : left) {
-    if (!puts_file(each)) continue;
-    const wanted_content wanted = content_of(each);
+  const numbered_job fetch = [&](std::size_t number) -> awaitable<void> {
+    if (!puts_file(left[number])) co_return;
+    const wanted_content wanted = content_of(left[number]);
     const hold_answer here = co_await contents.hold(wanted, time_point::max());
-    if (!here.is_held) result.failed[each.path] = here.trouble;
-  }
+    if (!here.is_held) result.failed[wanted.path] = here.trouble;
+  };
+  co_await run_overlapped(left.size(), of.on.delays().files_at_once(), fetch);
   if (!result.failed.empty()) {
     result.refusal = "old versions are missing, so nothing was restored; start all nodes, or restore single paths";
     co_return result;
@@ -178,13 +180,23 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
     if (puts_file(each)) contents.pin(each.is->hash);
   }
 
-  while (!left.empty()) {
+  // Large files are spread side by side. Small ones are read one record at a time, because an edit holds their content.
+  std::deque<std::string> troubles(left.size());
+  const numbered_job spread = [&](std::size_t number) -> awaitable<void> {
+    if (puts_large_file(left[number])) troubles[number] = co_await attach_content(contents, left[number]);
+  };
+  for (std::size_t prepared = 0, record_bytes = most_record_bytes; !left.empty();) {
+    if (prepared == 0) {
+      prepared = std::min<std::size_t>(left.size(), most_edits);
+      co_await run_overlapped(prepared, of.on.delays().files_at_once(), spread);
+    }
     change made;
-    for (std::size_t bytes = 0; !left.empty() && bytes < most_record_bytes && made.edits.size() < most_edits;
-         left.pop_front()) {
+    std::size_t bytes = 0;
+    for (; prepared != 0 && bytes < record_bytes; --prepared, left.pop_front()) {
       edit& next = left.front();
-      std::string trouble;
-      if (puts_file(next)) trouble = co_await attach_content(contents, next);
+      std::string trouble = std::move(troubles.front());
+      troubles.pop_front();
+      if (puts_file(next) && !puts_large_file(next)) trouble = co_await attach_content(contents, next);
       bytes += bytes_of(next);
       if (trouble.empty()) {
         made.edits.push_back(std::move(next));
@@ -192,7 +204,9 @@ awaitable<restore_result> restore(workspace& of, transfers& contents, restore_re
         result.failed[next.path] = trouble;
       }
     }
+    const time_point began = of.on.now();
     co_await commit_restored(of, made, result);
+    record_bytes = of.on.delays().next_record_bytes(bytes, of.on.now() - began);
   }
   co_return result;
 }

@@ -70,8 +70,9 @@ time_point scanner::next_due() const {
 }
 
 /// Returns existing items, parents first, and then removals, children first.
-awaitable<std::vector<finding>> scanner::next() {
+awaitable<std::vector<finding>> scanner::next(std::size_t most_bytes) {
   batch found;
+  found.most_bytes = most_bytes;
   for (;;) {
     going_.clear();
     if (gone_.empty()) gone_since_ = of_.on.now();

@@ -32,7 +32,7 @@ class scanner {
   void add_all(sweep why);
 
   /// Waits for edits and returns those for one record. Their paths are busy from then on.
-  awaitable<std::vector<finding>> next();
+  awaitable<std::vector<finding>> next(std::size_t most_bytes);
   /// Whether a finding with its hash is an edit. If not, it is noted as seen.
   bool is_edit(const finding& found);
   /// Whether the other nodes lack a finding's content.
@@ -56,7 +56,8 @@ class scanner {
   struct batch {
     std::vector<finding> all;
     std::size_t bytes = 0;
-    [[nodiscard]] bool is_full() const { return all.size() >= most_edits || bytes >= most_record_bytes; }
+    std::size_t most_bytes = most_record_bytes;
+    [[nodiscard]] bool is_full() const { return all.size() >= most_edits || bytes >= most_bytes; }
   };
 
   [[nodiscard]] time_point next_due() const;

@@ -12,7 +12,8 @@ std::shared_ptr<transfers::job> transfers::job_for(const wanted_content& wanted)
   std::shared_ptr<job>& one = jobs_[wanted.hash];
   if (one) return one;
   one = std::make_shared<job>(job{download(of_, wanted, counters_), std::nullopt});
-  queue_.push(wanted.size, [this, one] { return run(one); });
+  queue_.push(
+      wanted.size, [this, one] { return run(one); }, of_.on.delays().files_at_once());
   return one;
 }
 

@@ -71,7 +71,7 @@ struct change {
   std::vector<edit> edits;
 };
 
-/// Limits of one change, so that it does not delay a heartbeat for long.
+/// Limits of one change, so that it does not delay other edits for long. Long links allow more bytes.
 inline constexpr std::size_t most_edits = 1000;
 inline constexpr std::size_t most_record_bytes = 192 * 1024;
 inline std::size_t bytes_of(const edit& one) {

@@ -73,20 +73,59 @@ def shards(link: Link, count: int, size: int, trial: Trial) -> None:
     trial.like_tcp(seconds, 2, count * size, link)
 
 
-def files(link: Link, size: int, trial: Trial) -> None:
-    site, leader = trial.site, partial(trial.site.leader_of, "--cluster live_files")
-    site.shape(SERVERS, link)
+def start_live_files(site: Site) -> Callable[[], tuple[int, int]]:
+    leader = partial(site.leader_of, "--cluster live_files")
     for node in SERVERS:
         site.start(node, f"live_node --id {node} --listen {host(node)}:7101 --peer {PEERS} --folder files{node}")
     until("all nodes are ready", lambda: leader()[0])
+    return leader
+
+
+def save_files(author: int, count: int, size: int) -> float:
+    """Returns the seconds until all nodes have them."""
+    for name in range(count):
+        Path(random_file(size)).rename(f"files{author}/{name}")
+    copies = [Path(f"files{node}/{name}") for node in SERVERS for name in range(count)]
+    return seconds_of(lambda: until("all have the files", lambda: all(map(Path.exists, copies))))
+
+
+def files(link: Link, count: int, size: int, trial: Trial) -> None:
+    site = trial.site
+    site.shape(SERVERS, link)
+    leader = start_live_files(site)
     author, term = leader()
     before = site.bytes_from(author)
-    Path(random_file(size)).rename(f"files{author}/large")
-    copies = [Path(f"files{node}/large") for node in SERVERS]
-    seconds = seconds_of(lambda: until("all have the file", lambda: all(map(Path.exists, copies))))
-    trial.at_most("bytes per byte", (site.bytes_from(author) - before) / (2 * size), BYTES_PER_BYTE)
+    seconds = save_files(author, count, size)
+    sent = site.bytes_from(author) - before
+    trial.at_most("bytes per byte", sent / (2 * count * size), BYTES_PER_BYTE)
+    until("all nodes are ready", leader)
     trial.at_most("elections", leader()[1] - term, 0)
-    trial.like_tcp(seconds, 2, size, link)
+    trial.like_tcp(seconds, 2, count * size, link)
+
+
+def copy_files(count: int, size: int, trial: Trial) -> None:
+    site, link, ctl = trial.site, Link(100, 150), f"live_ctl --endpoints {host(1)}:7101"
+    start_live_files(site)
+    save_files(1, count, size)
+    index = json.loads(site.run(NEAR, f"{ctl} status -o json"))[0]["applied"]
+    site.shape([FAR], link)
+    seconds = seconds_of(lambda: site.run(FAR, f"{ctl} restore --at {index} --to copy"))
+    site.run(NEAR, "diff -r files1 copy")
+    trial.like_tcp(seconds, FAR, count * size, link)
+
+
+def slow_shard_reader(trial: Trial) -> None:
+    """Small answers come first, so the server does not expect the large ones."""
+    site, program = trial.site, f"sharded_kv --machines {PEERS} --timeout 60s"
+    site.shape(SERVERS, Link(1000, 100))
+    server, *_ = [site.start(node, f"{program} node --id {node} --shards 1 --threads 2") for node in SERVERS]
+    until("machine 1 leads", lambda: site.leader_of("--cluster 'sharded_kv in 1 shards' --group 0")[0] == 1)
+    until("the shard takes writes", lambda: site.run(NEAR, f"{program} put first 1"))
+    idle = megabytes_of(server, "VmHWM")
+    site.shape([FAR], Link(20, 20))
+    site.start(FAR, f"{program} bench --clients 256 --keys 1 --value-size 1MiB --reads 100")
+    until("eight answers have arrived", lambda: site.bytes_to(FAR) > 8 * MIB)
+    trial.at_most("MB more memory", megabytes_of(server, "VmHWM") - idle, 40)
 
 
 def slow_answer(trial: Trial) -> None:
@@ -205,14 +244,19 @@ CASES: dict[str, Callable[[Trial], None]] = {
     "burst_100mbit": partial(writes, Link(100, 20), 200, 256 * KIB),
     "shards_4mbit": partial(shards, Link(4, 20), 2, MIB),
     "shards_300ms": partial(shards, Link(100, 300), 64, 256 * KIB),
-    "files_4mbit": partial(files, Link(4, 20), 2 * MIB),
-    "files_300ms": partial(files, Link(100, 300), 24 * MIB),
+    "files_1mbit": partial(files, Link(1, 300), 1, 2 * MIB),
+    "small_files_1mbit": partial(files, Link(1, 300), 16, 100_000),
+    "files_4mbit": partial(files, Link(4, 20), 1, 2 * MIB),
+    "files_300ms": partial(files, Link(100, 300), 1, 24 * MIB),
+    "copy_file": partial(copy_files, 1, 24 * MIB),
+    "copy_files": partial(copy_files, 200, 50_000),
     "overload_1.3": partial(overload, 1.3),
     "overload_10": partial(overload, 10),
     "slow_answer": slow_answer,
     "through_follower": through_follower,
     "released_client": released_client,
     "slow_reader": slow_reader,
+    "slow_shard_reader": slow_shard_reader,
     "backup": backup,
     "snapshot_with_cuts": snapshot_with_cuts,
     "chat": chat,

@@ -268,10 +268,7 @@ void edit_everywhere(sim::simulation& run) {
   all->play();
 }
 
-/// Saves files at a follower. They must cross each link once, at half its rate or more, and cause no election.
-bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, std::size_t file_bytes) {
-  std::array<site, 3> sites;
-  sim::world world(1);
+void start_on_links(sim::world& world, std::array<site, 3>& sites, std::uint64_t mbit, duration round_trip) {
   world.net().options.bytes_per_second = mbit * 125'000;
   world.net().options.latency = round_trip / 2;
   world.net().options.buffer_bytes = 32 << 20;
@@ -284,6 +281,32 @@ bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, s
     at.computer->start([&at, id](sim::env& env) { return take_part(env, at, id, 64 << 20); });
   }
   world.run_for(20s);
+}
+
+/// The leader falls silent while it sends a file, as when TCP repairs a loss. @return whether it stays.
+bool keeps_silent_leader(std::uint64_t mbit, duration round_trip, std::size_t file_bytes, duration silence) {
+  std::array<site, 3> sites;
+  sim::world world(1);
+  start_on_links(world, sites, mbit, round_trip);
+  const auto& core = sites[0].running->member().node().core();
+  const auto term = core.term();
+  const site& leader = sites.at(core.leader() - 1);
+  leader.disk.users().create("file")->write(0, as_bytes(std::string(file_bytes, 'x')));
+  leader.running->space().look_at("file", hint::written);
+  world.run_for(2s);
+  leader.computer->pause();
+  world.run_for(silence);
+  leader.computer->resume();
+  world.run_for(3s);
+  std::cout << silence / 1ms << " ms of silence at " << mbit << " Mbit/s: " << core.term() - term << " elections\n";
+  return core.term() == term;
+}
+
+/// Saves files at a follower. They must cross each link once, at half its rate or more, and cause no election.
+bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, std::size_t file_bytes) {
+  std::array<site, 3> sites;
+  sim::world world(1);
+  start_on_links(world, sites, mbit, round_trip);
   const auto& core = sites[0].running->member().node().core();
   const auto term = core.term();
   const site &leader = sites.at(core.leader() - 1), &author = sites[core.leader() % sites.size()];
@@ -309,8 +332,10 @@ bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, s
 }
 
 bool crosses_all_links() {
-  const std::array passed{crosses_links(1, 20ms, 8, 1 << 20), crosses_links(1, 100ms, 20, 100'000),
-                          crosses_links(200, 300ms, 1, 24 << 20)};
+  const std::array passed{crosses_links(1, 20ms, 8, 1 << 20),          crosses_links(1, 100ms, 20, 100'000),
+                          crosses_links(200, 300ms, 1, 24 << 20),      crosses_links(50, 300ms, 64, 140'000),
+                          crosses_links(50, 300ms, 50, 100'000),       keeps_silent_leader(1, 20ms, 1 << 20, 3s),
+                          keeps_silent_leader(1000, 300ms, 1, 1500ms), !keeps_silent_leader(1000, 1ms, 1 << 20, 800ms)};
   return std::ranges::count(passed, false) == 0;
 }
 
