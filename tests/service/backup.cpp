@@ -1,4 +1,5 @@
 // A client's backup of a running group, and the group that is restored from it.
+#include "lockstep/raft/operators.hpp"
 #include "lockstep/raft/recover.hpp"
 
 #include "banks.hpp"
@@ -35,6 +36,24 @@ class service_backup : public service_fixture {
     return get(restored.apply(v1::deposit{"ann", 5}, 10s)).balance;
   }
 
+  /// Cuts the visitor's connections every second, and lets `by` deposit in between. @return the bytes that it was sent.
+  std::uint64_t bytes_despite_cuts(awaitable<snapshot_info> call, const std::vector<sim::node*>& senders,
+                                   v1::service::client<sim::env>& by) {
+    sim::network& net = run.in().net();
+    for (int i = 0; i < 30; ++i) (void)get(by.apply(v1::deposit{std::to_string(i) + std::string(100'000, 'x'), 5}));
+    net.options.buffer_bytes = 64 << 10;
+    for (const sim::node* each : senders) net.limit_bandwidth(*each, visitor().on(), 1'000'000);
+    const auto copying = begin(std::move(call));
+    for (int cuts = 0; cuts < 10 && !run.in().run_until([&] { return copying->ended; }, 1s); ++cuts) {
+      (void)get(by.apply(v1::deposit{"bob", 5}));
+      for (const sim::node* each : senders) (void)net.reset(*each, visitor().on());
+    }
+    (void)get(copying);
+    std::uint64_t bytes = 0;
+    for (const sim::node* each : senders) bytes += net.bytes_sent(*each, visitor().on());
+    return bytes;
+  }
+
   const cluster anew{"bank", {{4, "visitor:7101"}}};
   v1::service::client<sim::env> client{visitor(), group.cluster()};
   v1::service::client<sim::env> restored{visitor(), anew};
@@ -63,6 +82,40 @@ TEST_F(service_backup, goes_on_at_another_member_when_its_own_dies) {
   ASSERT_FALSE(copying->ended);
   group.member(1).crash();
   EXPECT_GT(get(copying).state_bytes, 3'000'000U);
+  EXPECT_EQ(deposit_after_restoring(), 10);
+}
+
+TEST_F(service_backup, resumes_after_a_cut) {
+  (void)deposit();
+  EXPECT_LT(bytes_despite_cuts(back_up(), {&group.member(1), &group.member(2), &group.member(3)}, client), 4'000'000U);
+  EXPECT_EQ(deposit_after_restoring(), 10);
+}
+
+awaitable<void> serve_log_backups(sim::env& on, cluster alone) {
+  v1::service::state_type state;
+  node_options options;
+  options.snapshot_after_bytes = 0;
+  const auto member = co_await v1::service::open(on, alone, 1, state, "/data", options);
+  operator_options rules;
+  rules.backs_up_log = true;
+  serve_operators(on, member->untyped().service(), member->untyped().node(), rules);
+  co_await member->run();
+}
+
+awaitable<snapshot_info> back_up_log(sim::env& on) {
+  basic_rpc_client<sim::env> members(on, rpc_client_options({address("keeper:7101")}, client_purpose, "bank"));
+  detail::backup_taker<sim::env> taker(on, members, "/backup");
+  byte_buffer request;
+  write_value(request, operator_request());
+  co_return co_await taker.run(on.now() + 10s, operator_backup_method, request.view());
+}
+
+TEST_F(service_backup, of_a_log_resumes_after_a_cut) {
+  const cluster alone{"bank", {{1, "keeper:7101"}}};
+  sim::node& keeper = run.add("keeper", [alone](sim::env& on) { return serve_log_backups(on, alone); });
+  v1::service::client<sim::env> by(visitor(), alone);
+  (void)get(by.apply(v1::deposit{"ann", 5}));
+  EXPECT_LT(bytes_despite_cuts(back_up_log(visitor()), {&keeper}, by), 4'000'000U);
   EXPECT_EQ(deposit_after_restoring(), 10);
 }
 

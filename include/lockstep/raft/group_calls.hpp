@@ -11,7 +11,7 @@
 //   L+2 any_shape     nothing                                   | at | its effective shape |        every member
 //   L+3 stale_read    a query, answered without a quorum        | at | its answer |                 every member
 //   L+4 snapshot      nothing                                   | at |                              the leader
-//   L+5 backup        nothing                                   a stream of items                   every member
+//   L+5 backup        nothing, or a first item                  a stream of items                   every member
 //   L+6 member_view   nothing                                   a member_view (base/values.hpp)     every member
 //   L+7 check_state   nothing                                   | at |, where all states are equal  every member
 //   L+10 batch        | method u32 | request (text) | … |       a stream of items                   as `method`
@@ -35,8 +35,10 @@
 // A batch has up to 1,024 requests of propose (commands only), read or stale_read. Its items, joined, are the result
 // in raft/batch_format.hpp. A member of an older release answers unknown_method.
 //
-// The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 |. The others are the bytes
-// of that snapshot's file. With size 0 they are the encoded records of the log, from the first up to `at`.
+// The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 | skipped u64 |. The others
+// are the bytes of that snapshot's file after the skipped ones. With size 0 they are the encoded records of the log,
+// after the skipped ones and up to `at`. After a broken transfer the client states in that form what it has. A member
+// that cannot continue from there skips nothing, and an older release leaves the field out.
 //
 // A program may serve its own methods under other numbers.
 #pragma once

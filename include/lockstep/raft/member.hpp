@@ -181,7 +181,7 @@ class basic_member_base : basic_leader_route<Env> {
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
   void answer_from_state(const rpc_request& in, rpc_reply& out);
   bool begin_answer_from_state(rpc_reply& out);
-  awaitable<void> answer_backup(rpc_item_writer& out);
+  awaitable<void> answer_backup(const rpc_request& in, rpc_item_writer& out);
   awaitable<void> answer_watch(std::uint32_t method, const rpc_request& in, rpc_item_writer& out);
   awaitable<void> catch_up();
   [[nodiscard]] duration limit_of(const rpc_request& in) const { return detail::limit_of(in, this->env().now()); }

@@ -140,6 +140,8 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// @param time_ns  is set to a log time that no record in it exceeds.
   /// @throws system_error: closed, no_space_on_device, corrupt, diverged (another member disputes this state).
   awaitable<std::unique_ptr<typename store_type::reader>> open_snapshot(std::uint64_t& time_ns);
+  /// Opens the result of an earlier open_snapshot() again. @return null if it was replaced, or is disputed by now.
+  [[nodiscard]] std::unique_ptr<typename store_type::reader> reopen_snapshot(const snapshot_id& id);
 
   /// Compares this node's whole state with those of all other members, however large it is. That takes up to two
   /// periods of node_options::checks, plus the time to hash it.

@@ -103,12 +103,12 @@ struct node_operators {
   }
 
   awaitable<void> back_up(const rpc_request& in, rpc_item_writer& out) const {
-    (void)admit_operator(options, in, false);
+    const operator_request asked = admit_operator(options, in, false);
     if (options.backs_up_log) {
       co_await catch_up_for_backup(node);
-      co_return co_await send_log_as_backup(node, out);
+      co_return co_await send_log_as_backup(node, as_bytes(asked.arguments), out);
     }
-    outgoing_backup<Env> backup;
+    outgoing_backup<Env> backup(as_bytes(asked.arguments));
     co_await open_backup(node, backup);
     co_await backup.send(out);
   }

@@ -15,12 +15,27 @@ awaitable<void> without_result(awaitable<Result> call) {
   (void)co_await std::move(call);
 }
 
+/// Slows the links to the operator down, and cuts each within a second.
+inline void cut_console(site& in) {
+  sim::world& world = in.run.in();
+  for (machine* each : in.members()) {
+    world.net().limit_bandwidth(each->host, in.console.host, 10'000);
+    world.at(world.elapsed() + up_to(in.random, 1s), [&in, &world, each] {
+      (void)world.net().reset(each->host, in.console.host);
+      world.net().limit_bandwidth(each->host, in.console.host, 0);
+    });
+  }
+}
+
 inline void back_up(site& in) {
   const page before = in.audit();
+  const bool is_cut = in.random.chance(0.5);
+  if (is_cut) cut_console(in);
   const auto copy = [](office_client& by) { return without_result(by.untyped().back_up(backup_directory, 5s)); };
   in.insist("no backup is made", [&] { return in.command(copy); });
   in.backups.push_back({in.console.copy_of(backup_directory), before.newest, before.version});
   in.run.tell("  backup " + std::to_string(in.backups.size()) + " is made");
+  if (is_cut) in.pass(1s);
 }
 
 /// Ends the old group, and keeps the clients away from the machines until reopen(). Beside the `heir`, at most one

@@ -3,6 +3,7 @@
 
 #include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/base/fields.hpp"
+#include "lockstep/base/values.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/detail/record_patch.hpp"
 #include "lockstep/raft/commit_file.hpp"
@@ -19,17 +20,18 @@
 
 namespace lockstep::raft::detail {
 
-/// The first item of backup_method.
+/// The first item of backup_method. As its arguments, it says what a broken transfer has delivered.
 struct backup_head {
   snapshot_id id;
   group_id group = 0;
   std::uint64_t log_time = 0;
+  std::uint64_t skipped = 0;  ///< bytes of the snapshot, or records of the log, that the client has already
 
   [[nodiscard]] bool is_of_log() const noexcept { return id.bytes == 0; }
 
   [[nodiscard]] byte_buffer encode() const {
     byte_buffer to;
-    field_writer(to).at(id.at).number(id.bytes).number(id.checksum).number(group).number(log_time);
+    field_writer(to).at(id.at).number(id.bytes).number(id.checksum).number(group).number(log_time).number(skipped);
     return to;
   }
   static backup_head decode(bytes_view bytes) {
@@ -41,8 +43,11 @@ struct backup_head {
     head.group = from.number<group_id>();
     head.log_time = from.number<std::uint64_t>();
     if (!from.good()) throw system_error(errc::malformed, "cannot decode the head of a backup");
+    const auto count = from.number<std::uint64_t>();
+    if (from.good()) head.skipped = count;  // earlier releases send none
     return head;
   }
+  static backup_head of_request(bytes_view arguments) { return arguments.empty() ? backup_head() : decode(arguments); }
 };
 
 /// Makes one backup. Thread safety: none.
@@ -62,8 +67,10 @@ class backup_taker {
       const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_.connection(deadline);
       if (!member) throw system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
       const address asked = rpc_.where();
+      const byte_buffer request = next_request(method, arguments);
+      const std::uint64_t delivered_before = delivered_.skipped;
       basic_rpc_stream<Env> items =
-          co_await member->open_stream(method, arguments, duration(0), lockstep::detail::stream_window::widest);
+          co_await member->open_stream(method, request.view(), duration(0), lockstep::detail::stream_window::widest);
       const std::uint64_t before = furthest_;
       const std::optional<snapshot_info> whole = co_await receive(items);
       if (whole) {
@@ -80,7 +87,11 @@ class backup_taker {
       if (env_.now() >= deadline) {
         throw system_error(errc::timed_out, "no member has sent a backup: " + items.status().message());
       }
-      if (rpc_.where() == asked) rpc_.go_on();
+      if (delivered_.skipped != delivered_before && items.status().code() != errc::remote_failure) {
+        rpc_.prefer(asked);  // no other member has that snapshot
+      } else if (rpc_.where() == asked) {
+        rpc_.go_on();
+      }
     }
   }
 
@@ -88,6 +99,16 @@ class backup_taker {
   [[noreturn]] void refuse(const std::string& content) const {
     throw system_error(generic_error(std::errc::invalid_argument),
                        directory_ + " holds " + content + "; nothing was changed");
+  }
+
+  [[nodiscard]] byte_buffer next_request(std::uint32_t method, bytes_view arguments) const {
+    byte_buffer request = delivered_.encode();
+    if (method == backup_method) return request;
+    operator_request wrapped = read_value<operator_request>(arguments).value();
+    wrapped.arguments = as_text(request.view());
+    request.clear();
+    write_value(request, wrapped);
+    return request;
   }
 
   awaitable<void> open_directory() {
@@ -110,20 +131,28 @@ class backup_taker {
     const backup_head head = backup_head::decode(*item);
     const std::optional<snapshot_info> old = store_->newest();
     if (head.is_of_log() ? old.has_value() : has_log_) refuse(foreign_backup);
+    if (head.skipped != 0) {
+      const bool continues = head.skipped == delivered_.skipped && (head.is_of_log() || head.id == delivered_.id);
+      if (!continues) throw system_error(errc::malformed, "the member continues another backup");
+      furthest_ = head.skipped;
+    }
     if (head.is_of_log()) co_return co_await receive_log(items, head);
     if (old && ((old->group != head.group && old->group != 0) || old->id.at.index > head.id.at.index)) {
       refuse(foreign_backup);
     }
-    const auto file = co_await store_->receive(head.id);
-    for (std::uint64_t end = 0; !file->complete();) {
+    if (head.skipped == 0) file_.reset();
+    if (!file_) file_ = co_await store_->receive(head.id);
+    delivered_ = head;
+    for (std::uint64_t& end = delivered_.skipped; !file_->complete();) {
       item = co_await items.next();
       if (!item) co_return std::nullopt;
       end += item->size();
       furthest_ = std::max(furthest_, end);
-      if (end > file->offset()) co_await file->write(file->offset(), item->last(end - file->offset()));
+      if (end > file_->offset()) co_await file_->write(file_->offset(), item->last(end - file_->offset()));
     }
     co_await note(head);
-    const snapshot_info stored = co_await file->finish();
+    const snapshot_info stored = co_await file_->finish();
+    file_.reset();
     co_return stored;
   }
 
@@ -138,9 +167,12 @@ class backup_taker {
     const std::string path = file_paths::join(directory_, "log");
     const auto opened = co_await basic_append_log<Env>::open(env_, path);
     if (!opened.log) throw system_error(errc::corrupt, path + ": " + opened.report.reason);
-    position received = opened.log->base();
+    position received = opened.log->position_at(head.skipped).value_or(opened.log->base());
     co_await lockstep::detail::close_on_failure(extend(*opened.log, items, head.id.at, received), opened.log->close());
     co_await opened.log->close();
+    delivered_ = backup_head();
+    delivered_.id.at = received;
+    delivered_.skipped = received.index;
     if (received != head.id.at) co_return std::nullopt;
     co_await note(head);
     snapshot_info stored;
@@ -179,6 +211,8 @@ class backup_taker {
   std::uint64_t furthest_ = 0;  // of all attempts: bytes of a snapshot, or records of a log
   std::optional<basic_commit_file<Env>> time_;
   std::unique_ptr<basic_snapshot_store<Env>> store_;
+  std::unique_ptr<typename basic_snapshot_store<Env>::receiver> file_;
+  backup_head delivered_;  // by the last attempt
 };
 
 }  // namespace lockstep::raft::detail

@@ -73,7 +73,7 @@ template <environment Env>
 awaitable<void> basic_host_base<Env>::send_backup(const operator_options& rules, const rpc_request& in,
                                                   rpc_item_writer& out) {
   const operator_request asked = detail::admit_operator(rules, in, true);
-  detail::outgoing_backup<Env> backup;
+  detail::outgoing_backup<Env> backup(as_bytes(asked.arguments));
   const typename detail::host_thread<Env>::work open = [&backup](hosted& found) {
     return detail::open_backup(found.engine(), backup);
   };

@@ -69,7 +69,8 @@ void basic_member_base<Env>::serve_clients() {
     if (!begin_answer_from_state(out) || !machine_.sessions.service) co_return;
     out.body().append(as_bytes(machine_.sessions.service->effective().text()));
   });
-  service_.on_stream(backup_method, [this](const rpc_request&, rpc_item_writer& out) { return answer_backup(out); });
+  service_.on_stream(backup_method,
+                     [this](const rpc_request& in, rpc_item_writer& out) { return answer_backup(in, out); });
   for (const std::uint32_t method : {watch_method, resume_watch_method}) {
     service_.on_stream(
         method, [this, method](const rpc_request& in, rpc_item_writer& out) { return answer_watch(method, in, out); });
@@ -424,9 +425,9 @@ bool basic_member_base<Env>::begin_answer_from_state(rpc_reply& out) {
 }
 
 template <environment Env>
-awaitable<void> basic_member_base<Env>::answer_backup(rpc_item_writer& out) {
+awaitable<void> basic_member_base<Env>::answer_backup(const rpc_request& in, rpc_item_writer& out) {
   co_await catch_up();
-  detail::outgoing_backup<Env> backup;
+  detail::outgoing_backup<Env> backup(in.arguments);
   co_await backup.open(*node_);
   co_await backup.send(out);
 }

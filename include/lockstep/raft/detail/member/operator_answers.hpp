@@ -134,7 +134,12 @@ awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view 
 template <environment Env>
 class outgoing_backup {
  public:
+  explicit outgoing_backup(bytes_view arguments) : head_(backup_head::of_request(arguments)) {}
+
   awaitable<void> open(basic_node_base<Env>& node) {
+    if (head_.skipped != 0) file_ = node.reopen_snapshot(head_.id);
+    if (file_) co_return;
+    head_.skipped = 0;
     file_ = co_await node.open_snapshot(head_.log_time);
     head_.id = file_->info().id;
     head_.group = file_->info().group;
@@ -144,7 +149,7 @@ class outgoing_backup {
     const byte_buffer first = head_.encode();
     co_await out.write(first.view());
     const asio::any_io_executor executor = co_await this_coro::executor;
-    for (std::uint64_t offset = 0; offset < head_.id.bytes;) {
+    for (std::uint64_t offset = head_.skipped; offset < head_.id.bytes;) {
       const bytes_view next = file_->chunk(offset);
       offset += next.size();
       co_await out.write(next);
@@ -159,15 +164,20 @@ class outgoing_backup {
 
 /// Sends the applied records of a node that keeps its whole log.
 template <environment Env>
-awaitable<void> send_log_as_backup(basic_node_base<Env>& node, rpc_item_writer& out) {
+awaitable<void> send_log_as_backup(basic_node_base<Env>& node, bytes_view arguments, rpc_item_writer& out) {
   constexpr std::size_t item_bytes = std::size_t{64} << 10;
   backup_head head;
   head.id.at = node.log().position_at(node.applied()).value_or(position());
   head.group = node.core().group();
+  const position delivered = backup_head::of_request(arguments).id.at;
+  if (delivered.index <= head.id.at.index && node.log().position_at(delivered.index) == delivered) {
+    head.skipped = delivered.index;
+  }
   const byte_buffer first = head.encode();
   co_await out.write(first.view());
   const asio::any_io_executor executor = co_await this_coro::executor;
-  for (typename basic_append_log<Env>::read_place place; place.next <= head.id.at.index;) {
+  typename basic_append_log<Env>::read_place place;
+  for (place.next = head.skipped + 1; place.next <= head.id.at.index;) {
     const record_batch next = node.log().read_unverified(place, item_bytes, visibility::staged).up_to(head.id.at.index);
     co_await out.write(next.bytes());
     co_await asio::post(executor, use_awaitable);

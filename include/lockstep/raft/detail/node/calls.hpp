@@ -91,6 +91,13 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
 }
 
 template <environment Env>
+auto basic_node_base<Env>::reopen_snapshot(const snapshot_id& id) -> std::unique_ptr<typename store_type::reader> {
+  if (node_.stopped() || node_.checks().found().is >= detail::divergence::whose::undecided) return nullptr;
+  const std::optional<snapshot_info> newest = node_.storage().snapshots().newest();
+  return newest && newest->id == id ? node_.storage().snapshots().read(id.at.index) : nullptr;
+}
+
+template <environment Env>
 awaitable<error_code> basic_node_base<Env>::check_state(duration limit) {
   if (!node_.compares()) co_return node_.options().witness ? errc::witness : errc::wrong_node;
   const gate::holder inside(node_.driver().callers());
