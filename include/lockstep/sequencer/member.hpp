@@ -142,8 +142,11 @@ class basic_member : program, order_route {
     bool is_done = false;
     admission_window::ticket admitted;  // stays under way if the caller leaves
     epoch_t epoch = 0;                  // in which it was admitted; 0: there was no leader
+    bool is_unchecked = false;          // see window()
     timed_waits<Env> done;
   };
+
+  static constexpr std::size_t most_in_flight = 4096;
 
   basic_member(Env& env, member_options options, receiver& to);
   [[nodiscard]] mesh_options named(const char* purpose);
@@ -204,6 +207,10 @@ class basic_member : program, order_route {
     return ordering_->submit_as(node_type::admission::granted, of, limit);
   }
   [[nodiscard]] bool reports_loss() const override { return true; }
+  // Without a leader all calls are admitted. Sent at once, they could miss their limits or overflow the leader's queue.
+  [[nodiscard]] std::size_t window() const override {
+    return unchecked_ == 0 ? most_in_flight : session_options().most_in_flight;
+  }
   awaitable<std::uint64_t> log_time_ns() override { co_return ordering_->log_time_ns(); }
   [[nodiscard]] bool takes_messages() const override { return elector_->leader() != 0; }
   awaitable<void> close_parts();
@@ -223,6 +230,7 @@ class basic_member : program, order_route {
   std::unique_ptr<elector_type> elector_;
   std::optional<membership_type> membership_;
   basic_submitter<Env> submitter_;
+  std::size_t unchecked_ = 0;  // pending calls
   std::vector<node_id> missing_;
   timed_waits<Env> gathering_;  // notified when a member appears or disappears
   bool is_disk_full_ = false;
@@ -247,7 +255,7 @@ basic_member<Env>::basic_member(Env& env, member_options options, receiver& to)
       guarantees_{detail::guarantees::list_of(all_members()), options_.majority_gate, options_.quorum_acks},
       guarantees_path_(absolute_path(env, options_.directory + "/order/guarantees")),
       nodes_(env, named("mesh")),
-      submitter_(env),
+      submitter_(env, {.most_in_flight = most_in_flight}),
       gathering_(env),
       gate_(env.get_executor()) {}
 
@@ -435,10 +443,13 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
   const auto mine = std::make_shared<waiting_call>(env_);
   mine->admitted = pass.release();
   if (takes_messages()) mine->epoch = ordering_->core().hard().accepted;
+  const bool is_harmless = deadline == time_point::max() && payload.size() <= 1024;
+  mine->is_unchecked = !is_harmless && (!takes_messages() || ordering_->core().leader() == 0);
+  if (mine->is_unchecked) ++unchecked_;
   const std::uint64_t number = submitter_.say(payload, [this, mine](const fate& of) { conclude(*mine, of); });
   // Behind a full session a message waits once more. It must not be sent when it can no longer finish.
   time_point until = deadline;
-  if (submitter_.pending() > session_options().most_in_flight && mine->epoch != 0 && deadline != time_point::max()) {
+  if (submitter_.pending() > window() && mine->epoch != 0 && deadline != time_point::max()) {
     until -= std::min<duration>(2 * ordering_->intake_.window().time_alone(mine->admitted.own), limit / 2);
   }
   while (!mine->is_done) {
@@ -464,6 +475,7 @@ void basic_member<Env>::conclude(waiting_call& call, const fate& of) {
   } else {
     ordering_->intake_.finish_as(of.index, call.admitted);
   }
+  if (call.is_unchecked) --unchecked_;
   call.is_done = true;
   call.done.notify_all();
 }

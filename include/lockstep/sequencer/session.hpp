@@ -67,11 +67,18 @@ class session {
   /// An attempt has ended without an answer. If it was the first, the message is due again after `retry_after`.
   void unanswered(const submission& of, instant now) noexcept;
 
+  /// Drops message `n` if each attempt with it and with the later ones was refused. Their numbers then fall by one.
+  /// It needs a transport that reports its losses, because no copy of an attempt may arrive later.
+  bool withdraw(std::uint64_t n);
+
   /// Makes all unanswered messages due at once, because the previous connection may have lost them.
   void reconnected() noexcept;
 
   /// For a transport that ends each attempt with heard(), unanswered() or reconnected(): no attempt times out.
-  void set_transport_reports_loss(bool does) noexcept { transport_reports_loss_ = does; }
+  void set_transport_reports_loss(bool does) noexcept {
+    transport_reports_loss_ = does;
+    unattended_ = 0;
+  }
 
   /// The time when next() may return another message.
   [[nodiscard]] instant deadline() const noexcept;
@@ -107,6 +114,7 @@ class session {
   /// The sender id adds jitter, so that clients that were refused together do not retry together.
   [[nodiscard]] instant retry_wait() const noexcept;
 
+  [[nodiscard]] std::size_t attended() const noexcept { return std::max(unattended_, first_) - first_; }
   void due_at(instant when) noexcept;
   [[nodiscard]] instant due_of(const message_state& which) const noexcept;
 
@@ -123,6 +131,7 @@ class session {
   std::size_t slow_start_limit_ = options_.most_in_flight;  // half of the last window that was too large
   std::size_t answered_ = 0;                                // answers since the window last grew
   std::optional<instant> shrunk_at_;
+  std::uint64_t unattended_ = 0;  // no message before this number can become due by time alone
   bool ended_ = false;
   instant silent_at_ = instant::min();  // `resend_after` past the time when first_ last rose
   bool transport_reports_loss_ = false;

@@ -72,8 +72,9 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     const auto claim = machine_.claim_results();
     const outcome said = co_await member_->say(command, limit);
     error_code late;
-    while (said.ordered() && at().index < said.index && !late && !closing_.has_begun())
-      late = co_await applied_.wait(deadline);
+    while (said.ordered() && at().index < said.index && !late && !closing_.has_begun()) {
+      late = co_await applied_.try_emplace(said.index, env_).first->second.wait(deadline);
+    }
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
     if (!said.status) co_return lockstep::detail::timed_out_answer();
     raft::group_answer failed;
@@ -144,7 +145,6 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
         snapshots_(env, options_.directory + "/order", options_.snapshots, *this,
                    [this](const std::string& text) { report(about::own_trouble, true, text); }),
         machine_(env, options_, std::move(machine), snapshots_.lock()),
-        applied_(env),
         tasks_(env.get_executor()) {
     options_.ordering.has = {};
     options_.ordering.on_damage = [this](const std::string& text) { report(about::own_trouble, true, text); };
@@ -158,6 +158,11 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
            std::string("no snapshot was taken, so the log grows: ") + snapshots_.failure()->what());
     return std::chrono::seconds(10);
   }
+  void wake_up_to(index_t last) {
+    for (; !applied_.empty() && applied_.begin()->first <= last; applied_.erase(applied_.begin())) {
+      applied_.begin()->second.notify_all();
+    }
+  }
 
   // --- receiver
 
@@ -165,7 +170,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     machine_.clock().follow(next.at.index, next.message.time_ns);
     machine_.apply({next.at, next.message.time_ns, next.message.payload, next.message.sender}, next.kind);
     snapshots_.note_applied(log_format::record_bytes(entry_head_bytes + next.message.payload.size()));
-    applied_.notify_all();
+    wake_up_to(next.at.index);
   }
   void led_by(node_id leader, epoch_t epoch) override {
     if (leader == 0) return report(about::leader, true, "no leader");
@@ -240,7 +245,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_await snapshots_.settle();
     if (member_ && !snapshots_.must_reload()) co_return found;  // an earlier attempt to open may have restored it
     co_await snapshots_.reload();
-    applied_.notify_all();
+    wake_up_to(at().index);
     found.emplace().delivered = at().index;
     found->senders = std::move(restored_);
     co_return found;
@@ -277,7 +282,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   record_kind choose_kind() override { return last_kind_.emplace(machine_.sessions().kind_of_next(last_kind_)); }
 
   awaitable<void> close_parts() {
-    applied_.notify_all();
+    wake_up_to(~index_t{0});
     tasks_.cancel();
     first_failure reported_by_run;
     co_await reported_by_run.of(tasks_.join());
@@ -291,7 +296,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   std::optional<sender_table> restored_;  // from restore() until reload() returns it
   std::optional<record_kind> last_kind_;  // on a leader: of its log's last message
   std::unique_ptr<basic_member<Env>> member_;
-  timed_waits<Env> applied_;
+  std::map<index_t, timed_waits<Env>> applied_;  // the calls that wait until a command is applied here
   task_group tasks_;
   close_once closing_{env_.get_executor()};
 };

@@ -66,6 +66,8 @@ class order_route {
   /// True if submit() ends by itself when its connection falls silent or is lost, as an rpc call does. It then gets no
   /// limit, so a slow message is sent only once. Otherwise the limit is session_options::resend_after.
   [[nodiscard]] virtual bool reports_loss() const { return false; }
+  /// How many messages may be under way just now, within session_options::most_in_flight.
+  [[nodiscard]] virtual std::size_t window() const { return SIZE_MAX; }
 };
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
@@ -83,7 +85,7 @@ class basic_submitter {
   /// Queues a copy of `payload`; after close(), abandons it at once. @return its local number, starting at 1.
   std::uint64_t say(bytes_view payload, listener on_outcome = {});
 
-  /// Abandons an unsent message without calling its listener. @return false if it was sent already.
+  /// Abandons a message that is unsent or was refused, without calling its listener. @return false if it is too late.
   bool withdraw(std::uint64_t number);
 
   /// Submits messages over `over` until it is cancelled, close() was called, or the route throws. One at a time.
@@ -111,10 +113,15 @@ class basic_submitter {
     listener on_outcome;
   };
 
+  struct sent_message {
+    std::uint64_t number = 0;
+    listener on_outcome;
+  };
+
   awaitable<void> send_all(order_route& over, task_group& asking);
   awaitable<void> submit_next(order_route& over);
   void begin_session(sender_id as, std::uint64_t since_ns);
-  void hand_over();
+  void hand_over(std::size_t window);
   void report(std::uint64_t n, const fate& of);
   [[nodiscard]] bool needs_session() const { return session_.sender() == 0 || session_.has_ended() || has_gap_; }
   [[nodiscard]] instant now() const { return env_.now().time_since_epoch(); }
@@ -123,8 +130,8 @@ class basic_submitter {
   const session_options options_;
   std::uint64_t last_number_ = 0;
   std::deque<unsent_message> unsent_;
-  session session_;                         // of sender 0 until a node has reported its log time
-  std::map<std::uint64_t, listener> sent_;  // by their numbers in the session
+  session session_;                             // of sender 0 until a node has reported its log time
+  std::map<std::uint64_t, sent_message> sent_;  // by their numbers in the session
   // Spawned coroutines may start in any order, and a message that overtakes another is refused.
   std::deque<std::pair<submission, std::vector<std::byte>>> due_;
   std::size_t asked_ = 0;  // submissions under way
@@ -155,7 +162,14 @@ std::uint64_t basic_submitter<Env>::say(bytes_view payload, listener on_outcome)
 
 template <environment Env>
 bool basic_submitter<Env>::withdraw(std::uint64_t number) {
-  return std::erase_if(unsent_, [number](const unsent_message& each) { return each.number == number; }) != 0;
+  if (std::erase_if(unsent_, [number](const unsent_message& each) { return each.number == number; }) != 0) return true;
+  auto at =
+      std::find_if(sent_.begin(), sent_.end(), [number](const auto& each) { return each.second.number == number; });
+  if (at == sent_.end() || needs_session() || !session_.withdraw(at->first)) return false;
+  for (; std::next(at) != sent_.end(); ++at) at->second = std::move(std::next(at)->second);
+  sent_.erase(at);
+  wake();
+  return true;
 }
 
 template <environment Env>
@@ -164,8 +178,8 @@ void basic_submitter<Env>::close() {
   wake();
   const auto unsent = std::exchange(unsent_, {});
   const auto sent = std::exchange(sent_, {});
-  for (const auto& [n, on_outcome] : sent) {
-    if (on_outcome) on_outcome({fate::what::unknown});
+  for (const auto& [n, each] : sent) {
+    if (each.on_outcome) each.on_outcome({fate::what::unknown});
   }
   for (const unsent_message& each : unsent) {
     if (each.on_outcome) each.on_outcome({fate::what::not_ordered});
@@ -194,7 +208,7 @@ awaitable<void> basic_submitter<Env>::send_all(order_route& over, task_group& as
       begin_session(drawn, since_ns);
     }
     if (!needs_session()) {
-      if (over.takes_messages()) hand_over();
+      if (over.takes_messages()) hand_over(std::min(over.window(), options_.most_in_flight));
       while (const std::optional<submission> next = session_.next(now())) {
         ++asked_;
         due_.emplace_back(*next, std::vector<std::byte>(next->payload.begin(), next->payload.end()));
@@ -208,12 +222,11 @@ awaitable<void> basic_submitter<Env>::send_all(order_route& over, task_group& as
   asking.cancel();
 }
 
-// Once the session has a message, it can no longer be withdrawn.
 template <environment Env>
-void basic_submitter<Env>::hand_over() {
-  while (!unsent_.empty() && sent_.size() < options_.most_in_flight) {
+void basic_submitter<Env>::hand_over(std::size_t window) {
+  while (!unsent_.empty() && sent_.size() < window) {
     unsent_message& next = unsent_.front();
-    sent_[session_.say(next.payload)] = std::move(next.on_outcome);
+    sent_[session_.say(next.payload)] = {next.number, std::move(next.on_outcome)};
     unsent_.pop_front();
   }
 }
@@ -246,7 +259,7 @@ template <environment Env>
 void basic_submitter<Env>::report(std::uint64_t n, const fate& of) {
   const auto found = sent_.find(n);
   if (found == sent_.end()) return;
-  const listener on_outcome = std::move(found->second);
+  const listener on_outcome = std::move(found->second.on_outcome);
   sent_.erase(found);
   if (on_outcome) on_outcome(of);
 }
@@ -256,11 +269,11 @@ void basic_submitter<Env>::begin_session(sender_id as, std::uint64_t since_ns) {
   has_gap_ = false;
   const std::vector<std::uint64_t> given_up = session_.begin_again(as, since_ns);
   std::vector<listener> unknown;
-  for (auto& [n, on_outcome] : std::exchange(sent_, {})) {
+  for (auto& [n, each] : std::exchange(sent_, {})) {
     if (std::binary_search(given_up.begin(), given_up.end(), n)) {
-      unknown.push_back(std::move(on_outcome));
+      unknown.push_back(std::move(each.on_outcome));
     } else {
-      sent_[sent_.size() + 1] = std::move(on_outcome);
+      sent_[sent_.size() + 1] = std::move(each);
     }
   }
   for (const listener& each : unknown) {

@@ -3,6 +3,7 @@
 
 #include "lockstep/flow/time_slice.hpp"
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/sequencer/detail/node_submissions.hpp"
 #include "lockstep/sequencer/program.hpp"
 
 #include <algorithm>
@@ -24,7 +25,7 @@ class deliverer {
 
   /// Gives the program the messages up to `end`. It is in node_ordering.hpp.
   /// @return true, perhaps before `end`, once the calls have together used up a time slice. The caller must yield.
-  [[nodiscard]] bool deliver_up_to(index_t end, const time_slice<Env>& slice);
+  [[nodiscard]] bool deliver_up_to(index_t end, const time_slice<Env>& slice, submissions<Env>& waiting);
   /// Notifies the program that the log is about to drop the messages after `keep`.
   void announce_truncation(index_t keep);
   /// Notes that these records have arrived early.

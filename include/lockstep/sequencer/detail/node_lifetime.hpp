@@ -238,7 +238,7 @@ awaitable<void> basic_node<Env>::deliver_old(index_t end) {
   for (;;) {
     try {
       time_slice<Env> slice(env_);
-      if (deliverer_.deliver_up_to(end, slice)) co_await slice.yield();
+      if (deliverer_.deliver_up_to(end, slice, submissions_)) co_await slice.yield();
       co_return;
     } catch (const system_error& error) {
       const bool is_damaged =

@@ -385,7 +385,7 @@ void basic_node<Env>::deliver_some() {
   if (const index_t end = core_->deliverable(); end > core_->delivered() && !delivery_pauses_) {
     mark_.advance(end);
     const time_slice<Env> slice(env_);
-    delivery_pauses_ = deliverer_.deliver_up_to(end, slice);
+    delivery_pauses_ = deliverer_.deliver_up_to(end, slice, submissions_);
     const effects& answers = core_->confirm_delivery(std::min(end, delivered().index));
     outbox_.send(answers);
     pass_answers(answers);
@@ -411,12 +411,12 @@ awaitable<void> basic_node<Env>::pause_delivery(time_slice<Env> after) {
 template <environment Env>
 void basic_node<Env>::pass_answers(const effects& decided) {
   for (const answer& each : decided.answers) {
-    if (!submissions_.complete(each)) program_.answered(each);
+    if (!submissions_.complete(each, core_->senders())) program_.answered(each);
   }
 }
 
 template <environment Env>
-bool detail::deliverer<Env>::deliver_up_to(index_t end, const time_slice<Env>& slice) {
+bool detail::deliverer<Env>::deliver_up_to(index_t end, const time_slice<Env>& slice, submissions<Env>& waiting) {
   const duration before = std::exchange(worked_, {});
   while (last_.index < end) {
     if (place_.next != last_.index + 1) {
@@ -434,6 +434,7 @@ bool detail::deliverer<Env>::deliver_up_to(index_t end, const time_slice<Env>& s
       next.kind = each.kind;
       last_ = next.at;
       program_.deliver(next);
+      waiting.on_delivered(next.message, each.index);
       if (before + slice.spent() >= time_slice<Env>::length) return true;
     }
   }

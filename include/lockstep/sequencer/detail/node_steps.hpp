@@ -186,6 +186,7 @@ void basic_node<Env>::report_refill(bool lost) {
 template <environment Env>
 awaitable<void> basic_node<Env>::replace_core(const effects& last) {
   log_lacks_records_ = false;
+  if (!options_.core.quorum_acks) submissions_.forget_numbers();
   stored_state stored;
   if (last.taken_back) {
     stored = checkpoint_.read();

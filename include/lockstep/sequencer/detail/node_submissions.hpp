@@ -5,6 +5,7 @@
 #include "lockstep/env/alarm.hpp"
 #include "lockstep/sequencer/detail/waiting_table.hpp"
 #include "lockstep/sequencer/message.hpp"
+#include "lockstep/sequencer/sender_table.hpp"
 
 #include <algorithm>
 #include <functional>
@@ -47,8 +48,10 @@ class submissions {
     outcome result;
     bool was_resubmitted = false;  // an earlier leader may have ordered it
     bool needs_retry = false;
-    bool was_oldest = false;  // at the last look
-    wait_list woken;          // by the answer, the deadline or stop()
+    index_t delivered_as = 0;    // by this node
+    bool awaits_number = false;  // the leader has ordered it, and forgotten its number
+    bool was_oldest = false;     // at the last look
+    wait_list woken;             // by the answer, the deadline or stop()
   };
 
   /// @param retry  must submit the waiters that need a retry again.
@@ -61,14 +64,27 @@ class submissions {
   /// The other waiters follow by its `newer`.
   [[nodiscard]] waiter* oldest() const noexcept { return table_.oldest(); }
 
-  /// @return whether a call waited for this answer.
-  bool complete(const answer& of) {
+  /// A sender may have more messages under way than the leader remembers numbers for, so this node notes them too.
+  void on_delivered(const entry& of, index_t index) {
+    for (waiter* each = table_.some_of(of.sender, of.n); each; each = each->next) {
+      if (each->sender != of.sender || each->n != of.n || each->result.status) continue;
+      each->delivered_as = index;
+      if (each->awaits_number) each->complete({of.sender, of.n, submit_status::ordered, index});
+    }
+  }
+  void forget_numbers() {
+    for (waiter* each = oldest(); each; each = each->newer) each->delivered_as = 0;
+  }
+
+  /// @param delivered  by this node. @return whether a call waited for this answer.
+  bool complete(const answer& of, const sender_table& delivered) {
     const bool is_ordered = of.status == submit_status::ordered || of.status == submit_status::forgotten;
     waiter* first = nullptr;  // a bucket lists newer waiters first
     for (waiter* each = table_.some_of(of.sender, of.n); each; each = each->next) {
       if (each->what.sender != of.sender || each->what.n != of.n || each->result.status) continue;
       first = each;
-      if (is_ordered) each->complete(of);
+      if (of.status == submit_status::ordered) each->complete(of);
+      if (of.status == submit_status::forgotten) find_number(*each, of, delivered);
     }
     // A refusal concerns one attempt. Another attempt with the same message may still succeed.
     if (first && !is_ordered) refuse(*first, of);
@@ -115,6 +131,14 @@ class submissions {
     doubt_ = 0;
     patience_ = std::min(2 * patience_, 8 * silent_look);
     resubmit();
+  }
+
+  static void find_number(waiter& which, const answer& forgotten, const sender_table& delivered) {
+    const sender_table::verdict here = delivered.check(which.sender, which.n, 0);
+    const index_t index = here.index != 0 ? here.index : which.delivered_as;
+    if (index != 0) return which.complete({which.sender, which.n, submit_status::ordered, index});
+    which.awaits_number = which.was_resubmitted && here.is != sender_table::what::forgotten;
+    if (!which.awaits_number) which.complete(forgotten);
   }
 
   // A resubmitted message never ends as refused. If no retry can succeed, its outcome is unknown.

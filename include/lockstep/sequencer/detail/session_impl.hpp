@@ -16,8 +16,9 @@ LOCKSTEP_SEQUENCER_DECL std::uint64_t session::say(bytes_view payload) {
 
 LOCKSTEP_SEQUENCER_DECL std::optional<submission> session::next(instant now) {
   if (ended_) return std::nullopt;
-  for (std::size_t i = 0; i < std::min(messages_.size(), window_); ++i) {
+  for (std::size_t i = attended(); i < std::min(messages_.size(), window_); ++i) {
     message_state& each = messages_[i];
+    if (i == attended() && (each.index || due_of(each) == instant::max())) unattended_ = first_ + i + 1;
     if (each.index || due_of(each) > now) continue;
     const bool is_late = each.sent != 0 && each.due != instant::min();
     if (is_late) shrink_window(now);
@@ -38,7 +39,16 @@ LOCKSTEP_SEQUENCER_DECL void session::unanswered(const submission& of, instant n
   if (of.sender != sender_ || of.n < first_ || of.n - first_ >= messages_.size()) return;
   message_state& about = messages_[of.n - first_];
   about.is_under_way = false;
+  unattended_ = std::min(unattended_, of.n);
   if (about.sent == 1) about.due = std::min(about.due, now + options_.retry_after);
+}
+
+LOCKSTEP_SEQUENCER_DECL bool session::withdraw(std::uint64_t n) {
+  if (!transport_reports_loss_ || n < first_ || n - first_ >= messages_.size()) return false;
+  const auto at = messages_.begin() + static_cast<std::ptrdiff_t>(n - first_);
+  if (std::any_of(at, messages_.end(), [](const message_state& each) { return each.sent != 0; })) return false;
+  messages_.erase(at);
+  return true;
 }
 
 LOCKSTEP_SEQUENCER_DECL void session::reconnected() noexcept {
@@ -50,7 +60,7 @@ LOCKSTEP_SEQUENCER_DECL void session::reconnected() noexcept {
 LOCKSTEP_SEQUENCER_DECL instant session::deadline() const noexcept {
   instant earliest = instant::max();
   const std::size_t end = ended_ ? 0 : std::min(messages_.size(), window_);
-  for (std::size_t i = 0; i != end; ++i) {
+  for (std::size_t i = attended(); i < end; ++i) {
     if (!messages_[i].index) earliest = std::min(earliest, due_of(messages_[i]));
   }
   return earliest;
@@ -81,6 +91,7 @@ LOCKSTEP_SEQUENCER_DECL instant session::retry_wait() const noexcept {
 }
 
 LOCKSTEP_SEQUENCER_DECL void session::due_at(instant when) noexcept {
+  unattended_ = 0;
   for (message_state& each : messages_) {
     if (!each.index) each.due = when;
     if (!transport_reports_loss_) each.is_under_way = false;

@@ -148,6 +148,7 @@ class checked_machine {
     raft::group_answer answer;
     const auto is_before = [](const auto& each, index_t than) { return each.first.index < than; };
     const auto found = std::lower_bound(results_.begin(), results_.end(), index, is_before);
+    while (!claims_.empty() && claims_.front().expired()) claims_.pop_front();
     const auto is_it = [&claim](const auto& each) { return each.lock() == claim; };
     if (found != results_.end() && found->first.index == index && std::any_of(claims_.begin(), claims_.end(), is_it)) {
       answer.at = found->first;
