@@ -107,6 +107,8 @@ class admission_queue {
   void set_bypassed(bool is) {
     if (std::exchange(is_bypassed_, is) != is) wake_usher();
   }
+  /// While others compete for the resource, a call with a limit counts on no more than the rate that was seen.
+  void set_contended(bool is) noexcept { is_contended_ = is; }
 
   [[nodiscard]] work_load waiting() const noexcept { return waiting_; }
   [[nodiscard]] const admission_window& window() const noexcept { return window_; }
@@ -151,6 +153,7 @@ class admission_queue {
   unsigned unmeasured_ = 0;
   unsigned pauses_ = 0;
   bool is_bypassed_ = false;
+  bool is_contended_ = false;
 
   std::map<std::uint64_t, line> lines_;
   // The clients, by the virtual time at which their next call would end (self-clocked fair queueing).

@@ -14,7 +14,8 @@ bool admission_queue<Env>::admit(pass& which, time_point now) {
   seen_at_ = now;
   const instant at = now.time_since_epoch();
   const duration left = std::max(which.deadline_, now) - now;
-  if (!is_bypassed_ && (pauses_ != 0 || !window_.has_room(which.ticket_.own, at, left, is_overloaded(now))))
+  if (!is_bypassed_ &&
+      (pauses_ != 0 || !window_.has_room(which.ticket_.own, at, left, is_contended_ || is_overloaded(now))))
     return false;
   which.ticket_ = window_.enter(which.ticket_.own, at);
   which.is_admitted_ = true;
