@@ -236,6 +236,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   void dispatch(const message& of);
   awaitable<void> await_turn();
   void take_turn(const message& of, const admission_window::ticket& admitted);
+  awaitable<void> resume_turns(time_point at);
   void step_message(const message& of);
   void perform(const effects& decided) override;
   void append(const effects& decided, const std::vector<record_batch>& records);
@@ -290,8 +291,9 @@ class basic_node : lockstep::detail::core_host<effects> {
   detail::outbox<Env> outbox_;
   detail::deliverer<Env> deliverer_;
   detail::submissions<Env> submissions_;
-  detail::intake<Env> intake_{env_};           // for the messages that are submitted here
-  detail::intake<Env> turns_{env_};            // for those that this node numbers
+  detail::intake<Env> intake_{env_};  // for the messages that are submitted here
+  detail::intake<Env> turns_{env_};   // for those that this node numbers
+  std::optional<typename admission_queue<Env>::pause> turns_pause_;
   std::deque<detail::held_message> arriving_;  // until their await_turn() starts, which may be in any order
   detail::log_transfer<Env> transfer_;
   detail::checkpoint_file<Env> checkpoint_;

@@ -133,6 +133,10 @@ void basic_node<Env>::take_turn(const message& of, const admission_window::ticke
   step_message(of);
   if (log_->last().index <= before || core_->role() != role::leader) return turns_.leave(admitted);
   turns_.finish_at(before + 1, admitted);
+  if (const duration gap = turns_.on_numbered(of.from, admitted); gap != duration() && !turns_pause_) {
+    turns_pause_.emplace(turns_);
+    driver_.spawn(resume_turns(env_.now() + gap));
+  }
   // The first message under way measures the base latency, so it must not share its frame with a whole window.
   constexpr std::uint64_t first_frame_bytes = 8 << 10;
   const std::uint64_t ahead = admitted.ahead.bytes;
@@ -142,6 +146,12 @@ void basic_node<Env>::take_turn(const message& of, const admission_window::ticke
   } catch (...) {
     driver_.fail(std::current_exception());
   }
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::resume_turns(time_point at) {
+  co_await sleep_for(env_, at - env_.now());
+  turns_pause_.reset();
 }
 
 template <environment Env>

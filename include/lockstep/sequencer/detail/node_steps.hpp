@@ -62,8 +62,8 @@ void basic_node<Env>::report_leader() {
   intake_.set_bypassed(core_->leader() == 0 || (leaders_.elected && leaders_.elected->leader == 0));
   const leader_epoch now{core_->leader(), core_->epoch()};
   if (std::exchange(leaders_.reported, now) == now) return;
-  intake_.on_leader_change();
-  turns_.on_leader_change();
+  intake_.on_leader_change(now.leader == options_.core.id);
+  turns_.on_leader_change(now.leader == options_.core.id);
   lag_ = lockstep::detail::lag_watch();  // the new leader may have another order
   lag_.on_commit(0, env_.now());
   if (state_ && now.leader == options_.core.id) {
