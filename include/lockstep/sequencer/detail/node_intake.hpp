@@ -31,7 +31,9 @@ class intake : public admission_queue<Env> {
     const index_t before = std::exchange(last_own_, index);
     shared_for_ = before != 0 && index > before + 1 ? 16 : std::max(shared_for_ - 1, 0);
     const instant waited = note_wait(done);
-    this->set_contended(shared_for_ != 0 && waited != instant());
+    // All of the first messages may have waited behind those of other members, which looks like a long link.
+    const bool is_first_round = this->window().sure_time_alone(done.own) == instant();
+    this->set_contended(shared_for_ != 0 && (waited != instant() || is_first_round));
     // A forwarded message waits twice on the leader's links, with its record and with its answer. If the leader
     // allowed itself as long a queue as the others do, their windows would close.
     if (leads_ && shared_for_ != 0) done.since -= waited / 2;
@@ -92,6 +94,7 @@ class intake : public admission_queue<Env> {
     const instant now = env_.now().time_since_epoch();
     const instant took = now - done.since;
     if (took - base < std::chrono::milliseconds(50)) return {};
+    if (leads_ && 2 * (took - base) > base * static_cast<instant::rep>(done.ahead.calls)) return {};  // all is work
     queue_ = {queue_.stands_at(now) ? queue_.since : now, now, took, done.ahead + done.own};
     return took - base;
   }
