@@ -334,11 +334,8 @@ awaitable<void> node_snapshots<Env>::make_room() {
   laggards_.prune();
   space_.measure();
   if (space_.must_make_room() || space_.should_try_snapshot()) {
-    co_await node_.log().sync();
-    co_await node_.log().begin_segment();
-    const index_t last = node_.log().last().index;
-    const index_t boundary = node_.log().active_base().index;
-    sealed_ = boundary > node_.log().base().index ? boundary : last;
+    const index_t sealed = co_await lockstep::detail::seal_log(node_.log());
+    sealed_ = sealed;
   }
   node_.notify_changed();
 }
