@@ -115,6 +115,25 @@ TEST_F(mesh_calls_test, questions_and_answers_wait_for_room_on_a_slow_connection
   for (auto& each : asked) EXPECT_EQ(result_of(each), error_code());
 }
 
+TEST_F(mesh_calls_test, a_question_without_a_limit_ends_after_90_s_in_which_nothing_is_answered_or_moves) {
+  in.run_for(1s);
+  byte_buffer answer;
+  auto unanswered = ask(2, "bad", answer, duration::max());
+  in.run_for(80s);
+  auto easy = ask(2, "easy", answer);
+  in.run_for(80s);
+  EXPECT_FALSE(unanswered.done());
+  in.net().limit_bandwidth(*in.nodes()[0], *in.nodes()[1], 20'000);
+  const std::string question(400'000, 'q');
+  auto slow = ask(2, question.c_str(), answer, duration::max());
+  EXPECT_EQ(result_of(slow), error_code());
+  in.run_for(89s);
+  EXPECT_FALSE(unanswered.done());
+  in.run_for(2s);
+  ASSERT_TRUE(unanswered.done());
+  EXPECT_EQ(unanswered.result(), errc::closed);
+}
+
 TEST_F(mesh_calls_test, a_question_ends_with_its_connection_and_with_its_node) {
   byte_buffer answer;
   auto lost = ask(2, "hard", answer, 1h);
