@@ -17,6 +17,7 @@ struct journal {
   std::uint64_t error = 0;  // is added to each command, but not to its result
   std::function<void(const raft::entry&)> on_apply{};
   std::size_t ballast = 0;  // bytes before the commands in a snapshot
+  std::function<void()> on_snapshot{};
 
   void apply(const raft::entry& next, byte_buffer& result) {
     if (next.payload.empty()) throw std::runtime_error("no number");
@@ -25,6 +26,7 @@ struct journal {
     all.push_back(load_le<std::uint64_t>(next.payload.data()) + error);
   }
   awaitable<void> snapshot(raft::snapshot_sink& to) {
+    if (on_snapshot) on_snapshot();
     const std::vector<std::uint64_t> copy = all;
     const std::vector<std::byte> zeros(ballast);
     if (ballast != 0) co_await to.write(zeros);

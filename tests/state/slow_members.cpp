@@ -183,9 +183,12 @@ TEST_F(slow_shipping, a_full_leader_stays_readable_and_makes_room_once_it_keeps_
   padding = 2000;
   options.log.segment_bytes = options.log.reserve_bytes = 8192;
   options.snapshots.snapshot_after_records = 50;
-  machine(1).storage.set_capacity(700'000);
   start_all();
-  while (write_at(1).ok()) continue;
+  write_at(1, 250);
+  machine(1).storage.set_capacity(machine(1).storage.used());  // another program takes the reserve
+  padding = 1 << 20;
+  EXPECT_FALSE(write_at(1).ok());
+  padding = 2000;
   EXPECT_TRUE(at(1)->member->leads());
   EXPECT_FALSE(finish(1, at(1)->member->applied(log(1).last(), 1s)));
   machine(1).crash();

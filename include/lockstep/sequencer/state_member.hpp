@@ -63,12 +63,22 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
-  /// @return errors: not_leader or overloaded, and nothing was changed; timed_out with outcome_unknown;
-  /// record_too_large.
+  /// @return errors: not_leader, overloaded or no_space_on_device, and nothing was changed; timed_out with
+  ///   outcome_unknown; record_too_large.
   awaitable<raft::group_answer> apply(bytes_view command, duration limit) {
     const std::size_t allowed = options_.ordering.log.max_payload_bytes - entry_head_bytes;
     if (command.size() > allowed) co_return lockstep::detail::too_large_answer(command.size(), allowed);
-    const time_point deadline = saturating_add(env_.now(), limit);
+    const time_point now = env_.now();
+    const time_point deadline = saturating_add(now, limit);
+    typename lockstep::detail::room_keeper<Env>::claim room(machine_.room(), command.size());
+    std::vector<std::byte> copy;
+    if (!room.try_enter(now)) {
+      copy.assign(command.begin(), command.end());  // as in say()
+      command = copy;
+      raft::group_answer refusal = co_await room.wait(deadline);
+      if (!refusal.ok()) co_return refusal;
+      if (deadline != time_point::max()) limit = deadline - env_.now();
+    }
     const auto claim = machine_.claim_results();
     const outcome said = co_await member_->say(command, limit);
     error_code late;
@@ -77,10 +87,9 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     }
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
     if (!said.status) co_return lockstep::detail::timed_out_answer();
+    if (said.status == submit_status::overloaded) co_return raft::busy_answer();
     raft::group_answer failed;
-    failed.is_busy = said.status == submit_status::overloaded;
-    failed.error = failed.is_busy ? errc::overloaded : errc::not_leader;
-    if (failed.is_busy) failed.text = overloaded_text;
+    failed.error = errc::not_leader;
     co_return failed;
   }
 
@@ -144,7 +153,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
         options_(std::move(options)),
         snapshots_(env, options_.directory + "/order", options_.snapshots, *this,
                    [this](const std::string& text) { report(about::own_trouble, true, text); }),
-        machine_(env, options_, std::move(machine), snapshots_.lock()),
+        machine_(env, options_, std::move(machine), snapshots_,
+                 {options_.quorum_acks ? options_.members.size() / 2 + 1 : 1, options_.members.size()}),
         tasks_(env.get_executor()) {
     options_.ordering.has = {};
     options_.ordering.on_damage = [this](const std::string& text) { report(about::own_trouble, true, text); };
@@ -171,6 +181,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     machine_.apply({next.at, next.message.time_ns, next.message.payload, next.message.sender}, next.kind);
     snapshots_.note_applied(log_format::record_bytes(entry_head_bytes + next.message.payload.size()));
     wake_up_to(next.at.index);
+    if (next.at.index > stuck_after_ && snapshots_.partial().name != 0) snapshots_.abandon_install();
   }
   void led_by(node_id leader, epoch_t epoch) override {
     if (leader == 0) return report(about::leader, true, "no leader");
@@ -238,6 +249,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   awaitable<void> open(basic_append_log<Env>& log, scrub_options& scrubbing) override {
     snapshots_.drop_unfinished();
     snapshots_.join(scrubbing);
+    stuck_after_ = log.last().index;
     return snapshots_.open(log, true);
   }
   awaitable<std::optional<stored_state>> reload() override {
@@ -261,6 +273,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_await failure.of(events.follow(env_, node().log(), repairing));
     if (snapshots_.has_failed()) throw std::runtime_error(options_.directory + ": cannot sync a snapshot");
     snapshots_.suspend_install();
+    stuck_after_ = node().log().last().index;
     if (!events.is_unrelated) failure.rethrow();
     co_return !events.is_unrelated;
   }
@@ -295,6 +308,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   lockstep::detail::checked_machine<Env> machine_;
   std::optional<sender_table> restored_;  // from restore() until reload() returns it
   std::optional<record_kind> last_kind_;  // on a leader: of its log's last message
+  index_t stuck_after_ = 0;               // a later message shows that a partial snapshot is no longer needed
   std::unique_ptr<basic_member<Env>> member_;
   std::map<index_t, timed_waits<Env>> applied_;  // the calls that wait until a command is applied here
   task_group tasks_;

@@ -128,6 +128,18 @@ class basic_snapshots final : public snapshot_provider {
     due_.notify_all();
   }
 
+  /// For a short disk: asks run() for a snapshot. @return false if the state has not reached `index` yet.
+  bool request(index_t index) {
+    if (state_.at().index < index) return false;
+    is_wanted_ = is_wanted_ || at_.index < index;
+    due_.notify_all();
+    return true;
+  }
+  /// For a short disk: drops the segments that the snapshot covers, whoever needs them. @return false: not now.
+  awaitable<bool> drop_covered();
+
+  [[nodiscard]] basic_append_log<Env>& log() noexcept { return *log_; }
+  [[nodiscard]] std::uint64_t size_bytes() const noexcept { return bytes_; }
   /// Index 0: there is no snapshot.
   [[nodiscard]] const position& at() const noexcept { return at_; }
   /// Why the last snapshot was not written. The log grows meanwhile.

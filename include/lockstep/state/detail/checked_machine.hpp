@@ -12,7 +12,9 @@
 #include "lockstep/state/detail/limits.hpp"
 #include "lockstep/state/detail/log_clock.hpp"
 #include "lockstep/state/detail/member_port.hpp"
+#include "lockstep/state/detail/room_keeper.hpp"
 #include "lockstep/state/detail/session_upgrade.hpp"
+#include "lockstep/state/detail/watched_sink.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 #include <deque>
@@ -34,13 +36,15 @@ class checked_machine {
 
   /// @param options  has `cluster`, `id`, `members`, `checks` and `on_event`.
   template <class Options>
-  checked_machine(Env& env, const Options& options, std::unique_ptr<raft::detail::any_machine> machine, gate& lock)
+  checked_machine(Env& env, const Options& options, std::unique_ptr<raft::detail::any_machine> machine,
+                  basic_snapshots<Env>& snapshots, room_rules rules)
       : env_(env),
         options_(options.checks),
         on_event_(options.on_event),
         machine_(std::move(machine)),
         checks_(options.id, static_cast<std::uint64_t>(std::max(options_.period, duration(1)).count())),
-        lock_(lock),
+        room_(env, options.id, rules, snapshots, others_, [this] { warn(about::own_trouble, no_room_text); }),
+        lock_(snapshots.lock()),
         tasks_(env.get_executor()) {
     for (const auto& [id, where] : options.members) {
       members_.voters.incoming.insert(id);
@@ -51,6 +55,7 @@ class checked_machine {
       sessions_.add_member(id, other);
     }
     service_.on(report_state, [this](rpc_nothing) { return answer_report(); });
+    service_.on(tell_room, [this](room_notice notice) { return room_.hear(notice); });
   }
 
   /// Remembers the state before the first record, for clear().
@@ -64,6 +69,7 @@ class checked_machine {
   awaitable<void> run() {
     if (compares()) tasks_.spawn(keep_comparing());
     tasks_.spawn(sessions_.run());
+    tasks_.spawn(room_.run(tasks_));
     co_await tasks_.join_passing_cancellation();
   }
 
@@ -73,6 +79,7 @@ class checked_machine {
   }
   [[nodiscard]] log_clock<Env>& clock() noexcept { return clock_; }
   [[nodiscard]] session_upgrade<Env>& sessions() noexcept { return sessions_; }
+  [[nodiscard]] room_keeper<Env>& room() noexcept { return room_; }
 
   /// @param next  its session is the sender, which the machine sees only for a session_record.
   void apply(raft::entry next, record_kind kind) {
@@ -91,6 +98,7 @@ class checked_machine {
                                "cannot apply record " + std::to_string(next.at.index) + ": " + error.what());
     }
     pass(next.at);
+    room_.on_applied(next.payload.size());
     while (!claims_.empty() && claims_.front().expired()) claims_.pop_front();
     const index_t needed_after = claims_.empty() ? at_.index : *claims_.front().lock();
     if (needed_after < at_.index) results_.emplace_back(at_, std::exchange(result_, {}));
@@ -112,7 +120,7 @@ class checked_machine {
   awaitable<void> snapshot(snapshot_writer& to, bytes_view head) {
     if (sessions_.applied() == history::with_sessions) field_writer(to.pending()).text("");
     field_writer(to.pending()).text(as_text(head));
-    return machine_->snapshot(to);
+    return write_state(to);
   }
   static snapshot_parts split(bytes_view snapshot) {
     field_reader from(snapshot);
@@ -130,6 +138,7 @@ class checked_machine {
     snapshot_reader from(parts.machine);
     co_await machine_->restore(from);
     at_ = upto;
+    is_too_large_ = false;
     clock_.set(upto.index, time_ns);
     const history older = time_ns == 0 ? history::empty : history::without_sessions;
     sessions_.on_restored(parts.has_sessions ? history::with_sessions : older);
@@ -168,6 +177,7 @@ class checked_machine {
   [[nodiscard]] index_t equal_at() const noexcept { return checks_.equal_at(); }
 
  private:
+  using about = raft::member_event::about;
   using history = typename session_upgrade<Env>::history;
   using whose = raft::detail::divergence::whose;
 
@@ -179,6 +189,21 @@ class checked_machine {
 
   [[nodiscard]] bool compares() const noexcept { return options_.period > duration(0); }
 
+  void warn(about is, const std::string& text) const {
+    if (on_event_) on_event_({is, true, text});
+  }
+
+  awaitable<void> write_state(raft::snapshot_sink& file) {
+    watched_sink<Env> to(env_, file, &room_);
+    co_await machine_->snapshot(to);
+    is_too_large_ = is_too_large_ && to.count() > options_.max_state_bytes;
+    advise(to);
+  }
+  void advise(const watched_sink<Env>& after) {
+    const std::string text = after.advice();
+    if (!text.empty() && !std::exchange(has_advised_, true)) warn(about::snapshot, text);
+  }
+
   void make_checkpoint() {
     const std::uint64_t serial = checks_.serial();
     checks_.make_checkpoint(at_.index, machine_->format());
@@ -189,12 +214,15 @@ class checked_machine {
 
   // A state that is busy, has moved on or is too large is left out. The results are still compared.
   awaitable<void> hash_state(position of) {
-    if (of != at_ || !lock_.empty()) co_return;
+    if (of != at_ || !lock_.empty() || is_too_large_) co_return;
     const gate::holder locked(lock_);
     hashed_ = of;
     hashing_sink<Env> to(env_, options_.max_state_bytes);
     first_failure failure;
-    co_await failure.of(machine_->digest(to));
+    watched_sink<Env> watched(env_, to, nullptr);
+    co_await failure.of(machine_->digest(watched));
+    is_too_large_ = watched.count() > options_.max_state_bytes;
+    advise(watched);
     if (!failure.has_failed()) checks_.add_state(of.index, to.hash.result());
   }
 
@@ -234,9 +262,7 @@ class checked_machine {
     if (found.is == whose::this_node || (is_strict && found.is == whose::undecided)) {
       throw raft::state_diverged(found.text);
     }
-    if (on_event_ && !found.text.empty() && found.text != before) {
-      on_event_({raft::member_event::about::divergence, true, found.text});
-    }
+    if (!found.text.empty() && found.text != before) warn(about::divergence, found.text);
   }
 
   Env& env_;
@@ -255,10 +281,13 @@ class checked_machine {
   raft::detail::divergence_check checks_;
   std::vector<position> checked_at_;
   position hashed_;
+  bool is_too_large_ = false;  // to hash, until a snapshot shows otherwise
+  bool has_advised_ = false;
   std::map<node_id, basic_rpc_client<Env>> others_;
   rpc_service service_;
   session_upgrade<Env> sessions_{env_, service_};
   log_clock<Env> clock_{env_, /*follows_calendar=*/false};
+  room_keeper<Env> room_;
   gate& lock_;
   task_group tasks_;
 };

@@ -273,6 +273,17 @@ awaitable<void> basic_snapshots<Env>::compact(const std::function<index_t()>& ne
 }
 
 template <environment Env>
+awaitable<bool> basic_snapshots<Env>::drop_covered() {
+  if (!lock_.empty() || !is_durable_ || is_damaged_ || must_reload() || !state_.is_stable()) co_return false;
+  const gate::holder locked(lock_);
+  needs_.forget_absent();
+  const index_t before = log_->first_index();
+  (void)co_await log_->compact_prefix(at_.index + 1);
+  if (log_->first_index() != before) state_.compacted(log_->first_index());
+  co_return true;
+}
+
+template <environment Env>
 awaitable<void> basic_snapshots<Env>::copy_state_to(std::string directory) {
   co_await wait_for_lock();
   const gate::holder locked(lock_);

@@ -1,0 +1,295 @@
+// room_keeper: keeps a disk_reserve for a member outside Raft. A command claims its room before it has any effect.
+// Members with short disks tell the others, so that those do not overrun them.
+#pragma once
+
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/raft/leader_route.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/state/detail/disk_reserve.hpp"
+#include "lockstep/state/snapshots.hpp"
+
+#include <list>
+#include <map>
+#include <set>
+
+namespace lockstep::detail {
+
+struct room_notice {
+  node_id from = 0;
+  std::int64_t spare = 0;  ///< slack beyond the margin
+  bool can_make_more = false;
+  std::int64_t wanted = 0;  ///< by a command that waits there
+};
+inline constexpr rpc_method<room_notice, bool> tell_room{3};
+
+inline raft::group_answer no_room_answer() {
+  raft::group_answer answer;
+  answer.error = generic_error(std::errc::no_space_on_device);
+  answer.text = no_room_text;
+  return answer;
+}
+
+struct room_rules {
+  std::size_t copies = 1;   ///< how many members must store a command
+  std::size_t writers = 1;  ///< how many admit commands, without knowing of each other's
+};
+
+template <environment Env>
+class room_keeper : public disk_reserve<Env> {
+  using verdict = typename disk_reserve<Env>::verdict;
+
+  // Shared, because a call may outlive its member.
+  struct claims {
+    room_keeper* running = nullptr;
+    std::int64_t bytes = 0;
+    std::list<timed_waits<Env>> waiting;  // only the first one looks for room
+  };
+
+ public:
+  /// A local variable of apply().
+  class claim {
+   public:
+    claim(room_keeper& in, std::size_t command_bytes)
+        : env_(in.env_), all_(in.claims_), bytes_(stored(command_bytes)) {}
+    claim(const claim&) = delete;
+    ~claim() { all_->bytes -= is_granted_ ? bytes_ : 0; }
+
+    /// @return false if the call must wait().
+    bool try_enter(time_point now) { return !all_->running || (all_->waiting.empty() && ask(now) == verdict::fits); }
+    /// Waits while room is being made, for at most half of the time left. Calls keep their order.
+    /// @return ok, or the refusal. Cancellation: a refusal.
+    awaitable<raft::group_answer> wait(time_point deadline) {
+      const time_point until = env_.now() + (deadline - env_.now()) / 2;
+      const auto self = all_->waiting.emplace(all_->waiting.end(), env_);
+      verdict found = verdict::later;
+      for (error_code ended; all_->running && !is_cancelled(ended);) {
+        const bool is_first = self == all_->waiting.begin();
+        if (is_first) found = ask(env_.now());
+        if (found != verdict::later || env_.now() >= until) break;
+        const time_point next = is_first ? std::min(until, env_.now() + poll_period) : until;
+        ended = co_await self->wait(next);
+      }
+      all_->waiting.erase(self);
+      if (!all_->waiting.empty()) all_->waiting.front().notify_all();
+      if (found == verdict::later) co_return raft::busy_answer();
+      if (found == verdict::never) co_return no_room_answer();
+      co_return raft::group_answer();
+    }
+
+   private:
+    verdict ask(time_point now) {
+      const verdict found = all_->running->admit(bytes_, now);
+      is_granted_ = found == verdict::fits;
+      if (is_granted_) all_->bytes += bytes_;
+      return found;
+    }
+
+    Env& env_;
+    const std::shared_ptr<claims> all_;
+    const std::int64_t bytes_;
+    bool is_granted_ = false;
+  };
+
+  room_keeper(Env& env, node_id id, room_rules rules, basic_snapshots<Env>& snapshots,
+              std::map<node_id, basic_rpc_client<Env>>& others, std::function<void()> on_full)
+      : disk_reserve<Env>(env, true),
+        env_(env),
+        id_(id),
+        copies_(rules.copies),
+        writers_(static_cast<std::int64_t>(rules.writers)),
+        snapshots_(snapshots),
+        others_(others),
+        on_full_(std::move(on_full)),
+        due_(env) {}
+  room_keeper(const room_keeper&) = delete;
+  ~room_keeper() { stop(); }
+
+  /// Makes room until it is cancelled. @param tasks  the group that runs this.
+  awaitable<void> run(task_group& tasks) {
+    if (!is_stopped_) claims_->running = this;
+    first_failure failure;
+    co_await failure.of(keep_room(tasks));
+    stop();
+    failure.rethrow();
+  }
+  /// Call it before the log is closed, unless run() has ended.
+  void stop() noexcept {
+    is_stopped_ = true;
+    claims_->running = nullptr;
+  }
+  void on_applied(std::size_t command_bytes) {
+    for (auto& [id, other] : heard_) {
+      // Its next notice tells whether a snapshot gives these bytes back.
+      if (other.notice.spare >= 2 * writers_ * stored(command_bytes)) other.notice.can_make_more = true;
+      other.notice.spare -= 2 * stored(command_bytes);
+    }
+    if (this->count_appended(static_cast<std::uint64_t>(stored(command_bytes)))) due_.notify_all();
+  }
+  awaitable<bool> hear(room_notice notice) {
+    constexpr std::int64_t most = std::int64_t{1} << 50;
+    if (!others_.contains(notice.from)) co_return false;
+    notice.spare = std::clamp(notice.spare, -most, most);
+    heard_[notice.from] = {notice, env_.now()};
+    if (notice.wanted <= 0) co_return true;
+    this->want(std::min(notice.wanted, most));
+    due_.notify_all();
+    co_return true;
+  }
+
+ private:
+  struct heard_notice {
+    room_notice notice;
+    time_point at;
+  };
+  // An attempt to replace the log by a snapshot.
+  struct attempt {
+    index_t sealed = 0;  // the end of a segment
+    time_point began;
+  };
+
+  static constexpr duration poll_period = std::chrono::milliseconds(10);
+  static constexpr duration notice_life = std::chrono::seconds(2);
+
+  static std::int64_t stored(std::size_t command_bytes) {
+    constexpr std::size_t most_head_bytes = 24;
+    return static_cast<std::int64_t>(log_format::record_bytes(most_head_bytes + command_bytes));
+  }
+  [[nodiscard]] room_notice own_notice() const {
+    return {id_, this->spare_after(0), this->can_make_room(), claims_->waiting.empty() ? 0 : waits_for_};
+  }
+
+  void measure();
+  [[nodiscard]] verdict judge(const room_notice& disk, std::int64_t bytes) const;
+  [[nodiscard]] verdict judge(std::int64_t bytes) const;
+  verdict admit(std::int64_t bytes, time_point now);
+  awaitable<void> keep_room(task_group& tasks);
+  awaitable<void> make_room();
+  awaitable<void> tell(node_id other);
+
+  Env& env_;
+  const node_id id_;
+  const std::size_t copies_;
+  const std::int64_t writers_;
+  basic_snapshots<Env>& snapshots_;
+  std::map<node_id, basic_rpc_client<Env>>& others_;
+  const std::function<void()> on_full_;
+  const std::shared_ptr<claims> claims_ = std::make_shared<claims>();
+  std::map<node_id, heard_notice> heard_;
+  std::set<node_id> being_told_;
+  std::optional<attempt> attempt_;
+  bool is_stopped_ = false;
+  index_t measured_with_ = 0;  // a snapshot
+  index_t dropped_for_ = 0;    // the last snapshot whose records were dropped
+  std::int64_t waits_for_ = 0;
+  std::int64_t refused_ = 0;  // the command that on_full_ was called for, until one of its size fits
+  timed_waits<Env> due_;
+};
+
+template <environment Env>
+void room_keeper<Env>::measure() {
+  if (is_stopped_) return;
+  const bool is_new = std::exchange(measured_with_, snapshots_.at().index) != snapshots_.at().index;
+  if (is_new || snapshots_.lock().empty()) this->after_snapshot_writes();
+  this->on_snapshot(snapshots_.at().index, snapshots_.size_bytes());
+  this->measure_disk(snapshots_.log());
+  std::erase_if(heard_, [now = env_.now()](const auto& each) { return now - each.second.at > notice_life; });
+  if (judge(this->small_bytes) == verdict::fits) this->renew_allowance();
+  if (judge(refused_) == verdict::fits) refused_ = 0;
+}
+
+// --- commands
+
+template <environment Env>
+auto room_keeper<Env>::judge(const room_notice& disk, std::int64_t bytes) const -> verdict {
+  if (disk.spare >= 2 * writers_ * (claims_->bytes + bytes)) return verdict::fits;
+  return disk.can_make_more || disk.spare >= 2 * writers_ * bytes ? verdict::later : verdict::never;
+}
+
+template <environment Env>
+auto room_keeper<Env>::judge(std::int64_t bytes) const -> verdict {
+  const verdict own = judge(own_notice(), bytes);
+  if (own != verdict::fits || heard_.empty()) return own;
+  std::size_t with_room = others_.size() + 1;
+  bool is_one_busy = false;
+  for (const auto& [id, other] : heard_) {
+    const verdict found = judge(other.notice, bytes);
+    if (found != verdict::fits) --with_room;
+    is_one_busy = is_one_busy || found == verdict::later;
+  }
+  // Where all disks are short, a member that is overrun during its snapshot could never free its own.
+  if (is_one_busy && (this->is_short() || with_room < copies_)) return verdict::later;
+  return with_room < copies_ ? verdict::never : verdict::fits;
+}
+
+template <environment Env>
+auto room_keeper<Env>::admit(std::int64_t bytes, time_point now) -> verdict {
+  if (!this->is_stale(now) && judge(bytes) == verdict::fits) return verdict::fits;
+  measure();
+  const verdict found = judge(bytes);
+  if (found == verdict::fits) return found;
+  waits_for_ = writers_ * bytes;
+  this->want(waits_for_);
+  due_.notify_all();
+  if (found == verdict::later) return found;
+  if (this->spend_allowance(bytes, this->free_for_records(), writers_)) return verdict::fits;
+  if (std::exchange(refused_, std::max(refused_, bytes)) == 0) on_full_();
+  return found;
+}
+
+// --- making room
+
+template <environment Env>
+awaitable<void> room_keeper<Env>::keep_room(task_group& tasks) {
+  for (time_point tells_until{}; !is_stopped_;) {
+    measure();
+    if (this->is_short() || !claims_->waiting.empty()) tells_until = env_.now() + notice_life;
+    try {
+      if (this->is_short() || attempt_) co_await make_room();
+    } catch (const system_error& error) {  // the node reports a log that has failed
+      if (is_cancelled(error.code())) throw;
+      attempt_.reset();
+      this->on_room_made(false, duration(0));
+    }
+    for (const auto& each : others_) {
+      if (env_.now() < tells_until && being_told_.insert(each.first).second) tasks.spawn(tell(each.first));
+    }
+    const time_point next = env_.now() + (this->is_short() ? 1 : 4) * this->period;
+    if (this->is_short() || attempt_) co_await sleep_for(env_, poll_period);
+    if (!attempt_) (void)co_await due_.wait(next);
+  }
+}
+
+// One step: drops what the snapshot covers, ends the active segment, or asks for a snapshot that covers it.
+template <environment Env>
+awaitable<void> room_keeper<Env>::make_room() {
+  basic_append_log<Env>& log = snapshots_.log();
+  const index_t covered = snapshots_.at().index;
+  if (attempt_) attempt_->sealed = std::min(attempt_->sealed, log.last().index);
+  const bool has_ended = attempt_ && (covered >= attempt_->sealed || snapshots_.failure());
+  if (covered != dropped_for_ || has_ended) {
+    const bool has_dropped = co_await snapshots_.drop_covered();
+    if (!has_dropped && !snapshots_.failure()) co_return;
+    if (has_dropped) dropped_for_ = covered;
+    measure();
+  }
+  if (has_ended) {
+    this->on_room_made(log.base().index >= attempt_->sealed, env_.now() - attempt_->began);
+    attempt_.reset();
+  } else if (attempt_) {
+    if (!snapshots_.request(attempt_->sealed)) attempt_->began = env_.now();
+  } else if (this->must_make_room() || this->should_try_snapshot_at(log.last().index)) {
+    const index_t sealed = co_await seal_log(log);
+    attempt_ = attempt{sealed, env_.now()};
+  }
+}
+
+// Earlier releases refuse the method.
+template <environment Env>
+awaitable<void> room_keeper<Env>::tell(node_id other) {
+  const room_notice own = own_notice();
+  (void)co_await others_.at(other).call(tell_room, own, duration(0));
+  co_await sleep_for(env_, 4 * poll_period);
+  being_told_.erase(other);
+}
+
+}  // namespace lockstep::detail
