@@ -75,8 +75,8 @@ class basic_member final : basic_program<Env> {
 
   /// Applies `command` on the leader, at most once, and returns its result. A follower forwards it.
   /// @param limit  how long to wait, for a leader and for its acknowledgement.
-  /// @return errors: not_leader or overloaded, and nothing was changed; timed_out with outcome_unknown;
-  /// record_too_large.
+  /// @return errors: not_leader, overloaded or no_space_on_device, and nothing was changed; timed_out with
+  ///   outcome_unknown; record_too_large.
   awaitable<raft::group_answer> apply(bytes_view command, duration limit);
   /// Waits until this member has applied the command at `at`, so that a read here sees it.
   /// @return no error; diverged: the command was lost with its leader; timed_out, closed.

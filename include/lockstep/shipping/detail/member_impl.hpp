@@ -36,7 +36,7 @@ basic_member<Env>::basic_member(Env& env, member_options options, std::unique_pt
       lock_(node_storage::lock_node_directory(env, options_.directory)),
       state_(env, machine_),
       node_(env, for_node(options_), state_, *this),
-      machine_(env, options_, std::move(machine), node_.store().snapshots().lock()),
+      machine_(env, options_, std::move(machine), node_.store().snapshots(), {options_.min_followers + 1, 1}),
       tasks_(env.get_executor()) {
   for (const std::uint32_t method : {detail::apply_method, detail::apply_in_session_method}) {
     node_.service().on(method, [this](const rpc_request& in, rpc_reply& out) { return answer_forwarded(in, out); });
@@ -118,6 +118,7 @@ awaitable<void> basic_member<Env>::run() {
 template <environment Env>
 awaitable<void> basic_member<Env>::close_parts() {
   first_failure failure, reported_by_run;
+  machine_.room().stop();
   co_await failure.of(node_.close());
   tasks_.cancel();
   co_await reported_by_run.of(tasks_.join());
@@ -249,6 +250,11 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
   typename basic_node<Env>::pass pass(node_, {1, command.size()}, deadline);
   if (!pass.try_enter(env_.now())) co_await pass.wait(session);
   if (!pass.is_admitted()) co_return raft::busy_answer();
+  typename lockstep::detail::room_keeper<Env>::claim room(machine_.room(), command.size());
+  if (node_.leads() && !room.try_enter(pass.admitted_at())) {
+    raft::group_answer refusal = co_await room.wait(deadline);
+    if (!refusal.ok()) co_return refusal;
+  }
   const record_kind kind = machine_.sessions().kind_of_next();
   std::array<std::byte, sizeof(std::uint64_t)> time{}, sender{};
   if (node_.is(phase::leading)) time = state_.stamp(node_.log().last().index + 1);
@@ -316,6 +322,7 @@ awaitable<raft::group_answer> basic_member<Env>::call_leader(bytes_view command,
     co_return answer;
   }
   if (ended.code() == errc::overloaded || ended.text() == overloaded_text) co_return raft::busy_answer();
+  if (ended.text() == lockstep::detail::no_room_text) co_return lockstep::detail::no_room_answer();
   const auto told = static_cast<errc>(ended.remote_code());
   const bool has_run = ended.code() == errc::remote_failure;
   answer.outcome_unknown =
@@ -333,7 +340,9 @@ awaitable<void> basic_member<Env>::answer_forwarded(const rpc_request& in, rpc_r
   if (!request.good()) co_return out.fail(static_cast<std::uint32_t>(errc::malformed), "malformed request");
   const raft::group_answer done = co_await apply_here(request.rest(), session, in.deadline);
   // Earlier versions take any other code for an unknown outcome.
-  if (done.is_busy) co_return out.fail(static_cast<std::uint32_t>(errc::not_leader), overloaded_text);
+  if (done.is_busy || done.error == std::errc::no_space_on_device) {
+    co_return out.fail(static_cast<std::uint32_t>(errc::not_leader), done.text);
+  }
   if (!done.ok()) co_return out.fail(static_cast<std::uint32_t>(done.error.value()), done.text);
   field_writer(out.body()).at(done.at);
   out.body().append(done.result.view());
