@@ -58,7 +58,8 @@ struct sequencer_load : testing::Test {
   awaitable<void> call(node_id at, std::size_t bytes, duration limit) {
     const std::string command(bytes, 'x');
     const raft::group_answer done = co_await seats[at].member->apply(as_bytes(command), limit);
-    ++(done.ok() ? seats[at].applied : done.error == errc::overloaded ? refused : failed);
+    const bool is_refused = done.error == errc::overloaded || done.error == std::errc::no_space_on_device;
+    ++(done.ok() ? seats[at].applied : is_refused ? refused : failed);
     --pending;
   }
   void submit(node_id at, int count, std::size_t bytes, duration limit = duration::max()) {
@@ -82,8 +83,7 @@ struct sequencer_load : testing::Test {
   }
 
   /// Members 1 and 3 offer `rate` calls a second together, and member 2 one.
-  void expect_useful_work(int capacity, int rate, std::size_t bytes) {
-    constexpr int seconds = 12;
+  void expect_useful_work(int capacity, int rate, std::size_t bytes, int seconds = 12) {
     for (int i = 0; i != seconds * rate; ++i) {
       submit(i % 2 == 0 ? 1 : 3, 1, bytes, 3s);
       if (i % rate == 0) submit(2, 1, bytes, 3s);
@@ -108,6 +108,38 @@ struct sequencer_load : testing::Test {
 TEST_F(sequencer_load, a_burst_crosses_a_slow_link_once) { expect_burst(2, 20ms, 128, 16'000); }
 TEST_F(sequencer_load, a_long_message_crosses_a_slow_link_once) { expect_burst(1, 300ms, 1, 2 << 20); }
 TEST_F(sequencer_load, a_burst_fills_a_long_link) { expect_burst(100, 300ms, 60, 256 << 10); }
+
+TEST_F(sequencer_load, a_burst_of_small_messages_takes_few_round_trips) {
+  ASSERT_NO_FATAL_FAILURE(start(1000, 300ms));
+  in.run_for(1s);
+  submit(1, 1500, 10);
+  EXPECT_TRUE(ends_within(10 * 300ms));
+  EXPECT_EQ(seats[1].applied, 1500);
+}
+
+TEST_F(sequencer_load, a_burst_gets_its_results_although_the_next_leader_remembers_few_numbers) {
+  ASSERT_NO_FATAL_FAILURE(start(1000, 100ms));
+  in.run_for(1s);
+  submit(1, 400, 10);
+  ASSERT_TRUE(in.run_until([this] { return status(2).durable == 400; }, 2s));
+  ASSERT_GT(pending, 200);
+  node(3).crash();
+  EXPECT_TRUE(ends_within(5s));
+  EXPECT_EQ(seats[1].applied, 400);
+  EXPECT_EQ(status(1).last, 400U);
+}
+
+TEST_F(sequencer_load, a_member_gets_its_share_of_a_long_link_beside_the_leader) {
+  ASSERT_NO_FATAL_FAILURE(start(2, 300ms));
+  expect_useful_work(15, 30, 16'000, 30);
+  EXPECT_GT(3 * seats[1].applied, seats[3].applied);
+}
+
+TEST_F(sequencer_load, an_overloaded_disk_stays_useful_behind_a_long_link) {
+  ASSERT_NO_FATAL_FAILURE(start(1000, 300ms));
+  for (node_id id = 1; id <= 3; ++id) node(id).disk_time.bytes_per_second = 250'000;
+  expect_useful_work(15, 30, 16'000, 30);
+}
 
 TEST_F(sequencer_load, an_overloaded_link_stays_useful) {
   ASSERT_NO_FATAL_FAILURE(start(2, 20ms));
@@ -166,8 +198,9 @@ TEST_F(sequencer_load, a_message_is_sent_again_when_its_connection_is_reset) {
 TEST_F(sequencer_load, members_with_full_disks_stay_and_go_on_when_there_is_space) {
   ASSERT_NO_FATAL_FAILURE(start(1000, 0ms));
   in.run_for(1s);
-  for (node_id id = 1; id <= 3; ++id) node(id).storage.set_capacity(node(id).storage.used());
   submit(1, 1, 500'000);
+  in.run_for(1ms);  // it has left its member
+  for (node_id id = 1; id <= 3; ++id) node(id).storage.set_capacity(node(id).storage.used());
   in.run_for(15s);
   ASSERT_TRUE(is_ready(1) && is_ready(2) && is_ready(3));
   const epoch_t settled = status(1).epoch;

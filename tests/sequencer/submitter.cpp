@@ -25,11 +25,14 @@ struct fake_order final : order_route {
   std::map<sender_id, std::uint64_t> newest;  // of each sender
   bool loses_answers = false;
   bool has_leader = true;
+  bool is_full = false;
+  bool is_reliable = false;
   std::string refused;
   error_code broken;  // the connection's error
 
   awaitable<outcome> submit(submission of, duration) override {
     if (broken) throw system_error(broken);
+    if (is_full) co_return outcome{submit_status::overloaded, 0};
     outcome told;
     const std::string text(as_text(of.payload));
     if (text == refused) throw message_refused("no such word");
@@ -49,6 +52,7 @@ struct fake_order final : order_route {
   }
   awaitable<std::uint64_t> log_time_ns() override { co_return 1; }
   [[nodiscard]] bool takes_messages() const override { return has_leader; }
+  [[nodiscard]] bool reports_loss() const override { return is_reliable; }
 };
 
 struct sequencer_submitter : testing::Test {
@@ -94,6 +98,27 @@ TEST_F(sequencer_submitter, submits_again_what_was_not_answered_and_it_is_ordere
   EXPECT_EQ(fate_of("two"), what::ordered);
   EXPECT_THAT(order.texts, ElementsAre("one", "two"));
   EXPECT_EQ(mine.pending(), 0u);
+}
+
+TEST_F(sequencer_submitter, withdraws_a_message_only_if_each_attempt_was_refused) {
+  order.is_reliable = order.is_full = true;
+  (void)run_over(order);
+  say("one");
+  const std::uint64_t refused = say("two");
+  const std::uint64_t unanswered = say("three");
+  pass(0s);
+  EXPECT_TRUE(mine.withdraw(refused));
+  order.is_full = false;
+  order.loses_answers = true;
+  pass(2s);
+  order.is_full = true;
+  pass(2s);
+  EXPECT_FALSE(mine.withdraw(unanswered));
+  order.is_full = order.loses_answers = false;
+  pass(2s);
+  EXPECT_THAT(order.texts, ElementsAre("one", "three"));
+  EXPECT_EQ(fate_of("three"), what::ordered);
+  EXPECT_FALSE(fates.contains("two"));
 }
 
 TEST_F(sequencer_submitter, continues_over_the_next_route_when_one_breaks) {
