@@ -95,7 +95,8 @@ class intake : public admission_queue<Env> {
     const instant took = now - done.since;
     if (took - base < std::chrono::milliseconds(50)) return {};
     if (leads_ && 2 * (took - base) > base * static_cast<instant::rep>(done.ahead.calls)) return {};  // all is work
-    queue_ = {queue_.stands_at(now) ? queue_.since : now, now, took, done.ahead + done.own};
+    const bool is_stall = took > 4 * base + std::chrono::milliseconds(400);  // which shows no rate
+    if (!is_stall) queue_ = {queue_.stands_at(now) ? queue_.since : now, now, took, done.ahead + done.own};
     return took - base;
   }
 
