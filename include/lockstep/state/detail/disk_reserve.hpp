@@ -62,7 +62,7 @@ class disk_reserve {
   void renew_allowance() noexcept { allowance_.reset(); }
 
  protected:
-  enum class verdict : std::uint8_t { fits, later, never };
+  enum class verdict : std::uint8_t { fits, later, full };
 
   static constexpr duration period = std::chrono::milliseconds(250);
   static constexpr std::int64_t small_bytes = 1024;

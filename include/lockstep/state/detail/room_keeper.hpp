@@ -72,7 +72,7 @@ class room_keeper : public disk_reserve<Env> {
       all_->waiting.erase(self);
       if (!all_->waiting.empty()) all_->waiting.front().notify_all();
       if (found == verdict::later) co_return raft::busy_answer();
-      if (found == verdict::never) co_return no_room_answer();
+      if (found == verdict::full) co_return no_room_answer();
       co_return raft::group_answer();
     }
 
@@ -202,7 +202,7 @@ void room_keeper<Env>::measure() {
 template <environment Env>
 auto room_keeper<Env>::judge(const room_notice& disk, std::int64_t bytes) const -> verdict {
   if (disk.spare >= 2 * writers_ * (claims_->bytes + bytes)) return verdict::fits;
-  return disk.can_make_more || disk.spare >= 2 * writers_ * bytes ? verdict::later : verdict::never;
+  return disk.can_make_more || disk.spare >= 2 * writers_ * bytes ? verdict::later : verdict::full;
 }
 
 template <environment Env>
@@ -218,7 +218,7 @@ auto room_keeper<Env>::judge(std::int64_t bytes) const -> verdict {
   }
   // Where all disks are short, a member that is overrun during its snapshot could never free its own.
   if (is_one_busy && (this->is_short() || with_room < copies_)) return verdict::later;
-  return with_room < copies_ ? verdict::never : verdict::fits;
+  return with_room < copies_ ? verdict::full : verdict::fits;
 }
 
 template <environment Env>

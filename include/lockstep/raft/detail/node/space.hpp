@@ -113,7 +113,7 @@ auto node_space<Env>::judge(std::int64_t bytes) const -> verdict {
   if (!node_.leads()) return verdict::fits;  // the core refuses it
   if (spare_after(bytes) < 0) {
     constexpr std::size_t most_attempts = 3;
-    return can_make_room() || (hand_overs_ < most_attempts && !successors().empty()) ? verdict::later : verdict::never;
+    return can_make_room() || (hand_overs_ < most_attempts && !successors().empty()) ? verdict::later : verdict::full;
   }
   const auto room_of = [this](node_id id) { return node_.checks().room_of(id); };
   const auto is_there = [this](node_id id) { return id == node_.id() || hears_(id); };
@@ -129,7 +129,7 @@ auto node_space<Env>::judge(std::int64_t bytes) const -> verdict {
   node_.core().members().voters.for_each(
       [&](node_id id) { is_one_busy = is_one_busy || (room_of(id).is_making_more && hears_(id)); });
   if (is_one_busy) return verdict::later;
-  return is_quorum(has_room) ? verdict::fits : verdict::never;
+  return is_quorum(has_room) ? verdict::fits : verdict::full;
 }
 
 template <environment Env>
