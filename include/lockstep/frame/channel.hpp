@@ -175,6 +175,8 @@ class basic_channel {
   /// When a long frame last made progress: a part of it arrived here, or the peer's receipt did. Unlike
   /// signs_of_life(), this ignores keepalives, so it shows that messages wait behind a transfer. Needs track_flow().
   [[nodiscard]] time_point flowed_at() const noexcept { return state_->flowed_at; }
+  /// Advances the peer's flowed_at(), unless other frames are being sent. Call it only after the handshake.
+  void send_receipt() { state_->send_receipt(); }
   /// Returns the peer's identity from the handshake. Before the handshake, only the address is set.
   [[nodiscard]] const peer_info& peer() const noexcept { return state_->peer; }
 

@@ -149,6 +149,9 @@ class rpc_service {
 
   /// Is called now and then while a long request of that peer arrives. Set it before the first connection.
   std::function<void(const peer_info&)> on_arriving;
+  /// When the work that the handlers wait for has last advanced, such as a transfer to another node. While it does,
+  /// callers with rpc_peer::extend_timeouts() keep waiting. Set it before the first connection.
+  std::function<time_point()> progressed_at;
 
   /// @return null when nothing is registered under `method`.
   [[nodiscard]] const entry* find(std::uint32_t method) const;

@@ -86,6 +86,13 @@ inline void channel_state<Env, Stream>::note_partial_frame() {
   if (flowed_at - liveness_.receipt_at < receipt_interval || !queue_.empty() || closing || errors_.send) return;
   liveness_.receipt_at = flowed_at;
   if (on_receipt) on_receipt(peer);
+  send_receipt();
+}
+
+template <class Env, class Stream>
+inline void channel_state<Env, Stream>::send_receipt() {
+  if (!queue_.empty() || closing || errors_.send) return;
+  liveness_.reads.idle_since = env.now();  // a peer that gets receipts sends no probes
   queue_.copy_frame({frame_kind::keepalive, frame_flag::none, frame_receipt_id}, {}, 0);
   write();
 }

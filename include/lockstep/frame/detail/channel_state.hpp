@@ -63,6 +63,8 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
 
   enum class arrival { frame, nothing, failure };
 
+  void send_receipt();
+
   /// Takes the next whole frame that has arrived. After failure, see reason_for_receiver().
   arrival take_frame(frame_view& frame) {
     while (!errors_.closed && !closing) {

@@ -145,7 +145,8 @@ inline time_point peer_state<Env, Stream>::sweep(time_point now) {
     backlog_.halve_guesses();
     give_turns_soon();
   }
-  earliest = std::min({earliest, next_check_, halve_guesses_at_});
+  if (now >= next_progress_) report_progress(now);
+  earliest = std::min({earliest, next_check_, halve_guesses_at_, next_progress_});
   if (now >= drain_until_) extend_drain(now);
   if (now < drain_until_) return std::min(earliest, drain_until_);
   drain_until_ = never;

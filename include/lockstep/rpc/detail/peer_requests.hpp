@@ -109,6 +109,14 @@ inline bool peer_state<Env, Stream>::postpone_answer(worker& me) {
 }
 
 template <class Env, class Stream>
+inline void peer_state<Env, Stream>::report_progress(time_point now) {
+  const time_point since = std::exchange(next_progress_, never) - progress_interval;
+  if (ended_ || idle_.size() == workers_.size()) return;
+  if (service.progressed_at() >= since) channel.send_receipt();
+  next_progress_ = now + progress_interval;
+}
+
+template <class Env, class Stream>
 inline void peer_state<Env, Stream>::end_handler(worker& me) {
   backlog::method_load* const load = std::exchange(me.load, nullptr);
   if (!load) return;
@@ -251,6 +259,10 @@ inline void peer_state<Env, Stream>::start(std::uint64_t id, const rpc_request_m
                                                       : saturating_add(channel.environment().now(),
                                                                        std::chrono::milliseconds(message.time_left_ms));
   served_.insert(id, chosen);
+  if (service.progressed_at && next_progress_ == never) {
+    next_progress_ = channel.environment().now() + progress_interval;
+    alarm_.at(next_progress_);
+  }
   if (fresh) {
     spawn_cancellable(executor, serve(chosen), chosen.stop.slot(), worker_end(this->shared_from_this(), place));
   } else {

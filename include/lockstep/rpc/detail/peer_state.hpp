@@ -439,6 +439,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   void end_call_later(call& of, rpc_status status, parked::batch& woken);
   time_point sweep(time_point now);
   void extend_drain(time_point now);
+  void report_progress(time_point now);
 
   static constexpr int checks_per_limit = 4;               // liveness checks per silence_limit
   static constexpr std::size_t max_kept_bytes = 64 << 10;  // an idle worker frees larger buffers
@@ -447,6 +448,8 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
   backlog backlog_;
   bool gives_turns_ = false;  // give_turns() is posted or running
   time_point halve_guesses_at_ = never;
+  static constexpr duration progress_interval = std::chrono::milliseconds(250);
+  time_point next_progress_ = never;
   call_table<call> calls_;
   std::size_t spare_growth_ = stream_window::connection_growth;
   served_table<worker> served_;
