@@ -223,6 +223,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Waits this much longer for a silent leader or quorum, until the next call. Use it while the program's own
   /// transfers beside the log crowd a link. A leader whose process has ended is still replaced at once.
   void allow_delay(duration extra) noexcept { node_.core_for_step().allow_delay(extra); }
+  /// From now on, a proposal that is in the log waits beyond its limit, until the time that `until` returns for the
+  /// time of its call. The limit then bounds only the wait for its turn.
+  void extend_proposals(std::function<time_point(time_point called_at)> until) { extension_ = std::move(until); }
 
  protected:
   basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine);
@@ -251,6 +254,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   [[nodiscard]] bool must_wait_to_append(bytes_view command) const;
   awaitable<bool> wait_to_append(detail::called_by caller, bytes_view command, time_point until);
   [[nodiscard]] error_code check_room(bytes_view command) const;
+  [[nodiscard]] bool has_expired(time_point called_at, time_point& until) const;
   [[nodiscard]] error_code step_proposal(bytes_view command);
   [[nodiscard]] std::size_t step_proposals(std::span<const bytes_view> commands);
   void perform(const effects& decided) override;
@@ -292,6 +296,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   detail::node_admission<Env> admission_;
   detail::node_links<Env> links_;
   detail::node_repair<Env> repair_;
+  std::function<time_point(time_point)> extension_;
   time_point next_hand_over_{};
 };
 

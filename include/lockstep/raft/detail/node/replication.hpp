@@ -50,7 +50,7 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   if (!result.error) {
     detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), result);
     const position at = log().last();
-    for (; !pending.done() && !node_.expired(until); node_.refer_soon(caller, until))
+    for (; !pending.done() && !has_expired(now, until); node_.refer_soon(caller, until))
       co_await applier_.wait_for(pending.index(), until);
     if (!pending.done()) result.error = errc::timed_out;  // also if the node has stopped: the record is in the log
     if (!pending.done()) result.at = at;
@@ -77,7 +77,7 @@ awaitable<std::size_t> basic_node_base<Env>::propose_many_for(detail::called_by 
   const std::size_t taken = node_.driver().ready() ? step_proposals(commands) : 0;
   if (taken == 0) co_return 0;
   detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), taken, results);
-  for (; !pending.done() && !node_.expired(until); node_.refer_soon(caller, until))
+  for (; !pending.done() && !has_expired(now, until); node_.refer_soon(caller, until))
     co_await applier_.wait_for(pending.index(), until);
   if (pending.done() && node_.leads()) pass.finish();
   co_return taken;
@@ -98,6 +98,13 @@ awaitable<bool> basic_node_base<Env>::wait_to_append(detail::called_by caller, b
         std::min(until, node_.deadline_after(node_.options().core.heartbeat_interval)));
   }
   co_return !must_wait_to_append(command);
+}
+
+template <environment Env>
+bool basic_node_base<Env>::has_expired(time_point called_at, time_point& until) const {
+  if (!node_.expired(until)) return false;
+  if (extension_ && !node_.stopped()) until = extension_(called_at);
+  return static_cast<bool>(node_.expired(until));
 }
 
 // Returns how many of the commands are the last records of the log now.
