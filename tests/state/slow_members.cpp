@@ -121,6 +121,41 @@ TEST_F(slow_shipping, a_stopping_leader_ships_its_last_record_while_the_bytes_fl
   EXPECT_EQ(events(1).find("stopping, although"), std::string::npos);
 }
 
+TEST_F(slow_shipping, a_handover_waits_for_the_records_under_way) {
+  options.min_followers = 2;  // so the successor could do without the leader
+  start_all();
+  write_at(1);
+  padding = 1 << 20;
+  set_links(125'000, 300ms);
+  world.at(world.elapsed() + 1s, [this] { begin_writes(1, 1, 1min); });  // after the successor's first question
+  EXPECT_EQ(finish(2, at(2)->member->promote()), "");
+  EXPECT_EQ(acknowledged.size(), 2U);
+  expect_all_kept();
+}
+
+TEST_F(slow_shipping, a_successor_waits_for_a_member_that_applies_its_backlog) {
+  apply_takes(100ms);
+  start_all();
+  machine(3).crash();
+  write_at(1, 200);
+  start(3);
+  ASSERT_TRUE(comes_true([&] { return at(3) && log(3).acked() == log(1).last(); }));
+  set_links(125'000, 300ms);
+  machine(1).crash();
+  EXPECT_EQ(finish(2, at(2)->member->promote()), "");
+  start(1);
+  expect_all_kept();
+}
+
+TEST_F(slow_shipping, a_successor_does_not_wait_for_a_leader_whose_disk_stalls) {
+  start_all();
+  const duration began = world.elapsed();
+  machine(1).disk_time.stalled_until = began + 1h;
+  begin_writes(1, 1, 1min);
+  EXPECT_EQ(finish(2, at(2)->member->promote()), "");
+  EXPECT_LT(world.elapsed() - began, 7s);
+}
+
 TEST_F(slow_shipping, repairs_a_record_whose_copy_takes_long) {
   padding = 500'000;
   start_all();

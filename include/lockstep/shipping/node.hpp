@@ -119,6 +119,12 @@ class basic_node : detail::source_checks {
   }
   /// The part of that which no role explains: a stalled disk, or an expired certificate.
   [[nodiscard]] std::string own_trouble() { return lockstep::detail::why_not_ready(env_, is_stalled(), {}); }
+  /// When records were last applied, or have moved towards this node or towards the followers that writes wait for.
+  /// A program with its own service gives it to rpc_service::progressed_at, so that a successor waits for answer().
+  [[nodiscard]] time_point progressed_at() const {
+    return std::max(
+        {store_.progressed_at(), followers_.progressed_at(), following_ ? following_->flowed_at() : time_point()});
+  }
   /// False until a node that began empty has what its leader had then.
   [[nodiscard]] bool has_copy() const;
   [[nodiscard]] std::uint64_t repairs() {

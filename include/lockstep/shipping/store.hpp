@@ -59,7 +59,9 @@ class basic_store {
   /// Whether keep_applying() works off more than one slice. Wait for it then: many callers of apply_some() would
   /// together block the thread.
   [[nodiscard]] bool has_backlog() { return is_kept_applying_ && has_used_slice_ && can_apply(); }
-  /// Called after records were applied.
+  /// When the state has last come closer to the log.
+  [[nodiscard]] time_point progressed_at() const { return snapshots_.is_reloading() ? env_.now() : applied_at_; }
+  /// Called after records were applied, or the state was replaced.
   std::function<void(index_t last)> on_applied;
   void apply_before_sync(bool does) noexcept { applies_ = does ? visibility::staged : visibility::durable; }
   /// Applies no record after `last`, so that readers see no write that too few followers have.
@@ -91,6 +93,7 @@ class basic_store {
   }
   bool apply_within(const time_slice<Env>& slice);
   void apply_batch(const time_slice<Env>& slice);
+  void note_applied();
 
   Env& env_;
   const node_options& options_;
@@ -106,6 +109,7 @@ class basic_store {
   typename log_type::read_place place_;
   std::uint64_t place_rewinds_ = 0;
   index_t last_old_ = 0;  // the log's end when the state was last reloaded
+  time_point applied_at_{};
   std::string trouble_;
   bool is_kept_applying_ = false;
   bool has_used_slice_ = false;
@@ -165,9 +169,15 @@ bool basic_store<Env>::apply_within(const time_slice<Env>& slice) {
   if (!can_apply()) return false;
   has_used_slice_ = false;
   while (!has_used_slice_ && can_apply()) apply_batch(slice);
+  note_applied();
+  return true;
+}
+
+template <environment Env>
+void basic_store<Env>::note_applied() {
+  applied_at_ = env_.now();
   if (on_applied) on_applied(state_.at().index);
   notify();
-  return true;
 }
 
 template <environment Env>
@@ -202,7 +212,7 @@ awaitable<void> basic_store<Env>::catch_up() {
       co_await snapshots_.reload();
       last_old_ = log_->last().index;
       program_.on_applied();
-      notify();
+      note_applied();
     }
   }
 }

@@ -90,6 +90,7 @@ class basic_snapshots final : public snapshot_provider {
   [[nodiscard]] bool must_reload() { return !is_in_step() || state_.at().index < at_.index; }
   /// Replaces the state by the snapshot's. @throws system_error: corrupt.
   awaitable<void> reload();
+  [[nodiscard]] bool is_reloading() const noexcept { return !is_whole_; }
   void note_applied(std::size_t bytes);
 
   /// Whether the state can be rebuilt without the records after `keep`.

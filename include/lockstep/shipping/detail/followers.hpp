@@ -92,6 +92,24 @@ class followers {
     }
     co_return confirmed_ >= index;
   }
+  /// Waits for the same, until the followers have been silent for `silence`.
+  awaitable<void> drain(index_t index, duration silence) {
+    const std::uint64_t dismissals = dismissals_;
+    for (expect(index); dismissals == dismissals_ && needed_ != 0 && confirmed_ < index;) {
+      const time_point end = saturating_add(progressed_at(), silence);
+      if (env_.now() >= end) break;
+      (void)co_await acks_.wait(end);
+    }
+  }
+  /// The last progress towards the next acknowledgement that writes wait for.
+  [[nodiscard]] time_point progressed_at() const {
+    if (needed_ == 0 || owed_ <= confirmed_) return {};
+    time_point last = moved_at_;
+    for (const auto& [name, each] : connected_) {
+      if (each->acked <= confirmed_) last = std::max(last, each->channel.flowed_at());
+    }
+    return last;
+  }
   /// The last record that so many of the connected followers have.
   [[nodiscard]] index_t acknowledged_by(std::size_t many) const {
     index_t last = 0;
@@ -148,13 +166,7 @@ class followers {
     acks_.notify_all();
   }
 
-  [[nodiscard]] time_point silent_at() const {
-    time_point last = moved_at_;
-    for (const auto& [name, each] : connected_) {
-      if (each->acked <= confirmed_) last = std::max(last, each->channel.flowed_at());
-    }
-    return saturating_add(last, options_.request_timeout);
-  }
+  [[nodiscard]] time_point silent_at() const { return saturating_add(progressed_at(), options_.request_timeout); }
 
   void report(bool is_trouble, std::string text) {
     program_.report({raft::member_event::about::peer, is_trouble, std::move(text)});

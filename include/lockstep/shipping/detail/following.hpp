@@ -85,6 +85,9 @@ class following final : follower_events {
   [[nodiscard]] std::uint64_t progress() const noexcept { return progress_; }
   /// See basic_channel::flowed_at().
   [[nodiscard]] time_point flowed_at() const noexcept { return channel_ ? channel_->flowed_at() : time_point(); }
+  [[nodiscard]] bool has_heard_since(time_point then) const {
+    return is_connected() && std::max(heard_at_, flowed_at()) >= then;
+  }
   /// The address that has last answered as the leader; at first, the first one.
   [[nodiscard]] std::string leader_address() const { return current_ ? current_->to_string() : std::string(); }
   [[nodiscard]] bool is_connected() const noexcept { return is_connected_ && !is_interrupted_; }
@@ -264,12 +267,14 @@ class following final : follower_events {
   void fetch_begun() override { program_.fetch_begun(); }
   void heartbeat_heard(index_t source_last) override {
     leader_last_ = source_last;
+    heard_at_ = env_.now();
     update(unapplied_);
     program_.heartbeat_heard(source_last);
   }
   void received(index_t first, index_t last, std::size_t bytes) override {
     ++progress_;
     leader_last_ = std::max(leader_last_, last);
+    heard_at_ = env_.now();
     program_.received(first, last, bytes);
   }
   void caught_up(const position& at) override {
@@ -326,6 +331,7 @@ class following final : follower_events {
   lineage theirs_;
   std::optional<index_t> shared_;  // set when this node has later records that the leader lacks
   index_t leader_last_ = 0;
+  time_point heard_at_{};
   position arriving_;
   std::uint64_t progress_ = 0;
 };

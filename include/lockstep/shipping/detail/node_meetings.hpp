@@ -87,8 +87,8 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
       const gate::holder without_writes(draining_);
       const index_t last = log().last().index;
       co_await log().durable(last);
-      if (followers_.count() >= role_->min_followers)
-        (void)co_await followers_.acknowledge(last, saturating_add(env_.now(), options_.request_timeout / 2));
+      // The successor must not take this node for as silent as its followers.
+      if (followers_.count() >= role_->min_followers) co_await followers_.drain(last, options_.request_timeout / 2);
     }
   } catch (const system_error& why) {
     role_->promised = core_.promised();

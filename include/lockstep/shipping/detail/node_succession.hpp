@@ -60,11 +60,15 @@ template <environment Env>
 awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   detail::replies got;
   const question asked{own_summary(), {}};
+  const time_point after_last_words = env_.now() + std::chrono::milliseconds(400);  // of a leader that has just failed
   const typename detail::peers<Env>::enough is_enough = [&](const std::vector<summary>& so_far) {
     const auto is_successor = [&asked](const summary& each) {
       return each.leads() && each.latest().outranks(asked.from.latest());
     };
-    return doubts_own_log ? std::any_of(so_far.begin(), so_far.end(), is_successor) : core_.suffice(asked.from, so_far);
+    if (doubts_own_log) return std::any_of(so_far.begin(), so_far.end(), is_successor);
+    const bool misses_leader = following_->has_heard_since(after_last_words) &&
+                               std::none_of(so_far.begin(), so_far.end(), std::mem_fn(&summary::leads));
+    return !misses_leader && core_.suffice(asked.from, so_far);
   };
   const std::set<std::string> known = peers_.addresses();
   co_await peers_.ask_all(known, asked, is_enough, got);
@@ -193,7 +197,10 @@ awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<s
   if (first != &asked.from) {
     const std::set<std::string> alone{first->address};
     rest.erase(first->address);
-    co_await peers_.ask_all(alone, asked, is_enough, got);
+    const typename detail::peers<Env>::enough is_needless = [&](const std::vector<summary>& so_far) {
+      return !first->leads() && is_enough(so_far);
+    };
+    co_await peers_.ask_all(alone, asked, is_needless, got);
     if (!core_.may_go_on(own_summary(), *first, got.all)) co_return got;
   }
   if (is(phase::fencing)) co_await promise(asked.wanted);
@@ -258,10 +265,10 @@ awaitable<void> basic_node<Env>::fetch_up_to(position last) {
   if (!is_there()) following_->hurry();
   const phase begun_in = core_.is();
   time_point deadline = saturating_add(env_.now(), options_.request_timeout);
-  for (auto progress = std::pair(following_->progress(), state_.at()); !is_there();) {
-    const auto now = std::pair(following_->progress(), state_.at());
-    if (std::exchange(progress, now) != now) deadline = saturating_add(env_.now(), options_.request_timeout);
-    deadline = std::max(deadline, saturating_add(following_->flowed_at(), options_.request_timeout));
+  for (std::uint64_t progress = following_->progress(); !is_there();) {
+    const bool has_received = std::exchange(progress, following_->progress()) != following_->progress();
+    deadline =
+        std::max(deadline, saturating_add(has_received ? env_.now() : progressed_at(), options_.request_timeout));
     if (!is(begun_in)) require({step::to::refuse, obstacle::other_candidate});
     if (env_.now() >= deadline || closing_.has_begun()) {
       const std::string why = following_->is_connected() ? "" : ": " + following_->trouble();
