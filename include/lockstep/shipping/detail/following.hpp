@@ -97,11 +97,8 @@ class following final : follower_events {
   /// Whether it has had all of the leader's records during this connection, and has applied those.
   [[nodiscard]] bool has_caught_up() const { return caught_up_at_ && state_.at().index >= *caught_up_at_; }
   /// Whether a record that the leader had 2 s ago is not applied here.
-  [[nodiscard]] bool lags() const {
-    catchup::lag_tracker now = unapplied_;
-    update(now);
-    return now.behind_for() >= lockstep::detail::allowed_lag;
-  }
+  [[nodiscard]] bool lags() const { return lag_.lags(env_.now()); }
+  void on_applied(index_t last, time_point now) noexcept { lag_.on_applied(last, now); }
   [[nodiscard]] follower_state lag() const { return copy_.state(); }
   /// The writes that the leader is known to have, and this node has not applied.
   [[nodiscard]] std::uint64_t behind() const { return theirs_.writes_between(state_.at().index, leader_last_); }
@@ -114,11 +111,6 @@ class following final : follower_events {
     made.on_divergence = repair::stop;
     made.scrubber = &store.scrubber();
     return made;
-  }
-
-  void update(catchup::lag_tracker& lag) const {
-    lag.has(state_.at().index);
-    lag.heard(leader_last_, env_.now().time_since_epoch());
   }
 
   void interrupt(bool stops) {
@@ -248,6 +240,8 @@ class following final : follower_events {
       shared_ = state_.leaders().last_shared(theirs_);
       if (shared_ && *shared_ < store_.log().last().index) continue;
       shared_.reset();
+      lag_ = lockstep::detail::lag_watch();  // this leader may have a shorter log
+      lag_.on_applied(state_.at().index, env_.now());
       is_connected_ = true;
       is_hurried_ = false;
       program_.changed();
@@ -268,13 +262,14 @@ class following final : follower_events {
   void heartbeat_heard(index_t source_last) override {
     leader_last_ = source_last;
     heard_at_ = env_.now();
-    update(unapplied_);
+    lag_.on_commit(source_last, heard_at_);
     program_.heartbeat_heard(source_last);
   }
   void received(index_t first, index_t last, std::size_t bytes) override {
     ++progress_;
     leader_last_ = std::max(leader_last_, last);
     heard_at_ = env_.now();
+    lag_.on_commit(last, heard_at_);
     program_.received(first, last, bytes);
   }
   void caught_up(const position& at) override {
@@ -288,6 +283,7 @@ class following final : follower_events {
   awaitable<void> snapshot_begin(position upto, std::uint64_t size) override {
     arriving_ = upto;
     leader_last_ = std::max(leader_last_, upto.index);
+    lag_.on_backlog(upto.index, env_.now());
     co_await program_.snapshot_begin(upto, size);
     store_.snapshots().begin_install(size);
   }
@@ -327,7 +323,7 @@ class following final : follower_events {
   std::string called_;
   bool is_connected_ = false;  // the leader has welcomed this node
   std::optional<index_t> caught_up_at_;
-  catchup::lag_tracker unapplied_;
+  lockstep::detail::lag_watch lag_;
   lineage theirs_;
   std::optional<index_t> shared_;  // set when this node has later records that the leader lacks
   index_t leader_last_ = 0;

@@ -19,7 +19,10 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
       role_changed_(env),
       tasks_(env.get_executor()) {
   around.patience_ = options_.request_timeout;
-  store_.on_applied = [this](index_t last) { intake_.on_applied(last); };
+  store_.on_applied = [this](index_t last) {
+    intake_.on_applied(last);
+    if (following_) following_->on_applied(last, store_.progressed_at());
+  };
   service_.progressed_at = [this] { return progressed_at(); };
   service_.on(ask_method.number, [this](const rpc_request& in, rpc_reply& out) { return answer_call(in, out); });
   service_.on(meet_method, [this](const standing& other) { return meet(other); });
