@@ -69,6 +69,7 @@ struct client::shared_writes {
   partition of;
   raft::request_batches<env> batches;
   admission_queue<env> admission;
+  time_point failed_at{};  // of the last write that no leader has answered
 };
 
 client::client(env& in, std::string_view addresses, client_options options)
@@ -85,6 +86,7 @@ client::connection client::connection_to(std::size_t node) {
     with.where = {addresses_[node]};
     with.channel = channel_for(client_purpose);
     with.channel.expects_node_certificate = !options_.token.empty();
+    if (is_patient_) with.channel.features = patient_feature;
     with.waits_for_server = false;
     if (given_ == 1) {  // there is no other node to turn to, so a busy one gets the caller's time
       with.rpc.silence_limit = std::max(with.rpc.silence_limit, options_.timeout);
@@ -186,9 +188,13 @@ awaitable<member_list> client::change_members(const member_change& wanted) {
 awaitable<write_token> client::write(const write_batch& batch) {
   std::string request = to_bytes(batch);
   const time_point now = env_.now();
-  admission_queue<env>::pass pass(writes_->admission, {1, request.size()}, saturating_add(now, options_.timeout));
+  const time_point deadline = is_patient_ ? time_point::max() : saturating_add(now, options_.timeout);
+  admission_queue<env>::pass pass(writes_->admission, {1, request.size()}, deadline);
   if (!pass.try_enter(now)) co_await pass.wait(0);
   if (!pass.is_admitted()) throw error(fault::unavailable, overloaded_text);
+  // Otherwise each write of a long queue would wait for a silent node in turn.
+  if (is_patient_ && writes_->failed_at > now && env_.now() - now >= options_.timeout)
+    throw error(fault::unavailable, "the writes before this one have failed; nothing was changed");
   const std::size_t node = current_;
   writes_->over = connections_[node];
   raft::group_answer together;
@@ -198,12 +204,20 @@ awaitable<write_token> client::write(const write_batch& batch) {
   if (seat.is_answered()) pass.finish();
   if (seat.is_answered() && together.result.empty()) co_return write_token::of(together.at, writes_->of);
   if (seat.is_doubtful()) {
+    writes_->failed_at = env_.now();
     move_on_from(node);
     throw error(fault::outcome_unknown, "the write was sent, but not acknowledged; outcome unknown");
   }
-  const std::string answer = co_await call(method::write, std::move(request));
-  if (node == current_) pass.finish();
-  co_return from_bytes<write_token>(answer);
+  try {
+    const std::string answer = co_await call(method::write, std::move(request));
+    if (node == current_) pass.finish();
+    co_return from_bytes<write_token>(answer);
+  } catch (const error& why) {
+    const fault kind = why.kind();
+    if (kind == fault::unavailable || kind == fault::not_leader || kind == fault::outcome_unknown)
+      writes_->failed_at = env_.now();
+    throw;
+  }
 }
 
 awaitable<versioned_write> client::write_with_version(const write_batch& batch) {

@@ -21,7 +21,7 @@ enum class method : std::uint32_t;
 
 struct client_options {
   std::string token{};  ///< the bearer token
-  /// Limits the wait for an answer, but not a transfer. Under load, a write may first wait as long for its turn.
+  /// Limits the wait for a node that makes no progress. Under load, it also limits the wait for a write's turn.
   duration timeout = std::chrono::seconds(10);
 };
 
@@ -37,6 +37,9 @@ class client final : public endpoint {
  public:
   /// @param addresses  HOST:PORT, with commas. @throws error: invalid.
   client(env& in, std::string_view addresses, client_options options = {});
+
+  /// Writes then wait for their turn for as long as the leader makes progress. Call it before the first request.
+  void be_patient() noexcept { is_patient_ = true; }
 
   awaitable<write_token> write(const write_batch& batch) override;
   awaitable<page> scan(const scan_request& asked) override;
@@ -82,6 +85,7 @@ class client final : public endpoint {
   const std::size_t given_;
   std::vector<connection> connections_;
   std::size_t current_ = 0;
+  bool is_patient_ = false;
   const std::shared_ptr<shared_writes> writes_;
 };
 

@@ -5,6 +5,9 @@
 #include "prkdb/core/export_format.hpp"
 #include "prkdb/node/neighbours.hpp"
 
+#include <lockstep/async/first_failure.hpp>
+#include <lockstep/flow/admission_queue.hpp>
+
 #include <fmt/format.h>
 #include <strings.h>
 
@@ -58,10 +61,31 @@ class api_request {
     }
   }
 
+  /// Cancels `work` when the client has left.
+  awaitable<void> while_client_waits(awaitable<void> work) {
+    first_failure failure;
+    task_group both(node_.in.get_executor());
+    both.spawn(work_and_cancel(std::move(work), failure, both));
+    both.spawn(cancel_when_client_leaves(both));
+    co_await both.join_passing_cancellation();
+    failure.rethrow();
+  }
+
+ private:
   /// A stream notices by itself, when it sends.
   [[nodiscard]] bool is_abandoned() const { return !is_streaming_ && http_.has_client_left(); }
 
- private:
+  static awaitable<void> work_and_cancel(awaitable<void> work, first_failure& failure, task_group& both) {
+    co_await failure.of(std::move(work));
+    both.cancel();
+  }
+  awaitable<void> cancel_when_client_leaves(task_group& both) {
+    do {  // not at once: a client may close its sending half after its request
+      co_await sleep_for(node_.in, std::chrono::seconds(2));
+    } while (!is_abandoned());
+    both.cancel();
+  }
+
   awaitable<void> answer_or_refuse() {
     std::optional<error> why;
     try {
@@ -226,8 +250,25 @@ class api_request {
     co_await commit(batch);
   }
 
+  // A request states no limit. So a burst of bounded size waits for its turn for as long as its clients do.
   awaitable<void> commit(const write_batch& batch) {
-    const write_token written = co_await node_.write(batch, writer::of(this, node_.request_deadline()));
+    constexpr std::size_t most_late_bytes = 32 << 20, request_bytes = 16 << 10;
+    const std::size_t bytes = request_bytes + http_.body().size();
+    try {
+      co_return co_await commit_by(batch, node_.request_deadline());
+    } catch (const error& why) {
+      const bool may_wait = node_.late_http_bytes + bytes <= most_late_bytes && !is_abandoned();
+      if (why.what() != std::string_view(overloaded_text) || !may_wait || !node_.makes_progress()) throw;
+    }
+    node_.late_http_bytes += bytes;
+    first_failure failure;
+    co_await failure.of(while_client_waits(commit_by(batch, time_point::max())));
+    node_.late_http_bytes -= bytes;
+    failure.rethrow();
+  }
+
+  awaitable<void> commit_by(const write_batch& batch, time_point deadline) {
+    const write_token written = co_await node_.write(batch, writer::of(this, deadline));
     http_.headers["Prkdb-Position"] = written.text();
     respond(200, fmt::format(R"({{"token":"{}","version":{}}})", written.text(), node_.version_of(written)));
   }
@@ -334,26 +375,11 @@ class api_request {
   bool is_streaming_ = false;
 };
 
-awaitable<void> answer_and_cancel(api_request& request, task_group& both) {
-  co_await request.answer();
-  both.cancel();
-}
-
-awaitable<void> cancel_when_client_leaves(env& in, const api_request& request, task_group& both) {
-  do {  // not at once: a client may close its sending half after its request
-    co_await sleep_for(in, std::chrono::seconds(2));
-  } while (!request.is_abandoned());
-  both.cancel();
-}
-
 awaitable<void> answer_http(std::shared_ptr<node> at, std::shared_ptr<http_exchange> with) {
   api_request request(*at, *with);
   const bool may_wait_long = with->verb() == "GET" && with->target().find("wait=") != std::string::npos;
   if (!may_wait_long) co_return co_await request.answer();
-  task_group both(at->in.get_executor());
-  both.spawn(answer_and_cancel(request, both));
-  both.spawn(cancel_when_client_leaves(at->in, request, both));
-  co_await both.join_passing_cancellation();
+  co_await request.while_client_waits(request.answer());
 }
 
 }  // namespace

@@ -28,6 +28,9 @@ class cluster_replicator final : public replicator {
     // At most twice in vain: the state is dropped, and then also the log that needs it.
     for (int attempt = 1; !raft_; ++attempt) co_await try_to_open(node_.kept.uses_rocksdb && attempt < 3);
     members_.emplace(node_, *raft_);
+    raft_->extend_proposals([this](time_point called_at) {
+      return leads() ? std::max(called_at, progressed_at()) + node_.config.timing.request_timeout : called_at;
+    });
     node_.data.counted_after = log().last().index;
     generation_ = node_.data.generation();
     node_.needs_era = log().last().index > 1;  // beyond its founding; all members may have been restored
@@ -66,6 +69,7 @@ class cluster_replicator final : public replicator {
     return raft_->applied() <= own.index ? own : log().position_at(raft_->applied()).value_or(own);
   }
 
+  time_point progressed_at() override { return std::max(applied_at_, raft_->flowed_at()); }
   std::uint64_t database() override { return raft_->core().group(); }
   bool leads() override { return raft_->core().role() == raft::role::leader; }
   std::string leader_address() override { return members_->address_for_clients(raft_->core().leader()); }
@@ -73,7 +77,8 @@ class cluster_replicator final : public replicator {
 
   awaitable<std::optional<position>> commit(bytes_view record, writer by) override {
     raft::group_answer together;
-    raft::request_batches<env>::seat seat(gathered_, by.deadline, together);
+    raft::request_batches<env>::seat seat(gathered_, time_point::max(), together);
+    last_deadline_ = by.deadline;
     seat.enter(record);
     while (seat.must_wait()) co_await seat.wait();
     if (seat.is_doubtful()) throw error(fault::outcome_unknown, no_quorum);
@@ -84,9 +89,9 @@ class cluster_replicator final : public replicator {
       if (done.ok() && done.result.empty()) co_return done.at;
       if (done.ok()) co_return std::nullopt;
       if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, leader_address());
-      if (done.error == errc::timed_out) co_return co_await outcome_of(done.at);
+      if (done.error == errc::timed_out) throw error(fault::outcome_unknown, no_quorum);
       if (done.error != errc::overloaded) throw error(fault::unavailable, "cannot write: " + done.error.message());
-      if (!has_more_time || !makes_progress()) throw error(fault::unavailable, overloaded_text);
+      if (!has_more_time || !node_.makes_progress()) throw error(fault::unavailable, overloaded_text);
       co_await sleep_for(node_.in, std::chrono::milliseconds(10));
     }
   }
@@ -147,37 +152,22 @@ class cluster_replicator final : public replicator {
   static constexpr const char* elects_itself = "a cluster elects its leader by itself";
   static constexpr const char* no_quorum = "no quorum has acknowledged the write; outcome unknown";
 
-  // Whether this leader has applied records or has been sending some within the request_timeout.
-  [[nodiscard]] bool makes_progress() {
-    const time_point last = std::max(applied_at_, raft_->flowed_at());
-    return leads() && node_.in.now() - last < node_.config.timing.request_timeout;
-  }
   [[nodiscard]] duration limit_for(writer by) const {
     return std::min<duration>(by.deadline - node_.in.now(), node_.config.timing.request_timeout);
   }
 
-  awaitable<std::optional<position>> outcome_of(position at) {
-    const auto is_in_its_term = [&] { return raft_->core().term() == at.epoch; };
-    std::error_code late = errc::timed_out;
-    while (late == errc::timed_out && is_in_its_term() && makes_progress())
-      late = co_await raft_->applied(at.index, node_.config.timing.election_timeout);
-    // Rejections are forgotten together with their records.
-    if (late || !is_in_its_term() || at.index < log().first_index()) throw error(fault::outcome_unknown, no_quorum);
-    if (node_.data.was_rejected(at.index)) co_return std::nullopt;
-    co_return at;
-  }
-
+  // Each attempt waits for a later record, so a node that keeps lagging needs longer ones.
   awaitable<std::error_code> read_barrier() {
-    for (;;) {
-      const std::error_code late = co_await raft_->read_barrier(node_.config.timing.request_timeout);
-      if (late != errc::timed_out || !makes_progress()) co_return late;
+    for (duration limit = node_.config.timing.request_timeout;; limit *= 2) {
+      const std::error_code late = co_await raft_->read_barrier(limit);
+      if (late != errc::timed_out || !node_.makes_progress()) co_return late;
     }
   }
 
-  awaitable<raft::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration limit) {
+  awaitable<raft::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration /*limit*/) {
     const raft::batch_requests records = raft::batch_requests::decode(arguments).value();
     raft::batch_answers answers(result);
-    const writer all{0, saturating_add(node_.in.now(), limit)};
+    const writer all{0, last_deadline_};
     co_await commit_many(records.all, answers, all);
     co_return raft::call_effect::applied;
   }
@@ -313,6 +303,7 @@ class cluster_replicator final : public replicator {
   std::uint64_t generation_ = 0;
   epoch_t current_in_ = 0;
   time_point applied_at_{};
+  time_point last_deadline_{};  // of a gathered write; those of a refused batch go alone, with their own
   timed_waits<env> new_leader_{node_.in};
   raft::request_batches<env> gathered_{node_.in, 0};  // the records of all connections share steps of the core
   task_group tasks_;

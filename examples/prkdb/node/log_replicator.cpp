@@ -97,6 +97,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   bytes_view payload_of(const record& one) override { return one.payload; }
   position applied() override { return at(); }
   bool is_rebuilt() override { return shipping_.store().is_readable(); }
+  time_point progressed_at() override { return shipping_.progressed_at(); }
   std::uint64_t database() override { return shipping_.latest().database; }
   bool leads() override { return shipping_.leads(); }
   std::string leader_address() override { return shipping_.leader_address(); }

@@ -155,6 +155,7 @@ awaitable<void> membership::remove(const std::string& name) {
   const raft::change removing{raft::change_type::remove, member_number(name), ""};
   refuse_for(raft_.check_change(removing), name);
   if (removing.node == raft_.core().id()) {  // as a follower it still learns the outcome of its pending writes
+    (void)co_await comes_to_apply(raft_.log().last());
     hands_over_until_ = time_point::max();
     (void)co_await raft_.hand_over(node_.config.timing.request_timeout);
     if (node_.role->leads()) hands_over_until_ = time_point();
@@ -179,12 +180,28 @@ void membership::require_free(const std::string& name, const std::string& addres
   }
 }
 
+/// Waits for a record of this leader for as long as it makes progress.
+awaitable<bool> membership::comes_to_apply(position at) {
+  const auto is_in_its_term = [&] { return node_.role->leads() && raft_.core().term() == at.epoch; };
+  std::error_code late = errc::timed_out;
+  while (late == errc::timed_out && is_in_its_term() && node_.makes_progress())
+    late = co_await raft_.applied(at.index, node_.config.timing.election_timeout);
+  co_return !late && is_in_its_term();
+}
+
 awaitable<void> membership::commit(const raft::change& one, const std::string& name, duration limit) {
   auto changing = raft_.apply_change(one, limit);
   const raft::change_outcome done = co_await std::move(changing);
   refuse_for(done.why, name);
   if (done.is_refused()) throw error(fault::refused, name + ": " + done.text);
   if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, node_.role->leader_address());
+  const bool is_logged = group().is_member(one.node) == (one.type != raft::change_type::remove) &&
+                         group().voters.contains(one.node) == (one.type == raft::change_type::add_voter);
+  if (done.error == errc::timed_out && is_logged) {
+    const position at{raft_.core().term(), raft_.core().members_index(), 0};
+    const bool is_committed = co_await comes_to_apply(at);
+    if (is_committed) co_return;
+  }
   if (done.error == errc::timed_out || done.error == errc::closed)
     throw error(fault::outcome_unknown, "no quorum has acknowledged the change; outcome unknown");
   if (done.error) throw error(fault::unavailable, "the leader is busy with another change, or its disk is full");

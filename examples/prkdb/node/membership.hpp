@@ -56,6 +56,7 @@ class membership {
   void require_member(const std::string& name);
   void require_free(const std::string& name, const std::string& address);
   awaitable<void> commit(const raft::change& one, const std::string& name, duration limit);
+  awaitable<bool> comes_to_apply(position at);
   void refuse_for(raft::change_error why, const std::string& name) const;
 
   awaitable<void> add(const std::string& name, const std::string& address);

@@ -115,6 +115,7 @@ class node final : public endpoint {
   /// Waits for has_applied(), another change of the node, or the deadline. Cancellation: throws operation_aborted.
   awaitable<void> wait_for_change(time_point deadline = time_point::max());
   [[nodiscard]] time_point request_deadline() const { return in.now() + config.timing.request_timeout; }
+  [[nodiscard]] bool makes_progress() const { return in.now() - role->progressed_at() < config.timing.request_timeout; }
   [[nodiscard]] client_options as_client() const { return {config.access.own_token(), config.timing.request_timeout}; }
   /// For a question that a client's request waits for.
   [[nodiscard]] client_options as_impatient_client() const {
@@ -129,7 +130,8 @@ class node final : public endpoint {
   state data;
   bool needs_era = false;  ///< the indexes after the log's end may have named other writes
   bool awaits_first_copy = false;
-  std::string http_address;  ///< of its http_api
+  std::string http_address;         ///< of its http_api
+  std::size_t late_http_bytes = 0;  ///< of the writes that wait beyond the request_timeout
 
   counters counted;
   sync_record sync;

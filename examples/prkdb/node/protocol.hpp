@@ -39,6 +39,9 @@ namespace lockstep::prkdb {
 
 inline constexpr const char* client_purpose = "client";
 inline constexpr const char* follow_purpose = "follow";
+/// In a client's handshake: the limits of its calls measure only silence, so its writes wait for their turn without
+/// one.
+inline constexpr std::uint64_t patient_feature = 1;
 inline constexpr std::uint8_t greeting_frame = 64;
 inline constexpr const char* being_repaired = "it repairs its damaged files";
 

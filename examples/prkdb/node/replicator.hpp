@@ -41,6 +41,8 @@ class replicator {
   virtual position applied() = 0;
   /// False while the state is rebuilt, and would show the past.
   virtual bool is_rebuilt() { return true; }
+  /// When records were last applied, or have last moved between this node and another.
+  virtual time_point progressed_at() = 0;
   /// Distinguishes this database from those of other regions.
   virtual std::uint64_t database() = 0;
 

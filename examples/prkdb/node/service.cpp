@@ -13,9 +13,13 @@ T argument(bytes_view bytes) {
   return std::move(*value);
 }
 
+writer writer_of(const rpc_request& call) {
+  return writer::of(call.peer, (call.peer->features & patient_feature) != 0 ? time_point::max() : call.deadline);
+}
+
 awaitable<void> answer_write(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
   const auto batch = argument<write_batch>(in);
-  const write_token written = co_await self.write(batch, writer::of(call.peer, call.deadline));
+  const write_token written = co_await self.write(batch, writer_of(call));
   write_value(out, written);
 }
 
@@ -24,7 +28,7 @@ awaitable<void> answer_write_many(node& self, bytes_view in, const rpc_request& 
   if (!requests) throw error(fault::invalid, "the request is malformed");
   field_writer(out).number(self.config.partition.index).number(self.config.partition.count);
   raft::batch_answers answers(out);
-  co_await self.write_many(requests->all, answers, writer::of(call.peer, call.deadline));
+  co_await self.write_many(requests->all, answers, writer_of(call));
 }
 
 template <class Request, awaitable<page> (node::*Read)(const Request&)>
@@ -67,7 +71,7 @@ awaitable<void> answer_configure(node& self, bytes_view in, byte_buffer& out) {
 
 awaitable<void> answer_write_with_version(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
   const auto batch = argument<write_batch>(in);
-  const write_token written = co_await self.write(batch, writer::of(call.peer, call.deadline));
+  const write_token written = co_await self.write(batch, writer_of(call));
   write_value(out, versioned_write{written, self.version_of(written)});
 }
 
@@ -157,6 +161,7 @@ awaitable<void> answer_call(node& self, const served_method& called, const rpc_r
 
 rpc_service service_of(node& self) {
   rpc_service made;
+  made.progressed_at = [&self] { return self.role->progressed_at(); };
   for (const served_method& each : served_methods) {
     made.on(static_cast<std::uint32_t>(each.number),
             [&self, &each](const rpc_request& in, rpc_reply& out) { return answer_call(self, each, in, out); });

@@ -205,7 +205,9 @@ awaitable<std::optional<position>> node::commit(byte_buffer& record, writer by) 
 
 awaitable<position> node::commit_planned(const planner& plan, writer by) {
   const time_point deadline = request_deadline();
-  for (bool is_confirmed = false; in.now() < deadline;) {
+  constexpr int least_attempts = 4;  // on a slow link, one may take all the time
+  bool is_confirmed = false;
+  for (int attempt = 0; attempt < least_attempts || in.now() < deadline; ++attempt) {
     require_leader();
     byte_buffer record;
     bool is_refused = false;

@@ -22,7 +22,7 @@ struct client_flags : connection_flags {
 
   [[nodiscard]] std::shared_ptr<endpoint> database(env& in) const {
     std::vector<std::shared_ptr<endpoint>> parts;
-    for (const std::string& each : addresses) parts.push_back(connect(in, each, options));
+    for (const std::string& each : addresses) parts.push_back(client_of(in, each));
     return partitions(std::move(parts));
   }
   [[nodiscard]] client one_node(env& in) const {

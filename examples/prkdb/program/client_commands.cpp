@@ -30,8 +30,8 @@ void print_item(const client_flags& flags, const item& one, const std::string& t
 awaitable<void> write_one(env& in, const client_flags& flags, std::optional<std::string> value) {
   write_batch batch(1);
   batch[0] = {flags.collection, flags.key, std::move(value), flags.if_version};
-  client owner(in, flags.addresses[partition_of(flags.key, flags.addresses.size())], flags.options);
-  const versioned_write written = co_await owner.write_with_version(batch);
+  const auto owner = flags.client_of(in, flags.addresses[partition_of(flags.key, flags.addresses.size())]);
+  const versioned_write written = co_await owner->write_with_version(batch);
   if (!flags.prints_json()) co_return write_out(written.token.text() + "\n");
   report().add("Token", written.token.text()).add("Version", written.version).print(flags.format);
 }

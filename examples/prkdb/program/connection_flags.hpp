@@ -21,16 +21,23 @@ struct connection_flags {
     examples::add_option(app, "--bearer", options.token, "The bearer token")
         ->envname("PRKDB_BEARER")
         ->type_name("SECRET");
-    examples::add_duration(app, "--timeout", options.timeout, "For each request, not counting its transfer; 0: none");
+    timeout_ = examples::add_duration(app, "--timeout", options.timeout,
+                                      "For a node that makes no progress; if given, also for a write's turn. 0: none");
     examples::add_output(app, format);
   }
   /// Call it after parsing.
   void complete() {
+    has_timeout_ = timeout_->count() != 0;
     if (options.timeout == duration(0)) options.timeout = duration::max();
     CLI::detail::trim(options.token);  // as a node reads its file of tokens
     if (addresses.size() == 1 && !addresses[0].starts_with("unix:")) split_partitions();
   }
   [[nodiscard]] bool prints_json() const { return format == examples::output_format::json; }
+  [[nodiscard]] std::shared_ptr<client> client_of(env& in, const std::string& nodes) const {
+    auto made = std::make_shared<client>(in, nodes, options);
+    if (!has_timeout_) made->be_patient();
+    return made;
+  }
 
  private:
   /// White space separates partitions, unless it stands beside a comma.
@@ -43,6 +50,9 @@ struct connection_flags {
     }
     if (!all.empty()) addresses = std::move(all);
   }
+
+  const CLI::Option* timeout_ = nullptr;
+  bool has_timeout_ = false;
 };
 
 }  // namespace lockstep::prkdb

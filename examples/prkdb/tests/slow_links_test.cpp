@@ -36,6 +36,29 @@ struct prkdb_slow_links : simulated_test {
     EXPECT_TRUE(first.leads());
   }
 
+  // Each part takes longer than the client's timeout, and the small writes share a batch.
+  void expect_burst_of_a_client() {
+    start_all();
+    site& first = leader();
+    const auto patient = std::make_shared<client>(first.live().in, first.config.self_node.address);
+    patient->be_patient();
+    const collection<order> orders(patient);
+    first.finish(orders.put(order_of(10)));
+    set_links(4000, 300ms);
+    first.begin(put_counting(orders, order_of(50'000)));
+    world.run_for(100ms);
+    for (int call = 0; call < 50; ++call) first.begin(put_counting(orders, order_of(2100)));
+    EXPECT_TRUE(comes_true([&] { return written == 51; }, 80s)) << written;
+
+    first.machine->disk_time.stalled_until = world.elapsed() + 1h;
+    isolate(first);
+    std::vector<site::ending> rest;
+    const write_batch small{{"order", "1", "{}"}};
+    while (rest.size() < 200) rest.push_back(first.begin(write_by(patient, small)));
+    EXPECT_TRUE(comes_true([&] { return rest.back()->has_value(); }, 20s));
+  }
+  static awaitable<void> write_by(std::shared_ptr<client> to, write_batch batch) { (void)co_await to->write(batch); }
+
   awaitable<void> put_counting(collection<order> to, order one) {
     try {
       (void)co_await to.put(one);
@@ -81,6 +104,53 @@ TEST_F(prkdb_slow_links, a_leader_waits_for_a_write_that_is_on_its_way_to_the_fo
 TEST_F(prkdb_slow_links, a_cluster_waits_for_a_write_that_is_on_its_way_to_the_members) {
   as_cluster();
   expect_long_write();
+}
+
+TEST_F(prkdb_slow_links, a_client_waits_only_while_its_leader_ships) {
+  as_leader_and_followers();
+  a.config.min_followers = 1;
+  expect_burst_of_a_client();
+}
+
+TEST_F(prkdb_slow_links, a_client_waits_only_while_its_cluster_ships) {
+  as_cluster();
+  expect_burst_of_a_client();
+}
+
+TEST_F(prkdb_slow_links, a_handover_waits_for_a_long_write) {
+  as_leader_and_followers();
+  a.config.min_followers = 1;
+  start_all();
+  a.put_orders(1, 1);
+  set_links(4000, 300ms);
+  world.at(world.elapsed() + 1500ms, [this] { a.begin(put_counting(a.orders(), order_of(60'000))); });
+  b.promote();
+  EXPECT_EQ(written, 1U);
+  EXPECT_TRUE(become_equal(a, b));
+}
+
+TEST_F(prkdb_slow_links, a_latest_read_waits_for_a_member_that_receives_a_long_write) {
+  as_cluster();
+  start_all();
+  site& far = a.leads() ? b : a;
+  world.net().limit_bandwidth(*leader().machine, *far.machine, 4000);
+  leader().put(order_of(60'000));
+  const collection<order> orders(connect(far.live().in, far.config.self_node.address));
+  EXPECT_TRUE(far.finish(orders.get(last_id, latest())).has_value());
+}
+
+TEST_F(prkdb_slow_links, a_change_of_members_waits_behind_a_long_write) {
+  as_cluster();
+  start_all();
+  site& first = leader();
+  set_links(4000, 20ms);
+  first.begin(put_counting(first.orders(), order_of(60'000)));
+  world.run_for(1s);
+  client cluster(first.live().in, first.config.self_node.address);
+  member_change removal;
+  removal.what = member_change::kind::remove;
+  removal.name = others(first)[0].id;
+  EXPECT_EQ(first.finish(cluster.change_members(removal)).members.size(), 2U);
 }
 
 TEST_F(prkdb_slow_links, a_leader_refuses_overload) {
