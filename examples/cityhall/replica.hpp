@@ -226,8 +226,6 @@ class replica final : public shipping::basic_program<env> {
   awaitable<void> snapshot_begin(position upto, std::uint64_t size) override {
     events_.info("the leader no longer keeps what is missing here: taking its snapshot at index " +
                  std::to_string(upto.index) + " (" + std::to_string(size) + " bytes)");
-    arrived_ = 0;
-    arriving_ = size;
     // Where an earlier version has compacted a log, no list of epochs shows whether the histories have diverged.
     const position own = store_.at();
     const bool is_listed = !theirs_.epochs.empty() && theirs_.epochs.front().index <= own.index;
@@ -235,8 +233,9 @@ class replica final : public shipping::basic_program<env> {
     co_await store_.store_epochs(theirs_.epochs);
     if (announced_.history != 0) co_await store_.store_history(announced_.history);
   }
-  awaitable<void> snapshot_chunk(bytes_view bytes) override {
-    co_return events_.snapshot_progress(arrived_ += bytes.size(), arriving_);
+  awaitable<void> snapshot_chunk(bytes_view /*bytes*/) override {
+    basic_snapshots<env>& files = node_.store().snapshots();
+    co_return events_.snapshot_progress(files.arrived_bytes(), files.arriving_bytes());
   }
   awaitable<void> snapshot_end() override { co_return events_.info("snapshot installed"); }
 
@@ -255,7 +254,6 @@ class replica final : public shipping::basic_program<env> {
   bool must_stop_ = false;
   index_t from_ = 0, to_ = 0;  // of the latest catch-up
   index_t caught_up_at_ = 0;   // until that is logged
-  std::uint64_t arrived_ = 0, arriving_ = 0;
 };
 
 }  // namespace lockstep::cityhall

@@ -88,6 +88,8 @@ class follower_events {
     (void)bytes;
     co_return;
   }
+  /// partial_snapshot() now counts the last chunk. Store it here to resume after a restart.
+  virtual void snapshot_advanced() {}
   /// The snapshot is complete: make it durable before returning. The log is then reset to its position.
   virtual awaitable<void> snapshot_end() { co_return; }
 };

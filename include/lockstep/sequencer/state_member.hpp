@@ -136,6 +136,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     }
     catchup::progress_message* partial_snapshot() override { return &self.snapshots_.partial(); }
     void snapshot_resumed(const position& last) override { upto = last; }
+    void snapshot_advanced() override { self.snapshots_.store_progress(); }
     void subscribed(const position&, index_t) override { self.snapshots_.abandon_install(); }
     awaitable<void> snapshot_chunk(bytes_view bytes) override { return self.snapshots_.receive(bytes); }
     awaitable<void> snapshot_end() override {

@@ -84,14 +84,31 @@ class snapshot_writer : public raft::snapshot_sink {
 template <environment Env>
 class basic_new_file final : public snapshot_writer {
  public:
+  static constexpr std::size_t usual_piece_bytes = 1 << 20;
+
   /// @throws system_error.
-  basic_new_file(Env& env, std::string temporary, std::size_t piece_bytes = 1 << 20)
+  basic_new_file(Env& env, std::string temporary, std::size_t piece_bytes = usual_piece_bytes,
+                 open_mode mode = open_mode::truncate)
       : snapshot_writer(piece_bytes), env_(env), path_(std::move(temporary)) {
     error_code ec;
-    file_ = env.open(path_, open_mode::truncate, ec);
+    file_ = env.open(path_, mode, ec);
     check(ec);
   }
 
+  /// Continues a file that was opened for read_write, after so many of its bytes. @throws system_error.
+  awaitable<void> keep_front(std::uint64_t bytes) {
+    error_code ec;
+    file_.truncate(bytes, ec);
+    while (!ec && size_ < bytes) {
+      const auto count = static_cast<std::size_t>(std::min<std::uint64_t>(bytes - size_, usual_piece_bytes));
+      const mutable_bytes piece(pending().extend(count), count);
+      hash_.add(piece.first(file_.pread(size_, piece, ec)));
+      size_ += count;
+      pending().clear();
+      co_await asio::post(env_.get_executor(), use_awaitable);
+    }
+    check(ec);
+  }
   awaitable<void> flush() override {
     const bytes_view piece = pending().view();
     hash_.add(piece);
@@ -111,6 +128,8 @@ class basic_new_file final : public snapshot_writer {
     field_writer(pending()).number(hash_.result());
   }
   [[nodiscard]] std::uint64_t size() const noexcept { return size_; }
+  /// The XXH3-64 of those bytes, before append_check().
+  [[nodiscard]] std::uint64_t hash() const noexcept { return hash_.result(); }
 
   /// Call it after flush(). The name is durable once its directory is synced. @throws system_error.
   void rename(const std::string& to) {

@@ -12,6 +12,7 @@
 #include "lockstep/catchup/source_options.hpp"
 #include "lockstep/env/sleep.hpp"
 #include "lockstep/env/timed_waits.hpp"
+#include "lockstep/state/detail/arriving_snapshot.hpp"
 #include "lockstep/state/detail/kept_needs.hpp"
 #include "lockstep/state/snapshot_file.hpp"
 
@@ -103,20 +104,20 @@ class basic_snapshots final : public snapshot_provider {
   awaitable<void> copy_state_to(std::string directory);
 
   /// These receive another node's snapshot, as follower_events. The log is reset after install(), or by settle().
-  void begin_install(std::uint64_t size) { received_.emplace(env_, path_ + ".arriving").reserve(size); }
-  awaitable<void> receive(bytes_view bytes) { return received_->write(bytes); }
+  void begin_install(std::uint64_t size) { arriving_.begin(size); }
+  awaitable<void> receive(bytes_view bytes) { return arriving_.file().write(bytes); }
+  void store_progress() { arriving_.store_progress(); }
+  /// The size of that snapshot, and how much of it has arrived.
+  [[nodiscard]] std::uint64_t arriving_bytes() const noexcept { return arriving_.size(); }
+  [[nodiscard]] std::uint64_t arrived_bytes() noexcept { return arriving_.arrived(); }
   awaitable<void> install(position upto) { return install_if_accepted(upto, nullptr); }
   /// @param accept  gets the verified bytes that the other state has written, and throws to refuse them.
   awaitable<void> install_if_accepted(position upto, std::function<void(bytes_view)> accept);
-  [[nodiscard]] catchup::progress_message& partial() noexcept { return partial_; }
-  void abandon_install() {
-    if (received_) received_->remove();
-    received_.reset();
-    partial_ = {};
-  }
+  [[nodiscard]] catchup::progress_message& partial() noexcept { return arriving_.partial(); }
+  void abandon_install() { arriving_.abandon(); }
   /// Call these two after a follower's connection has ended. The first keeps what the next connection can continue.
   void suspend_install() {
-    if (partial_.name == 0) abandon_install();
+    if (partial().name == 0) abandon_install();
   }
   awaitable<void> settle();
 
@@ -150,7 +151,7 @@ class basic_snapshots final : public snapshot_provider {
   [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_; }
   /// Held by each coroutine that uses the state or changes the files.
   [[nodiscard]] gate& lock() noexcept { return lock_; }
-  /// Removes the files of interrupted snapshots, whose space the log may need.
+  /// Removes the files of interrupted snapshots, whose space the log may need. A transfer that can resume stays.
   void drop_unfinished();
 
  private:
@@ -190,8 +191,7 @@ class basic_snapshots final : public snapshot_provider {
   bool is_damaged_ = false;
   bool is_suspected_ = false;
   bool is_wanted_ = false;  // a record after it is lost, or the last attempt has failed
-  std::optional<file_type> received_;
-  catchup::progress_message partial_;
+  detail::arriving_snapshot<Env> arriving_{env_, path_};
   detail::kept_needs needs_;
 
   bool is_whole_ = true;                     // false during reload()

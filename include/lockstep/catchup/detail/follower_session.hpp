@@ -419,6 +419,7 @@ class follower_session {
     const catchup::progress_message had = std::exchange(partial_, {});
     co_await events_.snapshot_chunk(chunk);
     partial_ = {had.name, had.received + chunk.size()};
+    events_.snapshot_advanced();
   }
 
   awaitable<void> on_snapshot_end(bytes_view payload) {

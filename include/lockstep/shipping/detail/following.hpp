@@ -49,7 +49,7 @@ class following final : follower_events {
     }
   }
 
-  // --- These three end the present connection at once, so nothing more is acknowledged on it.
+  // --- These four end the present connection at once, so nothing more is acknowledged on it.
 
   void start(duration after = {}) {
     interrupt(false);
@@ -57,6 +57,11 @@ class following final : follower_events {
   }
   void stop() {
     if (!is_stopped_) interrupt(true);
+  }
+  /// Like stop(), but keeps a partial snapshot for the next process.
+  void close() {
+    is_closing_ = true;
+    stop();
   }
   /// Copies the log of this one node, which need not lead.
   void fetch_from(const std::string& source) {
@@ -123,7 +128,7 @@ class following final : follower_events {
   }
 
   awaitable<void> rest() {
-    if (is_stopped_) store_.snapshots().abandon_install();
+    if (is_stopped_ && !is_closing_) store_.snapshots().abandon_install();
     try {
       co_await store_.settle();
       is_interrupted_ = is_hurried_ = false;
@@ -280,20 +285,32 @@ class following final : follower_events {
     shared_ = common.index;
     co_return;
   }
-  awaitable<void> snapshot_begin(position upto, std::uint64_t size) override {
+  void snapshot_resumed(const position& upto) override {
     arriving_ = upto;
     leader_last_ = std::max(leader_last_, upto.index);
     lag_.on_backlog(upto.index, env_.now());
+  }
+  awaitable<void> snapshot_begin(position upto, std::uint64_t size) override {
+    snapshot_resumed(upto);
+    has_announced_ = true;
     co_await program_.snapshot_begin(upto, size);
     store_.snapshots().begin_install(size);
   }
+  // The program has not heard of a snapshot that an earlier process has begun.
+  awaitable<void> announce_once() {
+    if (!std::exchange(has_announced_, true))
+      co_await program_.snapshot_begin(arriving_, store_.snapshots().arriving_bytes());
+  }
+  void snapshot_advanced() override { store_.snapshots().store_progress(); }
   catchup::progress_message* partial_snapshot() override { return &store_.snapshots().partial(); }
   awaitable<void> snapshot_chunk(bytes_view bytes) override {
     ++progress_;
+    co_await announce_once();
     co_await store_.snapshots().receive(bytes);
     co_await program_.snapshot_chunk(bytes);
   }
   awaitable<void> snapshot_end() override {
+    co_await announce_once();
     co_await store_.snapshots().install(arriving_);
     co_await program_.snapshot_end();
   }
@@ -311,6 +328,7 @@ class following final : follower_events {
   bool is_interrupted_ = false;  // until the store has settled
   time_point next_round_{};
   bool is_stopped_ = true;
+  bool is_closing_ = false;
   bool is_hurried_ = false;
   time_point reconnects_at_once_from_{};
   std::vector<failure> failures_;
@@ -329,6 +347,7 @@ class following final : follower_events {
   index_t leader_last_ = 0;
   time_point heard_at_{};
   position arriving_;
+  bool has_announced_ = false;
   std::uint64_t progress_ = 0;
 };
 

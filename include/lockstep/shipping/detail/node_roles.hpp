@@ -152,6 +152,7 @@ awaitable<void> basic_node<Env>::take_role() {
   core_ = succession(rules(), promised, has_led);
   note_successor(successor());
   store_.apply_before_sync(!has_led && options_.applies_before_sync);
+  if (has_led) store_.snapshots().abandon_install();
   if (!has_led) following_->start();
   if (has_led && !has_promised && (is_new || peers_.addresses().empty())) {
     (void)core_.compared(own_summary(), {});
@@ -199,7 +200,7 @@ awaitable<void> basic_node<Env>::run() {
 template <environment Env>
 awaitable<void> basic_node<Env>::close_parts() {
   intake_.set_leading(false);
-  following_->stop();
+  following_->close();
   store_.notify();
   first_failure failure;
   if (ships() && !tasks_.cancelled() && !store_.has_failed()) co_await failure.of(followers_.let_finish());

@@ -65,6 +65,7 @@ awaitable<void> basic_snapshots<Env>::rest_after(const typename Env::mapping& fi
 template <environment Env>
 awaitable<void> basic_snapshots<Env>::open(basic_append_log<Env>& log, bool replaces_conflicts) {
   log_ = &log;
+  co_await arriving_.recover();
   at_ = {};
   in_step_at_.reset();
   is_damaged_ = false;
@@ -297,7 +298,8 @@ awaitable<void> basic_snapshots<Env>::copy_state_to(std::string directory) {
 
 template <environment Env>
 awaitable<void> basic_snapshots<Env>::install_if_accepted(position upto, std::function<void(bytes_view)> accept) {
-  co_await received_->flush();
+  arriving_.forget_progress();
+  co_await arriving_.file().flush();
   const mapped file = map_file(env_, path_ + ".arriving");
   const std::optional<position> found = co_await inspect(file, true);
   if (found != upto) throw system_error(errc::corrupt, "the snapshot that was received");
@@ -305,7 +307,7 @@ awaitable<void> basic_snapshots<Env>::install_if_accepted(position upto, std::fu
   co_await wait_for_lock();
   const gate::holder locked(lock_);
   first_failure failure;
-  co_await failure.of(uncancellable(publish(*received_, upto)));
+  co_await failure.of(uncancellable(publish(arriving_.file(), upto)));
   has_failed_ = failure.has_failed() && at_ == upto;
   failure.rethrow();
 }
@@ -345,7 +347,8 @@ awaitable<void> basic_snapshots<Env>::drop_after(index_t keep) {
 template <environment Env>
 void basic_snapshots<Env>::drop_unfinished() {
   error_code ignored;
-  for (const char* const suffix : {".tmp", ".arriving"}) env_.remove(path_ + suffix, ignored);
+  env_.remove(path_ + ".tmp", ignored);
+  arriving_.drop_if_useless();
 }
 
 template <environment Env>
