@@ -40,6 +40,7 @@ awaitable<void> run_node(std::shared_ptr<node> self, env::acceptor acceptor) {
   task_group regions(self->in.get_executor());
   regions.spawn(merge_regions(*self, regions));
   regions.spawn(keep_comparing(*self));
+  regions.spawn(self->keep_room());
   task_group parts(self->in.get_executor());
   parts.spawn(vital(*self, failure, listener.run()));
   parts.spawn(vital(*self, failure, role.run()));

@@ -39,6 +39,10 @@ class engine {
   [[nodiscard]] virtual bool outlives_process() const { return false; }
   /// Begins to write out what is committed, so that the next start reads less of the log.
   virtual void flush() {}
+  /// The free disk space that it needs to write out and compact its files.
+  [[nodiscard]] virtual std::uint64_t room_needed() { return 0; }
+  /// Begins to free the space of removed and replaced values, unless it has done so lately.
+  virtual void compact() {}
   /// Makes all that is committed durable. Cancellation: not honoured.
   virtual awaitable<void> sync() { co_return; }
 };

@@ -11,8 +11,11 @@
 #include <rocksdb/db.h>
 #include <rocksdb/perf_context.h>
 #include <rocksdb/write_batch.h>
+#include <asio/post.hpp>
 #include <asio/thread_pool.hpp>
 
+#include <atomic>
+#include <chrono>
 #include <utility>
 
 namespace lockstep::prkdb {
@@ -123,6 +126,7 @@ class rocksdb_engine final : public engine {
     check_status(::rocksdb::DB::Open(options, directory, &opened));
     db_ = std::unique_ptr<::rocksdb::DB>(std::move(opened));  // NOLINT(performance-move-const-arg): either type
   }
+  ~rocksdb_engine() override { db_->DisableManualCompaction(); }
 
   std::string_view get(const std::string& key) override {
     const ::rocksdb::Status status = db_->Get({}, key, &found_);
@@ -165,16 +169,40 @@ class rocksdb_engine final : public engine {
     if (!status.IsTryAgain()) check_status(status);  // it is busy writing out, or recovering from a full disk
   }
 
+  // What is in memory counts twice: it is written out, and then copied. One compaction copies at most about 2 GiB.
+  std::uint64_t room_needed() override {
+    std::uint64_t in_memory = 0, in_files = 0;
+    db_->GetIntProperty(::rocksdb::DB::Properties::kCurSizeAllMemTables, &in_memory);
+    db_->GetIntProperty(::rocksdb::DB::Properties::kLiveSstFilesSize, &in_files);
+    return 2 * in_memory + std::min(in_files, std::uint64_t{2} << 30) + (4 << 20);
+  }
+
+  void compact() override {
+    const std::uint64_t written = db_->GetLatestSequenceNumber();
+    if (clock::now() < next_compaction_.load() || written == compacted_) return;
+    next_compaction_ = clock::time_point::max();
+    asio::post(compacting_, [this, written] {
+      const clock::time_point began = clock::now();
+      if (db_->CompactRange({}, nullptr, nullptr).ok()) compacted_ = written;
+      next_compaction_ = clock::now() + 4 * (clock::now() - began);
+    });
+  }
+
   awaitable<void> sync() override { return run_on(waiting_.get_executor(), flush_and_wait(db_)); }
 
  private:
+  using clock = std::chrono::steady_clock;
+
   static awaitable<void> flush_and_wait(std::shared_ptr<::rocksdb::DB> db) { co_return check_status(db->Flush({})); }
 
   std::shared_ptr<::rocksdb::DB> db_;
   ::rocksdb::WriteBatch batch_;
   std::string found_;
   key_gaps gaps_;
+  std::atomic<clock::time_point> next_compaction_{};
+  std::atomic<std::uint64_t> compacted_{0};  // RocksDB's sequence number
   asio::thread_pool waiting_{1};
+  asio::thread_pool compacting_{1};
 };
 
 }  // namespace

@@ -80,6 +80,8 @@ class state {
   std::optional<std::string> stored();
   void commit(std::string_view mark);
   awaitable<void> sync() { return engine_->sync(); }
+  [[nodiscard]] std::uint64_t room_needed() { return engine_->room_needed(); }
+  void compact() { engine_->compact(); }
 
   /// Changes by collection that this process has applied after the record `counted_after`. They never fall.
   counts counted;

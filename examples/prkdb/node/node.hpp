@@ -102,6 +102,9 @@ class node final : public endpoint {
   bool is_in_step();
   [[nodiscard]] write_token applied_token() const { return write_token::of(role->applied(), config.partition); }
 
+  /// Compacts RocksDB whenever its disk is short, until it is cancelled.
+  awaitable<void> keep_room();
+
   node_status status();
   [[nodiscard]] duration lag() const;
   /// Counts and logs a failure. @return the wait before the next attempt.
@@ -173,6 +176,8 @@ class node final : public endpoint {
   std::uint64_t first_version_of_era();
   awaitable<void> commit_own(std::string_view key, const planner& plan);
 
+  void measure_room();
+  void require_room(std::size_t bytes);
   bool check(const write_batch& batch);
   [[nodiscard]] strategy strategy_of(std::string_view collection) const;
   [[nodiscard]] bool keeps_history(std::string_view collection) const;
@@ -189,6 +194,8 @@ class node final : public endpoint {
   std::optional<std::pair<std::uint64_t, std::uint64_t>> in_step_at_;  // the log's rewinds, the state's generation
   std::set<std::string> busy_keys_;                                    // of writes that depend on what is stored
   wait_list keys_freed_;
+  bool lacks_room_ = false;  // for RocksDB
+  std::size_t unmeasured_bytes_ = 0;
   counts reported_unapplied_;
   std::set<std::string, std::less<>> changed_unregistered_;  // since has_applied()
   bool was_replaced_ = true;                                 // the state, since has_applied()

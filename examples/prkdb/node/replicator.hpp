@@ -15,6 +15,8 @@ class membership;
 class node;
 using change_log = basic_append_log<env>;
 
+inline constexpr const char* no_room_text = "cannot write: No space left on device, except for RocksDB's reserve";
+
 /// The origin of a write. Clients get equal shares of a busy leader, which refuses what could not end by the deadline.
 struct writer {
   std::uint64_t client = 0;

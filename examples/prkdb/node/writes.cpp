@@ -41,6 +41,27 @@ bool node::keeps_history(std::string_view collection) const {
   return data.settings().keeps_history || data.settings().rule_of(collection) != strategy::rule::keep_leader;
 }
 
+void node::measure_room() {
+  unmeasured_bytes_ = 0;
+  lacks_room_ = in.free_space(directory / "rocksdb").value_or(UINT64_MAX) < data.room_needed();
+}
+
+awaitable<void> node::keep_room() {
+  while (kept.uses_rocksdb) {
+    measure_room();
+    if (in.free_space(directory / "rocksdb").value_or(UINT64_MAX) / 2 < data.room_needed()) data.compact();
+    co_await sleep_for(in, std::chrono::seconds(1));
+  }
+}
+
+/// A removal needs none. Without the reserve, RocksDB could never free its space.
+void node::require_room(std::size_t bytes) {
+  if (!kept.uses_rocksdb || bytes == 0) return;
+  unmeasured_bytes_ += bytes;
+  if (lacks_room_ || unmeasured_bytes_ >= (256 << 10)) measure_room();
+  if (lacks_room_) throw error(fault::unavailable, no_room_text);
+}
+
 /// @return whether the batch depends on what is stored.
 bool node::check(const write_batch& batch) {
   if (batch.empty()) throw error(fault::invalid, "the batch is empty");
@@ -52,6 +73,7 @@ bool node::check(const write_batch& batch) {
     check_partition(each.key);
     if (each.value) check_document(*each.value);
     if (type.check) type.check(each.key, each.value ? json::parse(*each.value) : json::object());
+    require_room(value_of(each).size());
     depends = depends || each.if_version || !each.keeps_fields_in.empty();
   }
   return depends;
@@ -149,6 +171,7 @@ awaitable<void> node::merge(const std::vector<item>& theirs, const database_sett
     check_name("collection", each.collection);
     check_key(each.key);
     check_partition(each.key);
+    require_room(each.value.size());
     histories[storage_key(each.collection, each.key)].merge(key_history::of(each.value, each.history, 0, 0));
   }
   std::vector<std::string> keys;

@@ -144,6 +144,24 @@ class Storage(Test):
             ballast.unlink()
             self.assertTrue(follower.records(after=last) == leader.records())
 
+    @needs_namespaces
+    def test_removals_free_a_disk_that_rocksdb_has_filled(self):
+        small = 'mkdir full && mount -t tmpfs -o size=16m none full && exec "$@"'
+        under = (*UNSHARE, "--mount", "sh", "-c", small, "sh")
+        leader = Node(self, "full").start("leader", "--storage", "rocksdb", under=under)
+
+        def takes(key):
+            value = '{"padding": "%s"}' % random.Random(key).randbytes(200_000).hex()
+            command = [BIN / "prkdb", "put", "order", str(key), "-", "--addr", leader.address]
+            return subprocess.run(command, input=value, text=True, capture_output=True).returncode == 0
+
+        count = next(key for key in range(100) if not takes(key))
+        self.assertIn("padding", leader.cli("get", "order", "0"))
+        for key in range(count):
+            leader.cli("del", "order", str(key))
+        for key in range(count):
+            until(lambda: takes(count + key))
+
     def test_a_directory_of_format_1_opens(self):
         shutil.unpack_archive(EXAMPLE.parents[1] / "tests/released/prkdb-1.tar.xz", self.root)
         records = Node(self, "lead").start("leader").records()
