@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from network import FAR, NEAR, SERVERS, Link, host
-from systems import KIB, MIB, PEERS, CityHall, Etcd, Failure, Raft, Site
+from systems import KIB, MIB, PEERS, CityHall, Etcd, Failure, PrkDB, Raft, Site
 from systems import end, megabytes_of, random_file, seconds_of, until
 
 BYTES_PER_BYTE = 1.15  # 1.1, and the headers of IP and TCP
@@ -221,6 +221,26 @@ def snapshot_with_cuts(trial: Trial) -> None:
     trial.at_most("bytes per byte", site.bytes_to(2) / (count * MIB), 1.3)  # a cut loses what is under way
 
 
+def records(mode: str, over_http: bool, count: int, size: int, trial: Trial) -> None:
+    """With default options, although it takes longer than each of their times."""
+    # At 300 ms, packets that this link drops can stall TCP for an election timeout.
+    site, link = trial.site, Link(1, 20 if mode == "cluster" else 300)
+    site.shape(SERVERS, link)
+    database, file = PrkDB(site, mode), PrkDB.record_file(size)
+
+    def write() -> None:
+        if over_http:
+            database.put_over_http(count, file)
+        elif count == 1:
+            database.at(database.leader, f"put order 1 --file {file}")
+        else:
+            database.at(database.leader, burst_of(count, size).removeprefix("--timeout 60s"))
+        database.at(database.leader, "put order last {}")
+        until("all nodes have it", lambda: all(database.at(node, "get order last") for node in SERVERS))
+
+    trial.at_most("seconds", seconds_of(write), 2 * link.seconds_for(count * size * 3 // 4))
+
+
 def chat(trial: Trial) -> None:
     site, count, size = trial.site, 96, 16_000
     seeds = {node: f"{host(node)}:5001" for node in SERVERS}
@@ -259,5 +279,9 @@ CASES: dict[str, Callable[[Trial], None]] = {
     "slow_shard_reader": slow_shard_reader,
     "backup": backup,
     "snapshot_with_cuts": snapshot_with_cuts,
+    "prkdb_value": partial(records, "pull", False, 1, 4 * MIB),
+    "prkdb_http_burst": partial(records, "push", True, 48, 64 * KIB),
+    "prkdb_cluster": partial(records, "cluster", False, 48, 64 * KIB),
+    "prkdb_regions": partial(records, "regions", True, 1, 3 * MIB),
     "chat": chat,
 }

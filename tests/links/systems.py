@@ -160,6 +160,41 @@ class CityHall:
         self.processes[node] = self.site.start(node, line)
 
 
+class PrkDB:
+    """`mode` is cluster, regions, or how the followers of machine 1 fetch."""
+
+    def __init__(self, site: Site, mode: str) -> None:
+        self.site = site
+        for node in SERVERS:
+            if mode == "cluster":
+                role = "member --peer " + ",".join(f"node-{each}={host(each)}:7101" for each in SERVERS)
+            elif mode == "regions" and node != 3:
+                role = f"leader --region other={host(3 - node)}:7101"
+            else:
+                fetches = "push" if mode == "regions" else mode
+                role = "leader --min-followers 1" if node == 1 else f"follower --leader {host(1)}:7101 --mode {fetches}"
+            ports = f"--listen {host(node)}:7101 --http {host(node)}:8090"
+            site.start(node, f"prkdb {role} --id node-{node} {ports} --data-dir PrkDB{node} --insecure")
+        until("all nodes are healthy", lambda: all(self.at(node, "health") for node in SERVERS))
+        self.leader = site.leader_of("--cluster prkdb")[0] if mode == "cluster" else 1
+        self.at(self.leader, "put order first {}")
+
+    def at(self, node: int, request: str) -> str:
+        return self.site.run(NEAR, f"prkdb {request} --addr {host(node)}:7101")
+
+    def put_over_http(self, count: int, file: str) -> None:
+        tls = "--insecure --cert client.pem --key client.key https" if self.site.encrypts else "http"
+        url = f"{tls}://{host(self.leader)}:8090/collections/order/[1-{count}]"
+        at_once = f"--parallel --parallel-immediate --parallel-max {count}"
+        self.site.run(NEAR, f"curl -f --no-progress-meter --fail-early {at_once} -X PUT --data-binary @{file} {url}")
+
+    @staticmethod
+    def record_file(size: int) -> str:
+        """It compresses to three quarters."""
+        Path("record.json").write_text(json.dumps({"v": base64.b64encode(os.urandom(size)).decode()[: size - 9]}))
+        return "record.json"
+
+
 class Etcd:
     """Its default election timeout and heartbeat are those of raft_node."""
 
