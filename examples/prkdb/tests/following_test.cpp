@@ -240,5 +240,28 @@ TEST_F(prkdb_following, a_follower_keeps_its_data_when_the_leader_comes_back_emp
   EXPECT_EQ(b.all().size(), 5u);
 }
 
+struct prkdb_full_disks : simulated_test {};
+
+TEST_F(prkdb_full_disks, serve_reads_and_come_back_once_records_are_removed) {
+  as_leader_and_followers();
+  retain(2 << 20);
+  b.config.mode = delivery::push;
+  for (site& each : sites) each.machine->storage.set_capacity(700'000);
+  start_all();
+  std::uint64_t count = 0;
+  const auto add = [&] {
+    order next{++count, std::string(16'000, 'a')};
+    for (char& each : next.customer) each = static_cast<char>('A' + a.live().in.random() % 26);
+    a.put(next);
+  };
+  while (!failure_of(add).first) continue;
+  EXPECT_FAULT(add(), unavailable, "No space left");
+  EXPECT_TRUE(a.get(1, latest()));
+  for (std::uint64_t id = 1; id <= count; ++id) a.write("order", std::to_string(id), std::nullopt);
+  world.run_for(15s);
+  for (int i = 0; i < 10; ++i) add();
+  EXPECT_TRUE(become_equal(a, b) && become_equal(a, c));
+}
+
 }  // namespace
 }  // namespace lockstep::prkdb

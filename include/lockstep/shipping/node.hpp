@@ -12,6 +12,7 @@
 #include "lockstep/shipping/detail/disk_waits.hpp"
 #include "lockstep/shipping/detail/followers.hpp"
 #include "lockstep/shipping/detail/following.hpp"
+#include "lockstep/shipping/detail/own_room.hpp"
 #include "lockstep/shipping/detail/peers.hpp"
 #include "lockstep/shipping/succession.hpp"
 #include "lockstep/state/detail/readiness.hpp"
@@ -140,6 +141,7 @@ class basic_node : detail::source_checks {
  private:
   using about = raft::member_event::about;
   using last_role = detail::last_role;
+  using room_claim = typename detail::own_room<Env>::claim;
   static constexpr duration patrol_interval = std::chrono::seconds(1);
   struct promotion {
     bool forces = false;
@@ -211,6 +213,7 @@ class basic_node : detail::source_checks {
   awaitable<void> introduce(std::string where) override;
   awaitable<void> accept(const lineage& theirs) override;
   void require_later(const claim& source, index_t shared) override;
+  void on_received(std::size_t bytes) override { room_.on_received(bytes); }
   awaitable<position> tell_last();
   template <class Result>
   static awaitable<Result> for_rpc(awaitable<Result> call);
@@ -221,6 +224,7 @@ class basic_node : detail::source_checks {
   state& state_;
   basic_program<Env>& program_;
   basic_store<Env> store_;
+  detail::own_room<Env> room_{env_, store_.snapshots()};
   detail::role_file<Env> role_;
   detail::peers<Env> peers_;
   detail::followers<Env> followers_;

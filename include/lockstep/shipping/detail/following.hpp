@@ -14,6 +14,7 @@ class source_checks {
   virtual awaitable<void> accept(const lineage& theirs) = 0;
   /// Before a rewind to `shared`.
   virtual void require_later(const claim& source, index_t shared) = 0;
+  virtual void on_received(std::size_t bytes) = 0;
 
  protected:
   ~source_checks() = default;
@@ -276,6 +277,7 @@ class following final : follower_events {
     heard_at_ = env_.now();
     lag_.on_commit(last, heard_at_);
     program_.received(first, last, bytes);
+    checks_.on_received(bytes);
   }
   void caught_up(const position& at) override {
     if (!caught_up_at_) caught_up_at_ = at.index;

@@ -194,6 +194,7 @@ awaitable<void> basic_node<Env>::run() {
   tasks_.spawn(following_->run());
   tasks_.spawn(govern());
   tasks_.spawn(patrol());
+  if (options_.start != start_as::member) tasks_.spawn(room_.run(tasks_));
   co_await tasks_.join_passing_cancellation();
 }
 

@@ -34,6 +34,13 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
   if (is(phase::comparing) && options_.start != start_as::member) co_await comparison_within(deadline - env_.now());
   position at;
   try {
+    require_writable();
+    room_claim room(room_, bytes);
+    if (!room.try_enter(env_.now())) {
+      const raft::group_answer granted = co_await room.wait(deadline);
+      if (granted.is_busy) throw error(fault::unavailable, overloaded_text);
+      if (!granted.ok()) throw detail::no_room_error();
+    }
     while (!log().has_room_for(log_format::record_bytes(bytes))) {
       require_writable();
       if (env_.now() >= deadline) throw error(fault::unavailable, lockstep::detail::stalled_disk_text);
@@ -45,6 +52,7 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
     }
     require_writable();
     at = log().append(latest().epoch, payload, kind);
+    room_.on_applied(bytes);
   } catch (const system_error& why) {
     throw error(fault::unavailable, note_write_failure(why, bytes));
   }
@@ -57,6 +65,9 @@ awaitable<void> basic_node<Env>::commit_many(std::span<const bytes_view> payload
   appended.clear();
   try {
     require_writable();
+    const std::size_t bytes = load_of(payloads).bytes + payloads.size() * log_format::record_bytes(0);
+    if (!room_claim(room_, bytes).try_enter(env_.now())) co_return;
+    room_.on_applied(bytes);
     for (const bytes_view each : payloads) appended.push_back(log().append(latest().epoch, each));
   } catch (const std::runtime_error&) {
     // commit() waits for room, or reports the reason.
@@ -143,6 +154,7 @@ std::optional<system_error> basic_node<Env>::write_failure() {
   if (!is_disk_full(write_failure_->code())) {
     return env_.now() - write_failed_at_ < std::chrono::seconds(30) ? write_failure_ : std::nullopt;
   }
+  if (room_.is_full()) return write_failure_;
   try {
     basic_new_file<Env> probe(env_, options_.directory + "/room.tmp");
     probe.reserve(refused_bytes_ + 2 * log_format::segment_header_bytes);
