@@ -29,7 +29,11 @@ void load_ahead(const Mapping& file, const std::byte* next) {
 template <environment Env>
 awaitable<std::optional<position>> basic_snapshots<Env>::inspect(mapped file, bool whole, duration pause) {
   if (!file) co_return std::nullopt;
-  snapshot_reader from(file->bytes(), [&](bytes_view piece) { return rest_after(*file, piece, pause); });
+  snapshot_reader from(file->bytes(), [&, began_with = at_](bytes_view piece) {
+    // A slow reread would keep the space of a snapshot that has been replaced.
+    if (pause != duration(0) && at_ != began_with) throw system_error(errc::truncated);
+    return rest_after(*file, piece, pause);
+  });
   position found;
   try {
     detail::load_ahead(*file, file->bytes().data());
