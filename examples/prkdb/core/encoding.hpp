@@ -28,11 +28,11 @@ T from_bytes(std::string_view bytes) {
   return std::move(*value);
 }
 
-/// One zstd frame.
-std::string compress(std::string_view bytes);
+/// One zstd frame. @param has_copies  of long values, as in their histories. Finding those takes longer.
+std::string compress(std::string_view bytes, bool has_copies = false);
 
 /// `| 1 | bytes |`, or `| 2 | zstd frame |` from compress_from_bytes on, if that is shorter.
-std::string pack(std::string_view bytes);
+std::string pack(std::string_view bytes, bool has_copies = false);
 /// @return a view of `packed` or of `scratch`. @throws system_error: malformed, also beyond max_message_bytes.
 std::string_view unpack(std::string_view packed, std::string& scratch);
 

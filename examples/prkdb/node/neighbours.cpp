@@ -28,13 +28,13 @@ std::string url_for_clients(const introduction& of, const address& node_port) {
   return (of.is_encrypted ? "https://" : "http://") + http->to_string();
 }
 
-awaitable<void> ask_leader(node& self, std::string where) {
+awaitable<void> ask_leader(node& self, std::string where, bool has_caller) {
   const std::optional<address> node_port = address::parse(where);
   leader_contact& known = self.own_leader;
   if (!node_port || (known.address == where && self.in.now() < known.asked_at + between_questions)) co_return;
   std::optional<introduction> told;
   try {
-    client leader(self.in, where, self.as_impatient_client());
+    client leader(self.in, where, has_caller ? self.as_impatient_client() : self.as_client());
     told = co_await introduction_of(self, leader, own_leader_name);
   } catch (const error&) {
     // Replication reports a leader that does not answer.
@@ -57,7 +57,7 @@ awaitable<std::optional<introduction>> introduction_of(node& self, client& leade
 }
 
 awaitable<std::string> http_url_of_leader(node& self, std::string where) {
-  co_await ask_leader(self, where);
+  co_await ask_leader(self, where, /*has_caller=*/true);
   co_return self.own_leader.address == where ? self.own_leader.http_url : std::string();
 }
 
@@ -65,7 +65,8 @@ awaitable<void> keep_comparing(node& self) {
   std::set<std::string> told;
   for (settings_inputs compared; self.is_running;) {
     if (self.role->leads()) self.clocks.erase(own_leader_name);
-    if (!self.role->leads() && self.sync.connected) co_await ask_leader(self, self.role->leader_address());
+    if (!self.role->leads() && self.sync.connected)
+      co_await ask_leader(self, self.role->leader_address(), /*has_caller=*/false);
     if (std::exchange(compared, self.inputs_of_settings()) != self.inputs_of_settings()) {
       for (const std::string& each : self.wanted_settings().overridden(self.types, self.config.regions)) {
         if (told.insert(each).second) self.warn("the database's settings override this node's: " + each);

@@ -35,7 +35,7 @@ template <class Request, awaitable<page> (node::*Read)(const Request&)>
 awaitable<void> answer_read(node& self, bytes_view in, byte_buffer& out) {
   const auto asked = argument<Request>(in);
   const page found = co_await (self.*Read)(asked);
-  out.append(as_bytes(pack(to_bytes(found))));
+  out.append(as_bytes(pack(to_bytes(found), asked.with_history)));
 }
 
 template <nlohmann::ordered_json (node_status::*Part)() const>

@@ -22,9 +22,9 @@ std::vector<std::string> keys_of(const write_batch& batch) {
   return keys;
 }
 
-std::string packed(const byte_buffer& record) {
+std::string packed(const byte_buffer& record, const database_settings& settings) {
   if (record.size() > max_record_bytes) throw error(fault::too_large, "the batch is longer than 32 MiB");
-  return pack(as_text(record.view()));
+  return pack(as_text(record.view()), settings.keeps_history);
 }
 
 }  // namespace
@@ -106,7 +106,7 @@ awaitable<void> node::write_many(std::span<const bytes_view> requests, raft::bat
     for (const bytes_view each : requests) {
       record.clear();
       if (!is_prepared() || !plan_at_once(from_bytes<write_batch>(as_text(each)), record, held)) break;
-      records.push_back(packed(record));
+      records.push_back(packed(record, data.settings()));
     }
   } catch (const std::exception&) {
     // write() throws it again.
@@ -220,7 +220,7 @@ bool node::plan_merge(std::string_view stored_key, const key_history& theirs, co
 
 /// @param record  is packed in place.
 awaitable<std::optional<position>> node::commit(byte_buffer& record, writer by) {
-  const std::string bytes = packed(record);
+  const std::string bytes = packed(record, data.settings());
   record.clear();
   record.append(as_bytes(bytes));
   return running().commit(record.view(), by);

@@ -181,6 +181,15 @@ TEST_F(prkdb_slow_links, a_region_gets_a_page_that_takes_longer_than_the_request
   EXPECT_TRUE(b.get(last_id).has_value());
 }
 
+TEST_F(prkdb_slow_links, a_region_gets_a_long_value_once_although_its_history_has_a_copy) {
+  a.config.regions = {b.config.self_node};
+  b.config.regions = {a.config.self_node};
+  start_all();
+  a.put(order_of(300'000));
+  ASSERT_TRUE(comes_true([&] { return b.get(last_id).has_value(); }));
+  EXPECT_LT(world.net().bytes_sent(*a.machine, *b.machine), 400'000U);
+}
+
 TEST_F(prkdb_slow_links, a_distant_follower_needs_no_round_trip_for_each_batch) {
   as_leader_and_followers();
   a.start();
