@@ -223,8 +223,7 @@ def snapshot_with_cuts(trial: Trial) -> None:
 
 def records(mode: str, over_http: bool, count: int, size: int, trial: Trial) -> None:
     """With default options, although it takes longer than each of their times."""
-    # At 300 ms, packets that this link drops can stall TCP for an election timeout.
-    site, link = trial.site, Link(1, 20 if mode == "cluster" else 300)
+    site, link = trial.site, Link(1, 300)
     site.shape(SERVERS, link)
     database, file = PrkDB(site, mode), PrkDB.record_file(size)
 

@@ -55,6 +55,13 @@ TEST(slow_links, a_successor_honours_the_keepalives_that_waited_behind_a_long_re
   EXPECT_EQ(seen.load.ok, 1);
 }
 
+TEST(slow_links, a_long_link_may_stall_for_some_round_trips_during_a_transfer) {
+  plan given{.mbit = 1, .round_trip = 300ms, .bytes = 1024 * kib, .links_stall_for = 1500ms};
+  EXPECT_EQ(run(given).finish().elections, 0U);
+  given.round_trip = 20ms;
+  EXPECT_NE(run(given).finish().elections, 0U);
+}
+
 TEST(slow_links, a_transfer_of_leadership_waits_for_the_records_on_their_way) {
   for (const plan& each :
        {plan{.mbit = 1, .bytes = 1024 * kib, .transfer_after = 1s},

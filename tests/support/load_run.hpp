@@ -49,6 +49,7 @@ struct plan {
   node_id stopped = 0;           ///< so many members are down
   duration leader_dies_after{};  ///< 0: never
   duration transfer_after{};     ///< of the leadership; 0: never
+  duration links_stall_for{};    ///< 3 s after the load begins
   duration members_pause_for{};  ///< as the load begins
 };
 
@@ -96,6 +97,10 @@ class run {
     const raft::term_t term = term_;
     if (plan_.leader_dies_after != 0s)
       world.at(begins + plan_.leader_dies_after, [this] { group_.member(leader_).crash(); });
+    if (plan_.links_stall_for != 0s) {
+      world.at(begins + 3s, [this, &leader = group_.member(leader_)] { net().isolate(leader); });
+      world.at(begins + 3s + plan_.links_stall_for, [this, &leader = group_.member(leader_)] { net().rejoin(leader); });
+    }
     for (node_id id = 1; id <= 3 && plan_.members_pause_for != 0s; ++id) {
       group_.member(id).pause();
       world.at(begins + plan_.members_pause_for, [this, id] { group_.member(id).resume(); });

@@ -103,7 +103,10 @@ template <environment Env>
 awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, std::string at) {
   const std::optional<address> where = address::parse(at);
   if (!where) throw system_error(errc::malformed, "the address of node " + std::to_string(id));
+  const time_point began = node_.env().now();
   auto stream = co_await node_.env().connect(*where, node_.options().connect_timeout);
+  std::optional<duration>& round_trip = remote_of(id).round_trip;
+  round_trip = std::min(round_trip.value_or(duration::max()), node_.env().now() - began);
   basic_channel<Env> over(node_.env(), std::move(stream), hello_to(id));
   (void)co_await over.handshake();
   over.track_flow();

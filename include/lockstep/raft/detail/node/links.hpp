@@ -104,8 +104,9 @@ class node_links {
     std::list<connection> connections;             // the primary is first
     std::uint64_t incarnation = 0;                 // identifies its process while a connection is open
     std::optional<time_point> last_message;
-    std::string trouble;  // see member_status::trouble
-    std::string refusal;  // see refusal_of()
+    std::optional<duration> round_trip;  // the shortest time that connecting has taken
+    std::string trouble;                 // see member_status::trouble
+    std::string refusal;                 // see refusal_of()
     bool catches_up = false;
     bool is_backlogged = false;                        // many bytes were on their way to it when this node last led
     typename basic_append_log<Env>::read_place place;  // the next record to ship
