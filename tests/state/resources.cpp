@@ -59,6 +59,14 @@ TYPED_TEST(resources, a_small_state_takes_more_commands_than_its_disks_hold) {
   this->expect_all_kept();
 }
 
+TYPED_TEST(resources, room_is_made_for_a_long_command_although_the_disk_is_not_short) {
+  TypeParam::log_of(this->options).max_payload_bytes = 210'000;
+  this->start_on_disks({1'600'000, 1'600'000, 1'600'000});
+  this->padding = 200'000;
+  this->begin_writes(1, 4, duration::max());
+  EXPECT_TRUE(this->comes_true([this] { return this->acknowledged.size() == 4; })) << this->refused.size();
+}
+
 TYPED_TEST(resources, a_pause_names_its_cure_and_a_state_that_is_too_large_is_not_hashed_again) {
   this->ballast = 2 << 20;
   this->options.checks.max_state_bytes = 1 << 20;

@@ -148,7 +148,7 @@ void disk_reserve<Env>::read_disk(const basic_append_log<Env>& log) {
   least_margin_ =
       static_cast<std::int64_t>(std::clamp<std::uint64_t>(log.options().segment_bytes / 2, 128 << 10, 2 << 20));
   const auto largest = static_cast<std::int64_t>(log.options().max_payload_bytes);
-  is_short_ = spare_after(0) < std::max(2 * largest + margin() / 2, log_bytes_);
+  is_short_ = spare_after(0) < std::max(2 * std::max(largest, wanted_) + margin() / 2, log_bytes_);
 }
 
 template <environment Env>
