@@ -126,6 +126,8 @@ class basic_node : detail::source_checks {
     return std::max(
         {store_.progressed_at(), followers_.progressed_at(), following_ ? following_->flowed_at() : time_point()});
   }
+  /// Whether this node leads, and has the followers that acknowledge and the state that applies its records.
+  [[nodiscard]] bool moves_records() const;
   /// False until a node that began empty has what its leader had then.
   [[nodiscard]] bool has_copy() const;
   [[nodiscard]] std::uint64_t repairs() {

@@ -26,6 +26,13 @@ awaitable<T> receive_greeting(basic_channel<Env>& from) {
   if (!got) throw system_error(errc::malformed, "the greeting");
   co_return std::move(*got);
 }
+inline raft::group_answer not_leader_answer(std::string why) {
+  raft::group_answer refused;
+  refused.error = errc::not_leader;
+  refused.text = std::move(why);
+  return refused;
+}
+
 }  // namespace detail
 
 template <environment Env>
@@ -252,7 +259,9 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
   if (!pass.is_admitted()) co_return raft::busy_answer();
   typename lockstep::detail::room_keeper<Env>::claim room(machine_.room(), command.size());
   if (node_.leads() && !room.try_enter(pass.admitted_at())) {
-    raft::group_answer refusal = co_await room.wait(deadline);
+    const std::function<bool()> is_stuck = [this] { return !node_.moves_records(); };
+    raft::group_answer refusal = co_await room.wait(deadline, &is_stuck);
+    if (refusal.is_busy && is_stuck()) refusal = detail::not_leader_answer(node_.not_ready());
     if (!refusal.ok()) co_return refusal;
   }
   const record_kind kind = machine_.sessions().kind_of_next();
@@ -268,10 +277,7 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
     co_return machine_.take_result(results, at.index);
   } catch (const error& why) {
     if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();
-    raft::group_answer refused;
-    refused.error = errc::not_leader;
-    refused.text = why.kind() == fault::not_leader ? node_.not_ready() : why.what();
-    co_return refused;
+    co_return detail::not_leader_answer(why.kind() == fault::not_leader ? node_.not_ready() : why.what());
   }
 }
 

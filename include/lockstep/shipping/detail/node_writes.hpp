@@ -22,8 +22,13 @@ void basic_node<Env>::require_writable() const {
 // No write must wait for its turn behind records that do not move.
 template <environment Env>
 void basic_node<Env>::update_intake() {
-  intake_.set_leading(is_writer_ && !closing_.has_begun() && followers_.count() >= min_followers() &&
-                      store_.trouble().empty() && !followers_.are_silent());
+  intake_.set_leading(moves_records());
+}
+
+template <environment Env>
+bool basic_node<Env>::moves_records() const {
+  return is_writer_ && !closing_.has_begun() && followers_.count() >= min_followers() && store_.trouble().empty() &&
+         !followers_.are_silent();
 }
 
 template <environment Env>
@@ -37,7 +42,9 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
     require_writable();
     room_claim room(room_, bytes);
     if (!room.try_enter(env_.now())) {
-      const raft::group_answer granted = co_await room.wait(deadline);
+      const std::function<bool()> is_stuck = [this] { return !moves_records(); };
+      const raft::group_answer granted = co_await room.wait(deadline, &is_stuck);
+      require_writable();
       if (granted.is_busy) throw error(fault::unavailable, overloaded_text);
       if (!granted.ok()) throw detail::no_room_error();
     }

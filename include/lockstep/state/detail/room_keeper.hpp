@@ -57,15 +57,16 @@ class room_keeper : public disk_reserve<Env> {
     /// @return false if the call must wait().
     bool try_enter(time_point now) { return !all_->running || (all_->waiting.empty() && ask(now) == verdict::fits); }
     /// Waits while room is being made, for at most half of the time left. Calls keep their order.
+    /// @param is_futile  ends the wait. A snapshot needs records that are acknowledged, for example.
     /// @return ok, or the refusal. Cancellation: a refusal.
-    awaitable<raft::group_answer> wait(time_point deadline) {
+    awaitable<raft::group_answer> wait(time_point deadline, const std::function<bool()>* is_futile = nullptr) {
       const time_point until = env_.now() + (deadline - env_.now()) / 2;
       const auto self = all_->waiting.emplace(all_->waiting.end(), env_);
       verdict found = verdict::later;
       for (error_code ended; all_->running && !is_cancelled(ended);) {
         const bool is_first = self == all_->waiting.begin();
         if (is_first) found = ask(env_.now());
-        if (found != verdict::later || env_.now() >= until) break;
+        if (found != verdict::later || env_.now() >= until || (is_futile && (*is_futile)())) break;
         const time_point next = is_first ? std::min(until, env_.now() + poll_period) : until;
         ended = co_await self->wait(next);
       }
