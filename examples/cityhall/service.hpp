@@ -113,6 +113,10 @@ class service {
 
   static std::uint64_t client_of(const rpc_request& call) { return std::hash<const void*>()(call.peer); }
 
+  [[nodiscard]] bool is_batch_closed() const {
+    return open_batch_->changes.full() || (open_batch_->changes.count() != 0 && node_.is_full());
+  }
+
   static bool is_too_large(const change_request& request) {
     return request.key.size() > max_key_bytes || request.value.size() > max_value_bytes;
   }
@@ -127,7 +131,7 @@ class service {
     shipping_node::pass pass(node_, {1, call.arguments.size()}, call.deadline);
     if (!pass.try_enter(env_.now())) co_await pass.wait(client_of(call));
     if (!pass.is_admitted()) co_return out.fail(refused_overloaded, overloaded_text);
-    while (open_batch_->changes.full()) (void)co_await batch_done_.wait();
+    while (is_batch_closed()) (void)co_await batch_done_.wait();
     const std::shared_ptr<pending_batch> batch = open_batch_;
     batch->changes.add({op, request.key, op == operation::put ? request.value : std::string_view()});
     batch_started_.notify_one();
@@ -146,7 +150,7 @@ class service {
     shipping_node::pass pass(node_, load_of(requests->all), call.deadline);
     if (!pass.try_enter(env_.now())) co_await pass.wait(client_of(call));
     if (!pass.is_admitted()) co_return out.fail(refused_overloaded, overloaded_text);
-    while (open_batch_->changes.full()) (void)co_await batch_done_.wait();
+    while (is_batch_closed()) (void)co_await batch_done_.wait();
     const std::shared_ptr<pending_batch> batch = open_batch_;
     std::size_t taken = 0;
     for (; taken < requests->all.size() && !batch->changes.full(); ++taken) {

@@ -128,6 +128,8 @@ class basic_node : detail::source_checks {
   }
   /// Whether this node leads, and has the followers that acknowledge and the state that applies its records.
   [[nodiscard]] bool moves_records() const;
+  /// Whether the disk is down to its reserve. Records of up to 1 KiB may still pass, so do not merge them then.
+  [[nodiscard]] bool is_full() const { return room_.is_full(); }
   /// False until a node that began empty has what its leader had then.
   [[nodiscard]] bool has_copy() const;
   [[nodiscard]] std::uint64_t repairs() {
