@@ -208,6 +208,7 @@ awaitable<void> basic_node<Env>::replace_core(const effects& last) {
   if (state_) co_await reload_state(stored);
   co_await start_core(std::move(stored));
   if (state_) co_await deliver_all_old();
+  if (state_) submissions_.on_restored(core_->senders());
   report_leader();
   // The new core refuses this if the group has a later leader by now.
   if (leaders_.elected) driver_.post_first([this] { (void)step_leader(*leaders_.elected); });

@@ -72,6 +72,13 @@ class submissions {
       if (each->awaits_number) each->complete({of.sender, of.n, submit_status::ordered, index});
     }
   }
+  /// A snapshot may have taken the place of deliveries.
+  void on_restored(const sender_table& delivered) {
+    for (waiter* each = oldest(); each; each = each->newer) {
+      if (!each->awaits_number || each->result.status) continue;
+      find_number(*each, {each->sender, each->n, submit_status::forgotten, 0}, delivered);
+    }
+  }
   void forget_numbers() {
     for (waiter* each = oldest(); each; each = each->newer) each->delivered_as = 0;
   }
