@@ -1,5 +1,6 @@
 // The life of a group of three members, as far as it is the same under a leader with followers and under the sequencer:
-// faults, and emptied, older, foreign and stalled disks. After each procedure the checker judges what the clients saw.
+// faults, and emptied, older, foreign, stalled and full disks. After each procedure the checker judges what the clients
+// saw.
 #pragma once
 
 #include "scenarios.hpp"
@@ -59,6 +60,8 @@ class life : public group<Way> {
                    {"older disk", [this] { restore_backup(any_or_leader()); }},
                    {"foreign disk", [this] { swap_disks(); }},
                    {"stalled disk", [this] { stall_disk(any_or_leader()); }},
+                   {"full disks", [this] { fill_disks(); }},
+                   {"burst", [this] { cut_burst(any()); }},
                    {"power loss", [this] { lose_power(); }}};
   }
 
@@ -254,6 +257,31 @@ class life : public group<Way> {
     during_stall(id);
     run_.in().run_for(std::max<duration>(end - run_.in().elapsed(), 0s) + 1s);
     run_.require(this->longest_call < 2500ms, "apply() has exceeded its limit");
+  }
+
+  // More bytes than the disks hold, so the members must keep making room. One of them restarts meanwhile.
+  void fill_disks() {
+    const std::uint64_t room = random_.between(150'000, 350'000);
+    for (node_id id = 1; id <= 3; ++id) machine(id).storage.set_capacity(machine(id).storage.used() + room);
+    run_.in().run_for(1s);
+    this->is_writing = false;
+    this->padding = 4000;
+    this->begin_writes(any(), 60, duration::max());
+    pass_up_to(300ms);
+    const node_id restarted = any_but(leader());
+    machine(restarted).crash();
+    pass_up_to(2s);
+    start(restarted);
+    run_.require(comes_true([&] { return this->calls.use_count() == 1; }, 40s), "calls wait for room without end");
+    this->padding = 0;
+    for (node_id id = 1; id <= 3; ++id) machine(id).storage.set_capacity(UINT64_MAX);
+  }
+
+  // More calls are under way than a sequencer's leader remembers.
+  void cut_burst(node_id writer) {
+    this->begin_writes(writer, 200, duration::max());
+    pass_up_to(100ms);
+    for (node_id id = 1; id <= 3; ++id) run_.in().net().reset(machine(writer), machine(id));
   }
 
   void lose_power() {
