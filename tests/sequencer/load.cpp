@@ -129,6 +129,17 @@ TEST_F(sequencer_load, a_burst_gets_its_results_although_the_next_leader_remembe
   EXPECT_EQ(status(1).last, 400U);
 }
 
+TEST_F(sequencer_load, waiting_messages_do_not_crowd_out_a_takeover) {
+  ASSERT_NO_FATAL_FAILURE(start(1, 20ms));
+  in.net().limit_bandwidth(node(3), node(2), 40'000);  // so the successor must fetch from member 1
+  submit(1, 64, 16'000);
+  in.run_for(2s);
+  node(3).crash();
+  EXPECT_TRUE(ends_within(16s));
+  EXPECT_EQ(seats[1].applied, 64);
+  EXPECT_LT(sent(1, 2), 64 * 16'000 * 11 / 10U);
+}
+
 TEST_F(sequencer_load, a_member_gets_its_share_of_a_long_link_beside_the_leader) {
   ASSERT_NO_FATAL_FAILURE(start(2, 300ms));
   expect_useful_work(15, 30, 16'000, 30);

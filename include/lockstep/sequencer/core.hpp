@@ -250,6 +250,8 @@ class core {
   [[nodiscard]] index_t acked_by(node_id id) const noexcept;
   /// Whether this node leads, and hears enough members to number a message.
   [[nodiscard]] bool numbers_messages() const { return role() == role::leader && hears_quorum(); }
+  /// Whether this node follows a leader that has not shown its order yet, and may still refuse all messages.
+  [[nodiscard]] bool awaits_takeover() const { return role() == role::follower && leader() != 0 && !comparison_.start; }
   /// The members whose answers the takeover still lacks; none once it has chosen an order.
   [[nodiscard]] quorums::id_set awaited() const;
   /// The time of the next tick(), or instant::max() if no timer is running.

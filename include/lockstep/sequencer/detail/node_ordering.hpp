@@ -32,6 +32,10 @@ awaitable<outcome> basic_node<Env>::submit_as(admission is, submission of, durat
     co_await detail::intake<Env>::wait_for_turn(pass, of.sender);
     if (!pass.is_admitted()) co_return outcome{submit_status::overloaded, 0};
   }
+  constexpr std::size_t short_bytes = 1024;  // a longer message would delay the takeover
+  if (of.payload.size() > short_bytes && can_submit(of) && core_->awaits_takeover()) {
+    co_return outcome{submit_status::not_leader, 0};
+  }
   typename detail::submissions<Env>::waiter self(submissions_, driver_.callers(), of, std::max(now, pass.admitted_at()),
                                                  deadline);
   if (!submit_in_turn(of)) self.result.status = driver_.ready() ? submit_status::overloaded : submit_status::not_leader;

@@ -109,12 +109,13 @@ void basic_node<Env>::tick_soon() {
   driver_.post([this] { driver_.step([this]() -> const effects& { return tick(); }); });
 }
 
-// The oldest first, because the leader takes a sender's messages only in their order.
+// The oldest first, because the leader takes a sender's messages only in their order. Copies that it
+// refuses would fill the link that its takeover needs.
 template <environment Env>
 void basic_node<Env>::retry_submissions() {
   for (auto* each = submissions_.oldest(); each; each = each->newer) {
     if (!std::exchange(each->needs_retry, false) || each->result.status) continue;
-    if (!submit_in_turn(each->what)) submissions_.retry_later(*each);
+    if (core_->awaits_takeover() || !submit_in_turn(each->what)) submissions_.retry_later(*each);
   }
 }
 
