@@ -35,7 +35,12 @@ class sequenced_life : public life<by_sequencer> {
     strain();
     run_.require(epochs_.back() == epochs_[epochs_.size() - 2], "there was an election without a fault");
     const node_id old = leader();
+    padding = 2000;
+    begin_writes(any_but(old), 40, duration::max());
+    pass_up_to(1s);
     machine(old).crash();
+    run_.require(comes_true([&] { return calls.use_count() == 1; }, 25s), "a burst delays the change of leader");
+    padding = 0;
     write_some();
     is_writing = false;
     start(old);

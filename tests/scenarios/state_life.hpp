@@ -135,7 +135,8 @@ class life : public group<Way> {
   void strain() {
     const std::uint64_t rate = std::uint64_t{16'000} << random_.below(random_.chance(0.6) ? 2 : 14);
     const duration round_trip = random_.chance(0.5) ? 0ms : std::chrono::milliseconds(random_.below(300));
-    const duration sync = random_.chance(0.7) ? 0ms : std::chrono::milliseconds(random_.below(30));
+    const bool syncs_block = Way::log_of(options).sync_where == sync_on::caller;
+    const duration sync = random_.chance(0.7) || syncs_block ? 0ms : std::chrono::milliseconds(random_.below(30));
     const std::uint64_t size = std::uint64_t{128} << random_.below(11);
     const std::uint64_t count = std::min<std::uint64_t>((128 << 10) / size, 1 + random_.below(100));
     if (random_.chance(0.4)) apply_time_ = std::chrono::milliseconds(random_.below(100));
@@ -148,6 +149,8 @@ class life : public group<Way> {
       machine(id).disk_time.extra = sync;
       net.reset(machine(id), machine(1 + id % 3));
     }
+    settle();
+    run_.in().run_for(12s);  // a member that has returned may still claim the lead, and the windows start over
     settle();
 
     const node_id led_by = leader(), writer = any();
