@@ -142,10 +142,15 @@ awaitable<bool> route::find_leader(time_point deadline) {
 
 awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point deadline) {
   const duration limit = deadline - env().now();
+  byte_buffer request;
+  if (wraps_) request = wrapped(raft::backup_method, {});
+  const std::uint32_t method = wraps_ ? raft::operator_backup_method : raft::backup_method;
+  std::optional<raft::detail::backup_taker<real::env>> taker;
   // One attempt on the open connection saves several round trips for each member.
   if (const auto open = connections_.find(seen_at_); open != connections_.end()) {
     try {
-      const raft::snapshot_info stored = co_await back_up_from(open->second, directory, env().now());
+      taker.emplace(env(), open->second, directory);
+      const raft::snapshot_info stored = co_await taker->run(env().now(), method, request.view());
       co_return stored;
     } catch (const system_error& error) {
       if (error.code() != errc::timed_out) throw;
@@ -155,19 +160,12 @@ awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point 
   std::vector<address> sources;
   for (const address& each : known) {
     const reply view = co_await inquire(each, raft::member_view_method);
-    if (!is_other(group_in(view))) sources.push_back(each);
+    if (!is_other(group_in(view))) sources.insert(each.to_string() == seen_at_ ? sources.begin() : sources.end(), each);
   }
   rpc_client members(env(), connection_to(std::move(sources)));
-  const raft::snapshot_info stored = co_await back_up_from(members, directory, saturating_add(env().now(), limit));
-  co_return stored;
-}
-
-awaitable<raft::snapshot_info> route::back_up_from(rpc_client& members, std::string directory, time_point deadline) {
-  raft::detail::backup_taker<real::env> taker(env(), members, std::move(directory));
-  byte_buffer request;
-  if (wraps_) request = wrapped(raft::backup_method, {});
-  const std::uint32_t method = wraps_ ? raft::operator_backup_method : raft::backup_method;
-  const raft::snapshot_info stored = co_await taker.run(deadline, method, request.view());
+  if (!taker) taker.emplace(env(), members, directory);
+  taker->turn_to(members);
+  const raft::snapshot_info stored = co_await taker->run(saturating_add(env().now(), limit), method, request.view());
   co_return stored;
 }
 

@@ -57,7 +57,6 @@ class route final : public raft::basic_leader_route<real::env> {
 
   awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit, duration patience);
   awaitable<std::string> look_for_group(std::vector<address> at, duration limit);
-  awaitable<raft::snapshot_info> back_up_from(rpc_client& members, std::string directory, time_point deadline);
   awaitable<reply> ask_for_group(address at, duration limit);
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const;
   [[nodiscard]] byte_buffer wrapped(std::uint32_t method, bytes_view arguments) const;

@@ -204,6 +204,20 @@ def backup(trial: Trial) -> None:
     trial.like_tcp(seconds_of(lambda: site.run(FAR, line)), FAR, 24 * MIB, link, factor=1.3)
 
 
+def backup_with_cuts(trial: Trial) -> None:
+    site, count = trial.site, 8
+    group = Raft(site)
+    for key in range(count):
+        site.run(NEAR, f"{group.CLIENT} put {key} --file {random_file(MIB)}")
+    site.shape([FAR], Link(16, 20))
+    copying = site.start(FAR, f"lockstep-ctl --cluster raft_replication --endpoints {host(2)}:7101 backup copy")
+    for received in 3 * MIB, 6 * MIB:
+        until("the backup flows", lambda: site.bytes_to(FAR) > received)
+        site.cut(FAR)
+    trial.at_most("exit code", abs(copying.wait(60)), 0)
+    trial.at_most("bytes per byte", site.bytes_to(FAR) / (count * MIB), 1.3)
+
+
 def snapshot_with_cuts(trial: Trial) -> None:
     site, count = trial.site, 8
     store = CityHall(site, f"--snapshot-every {count + 1} --retain-bytes 1 --log-segment-bytes 1MiB")
@@ -277,6 +291,7 @@ CASES: dict[str, Callable[[Trial], None]] = {
     "slow_reader": slow_reader,
     "slow_shard_reader": slow_shard_reader,
     "backup": backup,
+    "backup_with_cuts": backup_with_cuts,
     "snapshot_with_cuts": snapshot_with_cuts,
     "prkdb_value": partial(records, "pull", False, 1, 4 * MIB),
     "prkdb_http_burst": partial(records, "push", True, 48, 64 * KIB),

@@ -54,19 +54,22 @@ struct backup_head {
 template <environment Env>
 class backup_taker {
  public:
-  /// @param members  must outlive this.
+  /// @param members  must outlive run().
   backup_taker(Env& env, basic_rpc_client<Env>& members, std::string directory)
-      : env_(env), rpc_(members), directory_(std::move(directory)) {}
+      : env_(env), rpc_(&members), directory_(std::move(directory)) {}
+
+  /// For another run() after one has timed out. It resumes the transfer.
+  void turn_to(basic_rpc_client<Env>& members) noexcept { rpc_ = &members; }
 
   /// @param deadline  starts anew after a broken transfer that came further than those before it.
   /// @param method, arguments  of the request for the stream.
   awaitable<snapshot_info> run(time_point deadline, std::uint32_t method = backup_method, bytes_view arguments = {}) {
     const duration limit = deadline - env_.now();
-    co_await open_directory();
+    if (!store_) co_await open_directory();
     for (backoff pause(std::chrono::milliseconds(10), std::chrono::milliseconds(500));;) {
-      const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_.connection(deadline);
-      if (!member) throw system_error(errc::timed_out, "no member has sent a backup: " + rpc_.why_down());
-      const address asked = rpc_.where();
+      const std::shared_ptr<basic_rpc_peer<Env>> member = co_await rpc_->connection(deadline);
+      if (!member) throw system_error(errc::timed_out, "no member has sent a backup: " + rpc_->why_down());
+      const address asked = rpc_->where();
       const byte_buffer request = next_request(method, arguments);
       const std::uint64_t delivered_before = delivered_.skipped;
       basic_rpc_stream<Env> items =
@@ -88,9 +91,9 @@ class backup_taker {
         throw system_error(errc::timed_out, "no member has sent a backup: " + items.status().message());
       }
       if (delivered_.skipped != delivered_before && items.status().code() != errc::remote_failure) {
-        rpc_.prefer(asked);  // no other member has that snapshot
-      } else if (rpc_.where() == asked) {
-        rpc_.go_on();
+        rpc_->prefer(asked);  // no other member has that snapshot
+      } else if (rpc_->where() == asked) {
+        rpc_->go_on();
       }
     }
   }
@@ -204,7 +207,7 @@ class backup_taker {
   static constexpr const char* foreign_backup = "the backup of another group";
 
   Env& env_;
-  basic_rpc_client<Env>& rpc_;
+  basic_rpc_client<Env>* rpc_;
   const std::string directory_;
   typename Env::file_lock lock_;
   bool has_log_ = false;
