@@ -161,6 +161,19 @@ TEST_F(slow_shipping, a_stopping_leader_ships_its_last_record_while_the_bytes_fl
   EXPECT_EQ(events(1).find("stopping, although"), std::string::npos);
 }
 
+TEST_F(slow_shipping, a_successor_waits_for_a_stopping_leader_although_the_link_stalls) {
+  padding = 1 << 20;
+  options.min_followers = 0;
+  set_links(125'000, 20ms);
+  start_all();
+  write_at(1);
+  at(1)->jobs.spawn(at(1)->member->close());
+  world.at(world.elapsed() + 2s, [this] { world.net().isolate(machine(1)); });
+  world.at(world.elapsed() + 4s, [this] { world.net().rejoin(machine(1)); });
+  (void)finish(2, at(2)->member->promote());
+  EXPECT_EQ(at(2)->machine.all.size(), 1U);
+}
+
 TEST_F(slow_shipping, a_handover_waits_for_the_records_under_way) {
   options.min_followers = 2;  // so the successor could do without the leader
   start_all();

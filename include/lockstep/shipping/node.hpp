@@ -147,6 +147,7 @@ class basic_node : detail::source_checks {
   using last_role = detail::last_role;
   using room_claim = typename detail::own_room<Env>::claim;
   static constexpr duration patrol_interval = std::chrono::seconds(1);
+  static constexpr duration last_words = std::chrono::milliseconds(400);  // of a leader that has just failed
   struct promotion {
     bool forces = false;
     std::exception_ptr refusal;

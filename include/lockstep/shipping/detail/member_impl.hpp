@@ -26,6 +26,7 @@ awaitable<T> receive_greeting(basic_channel<Env>& from) {
   if (!got) throw system_error(errc::malformed, "the greeting");
   co_return std::move(*got);
 }
+
 inline raft::group_answer not_leader_answer(std::string why) {
   raft::group_answer refused;
   refused.error = errc::not_leader;

@@ -60,7 +60,7 @@ template <environment Env>
 awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   detail::replies got;
   const question asked{own_summary(), {}};
-  const time_point after_last_words = env_.now() + std::chrono::milliseconds(400);  // of a leader that has just failed
+  const time_point after_last_words = env_.now() + last_words;
   const typename detail::peers<Env>::enough is_enough = [&](const std::vector<summary>& so_far) {
     const auto is_successor = [&asked](const summary& each) {
       return each.leads() && each.latest().outranks(asked.from.latest());
@@ -149,6 +149,7 @@ duration basic_node<Env>::time_for_announcements() const {
 
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
+  const time_point began = env_.now();
   detail::replies found = co_await survey(/*doubts_own_log=*/false);
   const duration one_call = rules().has_fixed_members ? duration(0) : found.slowest;
   const time_point all_have_called = started_at_ + time_for_announcements() + one_call;
@@ -161,7 +162,16 @@ awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const auto ships_its_last = [&](const summary& each) {
     return each.leads() && each.leader.is_stopping && (!each.is_legacy() || env_.now() < end);
   };
-  while (std::any_of(found.all.begin(), found.all.end(), ships_its_last)) {
+  // A leader's records may crowd out a few of its answers. Those of a leader that has failed stop within moments.
+  const auto still_sends = [&] {
+    const time_point since = std::max(began + last_words, env_.now() - options_.request_timeout);
+    return following_->is_connected() && following_->flowed_at() > since;
+  };
+  constexpr int most_misses = 10;
+  for (int misses = 0;;) {
+    misses = std::any_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads)) ? 0 : misses + 1;
+    const bool asks_again = misses != 0 && misses < most_misses && !order.forces && still_sends();
+    if (!asks_again && std::none_of(found.all.begin(), found.all.end(), ships_its_last)) break;
     co_await sleep_for(env_, std::chrono::milliseconds(100));
     found = co_await survey(/*doubts_own_log=*/false);
   }
