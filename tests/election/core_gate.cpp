@@ -48,6 +48,20 @@ TEST(election_gate, a_late_reply_does_not_renew_a_lease_that_has_ended) {
   EXPECT_EQ(c[3].role(), role::joining);
 }
 
+TEST(election_gate, a_transfer_keeps_a_leader_but_not_its_lease) {
+  core_options chosen;
+  chosen.leases = true;
+  cluster c(3, chosen);
+  ASSERT_EQ(c.elect(), 3u);
+  const instant end = c[3].lease_end();
+  c[3].note_transfer(1, end);
+  c[3].tick(end + 1ms);
+  EXPECT_EQ(c[3].role(), role::leader);
+  EXPECT_EQ(c[3].lease_end(), end);
+  c[3].tick(end + timeout);
+  EXPECT_EQ(c[3].role(), role::joining);
+}
+
 // Node 5 reaches node 4 alone, and wants to lead.
 TEST(election_gate, a_higher_node_that_reaches_no_majority_is_passed_over) {
   cluster c(5);

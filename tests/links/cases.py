@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from network import FAR, NEAR, SERVERS, Link, host
-from systems import KIB, MIB, PEERS, CityHall, Etcd, Failure, PrkDB, Raft, Site
+from systems import KIB, MIB, PEERS, CityHall, Etcd, Failure, PrkDB, Process, Raft, Site
 from systems import end, megabytes_of, random_file, seconds_of, until
 
 BYTES_PER_BYTE = 1.15  # 1.1, and the headers of IP and TCP
@@ -254,16 +254,40 @@ def records(mode: str, over_http: bool, count: int, size: int, trial: Trial) -> 
     trial.at_most("seconds", seconds_of(write), 2 * link.seconds_for(count * size * 3 // 4))
 
 
-def chat(trial: Trial) -> None:
-    site, count, size = trial.site, 96, 16_000
-    seeds = {node: f"{host(node)}:5001" for node in SERVERS}
+def start_chat(site: Site, flags: str = "", **times: int) -> dict[int, Process]:
+    """Machine 3 leads."""
+    seeds, nodes = {node: f"{host(node)}:5001" for node in SERVERS}, {}
     for node in reversed(SERVERS):
         settings = dict(node_id=node, host=host(node), port=5001, seed_nodes=seeds, log_dir=f"chat{node}")
-        Path(f"{node}.yml").write_text(json.dumps(settings))
-        site.start(node, f"chat_node --config {node}.yml")
+        Path(f"{node}.yml").write_text(json.dumps({**settings, **times}))
+        nodes[node] = site.start(node, f"chat_node --config {node}.yml {flags}")
     until("the chat takes messages", lambda: site.run(NEAR, f"chat_load --nodes {','.join(seeds.values())} --count 3"))
+    return nodes
+
+
+def sequencer(link: Link, kills_leader: bool, trial: Trial) -> None:
+    """The chat with a majority and the library's timeouts, which are shorter than its own."""
+    site = trial.site
+    site.shape(SERVERS, link)
+    nodes = start_chat(site, "--majority-gate --quorum-acks", heartbeat_interval_ms=100, leader_timeout_ms=1000)
+
+    def epochs() -> int:
+        return sum(each.read_text().count("Becoming coordinator") for each in Path().glob("chat_node-*.log"))
+
+    before = epochs()
+    load = site.start(NEAR, f"chat_load --nodes {host(1)}:5001,{host(2)}:5001 --count 96 --size 16000 --clients 2")
+    if kills_leader:
+        until("the burst flows", lambda: site.bytes_from(3) > MIB)
+        end(nodes[3])
+    trial.at_most("exit code", abs(load.wait(90)), 0)
+    trial.at_most("elections", epochs() - before, int(kills_leader))
+
+
+def chat(trial: Trial) -> None:
+    site, count, size = trial.site, 96, 16_000
+    start_chat(site)
     site.shape([FAR], Link(2, 20))
-    site.run(FAR, f"chat_load --nodes {seeds[3]} --count {count} --size {size} --clients 2")
+    site.run(FAR, f"chat_load --nodes {host(3)}:5001 --count {count} --size {size} --clients 2")
     # The client also acknowledges the messages that it reads.
     trial.at_most("bytes per byte", site.bytes_from(FAR) / (count * size), BYTES_PER_BYTE + 0.1)
 
@@ -298,4 +322,6 @@ CASES: dict[str, Callable[[Trial], None]] = {
     "prkdb_cluster": partial(records, "cluster", False, 48, 64 * KIB),
     "prkdb_regions": partial(records, "regions", True, 1, 3 * MIB),
     "chat": chat,
+    "sequencer_300ms": partial(sequencer, Link(1, 300), False),
+    "sequencer_failover": partial(sequencer, Link(1, 100), True),
 }

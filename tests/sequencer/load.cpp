@@ -140,6 +140,18 @@ TEST_F(sequencer_load, waiting_messages_do_not_crowd_out_a_takeover) {
   EXPECT_LT(sent(1, 2), 64 * 16'000 * 11 / 10U);
 }
 
+TEST_F(sequencer_load, a_stall_of_a_long_link_during_a_transfer_causes_no_election) {
+  ASSERT_NO_FATAL_FAILURE(start(1, 300ms));
+  submit(3, 1, 1 << 20);
+  in.run_for(3s);
+  in.net().isolate(node(3));
+  in.run_for(1200ms);
+  in.net().rejoin(node(3));
+  EXPECT_TRUE(ends_within(10s));
+  EXPECT_EQ(status(1).epoch, first_epoch);
+  EXPECT_LT(sent(3, 1), 1'200'000U);
+}
+
 TEST_F(sequencer_load, a_member_gets_its_share_of_a_long_link_beside_the_leader) {
   ASSERT_NO_FATAL_FAILURE(start(2, 300ms));
   expect_useful_work(15, 30, 16'000, 30);

@@ -210,6 +210,10 @@ class core {
   /// Reports that `epoch` is unusable. This node moves past it, which deposes its leader, wherever that runs.
   const effects& end_epoch(epoch_t epoch, instant now);
 
+  /// Reports that a long frame to or from `other` made progress at `at`, and may have crowded out its replies. A leader
+  /// then stays, although its lease ends as usual. This input has no effects.
+  void note_transfer(node_id other, instant at);
+
   // --- accessors
 
   [[nodiscard]] election::role role() const noexcept;
@@ -237,7 +241,8 @@ class core {
     bool reachable = true;     // a candidate does not wait for unreachable peers
     instant heard{};           // leader: when the peer last confirmed this epoch, or when the leader began to track it
     bool has_promise = false;  // its lease may rest on this node
-    std::optional<message> held{};  // its election or claim, until a promise to another node ends
+    std::optional<message> held{};    // its election or claim, until a promise to another node ends
+    instant flowed = instant::min();  // see note_transfer()
   };
   struct promise {
     epoch_t epoch = 0;  // 0: an earlier incarnation may have given it
@@ -279,6 +284,9 @@ class core {
   [[nodiscard]] bool may_back(node_id candidate) const noexcept;
   [[nodiscard]] bool must_hold(const message& in) const;
   void resume_held();
+  template <class TimeOf>
+  [[nodiscard]] instant lease_end_by(TimeOf heard_at) const;
+  [[nodiscard]] instant steps_down_at() const;
   [[nodiscard]] instant lease_length() const noexcept { return options_.election_timeout / 5 * 4; }
   [[nodiscard]] instant confirmed_at(const message& reply) const noexcept;
 

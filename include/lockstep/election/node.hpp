@@ -26,6 +26,7 @@
 #include "lockstep/election/codec.hpp"
 #include "lockstep/election/core.hpp"
 #include "lockstep/election/failure_detector.hpp"
+#include "lockstep/flow/detail/stall.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/storage/node_directory.hpp"
 #include "lockstep/storage/state_file.hpp"
@@ -105,6 +106,10 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Deposes the leader of `epoch`, which may be this node. See core::end_epoch().
   void end_epoch(epoch_t epoch);
 
+  /// Long frames on `other`, a second mesh between the same nodes, then count as contact with a leader. They do not
+  /// extend its lease, so leads() may be false for a while without an election. @param other  must outlive run().
+  void share_links_with(const mesh_type& other) noexcept { beside_ = &other; }
+
   /// Gives up a leadership, and stays silent until resume(), so that the others elect another node. Needs no disk.
   void suspend();
   void resume();
@@ -152,12 +157,15 @@ class basic_elector : lockstep::detail::core_host<effects> {
   void publish(election::role role, node_id leader, epoch_t epoch);
   void send(const message& of);
   void watch_leader();
+  [[nodiscard]] instant contact_by(time_point flowed_at, duration round_trip) const;
+  [[nodiscard]] bool is_leader_sending() const;
   static elector_options completed(elector_options options);
   [[nodiscard]] instant clock() const { return env_.now().time_since_epoch(); }
 
   Env& env_;
   elector_options options_;
   mesh_type& mesh_;
+  const mesh_type* beside_ = nullptr;
   typename Env::file_lock lock_;
   std::unique_ptr<file_type> file_;
   std::optional<election::core> core_;
@@ -308,10 +316,29 @@ void basic_elector<Env>::resume() {
 }
 
 template <environment Env>
+instant basic_elector<Env>::contact_by(time_point flowed_at, duration round_trip) const {
+  if (flowed_at == time_point()) return instant::min();
+  return flowed_at.time_since_epoch() + lockstep::detail::time_for_stalls(round_trip, options_.core.election_timeout);
+}
+
+// Frames to the leader do not count, because it takes them also after it has stepped down.
+template <environment Env>
+bool basic_elector<Env>::is_leader_sending() const {
+  const mesh_link link = beside_ ? beside_->link_to(watched_) : mesh_link();
+  return clock() < contact_by(link.received_at, link.round_trip) + options_.core.election_timeout;
+}
+
+template <environment Env>
 const effects& basic_elector<Env>::tick() {
+  if (beside_ && core_->role() == role::leader) {
+    for (const node_id id : core_->members()) {
+      const mesh_link link = beside_->link_to(id);
+      core_->note_transfer(id, contact_by(link.flowed_at(), link.round_trip));
+    }
+  }
   detector_.tick(clock());
   const auto why = detector_.suspects(watched_);
-  if (!why || core_->is_bound_at(clock())) return core_->tick(clock());
+  if (!why || core_->is_bound_at(clock()) || is_leader_sending()) return core_->tick(clock());
   if (options_.on_suspicion) options_.on_suspicion(watched_, *why);
   return core_->suspect(watched_, describe(*why), clock());
 }

@@ -189,6 +189,7 @@ class basic_mesh {
     typename Env::timer* pause = nullptr;  // while it waits for the next attempt
     std::string trouble;                   // the last failure since the last connection
     bool running = false;
+    duration round_trip = duration::max();
     bool is_own = false;  // this node listens there
   };
   struct session {

@@ -12,6 +12,7 @@ struct mesh_link {
   bool connected = false;    ///< frames can be sent
   time_point sent_at{};      ///< when a long frame to the member last made progress
   time_point received_at{};  ///< the same for one from the member
+  duration round_trip{};     ///< the shortest time that connecting has taken
 
   [[nodiscard]] time_point flowed_at() const noexcept { return std::max(sent_at, received_at); }
 };

@@ -343,6 +343,7 @@ void basic_member<Env>::make_data_mesh() {
   mesh_options data = named("data");
   data.channel = nodes_.hello();
   data_.emplace(env_, std::move(data));
+  elector_->share_links_with(*data_);
   data_->on(mesh_kind::sequencer,
             [this](node_id from, const frame_view& frame) { return ordering_->hear(from, frame); });
   data_->on_renewal([this](node_id other) { ordering_->reconnected(other); });

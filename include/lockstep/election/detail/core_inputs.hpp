@@ -177,7 +177,7 @@ LOCKSTEP_SEQUENCER_DECL instant core::deadline() const noexcept {
   if (const waiting* const wait = std::get_if<waiting>(&state_)) return std::min(wait->until, free_at);
   if (const campaigning* const candidate = std::get_if<campaigning>(&state_))
     return std::min(candidate->until, free_at);
-  if (const leading* const lead = std::get_if<leading>(&state_)) return std::min(lead->heartbeat_due, lease_end());
+  if (const leading* const lead = std::get_if<leading>(&state_)) return std::min(lead->heartbeat_due, steps_down_at());
   return instant::max();
 }
 
@@ -223,7 +223,7 @@ LOCKSTEP_SEQUENCER_DECL bool core::outranked_by(const message& in) const {
 }
 
 LOCKSTEP_SEQUENCER_DECL bool core::hears_majority() const {
-  if (options_.leases) return now_ < lease_end();
+  if (options_.leases) return now_ < steps_down_at();
   return members_.vote([this](node_id id) -> std::optional<bool> {
     const auto found = std::find_if(peers_.begin(), peers_.end(), [id](const peer& each) { return each.id == id; });
     return found == peers_.end() || now_ - found->heard < options_.election_timeout;

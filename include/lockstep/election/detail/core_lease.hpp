@@ -15,15 +15,28 @@ namespace lockstep::election {
 
 // --- the leader
 
-LOCKSTEP_SEQUENCER_DECL instant core::lease_end() const {
+template <class TimeOf>
+instant core::lease_end_by(TimeOf heard_at) const {
   if (!options_.leases || peers_.empty()) return instant::max();
   instant confirmed = instant::min();
   for (const peer& each : peers_) {
     std::size_t since_then = 1;
-    for (const peer& other : peers_) since_then += other.heard >= each.heard ? 1U : 0U;
-    if (since_then >= members_.quorum()) confirmed = std::max(confirmed, each.heard);
+    for (const peer& other : peers_) since_then += heard_at(other) >= heard_at(each) ? 1U : 0U;
+    if (since_then >= members_.quorum()) confirmed = std::max(confirmed, heard_at(each));
   }
   return confirmed + lease_length();
+}
+
+LOCKSTEP_SEQUENCER_DECL instant core::lease_end() const {
+  return lease_end_by([](const peer& of) { return of.heard; });
+}
+
+LOCKSTEP_SEQUENCER_DECL instant core::steps_down_at() const {
+  return lease_end_by([](const peer& of) { return std::max(of.heard, of.flowed); });
+}
+
+LOCKSTEP_SEQUENCER_DECL void core::note_transfer(node_id other, instant at) {
+  if (peer* const known = find_peer(other)) known->flowed = std::max(known->flowed, at);
 }
 
 // Earlier releases do not return the leader's clock.

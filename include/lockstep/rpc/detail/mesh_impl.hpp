@@ -1,6 +1,7 @@
 // The member functions of basic_mesh. rpc/mesh.hpp has the contract.
 #pragma once
 
+#include "lockstep/flow/detail/stall.hpp"
 #include "lockstep/rpc/mesh.hpp"
 
 namespace lockstep {
@@ -116,11 +117,14 @@ awaitable<void> basic_mesh<Env>::keep_connected(route& to) {
 // Runs until the connection ends. The peer sends only keepalives on it.
 template <environment Env>
 awaitable<void> basic_mesh<Env>::connect(route& to, std::string& refused) {
+  const time_point began = env_.now();
   typename Env::stream stream = co_await env_.connect(to.where, options_.connect_timeout);
+  to.round_trip = std::min(to.round_trip, env_.now() - began);
+  const duration for_stalls = detail::time_for_stalls(to.round_trip, options_.silence_limit);
   channel_options dialling = hello();
   dialling.purpose = options_.purpose;
   dialling.expected_node = to.member;
-  if (dialling.idle_timeout == duration(0)) dialling.idle_timeout = options_.silence_limit;
+  if (dialling.idle_timeout == duration(0)) dialling.idle_timeout = options_.silence_limit + for_stalls;
   channel_type over(env_, std::move(stream), std::move(dialling));
   try {
     (void)co_await over.handshake();
@@ -324,7 +328,8 @@ bool basic_mesh<Env>::connected(node_id to) const noexcept {
 template <environment Env>
 mesh_link basic_mesh<Env>::link_to(node_id other) const noexcept {
   mesh_link found;
-  if (const route* const known = find(other); known && known->over) found = {true, known->over->flowed_at(), {}};
+  if (const route* const known = find(other); known && known->over)
+    found = {true, known->over->flowed_at(), {}, known->round_trip};
   for (const session& each : sessions_) {
     if (each.from == other) found.received_at = each.over->flowed_at();
   }

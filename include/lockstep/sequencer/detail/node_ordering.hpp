@@ -33,7 +33,9 @@ awaitable<outcome> basic_node<Env>::submit_as(admission is, submission of, durat
     if (!pass.is_admitted()) co_return outcome{submit_status::overloaded, 0};
   }
   constexpr std::size_t short_bytes = 1024;  // a longer message would delay the takeover
-  if (of.payload.size() > short_bytes && can_submit(of) && core_->awaits_takeover()) {
+  const bool lacks_leader = core_->awaits_takeover() ||
+                            (core_->role() == role::follower && leaders_.elected && leaders_.elected->leader == 0);
+  if (of.payload.size() > short_bytes && lacks_leader && can_submit(of)) {
     co_return outcome{submit_status::not_leader, 0};
   }
   typename detail::submissions<Env>::waiter self(submissions_, driver_.callers(), of, std::max(now, pass.admitted_at()),

@@ -2,6 +2,7 @@
 // rejected. node/replication.hpp has the loops that send and receive.
 #pragma once
 
+#include "lockstep/flow/detail/stall.hpp"
 #include "lockstep/raft/detail/node/links.hpp"
 
 namespace lockstep::raft::detail {
@@ -28,13 +29,11 @@ bool node_links<Env>::must_overtake(remote& peer, const message& out) {
   return peer.is_backlogged && !out.quiet && out.type != message_type::timeout_now;
 }
 
-// A transfer fills the link's queue, which doubles the round trip and drops packets. TCP then stalls for several round
-// trips, which on a long link exceeds the election timeout.
 template <environment Env>
 void node_links<Env>::report_transfers() {
   const duration timeout = node_.options().core.election_timeout;
   for (const auto& [id, peer] : remotes_) {
-    const duration stall = std::clamp(10 * peer.round_trip.value_or(duration()) - timeout, duration(), 2 * timeout);
+    const duration stall = lockstep::detail::time_for_stalls(peer.round_trip.value_or(duration()), timeout);
     for (const connection& each : peer.connections) {
       const time_point flowed = each.channel().flowed_at();
       if (each.refused() || flowed == time_point()) continue;
