@@ -84,7 +84,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   void start_read() {
     assert((!receiver || sink) && "one receive at a time");
     if (reading_) return;
-    if (tracks_flow && decoder.unread().size() >= least_flow_bytes) note_partial_frame();
+    if (tracks_flow && (decoder.unread().size() >= least_flow_bytes || has_read_record_)) note_partial_frame();
     reading_ = true;
     const mutable_bytes room = decoder.prepare();
     read_into_ = room.data();
@@ -256,6 +256,8 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
       ++liveness_.reads.count;
       if (closing && ends_with_receipt({read_into_, bytes})) renew_limit(options.close_timeout);
       decoder.commit(bytes);
+      if constexpr (requires { stream.is_encrypted(); })
+        has_read_record_ = bytes > packet_bytes && stream.is_encrypted();
     }
     if (receiver) {
       const corked scope(*this);  // coalesces the receiver's sends until it suspends
@@ -314,6 +316,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   void note_partial_frame();
   static bool ends_with_receipt(bytes_view read) noexcept;
 
+  static constexpr std::size_t packet_bytes = 1500;
   static constexpr std::size_t least_flow_bytes = 256;  // a split vote or heartbeat is no transfer
   static constexpr duration receipt_interval = std::chrono::milliseconds(50);
 
@@ -378,7 +381,8 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
 
   const std::byte* read_into_ = nullptr;  // of the pending read
   bool reading_ = false;
-  bool writing_ = false;  // an asynchronous write reads the queue's pinned bytes
+  bool has_read_record_ = false;  // of several packets, whose parts TLS does not show
+  bool writing_ = false;          // an asynchronous write reads the queue's pinned bytes
   write_coalescing coalescing_;
   end_reasons errors_;
   time_limit limit_;
