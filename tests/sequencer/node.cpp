@@ -420,7 +420,7 @@ TEST(sequencer_node, a_refusal_by_the_next_leader_leaves_the_outcome_of_the_firs
   EXPECT_LT(all.world.elapsed() - began, 1s);
 }
 
-TEST(sequencer_node, resubmits_messages_in_their_order_until_the_next_leader_has_taken_over) {
+TEST(sequencer_node, resubmits_messages_in_their_order_once_the_next_leader_has_taken_over) {
   group all(18, 3);
   all.lead(2, 1);
   all.members[1].heard->loses = [](const message& of) { return of.type == message_type::submit; };
@@ -449,7 +449,8 @@ TEST(sequencer_node, resubmits_messages_in_their_order_until_the_next_leader_has
     for (std::uint64_t n = 1; n <= done.size(); ++n) calls.spawn(submit(node, n));
     co_await calls.join();
   });
-  EXPECT_GT(refusals, 6);
+  EXPECT_EQ(refusals, 0);
+  EXPECT_GT(all.world.elapsed() - began, 300ms);
   for (index_t n = 1; n <= done.size(); ++n) EXPECT_EQ(done.at(n - 1).index, n);
   EXPECT_LT(all.world.elapsed() - began, 1s);
 }
