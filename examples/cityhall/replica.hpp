@@ -204,12 +204,12 @@ class replica final : public shipping::basic_program<env> {
   void caught_up(const position& at) override {
     retries_.reset();
     caught_up_at_ = at.index;
-    events_.health_changed();
     on_applied();
   }
   void on_applied() override {
     events_.position_changed();
     if (caught_up_at_ == 0 || store_.at().index < caught_up_at_ || !node_.store().is_readable()) return;
+    events_.health_changed();
     events_.info("caught up at index " + std::to_string(std::exchange(caught_up_at_, 0)));
   }
 

@@ -53,7 +53,7 @@ class service {
     const follower_state now = node_.following().lag();
     const std::string& trouble = node_.following().trouble();
     if (!node_.following().is_connected()) return trouble.empty() ? "connecting" : "disconnected: " + trouble;
-    if (now.caught_up && !node_.following().lags()) return "caught up";
+    if (now.caught_up && (node_.following().behind() == 0 || !node_.following().lags())) return "caught up";
     return "syncing (behind by " + std::to_string(std::max(now.lag_records, node_.following().behind())) + ")";
   }
 
