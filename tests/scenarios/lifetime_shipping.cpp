@@ -180,7 +180,10 @@ class shipped_life final : public life<by_shipping> {
     start(old);
     start(other);
     run_.in().run_for(3s);
-    if (random_.chance(0.7)) run_.require(promote(any_but(lost), random_.chance(0.3)).has_value(), "no second choice");
+    if (random_.chance(0.7)) {
+      const node_id second = any_but(lost);
+      run_.require(promote(second, random_.chance(0.3)).has_value(), "no second choice");
+    }
     is_writing = true;
     pass_up_to(8s);
     start(lost);
