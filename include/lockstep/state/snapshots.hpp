@@ -137,7 +137,8 @@ class basic_snapshots final : public snapshot_provider {
     due_.notify_all();
     return true;
   }
-  /// For a short disk: drops the segments that the snapshot covers, whoever needs them. @return false: not now.
+  /// For a short disk: drops the segments that the snapshot covers, even those that a follower still needs.
+  /// @return false if the snapshot is busy or unusable; try again later.
   awaitable<bool> drop_covered();
 
   [[nodiscard]] basic_append_log<Env>& log() noexcept { return *log_; }
