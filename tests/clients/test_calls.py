@@ -41,7 +41,7 @@ class Calls(GroupCase):
         self.assertEqual(len(client.apply("fill", bytes=1 << 20)), 1 << 20)
         self.assertRaises(lockstep.AnswerLost, client.apply, "fill", bytes=17 << 20)
         self.assertEqual([client.read("get", who=each) for each in ("ann", "fills")], [5, 2])
-        with mock.patch("lockstep.session.Session.apply", return_value=b"\1"):  # as a leader of 0.2 refuses it
+        with mock.patch.object(client._parts().session, "apply", return_value=b"\1"):  # the refusal of a 0.2 leader
             self.assertRaisesRegex(lockstep.Refused, "cannot decode", client.apply, 3, "ann")
         self.assertIsNone(client.apply(3, "ann"))  # a request that is no struct
         self.assertEqual(client.read("get", who="ann"), 0)

@@ -3,11 +3,12 @@
 import math
 import resource
 import struct
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
-from group import GroupCase, Proxy, main, until
+from group import GroupCase, Proxy, until
 import lockstep
 from lockstep.connection import HANDLER, Connection, Failure
 from lockstep.route import BUSY, PROPOSE
@@ -75,4 +76,4 @@ class Load(GroupCase):
 
 
 if __name__ == "__main__":
-    main()
+    unittest.main()  # one at a time, because some patch Connection for the whole process
