@@ -10,6 +10,7 @@ from unittest import mock
 
 from group import GroupCase, Proxy, until
 import lockstep
+from lockstep.admission import Admission
 from lockstep.connection import HANDLER, Connection, Failure
 from lockstep.route import BUSY, PROPOSE
 
@@ -53,6 +54,25 @@ class Load(GroupCase):
             self.assertRaises(lockstep.Overloaded, client.apply, "add", who="ann", amount=1)
             client.timeout = math.inf
             self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
+
+    def test_only_a_second_slow_round_refuses_the_waiting_calls_early(self) -> None:
+        admission = Admission()
+
+        def call() -> None:
+            with admission.enter(1, 100):
+                pass
+
+        def wait_behind_slow_call() -> None:
+            with mock.patch("lockstep.admission.time") as clock, ThreadPoolExecutor(1) as pool:
+                clock.monotonic.return_value = 0
+                with admission.enter(32 << 20, math.inf) as ticket:
+                    waiting = pool.submit(call)
+                    until(lambda: bool(admission._waiting))
+                    clock.monotonic.return_value = ticket.seconds = 40
+                waiting.result()
+
+        wait_behind_slow_call()
+        self.assertRaises(lockstep.Overloaded, wait_behind_slow_call)
 
     def test_ctl_gets_into_a_member_that_is_out_of_descriptors(self) -> None:
         self.found(1)

@@ -34,6 +34,7 @@ class Admission:
         self._in_flight = 0
         self._shortest = math.inf
         self._last_seconds = 0.0
+        self._usual_seconds = 0.0  # the shorter of two rounds of calls, because a pause may delay all of one
         self._last_answer_bytes = 0
 
     @contextlib.contextmanager
@@ -45,7 +46,7 @@ class Admission:
                 self._wait(deadline)
             cost = max(request_bytes + self._last_answer_bytes, _LEAST_COST)
             self._in_flight += cost
-            load = self._in_flight
+            load, round_before = self._in_flight, self._last_seconds
         try:
             yield ticket
         finally:
@@ -53,6 +54,7 @@ class Admission:
                 self._in_flight -= cost
                 if ticket.seconds is not None:
                     self._last_answer_bytes = ticket.answer_bytes
+                    self._usual_seconds = min(ticket.seconds, round_before)
                     self._learn(load, ticket.seconds)
                 self._wake_next()
 
@@ -61,7 +63,7 @@ class Admission:
         mine = threading.Condition(self._lock)
         self._waiting.append(mine)
         try:
-            while (left := deadline - time.monotonic() - min(2 * self._last_seconds, limit * 0.9)) > 0:
+            while (left := deadline - time.monotonic() - min(2 * self._usual_seconds, limit * 0.9)) > 0:
                 if self._waiting[0] is mine and self._in_flight < self._window:
                     return
                 mine.wait(min(left, threading.TIMEOUT_MAX))
