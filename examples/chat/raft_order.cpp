@@ -180,10 +180,9 @@ class raft_order final : public order {
       numbering_.abandon_proposal(of, node.log().last().index);
     } else {
       numbering_.forget_proposal(of);
-      const bool is_too_much = done.error == errc::overloaded;
       encode(reply, sequencer::answer{
                         of.sender, of.n,
-                        is_too_much ? sequencer::submit_status::overloaded : sequencer::submit_status::not_leader, 0});
+                        done.is_busy ? sequencer::submit_status::overloaded : sequencer::submit_status::not_leader, 0});
     }
   }
 

@@ -137,7 +137,7 @@ class store {
     if (done.ok()) {
       out.body().append(done.result.view());
     } else {
-      out.body().append(as_bytes(done.error == errc::overloaded ? overloaded_reason : done.error.message()));
+      out.body().append(as_bytes(done.is_busy ? overloaded_reason : done.error.message()));
     }
   }
 
@@ -146,9 +146,12 @@ class store {
   awaitable<void> read(node_type& node, const raft::kv::machine& pairs, std::string_view key, duration limit,
                        raft::outcome& done, std::optional<std::size_t>& copied) {
     constexpr std::size_t large_bytes = 16 << 10, most_copied_bytes = 8 << 20;
-    if (node.core().leader() != options_.host.id) limit = std::min(limit, options_.request_limit);
-    done.error = co_await node.read_barrier(limit);
-    done.leader = node.core().leader();
+    for (duration step = options_.request_limit;; step *= 2) {  // only a leader waits longer
+      done.error = co_await node.read_barrier(std::min(limit, step));
+      done.leader = node.core().leader();
+      if (done.error != errc::timed_out || limit <= step || done.leader != options_.host.id) break;
+      limit -= step;
+    }
     if (done.error) co_return;
     const raft::kv::item* const found = pairs.find(key);
     const std::size_t bytes = found && found->value.size() >= large_bytes ? found->value.size() : 0;

@@ -111,7 +111,10 @@ awaitable<void> put(sim::env& on, known& in, sharded_kv::client<sim::env>& store
   const std::string value = std::to_string(id) + std::string(padding, ' ');
   const auto op = in.history.put(number, key, id, in.now());
   const kv::command wanted{kv::operation::put, key, value, {}};
+  const time_point asked = on.now();
   const sharded_kv::answer got = co_await store.ask(wanted, 3s);
+  sim::simulation::require(got.is != verdict::not_done || in.is_strained || on.now() - asked > 500ms,
+                           "a put was given up at once under a light load: " + got.text);
   if (got.is == verdict::done) {
     in.history.done(op, in.now());
     in.written.insert(key);

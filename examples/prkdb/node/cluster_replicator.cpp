@@ -83,6 +83,7 @@ class cluster_replicator final : public replicator {
     while (seat.must_wait()) co_await seat.wait();
     if (seat.is_doubtful()) throw error(fault::outcome_unknown, no_quorum);
     if (seat.is_answered()) co_return together.result.empty() ? std::optional(together.at) : std::nullopt;
+    const time_point pause_ends = node_.in.now() + limit_for(by) / 4 * 3;  // as for a transfer of the lead
     for (;;) {
       const bool has_more_time = by.deadline > node_.request_deadline();
       const raft::outcome done = co_await raft_->propose(record, limit_for(by), by.client);
@@ -90,8 +91,9 @@ class cluster_replicator final : public replicator {
       if (done.ok()) co_return std::nullopt;
       if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, leader_address());
       if (done.error == errc::timed_out) throw error(fault::outcome_unknown, no_quorum);
-      if (done.error != errc::overloaded) throw error(fault::unavailable, "cannot write: " + done.error.message());
-      if (!has_more_time || !node_.makes_progress()) throw error(fault::unavailable, overloaded_text);
+      const bool may_wait = (!done.is_busy && node_.in.now() < pause_ends) || (has_more_time && node_.makes_progress());
+      if (done.error != errc::overloaded || !may_wait)
+        throw error(fault::unavailable, done.is_busy ? overloaded_text : "cannot write: " + done.error.message());
       co_await sleep_for(node_.in, std::chrono::milliseconds(10));
     }
   }

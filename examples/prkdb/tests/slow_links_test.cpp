@@ -58,6 +58,11 @@ struct prkdb_slow_links : simulated_test {
     EXPECT_TRUE(comes_true([&] { return rest.back()->has_value(); }, 20s));
   }
   static awaitable<void> write_by(std::shared_ptr<client> to, write_batch batch) { (void)co_await to->write(batch); }
+  static awaitable<void> remove_itself(site& who) {
+    client cluster(who.live().in, who.config.self_node.address);
+    const member_change removal{member_change::kind::remove, who.config.self_node.id, ""};
+    (void)co_await cluster.change_members(removal);
+  }
 
   awaitable<void> put_counting(collection<order> to, order one) {
     try {
@@ -151,6 +156,17 @@ TEST_F(prkdb_slow_links, a_change_of_members_waits_behind_a_long_write) {
   removal.what = member_change::kind::remove;
   removal.name = others(first)[0].id;
   EXPECT_EQ(first.finish(cluster.change_members(removal)).members.size(), 2U);
+}
+
+TEST_F(prkdb_slow_links, a_write_waits_while_an_idle_cluster_changes_its_leader) {
+  as_cluster();
+  start_all();
+  set_links(1'000'000, 300ms);
+  world.run_for(10s);
+  site& first = leader();
+  first.begin(remove_itself(first));
+  world.run_for(100ms);
+  EXPECT_EQ(failure_of([&] { first.put(order_of(10)); }).first, fault::not_leader);
 }
 
 TEST_F(prkdb_slow_links, a_leader_refuses_overload) {

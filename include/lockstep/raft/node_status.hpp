@@ -21,6 +21,9 @@ struct outcome {
   node_id leader = 0;  ///< the leader, as far as this node knows; 0: unknown
   position at;         ///< of the command's record, if it was applied or the limit ended while it was in the log
   byte_buffer result;  ///< the result of apply(), if it was applied
+  /// With overloaded: the group has more work than it can do. Otherwise this node only pauses, as while it hands over
+  /// its lead, so retry.
+  bool is_busy = false;
 
   [[nodiscard]] bool ok() const noexcept { return !error; }
 };

@@ -37,6 +37,7 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   intake_pass pass(node_.intake(), {1, command.size()}, until);
   if (caller == detail::called_by::program && !pass.try_enter(now)) co_await pass.wait(client_id);
   const bool is_admitted = caller == detail::called_by::member || pass.is_admitted();
+  result.is_busy = !is_admitted;
   detail::node_space<Env>& space = snapshots_.space();
   const std::size_t bytes = log_format::record_bytes(detail::timestamp_bytes + command.size());
   const bool is_upkeep = caller == detail::called_by::member && !detail::command_in(command);
@@ -92,7 +93,7 @@ bool basic_node_base<Env>::must_wait_to_append(bytes_view command) const {
 // then.
 template <environment Env>
 awaitable<bool> basic_node_base<Env>::wait_to_append(detail::called_by caller, bytes_view command, time_point until) {
-  const bool minds_stall = caller == detail::called_by::member || !node_.driver().busy();
+  const bool minds_stall = caller == detail::called_by::member || !node_.driver().busy() || !node_.leads();
   while (must_wait_to_append(command) && !node_.expired(until) && !(minds_stall && node_.is_stalled())) {
     (void)co_await node_.wait_for_change(
         std::min(until, node_.deadline_after(node_.options().core.heartbeat_interval)));
