@@ -290,15 +290,17 @@ awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, tim
   answer.error = errc::not_leader;
   duration took{0};
   {
-    typename admission_queue<Env>::pass pass(forwarded_.try_emplace(leader, env_).first->second, {1, command.size()},
-                                             deadline);
+    admission_queue<Env>& queue = forwarded_.try_emplace(leader, env_).first->second;
+    typename admission_queue<Env>::pass pass(queue, {1, command.size()}, deadline);
     if (!pass.try_enter(env_.now())) co_await pass.wait(0);
     if (!is_same()) co_return answer;
     if (!pass.is_admitted()) co_return raft::busy_answer();
+    // What takes longer than on a distant link of 1 Mbit/s was a pause, which need not recur.
+    const duration on_slow_link = std::chrono::microseconds(400'000 + 8 * queue.window().under_way().bytes);
     answer = co_await call_leader(command, std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1)));
     if (answer.ok()) pass.finish();
     if (answer.error != errc::not_leader) co_return answer;
-    took = env_.now() - pass.admitted_at();
+    took = std::min<duration>(env_.now() - pass.admitted_at(), on_slow_link);
   }
   // Refused copies of a long command must not fill the link, and the next answer must come in time.
   constexpr std::size_t long_bytes = 4096;
