@@ -43,8 +43,8 @@ class link_delays {
   }
   void on_served(time_point now) noexcept { served_at_ = now; }
 
-  /// A link counts as slow until a block has shown its rate. The sender never learns that rate, but a patient leader
-  /// does not delay its own replacement.
+  /// A link counts as slow until a block has shown its rate. The sender never learns that rate. A leader's patience
+  /// delays its replacement only if it can send but not receive.
   [[nodiscard]] duration allowed(bool leads, time_point now) const noexcept {
     if (leads && is_recent(served_at_, now)) return most;
     if (is_recent(received_at_, now)) return std::min(most, trips * (round_trip_ + block_time_));
