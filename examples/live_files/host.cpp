@@ -58,6 +58,7 @@ awaitable<std::error_code> host::call(node_id to, std::uint32_t method, bytes_vi
   if (method == content_method) delays_.on_answer(status.ok() ? result.size() : 0, asked, now());
   allow_delay();
   if (cancelled) std::rethrow_exception(cancelled);
+  blocks_from(to).set_bypassed(status.code() == errc::closed);  // or each block would wait for a dead peer in turn
   co_return status.code();
 }
 

@@ -331,12 +331,34 @@ bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, s
   return took <= limit && percent <= 110 && core.term() == term;
 }
 
+/// The author dies while a node fetches many files from it. That node must soon get them from the third one.
+bool leaves_dead_source() {
+  constexpr std::size_t files = 50;
+  std::array<site, 3> sites;
+  sim::world world(1);
+  start_on_links(world, sites, 1000, 60ms);
+  const node_id leader = sites[0].running->member().node().core().leader();
+  const site &author = sites[leader % sites.size()], &late = sites[(leader + 1) % sites.size()];
+  world.net().limit_bandwidth(*author.computer, *late.computer, 125'000);
+  for (std::size_t i = 0; i < files; ++i) {
+    const std::string name = std::to_string(i);
+    author.disk.users().create(name)->write(0, as_bytes(name + std::string(140'000, 'x')));
+    author.running->space().look_at(name, hint::written);
+  }
+  world.run_for(5s);
+  author.computer->crash();
+  duration took{0};
+  for (; took < 30s && late.disk.users().list("").size() < files; took += 100ms) world.run_for(100ms);
+  std::cout << "another source after " << took / 1ms << " ms\n";
+  return took > 0s && took < 1s;
+}
+
 bool crosses_all_links() {
   const std::array passed{crosses_links(1, 20ms, 8, 1 << 20),          crosses_links(1, 100ms, 20, 100'000),
                           crosses_links(200, 300ms, 1, 24 << 20),      crosses_links(50, 300ms, 64, 140'000),
                           crosses_links(50, 300ms, 50, 100'000),       keeps_silent_leader(1, 20ms, 1 << 20, 3s),
                           keeps_silent_leader(1000, 300ms, 1, 1500ms), !keeps_silent_leader(1000, 1ms, 1 << 20, 800ms)};
-  return std::ranges::count(passed, false) == 0;
+  return leaves_dead_source() && std::ranges::count(passed, false) == 0;
 }
 
 }  // namespace
