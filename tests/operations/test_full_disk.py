@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import Case, main, skip_all, until
@@ -70,6 +71,18 @@ class FullDisk(Case):
         status = f"cityhall client --addr {system.address(1)} status"
         self.write_until(system, lambda: "disk full" in system.answer(status))
         self.make_room(system)
+
+    def test_concurrent_deletions_free_the_disk_of_cityhall(self) -> None:
+        system = CityHall(self)
+        self.mount(system.data(1), 16 << 20)
+        system.start()
+        keys = [f"{number:0600}" for number in range(40)]  # two in one record would exceed what a full leader takes
+        stored = list(itertools.takewhile(lambda key: system.try_put(key, noise(512 << 10)), keys))
+        client = f"cityhall client --addr {system.address(1)} --timeout 30s".split()
+        with ThreadPoolExecutor(len(stored)) as pool:
+            list(pool.map(lambda key: self.output(*client, "del", key), stored))
+        for key in stored[: len(stored) // 2]:
+            until(lambda: system.try_put(key, noise(512 << 10)))
 
     def patient_chat(self, *flags: str) -> Chat:
         """No leader fails here. On a busy machine, each try that is given up adds to the load of the next one."""

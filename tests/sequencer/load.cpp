@@ -129,6 +129,34 @@ TEST_F(sequencer_load, a_burst_gets_its_results_although_the_next_leader_remembe
   EXPECT_EQ(status(1).last, 400U);
 }
 
+awaitable<void> await_number_until_restored(sim::env& on, outcome& before, outcome& after) {
+  detail::submissions<sim::env> all(
+      on, [] {}, [](time_point) { return detail::traffic::none; });
+  gate callers(on.get_executor());
+  const submission asked{7, 1, 0, {}};
+  detail::submissions<sim::env>::waiter call(all, callers, asked, on.now(), time_point::max());
+  sender_table delivered;
+  all.resubmit();
+  all.complete({7, 1, submit_status::forgotten, 0}, delivered);
+  before = call.result;
+  entry in_snapshot;
+  in_snapshot.sender = 7;
+  in_snapshot.n = 1;
+  delivered.deliver(in_snapshot, 42);
+  all.on_restored(delivered);
+  after = call.result;
+  all.stop();
+  co_await all.join();
+}
+
+TEST_F(sequencer_load, a_snapshot_answers_a_call_whose_number_the_leader_has_forgotten) {
+  outcome before, after;
+  in.add_node("n1").start([&](sim::env& on) { return await_number_until_restored(on, before, after); });
+  in.run_for(1s);
+  EXPECT_FALSE(before.status);
+  EXPECT_EQ(after.index, 42U);
+}
+
 TEST_F(sequencer_load, waiting_messages_do_not_crowd_out_a_takeover) {
   ASSERT_NO_FATAL_FAILURE(start(1, 20ms));
   in.net().limit_bandwidth(node(3), node(2), 40'000);  // so the successor must fetch from member 1

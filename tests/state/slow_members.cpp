@@ -229,6 +229,18 @@ TEST_F(slow_shipping, refuses_writes_while_its_followers_store_nothing) {
   EXPECT_TRUE(write_at(1).ok());
 }
 
+TEST_F(slow_shipping, a_follower_asks_again_after_a_refusal_that_a_pause_has_delayed) {
+  options.min_followers = 2;
+  start_all();
+  write_at(2);
+  machine(3).crash();
+  world.run_for(10s);
+  machine(1).pause();
+  world.at(world.elapsed() + 2s, [this] { machine(1).resume(); });
+  world.at(world.elapsed() + 2500ms, [this] { start(3); });
+  EXPECT_TRUE(write_at(2).ok());
+}
+
 TEST_F(slow_shipping, a_follower_with_a_backlog_stays_connected_and_is_ready_once_it_is_applied) {
   apply_takes(50ms);
   start_all();
