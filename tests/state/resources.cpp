@@ -90,16 +90,14 @@ using short_disks = resources<by_shipping>;
 
 TEST_F(short_disks, a_command_that_waits_for_room_learns_that_the_followers_are_gone) {
   options.log.max_payload_bytes = 210'000;
-  start_on_disks({1'600'000, 1'000'000'000, 1'000'000'000});
+  start_on_disks({900'000, 1'000'000'000, 1'000'000'000});
   padding = 200'000;
-  for (const node_id id : {2U, 3U}) machine(id).pause();
+  world.net().isolate(machine(1));
   begin_writes(1, 1, 1s);
-  world.run_for(10ms);
-  for (const node_id id : {2U, 3U}) machine(id).crash();
   world.run_for(10s);
   EXPECT_EQ(write_at(1).error, errc::not_leader);
-  start(2);
-  start(3);
+  world.net().rejoin(machine(1));
+  ASSERT_TRUE(comes_to_agree());
   EXPECT_TRUE(write_at(1, 4).ok());
 }
 

@@ -158,15 +158,14 @@ TEST_F(prkdb_slow_links, a_change_of_members_waits_behind_a_long_write) {
   EXPECT_EQ(first.finish(cluster.change_members(removal)).members.size(), 2U);
 }
 
-TEST_F(prkdb_slow_links, a_write_waits_while_an_idle_cluster_changes_its_leader) {
+TEST_F(prkdb_slow_links, a_write_waits_while_a_cluster_changes_its_leader) {
   as_cluster();
   start_all();
   set_links(1'000'000, 300ms);
-  world.run_for(10s);
   site& first = leader();
   first.begin(remove_itself(first));
   world.run_for(100ms);
-  EXPECT_EQ(failure_of([&] { first.put(order_of(10)); }).first, fault::not_leader);
+  EXPECT_FAULT(first.put_orders(1, 20), not_leader, "");
 }
 
 TEST_F(prkdb_slow_links, a_leader_refuses_overload) {
