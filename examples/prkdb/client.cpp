@@ -23,6 +23,10 @@ error error_of(const rpc_status& ended, bool changes_data) {
   return {fault::unavailable, ended.text().empty() ? ended.code().message() : ended.text()};
 }
 
+bool is_for_lack_of_room(const error& refusal) {
+  return std::string_view(refusal.what()).find("No space left on device") != std::string_view::npos;
+}
+
 page page_in(std::string_view packed) {
   std::string scratch;
   return from_bytes<page>(unpack(packed, scratch));
@@ -139,6 +143,7 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
       saturating_add(saturating_add(env_.now(), options_.timeout), is_unlimited ? duration(0) : wait);
   constexpr duration pause = std::chrono::milliseconds(25);
   std::optional<referral> named;
+  std::optional<std::size_t> full;  // a node; it may yet make way for one that has room
   bool may_reconnect = !changes_data && given_ == 1 && connections_[current_] != nullptr;
   for (std::size_t attempts = 1;; ++attempts) {
     const std::size_t node = current_;
@@ -152,7 +157,8 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
     }
     const error why = error_of(ended, changes_data);
     if (ended.text().ends_with(overloaded_text)) throw error(why);  // no other node would do better
-    if (!over->is_connected()) connections_[node] = nullptr;        // it would go on reconnecting
+    if (is_for_lack_of_room(why) && std::exchange(full, node) == node) throw error(why);
+    if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
     // The node closes the connection of a client that was blocked, as by a full pipe.
     if (std::exchange(may_reconnect, false) && ended.code() == errc::closed) {
       connections_[node] = nullptr;

@@ -27,7 +27,7 @@ struct replication_health {
   std::int64_t last_sync = 0;  ///< as last_sync_ts
   std::uint64_t outbox_drift = 0;
   std::optional<std::string> error;    ///< why it is not healthy
-  std::optional<std::string> warning;  ///< its clock differs from a leader's
+  std::optional<std::string> warning;  ///< its clock differs from a leader's, or its disk is down to the reserve
 };
 
 enum class error_type : std::uint8_t { sync_failed, apply_failed, connection_error };

@@ -147,6 +147,7 @@ class cluster_replicator final : public replicator {
       into.health.error = why + (now.refused.empty() ? "" : "; " + now.refused);
     }
     if (!now.not_ready.empty() && (!now.trouble.empty() || !into.health.error)) into.health.error = now.not_ready;
+    if (now.not_ready.empty() && !now.trouble.empty()) into.health.warning = now.trouble;
   }
 
  private:
@@ -228,7 +229,10 @@ class cluster_replicator final : public replicator {
   }
 
   void note_leader(node_id before, node_id now) {
-    if (before == raft_->core().id() && node_.is_running && !members_->take_hand_over()) {
+    const auto has_made_way = [this] {
+      return members_->take_hand_over() || raft_->status().trouble == lockstep::detail::no_room_text;
+    };
+    if (before == raft_->core().id() && node_.is_running && !has_made_way()) {
       is_cut_off_ = true;
       node_.split_brain("this node has lost the lead, and refuses writes: " + raft_->status().core.last_change);
     }

@@ -184,6 +184,7 @@ node_status node::status() {
     if (!each.warning.empty()) now.health.warning = each.warning;
     if (name == own_leader_name) now.clock_skew_seconds = seconds_of(each.skew);
   }
+  if (lacks_room_ && role->members() != nullptr) now.health.warning = no_room_text;
   if (!now.health.error && lacks_room_ && now.leads && role->members() == nullptr) now.health.error = no_room_text;
   if (!now.health.error) now.health.error = why_unhealthy(*this, now);
   if (!now.health.error && !is_readable()) now.health.error = "loading a snapshot";

@@ -240,7 +240,46 @@ TEST_F(prkdb_following, a_follower_keeps_its_data_when_the_leader_comes_back_emp
   EXPECT_EQ(b.all().size(), 5u);
 }
 
-struct prkdb_full_disks : simulated_test {};
+struct prkdb_full_disks : simulated_test {
+  order next_order() {
+    order next{++count, std::string(16'000, 'a')};
+    for (char& each : next.customer) each = static_cast<char>('A' + a.live().in.random() % 26);
+    return next;
+  }
+  site& start_cluster() {
+    as_cluster();
+    retain(2 << 20);
+    start_all();
+    return a.leads() ? a : b.leads() ? b : c;
+  }
+  static void shrink(const site& of) { of.machine->storage.set_capacity(of.machine->storage.used() + 700'000); }
+  collection<order> at_any_node() { return collection<order>(connect(a.live().in, "n1:1,n2:1,n3:1")); }
+
+  std::uint64_t count = 0;
+};
+
+TEST_F(prkdb_full_disks, of_a_cluster_are_named_to_clients_at_once_and_in_the_health) {
+  const site& leader = start_cluster();
+  for (const site& each : sites) shrink(each);
+  world.run_for(2s);
+  const collection<order> orders = at_any_node();
+  const auto add = [&] { a.finish(orders.put(next_order())); };
+  while (!failure_of(add).first) continue;
+  const duration began = world.elapsed();
+  EXPECT_FAULT(add(), unavailable, "No space left");
+  EXPECT_LT(world.elapsed() - began, 1s);
+  EXPECT_TRUE(leader.is_healthy());
+  EXPECT_THAT(leader.status().health.warning, Optional(HasSubstr("No space left")));
+}
+
+TEST_F(prkdb_full_disks, a_leader_that_makes_way_reports_no_split_brain) {
+  const site& leader = start_cluster();
+  shrink(leader);
+  world.run_for(2s);
+  const collection<order> orders = at_any_node();
+  while (leader.leads()) a.finish(orders.put(next_order()));
+  EXPECT_EQ(leader.status().counted.split_brains, 0U);
+}
 
 TEST_F(prkdb_full_disks, serve_reads_and_come_back_once_records_are_removed) {
   as_leader_and_followers();
@@ -248,12 +287,7 @@ TEST_F(prkdb_full_disks, serve_reads_and_come_back_once_records_are_removed) {
   b.config.mode = delivery::push;
   for (site& each : sites) each.machine->storage.set_capacity(700'000);
   start_all();
-  std::uint64_t count = 0;
-  const auto add = [&] {
-    order next{++count, std::string(16'000, 'a')};
-    for (char& each : next.customer) each = static_cast<char>('A' + a.live().in.random() % 26);
-    a.put(next);
-  };
+  const auto add = [&] { a.put(next_order()); };
   while (!failure_of(add).first) continue;
   EXPECT_FAULT(add(), unavailable, "No space left");
   EXPECT_TRUE(a.get(1, latest()));
