@@ -338,6 +338,7 @@ void draw_options(sim::simulation& of, city& in, sim::random_stream& random) {
   in.options.directory = "/data";
   in.options.log = drawn_log_options(of.random("log options"));
   in.options.snapshots.snapshot_after_records = random.chance(0.3) ? 0 : 10 + random.below(200);
+  if (in.options.snapshots.snapshot_after_records == 0) in.options.snapshots.snapshot_after_bytes = UINT64_MAX;
   in.options.snapshots.keep_log_bytes = std::array<std::uint64_t, 3>{UINT64_MAX, 1, 16 << 10}[random.below(3)];
   in.options.snapshots.piece_bytes = std::size_t{16} << of.random("pieces").below(10);
   in.load.keys = 1 + random.below(6);

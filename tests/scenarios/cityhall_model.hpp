@@ -110,6 +110,9 @@ struct city {
     const auto snapshot = stored ? read_snapshot_summary(*stored) : std::nullopt;
     sim::simulation::require(snapshot && snapshot->at.index >= stores[0]->replication().log().base().index,
                              "the leader has compacted records that no snapshot covers");
+    sim::simulation::require(
+        options.snapshots.snapshot_after_records != 0 && options.snapshots.keep_log_bytes != UINT64_MAX,
+        "the leader has compacted a log that it was told to keep");
   }
 
   // Nodes at the same record must have the same history and the same state.

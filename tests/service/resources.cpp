@@ -202,6 +202,15 @@ TEST_F(service_resources, disks_that_are_too_small_for_the_options_take_snapshot
   for (const auto& each : calls) get(each);
 }
 
+TEST_F(service_resources, a_log_that_is_kept_whole_outlasts_full_disks) {
+  group.options().keep_log_bytes = UINT64_MAX;
+  limit_disks({1, 2, 3});
+  launch();
+  const int keys = fill(0, large);
+  EXPECT_EQ(count_as_new_client(), keys);
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(members[id].lock()->untyped().node().log().base().index, 0U);
+}
+
 TEST_F(service_resources, a_leader_whose_disk_alone_is_full_hands_over_and_no_write_fails) {
   launch();
   const node_id first = leader();

@@ -59,6 +59,16 @@ TYPED_TEST(resources, a_small_state_takes_more_commands_than_its_disks_hold) {
   this->expect_all_kept();
 }
 
+TYPED_TEST(resources, a_log_that_is_kept_whole_outlasts_a_full_disk) {
+  this->options.snapshots.keep_log_bytes = UINT64_MAX;
+  this->options.snapshots.snapshot_after_records = 10;
+  this->start_on_disks({1'500'000, 1'500'000, 1'500'000});
+  for (int i = 0; i != 80; ++i) this->write_at(1);
+  EXPECT_EQ(this->write_at(1).error, std::errc::no_space_on_device);
+  EXPECT_EQ(this->log(1).base().index, 0U);
+  this->expect_all_kept();
+}
+
 TYPED_TEST(resources, room_is_made_for_a_long_command_although_the_disk_is_not_short) {
   TypeParam::log_of(this->options).max_payload_bytes = 210'000;
   this->start_on_disks({1'600'000, 1'600'000, 1'600'000});

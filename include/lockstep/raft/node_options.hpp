@@ -51,7 +51,7 @@ struct node_options {
   /// for a different further share, below one half, so that they do not all take their snapshots at once.
   std::uint64_t snapshot_after_bytes = 64u << 20;
   /// How much of the log is kept when a snapshot covers it, for followers that are only a little behind. A leader keeps
-  /// more for a follower that catches up, and a nearly full disk keeps none.
+  /// more for a follower that catches up, and a nearly full disk keeps none, unless this is UINT64_MAX.
   std::uint64_t keep_log_bytes = 64u << 20;
 
   /// The node rereads its log and its snapshot at 1.3 MB/s, repairs what is damaged, and then rests this long. 0:

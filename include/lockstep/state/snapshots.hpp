@@ -25,7 +25,8 @@ struct compaction_options {
   /// Unlike in raft::node_options, 0 does not mean never: it leaves only the other two conditions.
   std::uint64_t snapshot_after_bytes = 64u << 20;
   std::uint64_t snapshot_after_records = 0;  ///< or by this many records; 0: records are not counted
-  /// How much of the log is kept behind a snapshot, for nodes that lag a little. At least 1.
+  /// How much of the log is kept behind a snapshot, for nodes that lag a little. At least 1. A nearly full disk keeps
+  /// none, unless this is UINT64_MAX.
   std::uint64_t keep_log_bytes = 64u << 20;
   std::size_t piece_bytes = 1 << 20;  ///< records are applied between the pieces of a snapshot
 
@@ -141,6 +142,7 @@ class basic_snapshots final : public snapshot_provider {
   /// @return false if the snapshot is busy or unusable; try again later.
   awaitable<bool> drop_covered();
 
+  [[nodiscard]] const compaction_options& options() const noexcept { return options_; }
   [[nodiscard]] basic_append_log<Env>& log() noexcept { return *log_; }
   [[nodiscard]] std::uint64_t size_bytes() const noexcept { return bytes_; }
   /// Index 0: there is no snapshot.

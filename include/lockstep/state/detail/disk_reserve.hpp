@@ -16,6 +16,9 @@ namespace lockstep::detail {
 
 inline constexpr const char* no_room_text = "No space left on device, except for a reserve: delete data, or make room";
 
+/// Whether an option of this size means "never" or "all". Even a full disk then drops no record.
+constexpr bool is_endless(std::uint64_t bytes) noexcept { return bytes >= std::uint64_t{1} << 60; }
+
 /// Ends the active segment. @return the record that a snapshot must cover to replace whole segments.
 template <environment Env>
 awaitable<index_t> seal_log(basic_append_log<Env>& log) {
@@ -67,8 +70,9 @@ class disk_reserve {
   static constexpr duration period = std::chrono::milliseconds(250);
   static constexpr std::int64_t small_bytes = 1024;
 
-  disk_reserve(Env& env, bool takes_snapshots) : env_(env), takes_snapshots_(takes_snapshots) {}
+  disk_reserve(Env& env, bool compacts) : env_(env), may_compact_(compacts) {}
 
+  [[nodiscard]] bool may_compact() const noexcept { return may_compact_; }
   void measure_disk(basic_append_log<Env>& log);
   [[nodiscard]] bool is_stale(time_point now) const { return now >= measured_at_ + period; }
   /// @return whether to measure again, because other groups may fill the same disk.
@@ -81,11 +85,11 @@ class disk_reserve {
   [[nodiscard]] std::int64_t spare_after(std::int64_t bytes) const {
     return slack_ - 2 * (appended_ + bytes) - margin();
   }
-  [[nodiscard]] bool can_make_room() const { return takes_snapshots_ && !has_failed_ && log_bytes_ >= margin() / 8; }
+  [[nodiscard]] bool can_make_room() const { return may_compact_ && !has_failed_ && log_bytes_ >= margin() / 8; }
   [[nodiscard]] std::int64_t possible_slack() const { return slack_ + (can_make_room() ? log_bytes_ : 0); }
   /// Only a snapshot shows whether the commands since the last one have deleted data.
   [[nodiscard]] bool should_try_snapshot_at(index_t last) const {
-    if (!is_short_ || !takes_snapshots_ || last <= snapshot_index_) return false;
+    if (!is_short_ || !may_compact_ || last <= snapshot_index_) return false;
     const bool is_urgent = spare_after(wanted_) < margin() && !has_failed_;
     return measured_at_ - tried_at_ >= (is_urgent ? 1 : 5) * (std::chrono::seconds(1) + 10 * try_took_);
   }
@@ -114,7 +118,7 @@ class disk_reserve {
   void read_disk(const basic_append_log<Env>& log);
 
   Env& env_;
-  const bool takes_snapshots_;
+  const bool may_compact_;
   index_t snapshot_index_ = 0;
   std::int64_t snapshot_bytes_ = 0;
   std::int64_t written_ = 0;  // of the snapshot that is being taken
@@ -140,10 +144,10 @@ void disk_reserve<Env>::read_disk(const basic_append_log<Env>& log) {
   std::optional<std::uint64_t> found;
   if constexpr (requires { env_.free_space(log.directory()); }) found = env_.free_space(log.directory());
   free_ = static_cast<std::int64_t>(std::min<std::uint64_t>(found.value_or(unlimited), unlimited));
-  // Without snapshots, a truncation or a recovery still copies the last segment.
-  const std::uint64_t recent = log.bytes_from(takes_snapshots_ ? snapshot_index_ + 1 : log.last().index);
+  // Without compaction, a truncation or a recovery still copies the last segment.
+  const std::uint64_t recent = log.bytes_from(may_compact_ ? snapshot_index_ + 1 : log.last().index);
   slack_ = free_ - std::max<std::int64_t>(snapshot_bytes_ + static_cast<std::int64_t>(recent) - written_, 0);
-  log_bytes_ = takes_snapshots_ ? static_cast<std::int64_t>(log.bytes_from(0)) : 0;
+  log_bytes_ = may_compact_ ? static_cast<std::int64_t>(log.bytes_from(0)) : 0;
   appended_ = 0;
   least_margin_ =
       static_cast<std::int64_t>(std::clamp<std::uint64_t>(log.options().segment_bytes / 2, 128 << 10, 2 << 20));

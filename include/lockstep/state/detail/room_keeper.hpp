@@ -29,6 +29,10 @@ inline raft::group_answer no_room_answer() {
   return answer;
 }
 
+inline bool keeps_whole_log(const compaction_options& by) {
+  return is_endless(by.keep_log_bytes) || (is_endless(by.snapshot_after_bytes) && by.snapshot_after_records == 0);
+}
+
 struct room_rules {
   std::size_t copies = 1;   ///< how many members must store a command
   std::size_t writers = 1;  ///< how many admit commands, without knowing of each other's
@@ -93,7 +97,7 @@ class room_keeper : public disk_reserve<Env> {
 
   room_keeper(Env& env, node_id id, room_rules rules, basic_snapshots<Env>& snapshots,
               std::map<node_id, basic_rpc_client<Env>>& others, std::function<void()> on_full)
-      : disk_reserve<Env>(env, true),
+      : disk_reserve<Env>(env, !keeps_whole_log(snapshots.options())),
         env_(env),
         id_(id),
         copies_(rules.copies),
@@ -245,7 +249,7 @@ awaitable<void> room_keeper<Env>::keep_room(task_group& tasks) {
     measure();
     if (this->is_short() || !claims_->waiting.empty()) tells_until = env_.now() + notice_life;
     try {
-      if (this->is_short() || attempt_) co_await make_room();
+      if (this->may_compact() && (this->is_short() || attempt_)) co_await make_room();
     } catch (const system_error& error) {  // the node reports a log that has failed
       if (is_cancelled(error.code())) throw;
       attempt_.reset();

@@ -13,6 +13,11 @@ namespace lockstep::raft::detail {
 
 using lockstep::detail::no_room_text;
 
+inline bool keeps_whole_log(const node_options& by) {
+  using lockstep::detail::is_endless;
+  return by.snapshot_after_bytes == 0 || is_endless(by.snapshot_after_bytes) || is_endless(by.keep_log_bytes);
+}
+
 /// Upkeep is what opens, keeps and ends sessions, and a leader's own records.
 enum class record_use : bool { command, upkeep };
 
@@ -22,7 +27,7 @@ class node_space : public lockstep::detail::disk_reserve<Env> {
 
  public:
   node_space(node_context<Env>& context, hearing_test hears)
-      : reserve(context.env(), context.options().snapshot_after_bytes != 0), node_(context), hears_(std::move(hears)) {}
+      : reserve(context.env(), !keeps_whole_log(context.options())), node_(context), hears_(std::move(hears)) {}
 
   // --- measuring
 
