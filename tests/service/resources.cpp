@@ -211,6 +211,15 @@ TEST_F(service_resources, a_log_that_is_kept_whole_outlasts_full_disks) {
   for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(members[id].lock()->untyped().node().log().base().index, 0U);
 }
 
+TEST_F(service_resources, a_log_that_takes_over_half_of_its_disk_is_kept) {
+  group.options().keep_log_bytes = 4 << 20;
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).storage.set_capacity(6 << 20);
+  group.options().log.max_payload_bytes = 2 * large;
+  launch();
+  for (int i = 0; i < 220; ++i) write(0, large);
+  EXPECT_EQ(members[leader()].lock()->untyped().node().log().base().index, 0U);
+}
+
 TEST_F(service_resources, a_leader_whose_disk_alone_is_full_hands_over_and_no_write_fails) {
   launch();
   const node_id first = leader();

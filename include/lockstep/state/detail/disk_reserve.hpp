@@ -54,7 +54,7 @@ class disk_reserve {
   void after_snapshot_writes() noexcept { written_ = 0; }
 
   [[nodiscard]] bool must_make_room() const {
-    return is_short_ && can_make_room() && log_bytes_ >= spare_after(wanted_);
+    return is_short_ && can_make_room() && headroom_ >= spare_after(wanted_);
   }
   void on_room_made(bool has_succeeded, duration took) {
     has_failed_ = !has_succeeded;
@@ -128,6 +128,7 @@ class disk_reserve {
   std::int64_t free_ = unlimited;
   std::int64_t slack_ = unlimited;
   std::int64_t log_bytes_ = 0;
+  std::int64_t headroom_ = 0;  // for the commands that arrive while room is being made
   std::int64_t appended_ = 0;  // since then
   bool is_short_ = false;
 
@@ -152,7 +153,8 @@ void disk_reserve<Env>::read_disk(const basic_append_log<Env>& log) {
   least_margin_ =
       static_cast<std::int64_t>(std::clamp<std::uint64_t>(log.options().segment_bytes / 2, 128 << 10, 2 << 20));
   const auto largest = static_cast<std::int64_t>(log.options().max_payload_bytes);
-  is_short_ = spare_after(0) < std::max(2 * std::max(largest, wanted_) + margin() / 2, log_bytes_);
+  headroom_ = std::min(log_bytes_, static_cast<std::int64_t>(recent) + 8 * margin());
+  is_short_ = spare_after(0) < std::max(2 * std::max(largest, wanted_) + margin() / 2, headroom_);
 }
 
 template <environment Env>
