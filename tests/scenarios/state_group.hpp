@@ -18,6 +18,7 @@ struct journal {
   std::function<void(const raft::entry&)> on_apply{};
   std::size_t ballast = 0;  // bytes before the commands in a snapshot
   std::function<void()> on_snapshot{};
+  std::function<awaitable<void>()> during_snapshot{};
 
   void apply(const raft::entry& next, byte_buffer& result) {
     if (next.payload.empty()) throw std::runtime_error("no number");
@@ -28,6 +29,7 @@ struct journal {
   awaitable<void> snapshot(raft::snapshot_sink& to) {
     if (on_snapshot) on_snapshot();
     const std::vector<std::uint64_t> copy = all;
+    if (during_snapshot) co_await during_snapshot();
     const std::vector<std::byte> zeros(ballast);
     if (ballast != 0) co_await to.write(zeros);
     for (const std::uint64_t& each : copy) co_await to.write(std::as_bytes(std::span(&each, 1)));

@@ -130,6 +130,25 @@ TYPED_TEST(replicated, is_not_ready_alone_and_stops_without_an_error_when_it_is_
   }
 }
 
+using ordered_member = replicated<by_sequencer>;
+
+TEST_F(ordered_member, starts_over_if_the_snapshot_that_it_is_writing_leaves_the_order) {
+  options.quorum_acks = options.majority_gate = false;
+  start_compacted();
+  world.net().isolate(machine(1));
+  world.run_for(5s);
+  write_until_slow_snapshot(1);
+  machine(3).crash();  // the other side gets the same epoch, and the longer order
+  world.run_for(4s);
+  write_at(2, 30);
+  world.net().rejoin(machine(1));
+  world.run_for(25s);
+  start(3);
+  EXPECT_TRUE(comes_to_agree()) << machine(1).failure_text();
+  EXPECT_EQ(at(2)->machine.all.size(), 330U);
+  EXPECT_THAT(events(1), HasSubstr("leave the order"));
+}
+
 struct shipping_member : replicated<by_shipping> {
   static awaitable<std::string> or_refusal(awaitable<std::string> promotion) {
     try {
@@ -206,6 +225,16 @@ TEST_F(shipping_member, a_deposed_leader_whose_snapshot_has_lost_writes_sets_it_
   start(1);
   ASSERT_TRUE(comes_true([&] { return at(1) != nullptr; })) << machine(1).failure_text();
   EXPECT_EQ(at(1)->machine.all.size(), 200U);
+}
+
+TEST_F(shipping_member, a_deposed_leader_that_is_writing_such_a_snapshot_sets_it_aside_too) {
+  start_compacted();
+  world.net().isolate(machine(1));
+  (void)promote(2);
+  write_until_slow_snapshot(1);
+  world.net().rejoin(machine(1));
+  ASSERT_TRUE(comes_to_agree());
+  EXPECT_THAT(events(1), HasSubstr("the whole state in /data/set-aside-"));
 }
 
 TEST_F(shipping_member, a_leader_that_returns_after_a_promotion_takes_no_write) {

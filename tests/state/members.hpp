@@ -58,6 +58,25 @@ struct replicated : testing::Test, group<Way> {
     while (--count != 0) EXPECT_TRUE(write_at(id).ok());
     return finish(id, group<Way>::write(*this->at(id), *this, 5s));
   }
+  /// Only node 1 compacts its log.
+  void start_compacted() {
+    start(2);
+    start(3);
+    world.run_for(10ms);
+    compact_often();
+    start(1);
+    ASSERT_TRUE(comes_to_agree());
+    write_at(1, 300);
+    world.run_for(2s);
+  }
+  /// That snapshot takes 20 s.
+  void write_until_slow_snapshot(node_id id) {
+    const auto has_begun = std::make_shared<bool>();
+    this->at(id)->machine.during_snapshot = [has_begun, &env = this->at(id)->env] {
+      return sleep_for(env, std::exchange(*has_begun, true) ? 0s : 20s);
+    };
+    while (!*has_begun) ASSERT_TRUE(write_at(id).ok());
+  }
   void expect_all_kept() {
     ASSERT_TRUE(comes_to_agree());
     EXPECT_EQ(this->broken_promise(), "");

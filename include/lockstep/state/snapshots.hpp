@@ -101,6 +101,12 @@ class basic_snapshots final : public snapshot_provider {
   }
   /// Removes the records after `keep`, and a snapshot with any of them. Unless can_rewind_to(), it removes all records.
   awaitable<void> rewind(index_t keep) { return uncancellable(drop_after(keep)); }
+  /// While the result exists, no snapshot is taken and no record is dropped, so can_rewind_to() keeps its answer.
+  awaitable<gate::holder> freeze() {
+    gate::holder frozen(freezes_);
+    co_await wait_for_lock();
+    co_return frozen;
+  }
   /// Writes a snapshot into another directory, which exists. The state must be in step.
   awaitable<void> copy_state_to(std::string directory);
 
@@ -171,6 +177,7 @@ class basic_snapshots final : public snapshot_provider {
   awaitable<void> reread(duration pause);
   void note_damage();
   void pass_over();
+  [[nodiscard]] bool may_advance() const { return freezes_.empty() && state_.is_stable(); }
   [[nodiscard]] bool is_due();
   awaitable<void> take();
   awaitable<void> write_state(file_type& to);
@@ -206,6 +213,7 @@ class basic_snapshots final : public snapshot_provider {
   std::uint64_t repairs_ = 0;
   timed_waits<Env> due_;
   gate lock_;
+  gate freezes_{env_.get_executor()};
 };
 
 }  // namespace lockstep

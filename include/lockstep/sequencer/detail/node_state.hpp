@@ -2,6 +2,7 @@
 // implements it; a node without one keeps every message.
 #pragma once
 
+#include "lockstep/async/gate.hpp"
 #include "lockstep/catchup/source_options.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/sequencer/core.hpp"
@@ -25,6 +26,8 @@ class kept_state {
   virtual awaitable<std::optional<stored_state>> reload() = 0;
   virtual snapshot_provider& snapshots() = 0;
 
+  /// See basic_snapshots::freeze().
+  virtual awaitable<gate::holder> freeze() = 0;
   /// Whether the state can be rebuilt without the records after `keep`. Otherwise truncate() empties the log.
   [[nodiscard]] virtual bool can_rewind_to(index_t keep) const = 0;
   virtual awaitable<void> truncate(index_t keep) = 0;

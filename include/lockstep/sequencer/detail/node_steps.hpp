@@ -141,6 +141,11 @@ awaitable<void> basic_node<Env>::persist_copies(const effects& decided, std::vec
   // Queued messages would describe records that are gone, or come from a deposed leader.
   if (decided.truncate || decided.persist->epoch != hard_->state().epoch) outbox_.clear();
   if (decided.truncate) {
+    std::optional<gate::holder> frozen;
+    if (state_) {
+      gate::holder held = co_await state_->freeze();
+      frozen.emplace(std::move(held));
+    }
     deliverer_.announce_truncation(*decided.truncate);
     co_await save_records_after(*decided.truncate);
     if (state_ && !state_->can_rewind_to(*decided.truncate)) {

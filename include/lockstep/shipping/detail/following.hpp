@@ -232,6 +232,7 @@ class following final : follower_events {
       if (is_interrupted_) break;
       if (const std::optional<index_t> shared = std::exchange(shared_, std::nullopt)) {
         disconnect();
+        const gate::holder frozen = co_await store_.snapshots().freeze();
         checks_.require_later(theirs_.latest, *shared);
         co_await program_.give_up(*shared);
         co_await store_.snapshots().rewind(*shared);

@@ -190,7 +190,7 @@ void basic_snapshots<Env>::note_applied(std::size_t bytes) {
 template <environment Env>
 bool basic_snapshots<Env>::is_due() {
   const index_t applied = state_.at().index;
-  if (applied == 0 || must_reload() || !state_.is_stable()) return false;
+  if (applied == 0 || must_reload() || !may_advance()) return false;
   if (is_wanted_ || is_damaged_) return true;
   if (options_.snapshot_after_records != 0 && applied >= at_.index + options_.snapshot_after_records) return true;
   return applied > at_.index && grown_ >= std::max(options_.snapshot_after_bytes, bytes_) &&
@@ -263,7 +263,7 @@ awaitable<void> basic_snapshots<Env>::compact(const std::function<index_t()>& ne
   const retention limits{options_.keep_log_bytes};
   if (!is_durable_ || is_damaged_ || log_->size_bytes() <= limits.max_bytes || must_reload()) co_return;
   index_t replaceable = at_.index;
-  if (replaceable <= log_->base().index || !state_.is_stable()) co_return;
+  if (replaceable <= log_->base().index || !may_advance()) co_return;
   const index_t before = log_->first_index();
   // A follower that takes a snapshot needs what is written meanwhile, or it would take snapshots for ever.
   if (const std::uint64_t usual = std::max(limits.max_bytes, bytes_); log_->size_bytes() / 8 >= usual) {
@@ -273,13 +273,13 @@ awaitable<void> basic_snapshots<Env>::compact(const std::function<index_t()>& ne
     replaceable = std::min(replaceable, needed_after());
   }
   replaceable = std::min(replaceable, needs_.needed_after(log_->base().index));
-  if (replaceable > log_->base().index && state_.is_stable()) (void)co_await log_->apply_retention(limits, replaceable);
+  if (replaceable > log_->base().index && may_advance()) (void)co_await log_->apply_retention(limits, replaceable);
   if (log_->first_index() != before) state_.compacted(log_->first_index());
 }
 
 template <environment Env>
 awaitable<bool> basic_snapshots<Env>::drop_covered() {
-  if (!lock_.empty() || !is_durable_ || is_damaged_ || must_reload() || !state_.is_stable()) co_return false;
+  if (!lock_.empty() || !is_durable_ || is_damaged_ || must_reload() || !may_advance()) co_return false;
   const gate::holder locked(lock_);
   needs_.forget_absent();
   const index_t before = log_->first_index();
