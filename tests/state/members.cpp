@@ -146,6 +146,7 @@ TEST_F(ordered_member, starts_over_if_the_snapshot_that_it_is_writing_leaves_the
   start(3);
   EXPECT_TRUE(comes_to_agree()) << machine(1).failure_text();
   EXPECT_EQ(at(2)->machine.all.size(), 330U);
+  EXPECT_THAT(events(1), HasSubstr("repaired from the group")) << "its empty log must not count meanwhile";
   EXPECT_THAT(events(1), HasSubstr("leave the order"));
 }
 
