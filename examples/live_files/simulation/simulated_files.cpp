@@ -302,6 +302,11 @@ bool keeps_silent_leader(std::uint64_t mbit, duration round_trip, std::size_t fi
   return core.term() == term;
 }
 
+void save(const site& author, const std::string& name, std::size_t bytes) {
+  author.disk.users().create(name)->write(0, as_bytes(name + std::string(bytes, 'x')));
+  author.running->space().look_at(name, hint::written);
+}
+
 /// Saves files at a follower. They must cross each link once, at half its rate or more, and cause no election.
 bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, std::size_t file_bytes) {
   std::array<site, 3> sites;
@@ -311,14 +316,10 @@ bool crosses_links(std::uint64_t mbit, duration round_trip, std::size_t files, s
   const auto term = core.term();
   const site &leader = sites.at(core.leader() - 1), &author = sites[core.leader() % sites.size()];
   const auto bytes_sent = [&] { return world.net().bytes_sent(*author.computer, *leader.computer); };
-  const auto save = [&author](const std::string& name, std::size_t bytes) {
-    author.disk.users().create(name)->write(0, as_bytes(name + std::string(bytes, 'x')));
-    author.running->space().look_at(name, hint::written);
-  };
-  save("opens the connections and the session", largest_inside);
+  save(author, "opens the connections and the session", largest_inside);
   world.run_for(20s);
   const std::uint64_t sent_before = bytes_sent();
-  for (std::size_t i = 0; i < files; ++i) save(std::to_string(i), file_bytes);
+  for (std::size_t i = 0; i < files; ++i) save(author, std::to_string(i), file_bytes);
   const std::size_t hops = file_bytes > largest_inside ? 1 : 2;  // a record goes to the leader, and comes back
   const duration plain = std::chrono::microseconds(hops * files * file_bytes * 8 / mbit);
   const duration limit = 2 * plain + 12 * round_trip;
@@ -340,11 +341,7 @@ bool leaves_dead_source() {
   const node_id leader = sites[0].running->member().node().core().leader();
   const site &author = sites[leader % sites.size()], &late = sites[(leader + 1) % sites.size()];
   world.net().limit_bandwidth(*author.computer, *late.computer, 125'000);
-  for (std::size_t i = 0; i < files; ++i) {
-    const std::string name = std::to_string(i);
-    author.disk.users().create(name)->write(0, as_bytes(name + std::string(140'000, 'x')));
-    author.running->space().look_at(name, hint::written);
-  }
+  for (std::size_t i = 0; i < files; ++i) save(author, std::to_string(i), 140'000);
   world.run_for(5s);
   author.computer->crash();
   duration took{0};

@@ -9,7 +9,7 @@ struct prkdb_batches : simulated_test, ::testing::WithParamInterface<bool> {
   void SetUp() override {
     GetParam() ? as_cluster() : as_leader_and_followers();
     start_all();
-    leader = a.leads() ? &a : b.leads() ? &b : &c;
+    leader = &simulated_test::leader();
     user = leader == &b ? &c : &b;
     remote = connect(user->live().in, leader->config.self_node.address);
     const write_batch first = put(0);

@@ -250,7 +250,7 @@ struct prkdb_full_disks : simulated_test {
     as_cluster();
     retain(2 << 20);
     start_all();
-    return a.leads() ? a : b.leads() ? b : c;
+    return leader();
   }
   static void shrink(const site& of) { of.machine->storage.set_capacity(of.machine->storage.used() + 700'000); }
   collection<order> at_any_node() { return collection<order>(connect(a.live().in, "n1:1,n2:1,n3:1")); }

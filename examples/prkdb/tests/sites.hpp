@@ -204,6 +204,7 @@ struct simulated_test : ::testing::Test, trio {
     ASSERT_TRUE(comes_true([&] { return a.is_healthy() && b.is_healthy() && c.is_healthy(); }))
         << a.machine->failure_text();
   }
+  site& leader() { return a.leads() ? a : b.leads() ? b : c; }
   bool become_equal(site& one, site& other) {
     return comes_true([&] { return one.is_healthy() && other.is_healthy() && one.all() == other.all(); });
   }

@@ -26,7 +26,6 @@ struct prkdb_slow_links : simulated_test {
     for (char& each : name) each = static_cast<char>('a' + (letters() >> 8) % 16);
     return {++last_id, name, 1};
   }
-  site& leader() { return a.leads() ? a : b.leads() ? b : c; }
 
   void expect_long_write() {
     start_all();
