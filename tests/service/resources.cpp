@@ -220,6 +220,15 @@ TEST_F(service_resources, a_log_that_takes_over_half_of_its_disk_is_kept) {
   EXPECT_EQ(members[leader()].lock()->untyped().node().log().base().index, 0U);
 }
 
+TEST_F(service_resources, an_early_snapshot_keeps_the_log_while_there_is_room) {
+  group.options().snapshot_after_bytes = group.options().keep_log_bytes = 64 << 20;
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).storage.set_capacity(10'000'000);
+  group.options().log.max_payload_bytes = 2 * large;
+  launch();
+  for (int i = 0; i < 330; ++i) write(0, large);
+  EXPECT_EQ(members[leader()].lock()->untyped().node().log().base().index, 0U);
+}
+
 TEST_F(service_resources, a_leader_whose_disk_alone_is_full_hands_over_and_no_write_fails) {
   launch();
   const node_id first = leader();

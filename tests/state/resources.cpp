@@ -69,6 +69,15 @@ TYPED_TEST(resources, a_log_that_is_kept_whole_outlasts_a_full_disk) {
   this->expect_all_kept();
 }
 
+TYPED_TEST(resources, an_early_snapshot_keeps_a_log_that_takes_over_half_of_its_disk) {
+  TypeParam::log_of(this->options).max_payload_bytes = 2 * this->value_bytes;
+  this->start_on_disks({10'000'000, 10'000'000, 10'000'000});
+  EXPECT_TRUE(this->write_at(1, 270).ok());
+  for (node_id id = 1; id <= 3; ++id) EXPECT_EQ(this->log(id).base().index, 0U);
+  EXPECT_TRUE(this->write_at(1, 270).ok());
+  this->expect_all_kept();
+}
+
 TYPED_TEST(resources, room_is_made_for_a_long_command_although_the_disk_is_not_short) {
   TypeParam::log_of(this->options).max_payload_bytes = 210'000;
   this->start_on_disks({1'600'000, 1'600'000, 1'600'000});

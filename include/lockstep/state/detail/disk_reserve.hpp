@@ -1,8 +1,8 @@
 // disk_reserve: keeps room on one disk for elections and for the next snapshot, which is the only way to free it.
 //
 // A node's *slack* is its free space, less the last snapshot and the log after it: the next snapshot may be that large.
-// So a command costs twice its size. As the slack nears a *margin*, the node takes snapshots early and keeps no old
-// records, and commands wait for that. If it does not help, they are refused.
+// So a command costs twice its size. As the slack nears a *margin*, the node takes snapshots early, and then drops old
+// records. Commands wait for that. If it does not help, they are refused.
 //
 // The library cannot tell which commands delete data, so a part of the margin goes to small ones.
 #pragma once
@@ -34,6 +34,8 @@ class disk_reserve {
  public:
   /// Whether the largest command would reach the margin, or the log is about to.
   [[nodiscard]] bool is_short() const noexcept { return is_short_; }
+  /// Whether a snapshot alone would not end the shortage, so that the records behind it must go.
+  [[nodiscard]] bool must_drop_log() const noexcept { return is_short_ && (is_tight_ || has_failed_); }
   /// Whether this node's disk makes it refuse commands, or would if it led.
   [[nodiscard]] bool is_full() const { return is_short_ && spare_after(wanted_) < 0 && !can_make_room(); }
 
@@ -131,6 +133,7 @@ class disk_reserve {
   std::int64_t headroom_ = 0;  // for the commands that arrive while room is being made
   std::int64_t appended_ = 0;  // since then
   bool is_short_ = false;
+  bool is_tight_ = false;
 
   bool has_failed_ = false;  // to make room, at the last attempt
   time_point tried_at_{};
@@ -146,15 +149,17 @@ void disk_reserve<Env>::read_disk(const basic_append_log<Env>& log) {
   if constexpr (requires { env_.free_space(log.directory()); }) found = env_.free_space(log.directory());
   free_ = static_cast<std::int64_t>(std::min<std::uint64_t>(found.value_or(unlimited), unlimited));
   // Without compaction, a truncation or a recovery still copies the last segment.
-  const std::uint64_t recent = log.bytes_from(may_compact_ ? snapshot_index_ + 1 : log.last().index);
-  slack_ = free_ - std::max<std::int64_t>(snapshot_bytes_ + static_cast<std::int64_t>(recent) - written_, 0);
+  const auto recent = static_cast<std::int64_t>(log.bytes_from(may_compact_ ? snapshot_index_ + 1 : log.last().index));
+  slack_ = free_ - std::max<std::int64_t>(snapshot_bytes_ + recent - written_, 0);
   log_bytes_ = may_compact_ ? static_cast<std::int64_t>(log.bytes_from(0)) : 0;
   appended_ = 0;
   least_margin_ =
       static_cast<std::int64_t>(std::clamp<std::uint64_t>(log.options().segment_bytes / 2, 128 << 10, 2 << 20));
   const auto largest = static_cast<std::int64_t>(log.options().max_payload_bytes);
-  headroom_ = std::min(log_bytes_, static_cast<std::int64_t>(recent) + 8 * margin());
-  is_short_ = spare_after(0) < std::max(2 * std::max(largest, wanted_) + margin() / 2, headroom_);
+  const std::int64_t for_one_command = 2 * std::max(largest, wanted_) + margin() / 2;
+  headroom_ = std::min(log_bytes_, recent + 8 * margin());
+  is_short_ = spare_after(0) < std::max(for_one_command, headroom_);
+  is_tight_ = spare_after(0) < std::max(for_one_command, 16 * margin() - recent);
 }
 
 template <environment Env>

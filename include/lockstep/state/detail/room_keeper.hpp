@@ -271,14 +271,15 @@ awaitable<void> room_keeper<Env>::make_room() {
   const index_t covered = snapshots_.at().index;
   if (attempt_) attempt_->sealed = std::min(attempt_->sealed, log.last().index);
   const bool has_ended = attempt_ && (covered >= attempt_->sealed || snapshots_.failure());
-  if (covered != dropped_for_ || has_ended) {
+  const bool drops = this->must_drop_log();
+  if (drops && (covered != dropped_for_ || has_ended)) {
     const bool has_dropped = co_await snapshots_.drop_covered();
     if (!has_dropped && !snapshots_.failure()) co_return;
     if (has_dropped) dropped_for_ = covered;
     measure();
   }
   if (has_ended) {
-    this->on_room_made(log.base().index >= attempt_->sealed, env_.now() - attempt_->began);
+    this->on_room_made((drops ? log.base().index : covered) >= attempt_->sealed, env_.now() - attempt_->began);
     attempt_.reset();
   } else if (attempt_) {
     if (!snapshots_.request(attempt_->sealed)) attempt_->began = env_.now();

@@ -271,7 +271,8 @@ awaitable<void> node_snapshots<Env>::run() {
     }
     space_.after_snapshot_writes();
     if (makes_room) {
-      space_.on_room_made(node_.log().base().index >= *sealed_, node_.env().now() - begun);
+      const index_t replaced = space_.must_drop_log() ? node_.log().base().index : newest_index_;
+      space_.on_room_made(replaced >= *sealed_, node_.env().now() - begun);
       sealed_.reset();
     }
     space_.measure();
@@ -318,19 +319,21 @@ awaitable<void> node_snapshots<Env>::take() {
 template <environment Env>
 awaitable<void> node_snapshots<Env>::compact() {
   const gate::holder locked(machine_lock_);
+  if (sealed_) space_.measure();
+  const bool drops_all = sealed_ && space_.must_drop_log();
   retention kept;
-  kept.max_bytes = sealed_ ? 1 : std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
-  const index_t last = sealed_ ? newest_index_ : last_unneeded();
+  kept.max_bytes = drops_all ? 1 : std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
+  const index_t last = drops_all ? newest_index_ : last_unneeded();
   keeps_for_laggard_ = last < newest_index_;
   (void)co_await node_.log().apply_retention(kept, last);
   node_.notify_changed();
 }
 
-// Drops the records that the newest snapshot covers. If that is not enough, the next one will cover whole segments.
+// Drops what the newest snapshot covers, if it must. If the disk stays short, the next one will cover whole segments.
 template <environment Env>
 awaitable<void> node_snapshots<Env>::make_room() {
   const gate::holder locked(machine_lock_);
-  if (!is_damaged_) (void)co_await node_.log().compact_prefix(newest_index_ + 1);
+  if (!is_damaged_ && space_.must_drop_log()) (void)co_await node_.log().compact_prefix(newest_index_ + 1);
   laggards_.prune();
   space_.measure();
   if (space_.must_make_room() || space_.should_try_snapshot()) {
