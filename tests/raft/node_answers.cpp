@@ -156,6 +156,18 @@ awaitable<void> propose_into(node_type& to, std::string command, std::optional<o
   done = co_await to.propose(as_bytes(command), 30s);
 }
 
+TEST(raft_node_answers, an_outcome_unpacks_into_four_names) {
+  outcome done;
+  auto& [error, leader, at, result] = done;
+  leader = 2;
+  at.index = 7;
+  EXPECT_EQ(&error, &done.error);
+  EXPECT_EQ(&result, &done.result);
+  const auto [moved_error, moved_leader, moved_at, moved_result] = std::move(done);
+  EXPECT_EQ(moved_leader, 2U);
+  EXPECT_EQ(moved_at.index, 7U);
+}
+
 TEST(raft_node_answers, proposals_above_the_uncommitted_limit_are_refused_until_there_is_room) {
   node_options options;
   options.core.max_uncommitted_bytes = 1000;

@@ -8,6 +8,7 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <tuple>
 #include <vector>
 
 namespace lockstep::raft {
@@ -26,6 +27,20 @@ struct outcome {
   bool is_busy = false;
 
   [[nodiscard]] bool ok() const noexcept { return !error; }
+
+  /// For `auto [error, leader, at, result]`.
+  template <std::size_t Index>
+  [[nodiscard]] const auto& get() const& noexcept {
+    return std::get<Index>(std::tie(error, leader, at, result));
+  }
+  template <std::size_t Index>
+  [[nodiscard]] auto& get() & noexcept {
+    return std::get<Index>(std::tie(error, leader, at, result));
+  }
+  template <std::size_t Index>
+  [[nodiscard]] auto&& get() && noexcept {
+    return std::move(get<Index>());
+  }
 };
 
 /// A node's view of another member, for monitoring. Plain data.
@@ -83,3 +98,11 @@ struct refill_begun : system_error {
 };
 
 }  // namespace lockstep::raft
+
+/// @cond
+template <>
+struct std::tuple_size<lockstep::raft::outcome> : std::integral_constant<std::size_t, 4> {};
+template <std::size_t Index>
+struct std::tuple_element<Index, lockstep::raft::outcome>
+    : std::remove_reference<decltype(lockstep::raft::outcome().get<Index>())> {};
+/// @endcond
