@@ -348,7 +348,7 @@ bool detail::outbox<Env>::flush(member_queue& to) {
     if (!send_answer(to, to.answers.front())) return false;
   }
   while (to.order) {
-    if (!send_records(to, *to.order, options_.max_batch_bytes)) return false;
+    if (!send_records(to, *to.order, options_.max_batch_bytes, pieces::one)) return false;
     if (to.order->at.index >= to.order->index) to.order.reset();
   }
   return true;
@@ -358,15 +358,37 @@ bool detail::outbox<Env>::flush(member_queue& to) {
 template <environment Env>
 bool detail::outbox<Env>::send_answer(member_queue& to, message& of) {
   const std::size_t bytes = std::max(of.at.index == to.answered ? to.answer_bytes : 0, options_.max_batch_bytes);
-  if (!send_records(to, of, bytes)) return false;
+  if (!send_records(to, of, bytes, pieces::joined)) return false;
   to.answered = of.at.index;
   to.answer_bytes = std::min({2 * bytes, 16 * options_.max_batch_bytes, options_.log.max_payload_bytes});
   return true;
 }
 
+// A read ends with its buffer or segment, which may hold only a few records.
+template <environment Env>
+record_batch detail::outbox<Env>::join_following(const record_batch& first, member_queue& to, index_t wanted,
+                                                 std::size_t max_bytes) {
+  if (first.empty() || first.last() >= wanted || first.bytes().size() > max_bytes / 2) return first;
+  const auto all = std::make_shared<byte_buffer>();
+  all->append(first.bytes());
+  index_t last = first.last();
+  try {
+    while (last < wanted && all->size() < max_bytes) {
+      const std::size_t left = max_bytes - all->size();
+      const record_batch next = log_.read_unverified(to.place, left, visibility::staged).up_to(wanted);
+      if (next.empty() || next.bytes().size() > left) break;
+      all->append(next.bytes());
+      last = next.last();
+    }
+  } catch (const system_error&) {
+    to.place = {};  // the member's next fetch begins at that record, and meets the error again
+  }
+  return {all->view(), first.first(), last, all};
+}
+
 // Sends one message with as many records as fit, and advances `of` past them. Returns whether there was room.
 template <environment Env>
-bool detail::outbox<Env>::send_records(member_queue& to, message& of, std::size_t max_bytes) {
+bool detail::outbox<Env>::send_records(member_queue& to, message& of, std::size_t max_bytes, pieces taken) {
   message made = of;
   if (of.index > of.at.index) {
     if (to.place.next != of.at.index + 1) {
@@ -381,6 +403,7 @@ bool detail::outbox<Env>::send_records(member_queue& to, message& of, std::size_
       of.index = of.at.index;  // the member fetches the rest
       return true;
     }
+    if (taken == pieces::joined) made.records = join_following(made.records, to, of.index, max_bytes);
     if (made.records.last() + 1 != to.place.next) to.place = {};
   }
   if (!offer(to, made)) {

@@ -76,10 +76,13 @@ class outbox {
     duration pause{};         // grows until there is room again
   };
 
+  enum class pieces : bool { one, joined };  // of the log, in one message
+
   void queue_answer(const message& of);
   void queue_order(const message& of);
   bool flush(member_queue& to);
-  bool send_records(member_queue& to, message& of, std::size_t max_bytes);
+  bool send_records(member_queue& to, message& of, std::size_t max_bytes, pieces taken);
+  record_batch join_following(const record_batch& first, member_queue& to, index_t wanted, std::size_t max_bytes);
   bool send_answer(member_queue& to, message& of);
   void send_or_hold(const message& of);
   bool offer(member_queue& to, const message& of);
