@@ -166,12 +166,15 @@ void a_disk_is_replaced(group& in) {
   in.places[1].loses = "/data";
   in.machine(1).start();
   const auto refills = [&] { return in.places[1].self && in.places[1].self->node().status().refills; };
-  // The fetches may bring all records before the leader's next reminder. Then nothing is lost.
   const index_t last = in.places[2].self->node().log().last().index;
-  const auto is_whole = [&] { return in.places[1].self && in.places[1].self->node().log().last().index >= last; };
-  until(in.run, "the member knows of its loss", [&] { return refills() || is_whole(); });
+  const auto stored = [&] { return in.places[1].self ? in.places[1].self->node().log().last().index : 0; };
+  until(in.run, "the member fetches", [&] { return stored() != 0; });
+  in.run.in().net().delay(in.machine(1), in.machine(2), 150ms);  // so that a reminder comes before the last records
+  until(in.run, "the member knows of its loss", refills);
+  in.run.in().net().delay(in.machine(1), in.machine(2), 0ms);
   until(in.run, "the refill has begun", [&] { return !refills() || in.places[1].texts.size() >= 5; });
-  sim::simulation::require(refills() || is_whole(), "a refill has ended without what the member had acknowledged");
+  sim::simulation::require(refills() || stored() >= last,
+                           "a refill has ended without what the member had acknowledged");
   in.machine(2).crash();
   go_on_without_leader(in);
 }

@@ -27,6 +27,15 @@ inline std::optional<spot> draw_spot(site& in, const machine& on, bool only_data
   return std::nullopt;
 }
 
+/// The last byte that the log has written.
+inline spot end_of_log(const machine& on) {
+  spot end;
+  for (const auto& [path, bytes] : on.copy_of(data_directory)) {
+    if (path.ends_with(".seg")) end = {path, as_text(bytes).find_last_not_of('\0')};
+  }
+  return end;
+}
+
 /// Reads of the spot fail until it is written, or its file is gone.
 inline void spoil_sector(sim::disk& disk, const spot& bad) {
   disk.on_operation([&disk, bad, is_mended = false](const sim::op& it) mutable {
@@ -157,11 +166,17 @@ inline void damage_beside_laggard(site& in) {
     stop_and_damage(in, it);
     return start_alone(in, it, &laggard);
   }
+  const spot needed = end_of_log(it);
   in.restart(it);  // so that it has no record in memory
   in.insist(it.host.name + " does not start", [&it] { return it.is_up() ? "" : "it is down: " + it.last_stop; });
   in.transfer(it);
   const index_t missed = it.is_up() ? it.status().applied : 0;
-  damage_any_file(in, it);
+  if (in.random.chance(0.5)) {
+    damage_any_file(in, it);
+  } else {
+    in.tell(it, "cannot read " + needed.text());
+    spoil_sector(it.host.storage, needed);
+  }
   in.start(laggard);
   const auto has_caught_up = [&] { return laggard.is_up() && laggard.status().applied >= missed; };
   if (!in.run.in().run_until(has_caught_up, 15s))
@@ -184,12 +199,8 @@ inline void lose_tails(site& in) {
   in.last_image.reset();
   for (machine* each : all) {
     if (each == all.front() || each->past.is_damaged) continue;
-    std::string last;
-    for (const auto& [path, bytes] : each->copy_of(data_directory)) {
-      if (path.ends_with(".seg")) last = path;
-    }
+    const auto [last, end] = end_of_log(*each);
     std::vector<std::byte> bytes = *each->host.storage.bytes(last);
-    const std::size_t end = as_text(bytes).find_last_not_of('\0');
     const spot from{last, std::max<std::size_t>(end - in.random.below(std::min<std::size_t>(end, 512)),
                                                 log_format::segment_header_bytes)};
     in.tell(*each, "has zeros from " + from.text());
