@@ -138,6 +138,7 @@ class node_snapshots {
   node_laggards<Env> laggards_;
   node_space<Env> space_;
   std::optional<index_t> sealed_;   // make_room() has ended a segment here, and a snapshot is due once that is applied
+  bool drops_all_ = false;          // the last compaction has ignored keep_log_bytes
   bool keeps_for_laggard_ = false;  // the last compaction has stopped early
   index_t newest_index_ = 0;
   std::uint64_t newest_bytes_ = 0;
@@ -271,7 +272,7 @@ awaitable<void> node_snapshots<Env>::run() {
     }
     space_.after_snapshot_writes();
     if (makes_room) {
-      const index_t replaced = space_.must_drop_log() ? node_.log().base().index : newest_index_;
+      const index_t replaced = drops_all_ ? node_.log().base().index : newest_index_;
       space_.on_room_made(replaced >= *sealed_, node_.env().now() - begun);
       sealed_.reset();
     }
@@ -320,10 +321,10 @@ template <environment Env>
 awaitable<void> node_snapshots<Env>::compact() {
   const gate::holder locked(machine_lock_);
   if (sealed_) space_.measure();
-  const bool drops_all = sealed_ && space_.must_drop_log();
+  drops_all_ = sealed_ && space_.must_drop_log();
   retention kept;
-  kept.max_bytes = drops_all ? 1 : std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
-  const index_t last = drops_all ? newest_index_ : last_unneeded();
+  kept.max_bytes = drops_all_ ? 1 : std::max<std::uint64_t>(node_.options().keep_log_bytes, 1);
+  const index_t last = drops_all_ ? newest_index_ : last_unneeded();
   keeps_for_laggard_ = last < newest_index_;
   (void)co_await node_.log().apply_retention(kept, last);
   node_.notify_changed();
