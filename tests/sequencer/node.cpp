@@ -420,6 +420,34 @@ TEST(sequencer_node, a_refusal_by_the_next_leader_leaves_the_outcome_of_the_firs
   EXPECT_LT(all.world.elapsed() - began, 1s);
 }
 
+TEST(sequencer_node, resubmits_a_message_that_the_leader_misses_although_later_ones_keep_flowing) {
+  group all(18, 3);
+  all.lead(2, 1);
+  listener& carrier = *all.members[1].heard;
+  carrier.link.connected = true;
+  int submitted = 0;
+  carrier.loses = [&](const message& of) {
+    carrier.link.sent_at = all.members[1].env->now();
+    return of.type == message_type::submit && ++submitted == 1;
+  };
+  outcome first;
+  const auto submit_first = [&first](node_type& node) -> awaitable<void> {
+    const submission message{7, 1, 0, {}};
+    first = co_await node.submit(message, 12s);
+  };
+  all.run_on(1, [&](node_type& node) -> awaitable<void> {
+    task_group calls(co_await this_coro::executor);
+    calls.spawn(submit_first(node));
+    const submission second{7, 2, 0, {}};
+    for (int attempt = 0; attempt != 120; ++attempt) {
+      co_await sleep_for(*all.members[1].env, 100ms);
+      (void)co_await node.submit(second, 5s);
+    }
+    co_await calls.join();
+  });
+  EXPECT_EQ(first.index, 1U);
+}
+
 TEST(sequencer_node, resubmits_messages_in_their_order_once_the_next_leader_has_taken_over) {
   group all(18, 3);
   all.lead(2, 1);

@@ -33,6 +33,7 @@ struct listener : program {
   std::vector<std::string> events;
   std::vector<answer> answers;
   wires* over = nullptr;
+  mesh_link link;
   std::function<void(const delivered&)> also;
   std::function<void(index_t first, index_t upto)> saves;
   std::function<bool(const message&)> has_no_room;  // its connection
@@ -61,6 +62,7 @@ struct listener : program {
     if (damages) damages(sent);
     return over && over->post(sent);
   }
+  [[nodiscard]] mesh_link link_to(node_id /*other*/) const override { return link; }
   void answered(const answer& of) override { answers.push_back(of); }
   void led_by(node_id leader, epoch_t epoch) override {
     events.push_back("led by " + std::to_string(leader) + " in " + std::to_string(epoch));

@@ -51,6 +51,7 @@ class submissions {
     index_t delivered_as = 0;    // by this node
     bool awaits_number = false;  // the leader has ordered it, and forgotten its number
     bool was_oldest = false;     // at the last look
+    bool is_overtaken = false;   // a later call has got an answer since then
     wait_list woken;             // by the answer, the deadline or stop()
   };
 
@@ -93,6 +94,7 @@ class submissions {
       if (of.status == submit_status::ordered) each->complete(of);
       if (of.status == submit_status::forgotten) find_number(*each, of, delivered);
     }
+    if (first && first != oldest()) oldest()->is_overtaken = true;
     // A refusal concerns one attempt. Another attempt with the same message may still succeed.
     if (first && !is_ordered) refuse(*first, of);
     return first != nullptr;
@@ -128,10 +130,11 @@ class submissions {
     look_at_ = first ? now + look_period : lockstep::detail::never;
     if (!first) return;
     const traffic seen = look_(now - look_period);
+    const bool is_overtaken = std::exchange(first->is_overtaken, false);  // flowing bytes then explain nothing
     if (!std::exchange(first->was_oldest, true)) {
       doubt_ = 0;
       patience_ = silent_look;
-    } else if (seen != traffic::explains_wait) {
+    } else if (seen != traffic::explains_wait || is_overtaken) {
       doubt_ += seen == traffic::none ? silent_look : 1;
     }
     if (doubt_ < patience_) return;
