@@ -115,6 +115,19 @@ TEST_F(mesh_calls_test, questions_and_answers_wait_for_room_on_a_slow_connection
   for (auto& each : asked) EXPECT_EQ(result_of(each), error_code());
 }
 
+TEST_F(mesh_calls_test, answers_to_later_questions_do_not_hide_a_lost_one_for_ever) {
+  in.run_for(1s);
+  byte_buffer answer;
+  auto unanswered = ask(2, "bad", answer, duration::max());
+  for (int minute = 0; minute != 7; ++minute) {
+    EXPECT_TRUE(minute >= 5 || !unanswered.done());
+    auto easy = ask(2, "easy", answer);
+    in.run_for(60s);
+  }
+  ASSERT_TRUE(unanswered.done());
+  EXPECT_EQ(unanswered.result(), errc::closed);
+}
+
 TEST_F(mesh_calls_test, a_question_without_a_limit_ends_after_90_s_in_which_nothing_is_answered_or_moves) {
   in.run_for(1s);
   byte_buffer answer;

@@ -65,8 +65,9 @@ class basic_mesh_calls {
 
  private:
   struct waiting {
-    waiting(Env& env, node_id to, byte_buffer& into) : asked(to), answer(into), until(env) {}
+    waiting(Env& env, node_id to, byte_buffer& into) : asked(to), began(env.now()), answer(into), until(env) {}
     const node_id asked;
+    const time_point began;
     byte_buffer& answer;
     typename Env::timer until;  // cancelled when the request is answered or lost
     bool is_answered = false;
@@ -80,6 +81,8 @@ class basic_mesh_calls {
 
   // For a call without a limit. It exceeds what the largest record needs of a slow link.
   static constexpr duration silence_limit = std::chrono::seconds(90);
+  // On a busy connection, a lost reply shows only in that later calls are answered.
+  static constexpr duration overtaken_limit = std::chrono::minutes(5);
 
   // A frame's id is a counter, and above it the limit in milliseconds: 0 if it is not stated, all ones for none.
   static constexpr int counter_bits = 40;
@@ -108,6 +111,7 @@ class basic_mesh_calls {
   std::map<std::uint64_t, waiting*> waiting_;
   std::uint64_t last_ = 0;
   time_point answered_at_{};
+  std::map<node_id, time_point> newest_answered_;  // when that call began
   task_group answering_;
   gate callers_;
 };
@@ -166,7 +170,8 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
     const error_code woken = co_await self.until.wait();
     if (woken || deadline != time_point::max()) break;
     heard = std::max(answered_at_, mesh_.link_to(whom).flowed_at());
-    if (env_.now() - heard >= silence_limit) self.is_lost = true;
+    if (env_.now() - heard >= silence_limit || newest_answered_[whom] >= self.began + overtaken_limit)
+      self.is_lost = true;
   }
   if (self.is_answered) co_return error_code();
   if (self.is_lost) co_return errc::closed;
@@ -206,6 +211,8 @@ awaitable<void> basic_mesh_calls<Env>::on_answer(node_id from, const frame_view&
   found->second->answer.append(frame.payload);
   found->second->is_answered = true;
   answered_at_ = env_.now();
+  time_point& newest = newest_answered_[from];
+  newest = std::max(newest, found->second->began);
   found->second->until.cancel();
 }
 
