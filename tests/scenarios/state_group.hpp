@@ -96,6 +96,7 @@ struct group {
     };
     const std::shared_ptr<process> self(
         new process{env, {{}, mine.error, in.on_apply, in.ballast}, nullptr, task_group(env.get_executor()), id});
+    if (in.snapshot_time != 0s) self->machine.during_snapshot = [&] { return sleep_for(env, in.snapshot_time); };
     self->member = co_await Way::member::open(env, own, self->machine);
     mine.running = self;
     self->jobs.spawn(serve(env, *self->member, own.members.at(id)));
@@ -166,6 +167,7 @@ struct group {
   bool is_writing = true;
   std::size_t padding = 0;  ///< of each command
   std::size_t ballast = 0;  ///< of each snapshot
+  duration snapshot_time{0};
   std::uint64_t commands = 0;
   std::map<std::uint64_t, std::uint64_t> acknowledged;  ///< each command's result
   std::set<std::uint64_t> refused;

@@ -1,6 +1,6 @@
 // The life of a group of three members, as far as it is the same under a leader with followers and under the sequencer:
-// faults, and emptied, older, foreign, stalled and full disks. After each procedure the checker judges what the clients
-// saw.
+// faults, and emptied, older, foreign, stalled and full disks, also with slow links and slow snapshots. After each
+// procedure the checker judges what the clients saw.
 #pragma once
 
 #include "scenarios.hpp"
@@ -27,6 +27,7 @@ class life : public group<Way> {
       for (node_id id = 1; id <= 3; ++id) {
         if (!backups_.contains(id) || random_.chance(0.3)) backups_[id] = machine(id).storage.process_crash();
       }
+      if (lasting_rate_ != 0) this->set_links(lasting_rate_, lasting_round_trip_);
       this->is_writing = random_.chance(0.9);
       pass_up_to(2s);
       const auto& [name, procedure] = procedures_[random_.below(procedures_.size())];
@@ -48,6 +49,12 @@ class life : public group<Way> {
     options.snapshots.keep_log_bytes = random_.chance(0.5) ? 1 : 16 << 10;
     options.snapshots.piece_bytes = std::size_t{256} << random_.below(8);
     options.checks.period = 2s;
+    sim::random_stream slowness = run.random("slowness");
+    if (slowness.chance(0.3)) this->snapshot_time = std::chrono::milliseconds(slowness.below(1500));
+    if (slowness.chance(0.3)) {
+      lasting_rate_ = std::uint64_t{125'000} << slowness.below(3);
+      lasting_round_trip_ = std::chrono::milliseconds(slowness.below(300));
+    }
     this->load = std::chrono::milliseconds(80 + random_.below(300));
     this->now = [&run] { return run.in().elapsed(); };
     this->on_apply = [this](const raft::entry& next) {
@@ -116,6 +123,10 @@ class life : public group<Way> {
     };
     for (int helped = 0; !works(); ++helped) run_.require(helped < 3 && help(), "the group does not work" + reasons());
     this->is_writing = false;
+    for (node_id id = 1; id <= 3; ++id) {
+      if (at(id)) this->begin_writes(id, 1, duration::max());  // no member may be stuck while the others write
+    }
+    run_.in().run_for(50ms);
     const bool agrees = comes_true([&] { return this->calls.use_count() == 1 && this->agrees(); }, 60s);
     run_.require(agrees, "the members do not agree" + reasons());
     std::erase_if(this->acknowledged, [&](const auto& write) {
@@ -275,7 +286,8 @@ class life : public group<Way> {
     machine(restarted).crash();
     pass_up_to(2s);
     start(restarted);
-    run_.require(comes_true([&] { return this->calls.use_count() == 1; }, 40s), "calls wait for room without end");
+    const duration limit = 40s + 60 * (2 * this->snapshot_time + lasting_round_trip_);  // if only one fits at a time
+    run_.require(comes_true([&] { return this->calls.use_count() == 1; }, limit), "calls wait for room without end");
     this->padding = 0;
     for (node_id id = 1; id <= 3; ++id) machine(id).storage.set_capacity(UINT64_MAX);
   }
@@ -297,6 +309,8 @@ class life : public group<Way> {
   }
 
   duration apply_time_{0};
+  std::uint64_t lasting_rate_ = 0;  // of the links during the procedures; 0: they are fast
+  duration lasting_round_trip_{0};
   std::map<node_id, sim::disk> backups_;
   std::vector<std::function<bool(std::uint64_t)>> excuses_;
   std::uint64_t settled_ = 0;  // the writes up to this one have been judged
