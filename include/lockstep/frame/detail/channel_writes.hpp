@@ -48,7 +48,9 @@ inline void channel_state<Env, Stream>::finish_write(error_code ec, std::size_t 
   parked::batch woken;
   queue_.sent(bytes, [&woken](send_queue::reference& sent) { wake(sent, {}, woken); });
   if (ec) end_sending(ec, woken);
-  if (!ec && !queue_.empty()) ++liveness_.resumed_writes;
+  // A stream may take a probe in pieces without any help from its peer.
+  constexpr std::size_t probe_bytes = 64;
+  if (!ec && (queue_.has_references() || queue_.owned_bytes() > probe_bytes)) ++liveness_.resumed_writes;
   if (!ec && closing) renew_limit(options.close_timeout);
   write_and_collect(woken);
   {
