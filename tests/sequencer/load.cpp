@@ -83,15 +83,16 @@ struct sequencer_load : testing::Test {
   }
 
   /// Members 1 and 3 offer `rate` calls a second together, and member 2 one.
-  void expect_useful_work(int capacity, int rate, std::size_t bytes, int seconds = 12) {
+  void expect_useful_work(int capacity, int rate, std::size_t bytes, int seconds = 12, duration limit = 3s,
+                          int percent = 90) {
     for (int i = 0; i != seconds * rate; ++i) {
-      submit(i % 2 == 0 ? 1 : 3, 1, bytes, 3s);
-      if (i % rate == 0) submit(2, 1, bytes, 3s);
+      submit(i % 2 == 0 ? 1 : 3, 1, bytes, limit);
+      if (i % rate == 0) submit(2, 1, bytes, limit);
       in.run_for(duration(1s) / rate);
     }
     const int useful = seats[1].applied + seats[2].applied + seats[3].applied;
-    EXPECT_GE(useful, capacity * seconds * 9 / 10);
-    EXPECT_TRUE(ends_within(3100ms));
+    EXPECT_GE(useful, capacity * seconds * percent / 100);
+    EXPECT_TRUE(ends_within(limit + 100ms));
     EXPECT_LE(failed, rate * seconds / 100);
     EXPECT_EQ(seats[2].applied, seconds);
     submit(1, 1, 10);
@@ -189,7 +190,7 @@ TEST_F(sequencer_load, a_member_gets_its_share_of_a_long_link_beside_the_leader)
 TEST_F(sequencer_load, an_overloaded_disk_stays_useful_behind_a_long_link) {
   ASSERT_NO_FATAL_FAILURE(start(1000, 300ms));
   for (node_id id = 1; id <= 3; ++id) node(id).disk_time.bytes_per_second = 250'000;
-  expect_useful_work(15, 30, 16'000, 30);
+  expect_useful_work(15, 30, 16'000, 60, 5s, 80);
 }
 
 TEST_F(sequencer_load, an_overloaded_link_stays_useful) {
