@@ -210,6 +210,11 @@ class basic_node : lockstep::detail::core_host<effects> {
     leader_epoch reported;                // to the program
   };
 
+  // A follower's core keeps the leader of its epoch when the election has lost it.
+  [[nodiscard]] bool has_lost_leader() const {
+    return core_->role() == role::follower && leaders_.elected && leaders_.elected->leader == 0;
+  }
+
   // Opening, running and closing: detail/node_lifetime.hpp.
   basic_node(Env& env, node_options options, program& around, files& opened);
   static awaitable<std::exception_ptr> try_open(Env& env, const node_options& options, program& around, files& opened,

@@ -227,7 +227,10 @@ awaitable<void> basic_node<Env>::start() {
 template <environment Env>
 awaitable<void> basic_node<Env>::deliver_all_old() {
   replays_ = true;
-  while (delivered().index < core_->delivered()) co_await deliver_old(core_->delivered());
+  while (delivered().index < core_->delivered()) {
+    co_await deliver_old(core_->delivered());
+    co_await asio::post(env_.get_executor(), use_awaitable);  // yields
+  }
   replays_ = false;
 }
 
@@ -315,7 +318,7 @@ std::string basic_node<Env>::why_not_ready() const {
     for (const node_id id : core_->awaited()) text += "; node " + std::to_string(id) + " has not answered";
     return text;
   }
-  if (core_->leader() == 0) return "no leader";
+  if (core_->leader() == 0 || has_lost_leader()) return "no leader";
   if (delivered().index < core_->ever_delivered()) return "this node replays its log";
   if (delivered().index < core_->bound() && lag_.lags(env_.now())) return "this node lags behind the order";
   const bool lacks_order = options_.core.quorum_acks && core_->hard().accepted != core_->epoch();

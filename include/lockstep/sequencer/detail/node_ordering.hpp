@@ -33,8 +33,7 @@ awaitable<outcome> basic_node<Env>::submit_as(admission is, submission of, durat
     if (!pass.is_admitted()) co_return outcome{submit_status::overloaded, 0};
   }
   constexpr std::size_t short_bytes = 1024;  // a longer message would delay the takeover
-  const bool lacks_leader = core_->awaits_takeover() ||
-                            (core_->role() == role::follower && leaders_.elected && leaders_.elected->leader == 0);
+  const bool lacks_leader = core_->awaits_takeover() || has_lost_leader();
   if (of.payload.size() > short_bytes && lacks_leader && can_submit(of)) {
     co_return outcome{submit_status::not_leader, 0};
   }
