@@ -113,6 +113,16 @@ TYPED_TEST(own_stream, a_branch_that_catches_the_end_wins_against_its_timeout) {
   EXPECT_EQ(std::get<0>(first), asio::error::eof);
 }
 
+TYPED_TEST(own_stream, a_receive_with_a_limit_tells_a_timeout_from_a_frame_and_from_the_end) {
+  const auto receive_for = [this](duration limit) { return test::run(this->io, this->far->receive_for(limit)); };
+  EXPECT_FALSE(receive_for(0s));
+  EXPECT_FALSE(receive_for(1ms));
+  ASSERT_TRUE(this->near->try_send(1, 1, as_bytes("late")));
+  EXPECT_EQ(as_text(receive_for(duration::max()).value().payload), "late");
+  this->near->abort();
+  EXPECT_EQ(test::error_of([&] { receive_for(1h); }), asio::error::eof);
+}
+
 TYPED_TEST(own_stream, carries_a_log_to_its_copy) {
   const e2e::temp_dir dir;
   const auto log = test::run(this->io, append_log::open(this->env, dir / "log")).log;

@@ -22,6 +22,7 @@
 // - Senders are served in the order of their calls, with no other fairness.
 #pragma once
 
+#include "lockstep/async/detail/cancellation_point.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/frame/codec.hpp"
@@ -30,6 +31,7 @@
 
 #include <cassert>
 #include <memory>
+#include <optional>
 #include <span>
 #include <utility>
 
@@ -120,6 +122,10 @@ class basic_channel {
   /// Cancellation: nothing is lost; receive again.
   awaitable<frame_view> receive();
 
+  /// Like receive(), but returns nothing if no whole frame has arrived within `limit`. The channel stays usable, and
+  /// keeps the part that has arrived.
+  awaitable<std::optional<frame_view>> receive_for(duration limit);
+
   /// Returns the complete frames that have arrived, at most 512. Waits for one if there is none.
   /// The span and the payloads are valid until the next receive, receive_batch or try_receive.
   /// Cancellation: nothing is lost; receive again.
@@ -164,6 +170,13 @@ class basic_channel {
 
   /// Returns a counter that shows the peer is alive. It rises when bytes arrive or a blocked stream makes progress.
   [[nodiscard]] std::uint64_t signs_of_life() const noexcept { return state_->signs_of_life(); }
+
+  /// Replaces these two options. Call it after the handshake.
+  void set_timeouts(duration idle_timeout, duration keepalive) {
+    state_->options.idle_timeout = idle_timeout;
+    state_->options.keepalive = keepalive;
+    state_->watch_silence();
+  }
 
   /// From now on, sends receipts while a frame arrives slowly. The system's buffers can hide many seconds of a transfer
   /// from its sender, who would take them for silence. Call it after the handshake, if the peer keeps receiving.
@@ -398,6 +411,26 @@ awaitable<frame_view> basic_channel<Env, Stream>::receive() {
     co_await waiter.wait(state_->executor, state_->receiver);
     // An error means cancellation or a failed channel, which may already be destroyed.
     if (waiter.result()) throw system_error(waiter.result(), "receive");
+  }
+}
+
+template <class Env, class Stream>
+awaitable<std::optional<frame_view>> basic_channel<Env, Stream>::receive_for(duration limit) {
+  const typename state::receive_limit timed(state_, limit);
+  state& self = *timed.self;
+  for (bool is_late = false;;) {
+    frame_view frame;
+    const auto arrived = self.take_frame(frame);
+    if (arrived == state::arrival::frame) co_return frame;
+    if (arrived == state::arrival::failure) self.throw_error(self.reason_for_receiver());
+    if (is_late) co_return std::nullopt;
+    self.start_read();
+    timed.arm();
+    detail::parked waiter;
+    co_await waiter.wait(self.executor, self.receiver);
+    if (waiter.result()) self.throw_error(waiter.result());
+    co_await detail::cancellation_point();
+    is_late = self.env.now() >= timed.deadline;
   }
 }
 

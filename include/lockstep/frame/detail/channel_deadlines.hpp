@@ -1,5 +1,5 @@
-// A channel's deadlines: the handshake and close limits, send deadlines, the idle timeout and keepalives. One alarm
-// serves all of them.
+// A channel's deadlines: the handshake and close limits, those of sends and receives, the idle timeout and keepalives.
+// One alarm serves all of them.
 #pragma once
 
 #include "lockstep/frame/detail/channel_state.hpp"
@@ -21,6 +21,7 @@ inline void channel_state<Env, Stream>::watch_silence() {
       (liveness_.interval.count() == 0 || options.keepalive / 2 < liveness_.interval)) {
     liveness_.interval = options.keepalive / 2;
   }
+  liveness_.next_check = never;
   if (liveness_.interval.count() == 0) return;
   liveness_.reads.idle_since = liveness_.writes.idle_since = env.now();
   liveness_.next_check = saturating_add(liveness_.reads.idle_since, liveness_.interval);
@@ -39,7 +40,11 @@ inline time_point channel_state<Env, Stream>::sweep(time_point now) {
     liveness_.next_check = saturating_add(now, liveness_.interval);
     if (!check_silence(now)) return never;
   }
-  return std::min({limit_.deadline, liveness_.next_check, sweep_senders(now)});
+  if (now >= wakes_receiver_at_) {
+    wakes_receiver_at_ = never;
+    release_receiver({});
+  }
+  return std::min({limit_.deadline, wakes_receiver_at_, liveness_.next_check, sweep_senders(now)});
 }
 
 template <class Env, class Stream>

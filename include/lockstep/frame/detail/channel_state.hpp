@@ -45,7 +45,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   }
 
   Env& env;
-  const channel_options options;
+  channel_options options;
   Stream stream;
   const asio::any_io_executor executor;
   peer_info peer;
@@ -213,6 +213,18 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   /// Moves the limit to a later time, because the peer has made progress.
   void renew_limit(duration length) { limit_.deadline = saturating_add(env.now(), length); }
   void lift_limit() noexcept { limit_.deadline = never; }
+
+  /// A local variable of a receive with a limit.
+  struct receive_limit {
+    receive_limit(std::shared_ptr<channel_state> of, duration limit)
+        : self(std::move(of)), deadline(saturating_add(self->env.now(), limit)) {}
+    receive_limit(const receive_limit&) = delete;
+    ~receive_limit() { self->wakes_receiver_at_ = never; }
+    void arm() const { self->alarm_.at(self->wakes_receiver_at_ = deadline); }
+
+    const std::shared_ptr<channel_state> self;
+    const time_point deadline;
+  };
 
   /// Starts the idle timeout and the keepalives.
   void watch_silence();
@@ -386,6 +398,7 @@ class channel_state final : public buffer_donor, public std::enable_shared_from_
   write_coalescing coalescing_;
   end_reasons errors_;
   time_limit limit_;
+  time_point wakes_receiver_at_ = never;
   liveness liveness_;
 };
 
