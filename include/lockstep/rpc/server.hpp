@@ -26,6 +26,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <stdexcept>
 #include <string>
 #include <utility>
 
@@ -92,6 +93,9 @@ class basic_server {
   /// port. Clients select a service by cluster and purpose. Call it before run().
   /// @param identity  only cluster, node, features, settings and admit are used; the rest comes from server_options.
   basic_server& as(channel_options identity);
+  /// The same, and its connections also get the identity's idle_timeout and keepalive. The following calls of on()
+  /// throw invalid_argument for a cluster and purpose that are served already.
+  basic_server& as_member(channel_options identity);
 
   /// Runs `session` for each client with this purpose. Call it before run().
   basic_server& on(std::string purpose, session_type session);
@@ -127,6 +131,7 @@ class basic_server {
     session_type session;                 // empty: rpc
     const rpc_service* service = nullptr;
     rpc_options options;
+    bool has_own_timeouts = false;
     std::size_t reserved = 0;
     std::size_t admitted = 0;  // connections
 
@@ -181,6 +186,7 @@ class basic_server {
   typename Env::acceptor acceptor_;
   const server_options options_;
   std::list<channel_options> others_;  // the identities given to as()
+  bool is_as_member_ = false;          // the last of them
   std::map<service_name, service_entry> services_;
   std::list<connection*> open_;
   std::size_t sessions_ = 0;
@@ -246,14 +252,26 @@ typename Env::acceptor basic_server<Env>::listen(Env& env, const address& where)
 template <class Env>
 basic_server<Env>& basic_server<Env>::as(channel_options identity) {
   others_.push_back(std::move(identity));
+  is_as_member_ = false;
+  return *this;
+}
+
+template <class Env>
+basic_server<Env>& basic_server<Env>::as_member(channel_options identity) {
+  as(std::move(identity));
+  is_as_member_ = true;
   return *this;
 }
 
 template <class Env>
 auto basic_server<Env>::entry_of(std::string purpose) -> service_entry& {
   const channel_options& of = others_.empty() ? options_.channel : others_.back();
-  service_entry& found = services_[{of.cluster, std::move(purpose)}];
+  service_entry& found = services_[{of.cluster, purpose}];
+  if (is_as_member_ && found.of && found.of != &of) {
+    throw std::invalid_argument("two parts serve '" + purpose + "' of cluster '" + of.cluster + "' on one port");
+  }
   found.of = &of;
+  found.has_own_timeouts = is_as_member_;
   return found;
 }
 
@@ -340,6 +358,7 @@ awaitable<void> basic_server<Env>::serve(typename Env::stream stream) {
   std::string text;
   try {
     (void)co_await over.handshake();
+    if (service->has_own_timeouts) over.set_timeouts(service->of->idle_timeout, service->of->keepalive);
     here.in_session = true;
     ++sessions_;
     notify(server_event_kind::opened, over.peer());

@@ -18,7 +18,7 @@
   how class basic_scrubber<Env>;         \
   how class basic_server<Env>;           \
   how class basic_source<Env>;           \
-  how awaitable<void> detail::serve_member(Env&, detail::served_member<Env>, address, server_options)
+  how awaitable<void> detail::serve_parts(Env&, std::vector<detail::served_part<Env>>, address, server_options)
 
 #define LOCKSTEP_DETAIL_RAFT(how, Env)                             \
   how class node_storage::basic_state_file<Env, raft::hard_state>; \
