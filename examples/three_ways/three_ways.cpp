@@ -20,7 +20,7 @@ struct experiment {
   duration last_answer{0}, longest_pause{0};
 };
 
-// --- the three ways: each opens a member, and finds out who leads
+// --- the three ways: each opens a member
 
 template <std::size_t Followers>
 struct by_shipping {
@@ -30,7 +30,6 @@ struct by_shipping {
     made.min_followers = Followers;
     return made;
   }
-  static bool leads(member& self, node_id) { return self.leads(); }
 };
 
 template <bool NeedsMajority>
@@ -41,7 +40,6 @@ struct by_sequencer {
     made.majority_gate = made.quorum_acks = NeedsMajority;
     return made;
   }
-  static bool leads(member& self, node_id id) { return self.node().status().leader == id; }
 };
 
 struct by_raft {
@@ -53,7 +51,6 @@ struct by_raft {
     for (const auto& [each, where] : members) made.members[each] = where.to_string();
     return made;
   }
-  static bool leads(member& self, node_id id) { return self.node().core().leader() == id; }
 };
 
 // --- the same for all: each node has a client that signs the book ten times a second
@@ -61,7 +58,7 @@ struct by_raft {
 template <class Way>
 awaitable<void> sign(sim::env& env, typename Way::member& self, node_id id, sim::simulation& run, experiment& all) {
   while (all.is_open) {
-    if (Way::leads(self, id)) all.leader = id;
+    if (self.leads()) all.leader = id;
     if constexpr (requires { self.promote(); }) {  // the others elect their leaders
       if (all.promoted == id) (void)co_await self.promote();
     }

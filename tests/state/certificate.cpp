@@ -33,9 +33,9 @@ TYPED_TEST(each_real_way, a_member_is_not_ready_while_its_certificate_has_expire
   EXPECT_TRUE(test::run(io, self->apply(as_bytes("x"), 1h)).ok());
 
   certificate->is_expired = true;
-  EXPECT_THAT(TypeParam::not_ready(*self), HasSubstr("certificate"));
+  EXPECT_THAT(self->not_ready(), HasSubstr("certificate"));
   certificate->is_expired = false;
-  EXPECT_EQ(TypeParam::not_ready(*self), "");
+  EXPECT_EQ(self->not_ready(), "");
 
   test::run(io, self->close());
   io.restart();

@@ -49,7 +49,7 @@ struct each_way : testing::Test {
   }
 
   process* at(node_id id) { return running[id].lock().get(); }
-  std::string not_ready(node_id id) { return at(id) ? Way::not_ready(*at(id)->self) : "down"; }
+  std::string not_ready(node_id id) { return at(id) ? at(id)->self->not_ready() : "down"; }
   bool comes_true(const std::function<bool()>& condition) {
     for (int i = 0; i < 3000 && !condition(); ++i) world.run_for(20ms);
     return condition();
@@ -65,7 +65,7 @@ struct each_way : testing::Test {
     for (const node_id id : ids) nodes[id]->crash();
   }
   node_id leader() {
-    const auto leads = [this](node_id id) { return at(id) && Way::leads(*at(id)->self, id); };
+    const auto leads = [this](node_id id) { return at(id) && at(id)->self->leads(); };
     sim::simulation::require(comes_true([&] { return std::any_of(ids.begin(), ids.end(), leads); }), "no leader");
     return *std::find_if(ids.begin(), ids.end(), leads);
   }
@@ -160,6 +160,28 @@ TYPED_TEST_SUITE(each_way, three_ways);
 
 // --- limits and readiness
 
+TYPED_TEST(each_way, metrics_have_the_same_names) {
+  this->start_and_write();
+  const auto value = [this](node_id id, const std::string& name) {
+    const std::string text = this->at(id)->self->metrics_text();
+    const std::string line = text.substr(text.find("\nlockstep_" + name + "{"));
+    return std::stoull(line.substr(line.find(' ')));
+  };
+  const node_id leader = this->leader();
+  for (const node_id id : ids) {
+    EXPECT_EQ(value(id, "is_leader"), id == leader ? 1U : 0U);
+    for (const char* name : {"has_leader", "ready", "term"}) EXPECT_GE(value(id, name), 1U) << name;
+    for (const char* name : {"trouble", "diverged", "repairs_total", "snapshot_index"})
+      EXPECT_EQ(value(id, name), 0U) << name;
+    EXPECT_GE(value(id, "applied_index"), std::max(value(id, "equal_index"), 3ULL));
+  }
+  this->nodes[leader]->disk_time.stalled_until = this->world.elapsed() + 20s;
+  (void)this->apply(leader, 500ms);
+  this->world.run_for(4s);
+  EXPECT_EQ(value(leader, "trouble"), 1U);
+  EXPECT_EQ(value(leader, "ready"), 0U);
+}
+
 TYPED_TEST(each_way, apply_keeps_its_limit_when_the_disks_stall) {
   this->start_and_write();
   const node_id leader = this->leader(), follower = this->follower();
@@ -168,6 +190,14 @@ TYPED_TEST(each_way, apply_keeps_its_limit_when_the_disks_stall) {
   this->expect_timeout(follower);
   this->world.run_for(25s);
   this->write(leader);
+}
+
+TYPED_TEST(each_way, an_isolated_follower_is_not_ready) {
+  this->start_and_write();
+  const node_id follower = this->follower();
+  this->world.net().isolate(*this->nodes[follower]);
+  this->world.run_for(8s);
+  EXPECT_NE(this->not_ready(follower), "");
 }
 
 TYPED_TEST(each_way, apply_keeps_its_limit_on_an_isolated_member) {

@@ -55,8 +55,6 @@ struct by_raft {
     made.snapshot_after_bytes = given.snapshots.snapshot_after_bytes;
     return made;
   }
-  static bool leads(auto& self, node_id id) { return self.node().core().leader() == id; }
-  static std::string not_ready(auto& self) { return self.node().status().not_ready; }
 };
 
 struct by_sequencer {
@@ -73,8 +71,6 @@ struct by_sequencer {
     made.snapshots = given.snapshots;
     return made;
   }
-  static bool leads(auto& self, node_id id) { return self.node().status().leader == id; }
-  static std::string not_ready(auto& self) { return self.not_ready(); }
 };
 
 struct by_shipping {
@@ -92,8 +88,6 @@ struct by_shipping {
     made.snapshots = given.snapshots;
     return made;
   }
-  static bool leads(auto& self, node_id) { return self.leads(); }
-  static std::string not_ready(auto& self) { return self.not_ready(); }
 };
 
 using three_ways = testing::Types<by_raft, by_sequencer, by_shipping>;

@@ -14,10 +14,8 @@ namespace lockstep::raft {
 
 /// Describes `damage` in one line for an operator.
 inline std::string warning_of(const refill_begun& damage) {
-  std::string text = std::string(damage.what()) + "; the group refills this node. Check its disk";
-  const auto is_control = [](char each) { return static_cast<unsigned char>(each) < ' ' || each == '\x7f'; };
-  std::replace_if(text.begin(), text.end(), is_control, '?');
-  return text;
+  return lockstep::detail::without_controls(std::string(damage.what()) +
+                                            "; the group refills this node. Check its disk");
 }
 
 /// Runs `start`, and runs it again whenever it throws refill_begun.

@@ -112,6 +112,10 @@ class basic_member_base : basic_leader_route<Env> {
   /// An exception stops the member, unless it is a system_error after the leadership has ended.
   void while_leading(std::function<awaitable<void>()> work) { leaders_work_.push_back(std::move(work)); }
 
+  /// A deposed leader notices late.
+  [[nodiscard]] bool leads() const { return node_->core().role() == role::leader; }
+  /// Why clients should use another member. Empty: this one is ready.
+  [[nodiscard]] std::string not_ready() const { return node_->status().not_ready; }
   /// See raft::metrics_text().
   [[nodiscard]] std::string metrics_text() const {
     return raft::metrics_text(node_->status(), machine_.sessions.table->size(), node_->vitals());

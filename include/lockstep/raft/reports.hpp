@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/ids.hpp"
+#include "lockstep/base/member_event.hpp"
 #include "lockstep/env/env.hpp"
 
 #include <optional>
@@ -10,14 +11,7 @@
 
 namespace lockstep::raft {
 
-/// A change that an operator wants to know of. See member_options::on_event.
-struct member_event {
-  enum class about : std::uint8_t { leader, peer, refusal, snapshot, upgrade, divergence, own_trouble, removal };
-
-  about is = about::leader;
-  bool is_trouble = false;  ///< log it as a warning
-  std::string text;         ///< one human-readable line, without control characters
-};
+using lockstep::member_event;
 
 /// How the members of a group compare their results and states; see docs/changing.md.
 struct check_options {

@@ -166,6 +166,10 @@ class service_member {
   void while_leading(std::function<awaitable<void>()> work) { member_->while_leading(std::move(work)); }
 
   [[nodiscard]] node_status status() const { return member_->node().status(); }
+  /// A deposed leader notices late.
+  [[nodiscard]] bool leads() const { return member_->leads(); }
+  /// Why clients should use another member. Empty: this one is ready.
+  [[nodiscard]] std::string not_ready() const { return member_->not_ready(); }
   /// See raft::metrics_text().
   [[nodiscard]] std::string metrics_text() const { return member_->metrics_text(); }
   /// Compares the whole states of all members; see basic_node::check_state().

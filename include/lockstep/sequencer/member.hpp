@@ -7,12 +7,7 @@
 //   } out;
 //   sequencer::member_options options("lines", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
 //   const auto member = co_await sequencer::member::open(env, options, out);
-//   lockstep::server_options serving;
-//   serving.channel = member->hello();
-//   lockstep::server server(env, options.members.at(1), serving);
-//   member->serve_on(server);
-//   group.spawn(server.run());
-//   group.spawn(member->run());
+//   group.spawn(serve(env, *member, options.members.at(1)));
 //   const sequencer::outcome done = co_await member->say(as_bytes("hello"), 5s);    // ordered exactly once
 // @endcode
 //
@@ -23,10 +18,13 @@
 #include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/task_group.hpp"
+#include "lockstep/base/member_event.hpp"
 #include "lockstep/election/elector.hpp"
+#include "lockstep/env/detail/member_metrics.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/membership/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
+#include "lockstep/rpc/serve.hpp"
 #include "lockstep/rpc/server.hpp"
 #include "lockstep/sequencer/detail/guarantees.hpp"
 #include "lockstep/sequencer/node.hpp"
@@ -84,7 +82,15 @@ struct member_options {
 
   node_options ordering;               ///< limits, the log, and `has`; the rest is filled in
   election::elector_options electing;  ///< hooks, and a different failure detector; the rest is filled in
+
+  /// Called on the environment's executor. It must not throw or destroy the member.
+  std::function<void(const member_event&)> on_event;
 };
+
+template <environment Env>
+class basic_gateway;
+template <environment Env>
+class basic_state_member;
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
@@ -100,6 +106,14 @@ class basic_member : program, order_route {
   /// Cancellation: closes what it has opened, and throws operation_aborted.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to,
                                                        detail::kept_state<Env>* state = nullptr);
+  /// For a member that only serves clients; see sequencer/gateway.hpp.
+  static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options) {
+    struct no_program final : receiver {
+      void deliver(const delivered& /*next*/) override {}
+    };
+    static no_program none;
+    return open(env, std::move(options), none);
+  }
   basic_member(const basic_member&) = delete;
 
   /// The server's handshake options: this member's identity and admission rule. They must not outlive the member.
@@ -121,6 +135,17 @@ class basic_member : program, order_route {
   /// @throws system_error: record_too_large. Cancellation: as a timeout.
   awaitable<outcome> say(bytes_view payload, duration limit = duration::max());
 
+  /// A deposed leader notices late.
+  [[nodiscard]] bool leads() const { return !gate_.is_closed() && ordering_->core().role() == role::leader; }
+  /// Why clients should use another member. Empty: this one is ready.
+  [[nodiscard]] std::string not_ready() const {
+    return gate_.is_closed() ? "this node is closed" : ordering_->status().not_ready;
+  }
+  /// Prometheus text; docs/embedding.md has the names.
+  [[nodiscard]] std::string metrics_text() const {
+    return metrics(not_ready(), false).text_with(vitals_of(env_, ordering_->log().directory()));
+  }
+
   [[nodiscard]] node_type& node() noexcept { return *ordering_; }
   [[nodiscard]] const node_type& node() const noexcept { return *ordering_; }
   [[nodiscard]] elector_type& elector() noexcept { return *elector_; }
@@ -135,6 +160,9 @@ class basic_member : program, order_route {
   [[nodiscard]] const std::vector<node_id>& waits_for() const noexcept { return missing_; }
 
  private:
+  friend basic_gateway<Env>;
+  friend basic_state_member<Env>;
+
   // A say() that waits. Its frame may be destroyed after the member, with the executor.
   struct waiting_call {
     explicit waiting_call(Env& env) : done(env) {}
@@ -159,6 +187,12 @@ class basic_member : program, order_route {
   void on_connections_changed();
   void warn(const std::string& text) const {
     if (options_.ordering.on_damage) options_.ordering.on_damage(text);
+    lockstep::detail::report_event(options_.on_event, member_event::about::own_trouble, true, text);
+  }
+  [[nodiscard]] lockstep::detail::member_metrics metrics(const std::string& why_not_ready, bool is_full) const;
+  awaitable<error_code> wait_for_delivery(time_point deadline) {
+    is_delivery_awaited_ = true;
+    return deliveries_.wait(deadline);
   }
 
   // detail/member_election.hpp
@@ -181,19 +215,34 @@ class basic_member : program, order_route {
   [[nodiscard]] bool would_found_second_group() const;
 
   // The node's events go to the receiver, and its messages go over the mesh.
-  void deliver(const delivered& next) override { to_.deliver(next); }
+  void deliver(const delivered& next) override {
+    to_.deliver(next);
+    if (std::exchange(is_delivery_awaited_, false)) deliveries_.notify_all();
+  }
   void taken_back(index_t keep) override { to_.taken_back(keep); }
-  void truncating(index_t first, index_t last) override { to_.truncating(first, last); }
+  void truncating(index_t first, index_t last) override {
+    if (first <= ordering_->delivered().index) {
+      lockstep::detail::report_event(options_.on_event, member_event::about::divergence, true,
+                                     "the applied commands from " + std::to_string(first) + " on leave the order");
+    }
+    to_.truncating(first, last);
+  }
   bool post(const message& of) override {
     return data_->post(of.to, static_cast<std::uint8_t>(mesh_kind::sequencer), 0, encoded_message(of).parts());
   }
   [[nodiscard]] mesh_link link_to(node_id other) const override { return data_->link_to(other); }
   void answered(const answer& of) override { to_.answered(of); }
-  void led_by(node_id leader, epoch_t epoch) override { to_.led_by(leader, epoch); }
+  void led_by(node_id leader, epoch_t epoch) override {
+    lockstep::detail::report_leader(options_.on_event, leader, epoch);
+    to_.led_by(leader, epoch);
+  }
   void refused_leader(node_id leader, epoch_t epoch, const error_code& why) override {
     to_.refused_leader(leader, epoch, why);
   }
   void saved_records(index_t first, index_t last, const std::string& path) override {
+    lockstep::detail::report_event(
+        options_.on_event, member_event::about::divergence, false,
+        "records " + std::to_string(first) + " to " + std::to_string(last) + " are saved in " + path);
     to_.saved_records(first, last, path);
   }
   void lost_records(const std::string& why) override { to_.lost_records(why); }
@@ -233,6 +282,8 @@ class basic_member : program, order_route {
   std::size_t unchecked_ = 0;  // pending calls
   std::vector<node_id> missing_;
   timed_waits<Env> gathering_;  // notified when a member appears or disappears
+  timed_waits<Env> deliveries_{env_};
+  bool is_delivery_awaited_ = false;
   bool is_disk_full_ = false;
   bool has_made_way_ = false;  // it has stepped down once since its disk became full
   bool hears_leader_ = false;  // a leader's message has arrived, perhaps before the elector runs
@@ -304,6 +355,7 @@ awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
   check_stored_guarantees();
   node_options ordering = options_.ordering;
   ordering.channel.settings = guarantees_.text();
+  ordering.on_damage = [this](const std::string& text) { warn(text); };
   ordering.core.id = options_.id;
   ordering.core.quorum_acks = options_.quorum_acks;
   // A mesh reports its losses, so this need not be shorter than a long round trip.
@@ -383,6 +435,16 @@ void basic_member<Env>::make_membership() {
     if (also) also(now);
   };
   membership_.emplace(env_, std::move(belonging), nodes_, *elector_);
+}
+
+template <environment Env>
+lockstep::detail::member_metrics basic_member<Env>::metrics(const std::string& why_not_ready, bool is_full) const {
+  const node_status now = ordering_->status();
+  lockstep::detail::member_metrics all(options_.cluster, options_.id);
+  all.add_role(leads(), now.leader != 0 && !ordering_->has_lost_leader(), now.epoch, why_not_ready);
+  const bool is_stalled = ordering_->disk_wait() >= lockstep::detail::disk_patience;
+  all.add_log(now.delivered.index, is_full || is_stalled || !now.trouble.empty(), now.repairs);
+  return all;
 }
 
 template <environment Env>

@@ -25,8 +25,6 @@ struct state_options : member_options {
 
   compaction_options snapshots;
   raft::check_options checks;
-  /// Called on the environment's executor. It must not throw or destroy the member.
-  std::function<void(const raft::member_event&)> on_event;
 };
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
@@ -93,10 +91,16 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_return failed;
   }
 
+  /// A deposed leader notices late.
+  [[nodiscard]] bool leads() const { return member_->leads(); }
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() {
     if (!snapshots_.is_in_step()) return "this node restores its state";
-    return machine_.not_ready(member_->node().status().not_ready);
+    return machine_.not_ready(member_->not_ready());
+  }
+  /// Prometheus text; docs/embedding.md has the names.
+  [[nodiscard]] std::string metrics_text() {
+    return machine_.metrics_text(member_->metrics(not_ready(), machine_.room().is_full()), snapshots_);
   }
   /// The last command applied.
   [[nodiscard]] position at() const override { return machine_.at(); }
@@ -125,7 +129,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
         if (!saved_to.empty()) self.env_.remove(saved_to, ignored);  // the log keeps them
         throw system_error(errc::diverged, "after record " + std::to_string(common.index));
       }
-      if (!saved_to.empty()) self.saved_records(first, last, saved_to);
+      if (!saved_to.empty()) self.member_->saved_records(first, last, saved_to);
       co_return;
     }
     awaitable<void> snapshot_begin(position last, std::uint64_t size) override {
@@ -158,11 +162,11 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
                  {options_.quorum_acks ? options_.members.size() / 2 + 1 : 1, options_.members.size()}),
         tasks_(env.get_executor()) {
     options_.ordering.has = {};
-    options_.ordering.on_damage = [this](const std::string& text) { report(about::own_trouble, true, text); };
+    options_.ordering.on_damage = {};
   }
 
   void report(about is, bool is_trouble, std::string text) const {
-    if (options_.on_event) options_.on_event({is, is_trouble, std::move(text)});
+    lockstep::detail::report_event(options_.on_event, is, is_trouble, std::move(text));
   }
   duration snapshot_failed() const {
     report(about::snapshot, true,
@@ -183,18 +187,6 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     snapshots_.note_applied(log_format::record_bytes(entry_head_bytes + next.message.payload.size()));
     wake_up_to(next.at.index);
     if (next.at.index > stuck_after_ && snapshots_.partial().name != 0) snapshots_.abandon_install();
-  }
-  void led_by(node_id leader, epoch_t epoch) override {
-    if (leader == 0) return report(about::leader, true, "no leader");
-    report(about::leader, false, "node " + std::to_string(leader) + " leads in epoch " + std::to_string(epoch));
-  }
-  void saved_records(index_t first, index_t last, const std::string& path) override {
-    report(about::divergence, false,
-           "records " + std::to_string(first) + " to " + std::to_string(last) + " are saved in " + path);
-  }
-  void truncating(index_t first, index_t /*last*/) override {
-    if (first > at().index) return;
-    report(about::divergence, true, "the applied commands from " + std::to_string(first) + " on leave the order");
   }
 
   // --- snapshotted_state: the head is the table of senders

@@ -88,10 +88,15 @@ class basic_member final : basic_program<Env> {
   /// @return why writes may be missing; empty: none is. @throws shipping::error; it may be repeated.
   /// Cancellation: ends the wait only; a promotion that has begun goes on.
   awaitable<std::string> promote(bool forces = false) { return node_.promote(forces); }
+  /// Promotes this member whenever it does not lead, until it is cancelled. Refusals and possible losses become events.
+  /// Give it to election::member::while_leading(): two members that run it take the lead from each other.
+  awaitable<void> keep_leading();
 
   [[nodiscard]] bool leads() const { return node_.leads(); }
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() { return machine_.not_ready(node_.not_ready()); }
+  /// Prometheus text; docs/embedding.md has the names.
+  [[nodiscard]] std::string metrics_text();
   /// The last record applied.
   [[nodiscard]] position at() const { return machine_.at(); }
   /// The newest record after which all members had this one's state; 0: none is known.

@@ -116,6 +116,31 @@ void basic_member<Env>::serve_on(basic_server<Env>& by) {
 }
 
 template <environment Env>
+std::string basic_member<Env>::metrics_text() {
+  lockstep::detail::member_metrics all(options_.cluster, options_.id);
+  all.add_role(leads(), leads() || is_following_, node_.latest().epoch, not_ready());
+  all.add_log(at().index, machine_.room().is_full() || node_.write_failure() || !node_.own_trouble().empty(),
+              node_.repairs());
+  return machine_.metrics_text(std::move(all), node_.store().snapshots());
+}
+
+template <environment Env>
+awaitable<void> basic_member<Env>::keep_leading() {
+  for (std::string reported; !closing_.has_begun();) {
+    std::string trouble;
+    try {
+      if (!leads()) trouble = co_await promote();
+    } catch (const error& refusal) {
+      trouble = refusal.what();
+    }
+    if (std::exchange(reported, trouble) != trouble && !trouble.empty()) {
+      lockstep::detail::report_event(options_.on_event, about::leader, true, trouble);
+    }
+    co_await sleep_for(env_, std::chrono::milliseconds(250));
+  }
+}
+
+template <environment Env>
 awaitable<void> basic_member<Env>::run() {
   tasks_.spawn(node_.run());
   tasks_.spawn(machine_.run());

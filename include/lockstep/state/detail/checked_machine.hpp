@@ -3,6 +3,7 @@
 // Each member polls the others' checkpoints. It also holds what both ways need for log time, sessions and limits.
 #pragma once
 
+#include "lockstep/env/detail/member_metrics.hpp"
 #include "lockstep/raft/detail/divergence.hpp"
 #include "lockstep/raft/detail/node/machine.hpp"
 #include "lockstep/raft/group_answer.hpp"
@@ -175,6 +176,11 @@ class checked_machine {
   }
   /// The newest record after which all members had this node's state.
   [[nodiscard]] index_t equal_at() const noexcept { return checks_.equal_at(); }
+  /// Completes the member's metrics.
+  [[nodiscard]] std::string metrics_text(member_metrics all, basic_snapshots<Env>& snapshots) const {
+    all.add_state(snapshots.at().index, equal_at(), !checks_.found().text.empty());
+    return all.text_with(vitals_of(env_, snapshots.log().directory()));
+  }
 
  private:
   using about = raft::member_event::about;

@@ -69,12 +69,8 @@ LOCKSTEP_DECL void member_watcher::report_if_new(about is, std::string& before, 
   if (std::exchange(before, now) != now && !now.empty()) report(is, true, now);
 }
 
-// The text may quote another node.
 LOCKSTEP_DECL void member_watcher::report(about is, bool is_trouble, std::string text) const {
-  std::replace_if(
-      text.begin(), text.end(), [](char each) { return static_cast<unsigned char>(each) < ' ' || each == '\x7f'; },
-      '?');
-  report_({is, is_trouble, std::move(text)});
+  lockstep::detail::report_event(report_, is, is_trouble, std::move(text));
 }
 
 }  // namespace lockstep::raft::detail
