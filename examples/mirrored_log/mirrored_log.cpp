@@ -24,10 +24,8 @@ awaitable<void> write_lines(real::env& env, append_log& log) {
 awaitable<void> original(real::env& env) {
   const auto log = co_await open_log(env, "original");
   catchup_source source(env, *log);
-  server copies(env, original_log, server_options());
-  copies.on("log", [&](channel& to) { return source.serve(to); });
   task_group running(env.get_executor());
-  running.spawn(copies.run());
+  running.spawn(serve(env, original_log, served_as("log", source)));
   running.spawn(write_lines(env, *log));
   co_await running.join_passing_cancellation();
 }
@@ -42,16 +40,10 @@ awaitable<void> print(append_log& log) {
 
 awaitable<void> copy(real::env& env) {
   const auto log = co_await open_log(env, "copy");
-  follower_events unheard;
-  catchup_follower follower(env, *log, unheard);
-  link_options options;
-  options.channel.purpose = "log";
-  options.on_change = [](const link_report& now) {  // why there is no connection, or why the log cannot be followed
-    if (now.state == link_state::waiting) std::cerr << now.text << std::endl;
-  };
-  uplink source(env, original_log, options, [&](channel& from) { return follower.run(from); });  // reconnects by itself
+  catchup::mirror_options options;
+  options.on_event = [](const member_event& event) { std::cerr << event.text << std::endl; };
   task_group running(env.get_executor());
-  running.spawn(source.run());
+  running.spawn(catchup::mirror(env, *log, original_log, options));  // reconnects by itself
   running.spawn(print(*log));
   co_await running.join_passing_cancellation();
 }

@@ -4,5 +4,7 @@
 #include "lockstep/catchup/core.hpp"
 #include "lockstep/catchup/follower.hpp"
 #include "lockstep/catchup/mend.hpp"
+#include "lockstep/catchup/mirror.hpp"
 #include "lockstep/catchup/source.hpp"
 #include "lockstep/log/scrubber.hpp"
+#include "lockstep/rpc/serve.hpp"

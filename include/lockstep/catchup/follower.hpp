@@ -1,4 +1,5 @@
-// follower: keeps a log equal to a source's. The protocol and its decisions are in catchup/core.hpp.
+// [building material] follower: keeps a log equal to a source's. The protocol and its decisions are in
+// catchup/core.hpp.
 //
 //   catchup_follower follower(env, log, events);
 //   // for each connection (see rpc/link.hpp), after its handshake:

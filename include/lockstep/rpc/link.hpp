@@ -1,4 +1,4 @@
-// uplink: an outgoing connection that reconnects.
+// [building material] uplink: an outgoing connection that reconnects.
 //
 // @code
 //   lockstep::uplink to_leader(env, where, options, [](lockstep::channel& up) { return follow(up); });
