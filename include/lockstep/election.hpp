@@ -5,3 +5,4 @@
 #include "lockstep/election/core.hpp"
 #include "lockstep/election/elector.hpp"
 #include "lockstep/election/failure_detector.hpp"
+#include "lockstep/election/member.hpp"

@@ -209,6 +209,8 @@ class core {
   const effects& hear_of_epoch(epoch_t epoch, instant now);
   /// Reports that `epoch` is unusable. This node moves past it, which deposes its leader, wherever that runs.
   const effects& end_epoch(epoch_t epoch, instant now);
+  /// Steps down if this node leads `epoch`. It then has priority 0 until there is a leader again.
+  const effects& resign(epoch_t epoch, instant now);
 
   /// Reports that a long frame to or from `other` made progress at `at`, and may have crowded out its replies. A leader
   /// then stays, although its lease ends as usual. This input has no effects.
@@ -292,6 +294,7 @@ class core {
 
   [[nodiscard]] bool may_campaign() const { return members_.contains(options_.id); }
   [[nodiscard]] epoch_t next_epoch() const noexcept { return std::max(hard_.epoch, seen_) + 1; }
+  [[nodiscard]] std::uint64_t priority() const { return has_resigned_ ? 0 : options_.priority.value_or(options_.id); }
   [[nodiscard]] bool outranked_by(const message& in) const;
   [[nodiscard]] bool hears_majority() const;
   [[nodiscard]] bool is_majority(const quorums::id_set& nodes) const;
@@ -317,6 +320,7 @@ class core {
   quorums::id_set passed_over_;  // higher nodes that did not win in time; a leader or a failed campaign clears it
   // The campaign that has just timed out. On a long link its replies may still come, and then it goes on.
   std::optional<campaigning> overdue_;
+  bool has_resigned_ = false;
   promise promise_;
   instant now_{};
   std::uint64_t random_state_;

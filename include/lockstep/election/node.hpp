@@ -105,6 +105,10 @@ class basic_elector : lockstep::detail::core_host<effects> {
   void hear_of_epoch(epoch_t epoch);
   /// Deposes the leader of `epoch`, which may be this node. See core::end_epoch().
   void end_epoch(epoch_t epoch);
+  /// Steps down soon if this node leads, and lets the others win the next election. It keeps voting.
+  void resign() {
+    post([this, epoch = now_.epoch]() -> const effects& { return core_->resign(epoch, clock()); });
+  }
 
   /// Long frames on `other`, a second mesh between the same nodes, then count as contact with a leader. They do not
   /// extend its lease, so leads() may be false for a while without an election. @param other  must outlive run().

@@ -275,7 +275,7 @@ LOCKSTEP_SEQUENCER_DECL message& core::send(node_id to, message_type type) {
   sent.to = to;
   sent.epoch = hard_.epoch;
   if (type == message_type::election || type == message_type::answer) {
-    sent.priority = options_.priority.value_or(options_.id);
+    sent.priority = priority();
   }
   if (type == message_type::election || type == message_type::probe) sent.round = round_;
   if (options_.leases && (type == message_type::coordinator || type == message_type::heartbeat)) {

@@ -32,6 +32,7 @@ LOCKSTEP_SEQUENCER_DECL void core::begin(instant now) {
 
 LOCKSTEP_SEQUENCER_DECL const effects& core::done() {
   if (options_.leases) resume_held();
+  if (leader() != 0) has_resigned_ = false;
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;
   return effects_;
 }
@@ -158,6 +159,14 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::end_epoch(epoch_t epoch, instant no
   return done();
 }
 
+LOCKSTEP_SEQUENCER_DECL const effects& core::resign(epoch_t epoch, instant now) {
+  begin(now);
+  if (!leads() || epoch != hard_.epoch) return done();
+  has_resigned_ = true;
+  step_down("it resigns");
+  return done();
+}
+
 // --- accessors
 
 LOCKSTEP_SEQUENCER_DECL election::role core::role() const noexcept {
@@ -219,7 +228,7 @@ LOCKSTEP_SEQUENCER_DECL std::string core::broken_rule() const {
 }
 
 LOCKSTEP_SEQUENCER_DECL bool core::outranked_by(const message& in) const {
-  return std::tuple(in.priority, in.from) > std::tuple(options_.priority.value_or(options_.id), options_.id);
+  return std::tuple(in.priority, in.from) > std::tuple(priority(), options_.id);
 }
 
 LOCKSTEP_SEQUENCER_DECL bool core::hears_majority() const {
