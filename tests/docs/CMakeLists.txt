@@ -14,7 +14,7 @@ endfunction()
 
 set(examples "${PROJECT_SOURCE_DIR}/examples")
 set(bin "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
-foreach(example IN ITEMS replicated_counter ordered_lines job_queue thermometer sharded_kv)
+foreach(example IN ITEMS blocks replicated_counter ordered_lines job_queue thermometer sharded_kv)
   lockstep_add_page_test(${example} e2e.${example} "${examples}/${example}/check.sh" "${bin}/${example}")
 endforeach()
 lockstep_add_page_test(mirrored_log e2e.mirrored_log "${examples}/mirrored_log/check.sh" "${bin}/mirrored_log"

@@ -33,6 +33,9 @@ shows docs/simulation.md examples/tickets/tickets.hpp 60
 shows docs/simulation.md examples/tickets/simulated_tickets.cpp 40
 shows docs/shipping.md examples/three_ways/guest_book.hpp 20
 shows docs/sequencer.md examples/ordered_lines/ordered_lines.cpp 115
+shows docs/sequencer.md examples/blocks/exchange.hpp 35
+shows docs/election.md examples/blocks/elected_job.hpp 25
+shows docs/embedding.md examples/blocks/one_port.hpp 40
 
 # Documents say that this state machine takes less than 150 lines.
 lines=$(wc -l <examples/kit/kv/kv.hpp)

@@ -38,18 +38,41 @@ sim::scenario sequencer_cores();     // sequencer_core.cpp
 sim::scenario one_order();           // sequencer.cpp
 sim::scenario shipped_state();       // lifetime_shipping.cpp
 sim::scenario ordered_state();       // lifetime_sequencer.cpp
+sim::scenario elected_work();        // elected_work.cpp
+sim::scenario shared_port();         // shared_port.cpp
+sim::scenario sequencer_clients();   // sequencer_clients.cpp
 sim::scenario repairs();             // repair.cpp
 sim::scenario partitions();          // partition.cpp
 sim::scenario canary();              // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),  damaged_log(),     lost_directory(),  framed_messages(),   remote_calls(),
-          crowded_server(), catch_up(),        city_hall(),       raft_cores(),        raft_sessions(),
-          raft_files(),     raft_group(),      raft_snapshots(),  service_clients(),   sequencer_cores(),
-          one_order(),      repairs(),         election_cores(),  elections(),         partitions(),
-          sharded_store(),  service_changes(), service_on_disk(), raft_upkeeps(),      shipped_state(),
-          ordered_state(),  lifetime(),        chain_lifetime(),  shipping_lifetime(), sequencer_lifetime(),
+  return {appending_log(),   damaged_log(),       lost_directory(),
+          framed_messages(), remote_calls(),      crowded_server(),
+          catch_up(),        city_hall(),         raft_cores(),
+          raft_sessions(),   raft_files(),        raft_group(),
+          raft_snapshots(),  service_clients(),   sequencer_cores(),
+          one_order(),       repairs(),           election_cores(),
+          elections(),       partitions(),        sharded_store(),
+          service_changes(), service_on_disk(),   raft_upkeeps(),
+          shipped_state(),   ordered_state(),     lifetime(),
+          chain_lifetime(),  shipping_lifetime(), sequencer_lifetime(),
+          elected_work(),    shared_port(),       sequencer_clients(),
           canary()};
+}
+
+/// For machines that are named n1, n2…
+inline std::map<node_id, address> numbered_members(node_id count) {
+  std::map<node_id, address> members;
+  for (node_id id = 1; id <= count; ++id) members[id] = address("n" + std::to_string(id), 1);
+  return members;
+}
+
+/// In some runs, all links are slow and long.
+inline void draw_slow_links(sim::simulation& run) {
+  sim::random_stream random = run.random("slow links");
+  if (!random.chance(0.3)) return;
+  run.in().net().options.bytes_per_second = 125'000;
+  run.in().net().options.latency = std::chrono::milliseconds(random.below(100));
 }
 
 /// Small segments, so that short runs roll, recycle and compact them.
