@@ -1,4 +1,4 @@
-// source: ships a log to followers. The protocol and its decisions are in catchup/core.hpp.
+// [building material] source: ships a log to followers. The protocol and its decisions are in catchup/core.hpp.
 //
 //   catchup_source source(env, log);
 //   // for each accepted and handshaken connection:
