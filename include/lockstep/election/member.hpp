@@ -134,7 +134,7 @@ mesh_options basic_member<Env>::for_mesh() const {
                           std::to_string(options_.leader_timeout / std::chrono::milliseconds(1)) + " ms";
   made.channel.admit = [own = made.channel.settings](const peer_info& peer) -> std::optional<refusal> {
     if (peer.settings == own) return std::nullopt;
-    return refusal(errc::remote_failure, "[" + peer.settings + "] differs from [" + own + "]");
+    return refusal(errc::remote_failure, "the election's settings differ: [" + peer.settings + "] and [" + own + "]");
   };
   return made;
 }
