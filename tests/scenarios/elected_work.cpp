@@ -26,16 +26,17 @@ awaitable<void> work(sim::env& env, member_type& self, node_id id, epoch_t token
   }
 }
 
+awaitable<void> stop_later(sim::env& env, task_group& running) {
+  co_await sleep_for(env, std::chrono::milliseconds(env.random() % 60'000));
+  running.cancel();
+}
+
 awaitable<void> take_part(sim::env& env, node_id id, steps& seen) {
   const auto self = co_await member_type::open(env, election::member_options("job", id, seen.members));
   self->while_leading([&](epoch_t token) { return work(env, *self, id, token, seen); });
   task_group running(env.get_executor());
-  const auto stop_later = [&]() -> awaitable<void> {
-    co_await sleep_for(env, std::chrono::milliseconds(env.random() % 60'000));
-    running.cancel();
-  };
   running.spawn(serve(env, *self, seen.members.at(id)));
-  running.spawn(stop_later());
+  running.spawn(stop_later(env, running));
   co_await running.join_passing_cancellation();
 }
 

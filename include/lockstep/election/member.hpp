@@ -72,9 +72,9 @@ class basic_member {
 
   /// These four are for serve(). close() keeps the lease until the work has ended, so the work must not await it.
   [[nodiscard]] channel_options hello() const { return mesh_.hello(); }
-  void serve_on(basic_server<Env>& server) {
-    server.on(purpose, [this](basic_channel<Env>& peer) { return mesh_.serve(peer); });
-    server.reserve(purpose, options_.members.size());
+  void serve_on(basic_server<Env>& port) {
+    port.on(purpose, [this](basic_channel<Env>& peer) { return mesh_.serve(peer); });
+    port.reserve(purpose, options_.members.size());
   }
   awaitable<void> run();
   awaitable<void> close() { return closing_.run(close_parts()); }

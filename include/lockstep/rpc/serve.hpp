@@ -38,11 +38,11 @@ class served_as {
     return made;
   }
   template <class Env>
-  void serve_on(basic_server<Env>& server) const {
+  void serve_on(basic_server<Env>& port) const {
     if constexpr (std::derived_from<Service, rpc_service>) {
-      server.on(purpose_, *service_);
+      port.on(purpose_, *service_);
     } else {
-      server.on(purpose_, [service = service_](basic_channel<Env>& peer) { return service->serve(peer); });
+      port.on(purpose_, [service = service_](basic_channel<Env>& peer) { return service->serve(peer); });
     }
   }
 
@@ -72,7 +72,7 @@ struct served_part {
   explicit served_part(Part& part);
   template <class Service>
   explicit served_part(served_as<Service>&& part)
-      : hello(part.hello()), serve_on([kept = std::move(part)](basic_server<Env>& server) { kept.serve_on(server); }) {}
+      : hello(part.hello()), serve_on([kept = std::move(part)](basic_server<Env>& port) { kept.serve_on(port); }) {}
 
   channel_options hello;
   std::function<void(basic_server<Env>&)> serve_on;
@@ -90,7 +90,7 @@ awaitable<void> serve_parts(Env& env, std::vector<served_part<Env>> parts, addre
 /// last to the first, hands leadership over, which takes at most two seconds, and is closed. The server closes last.
 /// Call it once, instead of the members' run().
 /// @param options  the server's limits and events. Its `channel` comes from the parts, but a larger max_frame_bytes
-/// holds if a part is no member.
+///   holds if a part is no member.
 /// @param parts  members, a sequencer::gateway, or served_as(). They must outlive the call, except for a temporary
 ///   served_as. List a part after those that it uses.
 /// @throws the error that stopped a member, or that of listening; invalid_argument if two parts have the same cluster
@@ -123,11 +123,11 @@ namespace detail {
 template <class Env>
 template <port_user Part>
 served_part<Env>::served_part(Part& part) : hello(part.hello()) {
-  if constexpr (requires(basic_server<Env> & server) { part.serve_on(server); }) {
-    serve_on = [&part](basic_server<Env>& server) { part.serve_on(server); };
+  if constexpr (requires(basic_server<Env> & port) { part.serve_on(port); }) {
+    serve_on = [&part](basic_server<Env>& port) { part.serve_on(port); };
   } else {
-    serve_on = [&part](basic_server<Env>& server) {
-      server.on(part.purpose(), [&part](basic_channel<Env>& from) { return part.serve(from); });
+    serve_on = [&part](basic_server<Env>& port) {
+      port.on(part.purpose(), [&part](basic_channel<Env>& from) { return part.serve(from); });
     };
   }
   if constexpr (requires { part.hand_over(duration()); }) {

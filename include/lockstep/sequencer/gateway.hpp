@@ -25,7 +25,7 @@ class basic_gateway {
     made.node = member_.options_.id;
     return made;
   }
-  void serve_on(basic_server<Env>& server) { server.on(detail::client_calls::purpose, service_); }
+  void serve_on(basic_server<Env>& port) { port.on(detail::client_calls::purpose, service_); }
 
  private:
   using sent_message = detail::client_calls::sent_message;
@@ -92,16 +92,16 @@ awaitable<outcome> basic_gateway<Env>::submit(sent_message sent) {
 // A member without a leader still sends what it has delivered.
 template <environment Env>
 awaitable<void> basic_gateway<Env>::stream_after(position last, rpc_writer<batch>& out, const rpc_request& request) {
-  basic_node<Env>& node = member_.node();
+  basic_node<Env>& ordering = member_.node();
   read_place place;
   for (std::optional<std::uint64_t> compared_at;;) {  // the log's rewinds() when it last had `last`
     co_await request.wait_for_room();
-    const bool can_read = node.settled() && node.delivered().index >= last.index;
-    if (can_read && std::exchange(compared_at, node.log().rewinds()) != node.log().rewinds()) {
+    const bool can_read = ordering.settled() && ordering.delivered().index >= last.index;
+    if (can_read && std::exchange(compared_at, ordering.log().rewinds()) != ordering.log().rewinds()) {
       require_in_order(last);
       place = {};
     }
-    if (!can_read || node.delivered().index == last.index) {
+    if (!can_read || ordering.delivered().index == last.index) {
       require_ready();
       (void)co_await member_.wait_for_delivery(member_.env_.now() + readiness_period);
       continue;

@@ -60,8 +60,8 @@ awaitable<delivered> basic_subscription<Env>::next() {
 template <environment Env>
 awaitable<void> basic_subscription<Env>::fetch() {
   if (!stream_) {
-    const auto member = co_await link_->connect();
-    auto opened = co_await member->open_stream(detail::client_calls::subscribe, last_);
+    const auto peer = co_await link_->connect();
+    auto opened = co_await peer->open_stream(detail::client_calls::subscribe, last_);
     stream_.emplace(std::move(opened));
   }
   std::optional<batch> arrived = co_await stream_->next();

@@ -25,10 +25,10 @@ class client_link {
   /// Cancellation: throws operation_aborted.
   awaitable<std::shared_ptr<basic_rpc_peer<Env>>> connect() {
     if (env_.now() < pauses_until_) co_await sleep_for(env_, pauses_until_ - env_.now());
-    std::shared_ptr<basic_rpc_peer<Env>> member = co_await members_.connection(time_point::max());
-    if (!member) throw system_error(asio::error::operation_aborted);
+    std::shared_ptr<basic_rpc_peer<Env>> peer = co_await members_.connection(time_point::max());
+    if (!peer) throw system_error(asio::error::operation_aborted);
     where_ = members_.where();
-    co_return member;
+    co_return peer;
   }
   /// The member that connect() has returned does not serve this client now.
   void leave(const std::string& why) {
@@ -46,8 +46,8 @@ class client_link {
     std::function<void(const member_event&)> listener;
     std::map<std::string, std::string> reported;  // by address
 
-    void report(const address& member, const std::string& text) {
-      if (std::exchange(reported[member.to_string()], text) == text) return;
+    void report(const address& peer, const std::string& text) {
+      if (std::exchange(reported[peer.to_string()], text) == text) return;
       lockstep::detail::report_event(listener, member_event::about::peer, true, text);
     }
   };
