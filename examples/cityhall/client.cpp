@@ -5,7 +5,7 @@
 #include "kit/load/bench.hpp"
 #include "kit/value_argument.hpp"
 
-#include <lockstep/raft/request_batches.hpp>
+#include <lockstep/service/request_batches.hpp>
 
 #include <fmt/format.h>
 

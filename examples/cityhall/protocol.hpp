@@ -17,7 +17,7 @@ enum method : std::uint32_t {
   watch_method,
   status_method,
   promote_method,
-  put_many_method  ///< a batch of puts, see lockstep/raft/batch_format.hpp; the answers are empty
+  put_many_method  ///< a batch of puts, see lockstep/service/batch_format.hpp; the answers are empty
 };
 
 /// The error codes of the handlers; see rpc_status::remote_code().

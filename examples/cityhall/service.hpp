@@ -7,7 +7,7 @@
 #include "cityhall/replica.hpp"
 #include "cityhall/watch.hpp"
 
-#include <lockstep/raft/batch_format.hpp>
+#include <lockstep/service/batch_format.hpp>
 
 namespace lockstep::cityhall {
 

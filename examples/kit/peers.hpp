@@ -2,7 +2,7 @@
 #pragma once
 
 #include <lockstep/base/address.hpp>
-#include <lockstep/raft/config.hpp>
+#include <lockstep/quorum/config.hpp>
 
 #include <map>
 #include <string>

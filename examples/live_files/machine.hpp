@@ -9,7 +9,7 @@
 #include "live_files/store.hpp"
 #include "live_files/tree.hpp"
 
-#include <lockstep/raft/state_machine.hpp>
+#include <lockstep/state/state_machine.hpp>
 
 #include <functional>
 #include <string>

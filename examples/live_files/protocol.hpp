@@ -1,5 +1,5 @@
-// The rpc methods of a node, beside those of raft/group_calls.hpp and kit/members/exchange.hpp. Structs are written as
-// values (base/values.hpp).
+// The rpc methods of a node, beside those of service/group_calls.hpp and kit/members/exchange.hpp. Structs are written
+// as values (base/values.hpp).
 #pragma once
 
 #include "live_files/history.hpp"

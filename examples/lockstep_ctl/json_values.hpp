@@ -1,7 +1,7 @@
 // Converts between JSON and a service's bytes, along a shape. clients/python/README.md has the mapping.
 #pragma once
 
-#include <lockstep/raft/detail/service/shape.hpp>
+#include <lockstep/service/shape.hpp>
 
 #include <nlohmann/json.hpp>
 

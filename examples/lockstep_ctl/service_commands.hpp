@@ -2,8 +2,8 @@
 #pragma once
 
 #include <lockstep/raft/client.hpp>
-#include <lockstep/raft/detail/service/calls.hpp>
-#include <lockstep/raft/detail/service/service_shape.hpp>
+#include <lockstep/service/detail/calls.hpp>
+#include <lockstep/service/service_shape.hpp>
 
 #include <functional>
 #include <string>

@@ -4,8 +4,8 @@
 #include "prkdb/node/protocol.hpp"
 
 #include <lockstep/flow/admission_queue.hpp>
-#include <lockstep/raft/request_batches.hpp>
 #include <lockstep/rpc/client.hpp>
+#include <lockstep/service/request_batches.hpp>
 
 namespace lockstep::prkdb {
 namespace {

@@ -6,10 +6,10 @@
 //           items: | applied index u64 |, then the pieces of a snapshot of these pairs (kv_codec.hpp)
 //
 // This watch method exists for the raft_ctl and the nodes of older releases. A node also serves the methods of every
-// lockstep group: propose, change, transfer, find_leader and watch (raft/group_calls.hpp).
+// lockstep group: propose, change, transfer, find_leader and watch (service/group_calls.hpp).
 #pragma once
 
-#include <lockstep/raft/group_calls.hpp>
+#include <lockstep/service/group_calls.hpp>
 
 #include <cstdint>
 

@@ -4,7 +4,7 @@
 #include "kit/kv/kv.hpp"
 
 #include <lockstep/env/real.hpp>
-#include <lockstep/raft/feed_watch.hpp>
+#include <lockstep/service/feed_watch.hpp>
 
 #include <optional>
 #include <string>

@@ -2,9 +2,9 @@
 // For many groups in one process, also include lockstep/raft/host.hpp; for futures, lockstep/raft/thread_client.hpp.
 #pragma once
 
+#include "lockstep/quorum/confchange.hpp"
+#include "lockstep/quorum/config.hpp"
 #include "lockstep/raft/client.hpp"
-#include "lockstep/raft/confchange.hpp"
-#include "lockstep/raft/config.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/heal.hpp"
@@ -15,7 +15,7 @@
 #include "lockstep/raft/operators.hpp"
 #include "lockstep/raft/recover.hpp"
 #include "lockstep/raft/service.hpp"
-#include "lockstep/raft/session_command.hpp"
-#include "lockstep/raft/sessions.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
-#include "lockstep/raft/state_machine.hpp"
+#include "lockstep/service/session_command.hpp"
+#include "lockstep/service/sessions.hpp"
+#include "lockstep/state/state_machine.hpp"

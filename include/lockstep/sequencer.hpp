@@ -1,6 +1,7 @@
 // [building material] The sequencer: one leader puts all senders' messages in one order.
 #pragma once
 
+#include "lockstep/election/elector.hpp"
 #include "lockstep/sequencer/client.hpp"
 #include "lockstep/sequencer/codec.hpp"
 #include "lockstep/sequencer/core.hpp"

@@ -2,7 +2,7 @@
 // Replicas that apply the same log agree, even if one starts from a snapshot.
 //
 // Input: a byte that selects the property, then the bytes to decode, or the entries of a log.
-#include "lockstep/raft/sessions.hpp"
+#include "lockstep/service/sessions.hpp"
 
 #include "kit/kv/kv.hpp"
 #include "support/fuzz_input.hpp"

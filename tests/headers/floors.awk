@@ -13,6 +13,11 @@ function floor_of(path,   prefix, best) {
   return floors[best]
 }
 
+function folder_of(path,   parts) {
+  split(path, parts, "/")
+  return parts[2]
+}
+
 FILENAME ~ /floors\.txt$/ {
   if ($0 !~ /^(#|$)/) floors[$2] = $1 + 0
   next
@@ -32,6 +37,13 @@ FNR == 1 { here = floor_of(FILENAME) }
   is_other_block = there >= 3 && (target !~ /^lockstep\/election\// || target ~ /\/elector\.hpp$/)
   if (FILENAME ~ /^lockstep\/election\// && FILENAME !~ /\/elector\.hpp$/ && is_other_block) {
     print FILENAME ":" FNR ": election depends on no other block, but includes " target
+    bad = 1
+  }
+  is_former_path = FILENAME ~ /\/(election\/elector|sequencer\/sequencer)\.hpp$/
+  is_block = FILENAME ~ /^lockstep\/[a-z]+\// && FILENAME !~ /^lockstep\/(sim|compiled)\//
+  is_engine = target ~ /^lockstep\/(raft|sequencer|shipping)[\/.]/
+  if (is_block && !is_former_path && (is_engine && folder_of(target) != folder_of(FILENAME) || target ~ /\/(elector|sequencer)\.hpp$/)) {
+    print FILENAME ":" FNR ": only an engine includes its own headers, such as " target
     bad = 1
   }
 }

@@ -8,7 +8,7 @@ set -euo pipefail
 use_compiler "$1" -std=c++20 -fsyntax-only -DLOCKSTEP_SEPARATE_COMPILATION -isystem "$include"
 
 cat >"$scratch/states.cpp" <<'END'
-#include "lockstep/raft/detail/service/near_misses.hpp"
+#include "lockstep/service/detail/near_misses.hpp"
 using namespace lockstep;
 struct wrong {
   int digest = 0;
@@ -52,7 +52,7 @@ expect 'error: .*needs a public .Answer read('
 expect 'error: .*apply() cannot be a coroutine'
 
 cat >"$scratch/start.cpp" <<'END'
-#include "lockstep/raft/detail/service/machine.hpp"
+#include "lockstep/service/detail/machine.hpp"
 #include <cstdio>
 using namespace lockstep;
 struct state {

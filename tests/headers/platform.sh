@@ -50,7 +50,7 @@ check_link() {
 # The names in a service's shape come from the compiler's own signatures. An unpacked libc++ cannot be linked.
 check_names() {
   cat >"$scratch/names.cpp" <<'END'
-#include "lockstep/raft/detail/service/shape_of.hpp"
+#include "lockstep/service/detail/shape_of.hpp"
 namespace {
 struct cash {};
 template <class T>

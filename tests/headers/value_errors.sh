@@ -65,7 +65,7 @@ for use in "$write $read" "$read"; do
 done
 
 state='class bank { int cents_; }; auto shape = lockstep::raft::detail::shape_of<bank>();'
-errors=$({ echo "#include <lockstep/raft/detail/service/shape_of.hpp>
+errors=$({ echo "#include <lockstep/service/detail/shape_of.hpp>
 $state" | "${compile[@]}" - 2>&1 || true; } | grep 'error: ')
 [[ $errors != *$'\n'* && $errors == *'snapshot() and restore()'* ]] || fail "a state with private members: $errors"
 echo "$1 explains $(wc -l <<<"$cases") types that cannot be encoded"

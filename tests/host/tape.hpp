@@ -1,7 +1,7 @@
 // A state machine that appends each command to a text.
 #pragma once
 
-#include "lockstep/raft/state_machine.hpp"
+#include "lockstep/state/state_machine.hpp"
 
 #include <array>
 #include <functional>

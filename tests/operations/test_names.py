@@ -119,7 +119,7 @@ class Names(Case):
         self.expect("flags", lambda: {at: names for each in PROGRAMS for at, names in self.flags_of(each).items()})
 
     def test_method_numbers(self) -> None:
-        headers = [*page.SOURCE.glob("examples/**/*.hpp"), page.SOURCE / "include/lockstep/raft/group_calls.hpp"]
+        headers = [*page.SOURCE.glob("examples/**/*.hpp"), page.SOURCE / "include/lockstep/service/group_calls.hpp"]
         found: dict[str, set[str]] = {}
         for header in headers:
             parts = header.relative_to(page.SOURCE).parts

@@ -1,5 +1,5 @@
 // The change feed, with fast and slow readers.
-#include "lockstep/raft/change_feed.hpp"
+#include "lockstep/state/change_feed.hpp"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,7 +1,7 @@
-#include "lockstep/raft/command_session.hpp"
+#include "lockstep/service/command_session.hpp"
 
 #include "lockstep/env/real.hpp"
-#include "lockstep/raft/sessions.hpp"
+#include "lockstep/service/sessions.hpp"
 
 #include "run.hpp"
 

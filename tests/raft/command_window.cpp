@@ -1,4 +1,4 @@
-#include "lockstep/raft/detail/command_window.hpp"
+#include "lockstep/service/detail/command_window.hpp"
 
 #include "lockstep/env/real.hpp"
 

@@ -1,4 +1,4 @@
-#include "lockstep/raft/confchange.hpp"
+#include "lockstep/quorum/confchange.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "lockstep/raft/config.hpp"
+#include "lockstep/quorum/config.hpp"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "lockstep/raft/request_batches.hpp"
+#include "lockstep/service/request_batches.hpp"
 
 #include "lockstep/env/real.hpp"
 

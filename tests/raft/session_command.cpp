@@ -1,5 +1,5 @@
 // The encoding of session requests and responses.
-#include "lockstep/raft/sessions.hpp"
+#include "lockstep/service/sessions.hpp"
 
 #include "sessions_fixture.hpp"
 

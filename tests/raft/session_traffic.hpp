@@ -1,7 +1,7 @@
 // Session clients on a network that repeats, delays and reorders requests, and a model of the expected answers.
 #pragma once
 
-#include "lockstep/raft/session_command.hpp"
+#include "lockstep/service/session_command.hpp"
 
 #include <algorithm>
 #include <cstdint>

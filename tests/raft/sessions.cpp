@@ -1,5 +1,5 @@
 // Sessions apply each command once, expire, and survive snapshots.
-#include "lockstep/raft/sessions.hpp"
+#include "lockstep/service/sessions.hpp"
 
 #include "sessions_fixture.hpp"
 

@@ -1,7 +1,7 @@
 // A state machine and a replica for the tests of sessions.
 #pragma once
 
-#include "lockstep/raft/sessions.hpp"
+#include "lockstep/service/sessions.hpp"
 
 #include "session_traffic.hpp"
 #include "support/snapshot_streams.hpp"

@@ -8,8 +8,8 @@
 //
 // The results must match byte for byte. `committed` and `vote` test quorum/majority.hpp. `simple`, `enter-joint` and
 // `leave-joint` change one configuration per file, and print it with its members' progress.
+#include "lockstep/quorum/confchange.hpp"
 #include "lockstep/quorum/majority.hpp"
-#include "lockstep/raft/confchange.hpp"
 #include "lockstep/raft/progress.hpp"
 
 #include <gtest/gtest.h>

@@ -5,8 +5,8 @@
 
 #include "kit/kv/kv.hpp"
 #include "lockstep/raft/node.hpp"
-#include "lockstep/raft/sessions.hpp"
 #include "lockstep/rpc/peer.hpp"
+#include "lockstep/service/sessions.hpp"
 #include "lockstep/sim/check/durability.hpp"
 #include "lockstep/sim/check/linearizability.hpp"
 #include "lockstep/sim/durable_view.hpp"

@@ -5,7 +5,7 @@
 #include "../raft/session_traffic.hpp"
 #include "kit/kv/kv.hpp"
 #include "lockstep/async/task_group.hpp"
-#include "lockstep/raft/sessions.hpp"
+#include "lockstep/service/sessions.hpp"
 
 #include <cstring>
 

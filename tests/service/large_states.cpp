@@ -1,5 +1,5 @@
 // The copy-on-write map, states on disk, and when members take their snapshots.
-#include "lockstep/raft/cow_map.hpp"
+#include "lockstep/state/cow_map.hpp"
 
 #include "lockstep/raft/recover.hpp"
 

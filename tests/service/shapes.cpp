@@ -1,5 +1,5 @@
 // The shapes of types: how they are derived, compared, and used to narrow encoded values.
-#include "lockstep/raft/detail/service/shape_of.hpp"
+#include "lockstep/service/detail/shape_of.hpp"
 
 #include "banks.hpp"
 

@@ -3,7 +3,7 @@
 
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/base/bytes.hpp"
-#include "lockstep/raft/state_machine.hpp"
+#include "lockstep/state/state_machine.hpp"
 
 #include LOCKSTEP_ASIO(asio/io_context.hpp)
 

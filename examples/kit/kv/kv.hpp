@@ -6,7 +6,7 @@
 #include "kit/kv/kv_view.hpp"
 
 #include <lockstep/base/errors.hpp>
-#include <lockstep/raft/state_machine.hpp>
+#include <lockstep/state/state_machine.hpp>
 
 #include <functional>
 #include <list>

@@ -2,7 +2,7 @@
 
 #include "support/snapshot_streams.hpp"
 
-#include <lockstep/raft/sessions.hpp>
+#include <lockstep/service/sessions.hpp>
 
 #include <gtest/gtest.h>
 

@@ -8,7 +8,7 @@
 #include "prkdb/core/mutation.hpp"
 #include "prkdb/core/settings.hpp"
 
-#include <lockstep/raft/state_machine.hpp>
+#include <lockstep/state/state_machine.hpp>
 
 #include <map>
 

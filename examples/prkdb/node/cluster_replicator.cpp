@@ -4,7 +4,7 @@
 #include "prkdb/node/node.hpp"
 
 #include <lockstep/async/first_failure.hpp>
-#include <lockstep/raft/request_batches.hpp>
+#include <lockstep/service/request_batches.hpp>
 
 #include <fmt/format.h>
 

@@ -20,7 +20,8 @@
 //   renew_versions  write
 //   write_many  write    a batch of write_batch   partition, and the batch's result
 //
-// lockstep/raft/batch_format.hpp has a batch's format. An answer that is not empty means that its write was rejected.
+// lockstep/service/batch_format.hpp has a batch's format. An answer that is not empty means that its write was
+// rejected.
 //
 // A member of a cluster also serves lockstep/raft/operators.hpp there.
 //

@@ -6,8 +6,8 @@
 #include "prkdb/node/protocol.hpp"
 
 #include <lockstep/log/append_log.hpp>
-#include <lockstep/raft/batch_format.hpp>
 #include <lockstep/rpc/server.hpp>
+#include <lockstep/service/batch_format.hpp>
 
 namespace lockstep::prkdb {
 
@@ -53,7 +53,7 @@ class replicator {
   virtual std::string leader_address() = 0;
   /// Completes when the record is acknowledged and applied here. @return nothing: it was rejected. @throws error.
   virtual awaitable<std::optional<position>> commit(bytes_view record, writer by) = 0;
-  /// Commits the first of `records` with one wait, and answers as lockstep/raft/batch_format.hpp says.
+  /// Commits the first of `records` with one wait, and answers as lockstep/service/batch_format.hpp says.
   virtual awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) = 0;
   /// Completes when the state has all acknowledged writes. @throws error.
   virtual awaitable<void> barrier() = 0;

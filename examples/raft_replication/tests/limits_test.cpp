@@ -1,7 +1,7 @@
 #include "kit/kv/kv_codec.hpp"
 
 #include <lockstep/log/options.hpp>
-#include <lockstep/raft/session_command.hpp>
+#include <lockstep/service/session_command.hpp>
 
 #include <gtest/gtest.h>
 

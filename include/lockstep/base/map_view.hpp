@@ -4,7 +4,7 @@
 //   view.before_change(key, old_value);      // the map's owner calls this before each change
 //   while (view.read([&](const std::string& key, int value) { ...; return has_room(); })) co_await store_piece();
 //
-// Creating a view copies nothing. An entry is copied only if it changes before it was read. raft/cow_map.hpp is a map
+// Creating a view copies nothing. An entry is copied only if it changes before it was read. state/cow_map.hpp is a map
 // that calls before_change() by itself.
 #pragma once
 

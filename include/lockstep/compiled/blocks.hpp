@@ -10,13 +10,13 @@
 #include "lockstep/log.hpp"
 #include "lockstep/log/detail/hot_tail_impl.hpp"
 #include "lockstep/log/detail/staging_impl.hpp"
-#include "lockstep/raft/detail/change_feed_impl.hpp"
-#include "lockstep/raft/detail/confchange_impl.hpp"
-#include "lockstep/raft/detail/config_impl.hpp"
-#include "lockstep/raft/detail/session_command_impl.hpp"
-#include "lockstep/raft/detail/session_table_impl.hpp"
+#include "lockstep/quorum/detail/confchange_impl.hpp"
+#include "lockstep/quorum/detail/config_impl.hpp"
 #include "lockstep/rpc.hpp"
 #include "lockstep/rpc/detail/service_impl.hpp"
+#include "lockstep/service/detail/session_command_impl.hpp"
+#include "lockstep/service/detail/session_table_impl.hpp"
+#include "lockstep/state/detail/change_feed_impl.hpp"
 
 namespace lockstep {
 

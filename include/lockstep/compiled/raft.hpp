@@ -3,13 +3,13 @@
 
 #include "lockstep/compiled/detail/lists.hpp"
 #include "lockstep/raft.hpp"
-#include "lockstep/raft/detail/divergence_impl.hpp"
 #include "lockstep/raft/detail/member/member_event_impl.hpp"
 #include "lockstep/raft/detail/member/watcher_impl.hpp"
 #include "lockstep/raft/detail/node/pending_impl.hpp"
-#include "lockstep/raft/detail/service/rules_impl.hpp"
-#include "lockstep/raft/detail/service/service_shape_impl.hpp"
-#include "lockstep/raft/detail/service/shape_impl.hpp"
+#include "lockstep/service/detail/rules_impl.hpp"
+#include "lockstep/service/detail/service_shape_impl.hpp"
+#include "lockstep/service/detail/shape_impl.hpp"
+#include "lockstep/state/detail/divergence_impl.hpp"
 
 namespace lockstep {
 

@@ -19,7 +19,7 @@
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/async/wait_list.hpp"
 #include "lockstep/driver/driver.hpp"
-#include "lockstep/election/elector.hpp"
+#include "lockstep/election/node.hpp"
 #include "lockstep/membership/codec.hpp"
 #include "lockstep/membership/core.hpp"
 #include "lockstep/rpc/mesh.hpp"

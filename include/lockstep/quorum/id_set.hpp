@@ -1,6 +1,7 @@
 // [building material] A small sorted set of nodes.
 #pragma once
 
+#include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/ids.hpp"
 
 #include <algorithm>
@@ -62,6 +63,6 @@ class id_set {
 
 }  // namespace lockstep::quorums
 
-namespace lockstep::raft {
+namespace lockstep::replicated {
 using quorums::id_set;
-}  // namespace lockstep::raft
+}  // namespace lockstep::replicated

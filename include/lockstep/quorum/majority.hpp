@@ -124,10 +124,10 @@ vote_result majority::vote(Voted&& voted) const {
 
 }  // namespace lockstep::quorums
 
-namespace lockstep::raft {
+namespace lockstep::replicated {
 using quorums::every_index;
 using quorums::joint;
 using quorums::known_of_voter;
 using quorums::majority;
 using quorums::vote_result;
-}  // namespace lockstep::raft
+}  // namespace lockstep::replicated

@@ -35,7 +35,7 @@
 //
 //   code      0, or why the sender ends the connection, a lockstep::errc
 //   removed   0, or the index of a committed configuration that excludes the receiver
-//   report    a member_report (raft/detail/divergence.hpp), or nothing. Releases up to 0.2.0 ignore it
+//   report    a member_report (state/detail/divergence.hpp), or nothing. Releases up to 0.2.0 ignore it
 //
 // The notice is sent only to nodes whose handshake indicates support for groups; see process_features().
 //
@@ -53,9 +53,9 @@
 #include "lockstep/base/endian.hpp"
 #include "lockstep/base/ids.hpp"
 #include "lockstep/frame/codec.hpp"
-#include "lockstep/raft/config.hpp"
-#include "lockstep/raft/group_id.hpp"
+#include "lockstep/quorum/config.hpp"
 #include "lockstep/raft/message.hpp"
+#include "lockstep/state/group_id.hpp"
 
 #include <array>
 #include <cassert>

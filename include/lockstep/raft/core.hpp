@@ -26,8 +26,8 @@
 #include "lockstep/base/time.hpp"
 #include "lockstep/log/core_log.hpp"
 #include "lockstep/log/format.hpp"
+#include "lockstep/quorum/confchange.hpp"
 #include "lockstep/quorum/majority.hpp"
-#include "lockstep/raft/confchange.hpp"
 #include "lockstep/raft/core_types.hpp"
 
 #include <chrono>

@@ -5,10 +5,10 @@
 #include "lockstep/base/ids.hpp"
 #include "lockstep/base/time.hpp"
 #include "lockstep/log/format.hpp"
-#include "lockstep/raft/config.hpp"
-#include "lockstep/raft/group_id.hpp"
+#include "lockstep/quorum/config.hpp"
 #include "lockstep/raft/message.hpp"
 #include "lockstep/raft/progress.hpp"
+#include "lockstep/state/group_id.hpp"
 
 #include <chrono>
 #include <cstdint>

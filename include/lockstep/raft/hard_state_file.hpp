@@ -6,7 +6,7 @@
 #include "lockstep/env/real.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/raft/core.hpp"
-#include "lockstep/raft/group_id.hpp"
+#include "lockstep/state/group_id.hpp"
 #include "lockstep/storage/node_directory.hpp"
 #include "lockstep/storage/state_file.hpp"
 

@@ -10,208 +10,36 @@
 //
 // Remote clients use raft/client.hpp. To serve their read(), the state machine provides `void read(bytes_view query,
 // byte_buffer& answer)`, which must not change the state. To serve their watch(), it has a change_feed
-// (raft/change_feed.hpp).
+// (state/change_feed.hpp).
 #pragma once
 
-#include "lockstep/async/close_once.hpp"
-#include "lockstep/async/first_failure.hpp"
-#include "lockstep/async/recycled_frames.hpp"
-#include "lockstep/base/values.hpp"
 #include "lockstep/raft/client.hpp"
-#include "lockstep/raft/command_session.hpp"
-#include "lockstep/raft/detail/member/leading.hpp"
-#include "lockstep/raft/detail/member/operator_answers.hpp"
-#include "lockstep/raft/detail/member/watcher.hpp"
-#include "lockstep/raft/feed_watch.hpp"
-#include "lockstep/raft/group_calls.hpp"
+#include "lockstep/raft/detail/member/engine.hpp"
 #include "lockstep/raft/node.hpp"
-#include "lockstep/raft/sessions.hpp"
-#include "lockstep/rpc/client.hpp"
-#include "lockstep/rpc/serve.hpp"
-#include "lockstep/rpc/server.hpp"
-
-#include <algorithm>
-#include <functional>
-#include <list>
-#include <map>
-#include <memory>
-#include <optional>
-#include <string>
-#include <utility>
-#include <vector>
+#include "lockstep/service/member.hpp"
 
 namespace lockstep::raft {
-
-/// A state machine that answers queries without a log record.
-template <class M>
-concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& answer) {
-  { machine.read(query, answer) } -> std::same_as<void>;
-};
-
-struct member_options {
-  member_options() {
-    session.window = detail::default_client_window;
-    clients.max_requests = 2 * clients.max_calls;  // a released client leaves a member that refuses to name its leader
-  }
-
-  /// How many bytes of published changes are kept for watches.
-  std::size_t kept_changes = change_feed::default_kept_bytes;
-  std::string client_purpose = raft::client_purpose;  ///< of client connections and forwarded requests
-  session_limits session;                             ///< for this member's own commands; its window is 1,024
-  rpc_options clients;
-
-  /// As the leader, this member refuses to open more sessions. It never evicts one.
-  std::uint32_t max_sessions = 100'000;
-  /// The sessions that it opens keep answers of this size for a retry, or longer ones if their client asks for that.
-  std::uint32_t max_response_bytes = session_limits().max_response_bytes;
-
-  /// Called on the environment's executor. It must not throw or destroy the member.
-  std::function<void(const member_event&)> on_event;
-
-  /// For a service: the address to listen on, such as "0.0.0.0:7101". Empty: the one that the cluster has for it.
-  std::string listen;
-  /// For a service: these records are rejected instead of applied. Use the same list on every member, and keep it until
-  /// snapshots cover them. It is the last resort for a record that stops the group: see docs/changing.md.
-  std::vector<index_t> rejected_records;
-};
 
 /// The part of basic_member that does not depend on the state machine's type, and so is compiled only once.
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
-class basic_member_base : basic_leader_route<Env> {
+class basic_member_base : public basic_serving_member<Env> {
  public:
-  ~basic_member_base() override;
-
-  /// The server's handshake options: this node's identity and its admission check. Valid while the member exists.
-  [[nodiscard]] channel_options hello() const { return node_->hello(); }
-  /// Register the program's own methods here, before serve_on(). Avoid the numbers of group_calls.hpp.
-  [[nodiscard]] rpc_service& service() noexcept { return service_; }
-  /// Serves members and clients on `by`. Call it before the server runs; close the server before destroying the member.
-  void serve_on(basic_server<Env>& by);
-
-  /// Runs the member until close(). Call it once.
-  /// @throws the error that stopped the node.
-  /// Cancellation: as basic_node::run().
-  awaitable<void> run();
-  /// Stops the member; pending calls end as `closed`. Idempotent. Cancellation: not honoured.
-  awaitable<void> close() { return closing_.run(close_parts()); }
-
-  /// Applies `command` exactly once, through the current leader.
-  /// @param command  must stay valid until this completes.
-  /// @param client_id  callers with different numbers get equal shares of a busy group.
-  /// @throws system_error: closed.
-  /// Cancellation: throws operation_aborted; the outcome is unknown.
-  awaitable<group_answer> apply(bytes_view command, duration limit, std::uint64_t client_id = 0);
-  /// Waits until the local state machine has applied everything that the group had committed before the call. A local
-  /// read is then linearizable.
-  /// @return no error; not_leader if no leader answered in time; closed.
-  awaitable<error_code> read_barrier(duration limit);
-
-  /// Starts `work()` each time this node has become the leader and has applied all earlier records, and cancels it when
-  /// that ends. A deposed leader notices late, so for a moment two nodes may run it. Call this before run().
-  /// An exception stops the member, unless it is a system_error after the leadership has ended.
-  void while_leading(std::function<awaitable<void>()> work) { leaders_work_.push_back(std::move(work)); }
-
-  /// A deposed leader notices late.
-  [[nodiscard]] bool leads() const { return node_->core().role() == role::leader; }
-  /// Why clients should use another member. Empty: this one is ready.
-  [[nodiscard]] std::string not_ready() const { return node_->status().not_ready; }
-  /// See raft::metrics_text().
-  [[nodiscard]] std::string metrics_text() const {
-    return raft::metrics_text(node_->status(), machine_.sessions.table->size(), node_->vitals());
-  }
-
-  // These are forwarded to the leader; see leader_route.hpp.
-  using basic_leader_route<Env>::ask;
-  using basic_leader_route<Env>::change;
-  using basic_leader_route<Env>::transfer;
-
-  /// Calls a method of another member's service() over a persistent connection. Returns `closed`, with nothing sent, if
-  /// it cannot connect quickly: the leader may have changed.
-  awaitable<rpc_status> call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result,
-                             duration timeout);
-  /// The reason why call() cannot connect to `to`. Empty while connected, and during the first few attempts.
-  [[nodiscard]] std::string trouble_with(node_id to) const;
-
-  /// The number of this member's commands that wait for their turn.
-  [[nodiscard]] std::size_t queued_commands() const noexcept { return commands_.queued(); }
+  /// As those of basic_node_base.
+  awaitable<error_code> snapshot(duration limit) { return node_base().snapshot(limit); }
+  awaitable<error_code> check_state(duration limit) { return node_base().check_state(limit); }
+  [[nodiscard]] node_status status() const { return node_base().status(); }
 
  protected:
-  /// The optional abilities of a state machine.
-  struct machine_access {
-    std::function<void(bytes_view query, byte_buffer& answer)> read;  ///< empty unless it is a readable_machine
-    change_feed* feed = nullptr;                                      ///< null unless it is a publishing_machine
-    detail::sessions_access sessions;
-  };
+  basic_member_base(Env& env, const member_options& with, std::unique_ptr<basic_node_base<Env>> unopened,
+                    const detail::machine_access& machine);
 
-  basic_member_base(Env& env, member_options with, std::unique_ptr<basic_node_base<Env>> unopened,
-                    machine_access machine);
-
-  [[nodiscard]] basic_node_base<Env>& engine() const noexcept { return *node_; }
-  [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
+  [[nodiscard]] basic_node_base<Env>& node_base() const noexcept { return node_; }
 
  private:
-  using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;
-  using seat = typename request_batches<Env>::seat;
-  enum class sent_by : std::uint8_t { single_calls, this_member, remote };
-
-  struct member_connection {
-    std::unique_ptr<basic_rpc_client<Env>> rpc;
-    std::string aimed_at;  // the member's address, as the configuration spelled it
-  };
-
-  static constexpr duration connect_limit = std::chrono::milliseconds(100);
-
-  awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
-  awaitable<bool> find_leader(time_point deadline) override;
-  awaitable<group_answer> forward(node_id leader, std::uint32_t method, bytes_view arguments, duration limit);
-  awaitable<group_answer> execute(std::uint32_t method, bytes_view arguments, duration limit);
-  awaitable<group_answer> execute_command(bytes_view request, time_point deadline, sent_by origin);
-  awaitable<group_answer> wait_until_ready(duration limit);
-  awaitable<group_answer> execute_other(std::uint32_t method, bytes_view arguments, duration limit);
-
-  // member/batches.hpp
-  void serve_batches();
-  awaitable<void> answer_batch(const rpc_request& in, rpc_item_writer& out);
-  awaitable<call_effect> execute_batch(sent_by origin, bytes_view arguments, byte_buffer& answers, duration limit,
-                                       const rpc_request* call = nullptr);
-  awaitable<std::size_t> propose_batch(sent_by origin, std::span<const bytes_view> commands, byte_buffer& results,
-                                       duration limit);
-  [[nodiscard]] std::size_t count_admitted(std::span<const bytes_view> commands);
-  std::size_t read_many(sent_by origin, std::span<const bytes_view> queries, batch_answers& answers);
-
-  void serve_clients();
-  awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
-  awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
-  void answer_from_state(const rpc_request& in, rpc_reply& out);
-  bool begin_answer_from_state(rpc_reply& out);
   awaitable<void> answer_backup(const rpc_request& in, rpc_item_writer& out);
-  awaitable<void> answer_watch(std::uint32_t method, const rpc_request& in, rpc_item_writer& out);
-  awaitable<void> catch_up();
-  [[nodiscard]] duration limit_of(const rpc_request& in) const { return detail::limit_of(in, this->env().now()); }
-  [[nodiscard]] node_id id() const { return node_->core().id(); }
-  [[nodiscard]] basic_rpc_client<Env>* connection_to(node_id to);
-  awaitable<void> follow_node(task_group& tasks);
-  void follow_leader(node_id before, node_id leader);
-  time_point report_events(bool is_urgent);
-  awaitable<void> run_while_leading(const std::function<awaitable<void>()>& work);
-  awaitable<void> cancel_when_deposed(task_group& working, term_t term);
-  awaitable<void> close_parts();
 
-  const member_options options_;
-  const machine_access machine_;
-  const std::unique_ptr<basic_node_base<Env>> node_;
-  detail::member_leading<Env> leading_;
-  detail::member_watcher watcher_;
-  time_point next_report_{};
-  std::list<std::function<awaitable<void>()>> leaders_work_;
-  rpc_service service_;
-  basic_command_session<Env> commands_;
-  request_batches<Env> served_commands_;  // single calls, of any connections
-  request_batches<Env> served_reads_;
-  std::map<node_id, member_connection> connections_;
-  time_point caught_up_at_{};  // for watches: when this node last had every committed record
-  close_once closing_;
+  basic_node_base<Env>& node_;
 };
 
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
@@ -219,13 +47,6 @@ extern template class basic_member_base<real::env>;
 #endif
 
 namespace detail {
-
-/// The first base of basic_member, so that the sessions outlive the node that applies records to them.
-template <state_machine Machine>
-struct member_sessions {
-  explicit member_sessions(Machine& machine) noexcept : with_sessions(machine) {}
-  sessions<Machine> with_sessions;
-};
 
 inline std::function<void(const std::string&)> damage_events(std::function<void(const member_event&)> report) {
   return [report = std::move(report)](const std::string& text) {
@@ -235,7 +56,7 @@ inline std::function<void(const std::string&)> damage_events(std::function<void(
 
 }  // namespace detail
 
-/// See the top of this file; basic_member_base has most of the functions.
+/// See the top of this file; replicated::basic_serving_member has most of the functions.
 template <environment Env, state_machine Machine>
 class basic_member : detail::member_sessions<Machine>, public basic_member_base<Env> {
  public:
@@ -246,8 +67,8 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, node_options options, Machine& machine,
                                                        member_options with = member_options()) {
     if (!options.on_damage && with.on_event) options.on_damage = detail::damage_events(with.on_event);
-    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, std::move(with)));
-    co_await detail::open_node(made->engine());
+    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, with));
+    co_await detail::open_node(made->node_base());
     co_return made;
   }
 
@@ -257,42 +78,53 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
     return this->watch_feed(std::move(topic));
   }
 
-  [[nodiscard]] node_type& node() noexcept { return static_cast<node_type&>(this->engine()); }
-  [[nodiscard]] const node_type& node() const noexcept { return static_cast<const node_type&>(this->engine()); }
+  [[nodiscard]] node_type& node() noexcept { return static_cast<node_type&>(this->node_base()); }
+  [[nodiscard]] const node_type& node() const noexcept { return static_cast<const node_type&>(this->node_base()); }
   /// The number of open client sessions.
   [[nodiscard]] std::size_t sessions() const noexcept { return this->with_sessions.table().size(); }
 
  private:
-  using machine_access = typename basic_member_base<Env>::machine_access;
+  using wrapped = detail::member_sessions<Machine>;
 
-  basic_member(Env& env, node_options options, Machine& machine, member_options with)
-      : detail::member_sessions<Machine>(machine),
-        basic_member_base<Env>(
-            env, std::move(with),
-            detail::unopened_node(env, std::move(options), detail::member_sessions<Machine>::with_sessions),
-            access_to(machine, detail::member_sessions<Machine>::with_sessions)) {}
-
-  static machine_access access_to([[maybe_unused]] Machine& machine, raft::sessions<Machine>& wrapped) {
-    machine_access access;
-    access.sessions.table = &wrapped.table();
-    access.sessions.next_expiry_ns = [&wrapped](std::uint64_t now_ns) { return wrapped.next_expiry_ns(now_ns); };
-    if constexpr (detail::service_machine<Machine>) access.sessions.service = &machine;
-    if constexpr (readable_machine<Machine>) {
-      access.read = [&machine](bytes_view query, byte_buffer& answer) { machine.read(query, answer); };
-    }
-    if constexpr (publishing_machine<Machine>) access.feed = &machine.changes();
-    return access;
-  }
+  basic_member(Env& env, node_options options, Machine& machine, const member_options& with)
+      : wrapped(machine),
+        basic_member_base<Env>(env, with, detail::unopened_node(env, std::move(options), wrapped::with_sessions),
+                               wrapped::access) {}
 };
 
 template <state_machine Machine>
 using member = basic_member<real::env, Machine>;
 
+// --- implementation
+
+template <environment Env>
+basic_member_base<Env>::basic_member_base(Env& env, const member_options& with,
+                                          std::unique_ptr<basic_node_base<Env>> unopened,
+                                          const detail::machine_access& machine)
+    : basic_serving_member<Env>(
+          env, with, std::make_unique<detail::member_engine<Env>>(std::move(unopened), machine, with.on_event),
+          machine),
+      node_(static_cast<detail::member_engine<Env>&>(this->engine()).node()) {
+  rpc_service& calls = this->service();
+  calls.on_arriving = [this](const peer_info& from) {
+    static_cast<detail::member_engine<Env>&>(this->engine()).on_arriving(from.node);
+  };
+  calls.on(check_state_method, [this](const rpc_request& in, rpc_reply& out) {
+    return detail::answer_check_state(node_, this->limit_of(in), out);
+  });
+  calls.on(own_snapshot_method, [this](const rpc_request& in, rpc_reply& out) {
+    return detail::answer_snapshot(node_, this->limit_of(in), out);
+  });
+  calls.on_stream(backup_method,
+                  [this](const rpc_request& in, rpc_item_writer& out) { return answer_backup(in, out); });
+}
+
+template <environment Env>
+awaitable<void> basic_member_base<Env>::answer_backup(const rpc_request& in, rpc_item_writer& out) {
+  co_await this->catch_up();
+  detail::outgoing_backup<Env> backup(in.arguments);
+  co_await backup.open(node_);
+  co_await backup.send(out);
+}
+
 }  // namespace lockstep::raft
-
-template <lockstep::environment Env>
-inline constexpr bool lockstep::recycles_frames<lockstep::raft::basic_member_base<Env>> = true;
-
-#include "lockstep/raft/detail/member/batches.hpp"
-#include "lockstep/raft/detail/member/member_impl.hpp"
-#include "lockstep/raft/detail/member/watches.hpp"

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
-#include "lockstep/raft/confchange.hpp"
-#include "lockstep/raft/group_id.hpp"
+#include "lockstep/quorum/confchange.hpp"
+#include "lockstep/state/group_id.hpp"
 
 #include <string>
 

@@ -6,7 +6,7 @@
 // Run it on each node's directory while the node is stopped. After the restart the first leader commits the addresses,
 // as basic_node::change_address() does, and the file DIR/moved is removed:
 //
-//   moved = "LOCKMOV1" changes check       changes: see raft/confchange.hpp; check: XXH3-64 of the bytes before
+//   moved = "LOCKMOV1" changes check       changes: see quorum/confchange.hpp; check: XXH3-64 of the bytes before
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -15,7 +15,7 @@
 #include "lockstep/base/errors.hpp"
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
-#include "lockstep/raft/confchange.hpp"
+#include "lockstep/quorum/confchange.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 
 #include <map>

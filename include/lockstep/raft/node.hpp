@@ -22,7 +22,7 @@
 //
 // Limits:
 // - A command whose outcome is unknown (see outcome) may or may not be applied.
-// - A command that is proposed again may be applied twice. raft/sessions.hpp prevents that.
+// - A command that is proposed again may be applied twice. service/sessions.hpp prevents that.
 // - Without read_barrier(), a read of the state machine may be stale.
 //
 // To follow a proposal through the code, read raft/detail/node/replication.hpp.
@@ -35,8 +35,8 @@
 #include "lockstep/raft/member_change.hpp"
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/node_status.hpp"
-#include "lockstep/raft/state_machine.hpp"
 #include "lockstep/rpc/server.hpp"
+#include "lockstep/state/state_machine.hpp"
 
 #include <functional>
 #include <memory>
@@ -50,13 +50,11 @@ class basic_node;
 
 template <environment Env>
 class basic_node_base;
-template <environment Env>
-class basic_member_base;
 
 namespace detail {
 
 template <environment Env>
-class member_leading;
+class member_engine;
 template <environment Env>
 class member_keepalives;
 template <environment Env>
@@ -233,10 +231,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
  private:
   template <environment E>
   friend awaitable<void> detail::open_node(basic_node_base<E>& unopened);
-  friend class detail::member_leading<Env>;
+  friend class detail::member_engine<Env>;
   friend class detail::member_keepalives<Env>;
   friend class detail::host_thread<Env>;
-  friend class basic_member_base<Env>;
 
   using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;
 

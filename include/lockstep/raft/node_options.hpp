@@ -5,8 +5,8 @@
 #include "lockstep/frame/channel_options.hpp"
 #include "lockstep/log/options.hpp"
 #include "lockstep/raft/core.hpp"
-#include "lockstep/raft/reports.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/state/reports.hpp"
 
 #include <functional>
 #include <map>

@@ -3,7 +3,7 @@
 
 #include "lockstep/env/env.hpp"
 #include "lockstep/raft/core.hpp"
-#include "lockstep/raft/reports.hpp"
+#include "lockstep/state/reports.hpp"
 
 #include <optional>
 #include <stdexcept>

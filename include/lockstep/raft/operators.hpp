@@ -5,7 +5,7 @@
 //   raft::serve_operators(env, operators, *node);
 //   server.on(raft::client_purpose, operators);
 //
-// A host has basic_host::serve_operators(). raft/group_calls.hpp has the methods.
+// A host has basic_host::serve_operators(). service/group_calls.hpp has the methods.
 #pragma once
 
 #include "lockstep/raft/detail/member/operator_answers.hpp"

@@ -19,17 +19,17 @@
 #pragma once
 
 #include "lockstep/async/detail/close_on_failure.hpp"
-#include "lockstep/raft/commit_file.hpp"
-#include "lockstep/raft/config.hpp"
+#include "lockstep/quorum/config.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/rebuild.hpp"
 #include "lockstep/raft/detail/stored_checks.hpp"
-#include "lockstep/raft/group_calls.hpp"
-#include "lockstep/raft/group_id.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/service/group_calls.hpp"
+#include "lockstep/state/group_id.hpp"
+#include "lockstep/storage/commit_file.hpp"
 #include "lockstep/storage/detail/directory_owner.hpp"
 
 #include "lockstep/log/append_log.hpp"

@@ -26,7 +26,7 @@
 #include "lockstep/base/ids.hpp"
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
-#include "lockstep/raft/commit_file.hpp"
+#include "lockstep/storage/commit_file.hpp"
 
 #include <algorithm>
 #include <array>

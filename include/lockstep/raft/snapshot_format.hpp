@@ -12,7 +12,7 @@
 //   | magic  | file bytes | checksum | check    | trailer
 //   +--------+------------+----------+----------+
 //
-//   group            see raft/group_id.hpp; 0 in snapshots of older releases
+//   group            see state/group_id.hpp; 0 in snapshots of older releases
 //   padding          up to a multiple of 8
 //   header's check   XXH3-64 of the header before it
 //   block's check    XXH3-64 of (the check before it, the block's length as u64, XXH3-64 of the block): a block that
@@ -28,8 +28,8 @@
 #include "lockstep/base/checksum.hpp"
 #include "lockstep/base/endian.hpp"
 #include "lockstep/base/ids.hpp"
-#include "lockstep/raft/config.hpp"
-#include "lockstep/raft/group_id.hpp"
+#include "lockstep/quorum/config.hpp"
+#include "lockstep/state/group_id.hpp"
 
 #include <algorithm>
 #include <array>

@@ -20,9 +20,10 @@ using sender_id = std::uint64_t;
 
 struct entry {
   sender_id sender = 0;
-  std::uint64_t n = 0;        ///< the sender numbers its messages 1, 2, 3…
-  std::uint64_t time_ns = 0;  ///< the leader's wall clock, but never decreasing. Under a state_member: as raft::entry
-  bytes_view payload;         ///< not owned
+  std::uint64_t n = 0;  ///< the sender numbers its messages 1, 2, 3…
+  std::uint64_t time_ns =
+      0;               ///< the leader's wall clock, but never decreasing. Under a state_member: as replicated::entry
+  bytes_view payload;  ///< not owned
 };
 
 inline constexpr std::size_t entry_head_bytes = 24;

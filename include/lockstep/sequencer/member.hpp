@@ -19,7 +19,7 @@
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/base/member_event.hpp"
-#include "lockstep/election/elector.hpp"
+#include "lockstep/election/node.hpp"
 #include "lockstep/env/detail/member_metrics.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/membership/node.hpp"

@@ -50,9 +50,6 @@
 #include "lockstep/storage/node_directory.hpp"
 #include "lockstep/storage/state_file.hpp"
 
-// Not needed here, but programs may rely on getting it.
-#include "lockstep/raft/hard_state_file.hpp"
-
 #include <array>
 #include <deque>
 #include <memory>

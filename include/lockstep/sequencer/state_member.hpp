@@ -1,5 +1,5 @@
-// state_member: a state_machine (raft/state_machine.hpp) under the sequencer. Each member applies the ordered messages,
-// takes snapshots and compacts its log. A new or distant member gets a snapshot.
+// state_member: a state_machine (state/state_machine.hpp) under the sequencer. Each member applies the ordered
+// messages, takes snapshots and compacts its log. A new or distant member gets a snapshot.
 //
 // @code
 //   sequencer::state_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
@@ -24,7 +24,7 @@ struct state_options : member_options {
   using member_options::member_options;
 
   compaction_options snapshots;
-  raft::check_options checks;
+  replicated::check_options checks;
 };
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
@@ -33,13 +33,13 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
  public:
   /// @param env, machine  outlive the member. The machine is in its state before the first command.
   /// @throws as basic_member::open(), also when it is cancelled.
-  template <raft::state_machine Machine>
+  template <replicated::state_machine Machine>
   static awaitable<std::unique_ptr<basic_state_member>> open(Env& env, state_options options, Machine& machine) {
     if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
     options.directory = absolute_path(env, options.directory);
     lockstep::detail::directory_owner(env, options.directory, options.cluster, options.id)
         .require(lockstep::detail::way::sequencer);
-    auto adapted = std::make_unique<raft::detail::machine_adaptor<Machine>>(machine);
+    auto adapted = std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine);
     std::unique_ptr<basic_state_member> made(new basic_state_member(env, std::move(options), std::move(adapted)));
     co_await made->machine_.open();
     made->member_ = co_await basic_member<Env>::open(env, made->options_, *made, made.get());
@@ -63,7 +63,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
   /// @return errors: not_leader, overloaded or no_space_on_device, and nothing was changed; timed_out with
   ///   outcome_unknown; record_too_large.
-  awaitable<raft::group_answer> apply(bytes_view command, duration limit) {
+  awaitable<replicated::group_answer> apply(bytes_view command, duration limit) {
     const std::size_t allowed = options_.ordering.log.max_payload_bytes - entry_head_bytes;
     if (command.size() > allowed) co_return lockstep::detail::too_large_answer(command.size(), allowed);
     const time_point now = env_.now();
@@ -73,7 +73,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     if (!room.try_enter(now)) {
       copy.assign(command.begin(), command.end());  // as in say()
       command = copy;
-      raft::group_answer refusal = co_await room.wait(deadline);
+      replicated::group_answer refusal = co_await room.wait(deadline);
       if (!refusal.ok()) co_return refusal;
       if (deadline != time_point::max()) limit = deadline - env_.now();
     }
@@ -85,8 +85,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     }
     if (said.ordered()) co_return machine_.take_result(claim, said.index);
     if (!said.status) co_return lockstep::detail::timed_out_answer();
-    if (said.status == submit_status::overloaded) co_return raft::busy_answer();
-    raft::group_answer failed;
+    if (said.status == submit_status::overloaded) co_return replicated::busy_answer();
+    replicated::group_answer failed;
     failed.error = errc::not_leader;
     co_return failed;
   }
@@ -109,7 +109,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   [[nodiscard]] basic_node<Env>& node() noexcept { return member_->node(); }
 
  private:
-  using about = raft::member_event::about;
+  using about = replicated::member_event::about;
 
   // Takes a snapshot in place of records that differ from it, but truncates nothing on the word of a source that may no
   // longer lead. The core does that.
@@ -153,7 +153,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     bool is_unrelated = false;
   };
 
-  basic_state_member(Env& env, state_options options, std::unique_ptr<raft::detail::any_machine> machine)
+  basic_state_member(Env& env, state_options options, std::unique_ptr<replicated::detail::any_machine> machine)
       : env_(env),
         options_(std::move(options)),
         snapshots_(env, options_.directory + "/order", options_.snapshots, *this,

@@ -1,4 +1,4 @@
-// member: a state_machine (raft/state_machine.hpp) on a leader that ships its log to followers.
+// member: a state_machine (state/state_machine.hpp) on a leader that ships its log to followers.
 //
 // @code
 //   shipping::member_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}});
@@ -15,9 +15,9 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
-#include "lockstep/raft/leader_route.hpp"
 #include "lockstep/rpc/backoff.hpp"
 #include "lockstep/rpc/serve.hpp"
+#include "lockstep/service/leader_route.hpp"
 #include "lockstep/shipping/detail/machine_state.hpp"
 #include "lockstep/shipping/node.hpp"
 #include "lockstep/storage/node_directory.hpp"
@@ -39,9 +39,9 @@ struct member_options {
   bool lowers_min_followers = false;  ///< otherwise a directory that has stored a higher number is refused
   log_options log;
   compaction_options snapshots;
-  raft::check_options checks;
+  replicated::check_options checks;
   /// Called on the environment's executor. It must not throw or destroy the member.
-  std::function<void(const raft::member_event&)> on_event;
+  std::function<void(const replicated::member_event&)> on_event;
 };
 
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
@@ -53,14 +53,14 @@ class basic_member final : basic_program<Env> {
   /// @throws system_error: wrong_cluster or wrong_node for the directory of another group, way or node; log_locked,
   ///   corrupt, or the file system's error; raft::apply_failed.
   /// Cancellation: closes what it has opened, and throws operation_aborted.
-  template <raft::state_machine Machine>
+  template <replicated::state_machine Machine>
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, Machine& machine) {
     if (!options.members.contains(options.id)) {
       throw std::invalid_argument(name_of(options.id) + " is no member of " + options.cluster);
     }
     if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
     options.directory = absolute_path(env, options.directory);
-    auto adapted = std::make_unique<raft::detail::machine_adaptor<Machine>>(machine);
+    auto adapted = std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine);
     std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), std::move(adapted)));
     co_await made->open_files();
     co_return made;
@@ -77,7 +77,7 @@ class basic_member final : basic_program<Env> {
   /// @param limit  how long to wait, for a leader and for its acknowledgement.
   /// @return errors: not_leader, overloaded or no_space_on_device, and nothing was changed; timed_out with
   ///   outcome_unknown; record_too_large.
-  awaitable<raft::group_answer> apply(bytes_view command, duration limit);
+  awaitable<replicated::group_answer> apply(bytes_view command, duration limit);
   /// Waits until this member has applied the command at `at`, so that a read here sees it.
   /// @return no error; diverged: the command was lost with its leader; timed_out, closed.
   awaitable<error_code> applied(position at, duration limit) {
@@ -104,22 +104,22 @@ class basic_member final : basic_program<Env> {
   [[nodiscard]] basic_node<Env>& node() noexcept { return node_; }
 
  private:
-  using about = raft::member_event::about;
+  using about = replicated::member_event::about;
 
-  basic_member(Env& env, member_options options, std::unique_ptr<raft::detail::any_machine> machine);
+  basic_member(Env& env, member_options options, std::unique_ptr<replicated::detail::any_machine> machine);
   static std::string name_of(node_id id) { return "node " + std::to_string(id); }
   static node_options for_node(const member_options& options);
   awaitable<void> open_files();
   awaitable<void> found_if_new();
   awaitable<void> serve_follower(basic_channel<Env>& from);
   awaitable<void> serve_copies(basic_channel<Env>& to);
-  awaitable<raft::group_answer> apply_here(bytes_view command, std::uint64_t session, time_point deadline);
+  awaitable<replicated::group_answer> apply_here(bytes_view command, std::uint64_t session, time_point deadline);
   [[nodiscard]] std::size_t max_command_bytes() const;
-  awaitable<raft::group_answer> forward(bytes_view command, time_point deadline);
-  awaitable<raft::group_answer> call_leader(bytes_view command, duration limit);
+  awaitable<replicated::group_answer> forward(bytes_view command, time_point deadline);
+  awaitable<replicated::group_answer> call_leader(bytes_view command, duration limit);
   awaitable<void> answer_forwarded(const rpc_request& in, rpc_reply& out);
 
-  void report(const raft::member_event& event) override {
+  void report(const replicated::member_event& event) override {
     if (options_.on_event) options_.on_event(event);
   }
   void changed() override;

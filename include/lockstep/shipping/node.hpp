@@ -143,7 +143,7 @@ class basic_node : detail::source_checks {
   [[nodiscard]] const detail::following<Env>& following() const noexcept { return *following_; }
 
  private:
-  using about = raft::member_event::about;
+  using about = replicated::member_event::about;
   using last_role = detail::last_role;
   using room_claim = typename detail::own_room<Env>::claim;
   static constexpr duration patrol_interval = std::chrono::seconds(1);

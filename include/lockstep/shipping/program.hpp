@@ -4,9 +4,9 @@
 
 #include "lockstep/catchup/follower_options.hpp"
 #include "lockstep/catchup/mend.hpp"
-#include "lockstep/raft/reports.hpp"
 #include "lockstep/rpc/client.hpp"
 #include "lockstep/shipping/summary.hpp"
+#include "lockstep/state/reports.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 namespace lockstep::shipping {
@@ -82,11 +82,11 @@ inline constexpr rpc_method<question, summary> ask_method{5};
 template <environment Env>
 class basic_program : public follower_events {
  public:
-  using about = raft::member_event::about;
+  using about = replicated::member_event::about;
 
   basic_program(Env& env, std::string cluster) : env_(env), cluster_(std::move(cluster)) {}
 
-  virtual void report(const raft::member_event& event) = 0;
+  virtual void report(const replicated::member_event& event) = 0;
   /// Records were applied, or the state was replaced.
   virtual void on_applied() {}
   /// The node now leads, is fenced, follows, or has gained or lost its leader.

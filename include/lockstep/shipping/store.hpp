@@ -84,7 +84,7 @@ class basic_store {
     return applies_ == visibility::durable ? log_->acked() : log_->last();
   }
   [[nodiscard]] index_t rebuilt_at() const { return std::min(last_old_, applicable().index); }
-  void warn(const std::string& text) { program_.report({raft::member_event::about::own_trouble, true, text}); }
+  void warn(const std::string& text) { program_.report({replicated::member_event::about::own_trouble, true, text}); }
   awaitable<void> open();
   awaitable<void> catch_up();
   awaitable<void> apply_for_ever();

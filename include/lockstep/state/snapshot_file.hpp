@@ -4,7 +4,7 @@
 #include "lockstep/base/checksum.hpp"
 #include "lockstep/base/fields.hpp"
 #include "lockstep/env/replace_file.hpp"
-#include "lockstep/raft/state_machine.hpp"
+#include "lockstep/state/state_machine.hpp"
 
 #include LOCKSTEP_ASIO(asio/post.hpp)
 
@@ -15,7 +15,7 @@
 namespace lockstep {
 
 /// Reads bytes in memory. It suspends after each 128 KiB.
-class snapshot_reader final : public raft::snapshot_source {
+class snapshot_reader final : public replicated::snapshot_source {
  public:
   static constexpr std::size_t piece_bytes = 128 << 10;
   /// Gets the bytes that were read since its last call.
@@ -52,7 +52,7 @@ class snapshot_reader final : public raft::snapshot_source {
 };
 
 /// A sink with a buffer. To write without suspending, append to pending(), and call flush() once it is_full().
-class snapshot_writer : public raft::snapshot_sink {
+class snapshot_writer : public replicated::snapshot_sink {
  public:
   [[nodiscard]] byte_buffer& pending() noexcept { return pending_; }
   [[nodiscard]] bool is_full() const noexcept { return pending_.size() >= piece_bytes_; }

@@ -41,7 +41,7 @@ class snapshotted_state {
  public:
   /// The last record applied.
   [[nodiscard]] virtual position at() const = 0;
-  /// Writes the state as it is when this starts; see raft/state_machine.hpp.
+  /// Writes the state as it is when this starts; see state/state_machine.hpp.
   virtual awaitable<void> snapshot(snapshot_writer& to) = 0;
   /// Replaces the state by that after the record `upto`. @throws system_error: corrupt or truncated.
   virtual awaitable<void> restore(snapshot_reader& from, position upto) = 0;

@@ -26,11 +26,13 @@
   how class raft::basic_node_base<Env>;                            \
   how class raft::basic_snapshot_store<Env>;                       \
   how class raft::basic_client<Env>;                               \
-  how class raft::basic_feed_watch<Env>;                           \
-  how class raft::basic_leader_route<Env>;                         \
+  how class replicated::basic_feed_watch<Env>;                     \
+  how class replicated::basic_leader_route<Env>;                   \
   how class raft::basic_member_base<Env>;                          \
-  how class raft::basic_watch<Env>;                                \
-  how class raft::detail::service_calls<Env>
+  how class replicated::basic_watch<Env>;                          \
+  how class replicated::basic_group_client<Env>;                   \
+  how class replicated::basic_serving_member<Env>;                 \
+  how class replicated::detail::service_calls<Env>
 
 #define LOCKSTEP_DETAIL_SEQUENCER(how, Env) \
   how class election::basic_elector<Env>;   \

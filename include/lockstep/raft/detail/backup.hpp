@@ -6,11 +6,11 @@
 #include "lockstep/base/values.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/detail/record_patch.hpp"
-#include "lockstep/raft/commit_file.hpp"
-#include "lockstep/raft/group_calls.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 #include "lockstep/rpc/client.hpp"
+#include "lockstep/service/group_calls.hpp"
+#include "lockstep/storage/commit_file.hpp"
 
 #include <algorithm>
 #include <memory>

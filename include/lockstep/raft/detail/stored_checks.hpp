@@ -5,8 +5,8 @@
 #include "lockstep/log/detail/record_patch.hpp"
 #include "lockstep/log/options.hpp"
 #include "lockstep/log/verify.hpp"
-#include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/storage/commit_file.hpp"
 
 namespace lockstep::raft::detail {
 

@@ -1,12 +1,12 @@
 // delivery_mark: remembers the last delivered message across restarts, so that the node never truncates it.
 //
-// DIR/delivered has the format of raft/commit_file.hpp. It survives any crash of the process. A power loss may leave an
-// older position or none.
+// DIR/delivered has the format of storage/commit_file.hpp. It survives any crash of the process. A power loss may leave
+// an older position or none.
 #pragma once
 
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/append_log.hpp"
-#include "lockstep/raft/commit_file.hpp"
+#include "lockstep/storage/commit_file.hpp"
 
 #include <algorithm>
 #include <optional>
@@ -58,7 +58,7 @@ class delivery_mark {
   Env& env_;
   basic_append_log<Env>& log_;
   const std::string path_;
-  std::optional<raft::basic_commit_file<Env>> file_;
+  std::optional<replicated::basic_commit_file<Env>> file_;
   index_t index_ = 0;
 };
 

@@ -169,7 +169,7 @@ class followers {
   [[nodiscard]] time_point silent_at() const { return saturating_add(progressed_at(), options_.request_timeout); }
 
   void report(bool is_trouble, std::string text) {
-    program_.report({raft::member_event::about::peer, is_trouble, std::move(text)});
+    program_.report({replicated::member_event::about::peer, is_trouble, std::move(text)});
   }
 
   // A follower that keeps reconnecting may be failing at the same bytes, so only its acknowledgements count.

@@ -34,7 +34,8 @@ class machine_state final : public state {
       return machine_.apply({next.position(), head_.time_ns, from.rest(), sender}, next.kind);
     }
     const std::optional<claim> by = next.kind == epoch_record ? read_value<claim>(next.payload) : std::nullopt;
-    if (!by) throw raft::apply_failed(next.index, "record " + std::to_string(next.index) + " is of another program");
+    if (!by)
+      throw replicated::apply_failed(next.index, "record " + std::to_string(next.index) + " is of another program");
     head_.leaders.latest = *by;
     head_.leaders.epochs.push_back(next.position());
     machine_.pass(next.position());

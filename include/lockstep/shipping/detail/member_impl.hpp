@@ -27,8 +27,8 @@ awaitable<T> receive_greeting(basic_channel<Env>& from) {
   co_return std::move(*got);
 }
 
-inline raft::group_answer not_leader_answer(std::string why) {
-  raft::group_answer refused;
+inline replicated::group_answer not_leader_answer(std::string why) {
+  replicated::group_answer refused;
   refused.error = errc::not_leader;
   refused.text = std::move(why);
   return refused;
@@ -37,7 +37,8 @@ inline raft::group_answer not_leader_answer(std::string why) {
 }  // namespace detail
 
 template <environment Env>
-basic_member<Env>::basic_member(Env& env, member_options options, std::unique_ptr<raft::detail::any_machine> machine)
+basic_member<Env>::basic_member(Env& env, member_options options,
+                                std::unique_ptr<replicated::detail::any_machine> machine)
     : basic_program<Env>(env, options.cluster),
       env_(env),
       options_(std::move(options)),
@@ -255,13 +256,13 @@ std::size_t basic_member<Env>::max_command_bytes() const {
 }
 
 template <environment Env>
-awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, duration limit) {
+awaitable<replicated::group_answer> basic_member<Env>::apply(bytes_view command, duration limit) {
   if (command.size() > max_command_bytes()) {
     co_return lockstep::detail::too_large_answer(command.size(), max_command_bytes());
   }
   const time_point deadline = saturating_add(env_.now(), limit);
   for (;;) {
-    raft::group_answer answer;
+    replicated::group_answer answer;
     if (node_.following().is_connected()) {
       answer = co_await forward(command, deadline);
     } else {
@@ -274,19 +275,19 @@ awaitable<raft::group_answer> basic_member<Env>::apply(bytes_view command, durat
 }
 
 template <environment Env>
-awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, std::uint64_t session,
-                                                            time_point deadline) {
+awaitable<replicated::group_answer> basic_member<Env>::apply_here(bytes_view command, std::uint64_t session,
+                                                                  time_point deadline) {
   if (command.size() > max_command_bytes()) {
     co_return lockstep::detail::too_large_answer(command.size(), max_command_bytes());
   }
   if (machine_.sessions().is_new() && node_.leads()) co_await machine_.sessions().ask_founders(deadline);
   typename basic_node<Env>::pass pass(node_, {1, command.size()}, deadline);
   if (!pass.try_enter(env_.now())) co_await pass.wait(session);
-  if (!pass.is_admitted()) co_return raft::busy_answer();
+  if (!pass.is_admitted()) co_return replicated::busy_answer();
   typename lockstep::detail::room_keeper<Env>::claim room(machine_.room(), command.size());
   if (node_.leads() && !room.try_enter(pass.admitted_at())) {
     const std::function<bool()> is_stuck = [this] { return !node_.moves_records(); };
-    raft::group_answer refusal = co_await room.wait(deadline, &is_stuck);
+    replicated::group_answer refusal = co_await room.wait(deadline, &is_stuck);
     if (refusal.is_busy && is_stuck()) refusal = detail::not_leader_answer(node_.not_ready());
     if (!refusal.ok()) co_return refusal;
   }
@@ -308,10 +309,10 @@ awaitable<raft::group_answer> basic_member<Env>::apply_here(bytes_view command, 
 }
 
 template <environment Env>
-awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, time_point deadline) {
+awaitable<replicated::group_answer> basic_member<Env>::forward(bytes_view command, time_point deadline) {
   const std::string leader = node_.leader_address();
   const auto is_same = [&] { return node_.following().is_connected() && node_.leader_address() == leader; };
-  raft::group_answer answer;
+  replicated::group_answer answer;
   answer.error = errc::not_leader;
   duration took{0};
   {
@@ -319,7 +320,7 @@ awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, tim
     typename admission_queue<Env>::pass pass(queue, {1, command.size()}, deadline);
     if (!pass.try_enter(env_.now())) co_await pass.wait(0);
     if (!is_same()) co_return answer;
-    if (!pass.is_admitted()) co_return raft::busy_answer();
+    if (!pass.is_admitted()) co_return replicated::busy_answer();
     // What takes longer than on a distant link of 1 Mbit/s was a pause, which need not recur.
     const duration on_slow_link = std::chrono::microseconds(400'000 + 8 * queue.window().under_way().bytes);
     answer = co_await call_leader(command, std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1)));
@@ -337,7 +338,7 @@ awaitable<raft::group_answer> basic_member<Env>::forward(bytes_view command, tim
 }
 
 template <environment Env>
-awaitable<raft::group_answer> basic_member<Env>::call_leader(bytes_view command, duration limit) {
+awaitable<replicated::group_answer> basic_member<Env>::call_leader(bytes_view command, duration limit) {
   const time_point deadline = saturating_add(env_.now(), limit);
   basic_rpc_client<Env>& leader = this->peer_at(node_.leader_address());
   byte_buffer request, bytes;
@@ -348,14 +349,14 @@ awaitable<raft::group_answer> basic_member<Env>::call_leader(bytes_view command,
   if (ended.code() == errc::unknown_method && left > duration(0)) {  // a leader of 0.3.0
     ended = co_await leader.call(detail::apply_method, command, bytes, left);
   }
-  raft::group_answer answer;
+  replicated::group_answer answer;
   if (ended.ok()) {
     field_reader from(bytes.view());
     answer.at = from.at();
     answer.result.append(from.rest());
     co_return answer;
   }
-  if (ended.code() == errc::overloaded || ended.text() == overloaded_text) co_return raft::busy_answer();
+  if (ended.code() == errc::overloaded || ended.text() == overloaded_text) co_return replicated::busy_answer();
   if (ended.text() == lockstep::detail::no_room_text) co_return lockstep::detail::no_room_answer();
   const auto told = static_cast<errc>(ended.remote_code());
   const bool has_run = ended.code() == errc::remote_failure;
@@ -372,7 +373,7 @@ awaitable<void> basic_member<Env>::answer_forwarded(const rpc_request& in, rpc_r
   field_reader request(in.arguments);
   const std::uint64_t session = in.method == detail::apply_method ? env_.random() | 1 : request.number<std::uint64_t>();
   if (!request.good()) co_return out.fail(static_cast<std::uint32_t>(errc::malformed), "malformed request");
-  const raft::group_answer done = co_await apply_here(request.rest(), session, in.deadline);
+  const replicated::group_answer done = co_await apply_here(request.rest(), session, in.deadline);
   // Earlier versions take any other code for an unknown outcome.
   if (done.is_busy || done.error == std::errc::no_space_on_device) {
     co_return out.fail(static_cast<std::uint32_t>(errc::not_leader), done.text);

@@ -43,7 +43,7 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
     room_claim room(room_, bytes);
     if (!room.try_enter(env_.now())) {
       const std::function<bool()> is_stuck = [this] { return !moves_records(); };
-      const raft::group_answer granted = co_await room.wait(deadline, &is_stuck);
+      const replicated::group_answer granted = co_await room.wait(deadline, &is_stuck);
       require_writable();
       if (granted.is_busy) throw error(fault::unavailable, overloaded_text);
       if (!granted.ok()) throw detail::no_room_error();

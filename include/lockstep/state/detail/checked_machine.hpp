@@ -1,14 +1,13 @@
 // checked_machine: a state_machine under a leader with followers, or under the sequencer. It keeps the results that
-// callers wait for, and compares results and state with the other members by Raft's rules (raft/detail/divergence.hpp).
-// Each member polls the others' checkpoints. It also holds what both ways need for log time, sessions and limits.
+// callers wait for, and compares results and state with the other members by Raft's rules
+// (state/detail/divergence.hpp). Each member polls the others' checkpoints. It also holds what both ways need for log
+// time, sessions and limits.
 #pragma once
 
 #include "lockstep/env/detail/member_metrics.hpp"
-#include "lockstep/raft/detail/divergence.hpp"
-#include "lockstep/raft/detail/node/machine.hpp"
-#include "lockstep/raft/group_answer.hpp"
-#include "lockstep/raft/reports.hpp"
 #include "lockstep/rpc/client.hpp"
+#include "lockstep/state/detail/any_machine.hpp"
+#include "lockstep/state/detail/divergence.hpp"
 #include "lockstep/state/detail/hashing_sink.hpp"
 #include "lockstep/state/detail/limits.hpp"
 #include "lockstep/state/detail/log_clock.hpp"
@@ -16,6 +15,8 @@
 #include "lockstep/state/detail/room_keeper.hpp"
 #include "lockstep/state/detail/session_upgrade.hpp"
 #include "lockstep/state/detail/watched_sink.hpp"
+#include "lockstep/state/group_answer.hpp"
+#include "lockstep/state/reports.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 #include <deque>
@@ -24,7 +25,7 @@ namespace lockstep::detail {
 
 /// Two members may have different records at one index, so each checkpoint comes with its position.
 struct state_report {
-  raft::detail::member_report checkpoints;
+  replicated::detail::member_report checkpoints;
   std::vector<position> at;
 };
 inline constexpr rpc_method<rpc_nothing, state_report> report_state{1};
@@ -37,7 +38,7 @@ class checked_machine {
 
   /// @param options  has `cluster`, `id`, `members`, `checks` and `on_event`.
   template <class Options>
-  checked_machine(Env& env, const Options& options, std::unique_ptr<raft::detail::any_machine> machine,
+  checked_machine(Env& env, const Options& options, std::unique_ptr<replicated::detail::any_machine> machine,
                   basic_snapshots<Env>& snapshots, room_rules rules)
       : env_(env),
         options_(options.checks),
@@ -83,7 +84,7 @@ class checked_machine {
   [[nodiscard]] room_keeper<Env>& room() noexcept { return room_; }
 
   /// @param next  its session is the sender, which the machine sees only for a session_record.
-  void apply(raft::entry next, record_kind kind) {
+  void apply(replicated::entry next, record_kind kind) {
     if (kind != session_record) next.session = 0;
     sessions_.on_applied(kind);
     if (compares() && checks_.ends_period(next.time_ns)) {
@@ -95,8 +96,8 @@ class checked_machine {
       const auto made = machine_->apply(next, result_);
       checks_.add_result(next.at.index, next.time_ns, made.format, made.of_result);
     } catch (const std::exception& error) {
-      throw raft::apply_failed(next.at.index,
-                               "cannot apply record " + std::to_string(next.at.index) + ": " + error.what());
+      throw replicated::apply_failed(next.at.index,
+                                     "cannot apply record " + std::to_string(next.at.index) + ": " + error.what());
     }
     pass(next.at);
     room_.on_applied(next.payload.size());
@@ -154,8 +155,8 @@ class checked_machine {
     return made;
   }
   /// The answer for the applied record `index`. It is lost if a snapshot has replaced the state since `claim`.
-  [[nodiscard]] raft::group_answer take_result(const claim_on_results& claim, index_t index) {
-    raft::group_answer answer;
+  [[nodiscard]] replicated::group_answer take_result(const claim_on_results& claim, index_t index) {
+    replicated::group_answer answer;
     const auto is_before = [](const auto& each, index_t than) { return each.first.index < than; };
     const auto found = std::lower_bound(results_.begin(), results_.end(), index, is_before);
     while (!claims_.empty() && claims_.front().expired()) claims_.pop_front();
@@ -183,11 +184,11 @@ class checked_machine {
   }
 
  private:
-  using about = raft::member_event::about;
+  using about = replicated::member_event::about;
   using history = typename session_upgrade<Env>::history;
-  using whose = raft::detail::divergence::whose;
+  using whose = replicated::detail::divergence::whose;
 
-  struct copying_sink final : raft::snapshot_sink {
+  struct copying_sink final : replicated::snapshot_sink {
     explicit copying_sink(byte_buffer& copy) : to(copy) {}
     awaitable<void> write(bytes_view bytes) override { co_return to.append(bytes); }
     byte_buffer& to;
@@ -199,7 +200,7 @@ class checked_machine {
     if (on_event_) on_event_({is, true, text});
   }
 
-  awaitable<void> write_state(raft::snapshot_sink& file) {
+  awaitable<void> write_state(replicated::snapshot_sink& file) {
     watched_sink<Env> to(env_, file, &room_);
     co_await machine_->snapshot(to);
     is_too_large_ = is_too_large_ && to.count() > options_.max_state_bytes;
@@ -234,7 +235,7 @@ class checked_machine {
 
   awaitable<state_report> answer_report() {
     state_report made;
-    made.checkpoints = read_value<raft::detail::member_report>(checks_.encode_report().view()).value();
+    made.checkpoints = read_value<replicated::detail::member_report>(checks_.encode_report().view()).value();
     made.at = checked_at_;
     co_return made;
   }
@@ -263,18 +264,18 @@ class checked_machine {
       (void)checks_.take_report(id, value_bytes(report.checkpoints).view());
     }
     const std::string before = checks_.found().text;
-    const raft::detail::divergence& found = checks_.judge(members_);
+    const replicated::detail::divergence& found = checks_.judge(members_);
     const bool is_strict = options_.stops_without_majority.value_or(simulated_environment<Env>);
     if (found.is == whose::this_node || (is_strict && found.is == whose::undecided)) {
-      throw raft::state_diverged(found.text);
+      throw replicated::state_diverged(found.text);
     }
     if (!found.text.empty() && found.text != before) warn(about::divergence, found.text);
   }
 
   Env& env_;
-  const raft::check_options options_;
-  const std::function<void(const raft::member_event&)> on_event_;
-  const std::unique_ptr<raft::detail::any_machine> machine_;
+  const replicated::check_options options_;
+  const std::function<void(const replicated::member_event&)> on_event_;
+  const std::unique_ptr<replicated::detail::any_machine> machine_;
   byte_buffer initial_;
   position at_;
   bool is_whole_ = true;
@@ -283,8 +284,8 @@ class checked_machine {
   std::deque<std::weak_ptr<const index_t>> claims_;       // oldest first
   std::deque<std::pair<position, byte_buffer>> results_;  // of the records after the oldest claim
 
-  raft::configuration members_;
-  raft::detail::divergence_check checks_;
+  replicated::configuration members_;
+  replicated::detail::divergence_check checks_;
   std::vector<position> checked_at_;
   position hashed_;
   bool is_too_large_ = false;  // to hash, until a snapshot shows otherwise

@@ -3,7 +3,7 @@
 
 #include "lockstep/base/checksum.hpp"
 #include "lockstep/flow/time_slice.hpp"
-#include "lockstep/raft/state_machine.hpp"
+#include "lockstep/state/state_machine.hpp"
 
 #include LOCKSTEP_ASIO(asio/post.hpp)
 
@@ -35,7 +35,7 @@ class stream_pace {
 };
 
 template <environment Env>
-class hashing_sink final : public raft::snapshot_sink {
+class hashing_sink final : public replicated::snapshot_sink {
  public:
   hashing_sink(Env& env, std::uint64_t most_bytes) : most_bytes_(most_bytes), pace_(env) {}
 

@@ -1,14 +1,28 @@
 // The limits of a member's apply(): its size and its time.
 #pragma once
 
-#include "lockstep/raft/group_answer.hpp"
+#include "lockstep/flow/admission_queue.hpp"
+#include "lockstep/state/group_answer.hpp"
 
 #include <string>
 
+namespace lockstep::replicated {
+
+/// For a request that an admission_queue has refused.
+inline group_answer busy_answer() {
+  group_answer busy;
+  busy.error = errc::overloaded;
+  busy.text = overloaded_text;
+  busy.is_busy = true;
+  return busy;
+}
+
+}  // namespace lockstep::replicated
+
 namespace lockstep::detail {
 
-inline raft::group_answer too_large_answer(std::size_t bytes, std::size_t allowed) {
-  raft::group_answer answer;
+inline replicated::group_answer too_large_answer(std::size_t bytes, std::size_t allowed) {
+  replicated::group_answer answer;
   answer.error = errc::record_too_large;
   answer.text =
       answer.error.message() + ": " + std::to_string(bytes) + " bytes, of " + std::to_string(allowed) + " allowed";
@@ -16,8 +30,8 @@ inline raft::group_answer too_large_answer(std::size_t bytes, std::size_t allowe
 }
 
 /// For a command that may still be applied.
-inline raft::group_answer timed_out_answer() {
-  raft::group_answer answer;
+inline replicated::group_answer timed_out_answer() {
+  replicated::group_answer answer;
   answer.error = errc::timed_out;
   answer.outcome_unknown = true;
   return answer;

@@ -3,9 +3,9 @@
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
-#include "lockstep/raft/leader_route.hpp"
 #include "lockstep/rpc/client.hpp"
 #include "lockstep/state/detail/disk_reserve.hpp"
+#include "lockstep/state/detail/limits.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 #include <list>
@@ -22,8 +22,8 @@ struct room_notice {
 };
 inline constexpr rpc_method<room_notice, bool> tell_room{3};
 
-inline raft::group_answer no_room_answer() {
-  raft::group_answer answer;
+inline replicated::group_answer no_room_answer() {
+  replicated::group_answer answer;
   answer.error = generic_error(std::errc::no_space_on_device);
   answer.text = no_room_text;
   return answer;
@@ -63,7 +63,7 @@ class room_keeper : public disk_reserve<Env> {
     /// Waits while room is being made, for at most half of the time left. Calls keep their order.
     /// @param is_futile  ends the wait. A snapshot needs records that are acknowledged, for example.
     /// @return ok, or the refusal. Cancellation: a refusal.
-    awaitable<raft::group_answer> wait(time_point deadline, const std::function<bool()>* is_futile = nullptr) {
+    awaitable<replicated::group_answer> wait(time_point deadline, const std::function<bool()>* is_futile = nullptr) {
       const time_point until = env_.now() + (deadline - env_.now()) / 2;
       const auto self = all_->waiting.emplace(all_->waiting.end(), env_);
       verdict found = verdict::later;
@@ -76,9 +76,9 @@ class room_keeper : public disk_reserve<Env> {
       }
       all_->waiting.erase(self);
       if (!all_->waiting.empty()) all_->waiting.front().notify_all();
-      if (found == verdict::later) co_return raft::busy_answer();
+      if (found == verdict::later) co_return replicated::busy_answer();
       if (found == verdict::full) co_return no_room_answer();
-      co_return raft::group_answer();
+      co_return replicated::group_answer();
     }
 
    private:

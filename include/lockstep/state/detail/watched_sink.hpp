@@ -8,10 +8,10 @@ namespace lockstep::detail {
 
 /// Construct it just before the machine's snapshot() or digest() is called.
 template <environment Env>
-class watched_sink final : public raft::snapshot_sink {
+class watched_sink final : public replicated::snapshot_sink {
  public:
   /// @param disk  null if `to` is no file.
-  watched_sink(Env& env, raft::snapshot_sink& to, disk_reserve<Env>* disk)
+  watched_sink(Env& env, replicated::snapshot_sink& to, disk_reserve<Env>* disk)
       : env_(env), to_(to), disk_(disk), began_(env.now()), pace_(env) {}
 
   awaitable<void> write(bytes_view bytes) override {
@@ -39,7 +39,7 @@ class watched_sink final : public raft::snapshot_sink {
   }
 
   Env& env_;
-  raft::snapshot_sink& to_;
+  replicated::snapshot_sink& to_;
   disk_reserve<Env>* const disk_;
   const time_point began_;
   stream_pace<Env> pace_;

@@ -8,9 +8,9 @@
 // keepalive. A successor has the keepalive's record, or else lacks the later record that withdraws the promise.
 #pragma once
 
-#include "lockstep/raft/group_answer.hpp"
 #include "lockstep/raft/node.hpp"
-#include "lockstep/raft/session_table.hpp"
+#include "lockstep/service/session_table.hpp"
+#include "lockstep/state/group_answer.hpp"
 
 #include <map>
 #include <optional>

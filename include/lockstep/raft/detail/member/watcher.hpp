@@ -14,12 +14,9 @@ class member_watcher {
  public:
   explicit member_watcher(std::function<void(const member_event&)> report) : report_(std::move(report)) {}
 
-  [[nodiscard]] bool is_wanted() const noexcept { return report_ != nullptr; }
-
   /// Reports what has changed since the last call.
-  /// @param agreed, blocked  of a service: see shape_plan.
   /// @return when to call it again even if nothing changes.
-  time_point look(const node_status& status, const std::string& agreed, const std::string& blocked, time_point now);
+  time_point look(const node_status& status, time_point now);
 
  private:
   using about = member_event::about;
@@ -37,7 +34,7 @@ class member_watcher {
   std::map<node_id, std::string> unreachable_;  // with the reason that was reported
   index_t snapshot_ = 0;
   bool is_removed_ = false;
-  std::string refused_, trouble_, divergence_, agreed_, blocked_;
+  std::string refused_, trouble_, divergence_;
 };
 
 }  // namespace lockstep::raft::detail

@@ -9,20 +9,15 @@
 
 namespace lockstep::raft::detail {
 
-LOCKSTEP_DECL time_point member_watcher::look(const node_status& status, const std::string& agreed,
-                                              const std::string& blocked, time_point now) {
+LOCKSTEP_DECL time_point member_watcher::look(const node_status& status, time_point now) {
   for (const member_status& each : status.members) look_at_peer(each);
   const time_point next = look_at_leader(status, now);
   report_if_new(about::refusal, refused_, status.refused);
-  report_if_new(about::refusal, blocked_, blocked);
   report_if_new(about::divergence, divergence_, status.divergence);
   if (status.trouble.empty() && !trouble_.empty()) report(about::own_trouble, false, "this node works again");
   report_if_new(about::own_trouble, trouble_, status.trouble == status.divergence ? std::string() : status.trouble);
   if (std::exchange(snapshot_, status.snapshot) != status.snapshot) {
     report(about::snapshot, false, "a snapshot covers the records up to " + std::to_string(status.snapshot));
-  }
-  if (std::exchange(agreed_, agreed) != agreed) {
-    report(about::upgrade, false, "the group has agreed on the types of " + agreed.substr(0, agreed.find('\n')));
   }
   if (!std::exchange(is_removed_, status.removed) && status.removed) {
     report(about::removal, true, "this node was removed from its group");

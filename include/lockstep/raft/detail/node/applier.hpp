@@ -4,11 +4,11 @@
 #pragma once
 
 #include "lockstep/flow/time_slice.hpp"
-#include "lockstep/raft/detail/crash_note.hpp"
 #include "lockstep/raft/detail/node/context.hpp"
-#include "lockstep/raft/detail/node/machine.hpp"
 #include "lockstep/raft/detail/node/pending.hpp"
 #include "lockstep/raft/detail/node/shared_thread.hpp"
+#include "lockstep/state/detail/any_machine.hpp"
+#include "lockstep/state/detail/crash_note.hpp"
 #include "lockstep/state/detail/hashing_sink.hpp"
 
 #include <memory>

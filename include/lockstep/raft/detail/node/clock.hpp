@@ -1,7 +1,7 @@
 // The names of state/detail/log_clock.hpp for a Raft node. There, raft::log_clock would hide the first.
 #pragma once
 
-#include "lockstep/raft/detail/divergence.hpp"
+#include "lockstep/state/detail/divergence.hpp"
 #include "lockstep/state/detail/log_clock.hpp"
 
 namespace lockstep::raft::detail {

@@ -1,5 +1,5 @@
 // node_connection: one open connection with another Raft node. Queues the messages that the channel cannot take at
-// once, and announces this node's group (raft/group_id.hpp) and its report (divergence.hpp) before any message.
+// once, and announces this node's group (state/group_id.hpp) and its report (divergence.hpp) before any message.
 #pragma once
 
 #include "lockstep/frame/any_channel.hpp"

@@ -6,11 +6,11 @@
 #include "lockstep/driver/driver.hpp"
 #include "lockstep/flow/detail/leader_intake.hpp"
 #include "lockstep/raft/core.hpp"
-#include "lockstep/raft/detail/divergence.hpp"
 #include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
+#include "lockstep/state/detail/divergence.hpp"
 
 #include <functional>
 #include <optional>
@@ -172,7 +172,7 @@ class node_context {
   /// Repeats `write` until the disk has room.
   awaitable<void> retry_while_disk_full(const std::function<awaitable<void>()>& write);
 
-  // --- the group's id, see raft/group_id.hpp
+  // --- the group's id, see state/group_id.hpp
 
   /// The id that this node announces: the committed one, or the one in its log if it leads. Otherwise 0.
   [[nodiscard]] group_id group() const { return core_->group_is_certain() || leads() ? core_->group() : 0; }

@@ -13,7 +13,7 @@
 
 #include "lockstep/base/invariants.hpp"
 #include "lockstep/raft/node.hpp"
-#include "lockstep/raft/session_command.hpp"
+#include "lockstep/service/session_command.hpp"
 
 #include <array>
 #include <cassert>

@@ -6,7 +6,6 @@
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/log/detail/segment_files.hpp"
 #include "lockstep/log/verified_records.hpp"
-#include "lockstep/raft/commit_file.hpp"
 #include "lockstep/raft/detail/node/clock.hpp"
 #include "lockstep/raft/detail/node/rebuild.hpp"
 #include "lockstep/raft/detail/stored_checks.hpp"
@@ -15,6 +14,7 @@
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/storage/commit_file.hpp"
 #include "lockstep/storage/detail/directory_owner.hpp"
 
 #include <limits>

@@ -1,0 +1,186 @@
+// member_engine: a Raft node as the engine of a serving member (service/engine.hpp).
+#pragma once
+
+#include "lockstep/raft/detail/member/keepalives.hpp"
+#include "lockstep/raft/detail/member/operator_answers.hpp"
+#include "lockstep/raft/detail/member/watcher.hpp"
+#include "lockstep/service/engine.hpp"
+#include "lockstep/state/detail/member_port.hpp"
+
+namespace lockstep::raft::detail {
+
+template <environment Env>
+class member_engine final : public basic_engine<Env> {
+ public:
+  member_engine(std::unique_ptr<basic_node_base<Env>> unopened, const machine_access& machine,
+                std::function<void(const member_event&)> on_event)
+      : owned_(std::move(unopened)), node_(*owned_), machine_(machine), watcher_(std::move(on_event)) {
+    node_.node_.checks().announce(announcement_of(machine));
+  }
+
+  [[nodiscard]] basic_node_base<Env>& node() const noexcept { return node_; }
+  /// A command that a follower forwards may crowd its heartbeats' answers off the link.
+  void on_arriving(node_id from) {
+    if (node_.node_.leads()) node_.node_.core_for_step().note_transfer(from, node_.node_.now());
+  }
+
+  [[nodiscard]] channel_options hello() const override { return node_.hello(); }
+  void serve_on(basic_server<Env>& port) override;
+  awaitable<void> run() override { return node_.run(); }
+  awaitable<void> close() override { return node_.close(); }
+
+  [[nodiscard]] engine_status status() const override;
+  awaitable<error_code> changed(time_point until) override { return node_.changed(until); }
+  void notify_changed() override { node_.node_.notify_changed(); }
+  [[nodiscard]] const std::map<node_id, std::string>& addresses() const override {
+    return node_.core().members().addresses;
+  }
+  [[nodiscard]] std::vector<announcement> announcements() const override;
+  [[nodiscard]] bool is_removed() const override { return node_.is_removed(); }
+  [[nodiscard]] std::string why_stalled() const override {
+    return node_.is_stalled() ? node_.status().trouble : std::string();
+  }
+  void look() override;
+
+  [[nodiscard]] std::uint64_t log_time_ns(time_point now) override { return node_.node_.clock().time_at(now); }
+  [[nodiscard]] std::size_t max_record_bytes() const override {
+    return node_.node_.options().log.max_payload_bytes - timestamp_bytes;
+  }
+  [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() override { return node_.node_.intake(); }
+  awaitable<group_answer> propose(bytes_view record, duration limit) override;
+  awaitable<std::size_t> propose_many(std::span<const bytes_view> records, byte_buffer& results,
+                                      duration limit) override {
+    return node_.propose_many_for(called_by::member, records, results, limit);
+  }
+  [[nodiscard]] index_t last_index() const override { return node_.log().last().index; }
+  awaitable<error_code> read_barrier(duration limit, bool may_refer) override {
+    return node_.read_barrier_for(may_refer ? called_by::member : called_by::program, limit);
+  }
+
+  awaitable<group_answer> operate(std::uint32_t method, bytes_view arguments, duration limit) override;
+  [[nodiscard]] member_view view() override { return member_view_of(node_.core().id(), node_.status()); }
+  [[nodiscard]] std::string metrics_text() override {
+    return raft::metrics_text(node_.status(), machine_.table->size(), node_.vitals());
+  }
+  time_point report_events(time_point now) override { return watcher_.look(node_.status(), now); }
+
+ private:
+  [[nodiscard]] bool has_state() const noexcept {
+    return node_.applier_.is_usable() && !node_.node_.stopped() && !node_.node_.options().witness;
+  }
+  void seal_upgrade();
+  [[nodiscard]] std::string_view used_features() const noexcept;
+  void guard_sessions_from(bytes_view request);
+
+  const std::unique_ptr<basic_node_base<Env>> owned_;
+  basic_node_base<Env>& node_;
+  const machine_access& machine_;
+  member_keepalives<Env> keepalives_{node_, *machine_.table};
+  member_watcher watcher_;
+  unsigned sealed_version_ = 0;
+};
+
+template <environment Env>
+void member_engine<Env>::serve_on(basic_server<Env>& port) {
+  constexpr std::size_t usual_members = 5;  // the group may grow, and a joining node knows no member yet
+  lockstep::detail::serve_members(port, node_.purpose(), std::max(addresses().size(), usual_members),
+                                  [this](basic_channel<Env>& from) { return node_.serve(from); });
+}
+
+template <environment Env>
+engine_status member_engine<Env>::status() const {
+  const auto& core = node_.core();
+  engine_status made;
+  made.id = core.id();
+  made.leader = core.leader();
+  made.term = core.term();
+  made.applied = node_.applier_.applied();
+  made.has_state = has_state();
+  made.is_established = node_.node_.leads() && made.applied.epoch == made.term && made.has_state;
+  made.has_stopped = node_.node_.stopped();
+  made.followers_read = true;
+  made.members_index = core.members_index();
+  made.announcements = node_.node_.checks().announcements();
+  made.history = core.group();
+  made.has_predecessor = made.term >= terms_per_history;
+  return made;
+}
+
+template <environment Env>
+std::vector<announcement> member_engine<Env>::announcements() const {
+  std::vector<announcement> all;
+  const configuration& members = node_.core().members();
+  members.for_each_member([&](node_id id) {
+    if (id == node_.node_.id() || members.witnesses.contains(id)) return;
+    all.push_back({id, node_.node_.checks().announcement_of(id), node_.connected(id)});
+  });
+  return all;
+}
+
+template <environment Env>
+void member_engine<Env>::look() {
+  node_.node_.require_features(used_features());
+  if (machine_.service && node_.node_.options().snapshot_after_bytes != 0) seal_upgrade();
+  if (status().is_established) keepalives_.look();
+}
+
+// A later release must replay neither an upgrade nor the records before it.
+template <environment Env>
+void member_engine<Env>::seal_upgrade() {
+  const index_t upgrade = std::exchange(machine_.service->unsaved_upgrade, 0);
+  if (upgrade != 0) node_.snapshots_.require(upgrade);
+  const unsigned version = machine_.service->version();
+  // A snapshot that is being restored has set the version, but not yet the position.
+  if (has_state() && std::exchange(sealed_version_, version) != version) node_.snapshots_.note_upgrade(node_.applied());
+  node_markers<Env>& markers = node_.node_.markers();
+  if (version == 0 || node_.snapshot_index() == 0 || markers.has(marker::upgraded)) return;
+  markers.set_at_once(marker::upgraded, "This node does not replay its log without a snapshot.");
+  node_.node_.notify_changed();
+}
+
+template <environment Env>
+std::string_view member_engine<Env>::used_features() const noexcept {
+  if (machine_.table->knows_grace()) return member_features;
+  if (machine_.table->group() != 0) return "1 history";
+  return machine_.table->has_own_limits() ? "1" : "";
+}
+
+// The next keepalive is due when a third of the expiry has passed, and may wait for all that is uncommitted.
+template <environment Env>
+void member_engine<Env>::guard_sessions_from(bytes_view request) {
+  if (request.size() < member_keepalives<Env>::long_bytes || machine_.table->group() == 0) return;
+  for (const announcement& each : announcements()) {
+    if (!each.has(" grace") && !machine_.table->knows_grace()) return;
+  }
+  const std::uint64_t now_ns = log_time_ns(node_.node_.env().now());
+  const std::uint64_t passed_ns =
+      now_ns + 3 * (node_.core().uncommitted_bytes() + request.size()) * member_keepalives<Env>::longest_ns_per_byte;
+  if (machine_.next_expiry_ns(passed_ns).value_or(passed_ns) < passed_ns) keepalives_.promise_grace();
+}
+
+template <environment Env>
+awaitable<group_answer> member_engine<Env>::propose(bytes_view record, duration limit) {
+  if (keepalives_.take(record)) co_return co_await keepalives_.confirm(limit);
+  guard_sessions_from(record);
+  outcome done = co_await node_.propose_for(called_by::member, record, limit);
+  group_answer answer;
+  if (done.error) answer = answer_of_node(done.error);
+  answer.at = done.at;
+  answer.result = std::move(done.result);
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<group_answer> member_engine<Env>::operate(std::uint32_t method, bytes_view arguments, duration limit) {
+  if (method == change_method) co_return co_await execute_change(node_, arguments, limit);
+  if (method == transfer_method) co_return co_await execute_transfer(node_, arguments, limit);
+  const error_code late = co_await node_.snapshot(limit);
+  group_answer answer = answer_of_node(late);
+  answer.at.index = node_.snapshot_index();
+  co_return answer;
+}
+
+}  // namespace lockstep::raft::detail
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::raft::detail::member_engine<Env>> = true;

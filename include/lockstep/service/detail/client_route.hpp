@@ -1,0 +1,190 @@
+// client_route: the connection of a raft::client, and its search for the leader.
+#pragma once
+
+#include "lockstep/base/values.hpp"
+#include "lockstep/env/timed_waits.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/service/detail/group_check.hpp"
+#include "lockstep/service/leader_route.hpp"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+#include <string>
+
+namespace lockstep::replicated::detail {
+
+/// Finds the leader by asking the known members.
+template <environment Env>
+class client_route final : public basic_leader_route<Env> {
+ public:
+  client_route(Env& env, rpc_client_options options)
+      : basic_leader_route<Env>(env),
+        check_(env, options.where),
+        rpc_(env, std::move(options)),
+        search_(env),
+        pause_(least_pause, longest_pause) {}
+
+  [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
+  [[nodiscard]] group_id group() const noexcept { return check_.group(); }
+  [[nodiscard]] bool is_leaderless() const noexcept {
+    return is_leaderless_ || (was_refused_ && search_.is_under_way());
+  }
+  /// Null unless a connection is open, and known to be to the client's group.
+  [[nodiscard]] std::shared_ptr<basic_rpc_peer<Env>> checked_connection() {
+    std::shared_ptr<basic_rpc_peer<Env>> peer = rpc_.open_connection();
+    return check_.has_passed(peer) ? peer : nullptr;
+  }
+
+  awaitable<group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
+  awaitable<bool> find_leader(time_point deadline) override;
+
+ private:
+  static constexpr duration least_pause = std::chrono::milliseconds(10);
+  static constexpr duration longest_pause = std::chrono::milliseconds(200);
+
+  awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration limit);
+  awaitable<void> locate_leader(time_point deadline);
+  static std::optional<address> leader_of(const group_view& group) {
+    const auto found = group.members.find(group.leader);
+    return found == group.members.end() ? std::nullopt : address::parse(found->second);
+  }
+
+  group_check<Env> check_;
+  basic_rpc_client<Env> rpc_;
+  single_flight<Env> search_;
+  bool was_redirected_ = false;  // since the last successful answer
+  bool is_leaderless_ = false;   // as the last member that was asked has said
+  bool was_refused_ = false;     // as not_leader, since the last successful answer
+  backoff pause_;
+};
+
+/// Translates the outcome of an rpc call into a group_answer.
+inline group_answer answer_of(std::uint32_t method, const rpc_status& status, bytes_view result) {
+  group_answer answer;
+  if (status.ok()) {
+    field_reader from(result);
+    answer.at = from.at();
+    answer.result.append(from.rest());
+    if (!from.good()) answer.error = errc::malformed;
+    return answer;
+  }
+  if (status.code() == errc::overloaded) {
+    answer = busy_answer();
+    answer.is_queue_full = true;
+    return answer;
+  }
+  answer.text = status.text();
+  if (status.code() != errc::remote_failure) {
+    // This includes unknown_method: if this member serves no clients, another one may.
+    answer.error = status.outcome_unknown() ? errc::timed_out : errc::not_leader;
+    answer.outcome_unknown = status.outcome_unknown();
+    const bool is_too_new = status.code() == errc::unknown_method && method >= shape_method;  // for an older release
+    if (status.code() == errc::frame_too_large || is_too_new) answer.error = status.code();
+    return answer;
+  }
+  if (method == propose_method && answer.text.starts_with(result_too_large_text)) {
+    answer.error = errc::answer_lost;
+    answer.outcome_unknown = true;
+    answer.text = "the command was applied, but its " + answer.text;
+    return answer;
+  }
+  answer.is_unsupported = status.remote_code() == refused_shape;
+  switch (status.remote_code()) {
+    case refused_not_leader: answer.error = errc::not_leader; break;
+    case refused_overloaded: return busy_answer();
+    case refused_unknown:
+      answer.error = errc::timed_out;
+      answer.outcome_unknown = true;
+      break;
+    case refused_session: answer.error = errc::overloaded; break;
+    case refused_request: answer.error = generic_error(std::errc::invalid_argument); break;
+    default: answer.error = errc::remote_failure;
+  }
+  return answer;
+}
+
+template <environment Env>
+awaitable<rpc_status> client_route<Env>::call(std::uint32_t method, bytes_view arguments, byte_buffer& result,
+                                              duration limit) {
+  std::shared_ptr<basic_rpc_peer<Env>> peer = checked_connection();
+  rpc_status status;
+  if (!peer) {
+    const time_point deadline = saturating_add(this->env().now(), limit);
+    const auto left = [this, deadline] {
+      return std::max<duration>(deadline - this->env().now(), std::chrono::milliseconds(1));
+    };
+    this->note_detour(rpc_.why_down());
+    peer = co_await rpc_.connection(deadline);
+    if (!peer) co_return rpc_status(errc::closed, 0, rpc_.why_down());
+    status = co_await check_.check(rpc_, peer, left());
+    limit = left();
+  }
+  // Not rpc_.call(), which may go on to a connection that is not checked.
+  if (status.ok()) status = co_await peer->call(method, arguments, result, limit);
+  co_return status;
+}
+
+template <environment Env>
+awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
+  byte_buffer result;
+  // The search leaves each member in turn, and a command on such a connection would end with an unknown outcome.
+  rpc_status status;
+  if (is_leaderless() && method == propose_method) {
+    status = rpc_status(errc::remote_failure, refused_not_leader, "no leader is known");
+  } else {
+    status = co_await call(method, arguments, result, limit);
+  }
+  group_answer answer = answer_of(method, status, result.view());
+  if (answer.ok()) {
+    pause_.reset();
+    was_redirected_ = was_refused_ = false;
+    if (method == propose_method || method == read_method) check_.note_service(answer.at.epoch);
+  } else if (status.code() == errc::remote_failure && status.remote_code() == refused_not_leader) {
+    was_refused_ = true;
+    if (const std::string refusal = check_.last_refusal(); !refusal.empty()) answer.text += "; " + refusal;
+  }
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<bool> client_route<Env>::find_leader(time_point deadline) {
+  if (search_.is_under_way()) {
+    const error_code ended = co_await search_.wait(deadline);
+    if (is_cancelled(ended)) throw system_error(ended, "raft client");
+    co_return true;
+  }
+  const typename single_flight<Env>::turn mine(search_);
+  co_await locate_leader(deadline);
+  co_return true;
+}
+
+template <environment Env>
+awaitable<void> client_route<Env>::locate_leader(time_point deadline) {
+  byte_buffer result;
+  const address asked = rpc_.where();
+  const rpc_status status =
+      co_await call(find_leader_method, {}, result, std::max(deadline - this->env().now(), duration(1)));
+  if (!status.ok() && this->env().now() >= deadline) co_return;  // other calls may have more patience with this member
+  const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
+  if (group) rpc_.set_servers(check_.members_of(*group));
+  std::optional<address> leader = group ? leader_of(*group) : std::nullopt;
+  if (leader && check_.is_foreign(*leader)) leader.reset();
+  const bool was_leaderless = std::exchange(is_leaderless_, group && group->leader == 0);
+  if (was_leaderless && leader == asked) co_return;
+  if (leader && *leader != asked) {
+    rpc_.prefer(*leader);
+    if (!std::exchange(was_redirected_, true)) co_return;
+  } else if (!leader && rpc_.where() == asked && status.code() != errc::overloaded) {
+    rpc_.go_on();
+  }
+  // Back off: the reported leader may be not ready yet, or already deposed.
+  typename Env::timer pause(this->env());
+  pause.expires_at(std::min(deadline, this->env().now() + pause_.next(this->env().random())));
+  if (const error_code cancelled = co_await pause.wait()) throw system_error(cancelled, "raft client");
+}
+
+}  // namespace lockstep::replicated::detail
+
+template <lockstep::environment Env>
+inline constexpr bool lockstep::recycles_frames<lockstep::replicated::detail::client_route<Env>> = true;

@@ -1,0 +1,108 @@
+// group_check: keeps a client's connections within one group. Another group may have the same name and addresses.
+//
+// The given addresses decide which group is meant. An address that a member has named must have that group's id.
+// Once a restored or recovered group has served the client, it does not return to an earlier group that it has met.
+#pragma once
+
+#include "lockstep/base/values.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/service/detail/known_members.hpp"
+#include "lockstep/service/group_calls.hpp"
+#include "lockstep/state/group_id.hpp"
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <utility>
+#include <vector>
+
+namespace lockstep::replicated::detail {
+
+template <environment Env>
+class group_check {
+ public:
+  using connection = std::shared_ptr<basic_rpc_peer<Env>>;
+
+  group_check(Env& env, std::vector<address> given) : env_(env), given_(std::move(given)) {}
+
+  /// 0 until a member has named it.
+  [[nodiscard]] group_id group() const noexcept { return group_; }
+  [[nodiscard]] bool has_passed(const connection& peer) const noexcept { return peer && passed_.lock() == peer; }
+
+  /// Asks `peer`, the open connection of `rpc`, for its group. Leaves a member of another one.
+  /// @return errc::closed, with the reason, if no request may be sent on it.
+  awaitable<rpc_status> check(basic_rpc_client<Env>& rpc, connection peer, duration limit) {
+    const address at = rpc.where();
+    byte_buffer result;
+    const rpc_status status = co_await peer->call(member_view_method, {}, result, limit);
+    const bool has_answered =
+        status.ok() || status.code() == errc::unknown_method || status.code() == errc::remote_failure;
+    if (!has_answered) co_return rpc_status(errc::closed, 0, at.to_string() + " has not named its group");
+    const std::optional<member_view> seen = read_value<member_view>(result.view());  // older releases have none
+    if (seen && !accept(rpc, at, *seen)) co_return rpc_status(errc::closed, 0, refusal_of(at));
+    if (!seen || seen->group != 0) passed_ = peer;
+    co_return rpc_status();
+  }
+
+  /// Call it when a majority has confirmed an answer in this term.
+  void note_service(epoch_t term) {
+    for (const auto& [id, its_term] : met_) {
+      if (id != group_ && first_term_of_successor(its_term) <= term) superseded_.insert(id);
+    }
+  }
+  /// Likewise, for the member that was checked last.
+  void note_service() { note_service(met_[group_]); }
+
+  /// Names an address that was refused a moment ago; empty: none.
+  [[nodiscard]] std::string last_refusal() const {
+    return !foreign_.empty() && is_foreign(foreign_.back()) ? refusal_of(foreign_.back()) : std::string();
+  }
+  [[nodiscard]] bool is_foreign(const address& at) const {
+    return env_.now() < foreign_until_ && std::find(foreign_.begin(), foreign_.end(), at) != foreign_.end();
+  }
+
+  /// The addresses that are worth trying.
+  [[nodiscard]] std::vector<address> members_of(const group_view& view) const {
+    std::vector<address> known = known_members(given_, view);
+    std::erase_if(known, [this](const address& each) { return is_foreign(each) && !is_given(each); });
+    return known;
+  }
+
+ private:
+  static constexpr duration avoided_for = std::chrono::seconds(5);  // the node there may yet be replaced by a member
+
+  [[nodiscard]] bool is_given(const address& at) const { return std::count(given_.begin(), given_.end(), at) != 0; }
+  static std::string refusal_of(const address& at) { return at.to_string() + " belongs to another group of this name"; }
+
+  bool accept(basic_rpc_client<Env>& rpc, const address& at, const member_view& seen) {
+    const group_id found = seen.group;
+    if (found != 0) met_[found] = std::max(met_[found], seen.term);
+    if (found == 0 || found == group_) return true;
+    if (group_ == 0 || (is_given(at) && !superseded_.contains(found))) {
+      if (std::exchange(group_, found) != 0) rpc.set_servers(given_);
+      foreign_.clear();
+      return true;
+    }
+    if (env_.now() >= foreign_until_) {
+      foreign_.clear();
+      foreign_until_ = env_.now() + avoided_for;
+    }
+    if (!is_foreign(at)) foreign_.push_back(at);
+    if (rpc.where() == at) rpc.go_on();
+    return false;
+  }
+
+  Env& env_;
+  std::vector<address> given_;
+  group_id group_ = 0;
+  std::map<group_id, epoch_t> met_;  // with the highest term seen
+  std::set<group_id> superseded_;
+  std::weak_ptr<basic_rpc_peer<Env>> passed_;
+  std::vector<address> foreign_;
+  time_point foreign_until_{};
+};
+
+}  // namespace lockstep::replicated::detail

@@ -1,0 +1,135 @@
+// [building material] engine: what the service layer needs from a way of replication.
+//
+// An engine orders records, and each of its members applies them to one machine with sessions. It may have these
+// faults:
+//
+// - Two members may each believe that they lead, and a member may name a leader that is gone.
+// - A proposal with an unknown outcome may be applied later. Sessions make its repetition harmless.
+// - A snapshot may replace the state at any suspension.
+// - A change of leader may lose applied records, if the engine's manual says so. The engine then begins a new history
+//   before its leader is established. That ends all sessions, and gives each watch a gap.
+//
+// It must not confirm a record that it has not applied, or order a record in another term than that of its proposal.
+#pragma once
+
+#include "lockstep/flow/detail/leader_intake.hpp"
+#include "lockstep/rpc/server.hpp"
+#include "lockstep/service/detail/rules.hpp"
+#include "lockstep/service/group_calls.hpp"
+#include "lockstep/service/session_table.hpp"
+#include "lockstep/state/change_feed.hpp"
+#include "lockstep/state/group_answer.hpp"
+#include "lockstep/state/group_id.hpp"
+
+#include <functional>
+#include <map>
+#include <span>
+#include <string>
+#include <vector>
+
+namespace lockstep::replicated {
+
+namespace detail {
+
+/// A member's sessions<Machine>, without the machine's type.
+struct machine_access {
+  const session_table* table = nullptr;
+  std::function<std::optional<std::uint64_t>(std::uint64_t now_ns)> next_expiry_ns;
+  service_rules* service = nullptr;                                 ///< null unless the machine is a service's
+  std::function<void(bytes_view query, byte_buffer& answer)> read;  ///< empty unless it is a readable_machine
+  change_feed* feed = nullptr;                                      ///< null unless it is a publishing_machine
+};
+
+/// 1: own limits of sessions, ticks and upgrades. history, grace: records of those names. Spaces separate the words.
+inline constexpr std::string_view member_features = "1 history grace";
+
+/// What a member knows: its features and a line feed, then a service's shape, if any.
+inline std::string announcement_of(const machine_access& machine) {
+  return std::string(member_features) + "\n" + (machine.service ? machine.service->own().text() : "");
+}
+
+/// The announcement of another member that applies records.
+struct announcement {
+  node_id member = 0;
+  const std::string* text = nullptr;  ///< null: none has arrived on its present connection
+  bool is_connected = false;
+
+  [[nodiscard]] bool has(std::string_view feature) const { return text && text->find(feature) < text->find('\n'); }
+};
+
+}  // namespace detail
+
+/// A member as its engine sees it. It is cheap enough for each request.
+struct engine_status {
+  node_id id = 0;
+  node_id leader = 0;  ///< 0: none is known
+  epoch_t term = 0;
+  position applied;
+  bool has_state = false;       ///< the machine may be read
+  bool is_established = false;  ///< this member leads, and has applied all records of earlier terms
+  bool has_stopped = false;
+  bool followers_read = false;      ///< read_barrier() works on any member, not only on the leader
+  index_t members_index = 0;        ///< changes with the members
+  std::uint64_t announcements = 0;  ///< changes with their announcements
+  group_id history = 0;             ///< the service layer names it in a record; 0: that is up to the engine
+  bool has_predecessor = false;     ///< the group was restored from another one, and uses its indexes again
+};
+
+/// The top of service/engine.hpp has the contract. Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_engine {
+ public:
+  virtual ~basic_engine() = default;
+
+  // --- as serve() calls them
+
+  [[nodiscard]] virtual channel_options hello() const = 0;
+  virtual void serve_on(basic_server<Env>& port) = 0;
+  virtual awaitable<void> run() = 0;
+  virtual awaitable<void> close() = 0;
+
+  // --- state
+
+  [[nodiscard]] virtual engine_status status() const = 0;
+  /// Waits until status() may have changed, for notify_changed(), or until `until`. @return no error; closed.
+  virtual awaitable<error_code> changed(time_point until) = 0;
+  virtual void notify_changed() = 0;
+  [[nodiscard]] virtual const std::map<node_id, std::string>& addresses() const = 0;
+  [[nodiscard]] virtual std::vector<detail::announcement> announcements() const = 0;
+  [[nodiscard]] virtual bool is_removed() const { return false; }
+  /// Why a read would only wait here. Empty: it may succeed.
+  [[nodiscard]] virtual std::string why_stalled() const { return {}; }
+  /// Called after each change, before the service layer acts on it.
+  virtual void look() {}
+
+  // --- on an established leader
+
+  [[nodiscard]] virtual std::uint64_t log_time_ns(time_point now) = 0;
+  [[nodiscard]] virtual std::size_t max_record_bytes() const = 0;
+  /// Commands wait for their turn here before they are proposed.
+  [[nodiscard]] virtual lockstep::detail::leader_intake<Env>& intake() = 0;
+  /// Completes when the record is applied here. @throws system_error: closed.
+  virtual awaitable<group_answer> propose(bytes_view record, duration limit) = 0;
+  /// Takes records up to the first that would need a wait or a refusal, and appends the results of those that it has
+  /// applied, as service/batch_format.hpp specifies. @return how many it has taken.
+  virtual awaitable<std::size_t> propose_many(std::span<const bytes_view> records, byte_buffer& results,
+                                              duration limit) = 0;
+  /// The index after which the next record is appended.
+  [[nodiscard]] virtual index_t last_index() const = 0;
+  /// Waits until a read of the machine is linearizable.
+  /// @param may_refer  the caller has other members to try, so this may give up early.
+  virtual awaitable<error_code> read_barrier(duration limit, bool may_refer) = 0;
+
+  // --- operators
+
+  /// Carries out change_method, transfer_method or snapshot_method, or refuses it with the reason.
+  virtual awaitable<group_answer> operate(std::uint32_t method, bytes_view arguments, duration limit) = 0;
+  /// Whether operate() takes that method on a follower too.
+  [[nodiscard]] virtual bool operates_anywhere(std::uint32_t /*method*/) const { return false; }
+  [[nodiscard]] virtual member_view view() = 0;
+  [[nodiscard]] virtual std::string metrics_text() = 0;
+  /// Reports the events that the engine derives from its state. @return when to call it again without a change.
+  virtual time_point report_events(time_point /*now*/) { return time_point::max(); }
+};
+
+}  // namespace lockstep::replicated

@@ -1,0 +1,184 @@
+// [building material] watch: a client's stream of the changes that a group's state machine publishes
+// (state/change_feed.hpp).
+//
+// @code
+//   auto watch = client.watch("gold");                       // a raft::client
+//   for (;;) {
+//     const auto next = co_await watch.next();
+//     if (next.change) use(next.change->body); else use_all(co_await client.read(everything));
+//   }
+// @endcode
+//
+// Changes arrive in log order, each once. If the connection or the member fails, the watch resumes at another member
+// after the last change that it returned. If that member no longer has the next changes, the watch reports a gap.
+// So it does in another group. In a restored or recovered group, a watch from a given index begins with a gap,
+// unless that is the index of its client's last read.
+#pragma once
+
+#include "lockstep/base/fields.hpp"
+#include "lockstep/base/values.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/service/detail/group_check.hpp"
+#include "lockstep/service/feed_watch.hpp"
+#include "lockstep/service/group_calls.hpp"
+
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace lockstep::replicated {
+
+/// See the top of this file. A watch may outlive its client, but the client's close() ends it.
+/// Thread safety: none; use it on the environment's executor only.
+template <environment Env>
+class basic_watch {
+ public:
+  using line_type = basic_rpc_client<Env>;
+
+  /// @param env    must outlive this.
+  /// @param over   may be shared; one connection carries about 200 watches.
+  /// @param given  addresses to keep, in addition to those that the members report.
+  /// @param group  where `asked.after` is from; 0: not known.
+  basic_watch(Env& env, std::shared_ptr<line_type> over, std::vector<address> given, watch_request asked,
+              group_id group = 0)
+      : env_(env), rpc_(std::move(over)), check_(env, std::move(given)), asked_(std::move(asked)), group_(group) {}
+
+  /// Waits for the next change or gap, without a time limit. One call at a time.
+  /// @throws system_error: invalid_argument if the state machine publishes nothing; unknown_method if no member's
+  ///   version supports watches; closed, with the reason, if the client is closed or does not wait for its servers.
+  /// Cancellation: throws operation_aborted; no change is lost.
+  awaitable<watched<published_change>> next();
+
+  /// The connection to the serving member, for the program's own calls.
+  [[nodiscard]] line_type& line() noexcept { return *rpc_; }
+
+ private:
+  awaitable<void> open();
+  awaitable<void> fail_over();
+  awaitable<void> back_off();
+  awaitable<void> learn_members(basic_rpc_peer<Env>& from);
+  std::optional<watched<published_change>> take();
+  [[nodiscard]] bool resumes() const noexcept { return group_ != 0 && !has_met_older_; }
+
+  Env& env_;
+  std::shared_ptr<line_type> rpc_;
+  detail::group_check<Env> check_;
+  watch_request asked_;         // `after` is the watch's current position
+  group_id group_ = 0;          // where that position is from; 0: not known
+  bool has_met_older_ = false;  // a member without resume_watch_method
+  std::optional<basic_rpc_stream<Env>> items_;
+  bytes_view item_;              // the unread rest of the last item; a record's changes share one item
+  address where_;                // the serving member
+  std::size_t members_ = 1;      // the number of known members
+  std::size_t unsupported_ = 0;  // consecutive members that did not support watches
+  backoff pause_{std::chrono::milliseconds(10), std::chrono::milliseconds(500)};
+};
+
+using watch = basic_watch<real::env>;
+#ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
+extern template class basic_feed_watch<real::env>;
+extern template class basic_watch<real::env>;
+#endif
+
+// --- implementation
+
+template <environment Env>
+awaitable<watched<published_change>> basic_watch<Env>::next() {
+  for (;;) {
+    while (!item_.empty()) {
+      std::optional<watched<published_change>> event = take();
+      if (event) co_return std::move(*event);
+    }
+    while (!items_) co_await open();
+    const std::optional<bytes_view> item = co_await items_->next();
+    if (!item) {
+      co_await fail_over();
+      continue;
+    }
+    item_ = *item;
+    unsupported_ = 0;
+    pause_.reset();
+  }
+}
+
+/// Decodes the next part of item_. Returns nothing for a progress report.
+template <environment Env>
+std::optional<watched<published_change>> basic_watch<Env>::take() {
+  field_reader from(item_.subspan(1));
+  watched<published_change> event;
+  event.index = from.number<std::uint64_t>();
+  const watch_item kind{std::to_integer<std::uint8_t>(item_.front())};
+  if (kind == watch_item::change) {
+    event.change.emplace();
+    event.change->topic = from.text();
+    event.change->body = from.text();
+  }
+  if (!from.good() || kind > watch_item::progress)
+    throw system_error(errc::malformed, "cannot decode an item of a watch");
+  asked_.after = event.index;
+  if (std::exchange(group_, check_.group()) != check_.group()) check_.note_service();
+  item_ = from.rest();
+  return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
+}
+
+template <environment Env>
+awaitable<void> basic_watch<Env>::open() {
+  const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await rpc_->connection(time_point::max());
+  if (!peer) throw system_error(errc::closed, rpc_->why_down());
+  where_ = rpc_->where();
+  const rpc_status checked = co_await check_.check(*rpc_, peer, duration::max());
+  if (!checked.ok() || !check_.has_passed(peer)) {  // a node without a group may yet join any
+    if (rpc_->open_connection() == peer) rpc_->go_on();
+    co_return co_await back_off();
+  }
+  if (group_ != 0 && group_ != check_.group()) asked_.after.reset();
+  co_await learn_members(*peer);
+  const std::uint32_t method = resumes() ? resume_watch_method : watch_method;
+  byte_buffer arguments;
+  write_value(arguments, asked_);
+  basic_rpc_stream<Env> opened = co_await peer->open_stream(method, arguments.view());
+  items_.emplace(std::move(opened));
+}
+
+template <environment Env>
+awaitable<void> basic_watch<Env>::learn_members(basic_rpc_peer<Env>& from) {
+  byte_buffer result;
+  const rpc_status status = co_await from.call(find_leader_method, {}, result, duration::max());
+  const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
+  if (!group) co_return;
+  const std::vector<address> known = check_.members_of(*group);
+  members_ = known.size();
+  rpc_->set_servers(known);
+}
+
+/// Moves to another member after the stream has ended. Throws if no member can serve the watch.
+template <environment Env>
+awaitable<void> basic_watch<Env>::fail_over() {
+  const rpc_status ended = items_->status();
+  items_.reset();
+  if (ended.code() == errc::unknown_method && resumes()) {
+    has_met_older_ = true;
+    co_return;
+  }
+  const bool is_final = ended.remote_code() == refused_request || ended.remote_code() == refused_malformed;
+  if (ended.code() == errc::remote_failure && is_final) {
+    throw system_error(generic_error(std::errc::invalid_argument), ended.text());
+  }
+  if (ended.code() == errc::unknown_method && ++unsupported_ >= members_) {
+    throw system_error(ended.code(), "the group's members serve no watches");
+  }
+  if (ended.code() != errc::closed && rpc_->where() == where_) rpc_->go_on();
+  co_await back_off();
+}
+
+template <environment Env>
+awaitable<void> basic_watch<Env>::back_off() {
+  typename Env::timer timer(env_);
+  timer.expires_after(pause_.next(env_.random()));
+  if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "watch");
+}
+
+}  // namespace lockstep::replicated
