@@ -24,6 +24,7 @@ struct peer_info {
   std::string purpose;   ///< the service that the peer requested; empty if the peer accepted the connection
   std::string address;   ///< human-readable: "127.0.0.1:7879"
   std::string settings;  ///< see channel_options; empty from releases up to 0.3.0
+  std::optional<std::string> certified_name;  ///< the first name in its certificate; unset without TLS
 };
 
 /// The reason for refusing a connection. Both sides report the text.

@@ -161,6 +161,12 @@ awaitable<void> shake_hands(State& self) {
     self.peer.cluster = offer.message.cluster;
     self.peer.purpose = offer.message.purpose;
     self.peer.settings = offer.message.reason;
+    if constexpr (requires {
+                    self.stream.is_encrypted();
+                    self.stream.certified_name();
+                  }) {
+      if (self.stream.is_encrypted()) self.peer.certified_name = self.stream.certified_name();
+    }
     if (self.options.identify) {
       if (std::optional<channel_identity> chosen = self.options.identify(self.peer)) ours = std::move(*chosen);
       send_hello(self, ours, hello::step_t::offer);
