@@ -27,6 +27,11 @@ struct state_options : member_options {
   replicated::check_options checks;
 };
 
+namespace detail {
+template <environment Env>
+class service_engine;
+}  // namespace detail
+
 /// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_state_member final : receiver, snapshotted_state, detail::kept_state<Env> {
@@ -35,15 +40,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   /// @throws as basic_member::open(), also when it is cancelled.
   template <replicated::state_machine Machine>
   static awaitable<std::unique_ptr<basic_state_member>> open(Env& env, state_options options, Machine& machine) {
-    if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
-    options.directory = absolute_path(env, options.directory);
-    lockstep::detail::directory_owner(env, options.directory, options.cluster, options.id)
-        .require(lockstep::detail::way::sequencer);
-    auto adapted = std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine);
-    std::unique_ptr<basic_state_member> made(new basic_state_member(env, std::move(options), std::move(adapted)));
-    co_await made->machine_.open();
-    made->member_ = co_await basic_member<Env>::open(env, made->options_, *made, made.get());
-    co_return made;
+    return open_erased(env, std::move(options),
+                       std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine));
   }
 
   /// These four are for serve(); see basic_member. run() also throws raft::apply_failed and raft::state_diverged.
@@ -109,6 +107,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   [[nodiscard]] basic_node<Env>& node() noexcept { return member_->node(); }
 
  private:
+  friend detail::service_engine<Env>;
   using about = replicated::member_event::about;
 
   // Takes a snapshot in place of records that differ from it, but truncates nothing on the word of a source that may no
@@ -152,6 +151,18 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     position upto;
     bool is_unrelated = false;
   };
+
+  static awaitable<std::unique_ptr<basic_state_member>> open_erased(
+      Env& env, state_options options, std::unique_ptr<replicated::detail::any_machine> machine) {
+    if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
+    options.directory = absolute_path(env, options.directory);
+    lockstep::detail::directory_owner(env, options.directory, options.cluster, options.id)
+        .require(lockstep::detail::way::sequencer);
+    std::unique_ptr<basic_state_member> made(new basic_state_member(env, std::move(options), std::move(machine)));
+    co_await made->machine_.open();
+    made->member_ = co_await basic_member<Env>::open(env, made->options_, *made, made.get());
+    co_return made;
+  }
 
   basic_state_member(Env& env, state_options options, std::unique_ptr<replicated::detail::any_machine> machine)
       : env_(env),

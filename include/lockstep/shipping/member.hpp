@@ -55,15 +55,8 @@ class basic_member final : basic_program<Env> {
   /// Cancellation: closes what it has opened, and throws operation_aborted.
   template <replicated::state_machine Machine>
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, Machine& machine) {
-    if (!options.members.contains(options.id)) {
-      throw std::invalid_argument(name_of(options.id) + " is no member of " + options.cluster);
-    }
-    if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
-    options.directory = absolute_path(env, options.directory);
-    auto adapted = std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine);
-    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), std::move(adapted)));
-    co_await made->open_files();
-    co_return made;
+    return open_erased(env, std::move(options),
+                       std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine));
   }
 
   /// These four are for serve().
@@ -104,7 +97,20 @@ class basic_member final : basic_program<Env> {
   [[nodiscard]] basic_node<Env>& node() noexcept { return node_; }
 
  private:
+  friend detail::service_engine<Env>;
   using about = replicated::member_event::about;
+
+  static awaitable<std::unique_ptr<basic_member>> open_erased(
+      Env& env, member_options options, std::unique_ptr<replicated::detail::any_machine> machine) {
+    if (!options.members.contains(options.id)) {
+      throw std::invalid_argument(name_of(options.id) + " is no member of " + options.cluster);
+    }
+    if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
+    options.directory = absolute_path(env, options.directory);
+    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), std::move(machine)));
+    co_await made->open_files();
+    co_return made;
+  }
 
   basic_member(Env& env, member_options options, std::unique_ptr<replicated::detail::any_machine> machine);
   static std::string name_of(node_id id) { return "node " + std::to_string(id); }
@@ -142,6 +148,7 @@ class basic_member final : basic_program<Env> {
   backoff retries_{std::chrono::milliseconds(50), std::chrono::seconds(1)};
   std::string reported_;                                   // the last reason for having no leader
   std::map<std::string, admission_queue<Env>> forwarded_;  // by leader, so that a dead one holds up no command
+  std::function<void()> on_change_;
   bool is_following_ = false;
   task_group tasks_;
   close_once closing_{env_.get_executor()};

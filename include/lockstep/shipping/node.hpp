@@ -22,6 +22,11 @@
 
 namespace lockstep::shipping {
 
+namespace detail {
+template <environment Env>
+class service_engine;
+}  // namespace detail
+
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_node : detail::source_checks {
@@ -143,6 +148,7 @@ class basic_node : detail::source_checks {
   [[nodiscard]] const detail::following<Env>& following() const noexcept { return *following_; }
 
  private:
+  friend detail::service_engine<Env>;
   using about = replicated::member_event::about;
   using last_role = detail::last_role;
   using room_claim = typename detail::own_room<Env>::claim;
@@ -250,9 +256,10 @@ class basic_node : detail::source_checks {
   bool knows_min_followers_ = role_.existed();  // 0.3.0 did not store it
 
   // As a leader:
-  bool was_leader_ = false;    // until it follows another
-  bool is_writer_ = false;     // its followers' acknowledgements count
-  std::uint64_t tenures_ = 0;  // how often that has become true
+  bool was_leader_ = false;     // until it follows another
+  bool is_writer_ = false;      // its followers' acknowledgements count
+  std::uint64_t tenures_ = 0;   // how often that has become true
+  epoch_t lossless_epoch_ = 0;  // the last that it has begun with all acknowledged writes
   bool has_acknowledged_ = false;
   bool is_challenged_ = false;  // a member has accepted another node for this epoch or a later one
   index_t inherited_ = 0;       // the last record when it began to lead

@@ -36,6 +36,8 @@ class member_metrics {
     add("diverged", "1 if this node and another one differ.", has_diverged ? 1 : 0);
   }
 
+  void add_sessions(std::size_t count) { add("sessions", "The open client sessions.", count); }
+
   void add(std::string_view name, std::string_view help, std::uint64_t value) {
     declare(name, help);
     sample(value, 0);
@@ -52,6 +54,7 @@ class member_metrics {
     text_.append("} ").append(std::to_string(value)).append("\n");
   }
 
+  [[nodiscard]] const std::string& text() const noexcept { return text_; }
   [[nodiscard]] std::string text_with(const vitals& machine) const {
     return text_ + metrics_text(machine, labels_ + "}");
   }

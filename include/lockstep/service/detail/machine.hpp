@@ -117,6 +117,7 @@ class typed_machine : public service_rules {
       }
       previous_ = {};
       initial_.reset();
+      has_migrated_ = true;
     }
     call_upgraded(state_, from, context_of(by));
   }
@@ -137,6 +138,10 @@ class typed_machine : public service_rules {
       return state_.restore(from);
     } else {
       previous_ = {};
+      if constexpr (migrates<State>) {  // outside Raft a member may go back to before the first record
+        if (is_before_migration() && std::exchange(has_migrated_, false)) state_ = State();
+        has_migrated_ = !is_before_migration();
+      }
       return change([&from]<class Held>(Held& state) { return state_snapshots<Held>::restore(from, state); });
     }
   }
@@ -417,6 +422,7 @@ class typed_machine : public service_rules {
   std::optional<std::uint64_t> failed_deadline_ns_;  // the leader writes no record for it before retry_ns_
   std::uint64_t retry_ns_ = 0;
   bool is_first_record_ = false;
+  bool has_migrated_ = false;
   bool has_advised_ = false;
   bool is_unrestorable_ = false;  // the last snapshot was refused
 };

@@ -222,6 +222,7 @@ awaitable<void> basic_member<Env>::serve_copies(basic_channel<Env>& to) {
 
 template <environment Env>
 void basic_member<Env>::changed() {
+  if (on_change_) on_change_();
   const bool was_following = std::exchange(is_following_, node_.following().is_connected());
   if (is_following_ && !was_following)
     report({about::leader, false, "following the leader at " + node_.leader_address()});

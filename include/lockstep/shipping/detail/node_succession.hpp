@@ -255,6 +255,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
   role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
+  if (&order == promotion_.get() && !order.forces && order.loss.empty()) lossless_epoch_ = core_.bid().epoch;
   co_await begin_epoch(core_.bid().epoch);
   core_.begun();
   take({});

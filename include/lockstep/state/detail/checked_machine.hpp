@@ -175,11 +175,14 @@ class checked_machine {
   [[nodiscard]] std::string trouble() const {
     return checks_.found().is >= whose::undecided ? checks_.found().text : std::string();
   }
+  /// Any difference, also one of another member.
+  [[nodiscard]] const std::string& difference() const noexcept { return checks_.found().text; }
+  [[nodiscard]] bool compares_states() const noexcept { return compares() && !is_too_large_; }
   /// The newest record after which all members had this node's state.
   [[nodiscard]] index_t equal_at() const noexcept { return checks_.equal_at(); }
   /// Completes the member's metrics.
   [[nodiscard]] std::string metrics_text(member_metrics all, basic_snapshots<Env>& snapshots) const {
-    all.add_state(snapshots.at().index, equal_at(), !checks_.found().text.empty());
+    all.add_state(snapshots.at().index, equal_at(), !difference().empty());
     return all.text_with(vitals_of(env_, snapshots.log().directory()));
   }
 

@@ -109,6 +109,8 @@ class room_keeper : public disk_reserve<Env> {
   room_keeper(const room_keeper&) = delete;
   ~room_keeper() { stop(); }
 
+  [[nodiscard]] std::size_t copies() const noexcept { return copies_; }
+
   /// Makes room until it is cancelled. @param tasks  the group that runs this.
   awaitable<void> run(task_group& tasks) {
     if (!is_stopped_) claims_->running = this;

@@ -13,7 +13,7 @@ LOCKSTEP_DECL std::string metrics_text(const node_status& status, std::size_t se
   all.add_log(status.applied, !status.trouble.empty(), status.repairs);
   all.add_state(status.snapshot, status.equal_at, !status.divergence.empty());
   all.add("commit_index", "The last record known to be committed.", status.core.commit);
-  all.add("sessions", "The open client sessions.", sessions);
+  all.add_sessions(sessions);
   all.declare("peer_connected", "1 if this node is connected to that member.");
   for (const member_status& each : status.members) all.sample(each.connected ? 1 : 0, each.id);
   all.declare("peer_lag_records", "On the leader: the records that are not yet durable on that member.");

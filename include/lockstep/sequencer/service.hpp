@@ -1,0 +1,91 @@
+// [building material] sequencer::service: a typed service under the sequencer.
+// lockstep/service.hpp has an example, and docs/engines.md the guarantees.
+#pragma once
+
+#include "lockstep/sequencer/state_member.hpp"
+#include "lockstep/service/detail/fixed_member.hpp"
+
+namespace lockstep::sequencer {
+
+namespace detail {
+
+template <environment Env>
+class service_engine final : public replicated::detail::fixed_engine<Env> {
+  using base = replicated::detail::fixed_engine<Env>;
+  using group_answer = replicated::group_answer;
+
+ public:
+  using options_type = state_options;
+
+  service_engine(Env& env, options_type& options, const replicated::member_options& with,
+                 const replicated::detail::machine_access& machine)
+      : base(env, options, with, machine) {}
+  awaitable<void> open(const options_type& options, std::unique_ptr<replicated::detail::any_machine> machine) {
+    auto opening = basic_state_member<Env>::open_erased(this->env(), options, this->with_history(std::move(machine)));
+    member_ = co_await std::move(opening);
+  }
+  [[nodiscard]] basic_state_member<Env>& inner() const noexcept { return *member_; }
+
+ private:
+  [[nodiscard]] channel_options hello() const override { return member_->hello(); }
+  void serve_member(basic_server<Env>& port) override { member_->serve_on(port); }
+  awaitable<void> close_member() override { return member_->close(); }
+  [[nodiscard]] lockstep::detail::checked_machine<Env>& checked() const override { return member_->machine_; }
+  [[nodiscard]] std::string not_ready() override { return member_->not_ready(); }
+  [[nodiscard]] std::string member_metrics() override { return member_->metrics_text(); }
+  awaitable<void> run_member() override { return member_->run(); }
+  [[nodiscard]] basic_snapshots<Env>& snapshots() const override { return member_->snapshots_; }
+  [[nodiscard]] std::size_t max_record_bytes() const override {
+    return member_->options_.ordering.log.max_payload_bytes - entry_head_bytes;
+  }
+
+  [[nodiscard]] typename base::member_role current_role() const override {
+    const auto& ordering = member_->node().core();
+    typename base::member_role now;
+    now.leader = ordering.leader() != this->id() || ordering.numbers_messages() ? ordering.leader() : 0;
+    now.term = now.promised = ordering.epoch();
+    now.tenure = member_->leads() ? now.term : 0;
+    now.has_state = snapshots().is_in_step();
+    return now;
+  }
+  [[nodiscard]] bool may_lack_records() override {
+    return !member_->options_.quorum_acks && member_->at().epoch != member_->node().core().epoch();
+  }
+
+  // Not say(), which would take the record to the next leader.
+  bool append(bytes_view record) override {
+    basic_node<Env>& own = member_->node();
+    if (next_.n == 0 ||
+        own.core().senders().check(next_.sender, next_.n, next_.since_ns).is != sender_table::what::next) {
+      next_ = {this->env().random() | 1, 1, own.log_time_ns(), {}};
+    }
+    next_.payload = record;
+    const index_t before = own.log().last().index;
+    if (!own.try_submit(next_) || own.log().last().index == before) return false;
+    ++next_.n;
+    return true;
+  }
+  awaitable<bool> confirm(position last, time_point deadline) override {
+    while (this->leads_in(last.epoch) && member_->at().index < last.index && this->env().now() < deadline) {
+      (void)co_await this->changed(deadline);
+    }
+    co_return this->leads_in(last.epoch) && member_->at().index >= last.index;
+  }
+  awaitable<group_answer> transfer(bytes_view /*arguments*/, duration /*limit*/) override {
+    co_return replicated::detail::refused_answer(
+        "the sequencer elects the highest id that is up, and takes no transfers");
+  }
+
+  std::unique_ptr<basic_state_member<Env>> member_;
+  submission next_;
+};
+
+}  // namespace detail
+
+/// `service<State, Requests...>`; see replicated::basic_service.
+template <class... StateAndRequests>
+using service =
+    replicated::basic_service<replicated::detail::fixed_service_engine<detail::service_engine, state_options>,
+                              StateAndRequests...>;
+
+}  // namespace lockstep::sequencer

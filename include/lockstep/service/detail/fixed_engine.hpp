@@ -1,0 +1,127 @@
+// fixed_engine: what the sequencer and a leader with followers share as engines of a service (service/engine.hpp).
+// Their members are fixed, and only their leaders append, read and serve watches.
+//
+// A leader is established by its first record. That is empty, unless it begins a history (history_machine.hpp).
+#pragma once
+
+#include "lockstep/service/detail/fixed_peers.hpp"
+#include "lockstep/service/detail/history_machine.hpp"
+#include "lockstep/service/member.hpp"
+#include "lockstep/state/detail/checked_machine.hpp"
+
+namespace lockstep::replicated::detail {
+
+inline constexpr const char* fixed_members_text = "this group's members are fixed: only Raft can change them";
+
+template <environment Env>
+class fixed_engine : public basic_engine<Env> {
+ public:
+  void serve_on(basic_server<Env>& port) final {
+    serve_member(port);
+    lockstep::detail::serve_members(port, service_purpose, addresses_.size(), peer_calls_);
+  }
+  awaitable<void> run() final;
+  awaitable<void> close() final;
+
+  [[nodiscard]] engine_status status() const final;
+  awaitable<error_code> changed(time_point until) final;
+  void notify_changed() final {
+    if (std::exchange(is_awaited_, false)) changed_.notify_all();
+  }
+  [[nodiscard]] const std::map<node_id, std::string>& addresses() const final { return addresses_; }
+  [[nodiscard]] std::vector<announcement> announcements() const final { return peers_.announcements(); }
+
+  [[nodiscard]] std::uint64_t log_time_ns(time_point now) final { return checked().clock().time_at(now); }
+  [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() final { return intake_; }
+  awaitable<group_answer> propose(bytes_view record, duration limit) final;
+  awaitable<std::size_t> propose_many(std::span<const bytes_view> records, byte_buffer& results, duration limit) final;
+  [[nodiscard]] index_t last_index() const final { return shifted(log().last()).index; }
+  awaitable<error_code> read_barrier(duration limit, bool may_refer) final;
+
+  awaitable<group_answer> operate(std::uint32_t method, bytes_view arguments, duration limit) final;
+  [[nodiscard]] bool operates_anywhere(std::uint32_t method) const final {
+    return method == change_method || method == transfer_method;
+  }
+  [[nodiscard]] member_view view() final;
+  [[nodiscard]] std::string metrics_text() final;
+  void serve_operators(rpc_service& calls);
+  awaitable<group_answer> snapshot(duration limit);
+  awaitable<group_answer> check_state(duration limit);
+
+ protected:
+  struct member_role {
+    node_id leader = 0;  ///< this member only while it can append
+    epoch_t term = 0;
+    epoch_t promised = 0;
+    std::uint64_t tenure = 0;  ///< differs for each time that this member leads; 0: it does not
+    bool has_state = false;
+  };
+
+  /// @param options  the engine's. Its events then also go to `with`.
+  template <class Options>
+  fixed_engine(Env& env, Options& options, const member_options& with, const machine_access& machine);
+
+  [[nodiscard]] Env& env() const noexcept { return env_; }
+  [[nodiscard]] node_id id() const noexcept { return id_; }
+  [[nodiscard]] std::unique_ptr<any_machine> with_history(std::unique_ptr<any_machine> machine);
+  [[nodiscard]] rpc_service& peer_calls() noexcept { return peer_calls_; }
+  [[nodiscard]] basic_rpc_client<Env>& connection_to(node_id other) { return peers_.connection_to(other); }
+  [[nodiscard]] bool leads_in(std::uint64_t tenure) const {
+    const member_role now = current_role();
+    return !has_stopped_ && now.leader == id_ && now.tenure == tenure;
+  }
+
+ private:
+  using room_claim = typename lockstep::detail::room_keeper<Env>::claim;
+  static constexpr duration poll_period = std::chrono::milliseconds(50);
+  static constexpr std::size_t head_bytes = log_format::record_bytes(32);  // the most that an engine adds to a record
+
+  virtual void serve_member(basic_server<Env>& port) = 0;
+  virtual awaitable<void> run_member() = 0;
+  virtual awaitable<void> close_member() = 0;
+  [[nodiscard]] virtual lockstep::detail::checked_machine<Env>& checked() const = 0;
+  [[nodiscard]] virtual basic_snapshots<Env>& snapshots() const = 0;
+  [[nodiscard]] virtual member_role current_role() const = 0;
+  [[nodiscard]] virtual std::string not_ready() = 0;
+  [[nodiscard]] virtual std::string member_metrics() = 0;
+  /// Whether this leader, which has applied its whole log, may lack records that a client has seen.
+  [[nodiscard]] virtual bool may_lack_records() = 0;
+  /// Appends the record now, or never. @pre this member leads.
+  virtual bool append(bytes_view record) = 0;
+  /// Waits until the records up to `last` are acknowledged, and applied here. @return false: the outcome is unknown.
+  virtual awaitable<bool> confirm(position last, time_point deadline) = 0;
+  virtual awaitable<group_answer> transfer(bytes_view arguments, duration limit) = 0;
+
+  [[nodiscard]] basic_append_log<Env>& log() const { return snapshots().log(); }
+  [[nodiscard]] position shifted(position at) const {
+    at.index += machine_.table->id_base();
+    return at;
+  }
+  awaitable<void> run_until_stopped();
+  void stop();
+  awaitable<void> follow_role();
+  awaitable<void> establish(std::uint64_t tenure);
+  [[nodiscard]] bool must_seal() const;
+  awaitable<void> seal_upgrade();
+
+  Env& env_;
+  const node_id id_;
+  const std::string cluster_;
+  const machine_access& machine_;
+  const std::vector<index_t> rejected_records_;
+  std::map<node_id, std::string> addresses_;
+  rpc_service peer_calls_;
+  fixed_peers<Env> peers_{env_, [this] { notify_changed(); }};
+  lockstep::detail::leader_intake<Env> intake_{env_};
+  std::uint64_t established_in_ = 0;  // a tenure
+  bool is_establishing_ = false;
+  bool is_sealing_ = false;
+  bool has_stopped_ = false;
+  bool is_awaited_ = false;
+  timed_waits<Env> changed_{env_};
+  task_group tasks_{env_.get_executor()};
+};
+
+}  // namespace lockstep::replicated::detail
+
+#include "lockstep/service/detail/fixed_engine_impl.hpp"

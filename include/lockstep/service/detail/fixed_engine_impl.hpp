@@ -1,0 +1,299 @@
+// The function bodies of lockstep/service/detail/fixed_engine.hpp.
+#pragma once
+
+#include "lockstep/service/detail/fixed_engine.hpp"
+
+namespace lockstep::replicated::detail {
+
+template <environment Env>
+template <class Options>
+fixed_engine<Env>::fixed_engine(Env& env, Options& options, const member_options& with, const machine_access& machine)
+    : env_(env),
+      id_(options.id),
+      cluster_(options.cluster),
+      machine_(machine),
+      rejected_records_(with.rejected_records) {
+  for (const auto& [member, where] : options.members) {
+    addresses_[member] = where.to_string();
+    if (member != id_) peers_.add(member, where, cluster_, id_);
+  }
+  options.on_event = [this, of_engine = options.on_event, of_service = with.on_event](const member_event& event) {
+    notify_changed();
+    if (of_engine) of_engine(event);
+    if (of_service) of_service(event);
+  };
+  peer_calls_.on(ask_peer, [this](bool wants_announcement) -> awaitable<peer_report> {
+    peer_report own;
+    own.promised = current_role().promised;
+    if (wants_announcement) own.announcement = announcement_of(machine_);
+    co_return own;
+  });
+}
+
+template <environment Env>
+std::unique_ptr<any_machine> fixed_engine<Env>::with_history(std::unique_ptr<any_machine> machine) {
+  return std::make_unique<history_machine>(std::move(machine), machine_, rejected_records_, [this](index_t applied) {
+    intake_.on_applied(applied);
+    notify_changed();
+  });
+}
+
+// --- running
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::run() {
+  if (has_stopped_) co_return;
+  tasks_.spawn(follow_role());
+  peers_.start(tasks_);
+  task_group running(env_.get_executor());
+  running.spawn(tasks_.join_passing_cancellation());
+  running.spawn(run_until_stopped());
+  co_await running.join_passing_cancellation();
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::run_until_stopped() {
+  first_failure failure;
+  co_await failure.of(run_member());
+  stop();
+  failure.rethrow();
+}
+
+template <environment Env>
+void fixed_engine<Env>::stop() {
+  has_stopped_ = true;
+  intake_.set_leading(false);
+  notify_changed();
+  tasks_.cancel();
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::close() {
+  stop();
+  first_failure reported_by_run;
+  co_await reported_by_run.of(tasks_.join());
+  co_await close_member();
+}
+
+template <environment Env>
+engine_status fixed_engine<Env>::status() const {
+  const member_role now = current_role();
+  engine_status made;
+  made.id = id_;
+  made.leader = has_stopped_ ? 0 : now.leader;
+  made.term = now.term;
+  made.applied = shifted(checked().at());
+  made.has_state = now.has_state && !has_stopped_;
+  made.is_established = now.leader == id_ && now.tenure == established_in_ && made.has_state;
+  made.has_stopped = has_stopped_;
+  made.announcements = peers_.changes();
+  return made;
+}
+
+template <environment Env>
+awaitable<error_code> fixed_engine<Env>::changed(time_point until) {
+  is_awaited_ = true;
+  if (!has_stopped_) (void)co_await changed_.wait(until);
+  co_return has_stopped_ ? errc::closed : error_code();
+}
+
+// No event says that followers have fallen silent, so this also looks by the clock.
+template <environment Env>
+awaitable<void> fixed_engine<Env>::follow_role() {
+  for (node_id leader = 0; !has_stopped_;) {
+    const member_role now = current_role();
+    if (std::exchange(leader, now.leader) != now.leader) notify_changed();
+    peers_.set_leading(now.tenure != 0);
+    intake_.set_leading(now.leader == id_);
+    const bool has_applied_all = now.has_state && checked().at() == log().last();
+    const bool knows_founders = machine_.table->time_ns() != 0 || peers_.has_asked_all();
+    if (now.leader == id_ && now.tenure != established_in_ && has_applied_all && knows_founders &&
+        !std::exchange(is_establishing_, true)) {
+      tasks_.spawn(establish(now.tenure));
+    }
+    if (must_seal() && now.has_state && !std::exchange(is_sealing_, true)) tasks_.spawn(seal_upgrade());
+    (void)co_await changed(env_.now() + 5 * poll_period);
+  }
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::establish(std::uint64_t tenure) {
+  if (leads_in(tenure)) {
+    const bool begins_history = machine_.table->group() == 0 || may_lack_records();
+    const std::string record = begins_history ? next_history(*machine_.table, env_.random()) : std::string();
+    const group_answer done = co_await propose(as_bytes(record), duration::max());
+    if (done.ok()) established_in_ = tenure;
+    if (!done.ok()) co_await sleep_for(env_, poll_period);
+  }
+  is_establishing_ = false;
+  notify_changed();
+}
+
+template <environment Env>
+bool fixed_engine<Env>::must_seal() const {
+  const service_rules* const rules = machine_.service;
+  if (!rules || lockstep::detail::keeps_whole_log(snapshots().options())) return false;
+  return rules->unsaved_upgrade != 0 || (rules->version() != 0 && log().base().index == 0);
+}
+
+// A later release must replay neither an upgrade nor the records before it, here or on a member that copies this log.
+template <environment Env>
+awaitable<void> fixed_engine<Env>::seal_upgrade() {
+  const index_t upgrade = machine_.service->unsaved_upgrade;
+  const std::uint64_t rewinds = log().rewinds();
+  index_t sealed = 0;
+  try {
+    sealed = co_await lockstep::detail::seal_log(log());
+    while (log().rewinds() == rewinds && snapshots().at().index < sealed) {
+      (void)snapshots().request(sealed);
+      co_await sleep_for(env_, poll_period);
+    }
+    (void)co_await snapshots().drop_covered();
+  } catch (const system_error& error) {  // the member reports its disk's errors
+    if (is_cancelled(error.code())) throw;
+  }
+  const bool is_done = sealed != 0 && log().base().index >= sealed;
+  if (is_done && machine_.service->unsaved_upgrade == upgrade) machine_.service->unsaved_upgrade = 0;
+  if (!is_done) co_await sleep_for(env_, std::chrono::seconds(1));
+  is_sealing_ = false;
+}
+
+// --- records
+
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration limit) {
+  if (record.size() > this->max_record_bytes()) co_return answer_of_node(errc::record_too_large);
+  const time_point deadline = saturating_add(env_.now(), limit);
+  const std::uint64_t tenure = current_role().tenure;
+  room_claim room(checked().room(), record.size());
+  if (!room.try_enter(env_.now())) {
+    const std::function<bool()> is_deposed = [this, tenure] { return !leads_in(tenure); };
+    group_answer granted = co_await room.wait(deadline, &is_deposed);
+    if (!granted.ok() && !is_deposed()) co_return granted;
+  }
+  while (leads_in(tenure) && !log().has_room_for(record.size() + head_bytes) && env_.now() < deadline) {
+    (void)co_await changed(std::min(deadline, env_.now() + poll_period));
+  }
+  const auto results = checked().claim_results();
+  if (!leads_in(tenure) || !append(record)) {
+    group_answer refused = answer_of_node(errc::not_leader);
+    if (!has_stopped_) refused.text = not_ready();
+    co_return refused;
+  }
+  const position at = log().last();
+  intake_.on_appended(at.index);
+  const bool is_confirmed = co_await confirm(at, deadline);
+  group_answer answer = checked().take_result(results, at.index);
+  if (!is_confirmed || answer.at != at) co_return lockstep::detail::timed_out_answer();
+  answer.at = shifted(at);
+  co_return answer;
+}
+
+template <environment Env>
+awaitable<std::size_t> fixed_engine<Env>::propose_many(std::span<const bytes_view> records, byte_buffer& results,
+                                                       duration limit) {
+  room_claim room(checked().room(), load_of(records).bytes + records.size() * head_bytes);
+  if (records.empty() || !room.try_enter(env_.now())) co_return 0;
+  const auto claim = checked().claim_results();
+  std::size_t taken = 0;
+  while (taken < records.size() && records[taken].size() <= this->max_record_bytes() && append(records[taken])) ++taken;
+  if (taken == 0) co_return 0;
+  const position last = log().last();
+  intake_.on_appended(last.index);
+  const bool is_confirmed = co_await confirm(last, saturating_add(env_.now(), limit));
+  for (index_t index = last.index + 1 - taken; is_confirmed && index <= last.index; ++index) {
+    const group_answer each = checked().take_result(claim, index);
+    if (!each.ok()) break;
+    field_writer(results).at(shifted(each.at)).text(as_text(each.result.view()));
+  }
+  co_return taken;
+}
+
+template <environment Env>
+awaitable<error_code> fixed_engine<Env>::read_barrier(duration limit, bool /*may_refer*/) {
+  const time_point deadline = saturating_add(env_.now(), limit);
+  const member_role began = current_role();
+  const std::size_t needed = checked().room().copies() - 1;
+  const std::uint64_t round = needed == 0 ? 0 : peers_.begin_round();
+  while (leads_in(began.tenure)) {
+    const bool is_confirmed = peers_.count_loyal(round, began.term) >= needed && current_role().promised == began.term;
+    if (is_confirmed && status().is_established) co_return error_code();
+    if (env_.now() >= deadline) co_return errc::timed_out;
+    (void)co_await changed(deadline);
+  }
+  co_return has_stopped_ ? errc::closed : errc::not_leader;
+}
+
+// --- operators
+
+template <environment Env>
+void fixed_engine<Env>::serve_operators(rpc_service& calls) {
+  calls.on(own_snapshot_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
+    const group_answer done = co_await snapshot(limit_of(in, env_.now()));
+    reply_with(done, out);
+  });
+  calls.on(check_state_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
+    const group_answer done = co_await check_state(limit_of(in, env_.now()));
+    if (done.error == errc::diverged) co_return out.fail(refused_diverged, done.text);
+    if (done.outcome_unknown) co_return out.fail(refused_unknown, "not every member has reported its state in time");
+    reply_with(done, out);
+  });
+  calls.on_stream(backup_method, [](const rpc_request&, rpc_item_writer&) -> awaitable<void> {
+    throw rpc_error(refused_request, "only Raft takes backups: stop a member, and copy its directory");
+    co_return;
+  });
+}
+
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::operate(std::uint32_t method, bytes_view arguments, duration limit) {
+  if (method == change_method) co_return refused_answer(fixed_members_text);
+  if (method == snapshot_method) co_return co_await snapshot(limit);
+  co_return co_await transfer(arguments, limit);
+}
+
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::snapshot(duration limit) {
+  const time_point deadline = saturating_add(env_.now(), limit);
+  for (const index_t wanted = checked().at().index; snapshots().at().index < wanted;) {
+    if (has_stopped_ || env_.now() >= deadline) co_return lockstep::detail::timed_out_answer();
+    (void)snapshots().request(wanted);
+    (void)co_await changed(std::min(deadline, env_.now() + poll_period));
+  }
+  group_answer done;
+  done.at = snapshots().at();
+  co_return done;
+}
+
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::check_state(duration limit) {
+  if (!checked().compares_states()) {
+    co_return refused_answer("this node does not compare states: see the period and max_state_bytes of its checks");
+  }
+  const time_point deadline = saturating_add(env_.now(), limit);
+  for (const index_t wanted = checked().at().index; checked().equal_at() < wanted && checked().difference().empty();) {
+    if (has_stopped_ || env_.now() >= deadline) co_return lockstep::detail::timed_out_answer();
+    (void)co_await changed(std::min(deadline, env_.now() + poll_period));
+  }
+  group_answer done;
+  done.at.index = checked().equal_at();
+  done.text = checked().difference();
+  if (!done.text.empty()) done.error = errc::diverged;
+  co_return done;
+}
+
+template <environment Env>
+member_view fixed_engine<Env>::view() {
+  const engine_status now = status();
+  std::string why = has_stopped_ ? "this node is closed" : not_ready();
+  if (why.empty() && now.leader == id_ && !now.is_established) why = "this node begins to lead";
+  return {id_, stable_group(*machine_.table), now.leader == id_, true, now.term, checked().at().index, std::move(why)};
+}
+
+template <environment Env>
+std::string fixed_engine<Env>::metrics_text() {
+  lockstep::detail::member_metrics own(cluster_, id_);
+  own.add_sessions(machine_.table->size());
+  return member_metrics() + own.text();
+}
+
+}  // namespace lockstep::replicated::detail

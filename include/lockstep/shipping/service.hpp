@@ -1,0 +1,134 @@
+// [building material] shipping::service: a typed service under a leader with followers.
+// lockstep/service.hpp has an example, and docs/engines.md the guarantees.
+#pragma once
+
+#include "lockstep/service/detail/fixed_member.hpp"
+#include "lockstep/shipping/member.hpp"
+
+namespace lockstep::shipping {
+
+namespace detail {
+
+template <environment Env>
+class service_engine final : public replicated::detail::fixed_engine<Env> {
+  using base = replicated::detail::fixed_engine<Env>;
+  using group_answer = replicated::group_answer;
+
+ public:
+  using options_type = member_options;
+
+  service_engine(Env& env, options_type& options, const replicated::member_options& with,
+                 const replicated::detail::machine_access& machine)
+      : base(env, options, with, machine) {
+    this->peer_calls().on(replicated::transfer_method,
+                          [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
+                            const group_answer done =
+                                co_await transfer(in.arguments, replicated::detail::limit_of(in, this->env().now()));
+                            replicated::detail::reply_with(done, out);
+                          });
+  }
+  awaitable<void> open(const options_type& options, std::unique_ptr<replicated::detail::any_machine> machine) {
+    auto opening = basic_member<Env>::open_erased(this->env(), options, this->with_history(std::move(machine)));
+    member_ = co_await std::move(opening);
+  }
+  [[nodiscard]] basic_member<Env>& inner() const noexcept { return *member_; }
+
+ private:
+  [[nodiscard]] channel_options hello() const override { return member_->hello(); }
+  void serve_member(basic_server<Env>& port) override { member_->serve_on(port); }
+  awaitable<void> close_member() override { return member_->close(); }
+  [[nodiscard]] lockstep::detail::checked_machine<Env>& checked() const override { return member_->machine_; }
+  [[nodiscard]] std::string not_ready() override { return member_->not_ready(); }
+  [[nodiscard]] std::string member_metrics() override { return member_->metrics_text(); }
+  awaitable<void> run_member() override {
+    member_->on_change_ = [this] { this->notify_changed(); };
+    return member_->run();
+  }
+  [[nodiscard]] basic_snapshots<Env>& snapshots() const override { return member_->node().store().snapshots(); }
+  [[nodiscard]] std::size_t max_record_bytes() const override { return member_->max_command_bytes(); }
+
+  [[nodiscard]] typename base::member_role current_role() const override {
+    basic_node<Env>& own = member_->node();
+    typename base::member_role now;
+    now.term = own.latest().epoch;
+    now.promised = std::max(now.term, own.core_.promised().epoch);
+    now.has_state = own.store().is_readable();
+    if (own.is(phase::leading)) {
+      now.tenure = own.tenures_ + now.term;  // a forced promotion of the leader raises only its epoch
+      if (own.moves_records()) now.leader = this->id();
+    } else if (own.following().is_connected()) {
+      const std::string followed = own.leader_address();
+      for (const auto& [each, where] : this->addresses()) {
+        if (where == followed && each != this->id()) now.leader = each;
+      }
+    }
+    return now;
+  }
+  // An epoch without a record may have lost records too, and its leader has not lived to say so.
+  [[nodiscard]] bool may_lack_records() override {
+    basic_node<Env>& own = member_->node();
+    const history known = own.store().summarize();
+    const index_t empty_epochs = known.last.index - known.last_write.index;
+    return empty_epochs > 1 || (empty_epochs == 1 && own.lossless_epoch_ != known.last.epoch);
+  }
+
+  bool append(bytes_view record) override {
+    basic_node<Env>& own = member_->node();
+    if (!own.draining_.empty()) return false;
+    const auto time = member_->state_.stamp(own.log().last().index + 1);
+    const std::array<bytes_view, 2> payload{bytes_view(time), record};
+    try {
+      (void)own.log().append(own.latest().epoch, payload, data_record);
+      return true;
+    } catch (const system_error& why) {
+      if (why.code() != errc::overloaded) (void)own.note_write_failure(why, record.size());
+      return false;
+    }
+  }
+  awaitable<bool> confirm(position last, time_point deadline) override {
+    try {
+      co_await member_->node().acknowledged(last, 0, deadline);
+    } catch (const error&) {
+      co_return false;
+    }
+    co_return true;
+  }
+
+  // The result says why writes may be missing.
+  awaitable<group_answer> transfer(bytes_view arguments, duration limit) override {
+    field_reader from(arguments);
+    const auto to = from.number<node_id>();
+    const bool forces = from.left() != 0 && from.number<std::uint8_t>() != 0;
+    if (!from.complete()) co_return replicated::detail::answer_of_node(errc::malformed);
+    if (!this->addresses().contains(to)) {
+      co_return replicated::detail::refused_answer("node " + std::to_string(to) + " is not a member");
+    }
+    group_answer done;
+    if (to != this->id()) {
+      const rpc_status ended =
+          co_await this->connection_to(to).call(replicated::transfer_method, arguments, done.result, limit);
+      co_return replicated::detail::answer_of(replicated::transfer_method, ended, done.result.view());
+    }
+    try {
+      const std::string loss = co_await member_->promote(forces);
+      done.result.append(as_bytes(loss));
+    } catch (const error& why) {
+      if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();
+      done.error = errc::remote_failure;
+      done.text = why.what();
+    }
+    co_return done;
+  }
+
+  std::unique_ptr<basic_member<Env>> member_;
+};
+
+}  // namespace detail
+
+/// `service<State, Requests...>`; see replicated::basic_service.
+template <class... StateAndRequests>
+using service =
+    replicated::basic_service<replicated::detail::fixed_service_engine<detail::service_engine, member_options>,
+                              StateAndRequests...>;
+
+}  // namespace lockstep::shipping
