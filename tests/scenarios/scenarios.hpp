@@ -41,22 +41,50 @@ sim::scenario ordered_state();       // lifetime_sequencer.cpp
 sim::scenario elected_work();        // elected_work.cpp
 sim::scenario shared_port();         // shared_port.cpp
 sim::scenario sequencer_clients();   // sequencer_clients.cpp
-sim::scenario repairs();             // repair.cpp
-sim::scenario partitions();          // partition.cpp
-sim::scenario canary();              // canary.cpp: has a bug on purpose
+sim::scenario raft_service_life();   // lifetime_engines.cpp
+sim::scenario sequencer_service_life();
+sim::scenario shipping_service_life();
+sim::scenario repairs();     // repair.cpp
+sim::scenario partitions();  // partition.cpp
+sim::scenario canary();      // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),   damaged_log(),       lost_directory(),
-          framed_messages(), remote_calls(),      crowded_server(),
-          catch_up(),        city_hall(),         raft_cores(),
-          raft_sessions(),   raft_files(),        raft_group(),
-          raft_snapshots(),  service_clients(),   sequencer_cores(),
-          one_order(),       repairs(),           election_cores(),
-          elections(),       partitions(),        sharded_store(),
-          service_changes(), service_on_disk(),   raft_upkeeps(),
-          shipped_state(),   ordered_state(),     lifetime(),
-          chain_lifetime(),  shipping_lifetime(), sequencer_lifetime(),
-          elected_work(),    shared_port(),       sequencer_clients(),
+  return {appending_log(),
+          damaged_log(),
+          lost_directory(),
+          framed_messages(),
+          remote_calls(),
+          crowded_server(),
+          catch_up(),
+          city_hall(),
+          raft_cores(),
+          raft_sessions(),
+          raft_files(),
+          raft_group(),
+          raft_snapshots(),
+          service_clients(),
+          sequencer_cores(),
+          one_order(),
+          repairs(),
+          election_cores(),
+          elections(),
+          partitions(),
+          sharded_store(),
+          service_changes(),
+          service_on_disk(),
+          raft_upkeeps(),
+          shipped_state(),
+          ordered_state(),
+          lifetime(),
+          chain_lifetime(),
+          shipping_lifetime(),
+          sequencer_lifetime(),
+          elected_work(),
+          shared_port(),
+          sequencer_clients(),
+          raft_service_life(),
+          sequencer_service_life(),
+          shipping_service_life(),
           canary()};
 }
 

@@ -1,4 +1,4 @@
-// add_service: runs the members of a raft::service in a simulation.
+// add_service: runs the members of a service, under any engine, in a simulation. sim/lifetime.hpp goes further.
 //
 // @code
 //   void scenario(sim::simulation& run) {
@@ -18,6 +18,7 @@
 #include "lockstep/raft/service.hpp"
 #include "lockstep/sim/simulation.hpp"
 
+#include <any>
 #include <functional>
 #include <memory>
 #include <string>
@@ -25,6 +26,14 @@
 #include <vector>
 
 namespace lockstep::sim {
+
+template <class Service>
+class service_life;
+
+namespace detail {
+template <class Service>
+concept raft_service = std::same_as<typename Service::engine_options, raft::node_options>;
+}  // namespace detail
 
 /// Refers to the members that add_service() has added. Copies refer to the same ones.
 class service_group {
@@ -37,10 +46,8 @@ class service_group {
     options.snapshot_after_bytes = std::uint64_t{500} << run.random("snapshots of " + name).below(5);
     options.keep_log_bytes = 0;
     options.log.segment_bytes = 8192;
-    for (node_id id = 1; id <= count; ++id) {
-      shared_->members.push_back({&run.in().add_node(name + std::to_string(id)), nullptr});
-      shared_->of.members[id] = name + std::to_string(id) + ":7101";
-    }
+    while (shared_->members.size() < count) (void)add_machine();
+    shared_->founders = shared_->of;
     run.keep(shared_);
   }
 
@@ -50,19 +57,17 @@ class service_group {
   [[nodiscard]] node& member(node_id id) const { return *shared_->members.at(id - 1).machine; }
   /// The options of the members' next starts. The first ones follow when the simulation runs.
   [[nodiscard]] raft::node_options& options() const noexcept { return shared_->options; }
+  /// The same under any engine.
+  template <class Service>
+  [[nodiscard]] typename Service::engine_options& options() const {
+    return options_in<Service>(*shared_);
+  }
   [[nodiscard]] raft::member_options& member_options() const noexcept { return shared_->with; }
 
   /// Kills a member, and starts it with this version. A member that a fault keeps down gets it at its next start.
   template <class Service>
   void run_version(node_id id) const {
-    shared::member& chosen = shared_->members.at(id - 1);
-    const bool is_first = !std::exchange(chosen.program, &program_of<Service>::live);
-    if (is_first) {
-      shared_->run.run(*chosen.machine,
-                       [of = shared_.get(), id](env& on) { return of->members[id - 1].program(on, *of, id); });
-    } else {
-      restart(id);
-    }
+    run_program(id, &program_of<Service>::live);
   }
 
   /// Schedules a rolling upgrade, or the way back: run_version() for each member in turn, spread over this much time.
@@ -82,25 +87,77 @@ class service_group {
   /// @throws requirement_failed, or the reason why a member has stopped.
   void require_equal_states() const {
     compare_at_first_member();
-    restart(1);
+    restart(cluster().members.begin()->first);
     compare_at_first_member();
   }
 
  private:
+  template <class Service>
+  friend class service_life;
+
   struct shared {
     struct member {
       node* machine;
       awaitable<void> (*program)(env&, shared&, node_id);
+      std::function<awaitable<void>(env&)> prepare;  // runs before the next start
     };
     shared(simulation& in, const std::string& name) : run(in), of(name, {}) {}
 
     simulation& run;
     raft::cluster of;
+    raft::cluster founders = of;
     raft::node_options options;
+    std::any other_options;
     raft::member_options with;
     std::vector<member> members;
     bool wants_comparison = false;
   };
+
+  [[nodiscard]] node_id add_machine() const {
+    const node_id id = shared_->members.size() + 1;
+    const std::string host = cluster().name + std::to_string(id);
+    shared_->members.push_back({&shared_->run.in().add_node(host), nullptr, nullptr});
+    shared_->of.members[id] = host + ":7101";
+    return id;
+  }
+
+  template <class Service>
+  static typename Service::engine_options& options_in(shared& all) {
+    using type = typename Service::engine_options;
+    if constexpr (detail::raft_service<Service>) {
+      return all.options;
+    } else {
+      if (all.other_options.has_value()) return std::any_cast<type&>(all.other_options);
+      type& made = all.other_options.emplace<type>();
+      made.checks = all.options.checks;
+      made.snapshots.snapshot_after_bytes = all.options.snapshot_after_bytes;
+      made.snapshots.keep_log_bytes = 1;
+      if constexpr (requires { made.log; }) {
+        made.log = all.options.log;
+      } else {
+        made.ordering.log = all.options.log;
+      }
+      return made;
+    }
+  }
+
+  void run_program(node_id id, decltype(shared::member::program) program) const {
+    shared::member& chosen = shared_->members.at(id - 1);
+    const bool is_first = !std::exchange(chosen.program, program);
+    if (is_first) {
+      shared_->run.run(*chosen.machine, [of = shared_.get(), id](env& on) { return start(on, *of, id); });
+    } else {
+      restart(id);
+    }
+  }
+
+  // A removed member's machine stays idle, because calm() starts every machine.
+  static awaitable<void> start(env& on, shared& all, node_id id) {
+    while (!all.of.members.contains(id)) co_await sleep_for(on, std::chrono::hours(24));
+    const auto prepare = std::exchange(all.members[id - 1].prepare, nullptr);
+    if (prepare) co_await prepare(on);
+    co_await all.members[id - 1].program(on, all, id);
+  }
 
   void restart(node_id id) const {
     node& machine = member(id);
@@ -121,29 +178,39 @@ class service_group {
         "the members of " + all.of.name + " could not compare their states: is one down, or of another version?");
   }
 
-  static awaitable<void> compare_on_request(raft::basic_node_base<env>& node, shared& all) {
-    constexpr duration limit = std::chrono::seconds(5);
-    for (;;) {
-      error_code failed = co_await node.changed(time_point::max());
-      if (failed) co_return;
-      if (!all.wants_comparison) continue;
-      failed = co_await node.read_barrier(limit);
-      if (!failed) failed = co_await node.check_state(limit);
-      if (!failed) failed = co_await node.snapshot(limit);
-      if (!failed) all.wants_comparison = false;
-    }
-  }
-
   // A class, because g++ 12 warns about a coroutine whose own template argument is in an anonymous namespace.
   template <class Service>
   struct program_of {
     static awaitable<void> live(env& on, shared& all, node_id id) {
       const auto state = std::make_unique<typename Service::state_type>();
-      const auto self = co_await Service::open(on, all.of, id, *state, "/" + all.of.name, all.options, all.with);
+      const std::string directory = "/" + all.of.name;
+      const auto& options = options_in<Service>(all);
+      auto opening = all.founders.members.contains(id)
+                         ? Service::open(on, all.founders, id, *state, directory, options, all.with)
+                         : Service::open_to_join(on, all.of, id, *state, directory, options, all.with);
+      const auto self = co_await std::move(opening);
       task_group running(on.get_executor());
       running.spawn(self->run());
-      if (id == 1) running.spawn(compare_on_request(self->untyped().node(), all));
+      running.spawn(compare_on_request(on, self->untyped(), all, id));
       co_await running.join_passing_cancellation();
+    }
+
+    using untyped_member = typename Service::engine::template member<env, typename Service::machine>;
+    static awaitable<void> compare_on_request(env& on, untyped_member& self, shared& all, node_id id) {
+      constexpr duration limit = std::chrono::seconds(5);
+      for (;;) {
+        co_await sleep_for(on, std::chrono::milliseconds(250));
+        if (!all.wants_comparison || id != all.of.members.begin()->first) continue;
+        error_code failed;
+        if constexpr (detail::raft_service<Service>) {
+          failed = co_await self.read_barrier(limit);
+        } else if (!self.not_ready().empty()) {
+          continue;
+        }
+        if (!failed) failed = co_await self.check_state(limit);
+        if (!failed) failed = co_await self.snapshot(limit);
+        if (!failed) all.wants_comparison = false;
+      }
     }
   };
 

@@ -1,0 +1,203 @@
+// One typed service under each engine, through sim::service_life and further steps. Its clients outlive all of them.
+#include "scenarios.hpp"
+
+#include "../support/tally.hpp"
+#include "lockstep/sim/lifetime.hpp"
+
+namespace lockstep::scenarios {
+namespace engines_scenario {
+
+using namespace std::chrono_literals;
+
+// The same client serves all engines.
+using any_client = tally::service<sequencer::service>::client<sim::env>;
+
+class users {
+ public:
+  users(sim::simulation& run, const sim::service_group& group) : run_(run), group_(group) {
+    for (const char* name : {"writer1", "writer2"}) {
+      machines.push_back(&run.add(name, [this](sim::env& env) { return write(env); }));
+    }
+    machines.push_back(&run.add("watcher", [this](sim::env& env) { return watch(env); }));
+  }
+
+  /// The writers pause, so the leader itself must run the timers.
+  void require_progress() {
+    const std::uint64_t before = writes_;
+    run_.require(run_.in().run_until([&] { return writes_ > before + 4; }, 60s), "the writers are stuck");
+    is_writing_ = false;
+    run_.in().run_for(8s);
+    const auto is_settled = [this] { return read_.reminders == 0 && watched_index_ >= newest.index; };
+    run_.require(run_.in().run_until(is_settled, 60s), "a timer has not rung, or the watch is stuck");
+    is_writing_ = true;
+  }
+
+  std::vector<sim::node*> machines;
+  bool may_lose = false;  ///< the manual excuses lost writes under these options
+  bool restores_lose = false;
+  tally::added newest;
+
+ private:
+  // Raft's restore goes back to its backup, and uses indexes again.
+  [[nodiscard]] bool has_one_history() const { return !may_lose && !is_restoring(); }
+  [[nodiscard]] bool is_restoring() const {
+    return !run_.story().empty() && run_.story().back().text == "restore" && restores_lose;
+  }
+
+  void note(const tally::added& seen) {
+    if (is_restoring()) return;
+    run_.require(by_index_.try_emplace(seen.index, seen.chain).first->second == seen.chain,
+                 "an index names two records");
+    if (!has_one_history()) return;
+    run_.require(by_total_.try_emplace(seen.total, seen.chain).first->second == seen.chain, "a write has vanished");
+    highest_total_ = std::max(highest_total_, seen.total);
+  }
+
+  // A session never sees a loss or a repetition, under any options.
+  awaitable<void> count(sim::env& env, any_client& client) {
+    tally::add one;
+    one.counter = env.random();
+    for (tally::added last;; co_await sleep_for(env, 1s - env.now().time_since_epoch() % 1s)) {
+      if (!is_writing_) continue;
+      one.ballast.assign(env.random() % 16 == 0 ? 3000 : 0, 'b');
+      const tally::added next = co_await client.apply(one);
+      run_.require(next.session != last.session || next.count == last.count + 1,
+                   "a session has lost or repeated a write");
+      note(next);
+      newest = last = next;
+      ++writes_;
+    }
+  }
+  awaitable<void> read(sim::env& env, any_client& client) {
+    const tally::look all;
+    const tally::remind soon{3000};
+    for (;; co_await sleep_for(env, 700ms)) {
+      const std::uint64_t known = highest_total_;
+      read_ = co_await client.read(all);
+      run_.require(read_.total >= known, "a read has missed a write");
+      if (is_writing_ && env.random() % 4 == 0) co_await client.apply(soon);
+    }
+  }
+  awaitable<void> write(sim::env& env) {
+    any_client client(env, group_.cluster());
+    task_group calls(env.get_executor());
+    for (int i = 0; i < 3; ++i) calls.spawn(count(env, client));  // at the same moments, so that they form batches
+    calls.spawn(read(env, client));
+    co_await calls.join_passing_cancellation();
+  }
+
+  awaitable<void> watch(sim::env& env) {
+    any_client client(env, group_.cluster());
+    auto changes = client.watch();
+    for (std::optional<tally::added> last;;) {
+      const replicated::watched<tally::added> next = co_await changes.next();
+      watched_index_ = next.index;
+      if (next.change) {
+        run_.require(next.change->index == next.index, "a watch has other indexes than the state");
+        run_.require(!last || next.change->chain_before == last->chain, "a watch has left its history without a gap");
+        note(*next.change);
+      }
+      last = next.change;
+    }
+  }
+
+  sim::simulation& run_;
+  const sim::service_group group_;
+  bool is_writing_ = true;
+  std::map<std::uint64_t, std::uint64_t> by_index_, by_total_;  // chains
+  std::uint64_t highest_total_ = 0, writes_ = 0;
+  tally::summary read_;
+  index_t watched_index_ = 0;
+};
+
+template <template <class...> class Engine>
+class life {
+  using first = tally::service<Engine>;
+  using options = typename first::engine_options;
+  static constexpr bool has_promotions = std::same_as<options, shipping::member_options>;
+
+ public:
+  static void play(sim::simulation& run) {
+    const auto self = std::make_shared<life>(run);
+    run.keep(self);
+    self->steps_.live();
+  }
+
+  explicit life(sim::simulation& run) : run_(run) {
+    users_.restores_lose = std::same_as<options, raft::node_options>;
+    users_.may_lose = !users_.restores_lose && random_.chance(0.5);
+    if (users_.may_lose) run.tell("the leader acknowledges alone");
+    [[maybe_unused]] options& own = group().template options<first>();
+    if constexpr (has_promotions) own.min_followers = users_.may_lose ? 0 : 1;
+    if constexpr (std::same_as<options, sequencer::state_options>)
+      own.majority_gate = own.quorum_acks = !users_.may_lose;
+    if (random_.chance(0.3)) {
+      run.cover("slow links");
+      run.in().net().options.bytes_per_second = 125'000;
+      run.in().net().options.latency = 50ms;
+    }
+    if constexpr (!std::same_as<options, raft::node_options>) {
+      if (random_.chance(0.5)) own.snapshots = compaction_options();
+    }
+    for (int twice = 0; twice < 2; ++twice) steps_.add_step("two leaders", [this] { split(); });
+    steps_.add_step("upgrades", [this] { upgrade(); });
+    steps_.add_step("quiet", [this] { users_.require_progress(); });
+  }
+
+ private:
+  [[nodiscard]] const sim::service_group& group() const { return steps_.group(); }
+
+  static awaitable<void> visit(sim::env& env, typename first::template client<sim::env>& client) {
+    const tally::add one;
+    (void)co_await client.apply(one);
+    co_await sleep_for(env, 500ms);
+  }
+
+  // The old leader keeps some of the clients. Its successor may die before its first record.
+  void split() {
+    sim::node& old = group().member(steps_.leader());
+    const node_id next = steps_.draw_follower();
+    std::vector<sim::node*> cut{users_.machines.front()};
+    for (const auto& [id, where] : group().cluster().members) {
+      if (id != steps_.leader()) cut.push_back(&group().member(id));
+    }
+    sim::network& net = run_.in().net();
+    for (sim::node* each : cut) net.block(old, *each), net.block(*each, old);
+    run_.in().run_for(std::chrono::milliseconds(random_.below(3000)));
+    if constexpr (has_promotions) steps_.transfer(next);
+    if (random_.chance(0.3)) group().member(next).crash(), group().member(next).start();
+    run_.in().run_for(std::chrono::milliseconds(random_.below(12'000)));
+    for (sim::node* each : cut) net.unblock(old, *each), net.unblock(*each, old);
+  }
+
+  template <unsigned Version>
+  void upgrade_to() {
+    group().template upgrade<tally::service<Engine, Version>>(3s);
+    run_.require(run_.in().run_until([this] { return users_.newest.version == Version; }, 60s), "no upgrade");
+    run_.in().run_for(5s);
+  }
+  void upgrade() {
+    upgrade_to<1>();
+    upgrade_to<2>();
+  }
+
+  sim::simulation& run_;
+  sim::random_stream random_ = run_.random("engines");
+  sim::service_life<first> steps_{run_, &visit};
+  users users_{run_, steps_.group()};
+};
+
+}  // namespace engines_scenario
+
+sim::scenario raft_service_life() {
+  return {"engine_raft", "one service's life under Raft", &engines_scenario::life<raft::service>::play};
+}
+sim::scenario sequencer_service_life() {
+  return {"engine_sequencer", "the same under the sequencer", &engines_scenario::life<sequencer::service>::play};
+}
+sim::scenario shipping_service_life() {
+  return {"engine_shipping", "the same under a leader with followers",
+          &engines_scenario::life<shipping::service>::play};
+}
+
+}  // namespace lockstep::scenarios
