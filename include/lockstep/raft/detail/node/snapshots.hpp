@@ -115,6 +115,7 @@ class node_snapshots {
   awaitable<void> take();
   awaitable<void> compact();
   awaitable<void> make_room();
+  [[nodiscard]] std::pair<index_t, index_t> freed() const { return {newest_index_, node_.log().base().index}; }
   [[nodiscard]] bool has_applied_sealed() const {
     return sealed_ && applier_.applied().index >= std::min(*sealed_, node_.log().last().index);
   }
@@ -140,6 +141,7 @@ class node_snapshots {
   std::optional<index_t> sealed_;   // make_room() has ended a segment here, and a snapshot is due once that is applied
   bool drops_all_ = false;          // the last compaction has ignored keep_log_bytes
   bool keeps_for_laggard_ = false;  // the last compaction has stopped early
+  std::pair<index_t, index_t> freed_before_;  // make_room()
   index_t newest_index_ = 0;
   std::uint64_t newest_bytes_ = 0;
   std::uint64_t applied_bytes_before_ = 0;  // the applier's count at the last snapshot or attempt
@@ -273,7 +275,8 @@ awaitable<void> node_snapshots<Env>::run() {
     space_.after_snapshot_writes();
     if (makes_room) {
       const index_t replaced = drops_all_ ? node_.log().base().index : newest_index_;
-      space_.on_room_made(replaced >= *sealed_, node_.env().now() - begun);
+      // An attempt that has changed nothing would otherwise be repeated at once, for as long as the disk is full.
+      space_.on_room_made(replaced >= *sealed_ && freed() != freed_before_, node_.env().now() - begun);
       sealed_.reset();
     }
     space_.measure();
@@ -334,6 +337,7 @@ awaitable<void> node_snapshots<Env>::compact() {
 template <environment Env>
 awaitable<void> node_snapshots<Env>::make_room() {
   const gate::holder locked(machine_lock_);
+  freed_before_ = freed();
   if (!is_damaged_ && space_.must_drop_log()) (void)co_await node_.log().compact_prefix(newest_index_ + 1);
   laggards_.prune();
   space_.measure();
