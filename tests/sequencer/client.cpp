@@ -121,6 +121,9 @@ TEST_F(sequencer_client, destroying_it_ends_its_calls) {
 }
 
 TEST_F(sequencer_client, a_subscription_loses_nothing_to_timeouts) {
+#ifdef LOCKSTEP_DETAIL_ASIO_LOSES_CANCELLED_SPAWNS
+  GTEST_SKIP() << "this Asio's || throws if a branch is cancelled before it begins; see docs/building.md";
+#endif
   using asio::experimental::awaitable_operators::operator||;
   start();
   EXPECT_EQ(offer(100, 10'000, 0s, duration::max()), "");
