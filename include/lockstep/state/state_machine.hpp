@@ -90,7 +90,7 @@ class snapshot_source {
   ~snapshot_source() = default;
 };
 
-/// Thrown by snapshot() for a state that restore() would refuse. A Raft node then keeps its older snapshot and its log,
+/// Thrown by snapshot() for a state that restore() would refuse. The member then keeps its older snapshot and its log,
 /// and continues to serve.
 struct unrestorable_state : std::runtime_error {
   using std::runtime_error::runtime_error;

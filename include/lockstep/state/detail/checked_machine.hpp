@@ -85,6 +85,7 @@ class checked_machine {
 
   /// @param next  its session is the sender, which the machine sees only for a session_record.
   void apply(replicated::entry next, record_kind kind) {
+    if (failure_) throw replicated::apply_failed(*failure_);
     if (kind != session_record) next.session = 0;
     sessions_.on_applied(kind);
     if (compares() && checks_.ends_period(next.time_ns)) {
@@ -96,8 +97,8 @@ class checked_machine {
       const auto made = machine_->apply(next, result_);
       checks_.add_result(next.at.index, next.time_ns, made.format, made.of_result);
     } catch (const std::exception& error) {
-      throw replicated::apply_failed(next.at.index,
-                                     "cannot apply record " + std::to_string(next.at.index) + ": " + error.what());
+      failure_.emplace(next.at.index, "cannot apply record " + std::to_string(next.at.index) + ": " + error.what());
+      throw replicated::apply_failed(*failure_);
     }
     pass(next.at);
     room_.on_applied(next.payload.size());
@@ -205,7 +206,11 @@ class checked_machine {
 
   awaitable<void> write_state(replicated::snapshot_sink& file) {
     watched_sink<Env> to(env_, file, &room_);
-    co_await machine_->snapshot(to);
+    try {
+      co_await machine_->snapshot(to);
+    } catch (const replicated::unrestorable_state& why) {  // the older snapshot and the log stay
+      throw worded_error(errc::malformed, why.what());
+    }
     is_too_large_ = is_too_large_ && to.count() > options_.max_state_bytes;
     advise(to);
   }
@@ -282,6 +287,7 @@ class checked_machine {
   byte_buffer initial_;
   position at_;
   bool is_whole_ = true;
+  std::optional<replicated::apply_failed> failure_;  // that record may be half applied, so it is not tried again
 
   byte_buffer result_;
   std::deque<std::weak_ptr<const index_t>> claims_;       // oldest first

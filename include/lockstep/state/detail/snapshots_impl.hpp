@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/env/unreadable.hpp"
+#include "lockstep/state/reports.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 namespace lockstep {
@@ -124,6 +125,8 @@ awaitable<void> basic_snapshots<Env>::reload() {
     } catch (const system_error& error) {
       if (!detail::is_damage(error)) throw;
       pass_over();
+    } catch (const replicated::apply_failed& unfit) {
+      throw replicated::apply_failed(at_.index, "cannot restore " + path_ + ": " + unfit.what());
     }
   }
   if (at_.index == 0) co_await state_.clear();
