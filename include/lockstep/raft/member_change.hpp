@@ -48,3 +48,7 @@ inline std::string objection_to_newcomer(const change& wanted, node_id its_id, g
 }
 
 }  // namespace lockstep::raft
+
+namespace lockstep::replicated {
+using raft::objection_to;  // for argument-dependent lookup
+}  // namespace lockstep::replicated

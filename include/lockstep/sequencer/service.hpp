@@ -71,9 +71,13 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     }
     co_return this->leads_in(last.epoch) && member_->at().index >= last.index;
   }
-  awaitable<group_answer> transfer(bytes_view /*arguments*/, duration /*limit*/) override {
-    co_return replicated::detail::refused_answer(
-        "the sequencer elects the highest id that is up, and takes no transfers");
+  awaitable<group_answer> take_lead(bool forces, duration limit) override {
+    if (!member_->leads()) {
+      co_return replicated::detail::refused_answer(
+          "the sequencer elects the highest id that is up, and takes no transfers");
+    }
+    if (!forces) co_return group_answer();
+    co_return co_await this->begin_history(limit);
   }
 
   std::unique_ptr<basic_state_member<Env>> member_;

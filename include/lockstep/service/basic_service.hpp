@@ -16,6 +16,14 @@
 
 namespace lockstep::replicated {
 
+namespace detail {
+/// The options of an engine that elects no leader.
+template <class Options>
+concept has_promotions = requires(Options options) {
+  options.min_followers;
+};
+}  // namespace detail
+
 /// For a state's own snapshot(): writes one value, which is in memory as a whole.
 template <class T>
 awaitable<void> write_snapshot(snapshot_sink& to, T value) {

@@ -24,6 +24,9 @@
 //   L+8 operator         an operator_request (base/values.hpp)  the result of its method
 //   L+9 operator_backup  an operator_request                    a stream of items
 //
+// Outside Raft only the leader answers 101, 102 and L+13. Under a leader with followers any member takes 5, which may
+// have | forces u8 | after the node. A text after its `at` says why writes may be missing.
+//
 // L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of
 // service/service_shape.hpp.
 //

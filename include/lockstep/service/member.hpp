@@ -167,6 +167,11 @@ class basic_serving_member : basic_leader_route<Env> {
   awaitable<void> answer_watch(std::uint32_t method, const rpc_request& in, rpc_item_writer& out);
   [[nodiscard]] node_id id() const { return engine_->status().id; }
   [[nodiscard]] node_id leader() const { return engine_->status().leader; }
+  /// Whether a read barrier still holds after a wait. A deposed leader may apply records that its successor lacks.
+  [[nodiscard]] bool may_still_read() const {
+    const engine_status now = engine_->status();
+    return now.followers_read || now.is_established;
+  }
   [[nodiscard]] bool is_established_in(epoch_t term) const {
     const engine_status now = engine_->status();
     return now.is_established && now.term == term;

@@ -82,7 +82,7 @@ class basic_node : detail::source_checks {
   /// @param forces  goes on if too few answer, or if their writes cannot be fetched. A leader too begins a new epoch.
   /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated.
   /// Cancellation: ends the wait only; a promotion that has begun goes on.
-  awaitable<std::string> promote(bool forces);
+  awaitable<std::string> promote(bool forces) { return promote_until(time_point::max(), forces); }
   /// For start_as::member: begins a history, with this node as its leader.
   void found() {
     must_found_ = true;
@@ -192,6 +192,7 @@ class basic_node : detail::source_checks {
   std::string note_write_failure(const system_error& why, std::size_t bytes);
 
   // detail/node_succession.hpp
+  awaitable<std::string> promote_until(time_point deadline, bool forces);
   awaitable<void> govern();
   awaitable<void> found_history();
   awaitable<detail::replies> survey(bool doubts_own_log);

@@ -19,14 +19,7 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
 
   service_engine(Env& env, options_type& options, const replicated::member_options& with,
                  const replicated::detail::machine_access& machine)
-      : base(env, options, with, machine) {
-    this->peer_calls().on(replicated::transfer_method,
-                          [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
-                            const group_answer done =
-                                co_await transfer(in.arguments, replicated::detail::limit_of(in, this->env().now()));
-                            replicated::detail::reply_with(done, out);
-                          });
-  }
+      : base(env, options, with, machine) {}
   awaitable<void> open(const options_type& options, std::unique_ptr<replicated::detail::any_machine> machine) {
     auto opening = basic_member<Env>::open_erased(this->env(), options, this->with_history(std::move(machine)));
     member_ = co_await std::move(opening);
@@ -90,27 +83,16 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
       co_await member_->node().acknowledged(last, 0, deadline);
     } catch (const error&) {
       co_return false;
+    } catch (const replicated::apply_failed&) {  // it stops the member too
+      co_return false;
     }
     co_return true;
   }
 
-  // The result says why writes may be missing.
-  awaitable<group_answer> transfer(bytes_view arguments, duration limit) override {
-    field_reader from(arguments);
-    const auto to = from.number<node_id>();
-    const bool forces = from.left() != 0 && from.number<std::uint8_t>() != 0;
-    if (!from.complete()) co_return replicated::detail::answer_of_node(errc::malformed);
-    if (!this->addresses().contains(to)) {
-      co_return replicated::detail::refused_answer("node " + std::to_string(to) + " is not a member");
-    }
+  awaitable<group_answer> take_lead(bool forces, duration limit) override {
     group_answer done;
-    if (to != this->id()) {
-      const rpc_status ended =
-          co_await this->connection_to(to).call(replicated::transfer_method, arguments, done.result, limit);
-      co_return replicated::detail::answer_of(replicated::transfer_method, ended, done.result.view());
-    }
     try {
-      const std::string loss = co_await member_->promote(forces);
+      const std::string loss = co_await member_->node().promote_until(saturating_add(this->env().now(), limit), forces);
       done.result.append(as_bytes(loss));
     } catch (const error& why) {
       if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();

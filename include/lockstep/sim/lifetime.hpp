@@ -41,7 +41,7 @@ class service_life {
 
  private:
   using job = std::function<awaitable<bool>(env&)>;
-  static constexpr bool has_promotions = requires(typename Service::engine_options options) { options.min_followers; };
+  static constexpr bool has_promotions = replicated::detail::has_promotions<typename Service::engine_options>;
   static constexpr duration patience = std::chrono::seconds(120);
 
   awaitable<void> keep_visiting(env& on);

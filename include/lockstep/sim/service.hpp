@@ -20,6 +20,7 @@
 
 #include <any>
 #include <functional>
+#include <list>
 #include <memory>
 #include <string>
 #include <utility>
@@ -107,7 +108,7 @@ class service_group {
     raft::cluster of;
     raft::cluster founders = of;
     raft::node_options options;
-    std::any other_options;
+    std::list<std::any> other_options;  // one for each engine
     raft::member_options with;
     std::vector<member> members;
     bool wants_comparison = false;
@@ -127,8 +128,10 @@ class service_group {
     if constexpr (detail::raft_service<Service>) {
       return all.options;
     } else {
-      if (all.other_options.has_value()) return std::any_cast<type&>(all.other_options);
-      type& made = all.other_options.emplace<type>();
+      for (std::any& each : all.other_options) {
+        if (type* const found = std::any_cast<type>(&each)) return *found;
+      }
+      type& made = all.other_options.emplace_back().emplace<type>();
       made.checks = all.options.checks;
       made.snapshots.snapshot_after_bytes = all.options.snapshot_after_bytes;
       made.snapshots.keep_log_bytes = 1;

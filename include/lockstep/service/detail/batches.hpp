@@ -50,7 +50,7 @@ awaitable<call_effect> basic_serving_member<Env>::execute_batch(sent_by origin, 
   } else if (requests->method == read_method && machine_.read && engine_->why_stalled().empty()) {
     const error_code late = co_await engine_->read_barrier(limit, /*may_refer=*/true);
     if (!late && call && !call->has_room()) co_await call->wait_for_room();
-    if (!late) taken = read_many(origin, all, result);
+    if (!late && may_still_read()) taken = read_many(origin, all, result);
   } else if (requests->method == stale_read_method && machine_.read) {
     taken = read_many(origin, all, result);
   }

@@ -64,8 +64,8 @@ class fixed_engine : public basic_engine<Env> {
   [[nodiscard]] Env& env() const noexcept { return env_; }
   [[nodiscard]] node_id id() const noexcept { return id_; }
   [[nodiscard]] std::unique_ptr<any_machine> with_history(std::unique_ptr<any_machine> machine);
-  [[nodiscard]] rpc_service& peer_calls() noexcept { return peer_calls_; }
-  [[nodiscard]] basic_rpc_client<Env>& connection_to(node_id other) { return peers_.connection_to(other); }
+  /// For a leader whose whole group has gone back to a backup.
+  awaitable<group_answer> begin_history(duration limit);
   [[nodiscard]] bool leads_in(std::uint64_t tenure) const {
     const member_role now = current_role();
     return !has_stopped_ && now.leader == id_ && now.tenure == tenure;
@@ -90,7 +90,8 @@ class fixed_engine : public basic_engine<Env> {
   virtual bool append(bytes_view record) = 0;
   /// Waits until the records up to `last` are acknowledged, and applied here. @return false: the outcome is unknown.
   virtual awaitable<bool> confirm(position last, time_point deadline) = 0;
-  virtual awaitable<group_answer> transfer(bytes_view arguments, duration limit) = 0;
+  /// @param forces  begins a new history. @return as its result, why writes may be missing.
+  virtual awaitable<group_answer> take_lead(bool forces, duration limit) = 0;
 
   [[nodiscard]] basic_append_log<Env>& log() const { return snapshots().log(); }
   [[nodiscard]] position shifted(position at) const {
@@ -103,6 +104,8 @@ class fixed_engine : public basic_engine<Env> {
   awaitable<void> establish(std::uint64_t tenure);
   [[nodiscard]] bool must_seal() const;
   awaitable<void> seal_upgrade();
+  awaitable<group_answer> transfer(bytes_view arguments, duration limit);
+  awaitable<void> answer_transfer(const rpc_request& in, rpc_reply& out);
 
   Env& env_;
   const node_id id_;
@@ -119,6 +122,7 @@ class fixed_engine : public basic_engine<Env> {
   bool has_stopped_ = false;
   bool is_awaited_ = false;
   timed_waits<Env> changed_{env_};
+  gate callers_{env_.get_executor()};
   task_group tasks_{env_.get_executor()};
 };
 

@@ -22,6 +22,7 @@ fixed_engine<Env>::fixed_engine(Env& env, Options& options, const member_options
     if (of_engine) of_engine(event);
     if (of_service) of_service(event);
   };
+  peer_calls_.on(transfer_method, [this](const rpc_request& in, rpc_reply& out) { return answer_transfer(in, out); });
   peer_calls_.on(ask_peer, [this](bool wants_announcement) -> awaitable<peer_report> {
     peer_report own;
     own.promised = current_role().promised;
@@ -70,9 +71,12 @@ void fixed_engine<Env>::stop() {
 template <environment Env>
 awaitable<void> fixed_engine<Env>::close() {
   stop();
-  first_failure reported_by_run;
+  first_failure failure, reported_by_run;
   co_await reported_by_run.of(tasks_.join());
-  co_await close_member();
+  co_await failure.of(close_member());
+  co_await peers_.close();
+  co_await callers_.join();
+  failure.rethrow();
 }
 
 template <environment Env>
@@ -92,6 +96,7 @@ engine_status fixed_engine<Env>::status() const {
 
 template <environment Env>
 awaitable<error_code> fixed_engine<Env>::changed(time_point until) {
+  const gate::holder inside(callers_);
   is_awaited_ = true;
   if (!has_stopped_) (void)co_await changed_.wait(until);
   co_return has_stopped_ ? errc::closed : error_code();
@@ -164,6 +169,7 @@ template <environment Env>
 awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration limit) {
   if (record.size() > this->max_record_bytes()) co_return answer_of_node(errc::record_too_large);
   const time_point deadline = saturating_add(env_.now(), limit);
+  const gate::holder inside(callers_);
   const std::uint64_t tenure = current_role().tenure;
   room_claim room(checked().room(), record.size());
   if (!room.try_enter(env_.now())) {
@@ -194,6 +200,7 @@ awaitable<std::size_t> fixed_engine<Env>::propose_many(std::span<const bytes_vie
                                                        duration limit) {
   room_claim room(checked().room(), load_of(records).bytes + records.size() * head_bytes);
   if (records.empty() || !room.try_enter(env_.now())) co_return 0;
+  const gate::holder inside(callers_);
   const auto claim = checked().claim_results();
   std::size_t taken = 0;
   while (taken < records.size() && records[taken].size() <= this->max_record_bytes() && append(records[taken])) ++taken;
@@ -239,7 +246,7 @@ void fixed_engine<Env>::serve_operators(rpc_service& calls) {
     reply_with(done, out);
   });
   calls.on_stream(backup_method, [](const rpc_request&, rpc_item_writer&) -> awaitable<void> {
-    throw rpc_error(refused_request, "only Raft takes backups: stop a member, and copy its directory");
+    throw rpc_error(refused_request, "only Raft takes backups: copy the directories, as docs/engines.md describes");
     co_return;
   });
 }
@@ -249,6 +256,37 @@ awaitable<group_answer> fixed_engine<Env>::operate(std::uint32_t method, bytes_v
   if (method == change_method) co_return refused_answer(fixed_members_text);
   if (method == snapshot_method) co_return co_await snapshot(limit);
   co_return co_await transfer(arguments, limit);
+}
+
+// The successor carries it out, because the leader may be gone.
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, duration limit) {
+  const gate::holder inside(callers_);
+  field_reader from(arguments);
+  const auto to = from.number<node_id>();
+  const bool forces = from.left() != 0 && from.number<std::uint8_t>() != 0;
+  if (!from.complete()) co_return answer_of_node(errc::malformed);
+  if (!addresses_.contains(to)) co_return refused_answer("node " + std::to_string(to) + " is not a member");
+  if (to == id_) co_return co_await take_lead(forces, limit);
+  byte_buffer result;
+  const rpc_status ended = co_await peers_.connection_to(to).call(transfer_method, arguments, result, limit);
+  co_return answer_of(transfer_method, ended, result.view());
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::answer_transfer(const rpc_request& in, rpc_reply& out) {
+  if (!addresses_.contains(in.peer->node)) co_return out.fail(refused_request, "only a member may forward a transfer");
+  const group_answer done = co_await transfer(in.arguments, limit_of(in, env_.now()));
+  reply_with(done, out);
+}
+
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::begin_history(duration limit) {
+  if (!status().is_established) co_return answer_of_node(errc::not_leader);
+  const std::string record = next_history(*machine_.table, env_.random());
+  group_answer done = co_await propose(as_bytes(record), limit);
+  done.result.clear();
+  co_return done;
 }
 
 template <environment Env>

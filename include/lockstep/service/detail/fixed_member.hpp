@@ -26,8 +26,12 @@ class fixed_member : member_sessions<Machine>, public basic_serving_member<Env> 
   awaitable<error_code> snapshot(duration limit) { return error_of(own().snapshot(limit)); }
   awaitable<error_code> check_state(duration limit) { return error_of(own().check_state(limit)); }
   /// For a leader with followers: see shipping::basic_member.
-  awaitable<std::string> promote(bool forces = false) { return own().inner().promote(forces); }
-  awaitable<void> keep_leading() { return own().inner().keep_leading(); }
+  awaitable<std::string> promote(bool forces = false) requires has_promotions<typename Engine::options_type> {
+    return own().inner().promote(forces);
+  }
+  awaitable<void> keep_leading() requires has_promotions<typename Engine::options_type> {
+    return own().inner().keep_leading();
+  }
 
  private:
   using wrapped = member_sessions<Machine>;

@@ -34,6 +34,12 @@ class fixed_peers {
   void start(task_group& tasks) {
     for (auto& each : peers_) tasks.spawn(keep_asking(each.second));
   }
+  awaitable<void> close() {
+    for (auto& each : peers_) {
+      each.second.rpc.reset();
+      co_await each.second.rpc.close();
+    }
+  }
   [[nodiscard]] basic_rpc_client<Env>& connection_to(node_id id) { return peers_.at(id).rpc; }
 
   /// Only a leader asks, each second and for each round.

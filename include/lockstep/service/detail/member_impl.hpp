@@ -396,6 +396,7 @@ awaitable<void> basic_serving_member<Env>::answer_read(const rpc_request& in, rp
     co_return;
   }
   if (!in.has_room()) co_await in.wait_for_room();
+  if (!may_still_read()) co_return out.fail(refused_not_leader, "this node does not lead");
   answer_from_state(in, out);
 }
 

@@ -10,14 +10,18 @@
 namespace lockstep::shipping {
 
 template <environment Env>
-awaitable<std::string> basic_node<Env>::promote(bool forces) {
-  while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await store_.wait_for_change();
+awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool forces) {
+  const auto next_change = [this, deadline] {
+    if (env_.now() >= deadline) throw error(fault::outcome_unknown, "the promotion has not ended; outcome unknown");
+    return store_.wait_for_change(deadline);
+  };
+  while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await next_change();
   if (is(phase::leading) && !forces && !is_challenged_) co_return std::string();
   const auto mine = promotion_ =
       std::make_shared<promotion>();  // it outlasts its caller: a fenced leader needs its successor
   mine->forces = forces;
   role_changed_.notify_all();
-  while (promotion_ == mine && !closing_.has_begun()) co_await store_.wait_for_change();
+  while (promotion_ == mine && !closing_.has_begun()) co_await next_change();
   if (closing_.has_begun()) throw error(fault::outcome_unknown, options_.name + " is stopping; outcome unknown");
   if (mine->refusal) std::rethrow_exception(mine->refusal);
   if (!leads()) throw not_leader();
@@ -255,7 +259,12 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
   role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
-  if (&order == promotion_.get() && !order.forces && order.loss.empty()) lossless_epoch_ = core_.bid().epoch;
+  // An epoch that this log lacks may have begun with a loss.
+  const bool lacks_epoch = std::any_of(members.begin(), members.end(),
+                                       [this](const summary& each) { return each.latest().epoch > latest().epoch; });
+  if (&order == promotion_.get() && !order.forces && order.loss.empty() && !lacks_epoch) {
+    lossless_epoch_ = core_.bid().epoch;
+  }
   co_await begin_epoch(core_.bid().epoch);
   core_.begun();
   take({});

@@ -22,11 +22,13 @@ service_life<Service>::service_life(simulation& run, visit each_visit) : run_(ru
 template <class Service>
 void service_life<Service>::live() {
   await_service();
-  for (; !steps_.empty(); steps_.pop_back()) {
+  while (!steps_.empty()) {
     std::swap(steps_[random_.below(steps_.size())], steps_.back());
-    run_.tell(steps_.back().first);
-    run_.cover(steps_.back().first);
-    steps_.back().second();
+    const auto [name, perform] = std::move(steps_.back());
+    steps_.pop_back();
+    run_.tell(name);
+    run_.cover(name);
+    perform();
     await_service();
   }
   stop_clients();

@@ -73,6 +73,7 @@ template <environment Env>
 awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view arguments, duration limit) {
   field_reader from(arguments);
   const auto to = from.number<std::uint64_t>();
+  if (from.left() == 1) co_return refused_answer("Raft cannot force a transfer: without a majority, recover the group");
   if (!from.complete()) co_return answer_of_node(errc::malformed);
   error_code error;
   if (to != node.core().id()) error = co_await node.transfer_when_ready(to, limit - limit / 8);
