@@ -260,8 +260,18 @@ awaitable<void> commands::replace() {
 awaitable<void> commands::transfer() {
   raft::group_view group = co_await find_group();
   require_member(group, given_.node);
-  const raft::group_answer begun = co_await route_.transfer(given_.node, left());
+  byte_buffer request;
+  field_writer(request).number(given_.node);
+  if (given_.is_forced) field_writer(request).number(std::uint8_t{1});
+  // A follower of a leader with followers promotes itself, also if there is no leader. Raft's refers to its leader.
+  const address successor = address::parse(group.members.at(given_.node)).value_or(address());
+  const reply got = co_await route_.call_member(successor, raft::transfer_method, request.view(), left());
+  raft::group_answer begun = raft::detail::answer_of(raft::transfer_method, got.status, got.result.view());
+  if (begun.error == errc::not_leader) begun = co_await route_.ask(raft::transfer_method, request.view(), deadline_);
   require_ok(begun);
+  if (!begun.result.empty())
+    co_return print_done(fmt::format("node {} leads; {}", given_.node, as_text(begun.result.view())));
+  group = co_await find_group();
   for (const time_point until = std::min(deadline_, env_.now() + 5s); group.leader != given_.node;) {
     if (env_.now() >= until)
       throw exit_error(exit_code::negative, fmt::format("node {} did not take over", given_.node));

@@ -23,6 +23,7 @@ struct arguments : group_access {
 
   std::string request;
   std::string value = "{}";  ///< JSON, or "-" for standard input
+  bool is_forced = false;
   bool is_stale = false;
   std::string topic;
   std::optional<index_t> after;

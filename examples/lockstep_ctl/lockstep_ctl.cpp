@@ -49,7 +49,7 @@ address parse_member_address(std::string_view text) {
 class command_line {
  public:
   command_line()
-      : program_("lockstep-ctl", "Operate a Raft group: your own service, or one of the example programs.",
+      : program_("lockstep-ctl", "Operate a group: your own service, or one of the example programs.",
                  {{"is every member ready?", "lockstep-ctl --cluster bank --endpoints db1:7101,db2:7101 status"}}) {
     CLI::App& root = program_.root();
     add_option(root, "--cluster", given_.cluster, "The group's name")->type_name("NAME");
@@ -88,7 +88,10 @@ class command_line {
                             &ctl::commands::replace);
     add_node(replace, "OLD", given_.old_node);
     add_node_at(replace);
-    add_node(add("transfer", " 2", "Make a voter the leader.", &ctl::commands::transfer), "ID", given_.node);
+    CLI::App& transfer =
+        add("transfer", " 2", "Make a voter the leader, or promote a follower.", &ctl::commands::transfer);
+    add_node(transfer, "ID", given_.node);
+    add_flag(transfer, "--force", given_.is_forced, "Promote a follower even if acknowledged writes are lost");
   }
 
   void add_backup_commands() {

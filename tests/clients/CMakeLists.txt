@@ -6,7 +6,7 @@ endif()
 
 # tests/portability runs it from other builds too.
 add_executable(sample_service sample_service.cpp ../../examples/encrypted.cpp)
-target_link_libraries(sample_service PRIVATE lockstep_compiled lockstep::tls)
+target_link_libraries(sample_service PRIVATE lockstep_compiled_sequencer lockstep::tls)
 lockstep_use_precompiled(sample_service lockstep_tests_pch)
 lockstep_join_files(sample_service)
 if(NOT TARGET lockstep-ctl OR NOT TARGET lock_service)
@@ -14,7 +14,7 @@ if(NOT TARGET lockstep-ctl OR NOT TARGET lock_service)
 endif()
 
 lockstep_part_needs(clients sample_service lock_service lockstep-ctl)
-foreach(topic IN ITEMS values calls failover ctl identity load)
+foreach(topic IN ITEMS values calls failover ctl identity load engines)
   add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
   set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20
                                                    ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")

@@ -1,7 +1,7 @@
-// A member of a service that has every kind of type and of answer: sample_service old|new ID ADDRESS...
-// `old` is an earlier release of it.
-#include <lockstep/raft/service.hpp>
+// A member of a service that has every kind of type and of answer: sample_service RELEASE ID ADDRESS...
+// RELEASE is `new` or `old`; `sequencer` and `shipping` run the old one under that engine.
 #include <lockstep/run.hpp>
+#include <lockstep/service.hpp>
 
 #include "samples.hpp"
 
@@ -31,7 +31,9 @@ struct bank {
   }
   std::int64_t read(const ::get& it) const { return all.contains(it.who) ? all.at(it.who) : 0; }
 };
-using service = raft::service<bank, add, ::get>;
+template <template <class...> class Engine>
+using under = Engine<bank, add, ::get>;
+using service = under<raft::service>;
 
 }  // namespace old_release
 
@@ -106,6 +108,8 @@ int main(int argc, char** argv) {
     raft::cluster cluster("sample", {});
     for (node_id id = 1; id + 1 < given.size(); ++id) cluster.members[id] = given[id + 1];
     const node_id id = given.number(1);
+    if (given[0] == "sequencer") return old_release::under<sequencer::service>::member(env, cluster, id);
+    if (given[0] == "shipping") return old_release::under<shipping::service>::member(env, cluster, id);
     raft::member_options with;
     with.max_response_bytes = 2 << 20;  // a stalled machine may make any call retry
     const auto member =
