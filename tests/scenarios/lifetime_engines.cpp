@@ -153,7 +153,7 @@ class life {
     co_await sleep_for(env, 500ms);
   }
 
-  // The old leader keeps some of the clients. Its successor may die before its first record.
+  // The old leader keeps some of the clients.
   void split() {
     sim::node& old = group().member(steps_.leader());
     const node_id next = steps_.draw_follower();
@@ -165,9 +165,14 @@ class life {
     for (sim::node* each : cut) net.block(old, *each), net.block(*each, old);
     run_.in().run_for(std::chrono::milliseconds(random_.below(3000)));
     if constexpr (has_promotions) steps_.transfer(next);
-    if (random_.chance(0.3)) group().member(next).crash(), group().member(next).start();
+    const bool restarts = random_.chance(0.3);
+    if (restarts) {
+      group().member(next).crash();
+      group().member(next).start();
+    }
     run_.in().run_for(std::chrono::milliseconds(random_.below(12'000)));
     for (sim::node* each : cut) net.unblock(old, *each), net.unblock(*each, old);
+    if (has_promotions && users_.may_lose && restarts) steps_.transfer(next, /*forces=*/true);  // a conflict
   }
 
   template <unsigned Version>

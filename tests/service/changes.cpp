@@ -1,6 +1,6 @@
 // Edits of a running service give the right result, or a refusal that names the cause.
 #include "banks.hpp"
-#include "group.hpp"
+#include "each_engine.hpp"
 
 namespace lockstep::raft::test::changes {
 namespace {
@@ -58,7 +58,7 @@ struct charging {
 template <unsigned Version>
 using charged = service<charging<Version>, v1::deposit, v2::counts>;
 
-class service_changes : public service_fixture {
+class service_changes : public engine_fixture {
  protected:
   /// A group of v1, in which ann has 70.
   void found_bank() {
@@ -72,18 +72,20 @@ class service_changes : public service_fixture {
   void expect_refusal_at_start(const std::string& reason) {
     found_bank();
     start<Edited>({1});
-    EXPECT_THAT(stop_of(1), AllOf(HasSubstr("cannot apply record 3"), HasSubstr(reason)));
+    EXPECT_THAT(stop_of(1), AllOf(HasSubstr(cannot_apply(3)), HasSubstr(reason)));
     start<v1::service>({1});
     group.require_equal_states();  // which takes a snapshot
     stops.clear();
     start<Edited>({1});
-    EXPECT_THAT(stop_of(1), AllOf(ContainsRegex("cannot restore /bank/snapshots/.*snap"), HasSubstr(reason)));
+    EXPECT_THAT(stop_of(1), AllOf(ContainsRegex("cannot restore /bank/.*snap"), HasSubstr(reason)));
     start<v1::service>({1});
     EXPECT_EQ(show<v1::service>(1, v1::show{"ann"}), 70);
   }
 };
 
-TEST_F(service_changes, a_new_field_with_its_default_value_reaches_an_older_member) {
+INSTANTIATE_TEST_SUITE_P(under, service_changes, all_engines(), engine_name);
+
+TEST_P(service_changes, a_new_field_with_its_default_value_reaches_an_older_member) {
   start<v1::service>({3});
   start<v2::service>({1, 2});
   auto older = client_of<v1::service>();
@@ -94,7 +96,7 @@ TEST_F(service_changes, a_new_field_with_its_default_value_reaches_an_older_memb
   expect_no_divergence();
 }
 
-TEST_F(service_changes, a_request_that_one_member_lacks_is_refused_and_never_applied) {
+TEST_P(service_changes, a_request_that_one_member_lacks_is_refused_and_never_applied) {
   found_bank();
   auto newer = client_of<v2::service>();
   for (const node_id upgraded : {1U, 2U, 3U}) {
@@ -108,7 +110,7 @@ TEST_F(service_changes, a_request_that_one_member_lacks_is_refused_and_never_app
   expect_no_divergence();
 }
 
-TEST_F(service_changes, the_leader_refuses_what_a_client_without_shapes_sends) {
+TEST_P(service_changes, the_leader_refuses_what_a_client_without_shapes_sends) {
   found_bank();
   start<v2::service>({1, 2});
   auto client = client_of<v1::service>();
@@ -116,7 +118,7 @@ TEST_F(service_changes, the_leader_refuses_what_a_client_without_shapes_sends) {
   write_value(with_memo, std::uint8_t{0});
   write_value(with_memo, v2::deposit{"ann", 50, "gift"});
   for (const node_id leader : {1U, 3U}) {
-    ASSERT_TRUE(get(client.untyped().transfer(leader, 5s)).ok());
+    ASSERT_TRUE(get(client.untyped().transfer(leader, 5s)).ok() || GetParam() == "sequencer");
     run.in().run_for(2s);
     for (const bytes_view command : {with_memo.view(), as_bytes("\x09"), as_bytes("\x01z"), bytes_view()}) {
       const group_answer done = get(client.untyped().apply(command));
@@ -129,7 +131,7 @@ TEST_F(service_changes, the_leader_refuses_what_a_client_without_shapes_sends) {
   expect_no_divergence();
 }
 
-TEST_F(service_changes, a_member_that_is_down_holds_an_upgrade_back) {
+TEST_P(service_changes, a_member_that_is_down_holds_an_upgrade_back) {
   found_bank();
   group.member(3).pause();
   start<v2::service>({1, 2});
@@ -138,7 +140,7 @@ TEST_F(service_changes, a_member_that_is_down_holds_an_upgrade_back) {
   EXPECT_EQ(get(newer.apply(v2::deposit{"ann", 1})).balance, 71);
 }
 
-TEST_F(service_changes, a_new_group_does_not_wait_for_a_founder_that_is_down) {
+TEST_P(service_changes, a_new_group_does_not_wait_for_a_founder_that_is_down) {
   start<charged<1>>({1, 2});
   auto client = client_of<charged<1>>(at(1));
   EXPECT_EQ(get(client.apply(v1::deposit{"ann", 10})), 9);
@@ -146,8 +148,8 @@ TEST_F(service_changes, a_new_group_does_not_wait_for_a_founder_that_is_down) {
   EXPECT_THAT(stop_of(3), HasSubstr("the group has reached version 1, and this program has version 0"));
 }
 
-TEST_F(service_changes, founders_with_contradicting_types_accept_nothing) {
-  group.run_version<deposits_of<narrow_amount::deposit>>(1);
+TEST_P(service_changes, founders_with_contradicting_types_accept_nothing) {
+  start<deposits_of<narrow_amount::deposit>>({1});
   start<v1::service>({2, 3});
   auto client = client_of<v1::service>();
   EXPECT_THAT(refusal_of(client.apply(v1::deposit{"ann", 1})), HasSubstr("types differ"));
@@ -155,20 +157,21 @@ TEST_F(service_changes, founders_with_contradicting_types_accept_nothing) {
   EXPECT_EQ(get(client.apply(v1::deposit{"ann", 1})).balance, 1);
 }
 
-TEST_F(service_changes, going_back_stops_at_the_first_record_that_needs_the_newer_version) {
+TEST_P(service_changes, going_back_stops_at_the_first_record_that_needs_the_newer_version) {
   start<deposits_of<v2::deposit>>();
   auto client = client_of<deposits_of<v2::deposit>>();
   (void)get(client.apply(v2::deposit{"ann", 100}));
   EXPECT_EQ(show<deposits_of<v2::deposit>>(2, v1::show{"ann"}), 100);
   start<deposits_of<v1::deposit>>();
   for (const node_id id : {1U, 2U, 3U}) {
-    EXPECT_EQ(stop_of(id), "cannot apply record 5: request 0 (deposit) has 4 unknown bytes in this program");
+    if (id == 1 && GetParam() == "sequencer") continue;  // without a majority it may never deliver the record
+    EXPECT_EQ(stop_of(id), cannot_apply(5) + ": request 0 (deposit) has 4 unknown bytes in this program");
   }
   start<deposits_of<v2::deposit>>();
   EXPECT_EQ(get(client.read(v1::show{"ann"})), 100);
 }
 
-TEST_F(service_changes, going_back_works_until_the_last_member_is_upgraded_also_on_snapshots) {
+TEST_P(service_changes, going_back_works_until_the_last_member_is_upgraded_also_on_snapshots) {
   group.options().snapshot_after_bytes = 1;
   found_bank();
   start<v2::service>({1, 2});
@@ -176,20 +179,21 @@ TEST_F(service_changes, going_back_works_until_the_last_member_is_upgraded_also_
   auto client = client_of<v2::service>(at(1));
   for (int i = 0; i < 300; ++i) (void)get(client.apply(v2::deposit{"ann", 1}));
   group.member(3).resume();  // it gets a snapshot of the newer version
+  run.in().run_for(3s);
   EXPECT_EQ(show<v1::service>(3, v1::show{"ann"}), 370);
   start<v1::service>({1, 2});
   EXPECT_EQ(show<v1::service>(1, v1::show{"ann"}), 370);
   expect_no_divergence();
 }
 
-TEST_F(service_changes, going_back_without_a_field_of_the_state_is_refused) {
+TEST_P(service_changes, going_back_without_a_field_of_the_state_is_refused) {
   found_bank();
   start<v2::service>();
   start<v1::service>({1});
   EXPECT_THAT(stop_of(1), HasSubstr("the group has state.all.deposits, which this program lacks"));
 }
 
-TEST_F(service_changes, new_fields_of_the_state_begin_at_one_record) {
+TEST_P(service_changes, new_fields_of_the_state_begin_at_one_record) {
   found_bank();
   auto client = client_of<v2::service>();
   for (const node_id id : {1U, 2U}) {
@@ -203,7 +207,7 @@ TEST_F(service_changes, new_fields_of_the_state_begin_at_one_record) {
   expect_no_divergence();
 }
 
-TEST_F(service_changes, a_reworded_rejection_is_no_divergence) {
+TEST_P(service_changes, a_reworded_rejection_is_no_divergence) {
   found_bank();
   start<v2::service>({1});
   auto client = client_of<v1::service>();
@@ -211,7 +215,7 @@ TEST_F(service_changes, a_reworded_rejection_is_no_divergence) {
   expect_no_divergence();
 }
 
-TEST_F(service_changes, an_older_client_ignores_new_fields_of_answers_and_changes) {
+TEST_P(service_changes, an_older_client_ignores_new_fields_of_answers_and_changes) {
   found_bank();
   auto older = client_of<v1::service>();
   auto watch = older.watch();
@@ -223,7 +227,7 @@ TEST_F(service_changes, an_older_client_ignores_new_fields_of_answers_and_change
   EXPECT_EQ(get(watch.next()).change.value().balance, 71);
 }
 
-TEST_F(service_changes, a_change_of_behaviour_begins_once_all_members_have_it) {
+TEST_P(service_changes, a_change_of_behaviour_begins_once_all_members_have_it) {
   start<charged<0>>();
   auto client = client_of<charged<0>>();
   std::int64_t balance = 0;
@@ -236,25 +240,25 @@ TEST_F(service_changes, a_change_of_behaviour_begins_once_all_members_have_it) {
   expect_no_divergence();
 }
 
-TEST_F(service_changes, a_request_inserted_into_the_list_is_refused) {
+TEST_P(service_changes, a_request_inserted_into_the_list_is_refused) {
   expect_refusal_at_start<service<bank_with<v1::deposit>, v2::fee, v1::deposit>>(
       "deposit is request 1 here, but request 0 there");
 }
 
-TEST_F(service_changes, swapped_fields_of_a_request_are_refused) {
+TEST_P(service_changes, swapped_fields_of_a_request_are_refused) {
   expect_refusal_at_start<service<swapped::bank, numbered<2, swapped::move>>>(
       "move.to is at position 1 here, but at 2 there");
 }
 
-TEST_F(service_changes, swapped_fields_of_the_state_are_refused) {
+TEST_P(service_changes, swapped_fields_of_the_state_are_refused) {
   expect_refusal_at_start<service<swapped::sums>>("state.withdrawn is at position 2 here, but at 3 there");
 }
 
-TEST_F(service_changes, a_changed_type_is_refused) {
+TEST_P(service_changes, a_changed_type_is_refused) {
   expect_refusal_at_start<deposits_of<narrow_amount::deposit>>("deposit.amount is i32 here, but i64 there");
 }
 
-TEST_F(service_changes, a_client_whose_types_differ_is_refused) {
+TEST_P(service_changes, a_client_whose_types_differ_is_refused) {
   found_bank();
   auto backwards = client_of<service<swapped::bank, numbered<2, swapped::move>>>();
   auto shifted = client_of<service<bank_with<v1::deposit>, v2::fee, v1::deposit>>();
@@ -265,7 +269,7 @@ TEST_F(service_changes, a_client_whose_types_differ_is_refused) {
   EXPECT_EQ(get(narrower.read(v1::show{"ann"})), 70) << "the requests that fit still work";
 }
 
-TEST_F(service_changes, a_retired_request_is_refused_and_its_records_are_still_applied) {
+TEST_P(service_changes, a_retired_request_is_refused_and_its_records_are_still_applied) {
   found_bank();
   auto client = client_of<v1::service>();
   get(client.apply(v1::move{"ann", "bob", 20}));

@@ -1,5 +1,5 @@
 // A service in its later releases: migrations, dropped code, states that cannot be restored, and timers that throw.
-#include "group.hpp"
+#include "each_engine.hpp"
 
 namespace lockstep::raft::test::later_releases {
 struct money {
@@ -75,7 +75,7 @@ using second = service<wide_shop, add, sum, sweep>;
 using third = service<latest_shop, add, sum>;
 using strict = service<strict_shop, add, sum, sweep>;
 
-class service_later_releases : public service_fixture {
+class service_later_releases : public engine_fixture {
  protected:
   service_later_releases() {
     money::least = 0;
@@ -117,7 +117,11 @@ class service_later_releases : public service_fixture {
   const std::shared_ptr<std::string> warnings = std::make_shared<std::string>();
 };
 
-TEST_F(service_later_releases, a_state_is_migrated_once_all_members_have_the_new_type) {
+using service_later_releases_under_raft = service_later_releases;
+INSTANTIATE_TEST_SUITE_P(only, service_later_releases_under_raft, testing::Values("raft"), engine_name);
+INSTANTIATE_TEST_SUITE_P(under, service_later_releases, all_engines(), engine_name);
+
+TEST_P(service_later_releases, a_state_is_migrated_once_all_members_have_the_new_type) {
   start<first>();
   send<first>(add{1});
   expect_no_divergence();  // member 1 takes a snapshot
@@ -139,18 +143,18 @@ TEST_F(service_later_releases, a_state_is_migrated_once_all_members_have_the_new
   EXPECT_THAT(stop_of(2), HasSubstr("types differ"));
 }
 
-TEST_F(service_later_releases, a_new_group_migrates_nothing) {
+TEST_P(service_later_releases, a_new_group_migrates_nothing) {
   start<second>();
   EXPECT_EQ(show<second>(1, sum{}), 7);
 }
 
-TEST_F(service_later_releases, data_from_before_the_oldest_version_is_refused) {
+TEST_P(service_later_releases, data_from_before_the_oldest_version_is_refused) {
   start<first>();
   start<third>({1});
   EXPECT_THAT(stop_of(1), HasSubstr("this data is of version 0, and this program's oldest_version is 1"));
 }
 
-TEST_F(service_later_releases, an_earlier_upgrade_in_a_later_program_warns) {
+TEST_P(service_later_releases_under_raft, an_earlier_upgrade_in_a_later_program_warns) {
   third::machine machine;
   machine.start([this](const std::string& text) { *warnings += text; });
   machine.pass_time(0, entry());
@@ -158,7 +162,7 @@ TEST_F(service_later_releases, an_earlier_upgrade_in_a_later_program_warns) {
   EXPECT_THAT(*warnings, HasSubstr("upgraded() of version 2 runs for the upgrade to version 1"));
 }
 
-TEST_F(service_later_releases, a_members_own_call_waits_for_the_upgrade) {
+TEST_P(service_later_releases_under_raft, a_members_own_call_waits_for_the_upgrade) {
   start<first>();
   send<first>(add{5});
   const auto one = open<second>();
@@ -172,7 +176,7 @@ TEST_F(service_later_releases, a_members_own_call_waits_for_the_upgrade) {
   EXPECT_EQ(show<second>(2, sum{}), 0);
 }
 
-TEST_F(service_later_releases, a_state_that_cannot_be_restored_replaces_no_snapshot) {
+TEST_P(service_later_releases_under_raft, a_state_that_cannot_be_restored_replaces_no_snapshot) {
   start<strict>();
   const auto one = open<strict>();
   auto& node = one.self->untyped().node();
@@ -195,14 +199,23 @@ TEST_F(service_later_releases, a_state_that_cannot_be_restored_replaces_no_snaps
   EXPECT_THAT(stop_of(1), HasSubstr("state.total is refused: too little money"));
 }
 
-TEST_F(service_later_releases, a_transient_field_may_differ) {
+TEST_P(service_later_releases, a_state_that_cannot_be_restored_stops_no_member) {
+  start<strict>();
+  send<strict>(add{-5});
+  auto client = client_of<strict>();
+  EXPECT_FALSE(get(client.untyped().snapshot(2s)).ok());
+  EXPECT_THAT(*warnings, HasSubstr("too little money"));
+  EXPECT_THAT(stops, testing::IsEmpty());
+}
+
+TEST_P(service_later_releases, a_transient_field_may_differ) {
   start<strict>();
   (void)show<strict>(2, sum{});
   send<strict>(add{5});
   expect_no_divergence();
 }
 
-TEST_F(service_later_releases, a_timer_that_throws_is_named_and_its_record_can_be_passed) {
+TEST_P(service_later_releases, a_timer_that_throws_is_named_and_its_record_can_be_passed) {
   start<strict>();
   send<strict>(sweep{});
   wait_until([this] { return !stops.empty(); });

@@ -1,5 +1,5 @@
 // Sessions and timers: what happens as log time passes.
-#include "group.hpp"
+#include "each_engine.hpp"
 
 namespace lockstep::raft::test::timing {
 namespace {
@@ -60,7 +60,7 @@ struct stuck {
   void on_deadline(const context&) { ++calls; }
 };
 
-class service_time : public service_fixture {
+class service_time : public engine_fixture {
  protected:
   static client_options expiring_after(duration expiry) {
     client_options options;
@@ -78,7 +78,9 @@ class service_time : public service_fixture {
   }
 };
 
-TEST_F(service_time, each_session_has_its_own_expiry) {
+INSTANTIATE_TEST_SUITE_P(under, service_time, all_engines(), engine_name);
+
+TEST_P(service_time, each_session_has_its_own_expiry) {
   start<leasing>();
   take_and_vanish("long", expiring_after(1min));
   take_and_vanish("brief", expiring_after(2s));
@@ -92,7 +94,7 @@ TEST_F(service_time, each_session_has_its_own_expiry) {
   EXPECT_FALSE(holds("long"));
 }
 
-TEST_F(service_time, clients_that_come_and_go_evict_no_session) {
+TEST_P(service_time, clients_that_come_and_go_evict_no_session) {
   start<leasing>();
   auto holder = client_of<leasing>();
   get(holder.apply(hold{"mine"}));
@@ -102,7 +104,7 @@ TEST_F(service_time, clients_that_come_and_go_evict_no_session) {
   EXPECT_TRUE(holds("mine"));
 }
 
-TEST_F(service_time, a_full_group_refuses_new_sessions_until_one_ends) {
+TEST_P(service_time, a_full_group_refuses_new_sessions_until_one_ends) {
   group.member_options().max_sessions = 2;
   start<leasing>();
   take_and_vanish("first");
@@ -116,7 +118,7 @@ TEST_F(service_time, a_full_group_refuses_new_sessions_until_one_ends) {
   EXPECT_TRUE(holds("first"));
 }
 
-TEST_F(service_time, a_holder_learns_of_its_loss_before_the_group_frees_its_key) {
+TEST_P(service_time, a_holder_learns_of_its_loss_before_the_group_frees_its_key) {
   start<leasing>();
   auto holder = client_of<leasing>(expiring_after(3s));
   get(holder.apply(hold{"mine"}));
@@ -132,7 +134,7 @@ TEST_F(service_time, a_holder_learns_of_its_loss_before_the_group_frees_its_key)
   EXPECT_NE(holder.session(), first);
 }
 
-TEST_F(service_time, refused_requests_do_not_let_a_live_session_expire) {
+TEST_P(service_time, refused_requests_do_not_let_a_live_session_expire) {
   start<leasing>();
   auto holder = client_of<leasing>(expiring_after(3s));
   get(holder.apply(hold{"mine"}));
@@ -143,7 +145,7 @@ TEST_F(service_time, refused_requests_do_not_let_a_live_session_expire) {
   EXPECT_TRUE(holds("mine"));
 }
 
-TEST_F(service_time, a_watcher_hears_of_each_deadline_at_its_log_time_in_an_idle_group) {
+TEST_P(service_time, a_watcher_hears_of_each_deadline_at_its_log_time_in_an_idle_group) {
   start<leasing>();
   auto client = client_of<leasing>();
   auto watch = client.watch();
@@ -161,7 +163,7 @@ TEST_F(service_time, a_watcher_hears_of_each_deadline_at_its_log_time_in_an_idle
   expect_no_divergence();
 }
 
-TEST_F(service_time, a_deadline_outlives_a_restart_of_the_whole_group) {
+TEST_P(service_time, a_deadline_outlives_a_restart_of_the_whole_group) {
   start<leasing>();
   auto client = client_of<leasing>();
   get(client.apply(hold{"key", 20s}));
@@ -172,7 +174,7 @@ TEST_F(service_time, a_deadline_outlives_a_restart_of_the_whole_group) {
   EXPECT_FALSE(holds("key"));
 }
 
-TEST_F(service_time, an_idle_group_without_deadlines_writes_nothing) {
+TEST_P(service_time, an_idle_group_without_deadlines_writes_nothing) {
   start<leasing>();
   auto client = client_of<leasing>();
   get(client.apply(hold{"key", 1s}));
@@ -182,7 +184,7 @@ TEST_F(service_time, an_idle_group_without_deadlines_writes_nothing) {
   EXPECT_EQ(get(client.read_at(is_held{"key"})).index, last);
 }
 
-TEST_F(service_time, a_deadline_that_never_advances_hangs_no_member) {
+TEST_P(service_time, a_deadline_that_never_advances_hangs_no_member) {
   start<service<stuck, hold>>();
   auto client = client_of<service<stuck, hold>>();
   EXPECT_GT(get(client.apply(hold())), 0);

@@ -1,0 +1,45 @@
+// Runs a test under each engine. The tests name Raft's services, so Raft's clients call all three.
+#pragma once
+
+#include "group.hpp"
+#include "lockstep/service.hpp"
+
+namespace lockstep::raft::test {
+
+template <template <class...> class Engine, class Other, class... Parts>
+Engine<Parts...> rebound(basic_service<Other, Parts...>);
+template <template <class...> class Engine, class Service>
+using under = decltype(rebound<Engine>(Service()));
+
+class engine_fixture : public service_fixture, public testing::WithParamInterface<std::string> {
+ protected:
+  struct no_state {};
+
+  engine_fixture() {
+    sequencer_options().snapshots = shipping_options().snapshots = compaction_options();
+    sequencer_options().patience = 1s;
+    shipping_options().min_followers = 1;
+  }
+
+  sequencer::state_options& sequencer_options() const { return group.options<sequencer::service<no_state>>(); }
+  shipping::member_options& shipping_options() const { return group.options<shipping::service<no_state>>(); }
+
+  /// The sequencer has one record less before the first command.
+  static index_t record(index_t under_raft) { return under_raft - (GetParam() == "sequencer" ? 1 : 0); }
+  static std::string cannot_apply(index_t under_raft) {
+    return "cannot apply record " + std::to_string(record(under_raft));
+  }
+
+  template <class Service>
+  void start(std::initializer_list<node_id> ids = {1, 2, 3}) {
+    sequencer_options().ordering.log = shipping_options().log = group.options().log;
+    if (GetParam() == "raft") service_fixture::start<Service>(ids);
+    if (GetParam() == "sequencer") service_fixture::start<under<sequencer::service, Service>>(ids);
+    if (GetParam() == "shipping") service_fixture::start<under<shipping::service, Service>>(ids);
+  }
+};
+
+inline auto all_engines() { return testing::Values("raft", "sequencer", "shipping"); }
+inline std::string engine_name(const testing::TestParamInfo<std::string>& each) { return each.param; }
+
+}  // namespace lockstep::raft::test

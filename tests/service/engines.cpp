@@ -1,0 +1,187 @@
+// What differs outside Raft; see docs/engines.md.
+#include "each_engine.hpp"
+
+#include "../support/tally.hpp"
+
+namespace lockstep::raft::test::engines {
+namespace {
+
+using counting = tally::service<service>;
+
+template <class Member, class Options>
+awaitable<void> write_untyped(sim::env& on) {
+  const address where("bank1:7101");
+  const Options options("bank", 1, {{1, where}});
+  counting::machine machine;
+  const auto self = co_await Member::open(on, options, machine);
+  task_group running(on.get_executor());
+  running.spawn(serve(on, *self, where));
+  const std::string command(1, '\0');
+  (void)co_await self->apply(as_bytes(command), 5s);
+  co_await running.join();
+}
+
+class service_engines : public engine_fixture {
+ protected:
+  void acknowledge_alone() {
+    shipping_options().min_followers = 0;
+    sequencer_options().majority_gate = sequencer_options().quorum_acks = false;
+  }
+  node_id leader() { return get(client.untyped().group(5s)).leader; }
+  tally::added add() { return get(client.apply(tally::add())); }
+  /// @return why writes may be missing.
+  std::string fail_over() {
+    group.member(leader()).crash();
+    if (GetParam() != "shipping") return "";
+    const group_answer promoted = get(client.untyped().transfer(2, 30s));
+    promoted.throw_if_failed();
+    return std::string(as_text(promoted.result.view()));
+  }
+  std::vector<std::shared_ptr<later<tally::added>>> burst(int calls, std::size_t bytes, duration limit,
+                                                          duration pause) {
+    std::vector<std::shared_ptr<later<tally::added>>> all;
+    for (; calls != 0; --calls, run.in().run_for(pause)) {
+      all.push_back(begin(client.apply(tally::add{1, std::string(bytes, 'x')}, limit)));
+    }
+    for (const auto& each : all) wait_until([&each] { return each->ended; });
+    return all;
+  }
+  void limit_members_to(std::uint64_t mbit) {
+    for (const node_id from : {1U, 2U, 3U}) {
+      for (const node_id to : {1U, 2U, 3U})
+        run.in().net().limit_bandwidth(group.member(from), group.member(to), mbit * 125'000);
+    }
+  }
+
+  counting::client<sim::env> client = client_of<counting>();
+};
+
+INSTANTIATE_TEST_SUITE_P(under, service_engines, testing::Values("sequencer", "shipping"), engine_name);
+
+TEST_P(service_engines, a_failover_without_loss_keeps_sessions_and_watches) {
+  start<counting>();
+  const tally::added first = add();
+  auto changes = client.watch("", first.index - 1);
+  EXPECT_EQ(get(changes.next()).change.value().total, 1U);
+  EXPECT_EQ(fail_over(), "");
+  EXPECT_EQ(add().session, first.session);
+  EXPECT_EQ(get(changes.next()).change.value().total, 2U);
+}
+
+TEST_P(service_engines, a_failover_that_loses_records_ends_sessions_and_gives_watches_a_gap) {
+  acknowledge_alone();
+  start<counting>();
+  (void)add();
+  run.in().run_for(1s);
+  sim::node& old = group.member(leader());
+  for (const node_id id : {1U, 2U, 3U}) run.in().net().block(old, group.member(id));
+  const tally::added lost = add();
+  const auto loss = begin(client.session_lost());
+  EXPECT_EQ(fail_over().empty(), GetParam() != "shipping");
+  run.in().run_for(5s);
+
+  const tally::added next = add();
+  EXPECT_EQ(next.total, lost.total);
+  EXPECT_GT(next.session, lost.session);
+  EXPECT_GT(next.index, lost.index + 1'000'000);
+  get(loss);
+  auto stale = client.watch("", lost.index);
+  EXPECT_FALSE(get(stale.next()).change);
+  auto fresh = client.watch("", next.index - 1);
+  EXPECT_EQ(get(fresh.next()).change.value().chain, next.chain);
+}
+
+TEST_P(service_engines, a_forced_transfer_after_a_restore_begins_a_history) {
+  start<counting>();
+  (void)add();
+  std::map<node_id, sim::disk> copies;
+  for (const node_id id : {1U, 2U, 3U}) copies.emplace(id, group.member(id).storage.process_crash());
+  const tally::added lost = add();
+  for (auto& [id, copy] : copies) {
+    group.member(id).crash();
+    group.member(id).storage = std::move(copy);
+    group.member(id).start();
+  }
+  run.in().run_for(5s);
+  byte_buffer forced;
+  field_writer(forced).number(leader()).number(std::uint8_t{1});
+  get(client.untyped().ask(transfer_method, forced.view(), 10s)).throw_if_failed();
+  const tally::added next = add();
+  EXPECT_EQ(next.total, lost.total);
+  EXPECT_GT(next.session, lost.session);
+  auto stale = client.watch("", lost.index);
+  EXPECT_FALSE(get(stale.next()).change);
+}
+
+TEST_P(service_engines, the_directory_of_an_untyped_member_is_refused) {
+  run.run(group.member(1), GetParam() == "shipping"
+                               ? write_untyped<shipping::basic_member<sim::env>, shipping::member_options>
+                               : write_untyped<sequencer::basic_state_member<sim::env>, sequencer::state_options>);
+  run.in().run_for(5s);
+  group.member(1).crash();
+  const cluster alone("bank", {{1, "bank1:7101"}});
+  run.run(group.member(1), [alone](sim::env& on) {
+    if (GetParam() == "shipping") return tally::service<shipping::service>::member(on, alone, 1);
+    return tally::service<sequencer::service>::member(on, alone, 1);
+  });
+  EXPECT_THAT(stop_of(1), HasSubstr("this log is not a service's"));
+}
+
+TEST_P(service_engines, a_leader_that_is_cut_off_answers_no_read) {
+  start<counting>();
+  (void)add();
+  sim::node& old = group.member(leader());
+  for (const node_id id : {1U, 2U, 3U}) run.in().net().block(group.member(id), old);
+  EXPECT_EQ(failure_of(client.read(tally::look(), 500ms)).effect(), call_effect::not_applied);
+}
+
+TEST_P(service_engines, what_only_raft_can_do_is_refused_with_the_reason) {
+  acknowledge_alone();
+  start<counting>();
+  const tally::added first = add();
+  EXPECT_THAT(get(client.untyped().change({change_type::remove, 2, ""}, 5s)).message(), HasSubstr("members are fixed"));
+  EXPECT_THAT(failure_of<system_error>(client.untyped().back_up("/backup", 5s)).what(), HasSubstr("only Raft"));
+  EXPECT_THAT(get(client.untyped().transfer(2, 5s)).message(),
+              HasSubstr(GetParam() == "shipping" ? "ok" : "highest id"));
+  EXPECT_EQ(add().session, first.session) << "a handover loses nothing";
+  EXPECT_THROW(get(tally::service<shipping::service>::join(visitor(), group.cluster(), 1)), std::invalid_argument);
+}
+
+TEST_P(service_engines, a_burst_takes_the_time_of_its_bytes) {
+  group.options().log = log_options();
+  start<counting>();
+  const epoch_t term = get(client.untyped().group(5s)).term;
+  limit_members_to(8);
+  const duration began = run.in().elapsed();
+  (void)burst(64, 64 << 10, duration::max(), 0s);
+  EXPECT_LT(run.in().elapsed() - began, 5500ms);
+  EXPECT_EQ(add().total, 65U);
+  EXPECT_EQ(get(client.untyped().group(5s)).term, term);
+}
+
+TEST_P(service_engines, overload_is_refused_and_leaves_the_useful_work_at_the_capacity) {
+  group.options().log = log_options();
+  start<counting>();
+  limit_members_to(4);
+  constexpr duration each_takes = 32768us;
+  const duration began = run.in().elapsed();
+  int done = 0, unknown = 0;
+  for (const auto& each : burst(600, 16 << 10, 3s, each_takes / 2)) {
+    done += each->value ? 1 : 0;
+    unknown += !each->value && failure_of(each).effect() == call_effect::unknown ? 1 : 0;
+  }
+  EXPECT_GT(done * each_takes, (run.in().elapsed() - began) * 9 / 10);
+  EXPECT_LT(unknown, 6);
+}
+
+TEST_P(service_engines, full_disks_leave_a_leader_that_serves_reads) {
+  start<counting>();
+  (void)add();
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).storage.set_capacity(group.member(id).storage.used() + 20'000);
+  run.in().run_for(3s);
+  EXPECT_THAT(refusal_of(client.apply(tally::add{1, std::string(50'000, 'x')}, 10s)), HasSubstr("No space"));
+  EXPECT_EQ(get(client.read(tally::look(), 5s)).total, 1U);
+}
+
+}  // namespace
+}  // namespace lockstep::raft::test::engines
