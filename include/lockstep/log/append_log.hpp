@@ -9,6 +9,7 @@
 // Guarantees:
 // - An acknowledged record and all records before it survive any crash that the sync policy covers, or open() reports
 //   corruption. Records are never silently wrong, missing or reordered.
+// - The records of one append_all() survive a crash together or not at all.
 // - After a failed write or sync the log fails permanently (errc::log_failed). It does not retry and acknowledges
 //   nothing more. Acknowledged records stay readable.
 // - The log also fails if its directory is removed, replaced or emptied (errc::directory_lost). It checks every second
@@ -30,11 +31,13 @@
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/base/buffer_donor.hpp"
 #include "lockstep/log/batch.hpp"
+#include "lockstep/log/detail/atomic_group.hpp"
 #include "lockstep/log/detail/flusher.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/log/options.hpp"
 
 #include <cassert>
+#include <initializer_list>
 #include <memory>
 
 namespace lockstep {
@@ -86,24 +89,37 @@ class basic_append_log {
   /// policy is `always`, to write a full staging buffer.
   /// @param epoch    at least the last record's epoch, at most max_epoch.
   /// @param payload  is copied before this returns.
-  /// @param kind     is stored with the record.
+  /// @param kind     is stored with the record. continued_record is refused with invalid_argument.
   /// @return the record's position.
   /// @throws system_error, with nothing staged: errc::record_too_large, stale_epoch, log_failed, closed,
   ///   no_space_on_device, or overloaded (too much is unsynced, or truncate_suffix() or reset() is running: wait for
   ///   make_room()).
   position append(epoch_t epoch, bytes_view payload, record_kind kind = data_record) {
+    check_kind(kind);
     return append_parts(epoch, std::span<const bytes_view, 1>(&payload, 1), kind);
   }
 
   /// Stages a record whose payload is the concatenation of several parts.
   position append(epoch_t epoch, std::span<const bytes_view> payload, record_kind kind = data_record) {
+    check_kind(kind);
     return append_parts(epoch, payload, kind);
+  }
+
+  /// Stages one record for each payload, as an atomic group: a crash keeps all of them or none, and they become visible
+  /// together. The last record gets `kind`, and the others continued_record.
+  /// @return the last record's position, or last() if there are no payloads.
+  /// @throws system_error as append() does, with nothing staged. record_too_large: the encoded records
+  ///   (log_format::record_bytes() each) together exceed log_options::max_payload_bytes.
+  position append_all(epoch_t epoch, std::span<const bytes_view> payloads, record_kind kind = data_record);
+  position append_all(epoch_t epoch, std::initializer_list<bytes_view> payloads, record_kind kind = data_record) {
+    return append_all(epoch, std::span(payloads.begin(), payloads.size()), kind);
   }
 
   /// Verifies encoded records from another log and stages a copy of their bytes.
   /// @param records  whole records that continue last(). Afterwards, also after an exception, the view begins with the
   ///   first record that was not staged.
-  /// @return the verdict on that record, or `ok` if all were staged.
+  /// @return the verdict on that record, or `ok` if all were staged. An atomic group is staged whole or not at all:
+  ///   its verdict is that of its first bad record, or `incomplete` if `records` end inside it.
   /// @throws system_error as append() does. Earlier records stay staged.
   log_codec::record_verdict append_encoded(bytes_view& records);
   /// The same, but if `records` fill most of the buffer in which `holder` has received them, the log takes that buffer
@@ -174,6 +190,8 @@ class basic_append_log {
 
   /// Returns the position at `index`, or nothing if `index` is before base() or after last().
   [[nodiscard]] std::optional<position> position_at(index_t index);
+  /// Like position_at(), but if an atomic group continues after `index`, returns the position before that group.
+  [[nodiscard]] std::optional<position> group_boundary(index_t index);
 
   // --- reading
 
@@ -211,6 +229,7 @@ class basic_append_log {
   /// Durably removes all records after `keep`. Every record that was staged before is then durable or gone.
   /// @throws system_error: compacted (`keep` is before base()), log_failed, closed, or the file system's error (then
   ///   the log has failed). A full disk (is_disk_full()) changes nothing, and the log continues.
+  ///   So does invalid_argument: an atomic group continues after `keep`; see group_boundary().
   /// Cancellation: the caller stops waiting; the change continues.
   awaitable<void> truncate_suffix(index_t keep);
 
@@ -266,6 +285,13 @@ class basic_append_log {
 
   template <std::size_t Parts>
   position append_parts(epoch_t epoch, std::span<const bytes_view, Parts> payload, record_kind kind);
+  void check_kind(record_kind kind) const {
+    if (kind == continued_record) reject_kind();
+  }
+  [[noreturn]] void reject_kind() const {
+    throw_error(generic_error(std::errc::invalid_argument), "cannot append the reserved record kind 15 to");
+  }
+  log_codec::record_verdict append_encoded_group(bytes_view& records);
   // Returns the chunk to encode a record of `bytes` into.
   detail::tail_chunk& room_for(std::size_t bytes) {
     detail::tail_chunk* const checked = staging_.checked_room(bytes);
@@ -288,6 +314,7 @@ class basic_append_log {
   [[nodiscard]] const position& last_visible(visibility seen) const noexcept {
     return seen == visibility::durable ? acked() : last();
   }
+  [[nodiscard]] std::optional<position> segment_edge_at(index_t index) const noexcept;
   record_batch read_chunk(read_place& place, const detail::hot_tail::chunk_ptr& chunk, std::size_t max_bytes,
                           visibility seen);
   record_batch read_segment(checks checked, read_place& place, std::size_t max_bytes, visibility seen);
@@ -329,6 +356,31 @@ position basic_append_log<Env>::append_parts(epoch_t epoch, std::span<const byte
   const std::size_t bytes = log_format::record_bytes(length);
   detail::tail_chunk& chunk = room_for(bytes);
   const position added = log_codec::encode_parts(chunk.data + chunk.used, last(), epoch, kind, payload);
+  staging_.add_record(chunk, bytes, added);
+  flusher_.notify_staged();
+  return added;
+}
+
+// A group is staged as if it were one record. So it has one chunk, one segment and one write, and neither acked() nor
+// the watermark is ever inside it.
+template <environment Env>
+position basic_append_log<Env>::append_all(epoch_t epoch, std::span<const bytes_view> payloads, record_kind kind) {
+  check_kind(kind);
+  position added = last();
+  if (epoch < added.epoch || epoch > max_epoch) reject_append(errc::stale_epoch);
+  if (payloads.empty()) return added;
+  std::size_t bytes = 0;
+  for (const bytes_view payload : payloads) {
+    bytes += log_format::record_bytes(payload.size());
+    if (bytes > options_.max_payload_bytes) reject_append(errc::record_too_large);
+  }
+  detail::tail_chunk& chunk = room_for(bytes);
+  std::byte* to = chunk.data + chunk.used;
+  for (const bytes_view& payload : payloads) {
+    const bool is_last = &payload == &payloads.back();
+    added = log_codec::encode_record(to, added, epoch, is_last ? kind : continued_record, {&payload, 1});
+    to += log_format::record_bytes(payload.size());
+  }
   staging_.add_record(chunk, bytes, added);
   flusher_.notify_staged();
   return added;
@@ -376,6 +428,11 @@ log_codec::record_verdict basic_append_log<Env>::append_encoded(bytes_view& reco
     record next;
     const log_codec::record_verdict verdict = log_codec::decode_record(records, last(), next);
     if (verdict != log_codec::record_verdict::ok) return verdict;
+    if (!next.ends_group()) [[unlikely]] {
+      const log_codec::record_verdict of_group = append_encoded_group(records);
+      if (of_group != log_codec::record_verdict::ok) return of_group;
+      continue;
+    }
     if (next.payload.size() > options_.max_payload_bytes) reject_append(errc::record_too_large);
     const std::size_t bytes = log_format::record_bytes(next.payload.size());
     detail::tail_chunk& chunk = room_for(bytes);
@@ -387,7 +444,20 @@ log_codec::record_verdict basic_append_log<Env>::append_encoded(bytes_view& reco
   return log_codec::record_verdict::ok;
 }
 
-// Stages all of `records`, or none: the copying path knows how to stop at a bad record, a limit or a segment's end.
+template <environment Env>
+log_codec::record_verdict basic_append_log<Env>::append_encoded_group(bytes_view& records) {
+  const detail::group_walk group = detail::walk_group(records, last());
+  if (group.bytes > options_.max_payload_bytes) reject_append(errc::record_too_large);
+  if (group.verdict != log_codec::record_verdict::ok) return group.verdict;
+  detail::tail_chunk& chunk = room_for(group.bytes);
+  std::memcpy(chunk.data + chunk.used, records.data(), group.bytes);
+  staging_.add_record(chunk, group.bytes, group.last);
+  flusher_.notify_staged();
+  records = records.subspan(group.bytes);
+  return group.verdict;
+}
+
+// Stages all of `records`, or none: the copying path handles a bad record, a limit, a group or a segment's end.
 template <environment Env>
 void basic_append_log<Env>::take_buffer(bytes_view& records, buffer_donor& holder) {
   const std::size_t bytes = records.size();
@@ -398,7 +468,7 @@ void basic_append_log<Env>::take_buffer(bytes_view& records, buffer_donor& holde
   for (bytes_view rest = records; !rest.empty();) {
     record next;
     if (log_codec::decode_record(rest, verified, next) != log_codec::record_verdict::ok) return;
-    if (next.payload.size() > options_.max_payload_bytes) return;
+    if (next.payload.size() > options_.max_payload_bytes || !next.ends_group()) return;
     verified = next.position();
     rest = rest.subspan(log_format::record_bytes(next.payload.size()));
   }

@@ -24,6 +24,8 @@ struct record {
   bytes_view payload;
 
   [[nodiscard]] lockstep::position position() const noexcept { return {epoch, index, chain}; }
+  /// False if the next record belongs to the same atomic group. A single record is a group of one.
+  [[nodiscard]] bool ends_group() const noexcept { return kind != continued_record; }
 };
 
 /// A record header whose check is verified. The check does not cover the payload or the chain.

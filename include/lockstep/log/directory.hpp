@@ -9,6 +9,7 @@
 #include "lockstep/base/paths.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/env/unreadable.hpp"
+#include "lockstep/log/detail/atomic_group.hpp"
 #include "lockstep/log/recovery.hpp"
 
 #include <algorithm>
@@ -113,10 +114,16 @@ struct log_directory {
   /// Scans the unsealed segments and judges the directory.
   template <environment Env>
   recovery_report recover(Env& env, const std::string& path, index_t known_durable) {
+    std::vector<detail::unfinished_group> groups(segments.size());
     for (std::size_t i = segments.size() - count_unsealed(segments, watermark); i < segments.size(); ++i) {
-      scan(env, path, i, [](const record&) {});
+      scan(env, path, i, groups[i]);
     }
-    return judge(segments, {watermark, known_durable});
+    const recovery_bounds bounds{watermark, known_durable};
+    recovery_report report = judge(segments, bounds);
+    if (report.verdict == log_verdict::corrupt || segments.empty()) return report;
+    const std::size_t last = report.kept_segments - 1;
+    groups[last].add_to_torn_tail(segments[last], bounds, report);
+    return report;
   }
 
  private:

@@ -75,6 +75,8 @@ inline constexpr record_kind data_record = 0;
 inline constexpr record_kind epoch_record = 1;
 /// A command whose sender is its session, under a leader with followers or the sequencer. Raft has kinds 2 and 3.
 inline constexpr record_kind session_record = 4;
+/// A record of an atomic group other than its last, which has the group's kind. Only append_all() makes one.
+inline constexpr record_kind continued_record = 15;
 inline constexpr record_kind first_user_kind = 16;
 
 }  // namespace lockstep

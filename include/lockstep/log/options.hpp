@@ -36,8 +36,8 @@ struct log_options {
   /// Limits the bytes that are staged but not yet synced (under sync_policy::never: not yet written). Appends beyond it
   /// fail with errc::overloaded.
   std::uint64_t max_unsynced_bytes = 16 << 20;
-  std::size_t max_payload_bytes = 8 << 20;
-  std::size_t chunk_bytes = 256 << 10;  ///< a staging buffer's size; one write can cover many
+  std::size_t max_payload_bytes = 8 << 20;  ///< also limits the encoded size of an atomic group
+  std::size_t chunk_bytes = 256 << 10;      ///< a staging buffer's size; one write can cover many
   /// The newest records kept in memory for readers. After twice as many without a read, none are kept until the next.
   std::size_t hot_tail_bytes = 4 << 20;
   /// For thousands of logs in one process: staging buffers begin small, and are freed after an idle check_interval.

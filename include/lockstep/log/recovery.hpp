@@ -10,6 +10,9 @@
 // Zeros prove nothing (P1): a clean end at or below the watermark is corrupt as well. In a recycled segment stale
 // records follow the end. They never verify, because their indexes are lower than the segment's (P2).
 //
+// judge() does not see atomic groups. log_directory::recover() and verify_log() add an unfinished one to the torn tail
+// afterwards (G1, detail/atomic_group.hpp).
+//
 // A copy of a running log may have a watermark that is newer than its segments. It looks like a log that has lost
 // records, so C2 applies. The report names both causes, and explains how to open a copy.
 #pragma once

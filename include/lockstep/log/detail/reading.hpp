@@ -93,15 +93,41 @@ awaitable<error_code> basic_append_log<Env>::readable(index_t index, visibility 
 }
 
 template <environment Env>
-std::optional<position> basic_append_log<Env>::position_at(index_t index) {
+std::optional<position> basic_append_log<Env>::segment_edge_at(index_t index) const noexcept {
   if (index == last().index) return last();
-  if (index > last().index || index < base().index) return std::nullopt;
   for (const auto& segment : segments_) {
     if (segment.header.base.index == index) return segment.header.base;
   }
+  return std::nullopt;
+}
+
+template <environment Env>
+std::optional<position> basic_append_log<Env>::position_at(index_t index) {
+  if (index > last().index || index < base().index) return std::nullopt;
+  if (const std::optional<position> edge = segment_edge_at(index)) return edge;
   read_place place;
   place.next = index;
   return (*read_unverified(place, 1, visibility::staged).begin()).position();
+}
+
+template <environment Env>
+std::optional<position> basic_append_log<Env>::group_boundary(index_t index) {
+  if (index > last().index || index < base().index) return std::nullopt;
+  if (const std::optional<position> edge = segment_edge_at(index)) return edge;
+  read_place place;
+  place.next = index;
+  const record wanted = *read_unverified(place, 1, visibility::staged).begin();
+  if (wanted.ends_group()) return wanted.position();
+
+  // Records can only be read forwards, and a group is in one segment.
+  position boundary = segments_[segments_.find(index)].header.base;
+  read_place earlier;
+  for (earlier.next = boundary.index + 1; earlier.next < index;) {
+    for (const record each : read_unverified(earlier, std::size_t{1} << 20, visibility::staged)) {
+      if (each.index < index && each.ends_group()) boundary = each.position();
+    }
+  }
+  return boundary;
 }
 
 template <environment Env>

@@ -23,7 +23,10 @@ awaitable<error_code> basic_append_log<Env>::remove_after(index_t keep) {
   if (keep < base().index) throw_error(errc::compacted, "truncating before the start of");
 
   constexpr std::size_t begin = log_format::segment_header_bytes;
-  const position kept = *position_at(keep);
+  const position kept = *group_boundary(keep);
+  if (kept.index != keep) {
+    throw_error(generic_error(std::errc::invalid_argument), "truncating inside an atomic group of");
+  }
   const std::size_t number = keep == base().index ? 0 : segments_.find(keep);
   const auto mapped = segments_.map(number);
   segment_header header = segments_[number].header;

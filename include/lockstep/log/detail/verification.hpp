@@ -8,6 +8,7 @@
 #include <exception>
 #include <mutex>
 #include <thread>
+#include <utility>
 
 namespace lockstep {
 
@@ -153,6 +154,10 @@ class log_verification {
       judge_watermark(directory, found.report);
     }
     if (segments.empty() || !segments.front().readable()) return found;
+    if (found.report.verdict != log_verdict::corrupt) {
+      segment_image& last = segments[found.report.kept_segments - 1];
+      std::exchange(groups_[last.named_index], {}).add_to_torn_tail(last, bounds, found.report);
+    }
     found.base = segments.front().header->base;
     count(found);
     if (found.records != 0) found.first = read_first(segments.front());
@@ -210,8 +215,10 @@ class log_verification {
         lock.unlock();
         std::uint64_t reported = 0;
         std::optional<position> at_watermark;
+        unfinished_group group;
         const bytes_view image = mapped.bytes();
         segment.scan = scan_segment(image, *segment.header, [&](const record& each) {
+          group(each);
           if (each.index == directory.watermark.index) at_watermark = each.position();
           const auto upto = static_cast<std::uint64_t>(each.payload.data() - image.data());
           if (upto < reported + progress_step) return;
@@ -221,6 +228,7 @@ class log_verification {
         });
         mapped = typename Env::mapping();
         lock.lock();
+        groups_[segment.named_index] = group;
         if (at_watermark) at_watermark_ = at_watermark;
         advance(listed_bytes > reported ? listed_bytes - reported : 0);
       }
@@ -305,8 +313,9 @@ class log_verification {
   Env& env_;
   const std::string& path_;
   const verify_options& options_;
-  bool vanished_ = false;                 // a listed segment was gone when it was opened
-  std::optional<position> at_watermark_;  // the record that has the watermark's index
+  bool vanished_ = false;                       // a listed segment was gone when it was opened
+  std::optional<position> at_watermark_;        // the record that has the watermark's index
+  std::map<index_t, unfinished_group> groups_;  // of the scans, by the segment's first index
 };
 
 }  // namespace detail
